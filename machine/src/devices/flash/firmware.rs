@@ -3,8 +3,7 @@
 //!
 //! The contents are an [`Overlay`] over what an empty store looks like, because OVMF does not make one itself.
 
-use crate::Digest;
-use crate::devices::{Context, Device, DeviceInput, DeviceStateError, decode_state, encode_state, name_state};
+use crate::devices::{Context, Device, DeviceInput, DeviceStateError, encode_state, name_state};
 use crate::disk::{Disk, Overlay};
 use serde::{Deserialize, Serialize};
 
@@ -166,13 +165,7 @@ impl Device for FirmwareFlash {
     }
 
     fn restore(&mut self, saved: &[u8]) -> Result<(), DeviceStateError> {
-        let (commands, digest): (Commands, Digest) = decode_state(VERSION, saved)?;
-        if digest != self.contents.digest() {
-            return Err(DeviceStateError::Impossible(
-                "the contents are others than those saved with it".into(),
-            ));
-        }
-        self.commands = commands;
+        self.commands = super::saved_beside(&self.contents, VERSION, saved)?;
         Ok(())
     }
 }

@@ -20,6 +20,7 @@ use super::{Context, Device, DeviceInput, DeviceStateError, decode_state, encode
 use crate::Digest;
 use crate::disk::{Disk, Overlay};
 use commands::Commands;
+use serde::de::DeserializeOwned;
 
 /// Length of the bank. UEFI firmware uses three blocks: variables, working space, spare.
 pub const BYTES: u64 = 4 * BLOCK_BYTES;
@@ -43,6 +44,17 @@ impl Flash {
             contents: Overlay::new(&erased).expect("a length that a disk can have"),
         }
     }
+}
+
+/// The commands' state in `saved`, if it was saved beside these contents.
+fn saved_beside<C: DeserializeOwned>(contents: &Overlay, version: u8, saved: &[u8]) -> Result<C, DeviceStateError> {
+    let (commands, digest): (C, Digest) = decode_state(version, saved)?;
+    if digest != contents.digest() {
+        return Err(DeviceStateError::Impossible(
+            "the contents are others than those saved with it".into(),
+        ));
+    }
+    Ok(commands)
 }
 
 impl Default for Flash {
@@ -91,12 +103,7 @@ impl Device for Flash {
     }
 
     fn restore(&mut self, saved: &[u8]) -> Result<(), DeviceStateError> {
-        let (commands, digest): (Commands, Digest) = decode_state(VERSION, saved)?;
-        if digest != self.contents.digest() {
-            return Err(DeviceStateError::Impossible(
-                "the contents are others than those saved with it".into(),
-            ));
-        }
+        let commands: Commands = saved_beside(&self.contents, VERSION, saved)?;
         if !commands.is_sound() {
             return Err(DeviceStateError::Impossible(
                 "more words than the write buffer holds, or elsewhere".into(),

@@ -5,8 +5,6 @@
 mod support;
 
 use std::collections::BTreeMap;
-use std::path::Path;
-use std::process::Command;
 
 use machine::disk::Disk;
 use machine::{AgreedTime, BoardOptions, Boot, Definition, Input, Machine, Transport};
@@ -201,14 +199,7 @@ fn linux_finds_virtio_mmio_by_acpi() {
 /// A Debian with a disk that UEFI starts; `None` as for [`support::program`].
 fn debian() -> Option<Definition> {
     let firmware = installed(UEFI, "qemu-efi-aarch64")?;
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/guests/debian/disk");
-    let output = Command::new(script).output().unwrap();
-    if !output.status.success() {
-        skip(&String::from_utf8_lossy(&output.stderr));
-        return None;
-    }
-    let disk = String::from_utf8(output.stdout).unwrap();
-    let disk = std::fs::read(disk.lines().last().unwrap()).unwrap();
+    let disk = std::fs::read(support::built("debian/disk", &[])?).unwrap();
     Some(Definition {
         ram_bytes: 512 << 20,
         macs: vec![[2, 0, 0, 0, 0, 1]],

@@ -1,13 +1,12 @@
 //! Debian's own disk from power on through SeaBIOS and GRUB, the same machine whatever happens to it.
 
 use crate::quirks;
-use crate::support::{printed, skip};
+use crate::support::{built, printed};
 use machine::disk::Disk;
 use machine::{
     Activity, AgreedTime, Boot, Definition, Digest, Disturbance, Entry, Flush, Grant, Input, Machine, Outputs, Ticks,
 };
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::sync::OnceLock;
 
 /// An entry's grant: 20 ms at 500 M instructions/s, as a sequencer gives a busy guest.
@@ -17,27 +16,10 @@ const ENTRY_TICKS: u64 = 10_000_000;
 /// initcalls.
 const MIDDLE: usize = 240;
 
-/// The folder of disk and firmware that `script` makes; `None` where they cannot be built, which is said.
-pub fn folder(script: &str) -> Option<PathBuf> {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../tests/guests/pc")
-        .join(script);
-    let why = match Command::new(&script).output() {
-        Ok(output) if output.status.success() => {
-            let text = String::from_utf8(output.stdout).unwrap();
-            return text.lines().last().map(PathBuf::from);
-        }
-        Ok(output) => String::from_utf8_lossy(&output.stderr).into_owned(),
-        Err(error) => error.to_string(),
-    };
-    skip(&format!("{}: {why}", script.display()));
-    None
-}
-
 fn debian() -> Option<&'static Definition> {
     static DEBIAN: OnceLock<Option<Definition>> = OnceLock::new();
     let definition = DEBIAN.get_or_init(|| {
-        let folder = folder("build")?;
+        let folder = built("pc/build", &[])?;
         Some(Definition {
             board: "pc-x86-64".into(),
             boot: Boot::Firmware(std::fs::read(folder.join("bios.bin")).unwrap()),

@@ -1,7 +1,6 @@
 //! What firmware makes of the board: SeaBIOS puts the ACPI tables where systems look for them, and OVMF boots.
 
-use crate::debian::folder;
-use crate::support::{printed, run};
+use crate::support::{built, printed, run};
 use machine::disk::Disk;
 use machine::{AgreedTime, Boot, Definition, Disturbance, Flush, Machine};
 use std::path::Path;
@@ -66,7 +65,7 @@ fn definition(firmware: &Path, disks: Vec<Disk>) -> Definition {
 
 #[test]
 fn seabios_places_the_tables() {
-    let Some(folder) = folder("build") else { return };
+    let Some(folder) = built("pc/build", &[]) else { return };
     let machine = run_to("No bootable device", &definition(&folder.join("bios.bin"), vec![]));
     assert_eq!(tables(&machine), ["FACP"]);
 }
@@ -74,7 +73,7 @@ fn seabios_places_the_tables() {
 /// OVMF, GRUB from the EFI system partition, and the kernel. The variables that the firmware made are in its flash.
 #[test]
 fn uefi_boots_a_disk() {
-    let Some(folder) = folder("efi") else { return };
+    let Some(folder) = built("pc/efi", &[]) else { return };
     let disk = Disk::from_bytes(std::fs::read(folder.join("disk.img")).unwrap(), false);
     let machine = run_to(
         "Linux version",

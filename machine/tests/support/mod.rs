@@ -71,18 +71,26 @@ pub fn program(name: &str) -> Option<Definition> {
     })
 }
 
-/// The FreeRTOS guest, built or from the cache, or `None` as for [`program`].
-pub fn firmware() -> Option<Definition> {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/guests/freertos/build");
-    let output = Command::new(script).output().unwrap();
+/// What a script in `tests/guests` builds, or has in the cache: the path that it prints last. `None` as for [`program`].
+pub fn built(script: &str, arguments: &[&str]) -> Option<PathBuf> {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../tests/guests")
+        .join(script);
+    let output = Command::new(file).args(arguments).output().unwrap();
     if !output.status.success() {
-        skip(&String::from_utf8_lossy(&output.stderr));
+        skip(&format!("{script}: {}", String::from_utf8_lossy(&output.stderr)));
         return None;
     }
-    let path = String::from_utf8(output.stdout).unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
+    text.lines().last().map(PathBuf::from)
+}
+
+/// The FreeRTOS guest, or `None` as for [`program`].
+pub fn firmware() -> Option<Definition> {
+    let file = built("freertos/build", &[])?;
     Some(Definition {
         board: "mps2-an385".into(),
-        boot: Boot::Firmware(std::fs::read(path.lines().last().unwrap()).unwrap()),
+        boot: Boot::Firmware(std::fs::read(file).unwrap()),
         ram_bytes: 0,
         macs: vec![[2, 0, 0, 0, 0, 1]],
         disks: vec![],
@@ -211,17 +219,7 @@ pub fn seeded(definition: &Definition, number: u64) -> Definition {
 
 /// Where Debian's kernel is, with an initramfs that ends in a shell; `None` where they cannot be built, which is said.
 pub fn debian() -> Option<PathBuf> {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/guests/debian/build");
-    let why = match Command::new(&script).arg("--kernel").output() {
-        Ok(output) if output.status.success() => {
-            let text = String::from_utf8(output.stdout).unwrap();
-            return Path::new(text.lines().last().unwrap()).parent().map(Path::to_owned);
-        }
-        Ok(output) => String::from_utf8_lossy(&output.stderr).into_owned(),
-        Err(error) => error.to_string(),
-    };
-    skip(&format!("tests/guests/debian/build: {why}"));
-    None
+    built("debian/build", &["--kernel"])?.parent().map(Path::to_owned)
 }
 
 /// This test program on the oldest x86-64 processor there is, without AVX, BMI, AES and SHA; its arguments follow. `None` on another

@@ -7,7 +7,7 @@ use machine::disk::Disk;
 use machine::{AgreedTime, Boot, Definition};
 
 use crate::support::script::{Script, always_plays, typed};
-use crate::support::skip;
+use crate::support::{built, skip};
 
 const UEFI: (&str, &str) = ("/usr/share/qemu-efi-aarch64/QEMU_EFI.fd", "qemu-efi-aarch64");
 const BIOS: (&str, &str) = ("/usr/share/seabios/bios-256k.bin", "seabios");
@@ -26,7 +26,7 @@ fn definition(system: &str) -> Option<Definition> {
         skip(&format!("there is no {firmware} (Debian: {package})"));
         return None;
     }
-    let disk = std::fs::read(super::built("images/build", &[system])?).unwrap();
+    let disk = std::fs::read(built("images/build", &[system])?).unwrap();
     Some(Definition {
         board: board.into(),
         boot: Boot::Firmware(std::fs::read(firmware).unwrap()),

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use machine::{AgreedTime, Boot, Definition};
 
 use crate::support::script::{Script, always_plays, typed};
-use crate::support::skip;
+use crate::support::{built, skip};
 
 const PROMPT: &str = "\r\n>>> ";
 /// What ends QEMU.
@@ -47,7 +47,7 @@ fn on_qemu(firmware: &Path, script: Script) -> Option<String> {
 /// Long numbers, floating point, and a sum that takes several entries.
 #[test]
 fn computes_at_its_prompt_as_on_qemu() {
-    let Some(file) = super::built("micropython/build", &[]) else {
+    let Some(file) = built("micropython/build", &[]) else {
         return;
     };
     let definition = Definition {

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests
 
+mod corners;
 mod debian;
 mod firmware;
 mod programs;

@@ -1,0 +1,37 @@
+//! Corners in which an emulator ends, hangs, or shows what it remembers (`programs/pc/corners.c`).
+
+use crate::support::{printed, rom, run, seeded};
+use machine::{Disturbance, Flush, Machine};
+
+/// The guest finds its results good, and is the same on a host that stops and forgets translations all the time.
+fn is_harmless(corner: u64) {
+    let Some(definition) = rom("corners") else { return };
+    let definition = seeded(&definition, corner);
+    let (mut calm, mut disturbed) = (Machine::new(&definition).unwrap(), Machine::new(&definition).unwrap());
+    let mut text = printed(&run(&mut calm, 300_000));
+    run(&mut disturbed, 300_000);
+    disturbed.disturb(Some(Disturbance {
+        seed: 1,
+        stop_every: 10,
+        flush: Flush::Translations,
+    }));
+    for ticks in 1..150 {
+        let outputs = run(&mut calm, ticks);
+        assert_eq!(outputs.failure, None);
+        assert_eq!(run(&mut disturbed, ticks), outputs, "entry {ticks}");
+        assert_eq!(disturbed.registers(), calm.registers(), "entry {ticks}");
+        text += &printed(&outputs);
+    }
+    assert_eq!(disturbed.digest(), calm.digest());
+    assert!(text.contains('+') && !text.contains('-'), "{text}");
+}
+
+#[test]
+fn a_guest_locks_registers() {
+    is_harmless(0);
+}
+
+#[test]
+fn a_guest_negates_a_timer() {
+    is_harmless(1);
+}

@@ -1,0 +1,75 @@
+// Corners in which an emulator ends, hangs, or shows what it remembers. The test writes into the ROM which one it goes round in.
+#include "board.h"
+
+struct gate gates[256] __attribute__((aligned(16)));
+volatile u64 seed = 0x5eed5eed5eed5eed;
+static volatile u64 pages[512] __attribute__((aligned(4096)));
+static u64 descriptors[8] = {0, 0x00af9a000000ffff, 0x00cf92000000ffff, 0x00cf9a000000ffff};
+
+#define RET 0xc3
+#define FREE ((volatile u8 *)0x400000)
+// What `pages` maps: nothing at first.
+#define PAGED 0x20000000ul
+// Present, writable, accessed and dirty.
+#define PAGE 0x67
+#define APIC 0xfee00000ul
+
+// Goes on behind `code`, whether it ends or faults.
+#define TRY(code, ...) \
+    __asm__ volatile("lea 9f(%%rip), %%r15\n mov %%rsp, %%r14\n" code "\n 9:" : : __VA_ARGS__ \
+                     : "rax", "rcx", "rdx", "r14", "r15", "memory", "cc")
+// The flags at the last fault.
+volatile u64 flags;
+__attribute__((naked)) static void on_fault(void)
+{
+    __asm__ volatile("or $8, %rsp\n mov 16(%rsp), %rax\n mov %rax, flags\n mov %r14, %rsp\n jmp *%r15");
+}
+
+// Goes on with 32 bits; and also leaves long mode.
+#define COMPATIBLE "push $24\n push $8f\n lretq\n .code32\n 8:"
+#define LEGACY COMPATIBLE "mov $0x13, %%eax\n mov %%eax, %%cr0\n"
+
+static void map(u32 page, u64 entry)
+{
+    pages[page] = entry;
+    __asm__ volatile("invlpg (%0)" : : "r"(PAGED + page * 4096) : "memory");
+}
+
+// The result of a corner that has one.
+static void say(int good)
+{
+    put(good ? '+' : '-');
+}
+
+static void locks_registers(void)
+{
+    flags = 0;
+    TRY("jmp 1f\n 1: .byte 0xf0\n bts %%eax, %%ecx", );
+    say(flags != 0);
+}
+
+static void negates_a_timer(void)
+{
+    volatile u32 *apic = (u32 *)PAGED;
+    map(0, APIC | PAGE);
+    apic[0x320 / 4] = 0x30020; // periodic, masked
+    apic[0x3e0 / 4] = 0xb;     // not divided
+    apic[0x380 / 4] = ~0u;
+    TRY("lock negl %0\n ud2", "m"(apic[0x390 / 4]));
+    say(!(flags & 0x80)); // the count is negative, so its opposite is not
+}
+
+static void (*const corners[])(void) = {
+    locks_registers,
+    negates_a_timer,
+};
+
+int main(void)
+{
+    struct { u16 limit; u64 base; } __attribute__((packed)) table = {sizeof descriptors - 1, (u64)descriptors};
+    __asm__ volatile("lgdt %0" : : "m"(table));
+    for (int vector = 0; vector < 256; vector++) set_gate(vector, on_fault);
+    load_gates();
+    ((volatile u64 *)0x3000)[PAGED >> 21] = (u64)pages | PAGE;
+    for (;;) corners[seed]();
+}

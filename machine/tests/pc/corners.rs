@@ -35,3 +35,8 @@ fn a_guest_locks_registers() {
 fn a_guest_negates_a_timer() {
     is_harmless(1);
 }
+
+#[test]
+fn a_guest_has_its_stack_in_a_device() {
+    is_harmless(2);
+}

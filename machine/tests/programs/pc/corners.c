@@ -59,9 +59,23 @@ static void negates_a_timer(void)
     say(!(flags & 0x80)); // the count is negative, so its opposite is not
 }
 
+// The timer's interrupt has no gate, so an exception comes of it.
+static void has_its_stack_in_a_device(void)
+{
+    map(0, APIC | PAGE);
+    gates[0x20].flags = 0;
+    start_timer(2);
+    for (;;) {
+        TRY("mov %0, %%rsp\n sti\n 1: jmp 1b", "r"(PAGED + 0xf00));
+        say(1);
+        out(0x20, 0x20);
+    }
+}
+
 static void (*const corners[])(void) = {
     locks_registers,
     negates_a_timer,
+    has_its_stack_in_a_device,
 };
 
 int main(void)

@@ -40,3 +40,23 @@ fn a_guest_negates_a_timer() {
 fn a_guest_has_its_stack_in_a_device() {
     is_harmless(2);
 }
+
+#[test]
+fn a_guest_faults_with_flags() {
+    is_harmless(3);
+}
+
+#[test]
+fn a_guest_exchanges_after_a_comparison() {
+    is_harmless(4);
+}
+
+#[test]
+fn a_guest_ends_a_loop_after_a_comparison() {
+    is_harmless(5);
+}
+
+#[test]
+fn a_guest_switches_tasks() {
+    is_harmless(6);
+}

@@ -72,10 +72,53 @@ static void has_its_stack_in_a_device(void)
     }
 }
 
+static void faults_with_flags(void)
+{
+#define KEEPS_FLAGS(code) \
+    TRY("mov $5, %%eax\n cmp $7, %%eax\n jmp 1f\n 1:" code, "r"(PAGED)); \
+    say((flags & 0xfff) == 0x93);
+    map(0, (u64)FREE | (PAGE & ~2));
+    TRY("mov %%cr0, %%rax\n bts $16, %%rax\n mov %%rax, %%cr0", ); // also the kernel may not write there
+    KEEPS_FLAGS("setp (%0)")
+    KEEPS_FLAGS("rclb (%0)")
+    KEEPS_FLAGS("rcrq 4096(%0)")
+}
+
+// The number that was compared with is no flags: these would be IOPL.
+static void exchanges_after_a_comparison(void)
+{
+    TRY("clc\n jmp 1f\n 1: cmp $0x3000, %%eax\n cmpxchg8b (%0)\n ud2", "r"(FREE));
+    say(!(flags & 0x3000));
+}
+
+static void ends_a_loop_after_a_comparison(void)
+{
+    TRY("mov $1, %%ecx\n clc\n jmp 1f\n 1: cmp $0x3000, %%eax\n loopne 1b\n ud2", );
+    say(!(flags & 0x3000));
+}
+
+// The second task looks at the flags that the first one left.
+static void switches_tasks(void)
+{
+    volatile u32 *second = (u32 *)(FREE + 0x100);
+    descriptors[4] = 0x890000000067 | (u64)FREE << 16;
+    descriptors[5] = 0x890000000067 | (u64)second << 16;
+    second[0x4c / 4] = 24;
+    second[0x50 / 4] = second[0x54 / 4] = 16;
+    TRY(LEGACY "mov $32, %%eax\n ltr %%ax\n movl $2f, %c0 + 0x120\n"
+        "1: mov $5, %%eax\n cmp $7, %%eax\n ljmp $40, $0\n jmp 1b\n"
+        "2: mov $'+', %%al\n cmpl $0x93, %c0 + 0x24\n je 3f\n mov $'-', %%al\n"
+        "3: mov $0x3f8, %%dx\n out %%al, %%dx\n ljmp $32, $0\n jmp 2b\n .code64", "i"(FREE));
+}
+
 static void (*const corners[])(void) = {
     locks_registers,
     negates_a_timer,
     has_its_stack_in_a_device,
+    faults_with_flags,
+    exchanges_after_a_comparison,
+    ends_a_loop_after_a_comparison,
+    switches_tasks,
 };
 
 int main(void)

@@ -60,3 +60,13 @@ fn a_guest_ends_a_loop_after_a_comparison() {
 fn a_guest_switches_tasks() {
     is_harmless(6);
 }
+
+#[test]
+fn a_guest_enters_the_system_in_long_mode() {
+    is_harmless(7);
+}
+
+#[test]
+fn a_guest_enters_the_system() {
+    is_harmless(8);
+}

@@ -111,6 +111,19 @@ static void switches_tasks(void)
         "3: mov $0x3f8, %%dx\n out %%al, %%dx\n ljmp $32, $0\n jmp 2b\n .code64", "i"(FREE));
 }
 
+static void enters_the_system_in_long_mode(void)
+{
+    TRY(COMPATIBLE "nop\n nop\n jmp 1f\n 1: sysenter\n ud2\n .code64", );
+    say(1);
+}
+
+static void enters_the_system(void)
+{
+    TRY(LEGACY "xor %%edx, %%edx\n mov $0x174, %%ecx\n mov $24, %%eax\n wrmsr\n mov $0x176, %%ecx\n mov $2f, %%eax\n wrmsr\n"
+        "1: sysenter\n hlt\n"
+        "2: mov $'+', %%al\n mov $0x3f8, %%dx\n out %%al, %%dx\n jmp 1b\n .code64", );
+}
+
 static void (*const corners[])(void) = {
     locks_registers,
     negates_a_timer,
@@ -119,6 +132,8 @@ static void (*const corners[])(void) = {
     exchanges_after_a_comparison,
     ends_a_loop_after_a_comparison,
     switches_tasks,
+    enters_the_system_in_long_mode,
+    enters_the_system,
 };
 
 int main(void)

@@ -70,3 +70,13 @@ fn a_guest_enters_the_system_in_long_mode() {
 fn a_guest_enters_the_system() {
     is_harmless(8);
 }
+
+#[test]
+fn a_guest_loses_half_an_instruction() {
+    is_harmless(9);
+}
+
+#[test]
+fn a_guest_runs_over_the_last_address() {
+    is_harmless(10);
+}

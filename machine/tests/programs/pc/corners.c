@@ -124,6 +124,40 @@ static void enters_the_system(void)
         "2: mov $'+', %%al\n mov $0x3f8, %%dx\n out %%al, %%dx\n jmp 1b\n .code64", );
 }
 
+// mov $0, %al, of which the second byte is there only the first time.
+static void loses_half_an_instruction(void)
+{
+    FREE[4095] = 0xb0;
+    FREE[4097] = RET;
+    map(0, (u64)FREE | PAGE);
+    map(1, (u64)(FREE + 4096) | PAGE);
+    TRY("call *%0", "r"(PAGED + 4095));
+    map(1, 0);
+    say(1);
+    for (;;) TRY("call *%0", "r"(PAGED + 4095));
+}
+
+// The same instruction at the last address, in a global page; its second byte is in one of two address spaces.
+static void runs_over_the_last_address(void)
+{
+    volatile u64 *top = (u64 *)0x1000, *middle = (u64 *)0x2000, *low = (u64 *)0x3000; // start.S made them
+    for (u64 page = 0; page < 256; page++) pages[page] = page << 12 | PAGE;
+    pages[511] = (u64)FREE | PAGE | 0x100;
+    top[511] = top[0];
+    middle[511] = middle[0];
+    low[511] = low[0] = (u64)pages | PAGE;
+    FREE[4095] = 0xb0;
+    for (u8 page = 1; page <= 2; page++) {
+        FREE[page * 4096] = page;
+        FREE[page * 4096 + 1] = RET;
+    }
+    for (u8 page = 1;; page ^= 3) {
+        pages[0] = (u64)(FREE + page * 4096) | PAGE;
+        TRY("mov %0, %%cr3", "r"(top));
+        say(((u8 (*)(void))-1ul)() == page);
+    }
+}
+
 static void (*const corners[])(void) = {
     locks_registers,
     negates_a_timer,
@@ -134,6 +168,8 @@ static void (*const corners[])(void) = {
     switches_tasks,
     enters_the_system_in_long_mode,
     enters_the_system,
+    loses_half_an_instruction,
+    runs_over_the_last_address,
 };
 
 int main(void)

@@ -80,3 +80,8 @@ fn a_guest_loses_half_an_instruction() {
 fn a_guest_runs_over_the_last_address() {
     is_harmless(10);
 }
+
+#[test]
+fn a_guest_has_too_long_an_instruction() {
+    is_harmless(11);
+}

@@ -158,6 +158,19 @@ static void runs_over_the_last_address(void)
     }
 }
 
+// Additions, and prefixes up to the end of the page: the fault comes after the additions.
+static void has_too_long_an_instruction(void)
+{
+    for (u32 at = 3960; at < 4080; at++) FREE[at] = "\xfe\x07"[at % 2]; // incb (%rdi)
+    for (u32 at = 4080; at < 4095; at++) FREE[at] = at < 4094 ? 0x3e : 0xb8;
+    map(0, (u64)FREE | PAGE);
+    for (;;) {
+        FREE[4096] = 0;
+        TRY("jmp *%0", "r"(PAGED + 3960), "D"(FREE + 4096));
+        say(FREE[4096] == 60);
+    }
+}
+
 static void (*const corners[])(void) = {
     locks_registers,
     negates_a_timer,
@@ -170,6 +183,7 @@ static void (*const corners[])(void) = {
     enters_the_system,
     loses_half_an_instruction,
     runs_over_the_last_address,
+    has_too_long_an_instruction,
 };
 
 int main(void)

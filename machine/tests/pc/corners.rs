@@ -2,6 +2,7 @@
 
 use crate::support::{printed, rom, run, seeded};
 use machine::{Disturbance, Flush, Machine};
+use std::time::Duration;
 
 /// The guest finds its results good, and is the same on a host that stops and forgets translations all the time.
 fn is_harmless(corner: u64) {
@@ -24,6 +25,17 @@ fn is_harmless(corner: u64) {
     }
     assert_eq!(disturbed.digest(), calm.digest());
     assert!(text.contains('+') && !text.contains('-'), "{text}");
+}
+
+/// Once the guest says that it is prepared, its entries are as short as `bad_guests.rs` wants them.
+#[allow(clippy::disallowed_types, clippy::disallowed_methods)] // measures with the host's clock
+fn is_cheap(corner: u64) {
+    let Some(definition) = rom("corners") else { return };
+    let mut machine = Machine::new(&seeded(&definition, corner)).unwrap();
+    assert!((0..1000).any(|_| printed(&run(&mut machine, 100_000)) == "+"));
+    let begin = std::time::Instant::now();
+    run(&mut machine, 3_000_000);
+    assert!(begin.elapsed() < Duration::from_secs(1), "{:?}", begin.elapsed());
 }
 
 #[test]
@@ -84,4 +96,9 @@ fn a_guest_runs_over_the_last_address() {
 #[test]
 fn a_guest_has_too_long_an_instruction() {
     is_harmless(11);
+}
+
+#[test]
+fn a_guest_has_many_second_pages() {
+    is_cheap(12);
 }

@@ -171,6 +171,20 @@ static void has_too_long_an_instruction(void)
     }
 }
 
+// One instruction is known with a great many second pages, and is looked for with the last one.
+static void has_many_second_pages(void)
+{
+    enum { PAGES = 6000 };
+    FREE[4095] = 0xff;
+    map(0, (u64)FREE | PAGE);
+    for (u32 page = 1; page <= PAGES; page++) FREE[page * 4096] = 0xe7; // jmp *%rdi
+    for (u32 page = 1;; page++) {
+        if (page == PAGES) say(1);
+        map(1, (u64)(FREE + (page < PAGES ? page : PAGES) * 4096) | PAGE);
+        __asm__ volatile("mov $1f, %%edi\n jmp *%0\n 1:" : : "r"(PAGED + 4095) : "rdi", "memory");
+    }
+}
+
 static void (*const corners[])(void) = {
     locks_registers,
     negates_a_timer,
@@ -184,6 +198,7 @@ static void (*const corners[])(void) = {
     loses_half_an_instruction,
     runs_over_the_last_address,
     has_too_long_an_instruction,
+    has_many_second_pages,
 };
 
 int main(void)

@@ -102,3 +102,8 @@ fn a_guest_has_too_long_an_instruction() {
 fn a_guest_has_many_second_pages() {
     is_cheap(12);
 }
+
+#[test]
+fn a_guest_pushes_beside_old_code() {
+    is_cheap(13);
+}

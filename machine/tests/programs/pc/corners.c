@@ -185,6 +185,19 @@ static void has_many_second_pages(void)
     }
 }
 
+// A block rewrites its page, which then gets a great many others. The frames of exceptions end right beside the first.
+static void pushes_beside_old_code(void)
+{
+    for (u32 at = 0; at < 0x803; at++) FREE[at] = at < 0x800 ? RET : "\x88\x07\xc3"[at - 0x800]; // mov %al, (%rdi)
+    TRY("call *%0\n mov $0xc3, %%al\n call *%1", "D"(FREE), "r"(FREE + 0x800));
+    for (u32 page = 0; page < 8; page++) {
+        map(page, (u64)FREE | PAGE);
+        for (u32 at = 0; at < 0x800; at++) ((void (*)(void))PAGED + page * 4096 + at)();
+    }
+    say(1);
+    for (;;) TRY("mov %0, %%rsp\n int3", "r"(FREE + 0x830));
+}
+
 static void (*const corners[])(void) = {
     locks_registers,
     negates_a_timer,
@@ -199,6 +212,7 @@ static void (*const corners[])(void) = {
     runs_over_the_last_address,
     has_too_long_an_instruction,
     has_many_second_pages,
+    pushes_beside_old_code,
 };
 
 int main(void)

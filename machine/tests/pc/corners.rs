@@ -107,3 +107,13 @@ fn a_guest_has_many_second_pages() {
 fn a_guest_pushes_beside_old_code() {
     is_cheap(13);
 }
+
+#[test]
+fn a_guest_loads_fs_after_real_mode() {
+    is_harmless(14);
+}
+
+#[test]
+fn a_guest_runs_over_the_end_of_eip() {
+    is_harmless(15);
+}

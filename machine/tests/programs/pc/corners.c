@@ -198,6 +198,26 @@ static void pushes_beside_old_code(void)
     for (;;) TRY("mov %0, %%rsp\n int3", "r"(FREE + 0x830));
 }
 
+// DS gets a base in real mode, every other time.
+static void loads_fs_after_real_mode(void)
+{
+    FREE[0] = '+';
+    FREE[-16] = '-';
+    TRY(LEGACY "xor %%ecx, %%ecx\n mov $0x3f8, %%dx\n"
+        "1: mov $0x12, %%eax\n mov %%eax, %%cr0\n mov %%ecx, %%ds\n inc %%eax\n mov %%eax, %%cr0\n"
+        "mov $16, %%eax\n mov %%eax, %%fs\n jmp 2f\n"
+        "2: imul $-16, %%ecx, %%eax\n mov %c0(%%eax), %%al\n out %%al, %%dx\n xor $1, %%ecx\n jmp 1b\n .code64", "i"(FREE));
+}
+
+// The code segment begins in the middle of a loop, behind a jump that is not taken.
+static void runs_over_the_end_of_eip(void)
+{
+    for (u32 at = 0; at < 4; at++) FREE[0x7fe + at] = "\x72\x00\xeb\xfc"[at];
+    descriptors[4] = descriptors[3] | (u64)(FREE + 0x800) << 16;
+    say(1);
+    TRY(LEGACY "clc\n ljmp $32, $0\n .code64", );
+}
+
 static void (*const corners[])(void) = {
     locks_registers,
     negates_a_timer,
@@ -213,6 +233,8 @@ static void (*const corners[])(void) = {
     has_too_long_an_instruction,
     has_many_second_pages,
     pushes_beside_old_code,
+    loads_fs_after_real_mode,
+    runs_over_the_end_of_eip,
 };
 
 int main(void)

@@ -117,3 +117,8 @@ fn a_guest_loads_fs_after_real_mode() {
 fn a_guest_runs_over_the_end_of_eip() {
     is_harmless(15);
 }
+
+#[test]
+fn a_guest_loads_half_an_environment() {
+    is_harmless(16);
+}

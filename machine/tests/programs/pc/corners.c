@@ -218,6 +218,18 @@ static void runs_over_the_end_of_eip(void)
     TRY(LEGACY "clc\n ljmp $32, $0\n .code64", );
 }
 
+// A division by zero is not masked; then a control word that masks it is loaded, without the rest.
+static void loads_half_an_environment(void)
+{
+    static const u16 unmasked = 0x37b;
+    map(0, (u64)FREE | PAGE);
+    *(volatile u16 *)(FREE + 4094) = 0x37f;
+    TRY("fninit\n fldcw %0\n fldz\n fld1\n fdiv %%st(1), %%st\n jmp 1f\n 1: fldenv (%1)", "m"(unmasked), "r"(PAGED + 4094));
+    u16 status;
+    __asm__ volatile("fnstsw %0" : "=a"(status));
+    say(status & 0x80);
+}
+
 static void (*const corners[])(void) = {
     locks_registers,
     negates_a_timer,
@@ -235,6 +247,7 @@ static void (*const corners[])(void) = {
     pushes_beside_old_code,
     loads_fs_after_real_mode,
     runs_over_the_end_of_eip,
+    loads_half_an_environment,
 };
 
 int main(void)

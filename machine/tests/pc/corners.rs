@@ -122,3 +122,8 @@ fn a_guest_runs_over_the_end_of_eip() {
 fn a_guest_loads_half_an_environment() {
     is_harmless(16);
 }
+
+#[test]
+fn a_guest_names_more_registers_than_there_are() {
+    is_harmless(17);
+}

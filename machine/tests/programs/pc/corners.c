@@ -230,6 +230,13 @@ static void loads_half_an_environment(void)
     say(status & 0x80);
 }
 
+static void names_more_registers_than_there_are(void)
+{
+    FREE[0] = 0;
+    TRY("movq %1, %%mm0\n rex.R pabsb %%mm0, %%mm4\n movq %%mm4, (%0)\n cvtsi2ss %1, %%xmm0", "r"(FREE), "r"(0x7777777777777777));
+    say(FREE[0] == 0x77);
+}
+
 static void (*const corners[])(void) = {
     locks_registers,
     negates_a_timer,
@@ -248,6 +255,7 @@ static void (*const corners[])(void) = {
     loads_fs_after_real_mode,
     runs_over_the_end_of_eip,
     loads_half_an_environment,
+    names_more_registers_than_there_are,
 };
 
 int main(void)

@@ -45,7 +45,7 @@ const UPDATE_NS: u64 = 244_000;
 /// Pulses of the crystal in a second.
 const CRYSTAL_HZ: u128 = 32_768;
 /// No clock is further from agreed time: more than any date it can show.
-const OFFSET_SECONDS_MAX: i64 = 1 << 40;
+const OFFSET_SECONDS_MAX: u64 = 1 << 40;
 
 /// Every field is state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -264,7 +264,7 @@ impl Registers {
     pub(super) fn is_sound(&self) -> bool {
         self.address < 0x80
             && self.memory.len() == MEMORY_BYTES
-            && self.offset.abs() <= OFFSET_SECONDS_MAX
+            && self.offset.unsigned_abs() <= OFFSET_SECONDS_MAX
             && self.held.is_some() == (self.b() & B_SET != 0)
             && self.reasons & !REASONS == 0
             && self.seen <= crate::TIME_MAX

@@ -134,7 +134,8 @@ proptest! {
 
     #[test]
     fn hostile_states_never_panic(
-        offset in any::<i64>(), b in any::<u8>(), steps in steps(2), bytes in prop::collection::vec(any::<u8>(), 0..80),
+        offset in prop_oneof![any::<i64>(), Just(i64::MIN)],
+        b in any::<u8>(), steps in steps(2), bytes in prop::collection::vec(any::<u8>(), 0..80),
     ) {
         survives(cmos(), &[&[VERSION], &bytes[..]].concat(), &steps);
         let memory = vec![b; 128];

@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 pub const TIME: [u8; 8] = [0x00, 0x02, 0x04, 0x06, 0x07, 0x08, 0x09, 0x32];
 /// Seconds, minutes and hours of the alarm; from 0xc0 on any value fits.
 pub const ALARM: [u8; 3] = [0x01, 0x03, 0x05];
+/// Of each of them: how many seconds one is, and how many there are.
+const ALARM_UNITS: [(i64, i64); 3] = [(1, 60), (60, 60), (3600, 24)];
 const HOURS: u8 = 0x04;
 const ALARM_HOURS: u8 = 0x05;
 const ALARM_ANY: u8 = 0xc0;
@@ -238,20 +240,22 @@ impl Registers {
             (value < ALARM_ANY || register == ALARM_HOURS && value & 0x40 == 0)
                 .then(|| i64::from(self.decoded(register, value)))
         });
-        let mut at = after + 1;
-        while at <= after + 86_400 {
-            let fits = |field: usize, value: i64| wanted[field].is_none_or(|wanted| wanted == value);
-            if !fits(2, at.div_euclid(3600).rem_euclid(24)) {
-                at = (at.div_euclid(3600) + 1) * 3600;
-            } else if !fits(1, at.div_euclid(60).rem_euclid(60)) {
-                at = (at.div_euclid(60) + 1) * 60;
-            } else if !fits(0, at.rem_euclid(60)) {
-                at += 1;
-            } else {
-                return Some(at);
-            }
+        let fields = || {
+            let fields = wanted.into_iter().zip(ALARM_UNITS).rev();
+            fields.filter_map(|(wanted, (seconds, count))| Some((wanted?, seconds, count)))
+        };
+        if fields().any(|(wanted, _, count)| wanted >= count) {
+            return None;
         }
-        None
+        // Each access asks for this, so it leaps to where the largest field that is wrong becomes right: a few times at most.
+        let leap = |at: &i64| {
+            fields().find_map(|(wanted, seconds, count)| {
+                let units = at.div_euclid(seconds);
+                let missing = (wanted - units).rem_euclid(count);
+                (missing != 0).then_some((units + missing) * seconds)
+            })
+        };
+        std::iter::successors(Some(after + 1), leap).last()
     }
 
     /// The battery keeps everything but the interrupts.

@@ -123,6 +123,25 @@ fn each_interrupt_comes_when_it_should() {
 
 proptest! {
     #[test]
+    fn the_alarm_rings_at_the_first_second_that_fits(
+        start in 0..200_000u64,
+        alarm in [61u8, 61, 25].map(|end| prop::option::weighted(0.7, 0..end)),
+    ) {
+        let mut bench = bench(start);
+        put(&mut bench, REGISTER_B, B_BINARY | B_24_HOURS | ALARMED);
+        for (register, value) in ALARM.into_iter().zip(alarm) {
+            put(&mut bench, register, value.unwrap_or(0xff));
+        }
+        get(&mut bench, REGISTER_C);
+        let fits = |at: &u64| {
+            let mut fields = alarm.into_iter().zip([at % 60, at / 60 % 60, at / 3600 % 24]);
+            fields.all(|(wanted, shown)| wanted.is_none_or(|wanted| u64::from(wanted) == shown))
+        };
+        let expected = (start + 1..=start + 86_400).find(fits);
+        prop_assert_eq!(bench.device.next_event(), expected.map(|at| AgreedTime(at * SECOND_NS)));
+    }
+
+    #[test]
     fn moments_are_seconds(seconds in 0..=253_402_300_799_i64) {
         prop_assert_eq!(Moment::new(seconds).seconds(), seconds);
     }

@@ -155,6 +155,15 @@ static void jumps_nowhere(void)
 static void polls(void) { for (;;) in(0x3fd); }
 static void clock(void) { FOREVER("rdtsc" : : : "rax", "rdx"); }
 static void timers(void) { for (;;) out(0x40, 1); }
+// At a second that no minute has, of any minute and hour.
+static void alarms(void)
+{
+    for (u8 place = 1; place <= 5; place += 2) {
+        out(0x70, place);
+        out(0x71, place == 1 ? 0x60 : 0xff);
+    }
+    for (;;) out(0x71, 0xff);
+}
 static void interrupts(void)
 {
     set_gate(0x20, ends_interrupt);
@@ -432,6 +441,7 @@ int main(void)
     GUEST("stores with a mask", masked_stores())
     GUEST("pauses", pauses())
     GUEST("has very many code segments", has_many_segments())
+    GUEST("sets an alarm that never rings", alarms())
     GUEST("resets itself", resets())
     GUEST("has triple faults", triple_faults())
     for (;;) __asm__ volatile("cli\n hlt");

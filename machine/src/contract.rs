@@ -35,7 +35,7 @@ pub enum Input {
     },
     /// A reset of the whole board, as from a front-panel button.
     Reset,
-    /// Erases what firmware keeps in its flash, as a jumper on the board does, then resets.
+    /// Erases what firmware keeps in its flash and in the memory of a PC's clock, as a jumper on the board does, then resets.
     Clear,
     /// The power button: it asks the guest to shut down. Counted and dropped where the board has none.
     PowerButton,

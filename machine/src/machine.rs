@@ -292,6 +292,7 @@ impl Machine {
             Input::Reset | Input::Clear => {
                 if *input == Input::Clear {
                     bus.accept(Kind::is_flash, DeviceInput::Clear, self.now, memory);
+                    bus.accept(|kind| kind == Kind::Cmos, DeviceInput::Clear, self.now, memory);
                 }
                 self.failure = None;
                 self.reset();

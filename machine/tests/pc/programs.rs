@@ -134,3 +134,20 @@ fn instructions_that_nobody_meant_harm_only_the_guest() {
     }
     assert!(resets > 0 && busy > 20, "{resets} resets, {busy} busy guests");
 }
+
+/// Firmware believes what it finds in the clock's memory, so an operator must be able to undo what a guest wrote there.
+#[test]
+fn clearing_the_firmware_clears_the_memory_of_the_clock() {
+    // Prints byte 0x0f, and sets it to 1.
+    const PROGRAM: &[u8; 16] = b"\xb0\x0f\xe6\x70\xe4\x71\xba\xf8\x03\xee\xb0\x01\xe6\x71\xf4\xf4";
+    let Some(mut definition) = rom("mixture") else { return };
+    definition.boot = machine::Boot::Firmware(PROGRAM.repeat(1024));
+    let mut machine = Machine::new(&definition).unwrap();
+    for (input, found) in [(Input::Reset, "\0"), (Input::Reset, "\x01"), (Input::Clear, "\0")] {
+        machine.apply(&Entry {
+            inputs: vec![input],
+            ..Entry::default()
+        });
+        assert_eq!(printed(&run(&mut machine, MS)), found);
+    }
+}

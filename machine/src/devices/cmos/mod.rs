@@ -10,7 +10,7 @@ pub mod registers;
 #[cfg(test)]
 mod test;
 
-use super::{Context, Device, DeviceStateError, decode_state, encode_state, name_state};
+use super::{Context, Device, DeviceInput, DeviceStateError, decode_state, encode_state, name_state};
 use crate::AgreedTime;
 use crate::cpu::MemoryBlock;
 use registers::Registers;
@@ -22,6 +22,8 @@ const VERSION: u8 = 1;
 #[derive(Debug)]
 pub struct Cmos {
     registers: Registers,
+    /// As after power on. Not state: it follows from the definition.
+    initial: Registers,
 }
 
 impl Cmos {
@@ -31,8 +33,10 @@ impl Cmos {
     /// A clock after power on, in a machine with this RAM: one block from address 0 on, and perhaps one above 4 GiB.
     pub fn new(ram: &[MemoryBlock]) -> Self {
         let bytes = |number: usize| ram.get(number).map_or(0, |block| block.bytes);
+        let initial = Registers::new(bytes(0), bytes(1));
         Cmos {
-            registers: Registers::new(bytes(0), bytes(1)),
+            registers: initial.clone(),
+            initial,
         }
     }
 }
@@ -62,6 +66,14 @@ impl Device for Cmos {
 
     fn run_events(&mut self, cx: &mut Context<'_>) {
         self.registers.run(cx.at());
+    }
+
+    fn accept(&mut self, input: DeviceInput<'_>, _cx: &mut Context<'_>) -> bool {
+        let is_clear = matches!(input, DeviceInput::Clear);
+        if is_clear {
+            self.registers.clone_from(&self.initial);
+        }
+        is_clear
     }
 
     fn reset(&mut self) {

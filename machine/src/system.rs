@@ -175,7 +175,7 @@ impl System {
     fn wait_for_port(&mut self, control: &mut dyn Control) {
         let ticks = self.span.ticks_in(PORT_NS, control.position());
         self.waited += ticks;
-        control.advance(ticks);
+        control.advance(ticks.max(PORT_TICKS_MIN));
     }
 
     fn access_timer(&mut self, control: &mut dyn Control, register: TimerRegister, write: Option<u64>) -> u64 {
@@ -202,6 +202,8 @@ impl System {
 
 /// How long an access to a port takes.
 const PORT_NS: u64 = 500;
+/// What it counts at least, as one to a register in memory does: in some entries time stands still, or an instruction takes long.
+const PORT_TICKS_MIN: u64 = 25;
 
 impl Environment for System {
     fn load(&mut self, control: &mut dyn Control, region: usize, offset: u32, size: u8) -> u32 {

@@ -71,6 +71,23 @@ fn code_costs_on_a_pc_when_it_is_new() {
     between(&costs, "flush", 400, 1_500);
 }
 
+/// An entry in which no time passes brings instructions all the same.
+#[test]
+fn ports_cost_while_time_stands_still() {
+    let Some(polls) = guest(Board::Pc, 30) else { return };
+    let mut machine = Machine::new(&polls).unwrap();
+    run(&mut machine, 1_000_000);
+    let (seen, accesses) = std::sync::mpsc::channel();
+    machine.set_trace(Some(Box::new(move |_| seen.send(()).unwrap())));
+    let grant = Grant {
+        ticks: Ticks(100_000),
+        until: machine.time(),
+    };
+    machine.apply(&Entry { inputs: vec![], grant });
+    let accesses = accesses.try_iter().count();
+    assert!((1..=4_000).contains(&accesses), "{accesses} accesses");
+}
+
 /// How long the guests run, in instructions of an entry. The first two sizes end in the middle of what costs much.
 const ENTRIES: [u64; 6] = [1_000_003, 7, 300_001, 2_000_000, 50_021, 1_000_000];
 

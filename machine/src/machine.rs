@@ -24,7 +24,7 @@ use crate::cortexm::Lockup;
 use crate::cpu::cortex_a53::CortexA53;
 use crate::cpu::cortex_m0::CortexM0;
 use crate::cpu::x86_64::X86_64;
-use crate::cpu::{CODE_BUFFER_BYTES_MIN, MemoryBlock, Stop};
+use crate::cpu::{BYTES_PER_TICK, CODE_BUFFER_BYTES_MIN, MemoryBlock, Stop};
 use crate::definition::{self, DefinitionError};
 use crate::devices::DeviceInput;
 use crate::devices::tso::LargeSegment;
@@ -348,7 +348,11 @@ impl Machine {
         self.system.run_events(now, self.cpu.control_mut());
         if self.system.core.reset_requested() {
             self.reset();
-            return Some(0);
+            // It has copied kernel and initramfs, and a kernel may ask for the next reset with its third instruction.
+            let pieces = self.loaded.iter().flat_map(|loaded| &loaded.pieces);
+            let cost = pieces.map(|(_, bytes)| bytes.len() as u64 / BYTES_PER_TICK).sum();
+            self.cpu.control_mut().advance(cost);
+            return Some(cost);
         }
         self.system.core.wake();
         if position >= end {

@@ -173,3 +173,18 @@ fn forgets_all_code(definition: &Definition) {
         }
     }
 }
+
+/// Each reset copies kernel and initramfs.
+#[test]
+fn a_reset_costs_what_it_loads() {
+    let Some(mut resets) = guest(Board::Arm64, 39) else {
+        return;
+    };
+    if let machine::Boot::Linux { initramfs, .. } = &mut resets.boot {
+        *initramfs = vec![1; 16 << 20];
+    }
+    let mut machine = Machine::new(&resets).unwrap();
+    run(&mut machine, 3_000_000);
+    let resets = machine.counters().resets;
+    assert!((1..=6).contains(&resets), "{resets} resets");
+}

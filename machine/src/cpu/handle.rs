@@ -16,7 +16,7 @@ const NOTHING_PENDING: c_int = 256;
 /// What a device's access to memory costs the guest, in instructions, whatever its length.
 const COPY_COST: u64 = 8;
 /// So many bytes of it cost one more.
-const BYTES_PER_TICK: u64 = 32;
+pub(crate) const BYTES_PER_TICK: u64 = 32;
 
 /// What a processor asks of the engine when it opens it.
 #[derive(Debug, Clone, Copy)]

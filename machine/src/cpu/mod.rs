@@ -23,6 +23,7 @@ pub mod x86_64;
 
 pub use code_buffer::BYTES_MIN as CODE_BUFFER_BYTES_MIN;
 pub use engine::{ENGINE_ID, Engine};
+pub(crate) use handle::BYTES_PER_TICK;
 pub use host::host_processor;
 
 /// The host could not access guest memory: part of the range does not exist or is read-only.

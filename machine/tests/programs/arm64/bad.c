@@ -424,6 +424,7 @@ int main(void)
     case 36: print("jumps to where nothing is\n"); jumps_nowhere();
     case 37: print("calls very many functions\n"); calls_many_functions();
     case 38: print("loops beside code\n"); loops_beside_code();
+    case 39: print("resets itself\n"); firmware(0x84000009, 0, 0, 0); // SYSTEM_RESET
     }
     return 0;
 }

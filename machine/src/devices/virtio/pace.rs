@@ -14,6 +14,8 @@ const BYTES_PER_NS: u64 = 2;
 const DESCRIPTOR_BYTES: u64 = 64;
 /// How much work may be done at once, in nanoseconds of agreed time.
 const BURST_NS: u64 = 1_000_000;
+/// Most data that a device moves for one request: 34 ms of work. UEFI's driver for disks does not ask, and reads a whole kernel at once.
+pub(super) const REQUEST_BYTES_MAX: u64 = 64 << 20;
 
 /// How far a device is with its work.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,6 +15,7 @@ mod test;
 
 use super::chain::{Chain, Writer};
 use super::error::QueueError;
+use super::pace::REQUEST_BYTES_MAX;
 use super::{Served, VirtioDevice};
 use crate::devices::{Context, DeviceStateError, name_state};
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, Overlay, SECTOR_BYTES};
@@ -36,9 +37,6 @@ const QUEUE_SIZE: u16 = 256;
 const SEGMENTS_MAX: u32 = QUEUE_SIZE as u32 - 2;
 /// Longest segment that drivers are asked to use. With the former it bounds their requests to 16 MB.
 const SEGMENT_BYTES_MAX: u32 = 64 * 1024;
-/// Most data of a request. UEFI's driver does not ask, and reads a whole kernel at once. It is less than what the pace allows in an
-/// entry of 20 ms.
-const REQUEST_BYTES_MAX: u64 = 64 << 20;
 /// Most sectors that one discard or write of zeroes clears: 16 MiB.
 const ZEROED_SECTORS_MAX: u32 = 32 * 1024;
 /// What clearing costs, in bytes for each byte moved.

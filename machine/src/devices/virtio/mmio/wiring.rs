@@ -5,6 +5,7 @@ use super::state;
 use crate::AgreedTime;
 use crate::devices::virtio::chain::Chain;
 use crate::devices::virtio::error::QueueError;
+use crate::devices::virtio::pace::REQUEST_BYTES_MAX;
 use crate::devices::virtio::{FEATURE_ANY_LAYOUT, FEATURE_EVENT_IDX, FEATURE_VERSION_1, VirtioDevice};
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, name_state};
 use crate::disk::Overlay;
@@ -97,15 +98,20 @@ impl<D: VirtioDevice> Mmio<D> {
                 break;
             }
             let room = self.device.room_wanted(index, features);
-            let Some(taken) = queue.take(cx.memory(), &mut self.chain, waiting, room)? else {
+            let taken = queue.take(cx.memory(), &mut self.chain, waiting, room);
+            let Ok(Some(taken)) = taken else {
                 pace.charge(cx.at(), 0, self.chain.segments()); // also looking costs time
+                taken?;
                 too_few = waiting;
                 break;
             };
             waiting -= taken;
-            let served = self.device.serve(index, &self.chain, features, cx)?;
-            pace.charge(cx.at(), served.moved, self.chain.segments());
-            for (head, written) in self.chain.share_out(served.written) {
+            let served = self.device.serve(index, &self.chain, features, cx);
+            // A fault may come with the last byte.
+            let all = (self.chain.readable_bytes() + self.chain.writable_bytes()).min(REQUEST_BYTES_MAX);
+            let moved = served.as_ref().map_or(all, |served| served.moved);
+            pace.charge(cx.at(), moved, self.chain.segments());
+            for (head, written) in self.chain.share_out(served?.written) {
                 queue.give_back(cx.memory(), head, written)?;
             }
         }

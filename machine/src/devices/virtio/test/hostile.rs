@@ -176,3 +176,21 @@ fn rings_in_one_place() {
         }
     }
 }
+
+/// Otherwise a driver could let its host copy without end, with requests whose last byte is nowhere, and resets.
+#[test]
+fn work_before_a_fault_takes_agreed_time() {
+    let mut driver = Driver::new(Echo::default());
+    driver.describe(1, 0, DATA, 3 << 20, NEXT, 1);
+    driver.describe(1, 1, DATA, (3 << 20) - 1, NEXT | WRITE, 2);
+    driver.describe(1, 2, 1 << 40, 1, WRITE, 0);
+    driver.offer(1, 0);
+    driver.notify(1);
+    assert!(driver.needs_reset());
+    driver.start(u64::MAX);
+    driver.send(1, &[In(1)]);
+    driver.notify(1);
+    assert_eq!(driver.take(1), None);
+    assert!(driver.pass());
+    assert_eq!(driver.take(1), Some((0, 0)));
+}

@@ -4,6 +4,7 @@
 
 mod corners;
 mod debian;
+mod drivers;
 mod firmware;
 mod programs;
 mod quirks;

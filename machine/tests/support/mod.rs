@@ -222,8 +222,8 @@ pub fn debian() -> Option<PathBuf> {
     built("debian/build", &["--kernel"])?.parent().map(Path::to_owned)
 }
 
-/// This test program on the oldest x86-64 processor there is, without AVX, BMI, AES and SHA; its arguments follow. `None` on another
-/// architecture, or as for [`program`].
+/// This test program on the oldest x86-64 processor there is, without LAHF, AVX, BMI, AES and SHA; its arguments follow. `None` on
+/// another architecture, or as for [`program`].
 pub fn another_host() -> Option<Command> {
     if !cfg!(target_arch = "x86_64") {
         return None;
@@ -234,7 +234,9 @@ pub fn another_host() -> Option<Command> {
         return None;
     }
     let mut command = Command::new(emulator);
-    command.args(["-cpu", "qemu64"]).arg(std::env::current_exe().unwrap());
+    command
+        .args(["-cpu", "qemu64,-lahf-lm"])
+        .arg(std::env::current_exe().unwrap());
     Some(command)
 }
 

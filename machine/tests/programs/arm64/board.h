@@ -81,3 +81,10 @@ static u64 xorshift(void)
     state ^= state << 17;
     return state;
 }
+
+// A hash of one more value.
+static u64 mix(u64 hash, u64 value)
+{
+    hash = (hash ^ value) * 0x9e3779b97f4a7c15ul;
+    return hash ^ hash >> 29;
+}

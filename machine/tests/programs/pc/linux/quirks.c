@@ -21,6 +21,7 @@
 #include <unistd.h>
 
 #include "vectors.h"
+#include "integers.h"
 
 enum { PAGE = 4096 };
 
@@ -222,6 +223,7 @@ int main(int argc, char **argv)
     old_floats();
     vector_floats();
     vector_integers(pages(PAGE, PROT_READ | PROT_WRITE | PROT_EXEC));
+    integers(pages(PAGE, PROT_READ | PROT_WRITE | PROT_EXEC), pages(2 * PAGE, PROT_READ | PROT_WRITE) + PAGE);
     puts("quirks done");
     return 0;
 }

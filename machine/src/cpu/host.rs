@@ -10,11 +10,11 @@ pub fn host_processor() -> Vec<&'static str> {
 }
 
 #[cfg(target_arch = "x86_64")]
-fn extensions() -> [(&'static str, bool); 8] {
+fn extensions() -> [(&'static str, bool); 9] {
     macro_rules! known {
         ($($name:tt)*) => { [$(($name, std::arch::is_x86_feature_detected!($name))),*] };
     }
-    known!("aes" "avx" "avx2" "bmi1" "bmi2" "movbe" "pclmulqdq" "sha")
+    known!("aes" "avx" "avx2" "bmi1" "bmi2" "fma" "movbe" "pclmulqdq" "sha")
 }
 
 #[cfg(not(target_arch = "x86_64"))]

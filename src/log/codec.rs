@@ -3,7 +3,7 @@
 //! ```text
 //!  offset  bytes
 //!       0      4  magic "QLOG"
-//!       4      2  version, 6
+//!       4      2  version, 7
 //!       6      2  flags: bit 0 genesis; the others are 0
 //!       8      4  length of the payload
 //!      12      4  CRC-32 (IEEE) over the row's index, term and id, then offsets 0..12 and all from 16 on
@@ -333,6 +333,21 @@ impl Entry {
             return misfit(format!("{} instructions", self.grant.ticks));
         }
         Ok(())
+    }
+
+    /// Where the bytes of each frame are in the encoded entry, ascending.
+    pub fn frame_places(&self) -> impl Iterator<Item = (InputId, std::ops::Range<usize>)> {
+        fn bytes_of(value: &impl Serialize) -> usize {
+            postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default()).expect("it only counts")
+        }
+        let mut end = HEADER_BYTES + bytes_of(&self.inputs.len());
+        self.inputs.iter().filter_map(move |input| {
+            end += bytes_of(input);
+            match &input.payload {
+                Payload::Frame { bytes, .. } => Some((input.id, end - bytes.len()..end)), // they are its last field
+                _ => None,
+            }
+        })
     }
 
     fn payload(&self) -> Vec<u8> {

@@ -403,4 +403,6 @@ pub enum PeerMessage {
         #[serde(with = "crate::log::octets")]
         message: Vec<u8>,
     },
+    /// From the sequencer: a doorbell without the receiver's own frames.
+    Abridged(super::Abridged),
 }

@@ -22,6 +22,7 @@
 mod clock;
 mod contract;
 mod distance;
+mod doorbell;
 mod fair;
 mod follower;
 pub mod grants;
@@ -47,6 +48,7 @@ pub mod test;
 mod votes;
 
 pub use contract::*;
+pub use doorbell::Abridged;
 pub use fair::flow_of;
 pub use follower::{FollowError, Start};
 pub use membership::{PeerStatus, PeerView};
@@ -58,6 +60,7 @@ use std::time::Duration;
 use crate::log::{Entry, Index, InputId, LogError, NodeId, Payload, Row, Term};
 
 use crate::replica::roll::{Roll, Turn};
+use doorbell::doorbell;
 use follower::Follower;
 use holder::Holder;
 use membership::Peers;
@@ -571,15 +574,6 @@ impl Replica {
 /// A duration in nanoseconds; half a millennium is enough.
 fn ns(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX / 4)
-}
-
-fn doorbell(row: &Row) -> PeerMessage {
-    PeerMessage::Committed {
-        index: row.index,
-        term: row.term,
-        id: row.id,
-        entry: row.entry.clone(),
-    }
 }
 
 fn acknowledged(id: InputId, index: Index) -> Action {

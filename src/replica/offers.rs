@@ -273,6 +273,16 @@ impl Offers {
         Some(self.numbered.range(first..self.offered).cloned().collect())
     }
 
+    /// The bytes of this frame, while it is numbered and not committed.
+    #[must_use]
+    pub fn frame(&self, id: InputId) -> Option<&[u8]> {
+        let place = self.numbered.binary_search_by_key(&id, |input| input.id).ok()?;
+        match &self.numbered[place].payload {
+            Payload::Frame { bytes, .. } => Some(bytes),
+            _ => None,
+        }
+    }
+
     /// The oldest input on offer.
     #[must_use]
     pub fn oldest(&self) -> Option<InputId> {

@@ -2,10 +2,6 @@
 
 use super::*;
 
-/// A node that lies could speak of a new term all the time. Each such word costs the time of a question to the store, so it
-/// counts only this often.
-const DOUBT_EVERY_NS: u64 = 100_000_000;
-
 /// A sequencer whose question the store answered so recently need not believe that it was replaced: the next answer says so, and it
 /// appends several times in this time.
 const CONFIRMED_NS: u64 = 250_000_000;
@@ -53,17 +49,9 @@ impl Replica {
             PeerMessage::Overdue(offer) => self.overdue(node, offer, actions),
             relay @ PeerMessage::Relay { .. } => self.relayed(node, relay, actions),
             PeerMessage::Committed { index, term, id, entry } => {
-                self.note_sequencer(term, node);
-                if term > self.follower.end().term && now.since(self.doubted_at) >= DOUBT_EVERY_NS {
-                    self.doubted_at = now;
-                    self.follower.doubt();
-                }
-                let row = Row { index, term, id, entry };
-                // What does not fit is not believed; the store is asked, and it decides.
-                if let Ok(taken) = self.follower.take_in_told(row) {
-                    self.acknowledge(&taken, actions);
-                }
+                self.rung(node, Row { index, term, id, entry }, actions)
             }
+            PeerMessage::Abridged(abridged) => self.rung_abridged(node, &abridged, actions),
             PeerMessage::Status {
                 applied,
                 readiness,

@@ -15,7 +15,7 @@ use crate::log::{Appended, Entry, Grant, Index, Lease, LogError, Term};
 use super::pace::{Backlog, Share};
 use super::requests::{HOLE_PAUSE_NS, Kind};
 use super::sequencer::{Pending, Sequencer};
-use super::{Action, Activity, Cause, LogReply, LogRequest, Mono, Readiness, Replica, Settings, doorbell, grants, ns};
+use super::{Action, Activity, Cause, LogReply, LogRequest, Mono, Readiness, Replica, Settings, grants, ns};
 
 /// Pause before a question about the lease is repeated that the store could not answer, in nanoseconds.
 const LEASE_PAUSE_NS: u64 = 20_000_000;
@@ -527,17 +527,16 @@ impl Replica {
         if !pending.in_doubt {
             self.latency.note(now.mono.since(asked_at));
         }
-        let bell = doorbell(&pending.row);
         self.stored.has(pending.entry.index);
         match self.follower.take_in_own(&pending.entry, pending.row.entry.len()) {
             Ok(true) => {
                 self.confirm(pending.entry.index, asked_at);
-                self.acknowledge(&[pending.entry], actions);
+                self.acknowledge(std::slice::from_ref(&pending.entry), actions);
             }
             Ok(false) => {}
             Err(error) => return self.misfit(format_args!("own append: {error}"), actions),
         }
-        self.send_all(&bell, actions);
+        self.ring(&pending.entry, &pending.row, actions);
     }
 
     /// A name no other append has: of this node, this start of it, and this attempt.

@@ -4,6 +4,8 @@
 #[cfg(test)]
 mod conversations;
 #[cfg(test)]
+mod doorbells;
+#[cfg(test)]
 mod lies;
 mod node;
 #[cfg(test)]

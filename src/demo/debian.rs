@@ -274,7 +274,7 @@ impl Debian {
     /// # Errors
     /// It does not boot, or cannot be saved.
     pub fn booted(&self, progress: &mut dyn FnMut(usize, &str)) -> Result<PathBuf, DebianError> {
-        let cluster = self.solo_cluster()?;
+        let cluster = self.solo_cluster("")?;
         let files = GuestFiles::open(&cluster)?;
         let file = self
             .folder
@@ -294,12 +294,12 @@ impl Debian {
         Ok(file)
     }
 
-    /// The machine by itself, on this host only, with all its services. It is booted now.
+    /// The machine by itself, on this host only, with all its services and `second_disk` as `/dev/vdb`. It is booted now.
     ///
     /// # Errors
     /// It does not boot.
-    pub fn solo(&self) -> Result<Solo, DebianError> {
-        let cluster = self.solo_cluster()?;
+    pub fn solo(&self, second_disk: &Path) -> Result<Solo, DebianError> {
+        let cluster = self.solo_cluster(&format!("[[guest.disk]]\nimage = {second_disk:?}\n"))?;
         let files = GuestFiles::open(&cluster)?;
         self.boot(&cluster, &files, &mut |_, _| {})
     }
@@ -340,14 +340,15 @@ impl Debian {
     }
 
     /// Settings of a cluster of one, for the boot.
-    fn solo_cluster(&self) -> Result<Cluster, DebianError> {
+    fn solo_cluster(&self, more_disks: &str) -> Result<Cluster, DebianError> {
         let file = tempfile::Builder::new().suffix(".toml").tempfile();
         let failed = |error| DebianError::Io {
             file: std::env::temp_dir(),
             error,
         };
         let mut file = file.map_err(failed)?;
-        let text = Spec::settings_of_one(&self.settings(Boot::Services, None), &Debian::network_settings());
+        let guest = self.settings(Boot::Services, None) + more_disks;
+        let text = Spec::settings_of_one(&guest, &Debian::network_settings());
         std::io::Write::write_all(&mut file, text.as_bytes()).map_err(failed)?;
         Ok(Cluster::load(file.path())?)
     }

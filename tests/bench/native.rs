@@ -1,16 +1,18 @@
 //! What the guest's work costs beside the same work on this host: processor seconds of ordinary programs, of the same Debian
 //! on both sides, started by the same command line.
 
+use std::path::Path;
 use std::process::Command;
 
 use quorate::guest::solo::Solo;
 
 use crate::lab::debian;
+use crate::lab::guests::built_with;
 use crate::noise::process_times;
 use crate::{Bound, Figures};
 
 /// Each of them long enough for a clock that ticks a hundred times a second.
-const WORKS: [(&str, &str); 14] = [
+const WORKS: [(&str, &str); 16] = [
     ("loop", "i=0; while [ $i -lt 80000 ]; do i=$((i+1)); done"),
     ("forks", "i=0; while [ $i -lt 600 ]; do (:); i=$((i+1)); done"),
     ("starts", "i=0; while [ $i -lt 300 ]; do /bin/true; i=$((i+1)); done"),
@@ -40,18 +42,35 @@ const WORKS: [(&str, &str); 14] = [
     ),
     ("floating_point", "awk 'BEGIN{for(i=0;i<2000000;i++)s+=i*0.37;print s}'"),
     ("sort", "seq 1 150000 | LC_ALL=C sort -k1.3 -k1.2"),
+    (
+        "compile",
+        "for i in 1 2 3; do LD_LIBRARY_PATH=. ./cc1 -quiet -O2 program.i -o /dev/null || exit; done",
+    ),
+    (
+        "searches",
+        "LD_LIBRARY_PATH=. ./slapd -d 0 -f slapd.conf -h ldapi://socket & until [ -S socket ]; do sleep 0.05; done; sleep 0.2; \
+         for i in 1 2 3; do seq 1000; done | ldapsearch -x -H ldapi://socket -b dc=example,dc=org -f - employeeNumber=%s; \
+         found=$?; kill $!; wait; [ $found = 0 ]",
+    ),
 ];
+/// Once, in the folder where `tests/guests/debian/workbench` is unpacked.
+const PREPARE: &str = "LD_LIBRARY_PATH=. ./slapd -T add -q -f slapd.conf -l people.ldif";
 /// The middle of so many rounds.
 const ROUNDS: usize = 3;
 /// Ten minutes of the guest's time.
 const STEPS_MAX: usize = 60_000;
 
 pub fn measure(figures: &mut Figures) {
-    let mut guest = Shell::log_in(debian().solo().expect("the guest boots"));
+    let workbench = |architecture| built_with("tests/guests/debian/workbench", &[architecture]);
+    let mut guest = Shell::log_in(debian().solo(&workbench("arm64")).expect("the guest boots"));
+    guest.run(&format!("tar -xf /dev/vdb && {PREPARE} && sync"));
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let archive = workbench(if cfg!(target_arch = "x86_64") { "amd64" } else { "arm64" });
+    native(folder.path(), &format!("tar -xf {archive:?} && {PREPARE}"));
     let mut logarithms = 0.0;
     for (name, command) in WORKS {
         let there = median(|| guest.run(command));
-        let here = median(|| native(command));
+        let here = median(|| native(folder.path(), command));
         println!("  {name}: {there:.2} s in the guest, {here:.3} s on this host");
         logarithms += (there / here).ln();
         let note = Bound::Note("processor seconds, the guest's over this host's");
@@ -68,10 +87,11 @@ fn median(mut measure: impl FnMut() -> f64) -> f64 {
 }
 
 /// Processor seconds of `command` and all it starts.
-fn native(command: &str) -> f64 {
+fn native(folder: &Path, command: &str) -> f64 {
     let timed = format!("TIMEFORMAT='%3U %3S'; time {{ {command}; }} >/dev/null 2>&1");
     let output = Command::new("bash")
         .args(["-c", &timed])
+        .current_dir(folder)
         .output()
         .expect("there is bash");
     let text = String::from_utf8_lossy(&output.stderr);

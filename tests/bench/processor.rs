@@ -38,7 +38,7 @@ pub fn measure(figures: &mut Figures) {
     let mut ahead = 0;
     for (index, work) in WORKS.iter().enumerate() {
         let ratio = ours[index] / qemu[index];
-        figures.add(&format!("qemu_ratio_{work}"), ratio, Bound::AtMost(1.6));
+        figures.add(&format!("qemu_ratio_{work}"), ratio, Bound::AtMost(0.9));
     }
     for (index, work) in WORKS.iter().enumerate() {
         let ratio = ours[index] / icount[index];

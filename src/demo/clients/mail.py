@@ -37,8 +37,7 @@ def message(number, size):
     return identity, "".join(lines).encode("ascii")
 
 
-def send(client, number, size):
-    identity, body = message(number, size)
+def send(client, body):
     for code, reply in (client.mail(SENDER, ["SIZE=%d" % len(body)]), client.rcpt(RECIPIENT)):
         if code // 100 != 2:
             raise smtplib.SMTPResponseException(code, reply)
@@ -49,8 +48,7 @@ def send(client, number, size):
         client.sock.sendall(body[start : start + CHUNK_BYTES])
         time.sleep(CHUNK_PAUSE_S)
     client.sock.sendall(b".\r\n")
-    code, reply = client.getreply()
-    return code, reply, identity, body
+    return client.getreply()
 
 
 def main():
@@ -61,9 +59,9 @@ def main():
         threading.Thread(target=watch, args=[client.sock], daemon=True).start()
         say("connected", local="%s:%d" % client.sock.getsockname()[:2])
         while not stop.is_set():
-            size = SIZES[asked % len(SIZES)]
+            identity, body = message(asked, SIZES[asked % len(SIZES)])
             start = time.monotonic()
-            code, reply, identity, body = send(client, asked, size)
+            code, reply = send(client, body)
             asked += 1
             ms = round((time.monotonic() - start) * 1000, 3)
             if code // 100 == 2:

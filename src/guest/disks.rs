@@ -20,6 +20,9 @@ use crate::config::{self, ConfigError};
 
 /// What to do about an image that contradicts itself.
 const DAMAGED: &str = "get the image again: it is damaged or incomplete";
+/// What to do about one that is not read here.
+const CONVERT: &str = "only if you trust it, convert it with `qemu-img convert -O qcow2 IMAGE NEW`: \
+                       that copies into NEW any file of this host that the image names";
 
 const PIECE: u64 = PIECE_BYTES as u64;
 
@@ -172,7 +175,7 @@ pub fn file(path: &Path) -> Result<OnDisk, ConfigError> {
 pub fn unreadable_image(path: &Path, error: &ImageError) -> ConfigError {
     let fix = match error {
         ImageError::Io(_) | ImageError::Damaged(_) => DAMAGED,
-        ImageError::Unsupported(_) => "convert it with `qemu-img convert -O qcow2 IMAGE NEW`",
+        ImageError::Unsupported(_) => CONVERT,
         ImageError::Based { .. } => "name that image as backing, if you trust this one",
         ImageError::NotBased => "remove the last image from backing",
     };
@@ -254,5 +257,8 @@ mod tests {
         std::fs::write(&top, based_on("/etc/shadow")).unwrap();
         let refused = open(&disk(&top, &[]), folder.path()).expect_err("nobody named /etc/shadow");
         assert!(refused.to_string().contains("/etc/shadow") && refused.fix().contains("if you trust"));
+        std::fs::write(&top, "# Disk DescriptorFile\nRW 1 FLAT \"/etc/shadow\" 0\n").unwrap();
+        let refused = open(&disk(&top, &[]), folder.path()).expect_err("it is in several files");
+        assert!(refused.fix().contains("only if you trust"));
     }
 }

@@ -11,7 +11,10 @@ use std::borrow::Cow;
 /// Files that are not a flash image, although they hold a firmware: how they begin, and what to tell.
 const LOOKALIKES: [(&[u8], &str); 3] = [
     (b"\x7fELF", "it is an ELF file: take the raw image (objcopy -O binary)"),
-    (b"QFI\xfb", "it is a qcow2 image: convert it (qemu-img convert -O raw)"),
+    (
+        b"QFI\xfb",
+        "it is a qcow2 image: only if you trust it, convert it (qemu-img convert -O raw)",
+    ),
     (b"MZ", "it is a program for UEFI, not UEFI itself: put it on a disk"),
 ];
 

@@ -37,6 +37,11 @@ pub trait Contents: Send + Sync {
         Ok(false)
     }
 
+    /// How many bytes went into unpacking and came out of it so far: a short read may cost a long piece.
+    fn unpacked_bytes(&self) -> u64 {
+        0
+    }
+
     /// How much of it can be other than zero, read in pieces of `piece_bytes`. A small file may say that it holds a huge disk.
     fn data_bytes_max(&self, piece_bytes: u64) -> u64 {
         let _ = piece_bytes;

@@ -49,6 +49,8 @@ const EFI_LOADERS: [(ShortName, Loader); 2] = [(*b"BOOTAA64EFI", Loader::EfiArm6
 
 /// A disk with many partitions takes some thousand.
 const READS_MAX: u32 = 50_000;
+/// More than a hundred of the longest compressed pieces; a partition takes a few.
+const UNPACKED_BYTES_MAX: u64 = 512 << 20;
 
 /// A file system: its name, where something proves it, where its label is, and how long that is at most.
 type Signature = (&'static str, u64, &'static [u8], u64, usize);
@@ -73,6 +75,7 @@ pub fn inspect(disk: &dyn Contents) -> io::Result<Inspection> {
     let disk = &Patience {
         disk,
         reads_left: AtomicU32::new(READS_MAX),
+        unpacked_bytes_max: disk.unpacked_bytes() + UNPACKED_BYTES_MAX,
     };
     let (table, mut partitions) = partitions::read(disk)?;
     if table.is_none() || table == Some(Table::Cd) {
@@ -140,10 +143,11 @@ fn signature(of: &dyn Contents) -> io::Result<(Option<&'static str>, String)> {
     Ok((None, String::new()))
 }
 
-/// A disk that is read only so often.
+/// A disk that is read only so often, and of which only so much is unpacked.
 struct Patience<'a> {
     disk: &'a dyn Contents,
     reads_left: AtomicU32,
+    unpacked_bytes_max: u64,
 }
 
 impl Contents for Patience<'_> {
@@ -153,7 +157,9 @@ impl Contents for Patience<'_> {
 
     fn read(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         let one_less = |left: u32| left.checked_sub(1);
-        if self.reads_left.fetch_update(Relaxed, Relaxed, one_less).is_err() {
+        if self.reads_left.fetch_update(Relaxed, Relaxed, one_less).is_err()
+            || self.disk.unpacked_bytes() > self.unpacked_bytes_max
+        {
             let what = "damaged: its partitions and folders have no end";
             return Err(io::Error::new(io::ErrorKind::InvalidData, what));
         }

@@ -138,6 +138,52 @@ fn looking_into_a_disk_ends() {
     );
 }
 
+/// qcow2 with clusters of `1 << bits` bytes, of which the first ones are compressed to `pieces`.
+fn packed(bits: u32, pieces: &[Vec<u8>]) -> Vec<u8> {
+    let cluster = 1_usize << bits;
+    let mut image = qcow2(3)[..CLUSTER].to_vec();
+    image.resize(3 * cluster, 0);
+    image[20..24].copy_from_slice(&bits.to_be_bytes());
+    for (at, number) in [(24, cluster * cluster / 8), (40, cluster), (cluster, 2 * cluster)] {
+        image[at..][..8].copy_from_slice(&(number as u64).to_be_bytes());
+    }
+    for (number, piece) in pieces.iter().enumerate() {
+        let (at, length) = (image.len() as u64, piece.len() as u64);
+        let entry = 1 << 62 | ((at % 512 + length - 1) / 512) << (70 - bits) | at;
+        image[2 * cluster + 8 * number..][..8].copy_from_slice(&entry.to_be_bytes());
+        image.extend(piece);
+    }
+    image
+}
+
+fn deflated(bytes: &[u8]) -> Vec<u8> {
+    miniz_oxide::deflate::compress_to_vec(bytes, 6)
+}
+
+#[test]
+fn a_piece_cannot_be_padded_with_empty_blocks() {
+    let four_empty_blocks = [2, 8, 32, 128, 0];
+    for (times, is_read) in [(1, true), (1000, false)] {
+        let piece = [four_empty_blocks.repeat(times), deflated(&vec![5; 1 << 16])].concat();
+        let disk = open(vec![Box::new(packed(16, &[piece]))]).unwrap();
+        assert_eq!(disk.read(0, &mut [0]).is_ok(), is_read);
+    }
+}
+
+#[test]
+fn looking_into_a_disk_unpacks_only_so_much() {
+    // FAT32 whose root follows itself: the table is in one piece, the deleted files are in another.
+    let mut first = vec![0; 2 << 20];
+    first[11..17].copy_from_slice(&[0, 2, 1, 1, 0, 1]);
+    for (at, number) in [(32, 200_000), (36, 4095), (44, 2), (510, 0xaa55), (520, 2)] {
+        first[at..at + 4].copy_from_slice(&u32::to_le_bytes(number));
+    }
+    let image = packed(21, &[deflated(&first), deflated(&vec![0xe5; 2 << 20])]);
+    let disk = open(vec![Box::new(image)]).unwrap();
+    assert!(inspect(&*disk).is_err_and(|error| error.to_string().contains("no end")));
+    assert!((1..1 << 30).contains(&disk.unpacked_bytes()));
+}
+
 /// VDI with 3 blocks of a sector each, and VMDK with a grain of a sector.
 fn others() -> [Vec<u8>; 2] {
     let mut vdi = vec![0; 2048];

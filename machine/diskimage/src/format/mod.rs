@@ -9,7 +9,12 @@ mod vdi;
 mod vmdk;
 
 use std::io::{self, Read};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
+
+use miniz_oxide::inflate::TINFLStatus;
+use miniz_oxide::inflate::core::{DecompressorOxide, decompress, inflate_flags};
 
 use crate::Contents;
 use crate::contents::array;
@@ -20,6 +25,10 @@ const SCATTERED_BYTES: u64 = 16 << 10;
 const PACKED_RATIO_MAX: u64 = 4096;
 /// The longest piece of a format that compresses: those of qcow2.
 const PACKED_PIECE_BYTES_MAX: u64 = 2 << 20;
+/// A block of deflate takes time even if it is empty. A piece may have one for so many of its bytes; zlib's hold 16 KiB or more.
+const DEFLATE_BLOCK_BYTES: usize = 1024;
+/// And so many more, for writers that flush.
+const DEFLATE_BLOCKS_SPARE: usize = 16;
 
 /// How a disk is kept in a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -178,6 +187,7 @@ struct Pieces<T> {
     below: Option<Box<dyn Contents>>,
     /// The piece that was unpacked last, and where it is in the file: who reads on does not unpack it again.
     unpacked: Mutex<Option<Unpacked>>,
+    unpacked_bytes: AtomicU64,
 }
 
 impl<T: Table> Pieces<T> {
@@ -187,6 +197,7 @@ impl<T: Table> Pieces<T> {
             file,
             below,
             unpacked: Mutex::default(),
+            unpacked_bytes: AtomicU64::new(0),
         }
     }
 
@@ -233,6 +244,7 @@ impl<T: Table> Pieces<T> {
         let mut packed = vec![0; length as usize];
         self.file.read(offset, &mut packed)?;
         let mut bytes = vec![0; piece_bytes as usize];
+        self.unpacked_bytes.fetch_add(length + piece_bytes, Relaxed);
         unpack(packing, &packed, &mut bytes)?;
         let bytes: Arc<[u8]> = bytes.into();
         *last() = Some((place, Arc::clone(&bytes)));
@@ -314,6 +326,10 @@ impl<T: Table> Contents for Pieces<T> {
         Ok(false)
     }
 
+    fn unpacked_bytes(&self) -> u64 {
+        self.unpacked_bytes.load(Relaxed) + self.below.as_ref().map_or(0, |below| below.unpacked_bytes())
+    }
+
     /// No two pieces have the same place in an honest file.
     fn data_bytes_max(&self, piece_bytes: u64) -> u64 {
         let own = self.table.piece_bytes();
@@ -336,12 +352,23 @@ fn unpack(packing: Packing, packed: &[u8], bytes: &mut [u8]) -> io::Result<()> {
         Packing::Deflate => false,
         Packing::Zlib => true,
     };
-    let input = std::iter::once(packed);
-    match miniz_oxide::inflate::decompress_slice_iter_to_slice(bytes, input, is_zlib, false) {
-        // The last grain of a VMDK ends with the disk.
-        Ok(length) if length == bytes.len() || is_zlib => Ok(()),
-        _ => Err(damaged("a piece does not unpack")),
+    let mut flags =
+        inflate_flags::TINFL_FLAG_USING_NON_WRAPPING_OUTPUT_BUF | inflate_flags::TINFL_FLAG_STOP_ON_BLOCK_BOUNDARY;
+    if is_zlib {
+        flags |= inflate_flags::TINFL_FLAG_PARSE_ZLIB_HEADER;
     }
+    let (mut state, mut rest, mut length) = (DecompressorOxide::new(), packed, 0);
+    for _ in 0..bytes.len() / DEFLATE_BLOCK_BYTES + DEFLATE_BLOCKS_SPARE {
+        let (status, read, written) = decompress(&mut state, rest, bytes, length, flags);
+        (rest, length) = (&rest[read..], length + written);
+        match status {
+            TINFLStatus::BlockBoundary => {}
+            // The last grain of a VMDK ends with the disk.
+            TINFLStatus::Done if length == bytes.len() || is_zlib => return Ok(()),
+            _ => return Err(damaged("a piece does not unpack")),
+        }
+    }
+    Err(damaged("a compressed piece has too many blocks"))
 }
 
 /// A damage that only a read finds.

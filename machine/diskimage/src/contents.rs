@@ -42,10 +42,12 @@ pub trait Contents: Send + Sync {
         0
     }
 
-    /// How much of it can be other than zero, read in pieces of `piece_bytes`. A small file may say that it holds a huge disk.
-    fn data_bytes_max(&self, piece_bytes: u64) -> u64 {
-        let _ = piece_bytes;
-        self.bytes()
+    /// Goes through an image's tables, without reading its data. A small file may say that it holds a huge disk.
+    ///
+    /// # Errors
+    /// They name more than the file has, or a host's disk fails.
+    fn check(&self) -> io::Result<()> {
+        Ok(())
     }
 }
 

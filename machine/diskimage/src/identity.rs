@@ -29,21 +29,15 @@ pub fn hash(
     with_blake3: bool,
     mut keep: impl FnMut(u64, &[u8]) -> io::Result<()>,
 ) -> io::Result<Hashes> {
+    disk.check()?;
     let (mut identity, mut all) = (blake3::Hasher::new(), with_blake3.then(blake3::Hasher::new));
     identity.update(TAG).update(&disk.bytes().to_le_bytes());
     let (mut offset, mut buffer) = (0, vec![0; PIECE_BYTES]);
-    let mut data_left = disk.data_bytes_max(PIECE_BYTES as u64);
     while offset < disk.bytes() {
         let length = (disk.bytes() - offset).min(PIECE_BYTES as u64);
         let zeroes = zeroes(disk, offset, length)?;
         let mut piece = &ZEROES[..length as usize];
         if zeroes < length {
-            data_left = data_left.checked_sub(length).ok_or_else(|| {
-                io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    "damaged: it says that it holds more than its length allows",
-                )
-            })?;
             disk.read(offset, &mut buffer[..length as usize])?;
             piece = &buffer[..length as usize];
             if piece != &ZEROES[..piece.len()] {

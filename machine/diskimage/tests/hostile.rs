@@ -184,6 +184,19 @@ fn looking_into_a_disk_unpacks_only_so_much() {
     assert!((1..1 << 30).contains(&disk.unpacked_bytes()));
 }
 
+#[test]
+fn one_cluster_cannot_stand_for_many() {
+    let mut noise = vec![0; 1 << 14];
+    blake3::Hasher::new().finalize_xof().fill(&mut noise[..2000]);
+    for (mut image, cluster) in [(qcow2(3), CLUSTER), (packed(14, &[deflated(&noise)]), 1 << 14)] {
+        let table = image[2 * cluster..][..8].repeat(cluster / 8);
+        image[2 * cluster..][..cluster].copy_from_slice(&table);
+        let disk = open(vec![Box::new(image)]).unwrap();
+        let refused = hash(&*disk, false, |_, _| panic!("nothing is kept of it")).unwrap_err();
+        assert!(refused.to_string().contains("than its length allows"), "{refused}");
+    }
+}
+
 /// VDI with 3 blocks of a sector each, and VMDK with a grain of a sector.
 fn others() -> [Vec<u8>; 2] {
     let mut vdi = vec![0; 2048];

@@ -19,6 +19,7 @@ use miniz_oxide::inflate::core::{DecompressorOxide, decompress, inflate_flags};
 use crate::Contents;
 use crate::contents::array;
 
+const SECTOR_BYTES: u64 = 512;
 /// Shorter pieces cost more for their look-ups than for their bytes.
 const SCATTERED_BYTES: u64 = 16 << 10;
 /// A piece of one byte, repeated, takes so much less: that is more than any image saves.
@@ -170,9 +171,6 @@ trait Table: Send + Sync {
     /// Length of a piece: at least a sector.
     fn piece_bytes(&self) -> u64;
 
-    /// Whether pieces may be compressed.
-    fn is_packed(&self) -> bool;
-
     /// Where piece `number` is, and how many pieces from there on are so, if that is known and the place is none in the file; else 1.
     fn place(&self, file: &dyn Contents, number: u64) -> io::Result<(Place, u64)>;
 }
@@ -199,6 +197,12 @@ impl<T: Table> Pieces<T> {
             unpacked: Mutex::default(),
             unpacked_bytes: AtomicU64::new(0),
         }
+    }
+
+    /// Length of piece `number`: the last one ends with the disk.
+    fn bytes_of(&self, number: u64) -> u64 {
+        let piece_bytes = self.table.piece_bytes();
+        piece_bytes.min(self.bytes() - number * piece_bytes)
     }
 
     /// The image below ends where it ends; after that, there are zeroes.
@@ -331,17 +335,24 @@ impl<T: Table> Contents for Pieces<T> {
     }
 
     /// No two pieces have the same place in an honest file.
-    fn data_bytes_max(&self, piece_bytes: u64) -> u64 {
-        let own = self.table.piece_bytes();
-        let ratio = if self.table.is_packed() { PACKED_RATIO_MAX } else { 1 };
-        // A short piece of ours makes a long one of the reader's.
-        let here = self
-            .file
-            .bytes()
-            .saturating_mul(ratio)
-            .saturating_mul((piece_bytes / own).max(1));
-        let below = self.below.as_ref().map_or(0, |below| below.data_bytes_max(piece_bytes));
-        here.saturating_add(own + piece_bytes).saturating_add(below)
+    fn check(&self) -> io::Result<()> {
+        let piece_bytes = self.table.piece_bytes();
+        // Twice, because writers round lengths up.
+        let (mut number, mut left) = (0, self.file.bytes().saturating_mul(2));
+        while number < self.bytes().div_ceil(piece_bytes) {
+            let (place, count) = self.table.place(&*self.file, number)?;
+            let stored = match place {
+                Place::Zeroes | Place::Below => 0,
+                Place::At(_) => self.bytes_of(number),
+                // Its last sector may be shared with the next pieces.
+                Place::Packed(_, length, _) => length.saturating_sub(SECTOR_BYTES).max(piece_bytes / PACKED_RATIO_MAX),
+            };
+            left = left
+                .checked_sub(stored)
+                .ok_or_else(|| damaged("it says that it holds more than its length allows"))?;
+            number += count;
+        }
+        self.below.as_ref().map_or(Ok(()), |below| below.check())
     }
 }
 

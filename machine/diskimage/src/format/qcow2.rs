@@ -155,10 +155,6 @@ impl Table for Clusters {
         1 << self.cluster_bits
     }
 
-    fn is_packed(&self) -> bool {
-        true
-    }
-
     fn place(&self, file: &dyn Contents, number: u64) -> io::Result<(Place, u64)> {
         let entries = self.piece_bytes() / 8;
         let (table, entry) = (number / entries, number % entries);

@@ -61,10 +61,6 @@ impl Table for Map {
         self.block_bytes
     }
 
-    fn is_packed(&self) -> bool {
-        false
-    }
-
     fn place(&self, file: &dyn Contents, number: u64) -> io::Result<(Place, u64)> {
         let place = match u32::from_le_bytes(array(file, self.map_at + 4 * number)?) {
             FREE | ZERO => Place::Zeroes,

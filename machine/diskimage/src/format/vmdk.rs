@@ -2,11 +2,10 @@
 
 use std::io;
 
-use super::{ImageError, Packing, Place, Table, damaged, field, header};
+use super::{ImageError, Packing, Place, SECTOR_BYTES, Table, damaged, field, header};
 use crate::Contents;
 use crate::contents::array;
 
-const SECTOR_BYTES: u64 = 512;
 /// Bits of `flags`: grains may be marked as zeroes; grains are compressed, each after a marker.
 const ZERO_GRAINS: u32 = 1 << 2;
 const COMPRESSED: u32 = 1 << 16;
@@ -96,10 +95,6 @@ impl Table for Grains {
 
     fn piece_bytes(&self) -> u64 {
         self.grain_bytes
-    }
-
-    fn is_packed(&self) -> bool {
-        self.is_compressed
     }
 
     fn place(&self, file: &dyn Contents, number: u64) -> io::Result<(Place, u64)> {

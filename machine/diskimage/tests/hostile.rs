@@ -197,6 +197,19 @@ fn one_cluster_cannot_stand_for_many() {
     }
 }
 
+#[test]
+fn one_table_cannot_stand_for_many() {
+    let (mut qcow2, [_, mut vmdk]) = (qcow2(3), others());
+    qcow2[24..32].copy_from_slice(&(64 * BYTES).to_be_bytes());
+    qcow2[36..40].copy_from_slice(&64_u32.to_be_bytes());
+    qcow2[512..1024].copy_from_slice(&1024_u64.to_be_bytes().repeat(64));
+    vmdk[12..16].copy_from_slice(&(128 * 512_u32).to_le_bytes());
+    vmdk[512..1024].copy_from_slice(&2_u32.to_le_bytes().repeat(128));
+    for image in [vmdk, qcow2] {
+        assert!(open(vec![Box::new(image)]).is_err_and(|error| error.to_string().contains("more tables")));
+    }
+}
+
 /// VDI with 3 blocks of a sector each, and VMDK with a grain of a sector.
 fn others() -> [Vec<u8>; 2] {
     let mut vdi = vec![0; 2048];

@@ -382,6 +382,15 @@ fn unpack(packing: Packing, packed: &[u8], bytes: &mut [u8]) -> io::Result<()> {
     Err(damaged("a compressed piece has too many blocks"))
 }
 
+/// No two tables have the same place in an honest file, so its length limits how many look-ups a disk takes. `tables`: 0 is none.
+fn check_room(file: &dyn Contents, tables: &[u64], table_bytes: u64) -> Result<(), ImageError> {
+    let used = tables.iter().filter(|at| **at != 0).count() as u64;
+    if used * table_bytes > file.bytes() {
+        return Err(ImageError::Damaged("it has more tables than its length allows"));
+    }
+    Ok(())
+}
+
 /// A damage that only a read finds.
 fn damaged(what: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("damaged: {what}"))

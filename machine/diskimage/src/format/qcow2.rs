@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::{Format, ImageError, Packing, Place, Table, damaged, field, header};
+use super::{Format, ImageError, Packing, Place, Table, check_room, damaged, field, header};
 use crate::Contents;
 use crate::contents::array;
 
@@ -83,6 +83,7 @@ impl Clusters {
             l1: l1.collect(),
             packing,
         };
+        check_room(file, &clusters.l1, clusters.piece_bytes())?;
         let (name_at, name_bytes) = (field!(old, 8, u64, from_be_bytes), field!(old, 16, u32, from_be_bytes));
         let base = match name_at {
             0 => None,

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::{ImageError, Packing, Place, SECTOR_BYTES, Table, damaged, field, header};
+use super::{ImageError, Packing, Place, SECTOR_BYTES, Table, check_room, damaged, field, header};
 use crate::Contents;
 use crate::contents::array;
 
@@ -17,6 +17,8 @@ const GRAIN_SECTORS_MAX: u64 = 4096;
 const ENTRIES_MAX: u32 = 512;
 /// More than any disk here needs.
 const DISK_SECTORS_MAX: u64 = 1 << 40;
+/// Enough for 128 TiB in the usual grains.
+const TABLES_MAX: u64 = 4 << 20;
 
 /// The tables.
 pub(super) struct Grains {
@@ -24,7 +26,8 @@ pub(super) struct Grains {
     grain_bytes: u64,
     /// In a table.
     entries: u64,
-    directory_at: u64,
+    /// Sectors of the tables.
+    directory: Vec<u64>,
     has_zero_grains: bool,
     is_compressed: bool,
 }
@@ -60,15 +63,28 @@ impl Grains {
             return Err(ImageError::Unsupported("a VMDK image in several files"));
         }
         check_complete(file, long(28), long(36))?;
+        let tables = sectors.div_ceil(grain_sectors * u64::from(entries));
+        let directory = directory(file, directory_at * SECTOR_BYTES, tables)?;
+        check_room(file, &directory, 4 * u64::from(entries))?;
         Ok(Grains {
             disk_bytes: sectors * SECTOR_BYTES,
             grain_bytes: grain_sectors * SECTOR_BYTES,
             entries: entries.into(),
-            directory_at: directory_at * SECTOR_BYTES,
+            directory,
             has_zero_grains: flags & ZERO_GRAINS != 0,
             is_compressed: flags & COMPRESSED != 0,
         })
     }
+}
+
+fn directory(file: &dyn Contents, at: u64, tables: u64) -> Result<Vec<u64>, ImageError> {
+    if tables > TABLES_MAX || at + 4 * tables > file.bytes() {
+        return Err(ImageError::Damaged("the disk is longer than its tables"));
+    }
+    let mut bytes = vec![0; 4 * tables as usize];
+    file.read(at, &mut bytes)?;
+    let sector = |entry: &[u8]| u64::from(field!(entry, 0, u32, from_le_bytes));
+    Ok(bytes.chunks_exact(4).map(sector).collect())
 }
 
 /// The description, which is text, says whether there is an image below.
@@ -99,7 +115,10 @@ impl Table for Grains {
 
     fn place(&self, file: &dyn Contents, number: u64) -> io::Result<(Place, u64)> {
         let (table, entry) = (number / self.entries, number % self.entries);
-        let table = u64::from(u32::from_le_bytes(array(file, self.directory_at + 4 * table)?));
+        let table = *self
+            .directory
+            .get(table as usize)
+            .ok_or_else(|| damaged("a table is missing"))?;
         if table == 0 {
             return Ok((Place::Zeroes, self.entries - entry));
         }

@@ -85,11 +85,11 @@ fn impossible_lengths_are_refused_before_anything_is_allocated() {
 
 #[test]
 fn a_small_file_cannot_claim_a_huge_disk() {
-    // A hundred blocks of 64 MiB, all in the same place.
+    // A hundred blocks of 1 KiB, all in the same place.
     let [mut vdi, _] = others();
-    vdi[376..380].copy_from_slice(&(64_u32 << 20).to_le_bytes());
+    vdi[376..380].copy_from_slice(&1024_u32.to_le_bytes());
     vdi[384..388].copy_from_slice(&100_u32.to_le_bytes());
-    vdi[368..376].copy_from_slice(&(6_u64 << 30).to_le_bytes());
+    vdi[368..376].copy_from_slice(&(100_u64 << 10).to_le_bytes());
     let disk = open(vec![Box::new(vdi.clone())]).unwrap();
     let refused = hash(&*disk, false, |_, _| Ok(())).expect_err("more than the file has");
     assert!(refused.to_string().contains("than its length allows"), "{refused}");

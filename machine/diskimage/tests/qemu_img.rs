@@ -178,3 +178,23 @@ fn holes_cost_nothing() {
     let identity = |name| hash(&*disk(folder, &[name]).unwrap(), false, ignore).unwrap();
     assert_eq!(identity("empty.qcow2"), identity("empty.raw")); // and within the patience of a test runner
 }
+
+#[test]
+fn a_file_that_was_cut_off_does_not_read_as_zeroes() {
+    let Some(folder) = folder() else { return };
+    let folder = folder.path();
+    std::fs::write(folder.join("full"), vec![7; 1 << 20]).unwrap();
+    // Only qcow2 may end in a short piece, and only after a whole sector.
+    for (format, missing, is_valid) in [
+        ("vdi", 512, false),
+        ("vmdk", 512, false),
+        ("qcow2", 100, false),
+        ("qcow2", 512, true),
+    ] {
+        tool(folder, &["qemu-img", "convert", "-O", format, "full", "other"]);
+        let mut image = raw(folder.join("other"));
+        image.truncate(image.len() - missing);
+        let disk = open(vec![Box::new(image)]).unwrap();
+        assert_eq!(hash(&*disk, false, ignore).is_ok(), is_valid, "{format} {missing}");
+    }
+}

@@ -165,6 +165,9 @@ enum Packing {
 
 /// A format's table.
 trait Table: Send + Sync {
+    /// Whether writers may leave out sectors of zeroes at the end of the file's last piece.
+    const MAY_END_SHORT: bool = false;
+
     /// Length of the disk.
     fn disk_bytes(&self) -> u64;
 
@@ -199,6 +202,23 @@ impl<T: Table> Pieces<T> {
         }
     }
 
+    /// What the table says of piece `number`, unless the file was cut off there.
+    fn place(&self, number: u64) -> io::Result<(Place, u64)> {
+        let (place, count) = self.table.place(&*self.file, number)?;
+        let end = self.file.bytes();
+        let is_there = match place {
+            Place::Zeroes | Place::Below => true,
+            Place::At(at) if T::MAY_END_SHORT && end.is_multiple_of(SECTOR_BYTES) => at < end,
+            Place::At(at) => at + self.bytes_of(number) <= end,
+            // Only unpacking tells where it ends.
+            Place::Packed(at, ..) => at < end,
+        };
+        if !is_there {
+            return Err(damaged("the file ends too early"));
+        }
+        Ok((place, count))
+    }
+
     /// Length of piece `number`: the last one ends with the disk.
     fn bytes_of(&self, number: u64) -> u64 {
         let piece_bytes = self.table.piece_bytes();
@@ -217,13 +237,9 @@ impl<T: Table> Pieces<T> {
         }
     }
 
-    /// Reads a piece that begins at `at`, from `start` on. Writers leave out the end of the last piece if it is zero; a file that was
-    /// cut off misses more.
+    /// Reads a piece that begins at `at`, from `start` on. What its writer left out is zero.
     fn read_file(&self, at: u64, start: u64, buffer: &mut [u8]) -> io::Result<()> {
         let end = self.file.bytes();
-        if at >= end {
-            return Err(damaged("the file ends too early"));
-        }
         let length = (end - at).saturating_sub(start).min(buffer.len() as u64) as usize;
         let (inside, after) = buffer.split_at_mut(length);
         after.fill(0);
@@ -272,7 +288,7 @@ impl<T: Table> Contents for Pieces<T> {
             let (number, start) = (offset / piece_bytes, offset % piece_bytes);
             let length = (piece_bytes - start).min(rest.len() as u64) as usize;
             let (piece, later) = rest.split_at_mut(length);
-            match self.table.place(&*self.file, number)?.0 {
+            match self.place(number)?.0 {
                 Place::Zeroes => piece.fill(0),
                 Place::Below => self.read_below(offset, piece)?,
                 Place::At(at) => self.read_file(at, start, piece)?,
@@ -293,7 +309,7 @@ impl<T: Table> Contents for Pieces<T> {
         if left == 0 {
             return Ok(0);
         }
-        let (place, count) = self.table.place(&*self.file, offset / piece_bytes)?;
+        let (place, count) = self.place(offset / piece_bytes)?;
         let length = count.saturating_mul(piece_bytes).saturating_sub(offset % piece_bytes);
         let length = length.min(left);
         Ok(match (place, &self.below) {
@@ -311,7 +327,7 @@ impl<T: Table> Contents for Pieces<T> {
         );
         let mut at = offset;
         while at < end {
-            let (place, count) = self.table.place(&*self.file, at / piece_bytes)?;
+            let (place, count) = self.place(at / piece_bytes)?;
             let next = (at / piece_bytes)
                 .saturating_add(count)
                 .saturating_mul(piece_bytes)
@@ -340,7 +356,7 @@ impl<T: Table> Contents for Pieces<T> {
         // Twice, because writers round lengths up.
         let (mut number, mut left) = (0, self.file.bytes().saturating_mul(2));
         while number < self.bytes().div_ceil(piece_bytes) {
-            let (place, count) = self.table.place(&*self.file, number)?;
+            let (place, count) = self.place(number)?;
             let stored = match place {
                 Place::Zeroes | Place::Below => 0,
                 Place::At(_) => self.bytes_of(number),

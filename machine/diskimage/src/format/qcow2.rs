@@ -148,6 +148,8 @@ fn base(file: &dyn Contents, name_at: u64, name_bytes: u32, header_bytes: u32) -
 }
 
 impl Table for Clusters {
+    const MAY_END_SHORT: bool = true;
+
     fn disk_bytes(&self) -> u64 {
         self.disk_bytes
     }

@@ -227,6 +227,7 @@ fn others() -> [Vec<u8>; 2] {
     vdi[368..370].copy_from_slice(&1536_u16.to_le_bytes());
     let mut vmdk = vec![0; 2048];
     vmdk[..4].copy_from_slice(b"KDMV");
+    vmdk[1536..][..18].copy_from_slice(b"parentCID=ffffffff");
     for (at, number) in [
         (4, 1),
         (12, 4),

@@ -198,3 +198,12 @@ fn a_file_that_was_cut_off_does_not_read_as_zeroes() {
         assert_eq!(hash(&*disk, false, ignore).is_ok(), is_valid, "{format} {missing}");
     }
 }
+
+#[test]
+fn one_file_of_several_is_not_the_disk() {
+    let Some(folder) = folder() else { return };
+    let line = "qemu-img create -q -f vmdk -o subformat=twoGbMaxExtentSparse split.vmdk 5G";
+    tool(folder.path(), &line.split(' ').collect::<Vec<_>>());
+    let first = disk(folder.path(), &["split-s001.vmdk"]);
+    assert!(matches!(first, Err(ImageError::Unsupported(_))));
+}

@@ -90,12 +90,12 @@ fn directory(file: &dyn Contents, at: u64, tables: u64) -> Result<Vec<u64>, Imag
 /// The description, which is text, says whether there is an image below.
 fn check_complete(file: &dyn Contents, sector: u64, sectors: u64) -> Result<(), ImageError> {
     const DESCRIPTION_SECTORS_MAX: u64 = 128;
-    // One of several files has none.
-    if sector == 0 {
-        return Err(ImageError::Unsupported("a VMDK image in several files"));
-    }
     let mut text = vec![0; (sectors.min(DESCRIPTION_SECTORS_MAX) * SECTOR_BYTES) as usize];
     file.read(sector.saturating_mul(SECTOR_BYTES), &mut text)?;
+    // One of several files has none, or only room for one.
+    if sector == 0 || text.iter().all(|byte| *byte == 0) {
+        return Err(ImageError::Unsupported("a VMDK image in several files"));
+    }
     let text = String::from_utf8_lossy(&text).to_ascii_lowercase();
     let parent = text.lines().find_map(|line| line.trim().strip_prefix("parentcid="));
     match parent.map(|parent| parent.trim_end_matches('\0').trim()) {

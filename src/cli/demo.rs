@@ -241,7 +241,7 @@ fn image(file: &Path, arguments: &DemoArgs) -> Result<Image, Failure> {
         backing: arguments.backing.clone(),
         firmware: arguments.firmware.clone(),
     };
-    let Import { about, guest } = import::import(&source)?;
+    let Import { about, guest } = super::import::look_at(&source)?;
     match guest {
         Ok(guest) => Ok(Image {
             about,

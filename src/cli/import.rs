@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::{Exit, Failure, print};
+use crate::config::ConfigError;
 use crate::import::{self, Import, Obstacle, Source};
 
 /// What to look at.
@@ -22,7 +23,7 @@ pub(super) struct ImportArgs {
 
 /// Prints a `[guest]` section with what was found out as comments.
 pub(super) fn import(arguments: &ImportArgs) -> Result<(), Failure> {
-    let Import { about, guest } = import::import(&Source {
+    let Import { about, guest } = look_at(&Source {
         file: arguments.file.clone(),
         backing: arguments.backing.clone(),
         firmware: arguments.firmware.clone(),
@@ -35,6 +36,14 @@ pub(super) fn import(arguments: &ImportArgs) -> Result<(), Failure> {
             Err(obstacle.into())
         }
     }
+}
+
+/// What is wrong in the file is no mistake in settings: there are none yet.
+pub(super) fn look_at(source: &Source) -> Result<Import, Failure> {
+    import::import(source).map_err(|error| match error {
+        ConfigError::Unusable { .. } => Failure::new(Exit::Data, error.to_string(), error.fix()),
+        other => other.into(),
+    })
 }
 
 impl From<Obstacle> for Failure {

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::fmt::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use diskimage::{Contents, Format, Inspection, Loader, Table, inspect};
+use diskimage::{Contents, Format, ImageError, Inspection, Loader, OnDisk, Part, Table, inspect};
 use toml::Value;
 
 use crate::config::ConfigError;
@@ -96,6 +96,13 @@ const PACKED: [(&[u8], &str); 5] = [
 /// # Errors
 /// It cannot be read, or is damaged.
 pub fn import(source: &Source) -> Result<Import, ConfigError> {
+    if let Some(firmware) = &source.firmware {
+        OnDisk::open(firmware).map_err(|error| ConfigError::Read {
+            file: firmware.clone(),
+            error,
+            fix: "name a readable file with --firmware",
+        })?;
+    }
     let path = &source.file;
     let damaged = |error| disks::unreadable_image(path, &error);
     let file = disks::file(path)?;
@@ -106,7 +113,15 @@ pub fn import(source: &Source) -> Result<Import, ConfigError> {
     }
     let format = Format::of(&file).map_err(damaged)?;
     let disk = disks::contents(path, &source.backing)?;
+    disk.check().map_err(|error| damaged(error.into()))?;
     let found = inspect(&*disk).map_err(|error| damaged(error.into()))?;
+    let is_cut = |part: &Part| part.partition.start.saturating_add(part.partition.bytes) > disk.bytes();
+    // The table of a CD may count padding that its image does not have.
+    if !found.is_cd && found.parts.iter().any(is_cut) {
+        return Err(damaged(ImageError::Damaged(
+            "a partition goes beyond the end of the disk",
+        )));
+    }
     Ok(Import {
         about: describe(path, format, disk.bytes(), &found),
         guest: settings(source, &found),

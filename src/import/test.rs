@@ -1,6 +1,6 @@
 //! Settings for what people have, as they are printed.
 
-use diskimage::{Part, Partition};
+use diskimage::Partition;
 use machine::board::Board;
 
 use super::*;

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Seek};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, FileTypeExt};
 use std::path::Path;
 
 use rustix::fs::{SeekFrom, seek};
@@ -64,6 +64,14 @@ impl OnDisk {
     /// # Errors
     /// It cannot be read.
     pub fn open(path: &Path) -> io::Result<OnDisk> {
+        // Before it is opened: a pipe would wait for a writer.
+        let kind = path.metadata()?.file_type();
+        if !kind.is_file() && !kind.is_block_device() {
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidInput,
+                "neither a file nor a block device",
+            ));
+        }
         let mut file = File::open(path)?;
         // The metadata of a device says 0.
         let bytes = file.seek(io::SeekFrom::End(0))?;

@@ -159,3 +159,13 @@ fn what_does_not_fit_is_refused() {
     let many = vec![("a-name-of-26-characters-abc", &b""[..]); 30];
     assert!(volume(b"X          ", &many).is_none());
 }
+
+#[test]
+fn a_folder_or_a_pipe_is_no_disk() {
+    let folder = tempfile::tempdir().unwrap();
+    tool(folder.path(), "mkfifo pipe", "").unwrap();
+    for name in [".", "pipe"] {
+        let refused = OnDisk::open(&folder.path().join(name)).unwrap_err();
+        assert_eq!(refused.to_string(), "neither a file nor a block device");
+    }
+}

@@ -267,6 +267,11 @@ fn settings(source: &Source, found: &Inspection) -> Result<String, Obstacle> {
         .iter()
         .find(|platform| found.loaders.contains(&platform.loader));
     let Some(platform) = platform else {
+        if found.is_cd {
+            let what = "a CD is given to the guest as a disk, and this one has nothing that starts from a disk".into();
+            let fix = "get an image that also starts from a USB stick (\"hybrid\"), or with UEFI".into();
+            return Err(Obstacle { what, fix });
+        }
         let fix =
             "for arm64, name its kernel and initramfs beside it in [guest]; for x86-64, install a boot loader on it"
                 .into();

@@ -128,3 +128,15 @@ fn a_disk_is_described_and_gets_its_firmware() {
     let disk = on(&PLATFORMS[0], &source, &found).unwrap();
     assert!(disk.ends_with(CLOUD) && disk.parse::<toml::Table>().is_ok());
 }
+
+#[test]
+fn a_cd_must_start_from_a_disk() {
+    let mut cd = vec![0; 1 << 16];
+    cd[0x8001..0x8006].copy_from_slice(b"CD001");
+    assert!(
+        imported(&cd)
+            .0
+            .guest
+            .is_err_and(|obstacle| obstacle.fix.contains("hybrid"))
+    );
+}

@@ -109,7 +109,8 @@ pub fn inspect(disk: &dyn Contents) -> io::Result<Inspection> {
         });
     }
     // A file system's own first sector is not for starting.
-    if table.is_some() && has_boot_code(disk)? {
+    let is_filesystem = table.is_none() && parts.iter().any(|part| part.filesystem.is_some());
+    if !is_filesystem && disk.bytes() >= 512 && has_boot_code(disk)? {
         loaders.push(Loader::Bios);
     }
     loaders.sort_unstable();

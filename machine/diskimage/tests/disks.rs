@@ -169,3 +169,13 @@ fn a_folder_or_a_pipe_is_no_disk() {
         assert_eq!(refused.to_string(), "neither a file nor a block device");
     }
 }
+
+#[test]
+fn boot_code_needs_no_partitions() {
+    let mut disk = vec![0; 4096];
+    (disk[0], disk[510], disk[511]) = (0xeb, 0x55, 0xaa);
+    assert_eq!(inspect(&disk).unwrap().loaders, [Loader::Bios]);
+    for other in [volume(b"X          ", &[]).unwrap(), vec![1; 100]] {
+        assert_eq!(inspect(&other).unwrap().loaders, []);
+    }
+}

@@ -111,7 +111,7 @@ fn check_ssh_key(line: &str) -> Result<(), &'static str> {
     let is_key = |pair: &[&str]| {
         let key = STANDARD.decode(pair[1]).unwrap_or_default();
         let (length, kind) = (pair[0].len() as u32, pair[0].as_bytes());
-        key.starts_with(&length.to_be_bytes()) && key[4..].starts_with(kind)
+        key.starts_with(&length.to_be_bytes()) && key[4..].starts_with(kind) && is_whole_key(pair[0], &key)
     };
     match line.chars().any(char::is_control) || !words.windows(2).any(is_key) {
         true => Err("is not a public key of ssh"),
@@ -119,11 +119,28 @@ fn check_ssh_key(line: &str) -> Result<(), &'static str> {
     }
 }
 
+/// A key is a row of fields, each after its length (RFC 4253, 6.6; RFC 5656, 3.1; RFC 8709, 4). Other types are not judged.
+fn is_whole_key(kind: &str, key: &[u8]) -> bool {
+    let fields = match kind {
+        "ssh-ed25519" => 2,
+        "ssh-rsa" | "ecdsa-sha2-nistp256" | "ecdsa-sha2-nistp384" | "ecdsa-sha2-nistp521" => 3,
+        _ => return true,
+    };
+    let rest = (0..fields).try_fold(key, |rest, _| {
+        let (length, rest) = rest.split_first_chunk()?;
+        rest.get(u32::from_be_bytes(*length) as usize..)
+    });
+    rest.is_some_and(<[u8]>::is_empty)
+}
+
 /// Finds mistakes that cloud-init would only write to a log in the guest.
 ///
 /// # Errors
 /// Says what is wrong, with the line.
 pub fn check_user_data(text: &str) -> Result<(), String> {
+    if text.starts_with('\u{feff}') {
+        return Err("begins with a byte order mark (BOM): cloud-init would ignore it".to_owned());
+    }
     let first = text.lines().next().unwrap_or_default().trim_end();
     if first != CLOUD_CONFIG {
         return match OTHER_DATA.iter().any(|start| first.starts_with(start)) {
@@ -185,6 +202,7 @@ mod tests {
             assert_eq!(check_user_data(good), Ok(()), "{good}");
         }
         for (bad, what) in [
+            ("\u{feff}#cloud-config\n", "BOM"),
             ("packages: [curl]", "begins neither"),
             ("# cloud-config\npackages: [curl]", "begins neither"),
             ("#cloud-config\npackages: [curl\nruncmd: []\n", "line "),
@@ -213,6 +231,8 @@ mod tests {
             &key.replace("ssh-ed25519", "ssh-rsa"),
             &format!("{key}\n{key}"),
             &key[..20],
+            &key[..32],
+            &key[..key.len() - 4],
         ] {
             assert!(check_ssh_key(bad).is_err(), "{bad}");
         }

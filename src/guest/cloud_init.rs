@@ -3,17 +3,22 @@
 //! Every node makes it by itself, so its bytes follow from the settings alone.
 
 use std::fmt::Write as _;
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
 
 use diskimage::VOLUME_BYTES_MAX;
 use machine::disk::Disk;
 
-use super::images::{read, unusable};
+use super::images::{unreadable, unusable};
 use crate::config::cloud_init::check_user_data;
 use crate::config::{CloudInit, Cluster, ConfigError, Mode};
 
 const LABEL: &[u8; 11] = b"CIDATA     ";
 /// What user data is if there is none: cloud-init wants the file.
 const NOTHING: &str = "#cloud-config\n{}\n";
+/// What to do about user data that does not fit.
+const TOO_LONG: &str = "let the guest get long files from elsewhere";
 
 /// The disk for `cluster`'s guest, if it has one.
 pub(super) fn disk(cluster: &Cluster) -> Result<Option<Disk>, ConfigError> {
@@ -24,7 +29,7 @@ pub(super) fn disk(cluster: &Cluster) -> Result<Option<Disk>, ConfigError> {
         (Some(text), _) => text.clone(),
         (None, None) => NOTHING.to_owned(),
         (None, Some(path)) => {
-            let bytes = read(path, "name a readable file as guest.cloud_init.user_data_file")?;
+            let bytes = read(path)?;
             let wrong = |what: String| unusable(path, what, "correct the text");
             let text = String::from_utf8(bytes).map_err(|_| wrong("not text in UTF-8".to_owned()))?;
             check_user_data(&text).map_err(wrong)?;
@@ -43,9 +48,22 @@ pub(super) fn disk(cluster: &Cluster) -> Result<Option<Disk>, ConfigError> {
             "with {} bytes too long for cloud-init's disk of {VOLUME_BYTES_MAX}",
             user_data.len()
         );
-        unusable(&path, what, "let the guest get long files from elsewhere")
+        unusable(&path, what, TOO_LONG)
     })?;
     Ok(Some(Disk::from_bytes(volume, true)))
+}
+
+/// Reads no more user data than could fit: a device may have no end.
+fn read(path: &Path) -> Result<Vec<u8>, ConfigError> {
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(VOLUME_BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
+        .map_err(|error| unreadable(path, error, "name a readable file as guest.cloud_init.user_data_file"))?;
+    if bytes.len() > VOLUME_BYTES_MAX {
+        let what = format!("too long for cloud-init's disk of {VOLUME_BYTES_MAX} bytes");
+        return Err(unusable(path, what, TOO_LONG));
+    }
+    Ok(bytes)
 }
 
 /// cloud-init does its work again when `instance-id` changes: it follows from what is to be done, so a fork of the machine does not.
@@ -131,5 +149,7 @@ mod tests {
         assert!(refused.to_string().contains("user-data: line "), "{refused}");
         std::fs::write(&user, format!("#!{}", " ".repeat(VOLUME_BYTES_MAX))).unwrap();
         assert!(disk(&cluster("door", "user_data_file = \"user-data\"")).is_err());
+        let endless = disk(&cluster("door", "user_data_file = \"/dev/zero\""));
+        assert!(endless.is_err_and(|error| error.to_string().contains("too long")));
     }
 }

@@ -175,6 +175,10 @@ fn printable(line: &str) -> String {
                 rest.next();
                 rest.by_ref().find(|end| ('@'..='~').contains(end));
             }
+            // ECMA-35, 13.1: so does any other escape sequence.
+            '\x1b' => {
+                rest.by_ref().find(|end| ('0'..='~').contains(end));
+            }
             control if control.is_control() => {}
             other => text.push(other),
         }
@@ -244,6 +248,7 @@ mod tests {
     fn only_text_reaches_the_terminal() {
         assert_eq!(printable("\x1b[2J\x1b[01;32mroot\x1b[0m \x07#\r"), "root #");
         assert_eq!(printable("\x1b[12"), "");
+        assert_eq!(printable("\x1bcSea\x1b(BBIOS"), "SeaBIOS");
     }
 
     #[test]

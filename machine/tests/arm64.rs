@@ -39,6 +39,7 @@ alias=0\nin place=0\nfailed=0\ncell=3ed\ndisturbed=1
 alias=0\nin place=0\nfailed=0\ncell=5e6\ndisturbed=1
 alias=0\nin place=0\nfailed=0\ncell=7df\ndisturbed=1\n";
 const STEP: &str = "cleared=6\nsyndromes=ad4912248e9f3a5e\nset=4\nsyndromes=44891000ce9f3a52
+written=6\nsyndromes=ad4912248e9f3a5e
 illegal return=4\nsyndromes=44891000ce9f3a52\nfirst of a page=2\nsyndromes=44000000ce9c0022\nvalue=2
 ";
 const CRYPTO: &str = "aese=26dbd369275ca139

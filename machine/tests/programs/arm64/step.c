@@ -81,6 +81,10 @@ int main(void)
     begin(100);
     __asm__ volatile("msr daifclr, #8\n nop\n msr daifset, #8\n nop\n nop\n nop\n nop" : : : "memory");
     end("set");
+    // The same by way of a register.
+    begin(6);
+    __asm__ volatile("msr daif, %0\n nop\n nop\n nop\n nop\n nop\n nop" : : "r"(0x1c0ul) : "memory");
+    end("written");
     // To EL2, which is not there: the exception level stays, PSTATE.D is taken from SPSR_EL1.
     begin(4);
     __asm__ volatile("adr x0, 1f\n msr elr_el1, x0\n msr spsr_el1, %0\n eret\n 1: nop\n nop\n nop" : : "r"(0x1c9ul) : "x0", "memory");

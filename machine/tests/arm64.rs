@@ -310,6 +310,22 @@ fn where_the_engine_stops_is_never_seen() {
     }
 }
 
+/// An entry may end with what it costs to find the next block.
+#[test]
+fn a_stop_behind_an_invalidation_is_never_seen() {
+    let Some(definition) = image("walks") else { return };
+    let (mut calm, mut disturbed) = (Machine::new(&definition).unwrap(), Machine::new(&definition).unwrap());
+    disturbed.disturb(Some(Disturbance {
+        seed: 1,
+        stop_every: 300,
+        flush: Flush::Nothing,
+    }));
+    for ns in (0..300).map(|entry| 230_000 + 97 * entry) {
+        assert_eq!(run(&mut disturbed, ns), run(&mut calm, ns), "entry of {ns}");
+    }
+    assert_eq!(disturbed.digest(), calm.digest());
+}
+
 #[test]
 fn every_system_register_is_saved() {
     let Some(definition) = image("registers") else { return };

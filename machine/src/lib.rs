@@ -65,6 +65,8 @@ mod time;
 pub mod x86;
 
 pub use contract::*;
+#[doc(hidden)]
+pub use cpu::CODE_BUFFER_BYTES_MIN;
 pub use cpu::{ENGINE_ID, host_processor};
 pub use definition::DefinitionError;
 pub use failure::{FAILURE_CHARS_MAX, caught};

@@ -2,8 +2,10 @@
 
 mod support;
 
+use machine::{CODE_BUFFER_BYTES_MIN, Machine};
 use std::time::Duration;
 use support::bad_guests::{Board, watch_all};
+use support::{image, printed, run};
 
 /// For as many instructions as a fast guest gets. The worst ones need a tenth of a second; nodes are off the network after a
 /// second, which none may reach, beside other work either.
@@ -29,4 +31,16 @@ fn no_arm64_guest_keeps_a_node_for_long() {
 #[test]
 fn no_pc_keeps_a_node_for_long() {
     no_guest_of(Board::Pc);
+}
+
+#[test]
+#[allow(clippy::disallowed_types, clippy::disallowed_methods)] // measures with the host's clock
+fn all_known_code_fits_the_smallest_buffer() {
+    let Some(definition) = image("large_code") else { return };
+    let mib = u16::try_from(CODE_BUFFER_BYTES_MIN >> 20).unwrap();
+    let mut machine = Machine::with_code_buffer(&definition, Some(mib)).unwrap();
+    assert!((0..100_000).any(|_| printed(&run(&mut machine, 10_000)) == "."));
+    let begin = std::time::Instant::now();
+    run(&mut machine, 100_000);
+    assert!(begin.elapsed() < ENTRY_MAX, "{:?}", begin.elapsed());
 }

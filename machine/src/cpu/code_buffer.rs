@@ -9,9 +9,9 @@ use std::path::Path;
 
 use crate::ram::ask_for;
 
-/// The least has room for all code that a guest can know (`KNOWN_CODE`, 900 bytes for each record): it costs the guest nothing to run
+/// The least has room for all code that a guest can know (`KNOWN_CODE`, 1,500 bytes for each record): it costs the guest nothing to run
 /// that again, so no host may have to translate it again. What is not used costs no memory.
-pub const BYTES_MIN: u64 = 128 << 20;
+pub const BYTES_MIN: u64 = 192 << 20;
 /// The engine does not use more than the most.
 const BYTES: RangeInclusive<u64> = BYTES_MIN..=1 << 30;
 /// One part in so many of the memory that this process may use. The guest's memory comes first, and blocks' descriptions need as

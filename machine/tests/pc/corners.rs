@@ -127,3 +127,8 @@ fn a_guest_loads_half_an_environment() {
 fn a_guest_names_more_registers_than_there_are() {
     is_harmless(17);
 }
+
+#[test]
+fn a_guest_rotates_by_all_bits() {
+    is_harmless(18);
+}

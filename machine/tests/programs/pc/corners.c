@@ -237,6 +237,14 @@ static void names_more_registers_than_there_are(void)
     say(FREE[0] == 0x77);
 }
 
+// For arm64 hosts, which only rotate to the right.
+static void rotates_by_all_bits(void)
+{
+    FREE[0] = 5;
+    TRY("mov $32, %%ecx\n roll %%cl, (%0)", "r"(FREE));
+    say(FREE[0] == 5);
+}
+
 static void (*const corners[])(void) = {
     locks_registers,
     negates_a_timer,
@@ -256,6 +264,7 @@ static void (*const corners[])(void) = {
     runs_over_the_end_of_eip,
     loads_half_an_environment,
     names_more_registers_than_there_are,
+    rotates_by_all_bits,
 };
 
 int main(void)

@@ -219,6 +219,11 @@ static void exclusives(void)
 {
     FOREVER("lock cmpxchg16b %0" : "+m"(area) : : "rax", "rdx", "cc");
 }
+static void exchanges(void)
+{
+    FOREVER(".rept 32\n cmpxchg8b %0\n .endr" : "+m"(area) : : "rax", "rdx", "cc");
+}
+static void checksums(void) { FOREVER(".rept 32\n crc32q %%rdx, %%rax\n .endr" : : : "rax"); }
 static void divides(void)
 {
     FOREVER("mov $1, %%edx\n div %0" : : "r"(-1ul) : "rax", "rdx", "cc");
@@ -444,5 +449,7 @@ int main(void)
     GUEST("sets an alarm that never rings", alarms())
     GUEST("resets itself", resets())
     GUEST("has triple faults", triple_faults())
+    GUEST("exchanges two words", exchanges())
+    GUEST("computes checksums", checksums())
     for (;;) __asm__ volatile("cli\n hlt");
 }

@@ -1,6 +1,6 @@
 //! Inspects a machine between two entries: registers by name, memory, disks. Nothing here changes the machine.
 
-use crate::cpu::{GuestMemory, KNOWN_CODE, MemoryBlock, NoMemory};
+use crate::cpu::{GuestMemory, KNOWN_CODE_BASE, MemoryBlock, NoMemory};
 use crate::devices::name_state;
 use crate::disk::Overlay;
 use crate::machine::Machine;
@@ -47,7 +47,7 @@ impl Machine {
 
     /// Where memory is, in the order of the board's map.
     pub fn memory(&self) -> impl Iterator<Item = &MemoryBlock> {
-        self.cpu.engine().blocks().filter(|block| **block != KNOWN_CODE)
+        self.cpu.engine().blocks().filter(|block| block.base != KNOWN_CODE_BASE)
     }
 
     /// The disks as the guest sees them, in the definition's order.

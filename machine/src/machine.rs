@@ -24,7 +24,7 @@ use crate::cortexm::Lockup;
 use crate::cpu::cortex_a53::CortexA53;
 use crate::cpu::cortex_m0::CortexM0;
 use crate::cpu::x86_64::X86_64;
-use crate::cpu::{BYTES_PER_TICK, CODE_BUFFER_BYTES_MIN, MemoryBlock, Stop};
+use crate::cpu::{BYTES_PER_TICK, MemoryBlock, Stop, host_bytes_min};
 use crate::definition::{self, DefinitionError};
 use crate::devices::DeviceInput;
 use crate::devices::tso::LargeSegment;
@@ -108,9 +108,8 @@ impl Machine {
     #[doc(hidden)]
     pub fn with_code_buffer(definition: &Definition, mib: Option<u16>) -> Result<Self, DefinitionError> {
         Self::with_processor(definition, |board, memory| {
-            let guest: u64 = memory.iter().map(|block| block.bytes).sum();
             // Otherwise the engine ends the process without a word that helps.
-            let needed = guest + 2 * CODE_BUFFER_BYTES_MIN;
+            let needed = host_bytes_min(memory);
             ask_for(needed).map_err(|error| match error.kind() {
                 ErrorKind::PermissionDenied => DefinitionError::Translation,
                 _ => DefinitionError::Memory { mib: needed >> 20 },

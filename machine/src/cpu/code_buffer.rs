@@ -4,31 +4,43 @@
 #![allow(unsafe_code)] // asks the kernel for memory
 
 use std::fs;
-use std::ops::RangeInclusive;
 use std::path::Path;
 
+use super::{MemoryBlock, known_code};
 use crate::ram::ask_for;
 
-/// The least has room for all code that a guest can know (`KNOWN_CODE`, 1,500 bytes for each record): it costs the guest nothing to run
-/// that again, so no host may have to translate it again. What is not used costs no memory.
-pub const BYTES_MIN: u64 = 192 << 20;
-/// The engine does not use more than the most.
-const BYTES: RangeInclusive<u64> = BYTES_MIN..=1 << 30;
+/// The buffer has room for all code that a guest can know, 1,536 bytes for each record of 16: it costs the guest nothing to run that
+/// again, so no host may have to translate it again. What is not used costs no memory.
+const PER_KNOWN_BYTE: u64 = 96;
+/// The least buffer, of a small guest.
+pub const BYTES_MIN: u64 = PER_KNOWN_BYTE * (2 << 20);
+/// The engine does not use more.
+const BYTES_MAX: u64 = 1 << 30;
 /// One part in so many of the memory that this process may use. The guest's memory comes first, and blocks' descriptions need as
 /// much again.
 const SHARE: u64 = 8;
 /// Where the kernel says what a control group may use (Documentation/admin-guide/cgroup-v2.rst).
 const CGROUPS: &str = "/sys/fs/cgroup";
 
-/// For this process, in MiB.
-pub(super) fn mebibytes() -> u16 {
+fn bytes_min(guest: &[MemoryBlock]) -> u64 {
+    PER_KNOWN_BYTE * known_code(guest).bytes
+}
+
+/// What a host must be able to give: the guest's memory, the least buffer, and the engine's tables of blocks.
+pub fn host_bytes_min(guest: &[MemoryBlock]) -> u64 {
+    guest.iter().map(|block| block.bytes).sum::<u64>() + bytes_min(guest) + BYTES_MIN
+}
+
+/// For this process and a guest with this memory, in MiB.
+pub(super) fn mebibytes(guest: &[MemoryBlock]) -> u16 {
     let allowed = fs::read_to_string("/proc/self/cgroup")
         .ok()
         .and_then(|groups| limit(Path::new(CGROUPS), &groups));
     let memory = host_bytes().min(allowed.unwrap_or(u64::MAX));
-    let mut bytes = (memory / SHARE).clamp(*BYTES.start(), *BYTES.end());
-    while bytes / 2 >= *BYTES.start() && ask_for(2 * bytes).is_err() {
-        bytes /= 2;
+    let least = bytes_min(guest);
+    let mut bytes = (memory / SHARE).clamp(least, BYTES_MAX);
+    while bytes > least && ask_for(2 * bytes).is_err() {
+        bytes = least.max(bytes / 2);
     }
     u16::try_from(bytes >> 20).expect("at most 1 GiB")
 }
@@ -76,8 +88,20 @@ mod tests {
     }
 
     #[test]
+    fn a_larger_guest_needs_a_larger_one() {
+        for (ram_mib, mib) in [(32, BYTES_MIN >> 20), (512, 384), (1024, 768), (65_536, 768)] {
+            let ram = MemoryBlock {
+                base: 0,
+                bytes: ram_mib << 20,
+                writable: true,
+            };
+            assert_eq!(bytes_min(&[ram]) >> 20, mib);
+        }
+    }
+
+    #[test]
     fn this_process_gets_one() {
-        assert!(BYTES.contains(&(u64::from(mebibytes()) << 20)));
+        assert!((BYTES_MIN..=BYTES_MAX).contains(&(u64::from(mebibytes(&[])) << 20)));
         assert!(ask_for(1 << 60).is_err());
     }
 }

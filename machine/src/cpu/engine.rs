@@ -20,7 +20,7 @@ use super::handle::{Handle, check};
 pub(super) use super::handle::{Model, Profile};
 use super::hooks::{self, Hooks, RegionHook};
 use super::ports;
-use super::{Control, Environment, GuestMemory, KNOWN_CODE, MemoryBlock, NoMemory, Region};
+use super::{Control, Environment, GuestMemory, KNOWN_CODE_BASE, MemoryBlock, NoMemory, Region};
 use crate::Digest;
 use crate::ram::{self, PAGE_BYTES, Ram, Tree};
 use std::ffi::c_int;
@@ -49,8 +49,8 @@ impl Engine {
     /// A core in front of `memory` and `regions`, which must not overlap; registers as after the engine's own reset.
     /// Panics when the engine cannot be set up: the map is a board's, so that is our own mistake.
     pub(super) fn new(model: Model, memory: &[MemoryBlock], regions: &[Region]) -> Self {
-        let known_code = (model.profile != Profile::M).then_some(&KNOWN_CODE);
-        let blocks = memory.iter().chain(known_code);
+        let known_code = (model.profile != Profile::M).then(|| super::known_code(memory));
+        let blocks = memory.iter().chain(&known_code);
         let blocks = blocks.map(|&block| (block, Ram::new(block.bytes as usize)));
         let handle = Handle::open(model, blocks.collect());
         let hooks = NonNull::from(Box::leak(Box::new(Hooks::new(handle))));
@@ -85,13 +85,13 @@ impl Engine {
         engine
     }
 
-    /// Call this when [`KNOWN_CODE`] was filled.
+    /// Call this when the block at [`KNOWN_CODE_BASE`] was filled.
     ///
     /// # Errors
     /// It can never have held that.
     pub fn load_known_code(&mut self) -> Result<(), String> {
         let blocks = self.handle.blocks();
-        let Some((block, ram)) = blocks.iter().find(|(block, _)| *block == KNOWN_CODE) else {
+        let Some((block, ram)) = blocks.iter().find(|(block, _)| block.base == KNOWN_CODE_BASE) else {
             return Ok(());
         };
         // SAFETY: the engine is open; the memory is as long as it says, and lives until the engine is closed.

@@ -7,7 +7,7 @@ use std::ptr::{self, NonNull};
 use unicorn_engine_sys::{self as sys, Arch, ControlType, Mode, Prot, uc_engine, uc_error};
 
 use super::code_buffer;
-use super::{Control, GuestMemory, KNOWN_CODE, MemoryBlock, NoMemory};
+use super::{Control, GuestMemory, KNOWN_CODE_BASE, MemoryBlock, NoMemory};
 use crate::ram::{PAGE_BYTES, Ram};
 
 /// "No exception is pending" for uc_v7m_set_pending: above every priority.
@@ -70,7 +70,8 @@ impl Handle {
         if model.profile != Profile::X86 {
             handle.control_with(ControlType::UC_PAGE_SIZE, PAGE_BYTES as c_int);
         }
-        let mib = model.code_buffer_mib.unwrap_or_else(code_buffer::mebibytes);
+        let memory: Vec<MemoryBlock> = handle.guest_blocks().map(|(block, _)| *block).collect();
+        let mib = model.code_buffer_mib.unwrap_or_else(|| code_buffer::mebibytes(&memory));
         handle.control_with(ControlType::TCG_BUFFER_SIZE, c_int::from(mib) << 20);
         handle.control_with(ControlType::UC_USE_EXITS, 1);
         handle
@@ -88,7 +89,7 @@ impl Handle {
 
     /// What of them the guest can reach.
     pub(super) fn guest_blocks(&self) -> impl Iterator<Item = &(MemoryBlock, Ram)> {
-        self.blocks().iter().filter(|(block, _)| *block != KNOWN_CODE)
+        self.blocks().iter().filter(|(block, _)| block.base != KNOWN_CODE_BASE)
     }
 
     fn block(&self, address: u64, length: usize) -> Option<(&MemoryBlock, &Ram, usize)> {

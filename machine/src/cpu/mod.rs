@@ -21,7 +21,7 @@ mod host;
 mod ports;
 pub mod x86_64;
 
-pub use code_buffer::BYTES_MIN as CODE_BUFFER_BYTES_MIN;
+pub use code_buffer::{BYTES_MIN as CODE_BUFFER_BYTES_MIN, host_bytes_min};
 pub use engine::{ENGINE_ID, Engine};
 pub(crate) use handle::BYTES_PER_TICK;
 pub use host::host_processor;
@@ -85,11 +85,23 @@ pub struct MemoryBlock {
 /// What the guest of an A-profile or x86 CPU has executed: a program that runs for the first time costs every host the time to
 /// translate it, so it costs instructions, too, and the nodes must agree on when (patch 48). It belongs to the state like memory,
 /// but neither the guest nor a device reaches it: it is beyond the 40 bits of their addresses.
-pub const KNOWN_CODE: MemoryBlock = MemoryBlock {
-    base: 1 << 40,
-    bytes: 2 << 20,
-    writable: true,
-};
+pub const KNOWN_CODE_BASE: u64 = 1 << 40;
+
+/// That block, of a guest with this `memory`. A record has 16 bytes. A C compiler needs 200,000, and is four times slower with fewer;
+/// but hosts must have room for the translations of all, so only guests above 384 MiB get that many.
+fn known_code(memory: &[MemoryBlock]) -> MemoryBlock {
+    let ram = memory.iter().filter(|block| block.writable).map(|block| block.bytes);
+    let mib = match ram.max().unwrap_or(0) >> 20 {
+        ..=384 => 2,
+        385..=768 => 4,
+        769.. => 8,
+    };
+    MemoryBlock {
+        base: KNOWN_CODE_BASE,
+        bytes: mib << 20,
+        writable: true,
+    }
+}
 
 /// A block of device registers on the bus.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

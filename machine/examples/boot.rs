@@ -107,7 +107,7 @@ fn options() -> Result<Options, Box<dyn std::error::Error>> {
         "linux" => {
             let initramfs = arguments.next_if(|argument| !argument.starts_with("--"));
             let boot = Boot::Linux {
-                kernel: file,
+                kernel: file.into(),
                 initramfs: initramfs.map(read).transpose()?.unwrap_or_default(),
                 command_line: "console=ttyAMA0".into(),
             };

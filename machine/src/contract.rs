@@ -1,5 +1,7 @@
 //! The inputs and outputs of the machine: plain data, no behaviour.
 
+use std::sync::Arc;
+
 use crate::disk::Disk;
 use serde::{Deserialize, Serialize};
 
@@ -172,8 +174,8 @@ pub enum Boot {
     Firmware(Vec<u8>),
     /// A Linux kernel, as a boot loader would leave it in RAM.
     Linux {
-        /// The kernel, an uncompressed `Image`.
-        kernel: Vec<u8>,
+        /// The kernel, an uncompressed `Image`. Definitions share it: it has tens of megabytes.
+        kernel: Arc<Vec<u8>>,
         /// The initial file system; may be empty.
         initramfs: Vec<u8>,
         /// The kernel's command line.

@@ -115,7 +115,7 @@ struct Placed<'a> {
     /// What is in flash.
     flash: Vec<Segment<'a>>,
     /// What is in RAM at each start, if anything is.
-    loaded: Option<Loaded<'static>>,
+    loaded: Option<Loaded<'a>>,
 }
 
 fn placed<'a>(
@@ -149,7 +149,7 @@ fn placed<'a>(
             };
             Ok(Placed {
                 flash: Vec::new(),
-                loaded: Some(linux.place()?.into_owned()),
+                loaded: Some(linux.place()?),
             })
         }
         (Architecture::X86_64, Boot::Firmware(firmware)) => {
@@ -188,7 +188,7 @@ pub(crate) fn load(
         let block = cpu.engine_mut().memory_mut(segment.block);
         block[segment.offset..][..segment.bytes.len()].copy_from_slice(segment.bytes);
     }
-    Ok(loaded)
+    Ok(loaded.map(Loaded::into_owned))
 }
 
 /// Does `board` take `definition`? Its memory, if so.

@@ -22,7 +22,7 @@
 //! kernel[0x38..0x3c].copy_from_slice(b"ARM\x64");
 //! let definition = Definition {
 //!     board: "virt-arm64".into(),
-//!     boot: Boot::Linux { kernel, initramfs: vec![], command_line: String::new() },
+//!     boot: Boot::Linux { kernel: kernel.into(), initramfs: vec![], command_line: String::new() },
 //!     ram_bytes: 32 << 20,
 //!     macs: vec![],
 //!     disks: vec![],

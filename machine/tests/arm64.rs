@@ -418,10 +418,10 @@ fn instructions_that_nobody_meant_harm_only_the_guest() {
         unreachable!()
     };
     for seed in 1..=100u64 {
-        let mut kernel = kernel.clone();
+        let mut kernel = kernel.to_vec();
         kernel[32..40].copy_from_slice(&seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_le_bytes());
         let boot = Boot::Linux {
-            kernel,
+            kernel: kernel.into(),
             initramfs: Vec::new(),
             command_line: String::new(),
         };
@@ -488,10 +488,10 @@ fn system_registers_that_nobody_meant_harm_only_the_guest() {
     let from: u64 = option_env!("SEEDS_FROM").map_or(1, |from| from.parse().unwrap());
     let mut printed_all = 0;
     for seed in from..from + 150 {
-        let mut kernel = kernel.clone();
+        let mut kernel = kernel.to_vec();
         kernel[32..40].copy_from_slice(&seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_le_bytes());
         let boot = Boot::Linux {
-            kernel,
+            kernel: kernel.into(),
             initramfs: Vec::new(),
             command_line: String::new(),
         };

@@ -61,7 +61,7 @@ impl GuestFiles {
                 hashes.push(("kernel", *blake3::hash(&kernel).as_bytes()));
                 hashes.push(("initramfs", *blake3::hash(&initramfs).as_bytes()));
                 Boot::Linux {
-                    kernel,
+                    kernel: kernel.into(),
                     initramfs,
                     command_line: command_line.clone(),
                 }

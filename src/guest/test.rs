@@ -39,7 +39,7 @@ pub(crate) fn definition() -> Definition {
     Definition {
         board: "virt-arm64".into(),
         boot: Boot::Linux {
-            kernel,
+            kernel: kernel.into(),
             initramfs: vec![],
             command_line: String::new(),
         },

@@ -110,7 +110,7 @@ pub enum LinuxError {
 
 /// What is to be booted, on which board.
 #[derive(Debug, Clone, Copy)]
-pub struct LinuxBoot<'a> {
+pub struct LinuxBoot<'a, 'board> {
     /// An uncompressed kernel, arch/arm64/boot/Image.
     pub kernel: &'a [u8],
     /// The initramfs; empty: none.
@@ -127,7 +127,7 @@ pub struct LinuxBoot<'a> {
     /// Its length.
     pub ram_bytes: u64,
     /// What the device tree describes besides CPU and memory.
-    pub devices: &'a [DtDevice],
+    pub devices: &'board [DtDevice],
 }
 
 /// The initial memory contents, with their addresses.
@@ -155,7 +155,7 @@ impl Loaded<'_> {
     }
 }
 
-impl<'a> LinuxBoot<'a> {
+impl<'a> LinuxBoot<'a, '_> {
     /// Checks the parts and finds a place for each.
     pub fn place(&self) -> Result<Loaded<'a>, LinuxError> {
         check_command_line(self.command_line)?;

@@ -38,7 +38,7 @@ fn debian() -> Option<Definition> {
     Some(Definition {
         board: "virt-arm64".into(),
         boot: Boot::Linux {
-            kernel: std::fs::read(folder.join("vmlinuz")).unwrap(),
+            kernel: std::fs::read(folder.join("vmlinuz")).unwrap().into(),
             initramfs: std::fs::read(folder.join("initramfs.cpio.gz")).unwrap(),
             command_line: COMMAND_LINE.into(),
         },

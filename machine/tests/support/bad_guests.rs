@@ -20,7 +20,7 @@ const DISK_BYTES: usize = 1 << 20;
 pub struct Watched {
     /// What it does.
     pub name: String,
-    /// Instructions a second.
+    /// Instructions of its grants a second. A PC's ports use up more of them than are executed.
     pub speed: f64,
     /// Of its entries.
     pub longest: Duration,
@@ -78,10 +78,10 @@ fn asked(definition: &Definition, number: u64) -> Definition {
     let Boot::Linux { kernel, .. } = &definition.boot else {
         return seeded(definition, number);
     };
-    let mut kernel = kernel.clone();
+    let mut kernel = kernel.to_vec();
     kernel[32..40].copy_from_slice(&number.to_le_bytes());
     let boot = Boot::Linux {
-        kernel,
+        kernel: kernel.into(),
         initramfs: Vec::new(),
         command_line: String::new(),
     };
@@ -107,7 +107,7 @@ fn run(machine: &mut Machine, ticks: u64) -> (Duration, Outputs) {
 fn watch(definition: &Definition, number: u64, watched: Duration) -> Option<Watched> {
     let mut machine = Machine::new(&asked(definition, number)).unwrap();
     let (begin, mut name) = (Instant::now(), String::new());
-    let (mut executed, mut took, mut longest) = (0, Duration::ZERO, Duration::ZERO);
+    let (mut granted, mut took, mut longest) = (0, Duration::ZERO, Duration::ZERO);
     while begin.elapsed() < 2 * watched || took.is_zero() {
         let (elapsed, outputs) = run(&mut machine, TICKS);
         name += &printed(&outputs);
@@ -116,13 +116,13 @@ fn watch(definition: &Definition, number: u64, watched: Duration) -> Option<Watc
         }
         longest = longest.max(elapsed);
         if begin.elapsed() > watched {
-            executed += outputs.executed.0;
+            granted += TICKS;
             took += elapsed;
         }
     }
     Some(Watched {
         name: name.lines().next().unwrap_or_default().to_owned(),
-        speed: executed as f64 / took.as_secs_f64(),
+        speed: granted as f64 / took.as_secs_f64(),
         longest,
     })
 }

@@ -105,7 +105,7 @@ pub fn image(name: &str) -> Option<Definition> {
     Some(Definition {
         board: "virt-arm64".into(),
         boot: Boot::Linux {
-            kernel: std::fs::read(image_file(name)?).unwrap(),
+            kernel: std::fs::read(image_file(name)?).unwrap().into(),
             initramfs: Vec::new(),
             command_line: String::new(),
         },

@@ -17,7 +17,7 @@ fn image(text_offset: u64, image_bytes: u64, flags: u64, file_bytes: usize) -> V
     image
 }
 
-fn boot<'a>(kernel: &'a [u8], initramfs: &'a [u8], ram_bytes: u64) -> LinuxBoot<'a> {
+fn boot<'a>(kernel: &'a [u8], initramfs: &'a [u8], ram_bytes: u64) -> LinuxBoot<'a, 'a> {
     const UART: DtDevice = DtDevice::Pl011 {
         registers: Region {
             base: 0x0900_0000,

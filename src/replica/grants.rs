@@ -29,6 +29,8 @@ pub const BUSY_NS_LIMITS: (u64, u64) = (2_000_000, 10_000_000);
 /// Grants of a busy guest that nothing came in for in [`QUIET_NS`] are at least this long, in nanoseconds: the first
 /// packet after that may wait for one and a half of them.
 pub const QUIET_BUSY_NS_MIN: u64 = 5_000_000;
+/// Unless that is more than so many instructions. A fast guest can turn to the slowest ones, of which a host does 100 million a second.
+const QUIET_TICKS_MAX: u64 = 8_000_000;
 /// Without an input for this long, in nanoseconds, a guest is left to its work.
 pub const QUIET_NS: u64 = 500_000_000;
 /// Most agreed time one entry lets pass, in nanoseconds: half the shortest retransmission timer of Linux (200 ms), so that an
@@ -79,9 +81,10 @@ pub fn rate(
 
 /// How long a busy guest's grant is, in nanoseconds, when an append takes `append_ns`; `quiet`: nothing came in lately.
 #[must_use]
-pub fn busy_ns(append_ns: u64, quiet: bool) -> u64 {
+pub fn busy_ns(rate: u64, append_ns: u64, quiet: bool) -> u64 {
     let (shortest, longest) = BUSY_NS_LIMITS;
-    let shortest = if quiet { QUIET_BUSY_NS_MIN } else { shortest };
+    let quiet_ns = duration_ns(rate, QUIET_TICKS_MAX).clamp(shortest, QUIET_BUSY_NS_MIN);
+    let shortest = if quiet { quiet_ns } else { shortest };
     append_ns.saturating_mul(2).clamp(shortest, longest)
 }
 
@@ -229,9 +232,16 @@ mod tests {
             (200, true, 5_000),
             (4_000, true, 8_000),
         ] {
-            assert_eq!(busy_ns(append_us * 1000, quiet), want_us * 1000, "{append_us}");
+            assert_eq!(
+                busy_ns(RATE_START, append_us * 1000, quiet),
+                want_us * 1000,
+                "{append_us}"
+            );
         }
-        assert_eq!(busy_ns(u64::MAX, true), 10 * MS);
+        assert_eq!(busy_ns(RATE_START, u64::MAX, true), 10 * MS);
+        for fast in [2_000_000_000, RATE_LIMITS.1] {
+            assert_eq!(ticks(fast, busy_ns(fast, 0, true)), QUIET_TICKS_MAX);
+        }
     }
 
     #[test]
@@ -324,7 +334,7 @@ mod tests {
             end: u64, now: u64, rate: u64, append_ns: u64, lead_ns_max: u64,
         ) {
             let situation = Situation {
-                purpose, end: AgreedTime(end), now: AgreedTime(now), rate, rate_min: rate, busy_ns: busy_ns(append_ns, false), lead_ns_max,
+                purpose, end: AgreedTime(end), now: AgreedTime(now), rate, rate_min: rate, busy_ns: busy_ns(rate, append_ns, false), lead_ns_max,
             };
             let until = grant(&situation).until.0;
             prop_assert!(until >= end && until - end <= STOPPED_NS);

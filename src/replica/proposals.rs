@@ -53,7 +53,7 @@ impl Replica {
             RoleState::Sequencer(own) => own.sequencer.is_quiet(self.now.mono),
             _ => false,
         };
-        grants::busy_ns(self.latency.average_ns(), quiet)
+        grants::busy_ns(self.rate(), self.latency.average_ns(), quiet)
     }
 
     /// As a sequencer of a busy guest: a ready node has applied the entry at `applied`.

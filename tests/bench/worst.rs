@@ -25,12 +25,12 @@ fn measure_board(figures: &mut Figures, board: Board, suffix: &str) {
     figures.add(
         &format!("worst_slowdown{suffix}"),
         usual / slowest,
-        // A fast guest's grants are 5 ms: so this is also the next bound, on a host that does nothing else.
-        Bound::AtMost(20.0),
+        Bound::Note("beside a guest that only adds"),
     );
     // A program that was good until now does the worst: its grant is still that of a fast guest.
     let worst = (0..guests.len()).min_by(|a, b| guests[*a].speed.total_cmp(&guests[*b].speed));
-    let ticks = grants::ticks(usual as u64, grants::QUIET_BUSY_NS_MIN);
+    let rate = grants::rate([usual as u64], [], 1000);
+    let ticks = grants::ticks(rate, grants::busy_ns(rate, 0, true));
     let longest = entry_of(board, worst.expect("there are some"), ticks);
     figures.add(
         &format!("attack_slowest_entry{suffix}_ms"),

@@ -27,6 +27,19 @@ async fn conforms() {
     suite::run(&Place::new(&postgres.url())).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn long_entries_are_compressed_by_the_fast_method() {
+    let Some(postgres) = started().await else { return };
+    let log = Place::new(&postgres.url()).begun("long").await;
+    let mut long = row(2, 1, 2);
+    long.entry = vec![b'x'; 100_000];
+    assert_eq!(log.append(long).await, Ok(Appended::Committed));
+    let method = postgres
+        .psql("SELECT pg_column_compression(entry) FROM log WHERE pos = 2")
+        .unwrap();
+    assert_eq!(method.trim(), "lz4");
+}
+
 /// As CockroachDB is with numbers: a statement, a table or a view that leaves a conversion to the database fails here.
 #[tokio::test(flavor = "multi_thread")]
 async fn conforms_where_conversions_must_be_said() {

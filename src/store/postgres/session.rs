@@ -26,8 +26,11 @@ const NEXT_ADDRESS: Duration = Duration::from_millis(200);
 /// operator's to choose. Then a small write of its own, and the wait for it: where commits wait for standbys, a row that none
 /// of them has can be read after the primary was restarted, and is gone after the next failover. When this write is on a
 /// standby, so is everything that this session can read. And a host that lets us in but cannot write is found out here.
+///
+/// PostgreSQL compresses long entries. Its own method takes longer than all the rest of an append, so LZ4 is used where it is known.
 const BEGIN: &str = "SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL READ COMMITTED;
     SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') IN ('off', 'local');
+    SELECT set_config(name, 'lz4', false) FROM pg_settings WHERE name = 'default_toast_compression' AND 'lz4' = ANY (enumvals);
     SELECT pg_logical_emit_message(true, 'quorate', '') WHERE NOT pg_is_in_recovery()";
 
 /// Rows returned and rows changed.

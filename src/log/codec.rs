@@ -362,7 +362,7 @@ impl Entry {
             config: self.config,
             author: self.author,
         };
-        postcard::to_extend(&payload, bytes).expect("a vector takes every byte")
+        postcard::to_io(&payload, bytes).expect("a vector takes every byte")
     }
 
     /// At least the length of payload and signatures: one allocation is enough.

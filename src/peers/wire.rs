@@ -56,7 +56,7 @@ pub(super) struct Frame(Vec<u8>);
 impl Frame {
     /// Encodes `message`.
     pub(super) fn new(message: &impl Serialize) -> Result<Frame, WireError> {
-        let mut bytes = postcard::to_extend(message, vec![0; PREFIX_BYTES])?;
+        let mut bytes = postcard::to_io(message, vec![0; PREFIX_BYTES])?;
         let length = bytes.len() - PREFIX_BYTES;
         if length > FRAME_BYTES_MAX {
             return Err(WireError::TooLong {

@@ -10,6 +10,8 @@ use super::Mono;
 const LATELY_NS: u64 = 1_000_000_000;
 /// A database in another city: longer than a short append takes on a busy host.
 const FAR_NS: u64 = 20_000_000;
+/// A database in the same room: a short append takes less than the bytes of a long one.
+const CLOSE_NS: u64 = 3_000_000;
 
 /// The shortest time of this second and of the one before it.
 #[derive(Debug, Default)]
@@ -32,8 +34,17 @@ impl Distance {
     /// Whether the database is so far that its distance matters more than the length of an entry.
     #[must_use]
     pub fn is_far(&self) -> bool {
-        let shortest_ns = self.shortest_ns.into_iter().chain(self.before_ns).min();
-        shortest_ns.is_some_and(|shortest_ns| shortest_ns > FAR_NS)
+        self.lately_ns().is_some_and(|shortest_ns| shortest_ns > FAR_NS)
+    }
+
+    /// Whether the database is so close that shorter entries are committed much sooner.
+    #[must_use]
+    pub fn is_close(&self) -> bool {
+        self.lately_ns().is_some_and(|shortest_ns| shortest_ns < CLOSE_NS)
+    }
+
+    fn lately_ns(&self) -> Option<u64> {
+        self.shortest_ns.into_iter().chain(self.before_ns).min()
     }
 }
 

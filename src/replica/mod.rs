@@ -42,6 +42,7 @@ mod roles;
 pub mod roll;
 mod sequencer;
 mod silence;
+mod sparse;
 mod stored;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod test;

@@ -12,13 +12,18 @@
 
 use super::Mono;
 use super::distance::Distance;
-use super::fair::Fair;
+use super::fair::{Fair, flow_of};
+use super::sparse::Sparse;
 use std::collections::VecDeque;
 
 use crate::log::{Input, InputId, NodeId, Offer, Payload};
 
 /// Bytes of frames offered and not committed: an entry in flight, and one to come. The second is for a database that is far.
 const FRAMES_WINDOW_BYTES: [usize; 2] = [384 << 10, 2 << 20];
+/// The same for a bulk transfer close to the database: one large segment while a sparse flow would wait for more,
+const NARROW_WINDOW_BYTES: usize = 80 << 10;
+/// and long entries, which the database takes faster, while nobody would.
+const WIDE_WINDOW_BYTES: usize = 1536 << 10;
 /// Short inputs may use so much more: they then leave with the next entry, whatever a bulk transfer has on offer.
 const RESERVE_BYTES: usize = 64 << 10;
 const SMALL_BYTES_MAX: usize = 2 << 10;
@@ -99,6 +104,7 @@ pub struct Offers {
     /// Numbers of inputs that were offered at these times, ascending.
     offered_at: VecDeque<(u64, Mono)>,
     distance: Distance,
+    sparse: Sparse,
     again_ns: u64,
     again_at: Mono,
 }
@@ -123,6 +129,7 @@ impl Offers {
             newest_at: Mono::default(),
             offered_at: VecDeque::new(),
             distance: Distance::default(),
+            sparse: Sparse::default(),
             again_ns: AGAIN_NS.0,
             again_at: Mono::default(),
         }
@@ -171,7 +178,7 @@ impl Offers {
         line.bytes += bytes;
         match payload {
             Payload::Frame { nic, .. } => {
-                let transparent = self.transparent.get(usize::from(nic)) == Some(&true);
+                let transparent = self.is_transparent(nic);
                 self.frames_waiting.push(payload, transparent);
             }
             _ => self.control_waiting.push_back(payload),
@@ -209,6 +216,19 @@ impl Offers {
         self.waits(|payload| matches!(payload, Payload::Operators(_)))
     }
 
+    fn is_transparent(&self, nic: u8) -> bool {
+        self.transparent.get(usize::from(nic)) == Some(&true)
+    }
+
+    /// This input, of any node, is in the log.
+    pub fn observe(&mut self, payload: &Payload, now_mono: Mono) {
+        if let Payload::Frame { nic, .. } = payload {
+            let flow = flow_of(payload, self.is_transparent(*nic));
+            self.sparse
+                .note(flow, payload.encoded_bytes_max() > SMALL_BYTES_MAX, now_mono);
+        }
+    }
+
     /// The input `id` is in the log. Returns whether it is one of ours.
     ///
     /// # Errors
@@ -231,10 +251,20 @@ impl Offers {
         while let Some((_, at)) = self.offered_at.pop_front_if(|(sequence, _)| *sequence <= id.sequence) {
             self.distance.note(now_mono.since(at), now_mono);
         }
-        self.frames.window_bytes = FRAMES_WINDOW_BYTES[usize::from(self.distance.is_far())];
+        self.frames.window_bytes = self.window_bytes(now_mono);
         self.again_ns = AGAIN_NS.0;
         self.again_at = now_mono + self.again_ns;
         Ok(true)
+    }
+
+    fn window_bytes(&self, now_mono: Mono) -> usize {
+        if !self.distance.is_close() || !self.sparse.has_bulk(now_mono) {
+            FRAMES_WINDOW_BYTES[usize::from(self.distance.is_far())]
+        } else if self.sparse.is_active(now_mono) {
+            NARROW_WINDOW_BYTES
+        } else {
+            WIDE_WINDOW_BYTES
+        }
     }
 
     /// Another sequencer, or a new link to it: offer everything again.
@@ -378,6 +408,25 @@ mod tests {
             origin: NodeId(2),
             incarnation: 5,
             sequence,
+        }
+    }
+
+    #[test]
+    fn a_transfer_gives_way_to_short_messages_if_that_helps_them() {
+        let mut short = vec![1; 60];
+        short[0] = 0x45; // IPv4: another flow
+        let (short, long) = (
+            Payload::frame(short),
+            Payload::frame(vec![0; crate::log::INPUT_BYTES_MAX]),
+        );
+        for (append_ms, beside, segments) in [(1, &long, 23), (1, &short, 1), (10, &short, 5), (30, &short, 31)] {
+            let (mut offers, now) = (offers(1), Mono(append_ms * MS));
+            all(&mut offers, 0);
+            offers.observe(&long, now);
+            offers.observe(beside, now);
+            assert_eq!(offers.acknowledge(id(1), now), Ok(true));
+            (0..40).for_each(|_| offers.push(long.clone()).expect("room"));
+            assert_eq!(all(&mut offers, append_ms).len(), segments, "{append_ms} ms");
         }
     }
 

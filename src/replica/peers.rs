@@ -105,6 +105,7 @@ impl Replica {
     pub(super) fn acknowledge(&mut self, entries: &[Arc<Entry>], actions: &mut Vec<Action>) {
         for entry in entries {
             for input in &entry.inputs {
+                self.offers.observe(&input.payload, self.now.mono);
                 match self.offers.acknowledge(input.id, self.now.mono) {
                     Ok(true) => actions.push(acknowledged(input.id, entry.index)),
                     Ok(false) => {}

@@ -229,20 +229,23 @@ fn echo_beside_bulk(setup: &Setup, figures: &mut Figures) {
     let lab = Lab::start(setup).expect("the benchmarks need root and PostgreSQL");
     put_into_use(&lab);
     listen(EXTERNAL, 1, 0);
-    let (median, worst) = std::thread::scope(|scope| {
+    let start = Instant::now();
+    let ((median, worst), end) = std::thread::scope(|scope| {
         let bulk = scope.spawn(|| apart_push(at(EXTERNAL, SINKS), 4 * BYTES));
         std::thread::sleep(Duration::from_millis(300)); // past the connection's slow start
         let conversation = Conversation::start(at(EXTERNAL, ECHO), MESSAGE_BYTES, Pace::WhenBack);
         let conversation = conversation.expect("the guest answers");
         let end = bulk.join().expect("the transfer ends");
         let trips = conversation.finish().round_trips(Some(end));
-        trips.expect("messages came back")
+        (trips.expect("messages came back"), end)
     });
+    let speed = 4.0 * MB / (end - start).as_secs_f64();
+    figures.add("tcp_in_beside_echo_mb_s", speed, Bound::Note("the upload gives way"));
     let ms = |time: Duration| time.as_secs_f64() * 1e3;
     figures.add(
         "echo_beside_bulk_p50_ms",
         ms(median),
-        Bound::Note("beside an upload at full speed"),
+        Bound::Note("beside an upload that sends all it can"),
     );
     figures.add("echo_beside_bulk_p99_ms", ms(worst), Bound::AtMost(5.0));
 }

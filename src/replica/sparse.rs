@@ -1,0 +1,73 @@
+//! Whether somebody sends short messages while somebody else sends in bulk. RFC 8290 (section 1.3) calls the first a sparse flow.
+//!
+//! Its frame goes first into the next entry (`fair.rs`). But it waits for the append under way, for its own, and for the guest to
+//! take what they bring, and all that is as long as the bulk transfer makes it. Every node sees all frames in the log, so the two
+//! clients need not be at the same node.
+
+use std::collections::BTreeMap;
+
+use super::Mono;
+
+/// A flow counts for so many nanoseconds after its last frame.
+const LATELY_NS: u64 = 1_000_000_000;
+
+/// The flows that were in the log lately, by [`flow_of`](super::flow_of), which has few values.
+#[derive(Debug, Default)]
+pub struct Sparse {
+    /// When each flow had a large frame last, and when any had.
+    bulk_at: BTreeMap<u64, Mono>,
+    any_bulk_at: Option<Mono>,
+    /// The flow that had a small frame beside them last, and when.
+    last: Option<(u64, Mono)>,
+}
+
+impl Sparse {
+    /// A frame of `flow` is committed.
+    pub fn note(&mut self, flow: u64, is_large: bool, now: Mono) {
+        if is_large {
+            self.bulk_at.insert(flow, now);
+            self.any_bulk_at = Some(now);
+            self.last.take_if(|(last, _)| *last == flow); // that was only its handshake
+        } else if self.has_bulk(now) && self.bulk_at.get(&flow).is_none_or(|at| now.since(*at) >= LATELY_NS) {
+            self.last = Some((flow, now));
+        }
+    }
+
+    /// Whether a bulk transfer goes on.
+    #[must_use]
+    pub fn has_bulk(&self, now: Mono) -> bool {
+        self.any_bulk_at.is_some_and(|at| now.since(at) < LATELY_NS)
+    }
+
+    /// Whether a sparse flow is likely to send again.
+    #[must_use]
+    pub fn is_active(&self, now: Mono) -> bool {
+        self.last.is_some_and(|(_, at)| now.since(at) < LATELY_NS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after(frames: &[(u64, bool)]) -> Sparse {
+        let mut sparse = Sparse::default();
+        for &(flow, is_large) in frames {
+            sparse.note(flow, is_large, Mono(0));
+        }
+        sparse
+    }
+
+    #[test]
+    fn short_messages_beside_a_transfer_count_for_a_while() {
+        let sparse = after(&[(1, true), (2, false), (1, true)]);
+        assert!(sparse.is_active(Mono(LATELY_NS - 1)));
+        assert!(!sparse.is_active(Mono(LATELY_NS)));
+    }
+
+    #[test]
+    fn short_frames_of_transfers_do_not_count() {
+        assert!(!after(&[(1, false), (1, true), (1, false)]).is_active(Mono(0)));
+        assert!(!after(&[(1, true), (2, false), (2, true), (1, false)]).is_active(Mono(0)));
+    }
+}

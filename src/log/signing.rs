@@ -75,6 +75,9 @@ pub enum SignatureError {
     /// An input that its origin did not sign.
     #[error("it has an input that node {} did not sign", .0.0)]
     Invented(NodeId),
+    /// A signature that belongs to no input.
+    #[error("it has more signatures than offers")]
+    Spare,
 }
 
 /// A secret key: a node's own, or an operator's.
@@ -217,7 +220,8 @@ impl PublicKeys {
             }
             inputs = rest;
         }
-        Ok(())
+        // Nothing covers them: anybody could make an entry megabytes long.
+        offers.next().map_or(Ok(()), |_| Err(SignatureError::Spare))
     }
 
     /// Checks that `origin` signed `inputs`, and that all of them are its own.

@@ -227,9 +227,12 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         match action {
             Action::Log(tag, request) => self.ask(tag, request),
             Action::Send(to, message) => {
-                let is_large =
-                    matches!(&message, PeerMessage::Committed { entry, .. } if entry.len() > DOORBELL_BYTES_MAX);
-                if is_large {
+                let doorbell_bytes = match &message {
+                    PeerMessage::Committed { entry, .. } => entry.len(),
+                    PeerMessage::Abridged(abridged) => abridged.rest.len(),
+                    _ => 0,
+                };
+                if doorbell_bytes > DOORBELL_BYTES_MAX {
                     self.doorbells.push((to, message));
                 } else {
                     self.peers.send(to, &message);

@@ -116,7 +116,8 @@ impl Replica {
 
     /// The same, without this node's frames.
     pub(super) fn rung_abridged(&mut self, node: NodeId, abridged: &Abridged, actions: &mut Vec<Action>) {
-        match abridged.complete(|input| self.offers.frame(input)) {
+        let is_sequencer = node == self.follower.end().author;
+        match abridged.complete(|input| self.offers.frame(input).filter(|_| is_sequencer)) {
             Some(row) => self.rung(node, row, actions),
             None => {
                 self.note_ringer(node, abridged.term);
@@ -130,6 +131,7 @@ impl Replica {
         if term > self.follower.end().term && self.now.mono.since(self.doubted_at) >= DOUBT_EVERY_NS {
             self.doubted_at = self.now.mono;
             self.follower.doubt();
+            self.tail_at = self.now.mono; // the executor waits for the answer
         }
     }
 }

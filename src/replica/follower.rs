@@ -32,6 +32,8 @@ const WAITING_MAX: usize = 2048;
 const WAITING_BYTES_MAX: usize = 32 << 20;
 /// Doorbells kept while a hole before them is read: half a second of a busy log.
 const STASH_MAX: usize = 512;
+/// How many entries after the end they may be.
+const STASH_AHEAD_MAX: u64 = 2 * STASH_MAX as u64;
 /// Bytes of those doorbells.
 const STASH_BYTES_MAX: usize = 8 << 20;
 /// Entries whose names are kept, to compare them with the store's: a second of a busy log.
@@ -139,6 +141,8 @@ pub struct Follower {
     head: Index,
     /// The newest that a peer speaks of: a reason to read, and nothing else, as it may be wrong.
     rumour: Index,
+    /// The same since the last read began, which cannot refute it.
+    fresh_rumour: Index,
     rejected: u64,
     roll: Roll,
     /// The newest entries, ascending, up to `end`.
@@ -174,6 +178,7 @@ impl Follower {
             stash_bytes: 0,
             head: genesis.index,
             rumour: genesis.index,
+            fresh_rumour: genesis.index,
             rejected: 0,
             roll: start.roll.clone(),
             names: VecDeque::from([Name::of(genesis)]),
@@ -224,6 +229,7 @@ impl Follower {
     /// A peer says that the entry at `index` exists.
     pub fn note_rumour(&mut self, index: Index) {
         self.rumour = self.rumour.max(index);
+        self.fresh_rumour = self.fresh_rumour.max(index);
     }
 
     /// The entry at `index` exists.
@@ -254,10 +260,15 @@ impl Follower {
         u32::try_from(room).unwrap_or(u32::MAX).min(PAGE)
     }
 
+    /// A read of the store begins.
+    pub fn note_reading(&mut self) {
+        self.fresh_rumour = self.end.index;
+    }
+
     /// A read of the store showed nothing after the end.
     pub fn note_end_read(&mut self) {
         self.end_read = true;
-        self.rumour = self.end.index;
+        self.rumour = self.fresh_rumour;
     }
 
     /// Accepts a committed row, and with it the stashed rows that follow it. Returns the new entries at the log's end, in
@@ -407,7 +418,9 @@ impl Follower {
 
     fn put_by(&mut self, row: Row) {
         let full = self.stash.len() >= STASH_MAX || self.stash_bytes + row.entry.len() > STASH_BYTES_MAX;
-        if row.index > self.end.index && !full && !self.stash.contains_key(&row.index) {
+        // What a liar puts far ahead would stay for ever.
+        let is_near = (1..=STASH_AHEAD_MAX).contains(&row.index.0.saturating_sub(self.end.index.0));
+        if is_near && !full && !self.stash.contains_key(&row.index) {
             self.stash_bytes += row.entry.len();
             self.stash.insert(row.index, row);
         }

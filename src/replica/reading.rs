@@ -52,6 +52,7 @@ impl Replica {
             from: self.tail_own.unwrap_or(end.next()),
             limit: self.tail_limit,
         };
+        self.follower.note_reading();
         self.requests.ask(request, now, actions);
     }
 

@@ -17,8 +17,8 @@ use crate::replica::roll::{Marks, Place, Roll};
 
 /// Committed entries that are not executed: enough for many small ones, few enough that a frame does not queue long.
 const ENTRIES_AHEAD_MAX: u64 = 64;
-/// Most bytes of inputs in an entry, unless the database is far: a short message behind them waits for a few milliseconds.
-const NEAR_BYTES_MAX: usize = 256 << 10;
+/// Most bytes of inputs in an entry, unless the database is far: half of the widest window in `offers.rs`.
+const NEAR_BYTES_MAX: usize = 768 << 10;
 /// Real time is put into the log again when it is this far from what the log says, in nanoseconds: what NTP reaches in a local
 /// network, and an entry's input in five seconds while the clock leans towards it.
 const REAL_TIME_OFF_NS: u64 = 1_000_000;
@@ -287,7 +287,9 @@ impl Sequencer {
         }) {
             self.queue_urgent -= self.urgent(&offer);
             bytes += offer.encoded_bytes_max();
-            if let Some(signature) = offer.signature {
+            // A peer can hand back what this node signed as a follower. No node would accept the entry with that signature.
+            let is_own = offer.inputs.iter().any(|input| input.id.origin == self.me);
+            if let Some(signature) = offer.signature.filter(|_| !is_own) {
                 let inputs = u32::try_from(offer.inputs.len()).expect("it has some kilobytes");
                 signatures.push(OfferSignature { inputs, signature });
             }
@@ -312,6 +314,24 @@ impl Sequencer {
 mod tests {
     use super::*;
     use crate::log::{Button, Index, InputId, NodeId};
+
+    #[test]
+    fn an_own_offer_that_comes_back_loses_its_signature() {
+        let mut sequencer = Sequencer::new(NodeId(1), &Roll::default(), AgreedTime(0), Now::default(), false);
+        let id = InputId {
+            origin: NodeId(1),
+            incarnation: 1,
+            sequence: 1,
+        };
+        let payload = Payload::frame(vec![0]);
+        let offer = Offer {
+            inputs: vec![Input { id, payload }],
+            signature: Some(Default::default()),
+        };
+        sequencer.enqueue(id.origin, offer, |_| true);
+        let (inputs, signatures) = sequencer.dequeue(1 << 20, &Payload::Button(Button::Reset), Mono(0));
+        assert_eq!((inputs.len(), signatures), (1, vec![]));
+    }
 
     #[test]
     fn a_vote_is_in_the_next_entry_however_many_nodes_are_flooded() {

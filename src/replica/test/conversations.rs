@@ -120,9 +120,19 @@ fn word() -> impl Strategy<Value = Word> {
             until,
             elsewhere,
         });
+    let abridged = (number(), number(), inputs(), 0..50_u32).prop_map(|(index, term, inputs, between)| {
+        Word::Message(PeerMessage::Abridged(Abridged {
+            index: Index(index),
+            term: Term(term),
+            id: 7,
+            rest: vec![0; 80],
+            omitted: inputs.iter().map(|input| (between, input.id)).collect(),
+        }))
+    });
     prop_oneof![
         4 => status,
         1 => junk,
+        1 => abridged,
         3 => (inputs(), any::<bool>()).prop_map(|(inputs, overdue)| Word::Offer(inputs, overdue)),
         3 => entry,
         2 => (0..2_000_u64).prop_map(Word::Pause),

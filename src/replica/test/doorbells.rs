@@ -1,4 +1,4 @@
-//! A node does not get its own frames back.
+//! Doorbells without a node's own frames, and those of liars.
 
 use super::super::doorbell::doorbell_for;
 use super::*;
@@ -51,4 +51,96 @@ fn what_cannot_be_put_together_is_read_from_the_store() {
         node.run_until(node.now_ms + 20);
         assert_eq!(node.replica.follower.end(), &entry, "fault {number}");
     }
+}
+
+fn follower() -> Node {
+    make_follower(Node::new(1, 3).with_keys())
+}
+
+fn next(end: &Entry) -> Entry {
+    let mut entry = Entry::by(NodeId(0), end, (Term(1), end.id + 1), vec![], end.grant);
+    keys(0).sign_entry(&mut entry, vec![]);
+    entry
+}
+
+fn bell(index: u64, term: u64, inputs: &[Input]) -> PeerMessage {
+    let omitted = inputs.iter().map(|input| (0, input.id)).collect();
+    PeerMessage::Abridged(Abridged {
+        index: Index(index),
+        term: Term(term),
+        id: 0,
+        rest: vec![],
+        omitted,
+    })
+}
+
+/// The log's end after the doorbells of 3 and 2.
+fn after_a_gap(mut node: Node) -> Index {
+    let second = next(node.replica.follower.end());
+    node.peer(0, doorbell(&next(&second).to_row()));
+    node.peer(0, doorbell(&second.to_row()));
+    node.replica.committed()
+}
+
+#[test]
+fn a_liar_does_not_fill_the_stash_for_ever() {
+    let mut node = follower();
+    for n in 0..512 {
+        node.peer(2, bell(u64::MAX - n, 0, &[]));
+    }
+    node.settle();
+    node.run_until(node.now_ms + 100);
+    assert_eq!(after_a_gap(node), Index(3));
+}
+
+#[test]
+fn an_older_read_does_not_cancel_a_doorbell() {
+    let mut node = follower();
+    let second = next(node.replica.follower.end());
+    let before_restart = [input(1, 99, Payload::frame(vec![]))];
+    now_or_never(node.log.append(second.to_row())).expect("memory");
+    node.peer(0, bell(2, 1, &before_restart));
+    let (tag, request) = node.asked.pop().expect("it reads");
+    let reply = node.answer(&request);
+    now_or_never(node.log.append(next(&second).to_row())).expect("memory");
+    node.peer(0, bell(3, 1, &before_restart));
+    node.event(Event::Log(tag, Ok(reply)));
+    node.settle();
+    node.run_until(node.now_ms + 50);
+    assert_eq!(node.replica.committed(), Index(3));
+}
+
+#[test]
+fn a_refuted_liar_does_not_hold_up_execution() {
+    let mut node = follower();
+    node.peer(2, bell(9, 9, &[]));
+    node.settle();
+    node.run_until(node.now_ms + 110);
+    node.peer(2, bell(9, 0, &[])); // an empty read: the next one waits HOLE_PAUSE_NS
+    node.settle();
+    node.peer(2, bell(9, 9, &[]));
+    node.peer(0, doorbell(&next(node.replica.follower.end()).to_row()));
+    node.settle();
+    node.run_until(node.now_ms + 9);
+    assert_eq!(node.only(&["execute"]), "execute 2");
+}
+
+#[test]
+fn a_row_with_spare_signatures_is_refused() {
+    let mut node = follower();
+    let mut entry = next(node.replica.follower.end());
+    let spare = || crate::log::OfferSignature {
+        inputs: 1,
+        signature: keys(2).sign_offer(&[]),
+    };
+    entry.signatures.as_mut().expect("signed").offers = vec![spare(); 50_000];
+    node.peer(2, doorbell(&entry.to_row()));
+    assert_eq!(node.only(&["execute"]), "");
+}
+
+#[test]
+fn only_the_sequencer_makes_a_node_copy_its_frames() {
+    let (mut node, _, abridged) = offered();
+    node.peer(2, PeerMessage::Abridged(abridged));
+    assert_eq!(node.only(&["execute"]), "");
 }

@@ -63,13 +63,14 @@ fn say(node: &mut Node, peer: u16, word: Word) {
             let end = node.replica.follower.end().clone();
             let previous = (Index(elsewhere.unwrap_or(end.index.0).min(u64::MAX - 1)), end.chain);
             let until = crate::log::AgreedTime(end.grant.until.0.saturating_add(until));
-            let offers = vec![OfferSignature {
+            let is_offered = inputs.first().is_some_and(|input| input.id.origin != NodeId(peer));
+            let offer = is_offered.then(|| OfferSignature {
                 inputs: u32::try_from(inputs.len()).expect("a few"),
                 signature: signature(&inputs),
-            }];
+            });
             let term = Term(end.term.0.saturating_add(term));
             let mut entry = Entry::by(NodeId(peer), previous, (term, 7), inputs, Grant { ticks, until });
-            keys(peer).sign_entry(&mut entry, offers);
+            keys(peer).sign_entry(&mut entry, Vec::from_iter(offer));
             node.peer(peer, doorbell(&entry.to_row()));
         }
         Word::Pause(ms) => node.now_ms += ms % PAUSE_MS_MAX,

@@ -69,10 +69,13 @@ fn the_directory_on_a_pc_survives_two_nodes() {
 #[ignore = "takes minutes: make soak"]
 fn every_image_boots_while_a_node_dies() {
     let images = [
+        built("tests/guests/micropython/build"),
         built("tests/guests/pc/build").join("disk.img"),
         built("tests/guests/debian/disk"),
     ];
-    for image in images {
+    let others = ["alpine-arm64", "alpine-x86-64", "installer-arm64", "installer-x86-64"];
+    let others = others.map(|system| built_with("tests/guests/images/build", &[system]));
+    for image in images.into_iter().chain(others) {
         if let Some((_, ended)) = boots(&image, &[]) {
             assert_eq!(ended, "idle", "{}", image.display());
         }

@@ -8,7 +8,7 @@ use crate::board::{Board, Kind, PortTarget, Ports, Wire};
 use crate::cpu::GuestMemory;
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, Emitted};
 use crate::disk::Overlay;
-use crate::{AgreedTime, Definition, FrameOut};
+use crate::{AgreedTime, Definition, FrameOut, RamSize};
 
 /// The devices.
 ///
@@ -133,6 +133,19 @@ impl Bus {
         let taken = slot.device.accept(input, &mut cx);
         self.look_at(index);
         taken
+    }
+
+    /// An input for the first virtio device that takes it; false if none does.
+    pub fn offer(&mut self, input: DeviceInput<'_>, at: AgreedTime, memory: &mut dyn GuestMemory) -> bool {
+        (0..self.slots.len()).any(|index| {
+            let kind = self.slots[index].kind;
+            kind.is_virtio() && self.accept(|other| other == kind, input, at, memory)
+        })
+    }
+
+    /// What the device for pluggable memory says, if there is one.
+    pub fn ram_size(&self) -> Option<RamSize> {
+        self.slots.iter().find_map(|slot| slot.device.ram_size())
     }
 
     /// Lets every device whose time has come run, in the table's order.

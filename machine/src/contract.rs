@@ -1,5 +1,6 @@
 //! The inputs and outputs of the machine: plain data, no behaviour.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::disk::Disk;
@@ -41,6 +42,41 @@ pub enum Input {
     Clear,
     /// The power button: it asks the guest to shut down. Counted and dropped where the board has none.
     PowerButton,
+    /// Asks the guest to plug or unplug memory. Counted and dropped if the machine cannot have that size (see [`RamSize`]).
+    Memory {
+        /// All of its RAM afterwards.
+        bytes: u64,
+    },
+    /// Tells an aware guest about its cluster; see [`BoardOptions::aware`].
+    Cluster(ClusterView),
+}
+
+/// What the log says about the cluster at the start of an entry. Nodes are numbered from 0.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterView {
+    /// The entry's position in the log.
+    pub index: u64,
+    /// When it starts.
+    pub time: AgreedTime,
+    /// How many nodes there are, ready or not.
+    pub nodes: u16,
+    /// Those that serve.
+    pub ready: BTreeSet<u16>,
+    /// The one that appended the entry.
+    pub sequencer: u16,
+}
+
+/// The RAM of a machine that can get more while it runs. All sizes differ by multiples of 2 MiB.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RamSize {
+    /// What the guest has now.
+    pub bytes: u64,
+    /// What it was asked to have.
+    pub wanted_bytes: u64,
+    /// What it boots with, and has at least.
+    pub boot_bytes: u64,
+    /// What it can have at most.
+    pub max_bytes: u64,
 }
 
 /// The part of an entry that lets time pass: the guest's clock runs from where it stood (T0) to `until` (T1) linearly
@@ -143,6 +179,10 @@ pub struct BoardOptions {
     pub virtio: Option<Transport>,
     /// The firmware tells the system what there is by ACPI tables, instead of a device tree.
     pub acpi: bool,
+    /// RAM can grow to this size while the guest runs ([`Input::Memory`]); `None`: it is fixed.
+    pub ram_max_bytes: Option<u64>,
+    /// The guest has ports that tell it about its cluster ([`Input::Cluster`]).
+    pub aware: bool,
 }
 
 /// How drivers reach a virtio device.

@@ -1,7 +1,7 @@
 //! Builds the parts of a machine from its definition: the parts that a board requires, the initial memory contents, and the
 //! digest that shows whether two nodes have the same definition.
 
-use crate::board::{Architecture, Board, RAM_STEP_BYTES};
+use crate::board::{Architecture, Board, RAM_BYTES_MAX, RAM_STEP_BYTES};
 use crate::boot::{self, BiosError, FirmwareError, ImageError, LinuxBoot, LinuxError, Loaded, Segment};
 use crate::cpu::MemoryBlock;
 use crate::disk::DiskError;
@@ -66,6 +66,20 @@ pub enum DefinitionError {
         max: u64,
         /// What the definition says.
         found: u64,
+    },
+    /// RAM cannot grow to that size.
+    #[error("RAM can grow in steps of 2 MiB up to {RAM_BYTES_MAX} bytes, the definition says {found}")]
+    RamMax {
+        /// What the definition says.
+        found: u64,
+    },
+    /// The board has no room for all virtio devices.
+    #[error("the board has {max} slots for virtio devices, the definition needs {found}")]
+    Slots {
+        /// Slots it has.
+        max: usize,
+        /// Devices given.
+        found: usize,
     },
     /// The host does not give as much memory as the guest and the engine need.
     #[error("this process cannot get {mib} MiB of memory from the host")]
@@ -216,6 +230,14 @@ pub(crate) fn check(board: &Board, definition: &Definition) -> Result<Vec<Memory
             found,
             known: board.transports,
         });
+    }
+    if let Some((found, max)) = board.lacks_slots(definition) {
+        return Err(DefinitionError::Slots { max, found });
+    }
+    if let Some(found) = definition.options.ram_max_bytes
+        && !board.can_grow(definition.ram_bytes, found)
+    {
+        return Err(DefinitionError::RamMax { found });
     }
     let takes_acpi = board.architecture == Architecture::CortexA53 && matches!(definition.boot, Boot::Firmware(_));
     if definition.options.acpi && !takes_acpi {

@@ -4,6 +4,7 @@ use crate::cpu::{GuestMemory, KNOWN_CODE_BASE, MemoryBlock, NoMemory};
 use crate::devices::name_state;
 use crate::disk::Overlay;
 use crate::machine::Machine;
+use crate::{BoardOptions, RamSize};
 
 impl Machine {
     /// All registers by their architectural names, in a fixed order that depends on the board's processor alone. A value of
@@ -48,6 +49,26 @@ impl Machine {
     /// Where memory is, in the order of the board's map.
     pub fn memory(&self) -> impl Iterator<Item = &MemoryBlock> {
         self.cpu.engine().blocks().filter(|block| block.base != KNOWN_CODE_BASE)
+    }
+
+    /// How much RAM it has; `None`: that cannot change.
+    pub fn ram_size(&self) -> Option<RamSize> {
+        self.options.ram_max_bytes.and_then(|_| self.system.bus.ram_size())
+    }
+
+    /// Bytes of memory that held something at the last [`Machine::current_digest`]. Every host has given at least that much.
+    pub fn ram_used_bytes(&self) -> u64 {
+        self.cpu
+            .engine()
+            .trees()
+            .iter()
+            .map(|(_, tree)| tree.used_bytes())
+            .sum()
+    }
+
+    /// What its definition chose.
+    pub fn options(&self) -> BoardOptions {
+        self.options
     }
 
     /// The disks as the guest sees them, in the definition's order.

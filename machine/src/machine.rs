@@ -34,7 +34,7 @@ use crate::strict::{Accesses, Hal, HalError, Observed};
 use crate::system::{System, Trace};
 use crate::time::Span;
 use crate::x86;
-use crate::{Activity, AgreedTime, Definition, Entry, FrameOut, Grant, Input, Outputs, Ticks, failure};
+use crate::{Activity, AgreedTime, BoardOptions, Definition, Entry, FrameOut, Grant, Input, Outputs, Ticks, failure};
 use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
 
@@ -86,6 +86,7 @@ pub struct Disturbance {
 pub struct Machine {
     pub(crate) definition_digest: [u8; 32],
     pub(crate) hardware_digest: [u8; 32],
+    pub(crate) options: BoardOptions,
     /// What is put into RAM before each start: by a boot loader, or for a firmware to find.
     loaded: Option<Loaded<'static>>,
     pub(crate) cpu: Processor,
@@ -145,7 +146,8 @@ impl Machine {
     ) -> Result<Self, DefinitionError> {
         let board = definition::board(definition)?;
         let memory = definition::check(board, definition)?;
-        let mut cpu = make(board, &memory)?;
+        let pluggable = board.pluggable(definition).map(|layout| layout.region());
+        let mut cpu = make(board, &[&memory, pluggable.as_slice()].concat())?;
         let loaded = definition::load(board, definition, &memory, &mut cpu)?;
         cpu.filled().expect("nothing is known at power on");
         let span = Span::new(definition.start, Grant::default());
@@ -155,6 +157,7 @@ impl Machine {
         let mut machine = Machine {
             definition_digest: definition.digest_on(&hardware_digest),
             hardware_digest,
+            options: definition.options,
             loaded,
             cpu,
             system,
@@ -288,6 +291,8 @@ impl Machine {
                 memory,
             ),
             Input::PowerButton => bus.accept(Kind::has_power_button, DeviceInput::PowerButton, self.now, memory),
+            Input::Memory { bytes } => bus.offer(DeviceInput::Memory(*bytes), self.now, memory),
+            Input::Cluster(view) => bus.offer(DeviceInput::Cluster(view), self.now, memory),
             Input::Reset | Input::Clear => {
                 if *input == Input::Clear {
                     bus.accept(Kind::is_flash, DeviceInput::Clear, self.now, memory);

@@ -100,6 +100,7 @@ fn uefi_finds_a_disk_on_a_pci_bus() {
         options: BoardOptions {
             virtio: Some(Transport::Pci),
             acpi: true,
+            ..BoardOptions::default()
         },
         ..definition(firmware)
     };
@@ -170,6 +171,7 @@ fn linux_starts_by_acpi(virtio: Transport, found: &str) {
         options: BoardOptions {
             virtio: Some(virtio),
             acpi: true,
+            ..BoardOptions::default()
         },
         ..definition(firmware)
     };

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 
 use super::{AdminError, Authority, DigestAt, Readmitted, Reply, Request, Status};
-use crate::log::{Button, Order};
+use crate::log::{Button, Order, Size};
 
 /// A status of the largest cluster has some KB.
 const REPLY_BYTES_MAX: u64 = 1 << 20;
@@ -91,6 +91,15 @@ impl Client {
     pub fn press(mut self, button: Button, order: Option<Order>) -> Result<(), AdminError> {
         let order = order.map(Box::new);
         self.ask(&Request::Press { button, order })
+    }
+
+    /// Changes the guest's size. `order`: the same, signed by an operator, if there are any.
+    ///
+    /// # Errors
+    /// See [`Client::status`].
+    pub fn resize(mut self, size: Size, order: Option<Order>) -> Result<(), AdminError> {
+        let order = order.map(Box::new);
+        self.ask(&Request::Resize { size, order })
     }
 
     /// Takes the node out of service: for `for_s` seconds, or until it is put back. With `force`, also if no other node

@@ -10,6 +10,7 @@
 
 pub mod client;
 mod feed;
+mod memory;
 mod nodes;
 mod protocol;
 mod server;
@@ -24,6 +25,7 @@ use std::time::Duration;
 
 pub use client::{Client, Input, Stream};
 pub use feed::{Feed, Listener, Received};
+pub use memory::{HostStatus, MemoryStatus};
 pub use nodes::{CheckpointStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeState, NodeStatus};
 pub use protocol::{
     Authority, DigestAt, DiskStatus, EdgeStatus, NodeRole, PeerStatus, Readmitted, Reply, Request, Service,

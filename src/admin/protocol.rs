@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{CheckpointStatus, EvictedNode, NodeStatus};
-use crate::log::{Anchor, Button, Operator, Order};
+use super::{CheckpointStatus, EvictedNode, MemoryStatus, NodeStatus};
+use crate::log::{Anchor, Button, Operator, Order, Size};
 use crate::peers::PeerCounters;
 use crate::replica::{Readiness, Role};
 
@@ -37,6 +37,14 @@ pub enum Request {
     Press {
         /// Which.
         button: Button,
+        /// Signed by an operator, if there are any.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        order: Option<Box<Order>>,
+    },
+    /// Change the guest's size: answered by `null`. The status shows when the guest has followed.
+    Resize {
+        /// To what.
+        size: Size,
         /// Signed by an operator, if there are any.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         order: Option<Box<Order>>,
@@ -210,6 +218,9 @@ pub struct Status {
     /// The guest's disks, in its order.
     #[serde(default)]
     pub disks: Vec<DiskStatus>,
+    /// The guest's memory, if it can change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory: Option<MemoryStatus>,
     /// This node's inputs that wait for their commit.
     pub pending_inputs: u64,
     /// Time of an append, median; 0: none lately.

@@ -42,6 +42,7 @@ pub(crate) fn status() -> Status {
         activity: "busy".to_owned(),
         crash: None,
         stopped: None,
+        memory: None,
         disks: vec![DiskStatus {
             written_bytes: 4096,
             written_bytes_max: 1 << 30,

@@ -22,13 +22,6 @@ pub(super) struct SocketArgs {
     socket: Option<PathBuf>,
 }
 
-/// What `quorate guest` can do.
-#[derive(Debug, Subcommand)]
-pub(super) enum GuestCommand {
-    /// Press the guest's power button: a guest that handles it shuts down
-    Shutdown(ButtonArgs),
-}
-
 /// Arguments of `reset`.
 #[derive(Debug, Args)]
 pub(super) struct ResetArgs {
@@ -120,8 +113,10 @@ pub(super) fn reset(arguments: &ResetArgs, config: impl FnOnce() -> Result<Confi
     arguments.button.press(button, config)
 }
 
-pub(super) fn guest(command: &GuestCommand, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
-    let GuestCommand::Shutdown(arguments) = command;
+pub(super) fn shutdown(
+    arguments: &ButtonArgs,
+    config: impl FnOnce() -> Result<Config, Failure>,
+) -> Result<(), Failure> {
     arguments.press(Button::Power, config)
 }
 

@@ -27,7 +27,7 @@ use crate::store::{self, Finding, Missing, Verdict};
 /// A peer in the same country answers within this time.
 const DIAL_MAX: Duration = Duration::from_secs(2);
 /// What a node needs beside the guest's memory, in MiB: itself, what is stored, the guest's disks at first.
-const MEMORY_MIB: u64 = 200;
+pub(super) const MEMORY_MIB: u64 = 200;
 /// Settings and sockets need little; the guest's files are there already.
 const DISK_MIB: u64 = 50;
 

@@ -19,6 +19,7 @@ mod logging;
 mod node;
 mod operator;
 mod replay;
+mod resize;
 mod run;
 mod status;
 mod strict;
@@ -89,7 +90,7 @@ enum Command {
     Reset(admin::ResetArgs),
     /// The guest
     #[command(subcommand)]
-    Guest(admin::GuestCommand),
+    Guest(GuestCommand),
     /// Rebuild the machine's state at a given moment from the log; works without a running node
     Replay(Box<replay::ReplayArgs>),
     /// Inspect the log
@@ -133,6 +134,15 @@ enum Command {
     /// Drop a node's carrier if the node hangs; the node starts this process
     #[command(hide = true)]
     Guard,
+}
+
+/// What `quorate guest` can do.
+#[derive(Debug, Subcommand)]
+enum GuestCommand {
+    /// Press the guest's power button: a guest that handles it shuts down
+    Shutdown(admin::ButtonArgs),
+    /// Change the size of the running guest
+    Set(resize::SetArgs),
 }
 
 #[derive(Debug, Subcommand)]
@@ -211,7 +221,8 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Digest(arguments) => admin::digest(&arguments, config),
         Command::Capture(arguments) => admin::capture(&arguments, config),
         Command::Reset(arguments) => admin::reset(&arguments, config),
-        Command::Guest(command) => admin::guest(&command, config),
+        Command::Guest(GuestCommand::Shutdown(arguments)) => admin::shutdown(&arguments, config),
+        Command::Guest(GuestCommand::Set(arguments)) => resize::set(&arguments, config),
         Command::Replay(arguments) => replay::replay(&arguments, config),
         Command::Log(command) => log::log(&command, config),
         Command::Db(command) => log::db(&command, config),

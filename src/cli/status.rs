@@ -223,6 +223,9 @@ fn show(status: &Status) -> String {
             status.agreed_time_ns / 1_000_000
         ),
     );
+    if let Some(memory) = &status.memory {
+        row("memory", memory.to_string());
+    }
     for (number, disk) in status
         .disks
         .iter()

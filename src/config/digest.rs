@@ -73,6 +73,8 @@ impl Cluster {
             parts.push(("ram", format!("{ram_mb} MiB")));
         }
         parts.extend(options.virtio.map(|virtio| ("virtio", virtio.to_string())));
+        parts.extend(self.guest.ram_max_mb.map(|mb| ("ram at most", format!("{mb} MiB"))));
+        parts.extend(options.aware.then(|| ("aware", "true".to_owned())));
         if options.acpi {
             parts.push(("acpi", "true".to_owned()));
         }

@@ -17,6 +17,8 @@
 //! command_line = "console=ttyAMA0"  # the kernel's                                                  default: ""
 //! firmware = "QEMU_EFI.fd"          # instead of these three: UEFI or U-Boot, which boots from a disk
 //! ram_mb = 512                      #                                                               default: the board's
+//! ram_max_mb = 4096                 # `quorate guest set --ram` can add memory up to this           default: it cannot
+//! aware = true                      # the guest can read how its cluster is                         default: false
 //! acpi = true                       # UEFI on virt-arm64 hands on ACPI tables, not a device tree     default: false
 //! virtio = "pci"                    # how disks and cards are reached: also "mmio", "mmio-legacy"   default: the board's
 //! saved = "booted.quorate"          # start from this saved machine instead of a cold boot          default: none
@@ -34,7 +36,7 @@
 
 use std::path::PathBuf;
 
-use machine::board::{Architecture, Board};
+use machine::board::{Architecture, Board, RAM_BYTES_MAX};
 use machine::disk::IMAGE_BYTES_MAX;
 use machine::{BoardOptions, Transport};
 use serde::{Deserialize, Serialize};
@@ -66,6 +68,12 @@ pub struct Guest {
     /// Memory in MiB; `None`: as much as the board has by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ram_mb: Option<u64>,
+    /// Memory can grow to so many MiB while the guest runs; `None`: it cannot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ram_max_mb: Option<u64>,
+    /// It has ports that tell it about its cluster.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub aware: bool,
     /// How drivers reach disks and network cards; `None`: as the board has it by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub virtio: Option<Transport>,
@@ -149,6 +157,8 @@ pub(super) struct GuestTable {
     initramfs: Option<Spanned<PathBuf>>,
     command_line: Option<Spanned<String>>,
     ram_mb: Option<Bounded<1, 65_536>>,
+    ram_max_mb: Option<Spanned<Bounded<1, { RAM_BYTES_MAX >> 20 }>>>,
+    aware: Option<Spanned<bool>>,
     virtio: Option<Spanned<Transport>>,
     #[serde(default)]
     acpi: bool,
@@ -182,6 +192,7 @@ pub(super) fn resolve(
     let table = table.into_inner();
     let mode = mode(source, &table)?;
     let virtio = virtio(source, &table)?;
+    let (ram_max_mb, aware) = (ram_max_mb(source, &table)?, aware(source, &table)?);
     if let Some(disk) = table.disks.get(DISKS_MAX) {
         let what = format!("{} disks", table.disks.len());
         return Err(source.wrong(disk, "guest.disk", what, format!("list at most {DISKS_MAX}")));
@@ -205,6 +216,8 @@ pub(super) fn resolve(
         mode,
         boot,
         ram_mb: table.ram_mb.map(Bounded::get),
+        ram_max_mb,
+        aware,
         virtio,
         acpi: table.acpi,
         macs: macs(source, table.mac, machine, cards)?,
@@ -278,6 +291,41 @@ fn virtio(source: &Source, table: &GuestTable) -> Result<Option<Transport>, Conf
     }
 }
 
+fn ram_max_mb(source: &Source, table: &GuestTable) -> Result<Option<u64>, ConfigError> {
+    let (Some(value), Some(board)) = (&table.ram_max_mb, Board::find(&table.board)) else {
+        return Ok(None);
+    };
+    needs_virtio(source, board, value, "guest.ram_max_mb")?;
+    let (max_mb, ram_bytes) = (value.get_ref().get(), table.ram_mb.map_or(0, Bounded::get) << 20);
+    if !board.can_grow(ram_bytes, max_mb << 20) {
+        let what = format!("{} MiB cannot grow to {max_mb}", board.boot_bytes(ram_bytes) >> 20);
+        return Err(source.wrong(
+            value,
+            "guest.ram_max_mb",
+            what,
+            "make it larger than ram_mb, by an even number",
+        ));
+    }
+    Ok(Some(max_mb))
+}
+
+fn aware(source: &Source, table: &GuestTable) -> Result<bool, ConfigError> {
+    match (&table.aware, Board::find(&table.board)) {
+        (Some(value), Some(board)) if *value.get_ref() => {
+            needs_virtio(source, board, value, "guest.aware").map(|()| true)
+        }
+        _ => Ok(false),
+    }
+}
+
+fn needs_virtio<T>(source: &Source, board: &Board, value: &Spanned<T>, key: &str) -> Result<(), ConfigError> {
+    if board.transports.is_empty() {
+        let what = format!("the board {} has no virtio devices", board.name);
+        return Err(source.wrong(value, key, what, "remove it"));
+    }
+    Ok(())
+}
+
 fn boot(source: &Source, table: &Spanned<GuestTable>) -> Result<Boot, ConfigError> {
     let guest = table.get_ref();
     match (&guest.firmware, &guest.kernel) {
@@ -343,6 +391,8 @@ impl Guest {
         BoardOptions {
             virtio: self.virtio,
             acpi: self.acpi,
+            ram_max_bytes: self.ram_max_mb.map(|mb| mb << 20),
+            aware: self.aware,
         }
     }
 

@@ -381,6 +381,14 @@ fn a_guest_boots_exactly_one_thing() {
             "guest.virtio: the board mps2-an385 has no virtio devices on pci",
         ),
         (
+            "firmware = \"f\"\nram_max_mb = 64",
+            "guest.ram_max_mb: the board mps2-an385 has no virtio devices",
+        ),
+        (
+            "firmware = \"f\"\naware = true",
+            "guest.aware: the board mps2-an385 has no virtio devices",
+        ),
+        (
             "kernel = \"k\"\n[[guest.disk]]\nimage = \"i\"\nblake3 = \"7\"",
             "is not a BLAKE3 hash",
         ),

@@ -77,6 +77,7 @@ fn describe_input(input: &Input) -> DescribedInput {
             bytes.len(),
             format!("port {port}: \"{}\"", bytes.escape_ascii()),
         ),
+        Payload::Resize(size) => ("resize", 0, size.to_string()),
         Payload::Button(button) => ("button", 0, button.to_string()),
         Payload::Membership {
             ready,
@@ -104,7 +105,7 @@ fn describe_input(input: &Input) -> DescribedInput {
         Payload::Order(order) => {
             let bytes = match &order.act {
                 Act::Type { bytes, .. } => bytes.len(),
-                Act::Press(_) | Act::Readmit { .. } => 0,
+                Act::Press(_) | Act::Readmit { .. } | Act::Resize(_) => 0,
             };
             ("order", bytes, format!("{} {}", order.operator, order.act))
         }

@@ -13,6 +13,7 @@
 mod cloud_init;
 pub mod disks;
 pub mod images;
+mod inputs;
 mod network;
 mod saved;
 mod scratch;
@@ -24,13 +25,14 @@ pub(crate) mod test;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use inputs::{pressed, resized, told};
 use machine::state::parts::{Block, Mark};
 use machine::strict::{Accesses, HalError};
 use machine::{Definition, Machine, State};
 use nat::Nat;
 use network::Networks;
 
-use crate::log::{Act, AgreedTime, Button, Entry, Index, NodeId, Payload, StateDigest};
+use crate::log::{Act, AgreedTime, Entry, Index, NodeId, Payload, StateDigest};
 use crate::replica::Activity;
 use crate::replica::roll::{Roll, Turn};
 
@@ -322,6 +324,9 @@ impl Guest {
                 self.take_in(&input.payload, input.id.origin, begin, &mut inputs, &mut outcome);
             }
         }
+        if self.machine.options().aware {
+            inputs.push(told(entry, self.machine.time(), &self.roll));
+        }
         let grant = machine::Grant {
             ticks: machine::Ticks(entry.grant.ticks),
             until: machine::AgreedTime(entry.grant.until.0),
@@ -373,12 +378,14 @@ impl Guest {
                 });
             }
             Payload::Button(button) => inputs.push(pressed(*button)),
+            Payload::Resize(size) => inputs.extend(resized(*size)),
             Payload::Order(order) => match &order.act {
                 Act::Type { port, bytes } => inputs.push(machine::Input::Serial {
                     port: *port,
                     bytes: bytes.clone(),
                 }),
                 Act::Press(button) => inputs.push(pressed(*button)),
+                Act::Resize(size) => inputs.extend(resized(*size)),
                 Act::Readmit { .. } => {}
             },
             // The roll's.
@@ -536,14 +543,6 @@ fn ignored(turn: &Turn) -> Option<usize> {
     match turn {
         Turn::Ignored { place, .. } => Some(*place),
         _ => None,
-    }
-}
-
-fn pressed(button: Button) -> machine::Input {
-    match button {
-        Button::Reset => machine::Input::Reset,
-        Button::Power => machine::Input::PowerButton,
-        Button::Clear => machine::Input::Clear,
     }
 }
 

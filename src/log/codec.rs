@@ -393,7 +393,7 @@ impl Payload {
                 limit("bytes of a name", order.operator.len(), OPERATOR_BYTES_MAX)?;
                 match &order.act {
                     Act::Type { bytes, .. } => limit("bytes of serial input", bytes.len(), INPUT_BYTES_MAX),
-                    Act::Press(_) | Act::Readmit { .. } => Ok(()),
+                    Act::Press(_) | Act::Readmit { .. } | Act::Resize(_) => Ok(()),
                 }
             }
             Payload::Operators(operators) => {
@@ -402,6 +402,7 @@ impl Payload {
                 operators.iter().try_for_each(name)
             }
             Payload::Button(_)
+            | Payload::Resize(_)
             | Payload::Snapshot { .. }
             | Payload::Digest { .. }
             | Payload::Stored { .. }
@@ -419,11 +420,11 @@ impl Payload {
             Payload::Membership { ready, witnesses, .. } => 3 * (ready.len() + witnesses.len() + 2),
             Payload::Digest { .. } => INDEX_AND_DIGEST_BYTES_MAX + 3,
             Payload::Stored { .. } => INDEX_AND_DIGEST_BYTES_MAX,
-            Payload::RealTime { .. } => VARINT_BYTES_MAX,
+            Payload::RealTime { .. } | Payload::Resize(_) => VARINT_BYTES_MAX,
             Payload::Order(order) => {
                 let typed = match &order.act {
                     Act::Type { bytes, .. } => bytes.len(),
-                    Act::Press(_) | Act::Readmit { .. } => 0,
+                    Act::Press(_) | Act::Readmit { .. } | Act::Resize(_) => 0,
                 };
                 ORDER_BYTES_MAX + typed
             }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Act, AgreedTime, Button, Chain, Index, NodeId, Operator, Order, Signatures, Term};
+use super::{Act, AgreedTime, Button, Chain, Index, NodeId, Operator, Order, Signatures, Size, Term};
 
 /// Names one offered input for ever: an input is in the log at most once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -85,6 +85,8 @@ pub enum Payload {
     Order(Box<Order>),
     /// These may give orders, as the origin's settings say. It counts when most nodes say the same.
     Operators(Vec<Operator>),
+    /// Somebody changes the size of the guest. It only counts while there are no operators.
+    Resize(Size),
 }
 
 impl Payload {
@@ -104,7 +106,7 @@ impl Payload {
     pub fn is_for_guest(&self) -> bool {
         match self {
             Payload::Order(order) => !matches!(order.act, Act::Readmit { .. }),
-            Payload::Frame { .. } | Payload::Serial { .. } | Payload::Button(_) => true,
+            Payload::Frame { .. } | Payload::Serial { .. } | Payload::Button(_) | Payload::Resize(_) => true,
             _ => false,
         }
     }

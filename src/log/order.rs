@@ -59,6 +59,28 @@ pub enum Act {
         /// Which.
         node: NodeId,
     },
+    /// Changes the size of the running guest.
+    Resize(Size),
+}
+
+/// What the guest should have from now on; `None`: as much as before.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Size {
+    /// All of its memory, in MiB.
+    pub ram_mb: Option<u32>,
+    /// Its processors.
+    pub cpus: Option<u8>,
+}
+
+impl fmt::Display for Size {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.ram_mb, self.cpus) {
+            (Some(mb), Some(cpus)) => write!(to, "{mb} MiB and {cpus} processors"),
+            (Some(mb), None) => write!(to, "{mb} MiB"),
+            (None, Some(cpus)) => write!(to, "{cpus} processors"),
+            (None, None) => to.write_str("what it has"),
+        }
+    }
 }
 
 /// The buttons of the guest's board.
@@ -165,6 +187,7 @@ impl fmt::Display for Act {
         match self {
             Act::Type { port, bytes } => write!(to, "types at serial port {port}: \"{}\"", bytes.escape_ascii()),
             Act::Press(button) => write!(to, "presses the button \"{button}\""),
+            Act::Resize(size) => write!(to, "gives the guest {size}"),
             Act::Readmit { node } => write!(to, "readmits node {}", node.0),
         }
     }

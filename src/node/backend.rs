@@ -236,6 +236,7 @@ impl Admin {
         match deed {
             Deed::Typed => info!(operator, "an operator types at the console"),
             Deed::Pressed(button) => info!(operator, %button, "an operator presses a button of the guest's board"),
+            Deed::Resized(size) => info!(operator, %size, "an operator changes the guest's size"),
             Deed::Readmitted(node) => info!(operator, node = %self.node_name(node), "an operator readmits a node"),
         }
     }
@@ -389,6 +390,7 @@ fn status<L: Log>(node: &Node<L>) -> Status {
             .clone()
             .map(|Stopped { index, why }| StoppedMachine { index: index.0, why }),
         disks: statistics.disks.clone(),
+        memory: node.memory(),
         pending_inputs: node.replica.pending() as u64,
         append_p50_us: statistics.append_ns.percentile_us(50).unwrap_or_default(),
         append_p99_us: statistics.append_ns.percentile_us(99).unwrap_or_default(),

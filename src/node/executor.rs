@@ -13,7 +13,7 @@ use machine::disk::Overlay;
 use machine::state::parts::Mark;
 use tokio::sync::oneshot;
 
-use crate::admin::DiskStatus;
+use crate::admin::{DiskStatus, MemoryStatus};
 use crate::checkpoint::{Record, Snapshot};
 use crate::clock::mono_ns;
 use crate::config::Release;
@@ -106,6 +106,8 @@ pub struct Report {
     pub stopped: Option<Stopped>,
     /// What the guest wrote to its disks.
     pub disks: Vec<DiskStatus>,
+    /// Its memory, if that can change.
+    pub memory: Option<MemoryStatus>,
     /// The translation failed in this entry, and has forgotten its flows: why.
     pub network_failure: Option<String>,
 }
@@ -359,6 +361,7 @@ impl Work {
             differs,
             stopped: self.guest.stopped().cloned(),
             disks: self.guest.machine().disks().map(disk_status).collect(),
+            memory: MemoryStatus::of(self.guest.machine()),
             network_failure: outcome.network_failure,
         }
     }

@@ -29,6 +29,7 @@ pub mod lifetime;
 pub mod log_id;
 mod overview;
 mod refused;
+mod room;
 mod start;
 mod statistics;
 pub mod uploader;
@@ -100,6 +101,7 @@ struct Node<L> {
     sent: Arc<Sent>,
     admin: backend::Admin,
     health: health::Health,
+    rooms: room::Rooms,
     statistics: statistics::Statistics,
     /// `None`: no checkpoints.
     uploader: Option<Uploader>,
@@ -382,6 +384,10 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 self.executor.hurry(); // its connections may come here
                 Event::PeerDown(node)
             }
+            PeerEvent::Message(node, PeerMessage::Room(room)) => {
+                self.rooms.hear(node, room);
+                return Ok(());
+            }
             PeerEvent::Message(node, message) => Event::Peer(node, message),
         };
         self.handle(event)
@@ -415,6 +421,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             return Err(Stop::Tap);
         }
         self.look_at_log();
+        self.look_at_room();
         let fit = self.edges.links_up();
         self.set_edge_fit(fit)?;
         self.look_at_drain()

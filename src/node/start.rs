@@ -495,6 +495,7 @@ async fn open(
         gate,
         sent,
         admin,
+        rooms: Default::default(),
         health: health::Health::new(
             Duration::from_millis(config.cluster.detect.heartbeat_ms.get()),
             Duration::from_millis(config.cluster.detect.heartbeat_max_ms.get()),

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::admin::DiskStatus;
+use crate::admin::{DiskStatus, MemoryStatus};
 use crate::log::{AgreedTime, Entry, Index, LogError, Term};
 use crate::metrics::{Durations, observe};
 use crate::node::executor::Report;
@@ -79,6 +79,8 @@ pub(super) struct Statistics {
     pub log_bytes: u64,
     /// What the guest wrote to its disks.
     pub disks: Vec<DiskStatus>,
+    /// Its memory, if that can change.
+    pub memory: Option<MemoryStatus>,
     /// What the guest did last.
     pub activity: Option<crate::replica::Activity>,
 }
@@ -115,6 +117,7 @@ impl Statistics {
         self.longest_ns = self.longest_ns.max(report.applied.ran_ns);
         self.dropped += u64::from(report.dropped);
         self.disks.clone_from(&report.disks);
+        self.memory.clone_from(&report.memory);
         observe(&self.durations.entry, report.applied.ran_ns);
         if let Some(ns) = report.snapshot_ns {
             self.snapshot_ns.record(ns);

@@ -405,4 +405,17 @@ pub enum PeerMessage {
     },
     /// From the sequencer: a doorbell without the receiver's own frames.
     Abridged(super::Abridged),
+    /// To all, once a second if the guest's memory can grow. It is for the node, not for its replica.
+    Room(Room),
+}
+
+/// How much more memory a node could get.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Room {
+    /// A random number of its host's kernel: nodes with the same one share what is free.
+    pub host: u32,
+    /// What the host can give without swapping.
+    pub free_bytes: u64,
+    /// What its control groups still allow; `None`: they have no limit.
+    pub allowed_bytes: Option<u64>,
 }

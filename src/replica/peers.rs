@@ -52,6 +52,7 @@ impl Replica {
                 self.rung(node, Row { index, term, id, entry }, actions)
             }
             PeerMessage::Abridged(abridged) => self.rung_abridged(node, &abridged, actions),
+            PeerMessage::Room(_) => {}
             PeerMessage::Status {
                 applied,
                 readiness,

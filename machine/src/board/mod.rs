@@ -6,7 +6,7 @@ use crate::arm64;
 use crate::boot::device_tree::DtDevice;
 use crate::boot::{self, acpi};
 use crate::core::Core;
-use crate::cpu::{MemoryBlock, Region};
+use crate::cpu::{MemoryBlock, PLUGGABLE_BASE, Region};
 use crate::devices::Device;
 use crate::devices::acpi_pm::AcpiPm;
 use crate::devices::cmos::Cmos;
@@ -15,7 +15,6 @@ use crate::devices::flash::firmware::FirmwareFlash;
 use crate::devices::fw_cfg::{FwCfg, View};
 use crate::devices::lan9118::Lan9118;
 use crate::devices::ns16550::Ns16550;
-use crate::devices::pci::config::Function;
 use crate::devices::pci::ecam::EcamHost;
 use crate::devices::pci::{FIRST_LINE, PciHost};
 use crate::devices::pit::Pit;
@@ -23,11 +22,8 @@ use crate::devices::pl011::Pl011;
 use crate::devices::pl031::Pl031;
 use crate::devices::pl061::Pl061;
 use crate::devices::uart::Uart;
-use crate::devices::virtio::block::Block;
 use crate::devices::virtio::empty::Empty;
-use crate::devices::virtio::net::Net;
-use crate::devices::virtio::rng::Rng;
-use crate::devices::virtio::{Legacy, Mmio, Pci, VirtioDevice};
+use crate::devices::virtio::{Pci, mem};
 use crate::devices::zero::Zero;
 use crate::{BoardOptions, Boot, Definition, Transport};
 
@@ -35,7 +31,10 @@ use std::ops::RangeInclusive;
 
 mod mps2_an385;
 mod pc_x86_64;
+mod slots;
 mod virt_arm64;
+
+use slots::{build_virtio, functions};
 
 /// Every board.
 pub const BOARDS: [&Board; 3] = [&mps2_an385::BOARD, &virt_arm64::BOARD, &pc_x86_64::BOARD];
@@ -103,6 +102,8 @@ impl Ports {
 
 /// Sizes of RAM are multiples of this.
 pub const RAM_STEP_BYTES: u64 = 1 << 20;
+/// The most RAM of a machine, with all that can be plugged. The region then ends at 32 GiB, where a PC's UEFI puts PCI devices.
+pub const RAM_BYTES_MAX: u64 = 16 << 30;
 /// Where RAM continues that is not all in one block.
 const HIGH_RAM_BASE: u64 = 4 << 30;
 
@@ -153,7 +154,7 @@ pub enum Kind {
     /// A PL061 with the power button.
     Pl061,
     /// A virtio-mmio transport, with the device number `slot` of the definition behind it: network cards come first, then
-    /// disks, then the source of randomness, then nothing.
+    /// disks, then the source of randomness, then what only some machines have.
     VirtioSlot {
         /// From 0.
         slot: u8,
@@ -240,6 +241,29 @@ impl Board {
             memory[0] = boot::bios::rom(firmware.len(), memory[0].bytes);
         }
         Some(memory)
+    }
+
+    /// The RAM with which a guest boots if its definition says `ram_bytes`.
+    pub fn boot_bytes(&self, ram_bytes: u64) -> u64 {
+        match ram_bytes {
+            0 => self.memory.last().expect("a board has memory").bytes,
+            bytes => bytes,
+        }
+    }
+
+    /// Whether a guest whose definition says `ram_bytes` can grow to `max_bytes`.
+    pub fn can_grow(&self, ram_bytes: u64, max_bytes: u64) -> bool {
+        let more = max_bytes.saturating_sub(self.boot_bytes(ram_bytes));
+        more > 0 && more.is_multiple_of(mem::BLOCK_BYTES) && max_bytes <= RAM_BYTES_MAX
+    }
+
+    /// The memory that can be plugged while the guest runs. No firmware or kernel is told of it at boot. The board takes `definition`.
+    pub(crate) fn pluggable(&self, definition: &Definition) -> Option<mem::Layout> {
+        Some(mem::Layout {
+            base: PLUGGABLE_BASE,
+            boot_bytes: self.boot_bytes(definition.ram_bytes),
+            max_bytes: definition.options.ram_max_bytes?,
+        })
     }
 
     /// The devices of a machine with these options.
@@ -396,39 +420,6 @@ const fn behind_pci<const NUMBER: u8>(name: &'static str) -> Placement {
     }
 }
 
-fn attach<D: VirtioDevice + 'static>(device: D, transport: Transport) -> Box<dyn Device> {
-    match transport {
-        Transport::Mmio => Box::new(Mmio::new(device)),
-        Transport::MmioLegacy => Box::new(Legacy::new(device)),
-        Transport::Pci => Box::new(Pci::new(device)),
-    }
-}
-
-/// What stands in virtio slot `slot`: network cards, then disks, then the source of randomness, then nothing.
-fn build_virtio(slot: u8, definition: &Definition, transport: Transport) -> Box<dyn Device> {
-    let nics = definition.macs.len();
-    let Some(number) = usize::from(slot).checked_sub(nics) else {
-        return attach(Net::new(definition.macs[usize::from(slot)]), transport);
-    };
-    if let Some(disk) = definition.disks.get(number) {
-        let disk = Block::new(disk, number as u8).expect("the definition's disks were checked");
-        attach(disk, transport)
-    } else if number == definition.disks.len() {
-        attach(Rng::new(definition.seed), transport)
-    } else {
-        attach(Empty, transport)
-    }
-}
-
-/// The same slots as a PCI bus shows them: an Ethernet controller, mass storage, and a device of no class.
-fn functions(definition: &Definition) -> Vec<Function> {
-    let function = |id, class| Function { id, class };
-    let nics = definition.macs.iter().map(|_| function(Net::ID, 0x02_0000));
-    let disks = definition.disks.iter().map(|_| function(Block::ID, 0x01_0000));
-    let rng = std::iter::once(function(Rng::ID, 0xff_0000));
-    nics.chain(disks).chain(rng).collect()
-}
-
 #[cfg(test)]
 mod test {
     use super::*;
@@ -478,7 +469,11 @@ mod test {
                 disks: vec![],
                 seed: [0; 32],
                 start: crate::AgreedTime(0),
-                options: BoardOptions { virtio, acpi: true },
+                options: BoardOptions {
+                    virtio,
+                    acpi: true,
+                    ..BoardOptions::default()
+                },
             };
             let memory = board.memory_for(&definition).expect("it takes what it says");
             let memory = memory.iter().map(|block| (block.base, block.bytes));

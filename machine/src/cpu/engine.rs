@@ -20,7 +20,7 @@ use super::handle::{Handle, check};
 pub(super) use super::handle::{Model, Profile};
 use super::hooks::{self, Hooks, RegionHook};
 use super::ports;
-use super::{Control, Environment, GuestMemory, KNOWN_CODE_BASE, MemoryBlock, NoMemory, Region};
+use super::{Control, Environment, GuestMemory, KNOWN_CODE_BASE, MemoryBlock, NoMemory, PLUGGABLE_BASE, Region};
 use crate::Digest;
 use crate::ram::{self, PAGE_BYTES, Ram, Tree};
 use std::ffi::c_int;
@@ -171,7 +171,12 @@ impl Engine {
         }
         let blocks = self.handle.blocks();
         for (number, tree) in &mut self.trees {
-            tree.update(&blocks[*number].1);
+            let (block, ram) = &blocks[*number];
+            let zeroes = tree.update(ram);
+            // Other memory never shrinks, and the guest soon fills a page that it has cleared.
+            if block.base == PLUGGABLE_BASE {
+                zeroes.into_iter().for_each(|pages| ram.give_back(pages));
+            }
         }
         &mut self.trees
     }

@@ -87,6 +87,9 @@ pub struct MemoryBlock {
 /// but neither the guest nor a device reaches it: it is beyond the 40 bits of their addresses.
 pub const KNOWN_CODE_BASE: u64 = 1 << 40;
 
+/// Where the memory is that can be plugged while the guest runs: above all RAM and devices of every board.
+pub const PLUGGABLE_BASE: u64 = 16 << 30;
+
 /// That block, of a guest with this `memory`. A record has 16 bytes. A C compiler needs 200,000, and is four times slower with fewer;
 /// but hosts must have room for the translations of all, so only guests above 384 MiB get that many.
 fn known_code(memory: &[MemoryBlock]) -> MemoryBlock {

@@ -34,8 +34,8 @@ pub mod zero;
 
 pub use context::{Context, Emitted};
 
-use crate::AgreedTime;
 use crate::disk::Overlay;
+use crate::{AgreedTime, ClusterView, RamSize};
 use serde::{Serialize, de::DeserializeOwned};
 
 /// An input for a device, as the entry brought it.
@@ -50,6 +50,10 @@ pub enum DeviceInput<'a> {
     PowerButton,
     /// What is kept without power is to be erased.
     Clear,
+    /// The machine should have so many bytes of RAM.
+    Memory(u64),
+    /// What an aware guest may know.
+    Cluster(&'a ClusterView),
 }
 
 /// A register block on the bus.
@@ -97,6 +101,11 @@ pub trait Device: Send {
 
     /// The board's reset line: registers and queues as after power on. Counters that only people read may stay.
     fn reset(&mut self);
+
+    /// Of a device for pluggable memory: the machine's RAM.
+    fn ram_size(&self) -> Option<RamSize> {
+        None
+    }
 
     /// The disk behind the device, if it has one. What was written to it is not in [`Device::save`], only its digest: the
     /// machine saves it by [`Overlay::save`].

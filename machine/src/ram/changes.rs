@@ -184,7 +184,7 @@ fn scan(pagemap: RawFd, ram: &Ram) -> io::Result<Vec<Range<usize>>> {
     let flags = PM_SCAN_WP_MATCHING | PM_SCAN_CHECK_WPASYNC;
     scan_range(pagemap, base..base + ram.length as u64, flags, &mut regions)?;
     let page = |address: u64| (address - base) as usize / PAGE_BYTES;
-    // What the host does not have is zero, and was never anything else.
+    // What the host does not have is zero, and was so at the last scan.
     let held = regions
         .into_iter()
         .filter(|region| region.categories & (PAGE_IS_PRESENT | PAGE_IS_SWAPPED) != 0);
@@ -203,6 +203,8 @@ fn scan_range(pagemap: RawFd, range: Range<u64>, flags: u64, found: &mut Vec<Pag
             vec: regions.as_mut_ptr() as u64,
             vec_len: REGIONS as u64,
             category_mask: PAGE_IS_WRITTEN,
+            // To protect pages that the host does not have, it would make page tables for them, and walk these in each scan.
+            category_anyof_mask: PAGE_IS_PRESENT | PAGE_IS_SWAPPED,
             return_mask: PAGE_IS_WRITTEN | PAGE_IS_PRESENT | PAGE_IS_SWAPPED,
             ..PmScanArg::default()
         };

@@ -13,6 +13,7 @@ pub use tree::{Mark, Tree, root};
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::ptr::NonNull;
 
@@ -48,6 +49,11 @@ pub fn ask_for(bytes: u64) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+fn host_page_bytes() -> usize {
+    // SAFETY: a question.
+    usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).expect("Linux knows the size of its pages")
 }
 
 /// One block of guest memory.
@@ -120,8 +126,7 @@ impl Ram {
     /// Which pages the host has, in memory or swapped out (Linux' Documentation/admin-guide/mm/pagemap.rst): the others
     /// are zero.
     fn touched(&self) -> Option<Vec<bool>> {
-        // SAFETY: a question.
-        if unsafe { libc::sysconf(libc::_SC_PAGESIZE) } != PAGE_BYTES as i64 {
+        if host_page_bytes() != PAGE_BYTES {
             return None;
         }
         let mut entries = vec![0; self.length / PAGE_BYTES * PAGEMAP_ENTRY_BYTES];
@@ -136,6 +141,17 @@ impl Ram {
                 .map(|entry| u64::from_ne_bytes(*entry) & (PAGEMAP_PRESENT | PAGEMAP_SWAPPED) != 0)
                 .collect(),
         )
+    }
+
+    /// Lets the host have these pages again. They must be zero, and the guest must be at rest.
+    pub fn give_back(&self, pages: Range<usize>) {
+        // A host with larger pages would also drop the neighbours.
+        let unit = host_page_bytes();
+        let whole = (pages.start * PAGE_BYTES).next_multiple_of(unit)..pages.end * PAGE_BYTES / unit * unit;
+        if let Some(bytes) = self.bytes().get(whole) {
+            // SAFETY: whole pages of our private mapping, which read as zero before and after. If the host refuses, it keeps them.
+            unsafe { libc::madvise(bytes.as_ptr().cast_mut().cast(), bytes.len(), libc::MADV_DONTNEED) };
+        }
     }
 
     /// Where it is, for the engine.

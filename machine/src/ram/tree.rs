@@ -7,6 +7,7 @@
 
 use super::{Changes, PAGE_BYTES, Ram, is_zero};
 use crate::Digest;
+use std::ops::Range;
 
 /// Pages that share a hash.
 const GROUP_PAGES: usize = 16;
@@ -27,6 +28,8 @@ pub struct Tree {
     now: u32,
     changed: Vec<u32>,
     groups: Vec<Option<Digest>>,
+    /// How many pages are not zero.
+    used: u64,
 }
 
 impl Tree {
@@ -44,17 +47,24 @@ impl Tree {
             now: 0,
             changed: vec![0; pages],
             groups: vec![None; pages.div_ceil(GROUP_PAGES)],
+            used: 0,
         }
     }
 
-    /// Updates the hashes of all pages that changed since the last call.
-    pub fn update(&mut self, ram: &Ram) {
+    /// Updates the hashes of all pages that changed since the last call. Returns those that it looked at and found zero.
+    pub fn update(&mut self, ram: &Ram) -> Vec<Range<usize>> {
+        let mut zeroes: Vec<Range<usize>> = Vec::new();
         let mut group_changed = None;
         for number in self.changes.take(ram).into_iter().flatten() {
             let hash = page_hash(&ram.bytes()[number * PAGE_BYTES..][..PAGE_BYTES]);
+            if hash == ZERO_PAGE {
+                let run = zeroes.pop_if(|run| run.end == number);
+                zeroes.push(run.map_or(number, |run| run.start)..number + 1);
+            }
             if self.pages[number] == hash {
                 continue;
             }
+            self.used = self.used + u64::from(hash != ZERO_PAGE) - u64::from(self.pages[number] != ZERO_PAGE);
             self.pages[number] = hash;
             self.changed[number] = self.now;
             let group = number / GROUP_PAGES;
@@ -65,6 +75,12 @@ impl Tree {
         if let Some(group) = group_changed {
             self.hash_group(group);
         }
+        zeroes
+    }
+
+    /// The size of the pages that are not zero, as of the last update.
+    pub fn used_bytes(&self) -> u64 {
+        self.used * PAGE_BYTES as u64
     }
 
     /// A mark of this moment: [`Tree::changed_since`] gives what is found changed by later updates. Marks are this tree's
@@ -171,8 +187,12 @@ mod test {
                         ram.bytes_mut()[page * PAGE_BYTES..][..PAGE_BYTES].fill(0);
                     }
                 }
-                tree.update(&ram);
+                let zeroes = tree.update(&ram);
+                if round % 2 == 1 {
+                    zeroes.into_iter().for_each(|pages| ram.give_back(pages));
+                }
                 assert_eq!(tree.root(), root(&ram), "{method:?}, round {round}");
+                assert_eq!(tree.used_bytes(), (ram.nonzero_pages().count() * PAGE_BYTES) as u64);
             }
         }
     }

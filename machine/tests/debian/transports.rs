@@ -56,6 +56,7 @@ fn linux_finds_its_devices(virtio: Transport, place: &str, version_1: &str) {
     let options = BoardOptions {
         virtio: Some(virtio),
         acpi: false,
+        ..BoardOptions::default()
     };
     let definition = Definition {
         options,

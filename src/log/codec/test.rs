@@ -55,6 +55,8 @@ fn any_payload() -> impl Strategy<Value = Payload> {
             .prop_map(|(port, bytes)| Payload::Serial { port, bytes }),
         Just(Payload::Button(Button::Reset)),
         Just(Payload::Button(Button::Power)),
+        any::<(Option<u32>, Option<u8>)>()
+            .prop_map(|(ram_mb, cpus)| Payload::Resize(crate::log::Size { ram_mb, cpus })),
         any::<i64>().prop_map(|ahead_ns| Payload::RealTime { ahead_ns }),
         (any_nodes(), any_nodes(), any::<u16>()).prop_map(|(ready, witnesses, nodes)| Payload::Membership {
             ready,

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::log::{Act, AgreedTime, Button, Entry, Index, Input, InputId, NodeId, Order, Payload};
+use crate::log::{Act, AgreedTime, Button, Entry, Index, Input, InputId, NodeId, Order, Payload, Size};
 
 pub use ballot::{Ballot, Verdict};
 pub use marks::{Marks, Place};
@@ -87,6 +87,8 @@ pub enum Deed {
     Typed,
     /// Pressed a button of the board.
     Pressed(Button),
+    /// Changed the guest's size.
+    Resized(Size),
     /// Let this node come back.
     Readmitted(NodeId),
 }
@@ -179,7 +181,7 @@ impl Roll {
                     forgers.insert(origin);
                 }
             }),
-            Payload::Serial { .. } | Payload::Button(_) | Payload::Readmit { .. }
+            Payload::Serial { .. } | Payload::Button(_) | Payload::Resize(_) | Payload::Readmit { .. }
                 if !self.operators.in_force().is_empty() =>
             {
                 Err(Ignored::Unsigned)
@@ -194,7 +196,7 @@ impl Roll {
             Payload::Order(order) => self.obey(order, turns),
             // It may still append: it knows how to reach the database.
             _ if self.evicted.contains_key(&origin) => {}
-            Payload::Frame { .. } | Payload::Serial { .. } | Payload::Button(_) => {}
+            Payload::Frame { .. } | Payload::Serial { .. } | Payload::Button(_) | Payload::Resize(_) => {}
             // Only the sequencer says these, in its own entries.
             Payload::Membership { .. } | Payload::Snapshot { .. } | Payload::RealTime { .. }
                 if origin != entry.author => {}
@@ -272,6 +274,7 @@ impl Roll {
             Act::Type { .. } if order.count > 1 => return,
             Act::Type { .. } => Deed::Typed,
             Act::Press(button) => Deed::Pressed(button),
+            Act::Resize(size) => Deed::Resized(size),
             Act::Readmit { node } => {
                 self.readmit(node, turns);
                 Deed::Readmitted(node)

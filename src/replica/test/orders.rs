@@ -90,6 +90,7 @@ fn a_liar_cannot_invent_or_change_what_an_operator_does() {
     for payload in [
         Payload::Serial { port, bytes },
         Payload::Button(Button::Reset),
+        Payload::Resize(crate::log::Size::default()),
         Payload::Readmit { node: NodeId(2) },
     ] {
         assert_eq!(stage.says(payload), "ignored from 0: Unsigned");

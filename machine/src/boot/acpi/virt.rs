@@ -249,6 +249,7 @@ mod test {
             options: BoardOptions {
                 virtio: Some(virtio),
                 acpi: true,
+                ..BoardOptions::default()
             },
         };
         let board = Board::find(&definition.board).unwrap();

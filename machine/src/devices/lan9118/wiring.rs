@@ -75,7 +75,7 @@ impl Device for Lan9118 {
                 self.controller.receive(frame);
                 true
             }
-            DeviceInput::Serial(_) | DeviceInput::PowerButton | DeviceInput::Clear => false,
+            _ => false,
         }
     }
 

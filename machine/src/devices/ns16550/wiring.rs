@@ -41,7 +41,7 @@ impl Device for Ns16550 {
                 self.registers.offer(bytes);
                 true
             }
-            DeviceInput::Frame(_) | DeviceInput::PowerButton | DeviceInput::Clear => false,
+            _ => false,
         }
     }
 

@@ -55,7 +55,7 @@ impl Device for Pl011 {
                 self.registers.offer(bytes, cx.at());
                 true
             }
-            DeviceInput::Frame(_) | DeviceInput::PowerButton | DeviceInput::Clear => false,
+            _ => false,
         }
     }
 

@@ -60,7 +60,7 @@ impl Device for Uart {
                 self.registers.offer(bytes);
                 true
             }
-            DeviceInput::Frame(_) | DeviceInput::PowerButton | DeviceInput::Clear => false,
+            _ => false,
         }
     }
 

@@ -3,7 +3,7 @@
 //! One part a file or folder: [`mmio`] is the transport, a [`crate::devices::Device`] on the bus made of any
 //! [`VirtioDevice`], and [`pci`] and [`legacy`] are other views of it; [`queue`] walks the rings in guest memory and
 //! [`chain`] the buffers they name; `pace` bounds the work a guest can ask for. The devices, each only its own logic:
-//! [`net`], [`block`], [`rng`], and [`empty`] for none.
+//! [`net`], [`block`], [`rng`], [`mem`], [`cluster`], and [`empty`] for none.
 //!
 //! How data passes: the driver writes QueueNotify. The transport takes chains of buffers from that queue as long as the
 //! device [`VirtioDevice::wants`] one, lets the device [`VirtioDevice::serve`] each of them, and puts it into the used
@@ -20,9 +20,11 @@
 
 pub mod block;
 pub mod chain;
+pub mod cluster;
 pub mod empty;
 mod error;
 pub mod legacy;
+pub mod mem;
 pub mod mmio;
 pub mod net;
 mod pace;
@@ -39,6 +41,7 @@ pub use pci::Pci;
 
 use super::{Context, DeviceInput, DeviceStateError};
 use crate::disk::Overlay;
+use crate::{AgreedTime, RamSize};
 use chain::Chain;
 use error::QueueError;
 
@@ -70,8 +73,19 @@ pub trait VirtioDevice: Send {
     /// Feature bits of this type of device that it offers.
     fn features(&self) -> u64;
 
-    /// The configuration space. It never changes, and drivers cannot write it.
+    /// The configuration space. Drivers cannot write it.
     fn config(&self) -> &[u8];
+
+    /// Changes whenever the configuration space does (virtio 1.2 2.5). If an input changes it, the driver gets an interrupt.
+    fn generation(&self) -> u32 {
+        0
+    }
+
+    /// Whether something waits for a buffer from queue `queue`. The transport asks after each input and after it has served another
+    /// queue.
+    fn has_news(&self, _queue: usize) -> bool {
+        false
+    }
 
     /// Whether the device has a use for a buffer from queue `queue`. While it says no, buffers stay in the queue and
     /// drivers need not announce them.
@@ -98,6 +112,22 @@ pub trait VirtioDevice: Send {
 
     /// The driver or the board resets the device. Counters that only people read may stay.
     fn reset(&mut self);
+
+    /// The board is reset; called after [`VirtioDevice::reset`].
+    fn restart(&mut self) {}
+
+    /// When the device wants [`VirtioDevice::run_event`], with or without a driver.
+    fn next_event(&self) -> Option<AgreedTime> {
+        None
+    }
+
+    /// As in [`crate::devices::Device::run_events`].
+    fn run_event(&mut self, _cx: &mut Context<'_>) {}
+
+    /// Of a device for pluggable memory: the machine's RAM.
+    fn ram_size(&self) -> Option<RamSize> {
+        None
+    }
 
     /// The disk behind the device. Its contents are not in [`VirtioDevice::save`].
     fn disk(&self) -> Option<&Overlay> {

@@ -196,7 +196,6 @@ impl Registers {
             INTERRUPT_STATUS => u32::from(self.interrupts),
             STATUS => u32::from(self.status),
             SHM_LEN_LOW..=SHM_BASE_HIGH => u32::MAX,
-            CONFIG_GENERATION => 0,
             _ => {
                 self.guest_error();
                 0

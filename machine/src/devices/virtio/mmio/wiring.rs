@@ -1,14 +1,14 @@
 //! The transport as a device on the bus: lets driver, queues and device meet.
 
-use super::registers::{CONFIG, Effect, Identity, Registers, interrupt};
+use super::registers::{CONFIG, CONFIG_GENERATION, Effect, Identity, Registers, interrupt};
 use super::state;
-use crate::AgreedTime;
 use crate::devices::virtio::chain::Chain;
 use crate::devices::virtio::error::QueueError;
 use crate::devices::virtio::pace::REQUEST_BYTES_MAX;
 use crate::devices::virtio::{FEATURE_ANY_LAYOUT, FEATURE_EVENT_IDX, FEATURE_VERSION_1, VirtioDevice};
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, name_state};
 use crate::disk::Overlay;
+use crate::{AgreedTime, RamSize};
 
 /// A virtio device on the bus: a region of 0x200 bytes (anything larger reads as configuration space that is not there)
 /// and one interrupt output.
@@ -70,8 +70,18 @@ impl<D: VirtioDevice> Mmio<D> {
         self.registers.guest_errors
     }
 
-    /// Goes on with queue `index`, if that is possible.
+    /// Goes on with queue `index`, and then with those for which the device has news.
     fn run(&mut self, index: usize, cx: &mut Context<'_>) {
+        self.run_one(index, cx);
+        for other in 0..D::QUEUES.len() {
+            if other != index && self.device.has_news(other) {
+                self.run_one(other, cx);
+            }
+        }
+    }
+
+    /// Goes on with queue `index`, if that is possible.
+    fn run_one(&mut self, index: usize, cx: &mut Context<'_>) {
         if !self.registers.is_running() || !self.registers.queues[index].ready {
             return;
         }
@@ -133,6 +143,7 @@ impl<D: VirtioDevice> Device for Mmio<D> {
     fn read(&mut self, offset: u32, size: u8, _cx: &mut Context<'_>) -> u32 {
         match offset.checked_sub(CONFIG) {
             Some(offset) => self.read_config(offset, size),
+            None if size == 4 && offset == CONFIG_GENERATION => self.device.generation(),
             None if size == 4 => self.registers.read(offset, &self.identity),
             // virtio 1.2 4.2.2.2: only 32 bits wide.
             None => {
@@ -162,10 +173,14 @@ impl<D: VirtioDevice> Device for Mmio<D> {
 
     fn next_event(&self) -> Option<AgreedTime> {
         let stalled = self.registers.is_running() && self.registers.queues.iter().any(|queue| queue.stalled);
-        stalled.then(|| self.registers.pace.opens_at())
+        let opens_at = stalled.then(|| self.registers.pace.opens_at());
+        opens_at.into_iter().chain(self.device.next_event()).min()
     }
 
     fn run_events(&mut self, cx: &mut Context<'_>) {
+        if self.device.next_event().is_some_and(|event| event <= cx.at()) {
+            self.device.run_event(cx);
+        }
         for index in 0..self.registers.queues.len() {
             if self.registers.queues[index].stalled {
                 self.run(index, cx);
@@ -175,8 +190,12 @@ impl<D: VirtioDevice> Device for Mmio<D> {
 
     fn accept(&mut self, input: DeviceInput<'_>, cx: &mut Context<'_>) -> bool {
         let features = self.registers.is_running().then_some(self.registers.driver_features);
+        let generation = self.device.generation();
         match self.device.accept(input, features) {
             Some(queue) => {
+                if features.is_some() && self.device.generation() != generation {
+                    self.registers.interrupts |= interrupt::CONFIG;
+                }
                 self.run(queue, cx);
                 true
             }
@@ -187,6 +206,11 @@ impl<D: VirtioDevice> Device for Mmio<D> {
     fn reset(&mut self) {
         self.registers.reset();
         self.device.reset();
+        self.device.restart();
+    }
+
+    fn ram_size(&self) -> Option<RamSize> {
+        self.device.ram_size()
     }
 
     fn disk(&self) -> Option<&Overlay> {

@@ -8,13 +8,13 @@ const BYTES: usize = 0x38;
 const NO_VECTOR: u16 = 0xffff;
 
 /// Reads `size` bytes at `offset`; zeroes behind the structure.
-pub(super) fn read((registers, identity): (&Registers, &Identity), offset: u32, size: u8) -> u32 {
-    let bytes = structure(registers, identity);
+pub(super) fn read((registers, identity): (&Registers, &Identity), generation: u32, offset: u32, size: u8) -> u32 {
+    let bytes = structure(registers, identity, generation as u8);
     let byte = |place: u32| bytes.get(place as usize).copied().unwrap_or(0);
     (0..u32::from(size)).fold(0, |value, place| value | u32::from(byte(offset + place)) << (8 * place))
 }
 
-fn structure(registers: &Registers, identity: &Identity) -> [u8; BYTES] {
+fn structure(registers: &Registers, identity: &Identity, generation: u8) -> [u8; BYTES] {
     let selected = usize::try_from(registers.queue_sel).unwrap_or(usize::MAX);
     let queue = registers.queues.get(selected).copied().unwrap_or_default();
     let size = match queue.size {
@@ -34,7 +34,7 @@ fn structure(registers: &Registers, identity: &Identity) -> [u8; BYTES] {
     }
     put(0x10, &NO_VECTOR.to_le_bytes());
     put(0x12, &(registers.queues.len() as u16).to_le_bytes());
-    put(0x14, &[registers.status, 0]); // the configuration's generation is always 0
+    put(0x14, &[registers.status, generation]);
     put(0x16, &(registers.queue_sel as u16).to_le_bytes());
     put(0x18, &size.to_le_bytes());
     put(0x1a, &NO_VECTOR.to_le_bytes());

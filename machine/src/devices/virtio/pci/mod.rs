@@ -14,9 +14,9 @@ mod test;
 
 use super::VirtioDevice;
 use super::mmio::{Mmio, registers};
-use crate::AgreedTime;
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError};
 use crate::disk::Overlay;
+use crate::{AgreedTime, RamSize};
 
 /// Length of the region.
 pub const REGION_BYTES: u32 = 0x4000;
@@ -58,7 +58,7 @@ impl<D: VirtioDevice> Device for Pci<D> {
                 self.mmio.write(registers::INTERRUPT_ACK, 4, reasons, cx);
                 reasons
             }
-            COMMON..ISR => common::read(self.mmio.view(), offset, size),
+            COMMON..ISR => common::read(self.mmio.view(), self.mmio.device().generation(), offset, size),
             _ => 0,
         }
     }
@@ -96,6 +96,10 @@ impl<D: VirtioDevice> Device for Pci<D> {
 
     fn reset(&mut self) {
         self.mmio.reset();
+    }
+
+    fn ram_size(&self) -> Option<RamSize> {
+        self.mmio.ram_size()
     }
 
     fn disk(&self) -> Option<&Overlay> {

@@ -11,7 +11,7 @@ const MEMORY_BYTES: usize = 4 << 20;
 const RINGS_BYTES: u64 = 0x10000;
 const AVAIL: u64 = 0x4000;
 const USED: u64 = 0x8000;
-const DATA: u64 = 0x40000;
+const DATA: u64 = 0xa0000;
 const DESC_NEXT: u16 = 1;
 const DESC_WRITE: u16 = 2;
 
@@ -135,8 +135,11 @@ impl<D: VirtioDevice> Driver<D> {
         self.device.write(offset, size, value, &mut cx);
     }
     pub(in super::super) fn arrives(&mut self, frame: &[u8]) {
+        assert!(self.input(DeviceInput::Frame(frame)));
+    }
+    pub(in super::super) fn input(&mut self, input: DeviceInput<'_>) -> bool {
         let mut cx = Context::new(self.now, 3, &mut self.emitted, &mut self.memory);
-        assert!(self.device.accept(DeviceInput::Frame(frame), &mut cx));
+        self.device.accept(input, &mut cx)
     }
 
     /// Time passes to the device's next event; false if there is none.

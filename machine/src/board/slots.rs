@@ -1,0 +1,102 @@
+//! What stands in the virtio slots of a machine: network cards, disks, the source of randomness, then the devices that only some
+//! machines have.
+
+use super::{Board, Kind};
+use crate::devices::Device;
+use crate::devices::pci::config::Function;
+use crate::devices::virtio::block::Block;
+use crate::devices::virtio::cluster::ClusterPorts;
+use crate::devices::virtio::empty::Empty;
+use crate::devices::virtio::mem::Mem;
+use crate::devices::virtio::net::Net;
+use crate::devices::virtio::rng::Rng;
+use crate::devices::virtio::{Legacy, Mmio, Pci, VirtioDevice};
+use crate::{Definition, Transport};
+
+/// The device in a slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Occupant {
+    /// The network card of this number.
+    Net(usize),
+    /// The disk of this number.
+    Disk(usize),
+    /// The source of randomness.
+    Rng,
+    /// Memory that is plugged while the guest runs.
+    Mem,
+    /// The ports of an aware guest.
+    Cluster,
+}
+
+/// The virtio devices of `definition`, in the order of their slots.
+pub(crate) fn occupants(definition: &Definition) -> Vec<Occupant> {
+    let mut occupants: Vec<_> = (0..definition.macs.len()).map(Occupant::Net).collect();
+    occupants.extend((0..definition.disks.len()).map(Occupant::Disk));
+    occupants.push(Occupant::Rng);
+    occupants.extend(definition.options.ram_max_bytes.map(|_| Occupant::Mem));
+    occupants.extend(definition.options.aware.then_some(Occupant::Cluster));
+    occupants
+}
+
+impl Board {
+    /// How many virtio devices `definition` has, and how many slots the board has, if these are too few.
+    pub(crate) fn lacks_slots(&self, definition: &Definition) -> Option<(usize, usize)> {
+        let placements = self.placements(definition.options);
+        let slots = placements.filter(|placement| placement.kind.is_virtio()).count();
+        let mut occupants = occupants(definition);
+        // A board without virtio has other network cards, and no source of randomness.
+        occupants.retain(|occupant| slots > 0 || !matches!(occupant, Occupant::Net(_) | Occupant::Rng));
+        (occupants.len() > slots).then_some((occupants.len(), slots))
+    }
+}
+
+impl Kind {
+    /// Whether it is a virtio slot, behind whichever transport.
+    pub fn is_virtio(self) -> bool {
+        matches!(self, Kind::VirtioSlot { .. } | Kind::VirtioPci { .. })
+    }
+}
+
+/// The device in `slot` after power on. Its board takes `definition`.
+pub(super) fn build_virtio(slot: u8, definition: &Definition, transport: Transport) -> Box<dyn Device> {
+    match occupants(definition).get(usize::from(slot)).copied() {
+        Some(Occupant::Net(number)) => attach(Net::new(definition.macs[number]), transport),
+        Some(Occupant::Disk(number)) => {
+            let disk = Block::new(&definition.disks[number], number as u8);
+            attach(disk.expect("the definition's disks were checked"), transport)
+        }
+        Some(Occupant::Rng) => attach(Rng::new(definition.seed), transport),
+        Some(Occupant::Mem) => {
+            let layout = Board::find(&definition.board).and_then(|board| board.pluggable(definition));
+            attach(
+                Mem::new(layout.expect("the definition's memory was checked")),
+                transport,
+            )
+        }
+        Some(Occupant::Cluster) => attach(ClusterPorts::default(), transport),
+        None => attach(Empty, transport),
+    }
+}
+
+/// The same slots as a PCI bus shows them.
+pub(super) fn functions(definition: &Definition) -> Vec<Function> {
+    let function = |occupant| {
+        let (id, class) = match occupant {
+            Occupant::Net(_) => (Net::ID, 0x02_0000),    // an Ethernet controller
+            Occupant::Disk(_) => (Block::ID, 0x01_0000), // mass storage
+            Occupant::Rng => (Rng::ID, 0xff_0000),       // no class
+            Occupant::Mem => (Mem::ID, 0xff_0000),
+            Occupant::Cluster => (ClusterPorts::ID, 0x07_8000), // a communication controller
+        };
+        Function { id, class }
+    };
+    occupants(definition).into_iter().map(function).collect()
+}
+
+fn attach<D: VirtioDevice + 'static>(device: D, transport: Transport) -> Box<dyn Device> {
+    match transport {
+        Transport::Mmio => Box::new(Mmio::new(device)),
+        Transport::MmioLegacy => Box::new(Legacy::new(device)),
+        Transport::Pci => Box::new(Pci::new(device)),
+    }
+}

@@ -75,7 +75,7 @@ lab: guests install-test package
 soak: guests guest-debian guest-pc guest-images clients install-soak
 	tests/arm64-host
 	tests/fuzz/run $(FUZZ)
-	$(CARGO) test --release -p machine --test firmware --test pc --test systems -- --ignored
+	$(CARGO) test --release -p machine --test debian --test firmware --test pc --test systems -- --ignored
 	$(CARGO) test --release --test firmware --test log -- --ignored
 	QUORATE_SEEDS=$(SEEDS) $(CARGO) test --release --test simulation -- --nocapture
 	QUORATE_ROUNDS=$(ROUNDS) $(CARGO) test --release --test end_to_end -- --nocapture --test-threads=1 --include-ignored \

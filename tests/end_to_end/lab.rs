@@ -42,6 +42,8 @@ pub enum StoreKind {
 pub struct Setup {
     /// Which guest.
     pub guest: GuestKind,
+    /// Further lines of `[guest]`.
+    pub guest_extra: &'static str,
     /// Where the log is.
     pub store: StoreKind,
     /// How many nodes.
@@ -67,6 +69,7 @@ impl Setup {
     pub fn on(store: StoreKind) -> Setup {
         Setup {
             guest: GuestKind::Freertos,
+            guest_extra: "",
             store,
             nodes: 3,
             mode: "nat",
@@ -150,7 +153,7 @@ impl Lab {
                 (None, None) => format!("sqlite:{}", directory.path().join("log.sqlite").display()),
             },
             stores,
-            guest,
+            guest: format!("{}{guest}", setup.guest_extra),
             network_extra,
             mode: setup.mode,
             egress: setup.egress,

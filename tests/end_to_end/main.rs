@@ -17,6 +17,7 @@ mod evict;
 mod faults;
 mod flip;
 mod full;
+mod growing;
 mod health;
 mod hostile;
 mod images;

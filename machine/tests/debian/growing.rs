@@ -15,26 +15,27 @@ struct Twins {
 
 impl Twins {
     fn boot(virtio: Transport) -> Option<Twins> {
+        let ram_bytes = 128 << 20;
+        Some(Twins::of(Definition { ram_bytes, ..debian()? }, virtio))
+    }
+
+    fn of(definition: Definition, virtio: Transport) -> Twins {
         let options = BoardOptions {
             virtio: Some(virtio),
             ram_max_bytes: Some(16 << 30),
             aware: true,
             ..BoardOptions::default()
         };
-        let definition = Definition {
-            options,
-            ram_bytes: 128 << 20,
-            ..debian()?
-        };
+        let definition = Definition { options, ..definition };
         let mut machine = Machine::new(&definition).unwrap();
         boot(&mut machine);
         let copy = Machine::restore(&definition, &machine.save()).unwrap();
-        Some(Twins {
+        Twins {
             definition,
             machines: [machine, copy],
             index: 0,
             ready: vec![0, 1, 2],
-        })
+        }
     }
 
     fn apply(&mut self, mut inputs: Vec<Input>) -> String {
@@ -152,4 +153,28 @@ fn an_aware_guest_reads_its_cluster_and_hears_of_a_loss() {
     twins.index = 77_000;
     twins.says("quorate-cluster", "index      770");
     twins.resize(130);
+}
+
+#[test]
+#[ignore = "takes half a minute: make soak"]
+fn a_pc_gets_gigabytes_and_is_aware() {
+    let built = support::built("debian/build", &["--board", "pc-x86-64", "--kernel"]);
+    let Some((built, debian)) = built.zip(debian()) else {
+        return;
+    };
+    let file = |name| std::fs::read(built.with_file_name(name)).unwrap();
+    let definition = Definition {
+        board: "pc-x86-64".into(),
+        boot: Boot::Firmware(file("bios.bin")),
+        ram_bytes: 2 << 30,
+        disks: vec![Disk::from_bytes(file("shell.img"), false)],
+        ..debian
+    };
+    let mut twins = Twins::of(definition, Transport::Pci);
+    twins.resize(7 << 10);
+    let copy = "mount -t tmpfs tmp /tmp; cp /bin/busybox /tmp; /tmp/busybox echo $((6 * 7))";
+    twins.says(copy, "\n42");
+    assert!(stored(&twins.machines[0]) > 400);
+    twins.resize(2 << 10);
+    twins.says("/tmp/busybox sh /bin/quorate-cluster", "ready      0,1,2\r\n");
 }

@@ -79,7 +79,7 @@ soak: guests guest-debian guest-pc guest-images clients install-soak
 	$(CARGO) test --release --test firmware --test log -- --ignored
 	QUORATE_SEEDS=$(SEEDS) $(CARGO) test --release --test simulation -- --nocapture
 	QUORATE_ROUNDS=$(ROUNDS) $(CARGO) test --release --test end_to_end -- --nocapture --test-threads=1 --include-ignored \
-		kills_in_a_row every_fault every_primary images
+		kills_in_a_row every_fault every_primary screen images
 
 install-build:
 	@tests/install build

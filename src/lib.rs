@@ -16,5 +16,6 @@ pub mod node;
 pub mod peers;
 pub mod replay;
 pub mod replica;
+pub mod screen;
 pub mod store;
 pub mod strict;

@@ -8,7 +8,7 @@ use crate::board::{Board, Kind, PortTarget, Ports, Wire};
 use crate::cpu::GuestMemory;
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, Emitted};
 use crate::disk::Overlay;
-use crate::{AgreedTime, Definition, FrameOut, RamSize};
+use crate::{AgreedTime, Definition, FrameOut, RamSize, Scanout};
 
 /// The devices.
 ///
@@ -141,6 +141,14 @@ impl Bus {
             let kind = self.slots[index].kind;
             kind.is_virtio() && self.accept(|other| other == kind, input, at, memory)
         })
+    }
+
+    /// What the GPU of `seat` shows, if there is one.
+    pub fn scanout(&self, seat: u8) -> Option<Scanout<'_>> {
+        self.slots
+            .iter()
+            .filter_map(|slot| slot.device.scanout())
+            .nth(seat.into())
     }
 
     /// What the device for pluggable memory says, if there is one.

@@ -1,9 +1,11 @@
 //! The inputs and outputs of the machine: plain data, no behaviour.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use crate::disk::Disk;
+use crate::screen::Screens;
 use serde::{Deserialize, Serialize};
 
 /// A count of executed guest instructions. On `virt-arm64`, an event for which hosts need long counts as several, the same number
@@ -35,6 +37,13 @@ pub enum Input {
         port: u8,
         /// The bytes.
         bytes: Vec<u8>,
+    },
+    /// Something happens at the keyboard or tablet of a seat; see [`BoardOptions::screens`].
+    Seat {
+        /// Which seat, from 0.
+        seat: u8,
+        /// What happens.
+        action: SeatAction,
     },
     /// A reset of the whole board, as from a front-panel button.
     Reset,
@@ -77,6 +86,36 @@ pub struct RamSize {
     pub boot_bytes: u64,
     /// What it can have at most.
     pub max_bytes: u64,
+}
+
+/// What happens at a keyboard or tablet. Codes are those of Linux' input-event-codes.h.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SeatAction {
+    /// A key or button goes down, or repeats if it is down.
+    Press(u16),
+    /// It goes up, if it is down.
+    Release(u16),
+    /// The pointer moves to a pixel of the screen.
+    Move {
+        /// From the left.
+        x: u16,
+        /// From the top.
+        y: u16,
+    },
+    /// The wheels turn.
+    Scroll {
+        /// Steps to the right.
+        right: i8,
+        /// Steps away from the person.
+        up: i8,
+    },
+}
+
+impl SeatAction {
+    /// The keyboard's codes: KEY_ESC to KEY_MICMUTE.
+    pub const KEYS: RangeInclusive<u16> = 1..=248;
+    /// The tablet's: BTN_LEFT to BTN_SIDE.
+    pub const BUTTONS: RangeInclusive<u16> = 0x110..=0x113;
 }
 
 /// The part of an entry that lets time pass: the guest's clock runs from where it stood (T0) to `until` (T1) linearly
@@ -179,6 +218,8 @@ pub struct BoardOptions {
     pub virtio: Option<Transport>,
     /// The firmware tells the system what there is by ACPI tables, instead of a device tree.
     pub acpi: bool,
+    /// Screens, keyboards and tablets.
+    pub screens: Option<Screens>,
     /// RAM can grow to this size while the guest runs ([`Input::Memory`]); `None`: it is fixed.
     pub ram_max_bytes: Option<u64>,
     /// The guest has ports that tell it about its cluster ([`Input::Cluster`]).

@@ -7,7 +7,7 @@ use crate::cpu::MemoryBlock;
 use crate::disk::DiskError;
 use crate::processor::Processor;
 use crate::time::TIME_MAX;
-use crate::{BoardOptions, Boot, Definition, Transport};
+use crate::{BoardOptions, Boot, Definition, Screens, Transport};
 
 /// Why a machine could not be made.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
@@ -57,6 +57,12 @@ pub enum DefinitionError {
     /// There is nobody to hand ACPI tables on, or nothing to choose.
     #[error("ACPI tables can be chosen only for a firmware on virt-arm64")]
     Acpi,
+    /// Too many seats, or screens of an impossible size.
+    #[error("no board has such screens: {0}")]
+    Screens(Screens),
+    /// The guest could not find a frame buffer.
+    #[error("a plain frame buffer needs virt-arm64 with a device tree; use the device virtio-gpu")]
+    Framebuffer,
     /// The board does not take that much RAM, or that little.
     #[error("the board has {min} to {max} bytes of RAM in steps of {RAM_STEP_BYTES}, the definition says {found}")]
     Ram {
@@ -231,6 +237,7 @@ pub(crate) fn check(board: &Board, definition: &Definition) -> Result<Vec<Memory
             known: board.transports,
         });
     }
+    check_screens(board, definition.options)?;
     if let Some((found, max)) = board.lacks_slots(definition) {
         return Err(DefinitionError::Slots { max, found });
     }
@@ -254,6 +261,15 @@ pub(crate) fn check(board: &Board, definition: &Definition) -> Result<Vec<Memory
         max: *board.ram_bytes.end(),
         found: definition.ram_bytes,
     })
+}
+
+fn check_screens(board: &Board, options: BoardOptions) -> Result<(), DefinitionError> {
+    let has_device_tree = board.architecture == Architecture::CortexA53 && !options.acpi;
+    match options.screens {
+        Some(screens) if !screens.are_in_range() => Err(DefinitionError::Screens(screens)),
+        Some(screens) if screens.memory().is_some() && !has_device_tree => Err(DefinitionError::Framebuffer),
+        _ => Ok(()),
+    }
 }
 
 /// The board `definition` asks for.

@@ -4,7 +4,7 @@ use crate::cpu::{GuestMemory, KNOWN_CODE_BASE, MemoryBlock, NoMemory};
 use crate::devices::name_state;
 use crate::disk::Overlay;
 use crate::machine::Machine;
-use crate::{BoardOptions, RamSize};
+use crate::{BoardOptions, Picture, RamSize};
 
 impl Machine {
     /// All registers by their architectural names, in a fixed order that depends on the board's processor alone. A value of
@@ -69,6 +69,19 @@ impl Machine {
     /// What its definition chose.
     pub fn options(&self) -> BoardOptions {
         self.options
+    }
+
+    /// What the screen of `seat` (from 0) shows; `None`: there is no such seat. Rows that are as in `before` are shared with it.
+    pub fn picture(&self, seat: u8, before: Option<&Picture>) -> Option<Picture> {
+        match self.system.bus.scanout(seat) {
+            Some(scanout) => Some(scanout.picture(self.cpu.engine(), before)),
+            None => self.options.screens?.picture(seat, self.cpu.engine(), before),
+        }
+    }
+
+    /// A number that changes when the guest has drawn on the screen of `seat`; `None`: only a picture shows this.
+    pub fn picture_version(&self, seat: u8) -> Option<u64> {
+        self.system.bus.scanout(seat).map(|scanout| scanout.version)
     }
 
     /// The disks as the guest sees them, in the definition's order.

@@ -58,6 +58,7 @@ mod machine;
 mod pieces;
 mod processor;
 mod ram;
+mod screen;
 pub mod state;
 pub mod strict;
 mod system;
@@ -74,6 +75,7 @@ pub use machine::{Counters, FRAME_BYTES, Machine};
 #[doc(hidden)]
 pub use machine::{Disturbance, Flush};
 pub use pieces::Pieces;
+pub use screen::{PIXEL_BYTES, Picture, Scanout, ScreenDevice, Screens};
 pub use state::StateError;
 pub use system::Trace;
 pub use time::TIME_MAX;

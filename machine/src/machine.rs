@@ -290,6 +290,11 @@ impl Machine {
                 self.now,
                 memory,
             ),
+            &Input::Seat { seat, action } => self.options.screens.is_some_and(|screens| {
+                let chosen = bus.scanout(seat).map(|shown| [shown.plane.width, shown.plane.height]);
+                let size = chosen.unwrap_or([screens.width, screens.height]);
+                bus.offer(DeviceInput::Seat { seat, action, size }, self.now, memory)
+            }),
             Input::PowerButton => bus.accept(Kind::has_power_button, DeviceInput::PowerButton, self.now, memory),
             Input::Memory { bytes } => bus.offer(DeviceInput::Memory(*bytes), self.now, memory),
             Input::Cluster(view) => bus.offer(DeviceInput::Cluster(view), self.now, memory),

@@ -91,6 +91,27 @@ fn uefi_starts_its_shell() {
 }
 
 #[test]
+fn uefi_draws_on_a_gpu() {
+    let Some(firmware) = installed(UEFI, "qemu-efi-aarch64") else {
+        return;
+    };
+    let mut definition = definition(firmware);
+    definition.options.screens = Some(machine::Screens {
+        device: machine::ScreenDevice::VirtioGpu,
+        width: 800,
+        height: 600,
+        seats: 1,
+    });
+    let mut machine = Machine::new(&definition).unwrap();
+    let has_drawn = |_| {
+        run(&mut machine, 100 * MS);
+        machine.picture(0, None).unwrap().rgb() != [0; 800 * 600 * 3]
+    };
+    assert!((0..100).any(has_drawn));
+    assert_eq!(machine.picture(0, None).unwrap().width(), 800);
+}
+
+#[test]
 fn uefi_finds_a_disk_on_a_pci_bus() {
     let Some(firmware) = installed(UEFI, "qemu-efi-aarch64") else {
         return;

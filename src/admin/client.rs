@@ -146,6 +146,16 @@ impl Client {
         self.stream(&Request::Console { order })
     }
 
+    /// A connection on which the node serves the screen of `seat` to a VNC viewer.
+    ///
+    /// # Errors
+    /// See [`Client::status`]; also if there is no such seat.
+    pub fn screen(mut self, seat: u8) -> Result<UnixStream, AdminError> {
+        // What follows the answer must stay in the socket.
+        self.stream = BufReader::with_capacity(1, self.stream.into_inner());
+        Ok(self.stream(&Request::Screen { seat })?.0.into_inner())
+    }
+
     /// Packets as pcapng.
     ///
     /// # Errors

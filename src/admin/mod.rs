@@ -34,6 +34,7 @@ pub use protocol::{
 pub use server::AdminServer;
 
 use crate::log::{Index, Order, Payload};
+use crate::screen::Seats;
 
 /// The serial port consoles are joined to.
 pub const CONSOLE_PORT: u8 = 0;
@@ -62,6 +63,10 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn console(&self) -> &Feed;
     /// Packets as pcapng: a section header and interfaces first, then whole blocks.
     fn capture(&self) -> &Feed;
+    /// The guest's seats, if it has a screen.
+    fn seats(&self) -> Option<&Seats> {
+        None
+    }
 }
 
 /// The reason why the node refuses a request, for the operator.

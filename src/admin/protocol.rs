@@ -31,6 +31,11 @@ pub enum Request {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         order: Option<Box<Order>>,
     },
+    /// A screen with its keyboard and pointer: answered by `null`, then RFB in both directions.
+    Screen {
+        /// Of which seat, from 0.
+        seat: u8,
+    },
     /// Packets: answered by `null`, then pcapng.
     Capture {},
     /// Press a button of the board: answered by `null`.

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 
 use super::{AdminBackend, AdminError, CONSOLE_PORT, Feed, Received, Refusal, Reply, Request};
 use crate::log::{Index, Order, Payload};
+use crate::screen::{self, Access};
 
 /// A request is one short line.
 const REQUEST_BYTES_MAX: u64 = 4096;
@@ -161,6 +162,7 @@ async fn answer<B: AdminBackend>(stream: UnixStream, backend: &B) -> io::Result<
         Request::Undrain {} => reply(stream.get_mut(), backend.undrain().await).await,
         Request::Readmit { node, order } => reply(stream.get_mut(), backend.readmit(node, order).await).await,
         Request::Console { order } => console(stream, order, backend).await,
+        Request::Screen { seat } => show(stream, seat, backend).await,
         Request::Capture {} => {
             reply(stream.get_mut(), Ok(())).await?;
             let (mut input, mut output) = tokio::io::split(stream);
@@ -196,6 +198,18 @@ async fn pour(feed: &Feed, output: &mut (impl AsyncWriteExt + Unpin), lost: &[u8
         }
         output.flush().await?;
     }
+}
+
+async fn show<B: AdminBackend>(mut stream: BufReader<UnixStream>, seat: u8, backend: &B) -> io::Result<()> {
+    let why = match backend.seats() {
+        Some(seats) if seat < seats.count() => {
+            reply(stream.get_mut(), Ok(())).await?;
+            return screen::serve(stream, seats, seat, Access::Use).await;
+        }
+        Some(seats) => format!("the guest has no seat {seat}; its last one is {}", seats.count() - 1),
+        None => "the guest has no screen; a new machine gets one with [guest.screen] in cluster.toml".into(),
+    };
+    reply::<()>(stream.get_mut(), Err(Refusal(why))).await
 }
 
 /// `trial`: the client will send orders.

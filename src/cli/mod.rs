@@ -21,6 +21,7 @@ mod operator;
 mod replay;
 mod resize;
 mod run;
+mod screen;
 mod status;
 mod strict;
 mod tap;
@@ -82,6 +83,8 @@ enum Command {
     Node(node::NodeCommand),
     /// Connect to the guest's serial port; Ctrl-] leaves
     Console(console::ConsoleArgs),
+    /// Let a VNC viewer on this computer use the guest's screen, also as an operator
+    Screen(screen::ScreenArgs),
     /// Print the machine's digest and the entry it belongs to
     Digest(admin::DigestArgs),
     /// Record this node's network frames in pcapng format
@@ -217,6 +220,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Demo(arguments) => demo::run(&arguments),
         Command::Status(arguments) => status::status(&arguments, config),
         Command::Node(command) => node::node(&command, config),
+        Command::Screen(arguments) => screen::screen(&arguments, config),
         Command::Console(arguments) => console::console(&arguments, config),
         Command::Digest(arguments) => admin::digest(&arguments, config),
         Command::Capture(arguments) => admin::capture(&arguments, config),

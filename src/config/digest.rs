@@ -78,6 +78,7 @@ impl Cluster {
         if options.acpi {
             parts.push(("acpi", "true".to_owned()));
         }
+        parts.extend(options.screens.map(|screens| ("screen", screens.to_string())));
         if !command_line.is_empty() {
             parts.push(("command line", command_line.to_owned()));
         }

@@ -29,7 +29,7 @@
 //! written_max_mb = 4096             # the guest can write so much; more is an I/O error             default: the whole disk
 //! blake3 = "8f3c..."                # refuse other contents (`b3sum` of the raw image); takes time for empty space, too  default: any
 //! ```
-//! `[guest.cloud_init]` is in [`super::cloud_init`].
+//! `[guest.cloud_init]` is in [`super::cloud_init`], `[guest.screen]` in [`super::screen`].
 //!
 //! `mac` is the station address of its network card, or a list of them in the cards' order; the default is derived from the
 //! machine's name.
@@ -38,12 +38,13 @@ use std::path::PathBuf;
 
 use machine::board::{Architecture, Board, RAM_BYTES_MAX};
 use machine::disk::IMAGE_BYTES_MAX;
-use machine::{BoardOptions, Transport};
+use machine::{BoardOptions, Screens, Transport};
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
 use super::cloud_init::{self, CloudInit, CloudInitTable};
 use super::error::Source;
+use super::screen::ScreenTable;
 use super::several::OneOrMore;
 use super::values::{Blake3, Bounded, Mac};
 use super::{Cluster, ConfigError, several};
@@ -86,6 +87,9 @@ pub struct Guest {
     /// A saved machine to continue from.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub saved: Option<PathBuf>,
+    /// Its screens, keyboards and pointers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub screen: Option<Screens>,
     /// What cloud-init is told, on a further disk after the others.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cloud_init: Option<CloudInit>,
@@ -164,6 +168,7 @@ pub(super) struct GuestTable {
     acpi: bool,
     mac: Option<Spanned<OneOrMore<Mac>>>,
     saved: Option<PathBuf>,
+    screen: Option<Spanned<ScreenTable>>,
     cloud_init: Option<CloudInitTable>,
     #[serde(default, rename = "disk")]
     disks: Vec<Spanned<DiskTable>>,
@@ -193,6 +198,9 @@ pub(super) fn resolve(
     let mode = mode(source, &table)?;
     let virtio = virtio(source, &table)?;
     let (ram_max_mb, aware) = (ram_max_mb(source, &table)?, aware(source, &table)?);
+    if let (Some(screen), Some(board)) = (&table.screen, Board::find(&table.board)) {
+        needs_virtio(source, board, screen, "guest.screen")?;
+    }
     if let Some(disk) = table.disks.get(DISKS_MAX) {
         let what = format!("{} disks", table.disks.len());
         return Err(source.wrong(disk, "guest.disk", what, format!("list at most {DISKS_MAX}")));
@@ -222,6 +230,9 @@ pub(super) fn resolve(
         acpi: table.acpi,
         macs: macs(source, table.mac, machine, cards)?,
         saved: table.saved.map(|path| source.relative(&path)),
+        screen: table
+            .screen
+            .map(|screen| screen.into_inner().resolve(table.kernel.is_some())),
         cloud_init: cloud_init.transpose()?,
         disks: table.disks.into_iter().map(disk).collect(),
     })
@@ -391,6 +402,7 @@ impl Guest {
         BoardOptions {
             virtio: self.virtio,
             acpi: self.acpi,
+            screens: self.screen,
             ram_max_bytes: self.ram_max_mb.map(|mb| mb << 20),
             aware: self.aware,
         }

@@ -17,6 +17,7 @@ pub mod guest;
 mod key;
 mod network;
 pub mod node;
+pub mod screen;
 mod several;
 mod values;
 
@@ -33,6 +34,7 @@ pub use guest::{Boot, Disk, Execution, Guest};
 pub use key::{create_key_file, read_key_file, read_node_key, read_operator_key};
 pub use network::{Mode, Network};
 pub use node::{Config, Hooks, Limits, LogFormat, LogSettings, Metrics, NeedLinks, Tap, Uplink};
+pub use screen::Vnc;
 pub use values::{Blake3, Bounded, Egress, Mac, Release, Store};
 
 use error::Source;

@@ -61,6 +61,7 @@ use toml::Spanned;
 
 use super::cluster::{self, Cluster, ClusterFile, check_name};
 use super::error::Source;
+use super::screen::{self, Vnc};
 use super::several::OneOrMore;
 use super::values::{Bounded, Mac};
 use super::{ClusterNode, ConfigError, Mode, several};
@@ -98,6 +99,9 @@ pub struct Config {
     /// Providers with addresses of their own.
     #[serde(rename = "uplink", skip_serializing_if = "Vec::is_empty")]
     pub uplinks: Vec<Uplink>,
+    /// How it serves the screens on a network; see [`screen`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub vnc: Option<Vnc>,
     /// How it is measured.
     pub metrics: Metrics,
     /// What it logs.
@@ -274,6 +278,7 @@ pub(super) struct NodeFile {
     tap: Spanned<OneOrMore<TapTable>>,
     #[serde(default, rename = "uplink")]
     uplinks: Vec<Spanned<Uplink>>,
+    vnc: Option<Spanned<Vnc>>,
     #[serde(default)]
     metrics: Metrics,
     #[serde(default)]
@@ -410,6 +415,7 @@ pub(super) fn resolve(source: &Source, file: NodeFile) -> Result<Config, ConfigE
         listen: file.listen.unwrap_or(cluster.node(me).peer),
         taps,
         uplinks: file.uplinks.into_iter().map(Spanned::into_inner).collect(),
+        vnc: screen::vnc(source, file.vnc, cluster.guest.screen)?,
         metrics: file.metrics,
         log,
         admin,

@@ -404,6 +404,22 @@ fn a_guest_boots_exactly_one_thing() {
 }
 
 #[test]
+fn screens_belong_to_the_machine() {
+    let with = |board: &str, screen: &str| {
+        let text = CLUSTER.replace("mps2-an385", board);
+        let text = text.replace("firmware = \"guest.elf\"", &format!("kernel = \"k\"\n{screen}"));
+        let digest = cluster(&text).map(|cluster| cluster.digest(&[], "engine").digest);
+        digest.map_err(|error| error.to_string())
+    };
+    let usual = with("virt-arm64", "screen = {}").expect("valid");
+    assert_eq!(with("virt-arm64", "screen.device = \"framebuffer\""), Ok(usual));
+    assert_ne!(with("virt-arm64", "screen.seats = 2").expect("valid"), usual);
+    for (board, screen) in [("virt-arm64", "screen.seats = 5"), ("mps2-an385", "screen = {}")] {
+        assert!(with(board, screen).expect_err(screen).contains("guest.screen"));
+    }
+}
+
+#[test]
 fn the_default_transport_is_the_same_machine() {
     let digest = |virtio: &str| {
         let text = CLUSTER.replace("mps2-an385", "virt-arm64");

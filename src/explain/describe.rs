@@ -77,6 +77,7 @@ fn describe_input(input: &Input) -> DescribedInput {
             bytes.len(),
             format!("port {port}: \"{}\"", bytes.escape_ascii()),
         ),
+        Payload::Seat(input) => ("seat", 0, input.to_string()),
         Payload::Resize(size) => ("resize", 0, size.to_string()),
         Payload::Button(button) => ("button", 0, button.to_string()),
         Payload::Membership {
@@ -105,7 +106,7 @@ fn describe_input(input: &Input) -> DescribedInput {
         Payload::Order(order) => {
             let bytes = match &order.act {
                 Act::Type { bytes, .. } => bytes.len(),
-                Act::Press(_) | Act::Readmit { .. } | Act::Resize(_) => 0,
+                Act::Press(_) | Act::Readmit { .. } | Act::Resize(_) | Act::Seat(_) => 0,
             };
             ("order", bytes, format!("{} {}", order.operator, order.act))
         }

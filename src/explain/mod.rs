@@ -80,6 +80,7 @@ fn meaning(payload: &Payload, nodes: &[String]) -> String {
         Payload::Frame { nic: 0, bytes, .. } => packet(bytes),
         Payload::Frame { nic, bytes, .. } => format!("at network card {nic}: {}", packet(bytes)),
         Payload::Serial { port, bytes } => format!("typed at serial port {port}: \"{}\"", bytes.escape_ascii()),
+        Payload::Seat(input) => format!("keys and pointer at {input}"),
         Payload::Resize(size) => format!("the guest gets {size}"),
         Payload::Button(button) => format!("the board's button \"{button}\""),
         Payload::Membership { ready, .. } if ready.is_empty() => {

@@ -15,6 +15,7 @@ pub mod disks;
 pub mod images;
 mod inputs;
 mod network;
+mod people;
 mod saved;
 mod scratch;
 pub mod solo;
@@ -31,6 +32,7 @@ use machine::strict::{Accesses, HalError};
 use machine::{Definition, Machine, State};
 use nat::Nat;
 use network::Networks;
+use people::People;
 
 use crate::log::{Act, AgreedTime, Entry, Index, NodeId, Payload, StateDigest};
 use crate::replica::Activity;
@@ -213,6 +215,7 @@ impl GuestError {
 pub struct Guest {
     machine: Machine,
     networks: Networks,
+    people: People,
     /// BLAKE3 over the last value and the next output: packets, frames and serial bytes, in order.
     outputs: [u8; 32],
     roll: Roll,
@@ -240,6 +243,7 @@ impl Guest {
         Ok(Guest {
             machine,
             networks: Networks::new(networks)?,
+            people: People::default(),
             outputs: [0; 32],
             roll: Roll::default(),
             stopped: None,
@@ -316,6 +320,7 @@ impl Guest {
         outcome.turns = turns.expect("the replica hands out entries whose inputs are next");
         outcome.effects.extend(outcome.turns.iter().filter_map(membership));
         let mut inputs = self.networks.advance(begin, self.roll.ahead_ns(), &mut outcome);
+        self.people.begin(entry.index, &self.machine, &mut inputs);
         let ignored: BTreeSet<usize> = outcome.turns.iter().filter_map(ignored).collect();
         for (_, input) in (0..).zip(&entry.inputs).filter(|(place, _)| !ignored.contains(place)) {
             // A sequencer appends nothing of an evicted node, but that node may append as sequencer itself.
@@ -378,6 +383,7 @@ impl Guest {
                 });
             }
             Payload::Button(button) => inputs.push(pressed(*button)),
+            Payload::Seat(input) => self.people.take_in(input, self.machine.time(), inputs),
             Payload::Resize(size) => inputs.extend(resized(*size)),
             Payload::Order(order) => match &order.act {
                 Act::Type { port, bytes } => inputs.push(machine::Input::Serial {
@@ -385,6 +391,7 @@ impl Guest {
                     bytes: bytes.clone(),
                 }),
                 Act::Press(button) => inputs.push(pressed(*button)),
+                Act::Seat(input) => self.people.take_in(input, self.machine.time(), inputs),
                 Act::Resize(size) => inputs.extend(resized(*size)),
                 Act::Readmit { .. } => {}
             },
@@ -464,7 +471,7 @@ impl Guest {
         let mut hash = blake3::Hasher::new();
         hash.update(&machine);
         self.networks.digest(&mut hash);
-        let rest = (self.networks.waiting(), &self.roll);
+        let rest = (self.networks.waiting(), &self.roll, &self.people);
         let rest = postcard::to_stdvec(&rest).expect("plain data: postcard cannot refuse it");
         hash.update(&self.outputs);
         hash.update(&(rest.len() as u64).to_le_bytes()).update(&rest);
@@ -512,7 +519,8 @@ impl Guest {
         let translation = mine.networks != theirs.networks;
         let outputs = mine.outputs != theirs.outputs;
         let stopped = self.stopped != other.stopped;
-        let differ = [("translation", translation), ("outputs", outputs), ("stopped", stopped)].into_iter();
+        let names = ["translation", "outputs", "stopped", "held keys"].into_iter();
+        let differ = names.zip([translation, outputs, stopped, self.people != other.people]);
         differ.filter(|(_, differs)| *differs).map(|(name, _)| name).collect()
     }
 

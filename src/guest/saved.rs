@@ -7,6 +7,7 @@ use machine::{Definition, Machine, State};
 use serde::{Deserialize, Serialize};
 
 use super::network::{Networks, SavedNetwork};
+use super::people::People;
 use super::{Guest, GuestError, NetworkConfig, Stopped};
 use crate::log::Index;
 use crate::replica::roll::Roll;
@@ -27,6 +28,7 @@ pub(super) struct Rest {
     pub(super) networks: Vec<SavedNetwork>,
     pub(super) outputs: [u8; 32],
     roll: Roll,
+    people: People,
 }
 
 /// A guest without its blocks: what [`Guest::describe`] writes, as postcard. If the machine failed, [`Stopped`] follows.
@@ -56,6 +58,7 @@ impl Guest {
             networks: self.networks.save(),
             outputs: self.outputs,
             roll: self.roll.clone(),
+            people: self.people.clone(),
         }
     }
 
@@ -97,6 +100,7 @@ impl Guest {
             networks: Networks::restore(networks, rest.networks)?,
             outputs: rest.outputs,
             roll: rest.roll,
+            people: rest.people,
             stopped,
             applied,
             chain,

@@ -2,6 +2,7 @@
 //! a device would.
 
 mod linux;
+mod seats;
 mod time;
 
 use machine::bus::{Access, Operation};

@@ -22,7 +22,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::order::{Act, OPERATOR_BYTES_MAX, OPERATORS_MAX, Operator};
-use super::{AgreedTime, Chain, Entry, Grant, Index, Input, InputId, NodeId, Offer, Payload, Row, Signatures, Term};
+use super::{
+    AgreedTime, Chain, Entry, Grant, Index, Input, InputId, NodeId, Offer, Payload, Row, SeatInput, Signatures, Term,
+};
 
 #[cfg(test)]
 mod test;
@@ -385,6 +387,7 @@ impl Payload {
     pub fn check(&self) -> Result<(), CodecError> {
         match self {
             Payload::Frame { bytes, .. } => limit("bytes of a frame", bytes.len(), INPUT_BYTES_MAX),
+            Payload::Seat(input) => limit("events of a seat", input.events.len(), SeatInput::EVENTS_MAX),
             Payload::Serial { bytes, .. } => limit("bytes of serial input", bytes.len(), INPUT_BYTES_MAX),
             Payload::Membership { ready, witnesses, .. } => {
                 limit("listed nodes", ready.len() + witnesses.len(), READY_MAX)
@@ -392,6 +395,7 @@ impl Payload {
             Payload::Order(order) => {
                 limit("bytes of a name", order.operator.len(), OPERATOR_BYTES_MAX)?;
                 match &order.act {
+                    Act::Seat(input) => limit("events of a seat", input.events.len(), SeatInput::EVENTS_MAX),
                     Act::Type { bytes, .. } => limit("bytes of serial input", bytes.len(), INPUT_BYTES_MAX),
                     Act::Press(_) | Act::Readmit { .. } | Act::Resize(_) => Ok(()),
                 }
@@ -419,10 +423,12 @@ impl Payload {
             Payload::Frame { bytes, .. } | Payload::Serial { bytes, .. } => bytes.len(),
             Payload::Membership { ready, witnesses, .. } => 3 * (ready.len() + witnesses.len() + 2),
             Payload::Digest { .. } => INDEX_AND_DIGEST_BYTES_MAX + 3,
+            Payload::Seat(input) => input.encoded_bytes_max(),
             Payload::Stored { .. } => INDEX_AND_DIGEST_BYTES_MAX,
             Payload::RealTime { .. } | Payload::Resize(_) => VARINT_BYTES_MAX,
             Payload::Order(order) => {
                 let typed = match &order.act {
+                    Act::Seat(input) => input.encoded_bytes_max(),
                     Act::Type { bytes, .. } => bytes.len(),
                     Act::Press(_) | Act::Readmit { .. } | Act::Resize(_) => 0,
                 };

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Act, AgreedTime, Button, Chain, Index, NodeId, Operator, Order, Signatures, Size, Term};
+use super::{Act, AgreedTime, Button, Chain, Index, NodeId, Operator, Order, SeatInput, Signatures, Size, Term};
 
 /// Names one offered input for ever: an input is in the log at most once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -87,6 +87,8 @@ pub enum Payload {
     Operators(Vec<Operator>),
     /// Somebody changes the size of the guest. It only counts while there are no operators.
     Resize(Size),
+    /// Keys and the pointer of a person at a seat. They only count while there are no operators.
+    Seat(SeatInput),
 }
 
 impl Payload {
@@ -106,7 +108,11 @@ impl Payload {
     pub fn is_for_guest(&self) -> bool {
         match self {
             Payload::Order(order) => !matches!(order.act, Act::Readmit { .. }),
-            Payload::Frame { .. } | Payload::Serial { .. } | Payload::Button(_) | Payload::Resize(_) => true,
+            Payload::Frame { .. }
+            | Payload::Serial { .. }
+            | Payload::Button(_)
+            | Payload::Resize(_)
+            | Payload::Seat(_) => true,
             _ => false,
         }
     }
@@ -167,4 +173,18 @@ pub struct Entry {
     pub author: NodeId,
     /// Who vouches for it: not part of the chain, which they sign.
     pub signatures: Option<Signatures>,
+}
+
+impl Entry {
+    /// The seats for which it has input, whether that counts or not.
+    pub fn seats_used(&self) -> impl Iterator<Item = u8> {
+        self.inputs.iter().filter_map(|input| match &input.payload {
+            Payload::Seat(used) => Some(used.seat),
+            Payload::Order(order) => match &order.act {
+                Act::Seat(used) => Some(used.seat),
+                _ => None,
+            },
+            _ => None,
+        })
+    }
 }

@@ -13,7 +13,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::signing::{NodeKey, PublicKey, Signature};
-use super::{Chain, Index, NodeId};
+use super::{Chain, Index, NodeId, SeatInput};
 
 /// Domain separation, as in `signing.rs`.
 const ORDER: &[u8] = b"quorate 1 order\0";
@@ -61,6 +61,8 @@ pub enum Act {
     },
     /// Changes the size of the running guest.
     Resize(Size),
+    /// Uses the keyboard and pointer of a seat.
+    Seat(SeatInput),
 }
 
 /// What the guest should have from now on; `None`: as much as before.
@@ -187,6 +189,7 @@ impl fmt::Display for Act {
         match self {
             Act::Type { port, bytes } => write!(to, "types at serial port {port}: \"{}\"", bytes.escape_ascii()),
             Act::Press(button) => write!(to, "presses the button \"{button}\""),
+            Act::Seat(input) => write!(to, "uses {input}"),
             Act::Resize(size) => write!(to, "gives the guest {size}"),
             Act::Readmit { node } => write!(to, "readmits node {}", node.0),
         }

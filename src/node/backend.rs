@@ -29,6 +29,7 @@ use crate::node::capture::Capture;
 use crate::node::executor::{Command, DigestError};
 use crate::replica::roll::{Deed, Ignored};
 use crate::replica::{Activity, Event, Mono, Role};
+use crate::screen::Seats;
 use crate::store::Store;
 use crate::store::heartbeats::Heartbeats;
 
@@ -77,6 +78,7 @@ struct Backend {
     calls: mpsc::Sender<Call>,
     console: Arc<Feed>,
     capture: Capture,
+    seats: Option<Seats>,
 }
 
 impl Backend {
@@ -148,6 +150,10 @@ impl AdminBackend for Backend {
         &self.console
     }
 
+    fn seats(&self) -> Option<&Seats> {
+        self.seats.as_ref()
+    }
+
     fn capture(&self) -> &Feed {
         self.capture.feed()
     }
@@ -170,6 +176,7 @@ impl Admin {
     pub(super) fn start(
         config: &Config,
         capture: Capture,
+        seats: Option<Seats>,
         metrics: Option<(TcpListener, Durations)>,
         mut stopped: watch::Receiver<()>,
     ) -> Result<Admin, AdminError> {
@@ -180,6 +187,7 @@ impl Admin {
             calls: to,
             console: Arc::clone(&console),
             capture,
+            seats,
         });
         if let Some((listener, durations)) = metrics {
             let (backend, mut stopped) = (Arc::clone(&backend), stopped.clone());

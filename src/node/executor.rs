@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Instant;
 
 use machine::disk::Overlay;
@@ -24,6 +24,7 @@ use crate::node::courtesy::{Duty, Polite, Yields};
 use crate::node::egress::Egress;
 use crate::replica::Applied;
 use crate::replica::roll::Turn;
+use crate::screen::Camera;
 
 /// Commands that may wait in front of the executor. The replica hands out at most 64 entries ahead (its flow control);
 /// the rest is room for digest requests.
@@ -56,6 +57,8 @@ pub enum Command {
     },
     /// The last stored checkpoint is lost: snapshots contain everything until another one is stored.
     SnapshotAll,
+    /// Take the pictures that are due, as after every command.
+    Pictures,
     /// Digest of the state at `at`, or as it is now. Answered when that index is applied.
     Digest {
         /// The index asked for; `None`: the present one.
@@ -135,6 +138,7 @@ impl Executor {
         mut guest: Guest,
         mut egress: Egress,
         release: Release,
+        camera: Camera,
         report: impl Fn(Report) + Send + 'static,
     ) -> std::io::Result<Executor> {
         let (commands, queue) = sync_channel(QUEUE_MAX);
@@ -148,6 +152,7 @@ impl Executor {
             me,
             guest,
             egress,
+            camera,
             views: BTreeMap::new(),
             waiting: Vec::new(),
             marks,
@@ -179,13 +184,20 @@ impl Executor {
         match &command {
             Command::Apply { entry, received } => self.under_way.push_back((entry.index, *received)),
             Command::Evidence { .. } | Command::Digest { .. } => self.hurry(),
-            Command::SnapshotAll => {}
+            Command::SnapshotAll | Command::Pictures => {}
         }
         self.commands
             .as_ref()
             .ok_or(ExecutorGone)?
             .send(command)
             .map_err(|_| ExecutorGone)
+    }
+
+    /// A new viewer waits for a picture. Never blocks: an executor that has work takes pictures afterwards anyway.
+    pub fn wake(&self) {
+        if let (Some(commands), true) = (&self.commands, self.under_way.is_empty()) {
+            let _ = commands.try_send(Command::Pictures);
+        }
     }
 
     /// The entry at `index` was reported.
@@ -277,6 +289,7 @@ struct Work {
     me: NodeId,
     guest: Guest,
     egress: Egress,
+    camera: Camera,
     /// Generations of the views the node has, by network card.
     views: BTreeMap<u8, u64>,
     waiting: Vec<(Index, DigestReply)>,
@@ -293,11 +306,12 @@ struct Work {
 
 impl Work {
     fn run(&mut self, queue: &Receiver<Command>, yields: &Yields, report: &impl Fn(Report)) {
-        while let Ok(command) = queue.recv() {
+        while let Some(command) = self.next(queue) {
             match command {
                 Command::Apply { entry, received } => {
                     report(self.apply(&entry, received, yields));
                     self.answer_digests();
+                    self.camera.ran(entry.seats_used());
                 }
                 Command::Evidence { reply } => {
                     let digest = self.guest.current_digest();
@@ -305,8 +319,20 @@ impl Work {
                     let _ = reply.send(Box::new(snapshot)); // the node gave up waiting
                 }
                 Command::SnapshotAll => self.base_lost = true,
+                Command::Pictures => {}
                 Command::Digest { at, reply } => self.digest(at, reply),
             }
+        }
+    }
+
+    /// Takes the pictures that are due, and waits for the next command.
+    fn next(&mut self, queue: &Receiver<Command>) -> Option<Command> {
+        let Some(due) = self.camera.look(self.guest.machine()) else {
+            return queue.recv().ok();
+        };
+        match queue.recv_timeout(due.saturating_duration_since(Instant::now())) {
+            Err(RecvTimeoutError::Timeout) => Some(Command::Pictures),
+            command => command.ok(),
         }
     }
 

@@ -33,6 +33,7 @@ mod room;
 mod start;
 mod statistics;
 pub mod uploader;
+mod viewers;
 mod watched;
 
 use std::future::poll_fn;
@@ -114,6 +115,7 @@ struct Node<L> {
     doorbells: Vec<(NodeId, PeerMessage)>,
     /// To whom the guest may not begin to talk.
     known: Arc<refused::Known>,
+    viewers: viewers::Viewers,
 }
 
 /// Read the log's tail; an end that is none, because the rest was removed, is an error.
@@ -182,6 +184,9 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                     }
                 }
                 () = sleep_until(Instant::now() + wake) => self.handle(Event::Tick)?,
+                input = self.viewers.next(self.replica.pending_control()) => {
+                    self.handle(self.viewers.take(input, &self.executor))?;
+                }
                 // Last: under a flood there is always something.
                 result = self.edges.readable() => self.frames(result)?,
             }
@@ -242,6 +247,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             }
             Action::Execute(entry) => {
                 self.statistics.committed(&entry);
+                self.viewers.committed(&entry, self.replica.roll(), &mut self.executor);
                 let is_out = |node| self.replica.roll().is_evicted(node);
                 self.health.committed(&entry, |node| self.admin.node_name(node), is_out);
                 self.executor.command(Command::Apply {

@@ -17,6 +17,7 @@ use tracing::{error, info, warn};
 
 use super::edges::Edges;
 use super::statistics::Statistics;
+use super::viewers::Viewers;
 use super::watched::{self, Watched};
 use super::{Node, Shutdown, Stop, backend, build as program, check_hooks, drain, health, log_id};
 use crate::admin::AdminError;
@@ -28,7 +29,7 @@ use crate::guest::{Guest, GuestError};
 use crate::log::{AgreedTime, CodecError, Entry, Index, Keys, Log, LogError};
 use crate::metrics::Durations;
 use crate::node::egress::{Egress, Gate, Sent};
-use crate::node::executor::{Command, Executor};
+use crate::node::executor::{Command, Executor, Report};
 use crate::node::refused;
 use crate::node::uploader::{Target, Uploaded, Uploader};
 use crate::peers::Peers;
@@ -458,10 +459,8 @@ async fn open(
     let (capture, edges) = open_edges(config, taps, &known)?;
     let (gate, sent) = (gate(config), Arc::new(Sent::default()));
     let egress = way_out(config, &edges, &gate, &sent);
-    let (to, reports) = mpsc::unbounded_channel(); // bounded by the replica: at most 64 entries are handed out ahead
-    let release = config.cluster.release();
-    let executor = Executor::start(config.me, guest, egress, release, move |report| drop(to.send(report)));
-    let executor = executor.map_err(io_error("start the executor's thread".into()))?;
+    let viewers = Viewers::start(config, guest.roll()).await?;
+    let (executor, reports) = executor(config, guest, egress, &viewers)?;
     let mut peers_config = config.peers(incarnation, digest, keys.clone(), machine::ENGINE_ID)?;
     peers_config.addresses = refused::told().collect();
     let listen = peers_config.listen;
@@ -476,7 +475,7 @@ async fn open(
         )))?;
     let statistics = Statistics::default();
     let metrics = listen_for_metrics(config, &statistics).await?;
-    let admin = backend::Admin::start(config, capture, metrics, stopped)?;
+    let admin = backend::Admin::start(config, capture, viewers.seats(), metrics, stopped)?;
     let replica = Replica::new(config.replica(incarnation, random_seed()?, keys), &start);
     let (uploader, uploads) = uploader(config)?;
     let watched = Watched::new(edges.announcing());
@@ -509,7 +508,21 @@ async fn open(
         actions: Vec::new(),
         doorbells: Vec::new(),
         known,
+        viewers,
     })
+}
+
+fn executor(
+    config: &Config,
+    guest: Guest,
+    egress: Egress,
+    viewers: &Viewers,
+) -> Result<(Executor, mpsc::UnboundedReceiver<Report>), NodeError> {
+    let (to, reports) = mpsc::unbounded_channel(); // bounded by the replica: at most 64 entries are handed out ahead
+    let (release, report) = (config.cluster.release(), move |report| drop(to.send(report)));
+    let executor = Executor::start(config.me, guest, egress, release, viewers.camera(), report);
+    let executor = executor.map_err(io_error("start the executor's thread".into()))?;
+    Ok((executor, reports))
 }
 
 fn gate(config: &Config) -> Arc<Gate> {

@@ -298,6 +298,12 @@ impl Replica {
         self.offers.len()
     }
 
+    /// How many of them are not frames.
+    #[must_use]
+    pub fn pending_control(&self) -> usize {
+        self.offers.control_count()
+    }
+
     /// How much room is left for frames that wait for their commit, in thousandths.
     #[must_use]
     pub fn frames_left_permille(&self) -> u32 {

@@ -147,6 +147,12 @@ impl Offers {
         self.control.count + self.frames.count
     }
 
+    /// How many of them are control inputs.
+    #[must_use]
+    pub fn control_count(&self) -> usize {
+        self.control.count
+    }
+
     /// How much room is left for frames, in thousandths.
     #[must_use]
     pub fn frames_left_permille(&self) -> u32 {

@@ -3,7 +3,7 @@
 //! others used while a group ran.
 //!
 //! `QUORATE_BENCH=name,...` runs only some groups: naive, strict, clock, echo, frames, flood, gaps, installed, idle, processor,
-//! firmware, native, worst, services, throughput, idle_linux, checkpoints, database, busy. Keys of groups that did not run are
+//! firmware, native, worst, services, throughput, idle_linux, screen, checkpoints, database, busy. Keys of groups that did not run are
 //! left out of the file. `QUORATE_BENCH_RAN_S=600` lets the guest run for ten minutes before a node has to come back
 //! (`rejoin_s`), instead of one.
 #![allow(clippy::unwrap_used)] // in the helpers it shares with the tests
@@ -40,6 +40,7 @@ mod native;
 mod noise;
 mod processor;
 mod qemu;
+mod screen;
 mod services;
 mod strict;
 mod throughput;
@@ -132,7 +133,7 @@ fn main() {
             .is_none_or(|list| list.split(',').any(|name| name == group))
     };
     let mut figures = Figures::default();
-    let groups: [(&str, Group); 19] = [
+    let groups: [(&str, Group); _] = [
         ("naive", naive::measure),
         ("strict", strict::measure),
         ("clock", clock::measure),
@@ -149,6 +150,7 @@ fn main() {
         ("services", services::measure),
         ("throughput", throughput::measure),
         ("idle_linux", idle::measure_linux),
+        ("screen", screen::measure),
         ("checkpoints", checkpoints::measure),
         ("database", database::measure),
         ("busy", busy::measure),

@@ -11,6 +11,7 @@ pub mod large;
 pub mod patroni;
 pub mod postgres;
 pub mod shell;
+pub mod viewer;
 
 /// Say why a test does nothing here. Where everything must run (QUORATE_REQUIRE=1) that is a failure.
 pub fn skip(reason: &str) {

@@ -26,5 +26,6 @@ mod lab;
 mod networks;
 mod operator;
 mod patroni;
+mod screen;
 mod services;
 mod terminal;

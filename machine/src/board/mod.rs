@@ -25,7 +25,7 @@ use crate::devices::uart::Uart;
 use crate::devices::virtio::empty::Empty;
 use crate::devices::virtio::{Pci, mem};
 use crate::devices::zero::Zero;
-use crate::{BoardOptions, Boot, Definition, Transport};
+use crate::{BoardOptions, Boot, Definition, Screens, Transport};
 
 use std::ops::RangeInclusive;
 
@@ -240,6 +240,9 @@ impl Board {
         if let (Architecture::X86_64, Boot::Firmware(firmware)) = (self.architecture, &definition.boot) {
             memory[0] = boot::bios::rom(firmware.len(), memory[0].bytes);
         }
+        if let Some(framebuffers) = definition.options.screens.and_then(Screens::memory) {
+            memory.insert(1, framebuffers); // between flash and RAM
+        }
         Some(memory)
     }
 
@@ -321,7 +324,13 @@ impl Board {
                 _ => None,
             }
         });
-        std::iter::once(controller).chain(devices).collect()
+        let framebuffers = definition.options.screens.into_iter().flat_map(|screens| {
+            let Screens { width, height, .. } = screens;
+            screens
+                .framebuffers()
+                .map(move |memory| DtDevice::Framebuffer { memory, width, height })
+        });
+        std::iter::once(controller).chain(devices).chain(framebuffers).collect()
     }
 }
 

@@ -7,11 +7,13 @@ use crate::devices::pci::config::Function;
 use crate::devices::virtio::block::Block;
 use crate::devices::virtio::cluster::ClusterPorts;
 use crate::devices::virtio::empty::Empty;
+use crate::devices::virtio::gpu::Gpu;
+use crate::devices::virtio::input::{InputDevice, Shape};
 use crate::devices::virtio::mem::Mem;
 use crate::devices::virtio::net::Net;
 use crate::devices::virtio::rng::Rng;
 use crate::devices::virtio::{Legacy, Mmio, Pci, VirtioDevice};
-use crate::{Definition, Transport};
+use crate::{Definition, ScreenDevice, Screens, Transport};
 
 /// The device in a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,6 +28,10 @@ pub(crate) enum Occupant {
     Mem,
     /// The ports of an aware guest.
     Cluster,
+    /// The screen of a seat.
+    Gpu(Screens),
+    /// The keyboard or tablet of the seat of this number.
+    Input(Shape, u8),
 }
 
 /// The virtio devices of `definition`, in the order of their slots.
@@ -35,6 +41,12 @@ pub(crate) fn occupants(definition: &Definition) -> Vec<Occupant> {
     occupants.push(Occupant::Rng);
     occupants.extend(definition.options.ram_max_bytes.map(|_| Occupant::Mem));
     occupants.extend(definition.options.aware.then_some(Occupant::Cluster));
+    if let Some(screens) = definition.options.screens {
+        for seat in 0..screens.seats {
+            occupants.extend((screens.device == ScreenDevice::VirtioGpu).then_some(Occupant::Gpu(screens)));
+            occupants.extend([Shape::Keyboard, Shape::Tablet].map(|shape| Occupant::Input(shape, seat)));
+        }
+    }
     occupants
 }
 
@@ -74,6 +86,8 @@ pub(super) fn build_virtio(slot: u8, definition: &Definition, transport: Transpo
             )
         }
         Some(Occupant::Cluster) => attach(ClusterPorts::default(), transport),
+        Some(Occupant::Gpu(screens)) => attach(Gpu::new(screens.width, screens.height), transport),
+        Some(Occupant::Input(shape, seat)) => attach(InputDevice::new(shape, seat), transport),
         None => attach(Empty, transport),
     }
 }
@@ -87,6 +101,8 @@ pub(super) fn functions(definition: &Definition) -> Vec<Function> {
             Occupant::Rng => (Rng::ID, 0xff_0000),       // no class
             Occupant::Mem => (Mem::ID, 0xff_0000),
             Occupant::Cluster => (ClusterPorts::ID, 0x07_8000), // a communication controller
+            Occupant::Gpu(_) => (Gpu::ID, 0x03_8000),           // a display controller without VGA
+            Occupant::Input(..) => (InputDevice::ID, 0x09_8000), // an input controller
         };
         Function { id, class }
     };

@@ -44,6 +44,15 @@ pub enum DtDevice {
         /// Its contents, and where commands are written.
         registers: Region,
     },
+    /// A frame buffer of 32 bits a pixel (simple-framebuffer.yaml).
+    Framebuffer {
+        /// Its pixels.
+        memory: Region,
+        /// How many in a row.
+        width: u16,
+        /// How many rows.
+        height: u16,
+    },
     /// The device from which firmware learns more.
     FwCfg {
         /// Its registers.
@@ -227,6 +236,7 @@ fn write_device(fdt: &mut FdtWriter, device: &DtDevice) -> Result<(), Error> {
             fdt.property_array_u64("reg", &[registers.base, registers.bytes])?;
             fdt.property_u32("bank-width", 4)?;
         }
+        DtDevice::Framebuffer { memory, width, height } => write_framebuffer(fdt, memory, width, height)?,
         DtDevice::FwCfg { registers } => {
             fdt.property_string("compatible", "qemu,fw-cfg-mmio")?;
             fdt.property_array_u64("reg", &[registers.base, registers.bytes])?;
@@ -250,6 +260,16 @@ fn write_device(fdt: &mut FdtWriter, device: &DtDevice) -> Result<(), Error> {
         DtDevice::Pl061 { .. } => write_power_button(fdt),
         _ => Ok(()),
     }
+}
+
+/// Not in `/chosen`, where Linux finds only one.
+fn write_framebuffer(fdt: &mut FdtWriter, memory: Region, width: u16, height: u16) -> Result<(), Error> {
+    fdt.property_string("compatible", "simple-framebuffer")?;
+    fdt.property_array_u64("reg", &[memory.base, memory.bytes])?;
+    fdt.property_u32("width", width.into())?;
+    fdt.property_u32("height", height.into())?;
+    fdt.property_u32("stride", u32::from(width) * crate::PIXEL_BYTES as u32)?;
+    fdt.property_string("format", "x8r8g8b8")
 }
 
 fn write_power_button(fdt: &mut FdtWriter) -> Result<(), Error> {
@@ -314,6 +334,7 @@ fn name(device: &DtDevice) -> String {
         DtDevice::Pl031 { registers, .. } => format!("rtc@{:x}", registers.base),
         DtDevice::Pl061 { registers, .. } => format!("gpio@{:x}", registers.base),
         DtDevice::Flash { registers } => format!("flash@{:x}", registers.base),
+        DtDevice::Framebuffer { memory, .. } => format!("framebuffer@{:x}", memory.base),
         DtDevice::FwCfg { registers } => format!("fw-cfg@{:x}", registers.base),
         DtDevice::PciEcam { registers, .. } => format!("pcie@{:x}", registers.base),
         DtDevice::VirtioMmio { registers, .. } => format!("virtio@{:x}", registers.base),

@@ -35,7 +35,7 @@ pub mod zero;
 pub use context::{Context, Emitted};
 
 use crate::disk::Overlay;
-use crate::{AgreedTime, ClusterView, RamSize};
+use crate::{AgreedTime, ClusterView, RamSize, Scanout, SeatAction};
 use serde::{Serialize, de::DeserializeOwned};
 
 /// An input for a device, as the entry brought it.
@@ -46,6 +46,15 @@ pub enum DeviceInput<'a> {
     /// Bytes for a serial line. The device queues them (bounded; it counts what it drops) and hands them to the guest
     /// as the guest reads.
     Serial(&'a [u8]),
+    /// Something happens at a keyboard or tablet.
+    Seat {
+        /// Of which seat.
+        seat: u8,
+        /// What happens.
+        action: SeatAction,
+        /// Width and height of the seat's screen now, in pixels.
+        size: [u16; 2],
+    },
     /// Somebody presses the power button, and lets it go.
     PowerButton,
     /// What is kept without power is to be erased.
@@ -101,6 +110,11 @@ pub trait Device: Send {
 
     /// The board's reset line: registers and queues as after power on. Counters that only people read may stay.
     fn reset(&mut self);
+
+    /// Of a GPU: what its screen shows.
+    fn scanout(&self) -> Option<Scanout<'_>> {
+        None
+    }
 
     /// Of a device for pluggable memory: the machine's RAM.
     fn ram_size(&self) -> Option<RamSize> {

@@ -5,6 +5,7 @@
 
 mod growing;
 mod quirks;
+mod seats;
 #[path = "../support/mod.rs"]
 mod support;
 mod transports;

@@ -54,6 +54,12 @@ fn any_payload() -> impl Strategy<Value = Payload> {
         (any::<u8>(), prop::collection::vec(any::<u8>(), 0..64))
             .prop_map(|(port, bytes)| Payload::Serial { port, bytes }),
         Just(Payload::Button(Button::Reset)),
+        (any::<(u8, u64, u16, u16, u8)>(), 0..=SeatInput::EVENTS_MAX).prop_map(
+            |((seat, person, x, y, buttons), count)| {
+                let events = vec![crate::log::SeatEvent::Pointer { x, y, buttons }; count];
+                Payload::Seat(SeatInput { seat, person, events })
+            }
+        ),
         Just(Payload::Button(Button::Power)),
         any::<(Option<u32>, Option<u8>)>()
             .prop_map(|(ram_mb, cpus)| Payload::Resize(crate::log::Size { ram_mb, cpus })),

@@ -72,7 +72,8 @@ fn executor(genesis: &Entry) -> Option<(Executor, Receiver<Report>)> {
     make_fragile(&mut guest);
     let (to, reports) = channel();
     let report = move |report| drop(to.send(report));
-    let executor = Executor::start(NodeId(0), guest, egress, Release::Commit, report).unwrap();
+    let camera = Camera::new(crate::screen::Seats::new("test", 0).0);
+    let executor = Executor::start(NodeId(0), guest, egress, Release::Commit, camera, report).unwrap();
     Some((executor, reports))
 }
 

@@ -83,7 +83,7 @@ const ROW_BYTES: u64 = 300;
 /// What an operator did, for people.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Deed {
-    /// Began to type at the console.
+    /// Began to type at the console, or at a seat.
     Typed,
     /// Pressed a button of the board.
     Pressed(Button),
@@ -181,7 +181,11 @@ impl Roll {
                     forgers.insert(origin);
                 }
             }),
-            Payload::Serial { .. } | Payload::Button(_) | Payload::Resize(_) | Payload::Readmit { .. }
+            Payload::Serial { .. }
+            | Payload::Button(_)
+            | Payload::Resize(_)
+            | Payload::Seat(_)
+            | Payload::Readmit { .. }
                 if !self.operators.in_force().is_empty() =>
             {
                 Err(Ignored::Unsigned)
@@ -196,7 +200,11 @@ impl Roll {
             Payload::Order(order) => self.obey(order, turns),
             // It may still append: it knows how to reach the database.
             _ if self.evicted.contains_key(&origin) => {}
-            Payload::Frame { .. } | Payload::Serial { .. } | Payload::Button(_) | Payload::Resize(_) => {}
+            Payload::Frame { .. }
+            | Payload::Serial { .. }
+            | Payload::Button(_)
+            | Payload::Resize(_)
+            | Payload::Seat(_) => {}
             // Only the sequencer says these, in its own entries.
             Payload::Membership { .. } | Payload::Snapshot { .. } | Payload::RealTime { .. }
                 if origin != entry.author => {}
@@ -271,8 +279,8 @@ impl Roll {
     /// An order counts. What is for the machine reaches it elsewhere.
     fn obey(&mut self, order: &Order, turns: &mut Vec<Turn>) {
         let deed = match order.act {
-            Act::Type { .. } if order.count > 1 => return,
-            Act::Type { .. } => Deed::Typed,
+            Act::Type { .. } | Act::Seat(_) if order.count > 1 => return,
+            Act::Type { .. } | Act::Seat(_) => Deed::Typed,
             Act::Press(button) => Deed::Pressed(button),
             Act::Resize(size) => Deed::Resized(size),
             Act::Readmit { node } => {

@@ -141,7 +141,8 @@ fn definitions(devices: &[DtDevice]) -> Vec<Vec<u8>> {
                 definitions.push(bus(registers, memory, ports));
             }
             // The first is no device, and the second the firmware's.
-            DtDevice::GicV2 { .. } | DtDevice::Flash { .. } | DtDevice::Pl031 { .. } => {}
+            DtDevice::GicV2 { .. } | DtDevice::Flash { .. } | DtDevice::Framebuffer { .. } | DtDevice::Pl031 { .. } => {
+            }
         }
     }
     definitions

@@ -3,7 +3,7 @@
 //! One part a file or folder: [`mmio`] is the transport, a [`crate::devices::Device`] on the bus made of any
 //! [`VirtioDevice`], and [`pci`] and [`legacy`] are other views of it; [`queue`] walks the rings in guest memory and
 //! [`chain`] the buffers they name; `pace` bounds the work a guest can ask for. The devices, each only its own logic:
-//! [`net`], [`block`], [`rng`], [`mem`], [`cluster`], and [`empty`] for none.
+//! [`net`], [`block`], [`rng`], [`gpu`], [`input`], [`mem`], [`cluster`], and [`empty`] for none.
 //!
 //! How data passes: the driver writes QueueNotify. The transport takes chains of buffers from that queue as long as the
 //! device [`VirtioDevice::wants`] one, lets the device [`VirtioDevice::serve`] each of them, and puts it into the used
@@ -23,6 +23,8 @@ pub mod chain;
 pub mod cluster;
 pub mod empty;
 mod error;
+pub mod gpu;
+pub mod input;
 pub mod legacy;
 pub mod mem;
 pub mod mmio;
@@ -41,7 +43,7 @@ pub use pci::Pci;
 
 use super::{Context, DeviceInput, DeviceStateError};
 use crate::disk::Overlay;
-use crate::{AgreedTime, RamSize};
+use crate::{AgreedTime, RamSize, Scanout};
 use chain::Chain;
 use error::QueueError;
 
@@ -73,8 +75,13 @@ pub trait VirtioDevice: Send {
     /// Feature bits of this type of device that it offers.
     fn features(&self) -> u64;
 
-    /// The configuration space. Drivers cannot write it.
+    /// The configuration space.
     fn config(&self) -> &[u8];
+
+    /// The driver writes `bytes` at `offset` of the configuration space; false: it may not.
+    fn write_config(&mut self, _offset: usize, _bytes: &[u8]) -> bool {
+        false
+    }
 
     /// Changes whenever the configuration space does (virtio 1.2 2.5). If an input changes it, the driver gets an interrupt.
     fn generation(&self) -> u32 {
@@ -123,6 +130,11 @@ pub trait VirtioDevice: Send {
 
     /// As in [`crate::devices::Device::run_events`].
     fn run_event(&mut self, _cx: &mut Context<'_>) {}
+
+    /// Of a GPU: what its screen shows.
+    fn scanout(&self) -> Option<Scanout<'_>> {
+        None
+    }
 
     /// Of a device for pluggable memory: the machine's RAM.
     fn ram_size(&self) -> Option<RamSize> {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// Bytes moved in a nanosecond: 2 GB/s, more than a guest can produce or use. Each device has this pace for itself, and a guest that
 /// sleeps pays nothing else.
-const BYTES_PER_NS: u64 = 2;
+pub(super) const BYTES_PER_NS: u64 = 2;
 /// What a descriptor costs besides its bytes, in bytes moved.
 const DESCRIPTOR_BYTES: u64 = 64;
 /// How much work may be done at once, in nanoseconds of agreed time.

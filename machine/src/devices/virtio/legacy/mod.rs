@@ -13,7 +13,7 @@ use super::mmio::Mmio;
 use super::mmio::registers::{self, *};
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, decode_state, encode_state, name_state};
 use crate::disk::Overlay;
-use crate::{AgreedTime, RamSize};
+use crate::{AgreedTime, RamSize, Scanout};
 use serde::{Deserialize, Serialize};
 
 /// W: bytes a page, for [`QUEUE_PFN`].
@@ -168,6 +168,10 @@ impl<D: VirtioDevice> Device for Legacy<D> {
     fn reset(&mut self) {
         self.layout = Layout::new(D::QUEUES.len());
         self.mmio.reset();
+    }
+
+    fn scanout(&self) -> Option<Scanout<'_>> {
+        self.mmio.scanout()
     }
 
     fn ram_size(&self) -> Option<RamSize> {

@@ -8,7 +8,7 @@ use crate::devices::virtio::pace::REQUEST_BYTES_MAX;
 use crate::devices::virtio::{FEATURE_ANY_LAYOUT, FEATURE_EVENT_IDX, FEATURE_VERSION_1, VirtioDevice};
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, name_state};
 use crate::disk::Overlay;
-use crate::{AgreedTime, RamSize};
+use crate::{AgreedTime, RamSize, Scanout};
 
 /// A virtio device on the bus: a region of 0x200 bytes (anything larger reads as configuration space that is not there)
 /// and one interrupt output.
@@ -154,6 +154,11 @@ impl<D: VirtioDevice> Device for Mmio<D> {
     }
 
     fn write(&mut self, offset: u32, size: u8, value: u32, cx: &mut Context<'_>) {
+        if let (Some(offset), Some(bytes)) = (offset.checked_sub(CONFIG), value.to_le_bytes().get(..size.into()))
+            && self.device.write_config(offset as usize, bytes)
+        {
+            return;
+        }
         if offset >= CONFIG || size != 4 {
             return self.registers.guest_error();
         }
@@ -207,6 +212,10 @@ impl<D: VirtioDevice> Device for Mmio<D> {
         self.registers.reset();
         self.device.reset();
         self.device.restart();
+    }
+
+    fn scanout(&self) -> Option<Scanout<'_>> {
+        self.device.scanout()
     }
 
     fn ram_size(&self) -> Option<RamSize> {

@@ -16,7 +16,7 @@ use super::VirtioDevice;
 use super::mmio::{Mmio, registers};
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError};
 use crate::disk::Overlay;
-use crate::{AgreedTime, RamSize};
+use crate::{AgreedTime, RamSize, Scanout};
 
 /// Length of the region.
 pub const REGION_BYTES: u32 = 0x4000;
@@ -65,6 +65,7 @@ impl<D: VirtioDevice> Device for Pci<D> {
 
     fn write(&mut self, offset: u32, size: u8, value: u32, cx: &mut Context<'_>) {
         match offset {
+            CONFIG..NOTIFY => self.mmio.write(registers::CONFIG + offset - CONFIG, size, value, cx),
             NOTIFY.. => {
                 let queue = (offset - NOTIFY) / NOTIFY_STEP;
                 self.mmio.write(registers::QUEUE_NOTIFY, 4, queue, cx);
@@ -96,6 +97,10 @@ impl<D: VirtioDevice> Device for Pci<D> {
 
     fn reset(&mut self) {
         self.mmio.reset();
+    }
+
+    fn scanout(&self) -> Option<Scanout<'_>> {
+        self.mmio.scanout()
     }
 
     fn ram_size(&self) -> Option<RamSize> {

@@ -1,0 +1,242 @@
+//! People at the guest's screens, with TigerVNC and with gtk-vnc, the viewer of virt-manager. Both run on a real X server.
+
+use std::io::{BufRead, BufReader, Read};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use quorate::demo::topology::{self, node};
+use quorate::screen::socket_path;
+
+use crate::checkpoints::{OFTEN, wait_for_checkpoints};
+use crate::common::certificates::Certificates;
+use crate::common::viewer::Viewer;
+use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
+use crate::terminal::Terminal;
+
+const PASSWORD: &str = "a long password";
+const WIDTH: usize = 648;
+/// What the guest writes to a screen again and again, a word for each 64 rows: tiles of 1, 2, 3, 7 and 27 colours.
+const WORDS: [&str; 5] = ["a0z", "a0zz0a0", "z0", "a0zA9Z", "abcdefghijklmnopqrstuvwxyz"];
+const BAND_BYTES: usize = WIDTH * 64 * 4;
+
+/// A process that ends with this.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+impl Running {
+    /// Starts `command` on the host of node 1.
+    fn start(command: &mut Command) -> Running {
+        let child = topology::spawn(&node(1), command.stdout(Stdio::piped()));
+        Running(child.unwrap_or_else(|error| panic!("{command:?}: {error}; run `tests/install test`")))
+    }
+
+    fn first_line(&mut self) -> String {
+        BufReader::new(self.0.stdout.as_mut().unwrap())
+            .lines()
+            .next()
+            .unwrap()
+            .unwrap()
+    }
+}
+
+/// An X server whose screen is a file.
+struct Desktop {
+    _server: Running,
+    display: String,
+    folder: PathBuf,
+}
+
+impl Desktop {
+    const WIDTH: usize = 800;
+    const HEIGHT: usize = 600;
+
+    fn start(folder: &Path) -> Desktop {
+        // Only the abstract socket, which belongs to the network namespace.
+        let options = "-displayfd 1 -nolisten unix -noreset -nocursor -screen 0 800x600x24 -fbdir";
+        let mut server = Running::start(Command::new("Xvfb").args(options.split(' ')).arg(folder));
+        Desktop {
+            display: format!(":{}", server.first_line()),
+            _server: server,
+            folder: folder.to_owned(),
+        }
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut words = line.split(' ');
+        let mut command = Command::new(words.next().unwrap());
+        command.args(words).current_dir(&self.folder);
+        command
+            .env("DISPLAY", &self.display)
+            .env("HOME", &self.folder)
+            .env("NO_AT_BRIDGE", "1");
+        command.env("VNC_USERNAME", "anybody").env("VNC_PASSWORD", PASSWORD);
+        command
+    }
+
+    /// Whether a window shows all that the guest has [painted](paint), with colours that are off by `error` at most.
+    fn shows_painting(&self, error: u8) -> bool {
+        let file = std::fs::read(self.folder.join("Xvfb_screen0")).unwrap();
+        let shown = file[file.len() - Self::WIDTH * Self::HEIGHT * 4..].as_chunks::<4>().0;
+        let painted = WORDS
+            .map(|word| format!("{word}\n").repeat(BAND_BYTES)[..BAND_BYTES].to_owned())
+            .concat();
+        let painted = painted.as_bytes().as_chunks::<4>().0;
+        let is_at = |corner: usize, place: usize| {
+            let pixel = shown.get(corner + place / WIDTH * Self::WIDTH + place % WIDTH);
+            pixel.is_some_and(|pixel| (0..3).all(|colour| pixel[colour].abs_diff(painted[place][colour]) <= error))
+        };
+        let corner = (0..shown.len()).find(|corner| is_at(*corner, 0));
+        corner.is_some_and(|corner| (0..painted.len()).all(|place| is_at(corner, place)))
+    }
+
+    /// Starts a viewer, which must show the painting. Then somebody types a command there, with an arrow key, and the guest runs it.
+    fn uses(&self, lab: &Lab, console: &mut Terminal, viewer: &str, error: u8) {
+        let wait = |shown| {
+            lab.cluster
+                .wait_for(viewer, PATIENCE, || self.shows_painting(error) == shown)
+                .unwrap()
+        };
+        let running = Running::start(&mut self.command(viewer));
+        wait(true);
+        let run = |line, last: &str| {
+            let output = topology::output(&node(1), self.command(line).arg(last)).unwrap();
+            assert!(output.status.success(), "{output:?}");
+            String::from_utf8(output.stdout).unwrap()
+        };
+        let place = run("xdotool mousemove 300 300 click 1", "getmouselocation");
+        run("xdotool windowfocus", place.trim().rsplit(':').next().unwrap());
+        run("xdotool type", "echo Hi_$((6*7)) >/dev/consoe");
+        run("xdotool key Left l", "Return");
+        console.wait("Hi_42");
+        drop(running);
+        wait(false);
+    }
+}
+
+/// Three nodes, and the guest's shell.
+fn start(setup: Setup) -> Option<(Lab, Terminal)> {
+    let lab = Lab::start(&setup)?;
+    let mut console = Terminal::open(&lab, 0);
+    console.wait_for("quorate# ", 5 * PATIENCE);
+    Some((lab, console))
+}
+
+fn sit_down(lab: &Lab, index: usize, seat: u8) -> Viewer {
+    Viewer::connect(&socket_path(&lab.cluster.node_directory(index), seat))
+}
+
+/// Lets the guest paint the screen of seat 1.
+fn paint(viewer: &mut Viewer) {
+    let words = WORDS.join(" ");
+    viewer.type_in("echo 0,0 >/sys/class/graphics/fb1/pan\n");
+    viewer.type_in(&format!(
+        "for w in {words}; do busybox yes $w | head -c {BAND_BYTES}; done >/p; dd if=/p of=/dev/fb1 bs=1M\n"
+    ));
+}
+
+#[test]
+fn people_use_screens_at_all_nodes_and_one_node_dies() {
+    let folder = tempfile::tempdir().unwrap();
+    let certificates = Certificates::make(folder.path(), "IP:127.0.0.1", "nobody");
+    let password = folder.path().join("password");
+    std::fs::write(&password, format!("{PASSWORD}\n")).unwrap();
+    let [certificate, key] = ["crt", "key"].map(|what| certificates.file("server", what));
+    let files = format!("certificate = {certificate:?}\nkey_file = {key:?}\npassword_file = {password:?}\n");
+    let setup = Setup {
+        guest: GuestKind::Shell,
+        guest_extra: "screen = { width = 648, height = 410, seats = 2 }\n",
+        cluster_extra: OFTEN,
+        node_extra: format!("[vnc]\nlisten = \"127.0.0.1:5900\"\n{files}").leak(),
+        ..Setup::on(StoreKind::Postgres)
+    };
+    let Some((mut lab, mut console)) = start(setup) else {
+        return;
+    };
+    let (mut alice, mut bob) = (sit_down(&lab, 0, 0), sit_down(&lab, 2, 0));
+    paint(&mut alice);
+
+    let connect = |_| TcpStream::connect("127.0.0.1:5901").unwrap();
+    let mut strangers: Vec<_> = topology::inside(&node(1), || (0..40).map(connect).collect());
+    strangers[0].set_read_timeout(Some(PATIENCE / 2)).unwrap();
+    strangers[0].read_to_end(&mut Vec::new()).unwrap(); // it had to make room
+
+    let desktop = Desktop::start(folder.path());
+    let tiger = "xtigervncviewer -AlertOnFatalError=0 -ReconnectOnError=0 -MenuKey= -X509CA=ca.crt 127.0.0.1::5901";
+    let refused = topology::output(&node(1), desktop.command(tiger).env("VNC_PASSWORD", "a wrong guess")).unwrap();
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("wrong password"),
+        "{refused:?}"
+    );
+    desktop.uses(&lab, &mut console, tiger, 0);
+    let few_colours = format!("{tiger} -AutoSelect=0 -FullColor=0 -LowColorLevel=2");
+    desktop.uses(&lab, &mut console, &few_colours, 43);
+    let socket = socket_path(&lab.cluster.node_directory(2), 1);
+    desktop.uses(&lab, &mut console, &format!("gvncviewer {}", socket.display()), 0);
+
+    // Bob holds Ctrl while checkpoints are taken, and then his node dies. The guest prints type, code and value of each event.
+    console
+        .type_in("exec 3</dev/input/$(cd /sys/class/input; grep -l 'keyboard 0' event*/device/name | cut -d/ -f1); ");
+    console.type_in("echo $((7*7)); while dd bs=24 count=1 <&3 2>/dev/null | od -An -tx2; do :; done\n");
+    console.wait("49");
+    bob.key(0xffe3, true);
+    console.wait("0001 001d 0001 0000");
+    wait_for_checkpoints(&lab, 1);
+    lab.cluster.kill(2);
+    console.wait("0001 001d 0000 0000");
+    alice.type_in("printf '\\033c%40s' X\n");
+    lab.cluster.start_node(2).unwrap();
+    lab.cluster.wait_ready(PATIENCE).unwrap();
+    sit_down(&lab, 2, 0).wait_until(|bob| bob.has_letter(39) && !bob.has_letter(0));
+    lab.assert_digests_equal();
+}
+
+fn only_an_operator_types(guest: GuestKind) {
+    let folder = tempfile::tempdir().unwrap();
+    let (key, socket) = (folder.path().join("key"), folder.path().join("vnc.sock"));
+    let mut make_key = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let listed = make_key.args(["key", "operator"]).arg(&key).output().unwrap().stdout;
+    let setup = Setup {
+        guest,
+        guest_extra: "screen = { device = \"virtio-gpu\", width = 648, height = 410, seats = 2 }\n",
+        cluster_extra: String::from_utf8(listed).unwrap().leak(),
+        nodes: 2,
+        ..Setup::on(StoreKind::Sqlite)
+    };
+    let Some((lab, mut console)) = start(setup) else { return };
+    let mut stranger = sit_down(&lab, 1, 0);
+    assert!(stranger.title.contains("view only"), "{}", stranger.title);
+    stranger.type_in("echo intruder >/dev/console\n");
+    let keyless = lab.quorate(1, &["screen", "--key", "none"]).output().unwrap();
+    assert_eq!(keyless.status.code(), Some(77), "{keyless:?}");
+
+    let mut relay = Running::start(
+        lab.quorate(1, &["screen", "--seat", "1", "--key"])
+            .args([&key, &socket]),
+    );
+    assert!(relay.first_line().contains("vncviewer"));
+    let mut operator = Viewer::connect(&socket);
+    paint(&mut operator);
+    Desktop::start(folder.path()).uses(&lab, &mut console, "xtigervncviewer -MenuKey= ./vnc.sock", 0);
+    operator.type_in("printf '\\033c%40s' X\n");
+    stranger.wait_until(|screen| screen.has_letter(39) && !screen.has_letter(0));
+    assert!(!console.shows("intruder"));
+    lab.assert_digests_equal();
+}
+
+#[test]
+fn only_an_operator_types_at_a_screen() {
+    only_an_operator_types(GuestKind::Shell);
+}
+
+#[test]
+#[ignore = "builds and boots a PC: make soak"]
+fn only_an_operator_types_at_the_screen_of_a_pc() {
+    only_an_operator_types(GuestKind::PcShell);
+}

@@ -108,7 +108,7 @@ fn describe_input(input: &Input) -> DescribedInput {
                 Act::Type { bytes, .. } => bytes.len(),
                 Act::Press(_) | Act::Readmit { .. } | Act::Resize(_) | Act::Seat(_) => 0,
             };
-            ("order", bytes, format!("{} {}", order.operator, order.act))
+            ("order", bytes, format!("{} {}", order.giver(), order.act))
         }
         Payload::Operators(operators) => {
             let listed = operators

@@ -110,7 +110,7 @@ fn meaning(payload: &Payload, nodes: &[String]) -> String {
         }
         Payload::Readmit { node } => format!("{} may come back", called(*node, nodes)),
         Payload::Order(order) => {
-            let operator = &order.operator;
+            let operator = order.giver();
             match &order.act {
                 Act::Readmit { node } => format!("operator {operator} readmits {}", called(*node, nodes)),
                 act => format!("operator {operator} {act}"),

@@ -4,6 +4,7 @@
 mod linux;
 mod seats;
 mod time;
+mod visitors;
 
 use machine::bus::{Access, Operation};
 use machine::{Boot, Definition};

@@ -3,7 +3,7 @@
 //! ```text
 //!  offset  bytes
 //!       0      4  magic "QLOG"
-//!       4      2  version, 7
+//!       4      2  version, 8
 //!       6      2  flags: bit 0 genesis; the others are 0
 //!       8      4  length of the payload
 //!      12      4  CRC-32 (IEEE) over the row's index, term and id, then offsets 0..12 and all from 16 on
@@ -51,14 +51,17 @@ const VARINT_BYTES_MAX: usize = 10;
 /// The same of an index, and of a digest.
 const INDEX_AND_DIGEST_BYTES_MAX: usize = VARINT_BYTES_MAX + 32;
 
-/// Most bytes of an order beyond those typed and the input's: name, session, count, anchor, port and length, signature.
-const ORDER_BYTES_MAX: usize = 1 + OPERATOR_BYTES_MAX + 3 * VARINT_BYTES_MAX + 32 + 8 + 64;
+/// Most bytes of an order beyond those typed and the input's: name, session, count, anchor, port and length, signature, no pass.
+const ORDER_BYTES_MAX: usize = 1 + OPERATOR_BYTES_MAX + 3 * VARINT_BYTES_MAX + 32 + 8 + 64 + 1;
+
+/// Most bytes of a pass: issuer, name and key, log, end, rights, signature.
+const PASS_BYTES_MAX: usize = 1 + OPERATOR_BYTES_MAX + NAME_AND_KEY_BYTES_MAX + 32 + VARINT_BYTES_MAX + 1 + 64;
 
 /// Most bytes of an operator's name and key.
 const NAME_AND_KEY_BYTES_MAX: usize = 1 + OPERATOR_BYTES_MAX + 1 + 64;
 
 const MAGIC: [u8; 4] = *b"QLOG";
-const VERSION: u16 = 7;
+const VERSION: u16 = 8;
 const FLAG_GENESIS: u16 = 1;
 const HEADER_BYTES: usize = 48;
 /// The checksum's own place in the header.
@@ -394,6 +397,13 @@ impl Payload {
             }
             Payload::Order(order) => {
                 limit("bytes of a name", order.operator.len(), OPERATOR_BYTES_MAX)?;
+                for name in order
+                    .pass
+                    .iter()
+                    .flat_map(|pass| [&pass.terms.issuer, &pass.terms.name])
+                {
+                    limit("bytes of a name", name.len(), OPERATOR_BYTES_MAX)?;
+                }
                 match &order.act {
                     Act::Seat(input) => limit("events of a seat", input.events.len(), SeatInput::EVENTS_MAX),
                     Act::Type { bytes, .. } => limit("bytes of serial input", bytes.len(), INPUT_BYTES_MAX),
@@ -432,7 +442,7 @@ impl Payload {
                     Act::Type { bytes, .. } => bytes.len(),
                     Act::Press(_) | Act::Readmit { .. } | Act::Resize(_) => 0,
                 };
-                ORDER_BYTES_MAX + typed
+                ORDER_BYTES_MAX + typed + order.pass.as_ref().map_or(0, |_| PASS_BYTES_MAX)
             }
             Payload::Operators(operators) => 1 + operators.len() * NAME_AND_KEY_BYTES_MAX,
             Payload::Button(_) | Payload::Snapshot { .. } | Payload::Readmit { .. } => 0,

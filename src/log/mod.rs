@@ -22,6 +22,7 @@ mod contract;
 pub mod entry;
 pub(crate) mod octets;
 pub mod order;
+pub mod pass;
 mod seat;
 pub mod signing;
 
@@ -29,6 +30,7 @@ pub use codec::{CodecError, ENTRY_BYTES_MAX, INPUT_BYTES_MAX, INPUTS_MAX};
 pub use contract::{Appended, Head, Lease, Log, LogError, NewRow, Row, TAIL_BYTES_MAX};
 pub use entry::{Entry, Grant, Input, InputId, Payload};
 pub use order::{Act, Anchor, Button, Operator, Order, Size};
+pub use pass::Pass;
 pub use seat::{SeatEvent, SeatInput};
 pub use signing::{Keys, Offer, OfferSignature, Signature, SignatureError, Signatures};
 

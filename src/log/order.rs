@@ -13,7 +13,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::signing::{NodeKey, PublicKey, Signature};
-use super::{Chain, Index, NodeId, SeatInput};
+use super::{Chain, Index, NodeId, Pass, SeatInput};
 
 /// Domain separation, as in `signing.rs`.
 const ORDER: &[u8] = b"quorate 1 order\0";
@@ -121,12 +121,28 @@ pub struct Order {
     /// What is ordered.
     pub act: Act,
     signature: Signature,
+    /// With a pass of the operator, its holder has signed the order.
+    pub pass: Option<Box<Pass>>,
 }
 
 impl Order {
     fn message(&self) -> Vec<u8> {
         let signed = (&self.operator, self.session, self.count, self.anchor, &self.act);
         postcard::to_extend(&signed, ORDER.to_vec()).expect("numbers and bytes can be encoded")
+    }
+
+    /// Who gave it, for people.
+    #[must_use]
+    pub fn giver(&self) -> String {
+        match &self.pass {
+            Some(pass) => format!(
+                "{} (token {} for {})",
+                self.operator,
+                pass.id(),
+                pass.terms.name.escape_debug()
+            ),
+            None => self.operator.clone(),
+        }
     }
 
     /// Whether the owner of `key` signed it.
@@ -178,6 +194,7 @@ impl Session {
             anchor,
             act,
             signature: Signature::default(),
+            pass: None,
         };
         order.signature = self.key.sign(&order.message());
         order

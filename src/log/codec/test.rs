@@ -26,10 +26,19 @@ fn any_order() -> impl Strategy<Value = Payload> {
     (any::<u64>(), any::<u64>(), any::<[u8; 32]>(), typed).prop_map(|(number, index, chain, (port, bytes))| {
         let key = NodeKey::new([1; 32]);
         let (index, chain) = (Index(index), Chain(chain));
+        let terms = crate::log::pass::Terms {
+            issuer: "x".repeat(OPERATOR_BYTES_MAX),
+            name: "y".repeat(OPERATOR_BYTES_MAX),
+            holder: key.public(),
+            log: chain,
+            expires_s: u64::MAX,
+            may_type: true,
+        };
+        let pass = (port < 128).then(|| Box::new(terms.sign(&key)));
         let mut session = Session::new("x".repeat(OPERATOR_BYTES_MAX), key, number);
-        Payload::Order(Box::new(
-            session.sign(Anchor { index, chain }, Act::Type { port, bytes }),
-        ))
+        let mut order = session.sign(Anchor { index, chain }, Act::Type { port, bytes });
+        order.pass = pass;
+        Payload::Order(Box::new(order))
     })
 }
 
@@ -294,7 +303,7 @@ fn follows_checks_index_chain_term_and_time() {
 
 /// The format is frozen: a change of these bytes needs a new VERSION.
 #[test]
-fn format_7_stays_as_it_is() {
+fn format_8_stays_as_it_is() {
     let genesis = Entry::genesis([7; 32], AgreedTime(1_700_000_000_000_000_000));
     let inputs = vec![
         input(
@@ -330,10 +339,10 @@ fn format_7_stays_as_it_is() {
         until: AgreedTime(1_700_000_000_001_000_000),
     };
     let entry = Entry::after(&genesis, Term(3), 0x0123_4567_89ab_cdef, inputs, grant);
-    assert_eq!(hex::encode(entry.payload()), PAYLOAD_7);
-    assert_eq!(hex::encode(entry.chain.0), CHAIN_7);
+    assert_eq!(hex::encode(entry.payload()), PAYLOAD_8);
+    assert_eq!(hex::encode(entry.chain.0), CHAIN_8);
 }
 
-const PAYLOAD_7: &str =
+const PAYLOAD_8: &str =
     "040201ac02000101b40b02aabb0101020101026869000103020000010403020002010103e807c084e5b1e39fe7cb170000";
-const CHAIN_7: &str = "ae17796713d490e93f0fb66ff74c96e8f377fe09beaccb3f1900ee444cb7ce1b";
+const CHAIN_8: &str = "ae17796713d490e93f0fb66ff74c96e8f377fe09beaccb3f1900ee444cb7ce1b";

@@ -5,10 +5,12 @@
 //! applied entry; like the machine, it is replicated state (`guest`) and part of every checkpoint. Both copies process the
 //! same entries, so a roll is a pure function of the log.
 
+mod anchors;
 mod ballot;
 mod marks;
 mod operators;
 mod split;
+mod visitors;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +22,7 @@ pub use ballot::{Ballot, Verdict};
 pub use marks::{Marks, Place};
 pub use operators::{Ignored, Operators};
 use split::Doubt;
+pub use visitors::Visitors;
 
 /// A snapshot that the log asked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,6 +75,7 @@ pub struct Roll {
     /// The same at `stored`.
     covered: u64,
     operators: Operators,
+    visitors: Visitors,
 }
 
 /// Before nodes that disagree stop, they wait for the votes of others who voted so long ago, in nanoseconds of agreed time.
@@ -167,6 +171,7 @@ impl Roll {
             }
         }
         self.operators.end(entry);
+        self.visitors.end(entry, self.ahead_ns);
         Ok(turns)
     }
 
@@ -176,7 +181,7 @@ impl Roll {
         let origin = input.id.origin;
         match &input.payload {
             Payload::Order(_) if forgers.contains(&origin) => Err(Ignored::Forged),
-            Payload::Order(order) => self.operators.take_in(order).inspect_err(|why| {
+            Payload::Order(order) => self.admit_order(order, origin).inspect_err(|why| {
                 if *why == Ignored::Forged {
                     forgers.insert(origin);
                 }
@@ -191,6 +196,27 @@ impl Roll {
                 Err(Ignored::Unsigned)
             }
             _ => Ok(()),
+        }
+    }
+
+    fn admit_order(&mut self, order: &Order, origin: NodeId) -> Result<(), Ignored> {
+        let operators = self.operators.in_force();
+        match &order.pass {
+            None => self.operators.take_in(order),
+            // Without operators, it is only the word of its node.
+            Some(_) if operators.is_empty() && self.is_evicted(origin) => Err(Ignored::Unsigned),
+            Some(pass) => self.visitors.take_in(order, pass, operators),
+        }
+    }
+
+    /// Whether a node may offer `order` to the log.
+    ///
+    /// # Errors
+    /// It would not count.
+    pub fn check(&self, order: &Order) -> Result<(), Ignored> {
+        match &order.pass {
+            None => self.operators.check(order),
+            Some(pass) => self.visitors.check(order, pass, self.operators.in_force()),
         }
     }
 
@@ -288,7 +314,7 @@ impl Roll {
                 Deed::Readmitted(node)
             }
         };
-        turns.push(Turn::Ordered(order.operator.clone(), deed));
+        turns.push(Turn::Ordered(order.giver(), deed));
     }
 
     fn readmit(&mut self, node: NodeId, turns: &mut Vec<Turn>) {
@@ -487,6 +513,12 @@ impl Roll {
     #[must_use]
     pub fn operators(&self) -> &Operators {
         &self.operators
+    }
+
+    /// The last orders of people at the browser console.
+    #[must_use]
+    pub fn visitors(&self) -> &Visitors {
+        &self.visitors
     }
 
     /// The result of the newest vote of `node` that is decided; `None`: there is no such vote in memory.

@@ -10,16 +10,13 @@
 //! Invariants: without operators there are neither anchors nor sessions; at most [`SESSIONS_MAX`] sessions are remembered, and
 //! none is forgotten while one of its orders could be repeated.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::log::{AgreedTime, Anchor, Entry, Index, NodeId, Operator, Order};
+use super::anchors::Anchors;
+use crate::log::{Anchor, Entry, Index, NodeId, Operator, Order};
 
-/// An order counts for this long after its anchor, in nanoseconds of agreed time: enough for a slow line and a takeover.
-pub const COUNTS_NS: u64 = 120_000_000_000;
-/// There is a new anchor this often.
-const ANCHOR_EVERY_NS: u64 = 10_000_000_000;
 /// Sessions that are remembered: far more commands than people begin in two minutes.
 const SESSIONS_MAX: usize = 64;
 
@@ -44,6 +41,12 @@ pub enum Ignored {
     /// The operator did not sign it.
     #[error("it is not signed with its operator's key")]
     Forged,
+    /// Its pass has ended, or is not for this.
+    #[error("its token has expired, or does not allow this")]
+    Forbidden,
+    /// A visitor sent it again through another node. That is nobody's fault.
+    #[error("it has counted already")]
+    Repeated,
 }
 
 /// What is remembered of a session.
@@ -61,8 +64,7 @@ pub struct Operators {
     in_force: Vec<Operator>,
     /// What each node stated last.
     stated: BTreeMap<NodeId, Vec<Operator>>,
-    /// Ascending.
-    anchors: VecDeque<(AgreedTime, Anchor)>,
+    anchors: Anchors,
     /// By operator and number.
     sessions: BTreeMap<(String, u64), Known>,
 }
@@ -86,7 +88,7 @@ impl Operators {
     /// What to sign an order with now; `None`: there are no operators.
     #[must_use]
     pub fn anchor(&self) -> Option<Anchor> {
-        self.anchors.back().map(|(_, anchor)| *anchor)
+        self.anchors.newest()
     }
 
     /// The settings of `node` list these `operators`. So many `nodes` have taken part in the log so far.
@@ -105,7 +107,7 @@ impl Operators {
     pub fn check(&self, order: &Order) -> Result<(), Ignored> {
         let operator = self.in_force.iter().find(|operator| operator.name == order.operator);
         let operator = operator.ok_or(Ignored::Unknown)?;
-        if !self.anchors.iter().any(|(_, anchor)| *anchor == order.anchor) {
+        if !self.anchors.contains(order.anchor) {
             return Err(Ignored::Expired);
         }
         if order.is_signed_by(&operator.key) {
@@ -139,8 +141,7 @@ impl Operators {
     /// Makes room for a session. One that may still be repeated stays.
     fn forget_one(&mut self) -> Result<(), Ignored> {
         let oldest = self.sessions.iter().min_by_key(|(_, known)| known.anchor);
-        let remembered = self.anchors.front().map(|(_, anchor)| anchor.index);
-        let expired = oldest.filter(|(_, known)| Some(known.anchor) < remembered);
+        let expired = oldest.filter(|(_, known)| self.anchors.has_expired(known.anchor));
         let name = expired.map(|(name, _)| name.clone()).ok_or(Ignored::Crowded)?;
         self.sessions.remove(&name);
         Ok(())
@@ -149,17 +150,11 @@ impl Operators {
     /// After `entry`: it may be an anchor, and old ones are forgotten.
     pub(super) fn end(&mut self, entry: &Entry) {
         if self.in_force.is_empty() {
-            self.anchors.clear();
+            self.anchors = Anchors::default();
             self.sessions.clear();
             return;
         }
-        let now = entry.grant.until;
-        let age_ns = |at: AgreedTime| now.0.saturating_sub(at.0);
-        if self.anchors.back().is_none_or(|(at, _)| age_ns(*at) >= ANCHOR_EVERY_NS) {
-            let (index, chain) = (entry.index, entry.chain);
-            self.anchors.push_back((now, Anchor { index, chain }));
-        }
-        while self.anchors.pop_front_if(|(at, _)| age_ns(*at) > COUNTS_NS).is_some() {}
+        self.anchors.end(entry);
     }
 }
 

@@ -1,7 +1,7 @@
 use super::*;
 use crate::log::order::Session;
 use crate::log::signing::NodeKey;
-use crate::log::{Act, Button, Grant, Term};
+use crate::log::{Act, AgreedTime, Button, Grant, Term};
 
 const S: u64 = 1_000_000_000;
 
@@ -132,7 +132,7 @@ fn memory_is_bounded_and_never_forgets_too_early() {
         "its last order is newer than those of the others"
     );
     log.pass(10_000);
-    assert!(log.operators.anchors.len() <= 13);
+    assert!(log.operators.anchors.0.len() <= 13);
 }
 
 /// The headline: the same twice, and from every state in between.

@@ -4,6 +4,7 @@
 #   make package the Debian package, target/package  make lab     three hosts with it, to play with
 #   make soak    many simulated and real faults          make guests  only build the guests' software
 #   make guest-debian  only build the Debian guest (minutes the first time)
+#   make web     the page of the browser console (needs npm); the next build of the program embeds it
 # Each installs what it misses when it runs as root on Debian (tests/install); otherwise it says what is missing.
 
 CARGO ?= cargo
@@ -17,7 +18,7 @@ IMAGES := alpine-arm64 alpine-x86-64 installer-arm64 installer-x86-64
 # nextest where it is installed; plain cargo test otherwise, end-to-end tests one at a time
 NEXTEST := $(shell $(CARGO) nextest --version >/dev/null 2>&1 && echo yes)
 
-.PHONY: demo test bench check soak package lab guests guest-debian guest-pc guest-micropython guest-images clients install-build install-debian install-test install-soak
+.PHONY: demo test bench check soak package lab web guests guest-debian guest-pc guest-micropython guest-images clients install-build install-web install-debian install-test install-soak
 
 # What is built on the way is told on standard error: standard output belongs to the demo (DEMO="--json").
 # DEMO="--guest door" needs the program of an intruder, which is never installed.
@@ -25,6 +26,9 @@ NEXTEST := $(shell $(CARGO) nextest --version >/dev/null 2>&1 && echo yes)
 demo: guests $(if $(findstring ldap,$(DEMO))$(findstring mail,$(DEMO)),install-debian clients)
 	@$(CARGO) build --release --bin quorate $(if $(findstring door,$(DEMO)),--example intruder)
 	@$${CARGO_TARGET_DIR:-target}/release/quorate demo $(DEMO)
+
+web: install-web
+	@src/web/page/build >&2
 
 guests: install-build
 	@tests/guests/freertos/build >&2
@@ -46,7 +50,7 @@ clients: install-test
 	@tests/clients/python >&2
 
 # Examples in the documentation first, so that the closing line is that of the tests.
-test: guests guest-debian guest-pc guest-micropython clients
+test: web guests guest-debian guest-pc guest-micropython clients
 	$(CARGO) test --release --workspace --doc --quiet
 	$(CARGO) build --release --example intruder
 ifeq ($(NEXTEST),yes)
@@ -65,7 +69,7 @@ check: install-build
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --release --workspace --no-deps --document-private-items
 	$(CARGO) test --release --quiet --test licences
 
-package: install-build
+package: install-build web
 	@$(CARGO) build --release --bin quorate
 	@systemd/build-deb target/release/quorate target/package
 
@@ -83,6 +87,9 @@ soak: guests guest-debian guest-pc guest-images clients install-soak
 
 install-build:
 	@tests/install build
+
+install-web:
+	@tests/install web
 
 install-debian:
 	@tests/install debian

@@ -19,3 +19,4 @@ pub mod replica;
 pub mod screen;
 pub mod store;
 pub mod strict;
+pub mod web;

@@ -29,7 +29,7 @@ pub use memory::{HostStatus, MemoryStatus};
 pub use nodes::{CheckpointStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeState, NodeStatus};
 pub use protocol::{
     Authority, DigestAt, DiskStatus, EdgeStatus, NodeRole, PeerStatus, Readmitted, Reply, Request, Service,
-    SnapshotStatus, Status, StoppedMachine, unword, word,
+    SnapshotStatus, Status, StoppedMachine, WebSite, unword, word,
 };
 pub use server::AdminServer;
 

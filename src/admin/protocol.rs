@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{CheckpointStatus, EvictedNode, MemoryStatus, NodeStatus};
-use crate::log::{Anchor, Button, Operator, Order, Size};
+use crate::log::{Anchor, Button, Chain, Operator, Order, Size};
 use crate::peers::PeerCounters;
 use crate::replica::{Readiness, Role};
 
@@ -101,6 +101,20 @@ pub struct Authority {
     pub operators: Vec<Operator>,
     /// What to sign an order with now, if there are operators.
     pub anchor: Option<Anchor>,
+    /// The browser console, if the node serves one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub web: Option<WebSite>,
+}
+
+/// What `quorate web` must know.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WebSite {
+    /// Of every node, by name.
+    pub urls: BTreeMap<String, String>,
+    /// What a pass must name as its machine; `None`: it has not started yet.
+    pub log: Option<Chain>,
+    /// Whether the node's program was built with the page.
+    pub has_page: bool,
 }
 
 /// The entry that lets a node come back.

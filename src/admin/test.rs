@@ -115,7 +115,11 @@ impl AdminBackend for Fake {
 
     async fn operators(&self) -> Result<Authority, Refusal> {
         let (operators, anchor) = (Vec::new(), None);
-        Ok(Authority { operators, anchor })
+        Ok(Authority {
+            operators,
+            anchor,
+            web: None,
+        })
     }
 
     async fn offer(&self, payload: Payload) -> Result<(), Refusal> {

@@ -7,6 +7,7 @@ use crate::config::Config;
 use crate::guest::images::GuestFiles;
 use crate::node::check_hooks;
 use crate::screen::Tls;
+use crate::web;
 
 /// Prints the settings as they are used, the digest that must be equal on all nodes with what goes into it,
 /// and what the engine uses of this host's processor, which may differ.
@@ -14,6 +15,7 @@ pub(super) fn check_config(config: &Config) -> Result<(), Failure> {
     config.cluster.key()?;
     check_hooks(&config.hooks)?;
     config.vnc.as_ref().map(Tls::load).transpose()?;
+    config.cluster.web.as_ref().map(web::acceptor).transpose()?;
     let files = GuestFiles::open(&config.cluster)?;
     let digest = config.cluster.digest(files.hashes(), machine::ENGINE_ID);
     let settings = toml::to_string(config)

@@ -25,6 +25,7 @@ mod screen;
 mod status;
 mod strict;
 mod tap;
+mod web;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -85,6 +86,9 @@ enum Command {
     Console(console::ConsoleArgs),
     /// Let a VNC viewer on this computer use the guest's screen, also as an operator
     Screen(screen::ScreenArgs),
+    /// The browser console
+    #[command(subcommand)]
+    Web(web::WebCommand),
     /// Print the machine's digest and the entry it belongs to
     Digest(admin::DigestArgs),
     /// Record this node's network frames in pcapng format
@@ -222,6 +226,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Node(command) => node::node(&command, config),
         Command::Screen(arguments) => screen::screen(&arguments, config),
         Command::Console(arguments) => console::console(&arguments, config),
+        Command::Web(command) => web::web(&command, config),
         Command::Digest(arguments) => admin::digest(&arguments, config),
         Command::Capture(arguments) => admin::capture(&arguments, config),
         Command::Reset(arguments) => admin::reset(&arguments, config),

@@ -10,7 +10,8 @@ use super::{Exit, Failure, new_key, print};
 use crate::admin::{Authority, Client};
 use crate::config::read_operator_key;
 use crate::log::order::{OPERATOR_BYTES_MAX, Session};
-use crate::log::{Act, Anchor, Order};
+use crate::log::signing::NodeKey;
+use crate::log::{Act, Anchor, Operator, Order};
 
 /// An anchor is used for so long: a small part of the time in which it counts.
 const ANCHOR_MAX: Duration = Duration::from_secs(20);
@@ -54,10 +55,23 @@ impl OperatorArgs {
     /// Who signs orders for the node that serves `socket`; `None`: it has no operators, and needs no signatures.
     pub(super) fn signer(&self, socket: &Path) -> Result<Option<Signer>, Failure> {
         let asked_at = Instant::now();
-        let Authority { operators, anchor } = Client::connect(socket)?.operators()?;
+        let Authority { operators, anchor, .. } = Client::connect(socket)?.operators()?;
         let Some(anchor) = anchor.filter(|_| !operators.is_empty()) else {
             return Ok(None);
         };
+        let (name, key) = self.one_of(&operators)?;
+        let number = getrandom::u64()
+            .map_err(|error| Failure::new(Exit::Temporary, format!("there are no random bytes: {error}"), ""))?;
+        Ok(Some(Signer {
+            session: Session::new(name, key, number),
+            socket: socket.to_owned(),
+            anchor,
+            asked_at,
+        }))
+    }
+
+    /// Name and key of the one of `operators` who runs this command.
+    pub(super) fn one_of(&self, operators: &[Operator]) -> Result<(String, NodeKey), Failure> {
         let names: Vec<&str> = operators.iter().map(|operator| operator.name.as_str()).collect();
         let names = names.join(", ");
         let file = self.key.clone().map_or_else(usual_file, Ok)?;
@@ -76,14 +90,7 @@ impl OperatorArgs {
                        every host, and restart the nodes one after the other";
             return Err(Failure::new(Exit::Permission, what, fix));
         };
-        let number = getrandom::u64()
-            .map_err(|error| Failure::new(Exit::Temporary, format!("there are no random bytes: {error}"), ""))?;
-        Ok(Some(Signer {
-            session: Session::new(operator.name.clone(), key, number),
-            socket: socket.to_owned(),
-            anchor,
-            asked_at,
-        }))
+        Ok((operator.name.clone(), key))
     }
 }
 
@@ -107,22 +114,27 @@ impl Signer {
     }
 }
 
+/// The `given` name, checked. Without one: the user's name if it is fit, or else `otherwise`.
+pub(super) fn name_or_user(given: Option<&String>, otherwise: &str) -> Result<String, Failure> {
+    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    let is_name = |name: &String| (1..=OPERATOR_BYTES_MAX).contains(&name.len()) && name.chars().all(allowed);
+    match given {
+        Some(name) if !is_name(name) => {
+            let fix = format!("use 1 to {OPERATOR_BYTES_MAX} of a-z, 0-9 and -");
+            Err(Failure::new(Exit::Usage, format!("{name:?} is not a name"), fix))
+        }
+        Some(name) => Ok(name.clone()),
+        None => Ok(std::env::var("USER")
+            .ok()
+            .filter(is_name)
+            .unwrap_or(otherwise.to_owned())),
+    }
+}
+
 /// Makes a key, unless there is one, and prints the lines for cluster.toml.
 pub(super) fn new_operator(arguments: &NewOperatorArgs) -> Result<(), Failure> {
     let file = arguments.file.clone().map_or_else(usual_file, Ok)?;
-    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    let is_name = |name: &String| (1..=OPERATOR_BYTES_MAX).contains(&name.len()) && name.chars().all(allowed);
-    let name = match &arguments.name {
-        Some(name) if !is_name(name) => {
-            let fix = format!("use 1 to {OPERATOR_BYTES_MAX} of a-z, 0-9 and -");
-            return Err(Failure::new(Exit::Usage, format!("{name:?} is not a name"), fix));
-        }
-        Some(name) => name.clone(),
-        None => std::env::var("USER")
-            .ok()
-            .filter(is_name)
-            .unwrap_or("operator".to_owned()),
-    };
+    let name = name_or_user(arguments.name.as_ref(), "operator")?;
     if !file.exists() {
         if let (None, Some(folder)) = (&arguments.file, file.parent()) {
             std::fs::create_dir_all(folder).map_err(|error| {

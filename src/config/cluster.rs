@@ -33,6 +33,8 @@
 //! release = "commit"                # or vote: outputs wait until most nodes agree on the state behind them; default: commit
 //! flows_max = 4096                  # translated flows at once                                      default: 4096
 //!
+//! [web]                             # the browser console, see [`super::web`]                       default: none
+//!
 //! [timing]                          # milliseconds
 //! lease_ms = 1000                   # the right to append lasts this long without renewal           default: 1000
 //! lead_max_ms = 50                  # an idle guest may be this much ahead of real time             default: 50
@@ -70,6 +72,7 @@ use super::guest::{self, Guest, GuestTable};
 use super::network::{self, Network, NetworkTable};
 use super::several::OneOrMore;
 use super::values::{Bounded, Release, Store};
+use super::web::{self, Web, WebTable};
 use super::{ConfigError, read_key_file, several};
 use crate::log::order::OPERATORS_MAX;
 use crate::log::signing::{PublicKey, PublicKeys};
@@ -112,6 +115,9 @@ pub struct Cluster {
     pub detect: Detect,
     /// When checkpoints are made, and how long they are kept.
     pub checkpoint: Checkpoints,
+    /// The browser console.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub web: Option<Web>,
 }
 
 /// One node as all know it.
@@ -324,6 +330,7 @@ pub(super) struct ClusterFile {
     #[serde(default)]
     timing: Timing,
     detect: Option<Spanned<Detect>>,
+    web: Option<Spanned<WebTable>>,
     #[serde(default)]
     checkpoint: Checkpoints,
 }
@@ -371,10 +378,12 @@ pub(super) fn resolve(source: &Source, file: ClusterFile) -> Result<Cluster, Con
             .collect(),
         external: node.external.into_iter().map(Spanned::into_inner).collect(),
     };
+    let nodes: Vec<ClusterNode> = file.node.into_inner().into_iter().map(plain).collect();
     Ok(Cluster {
         store: file.store.relative_to(|path| source.secret(path)),
         key_file: source.secret(&file.key_file),
-        nodes: file.node.into_inner().into_iter().map(plain).collect(),
+        web: file.web.map(|table| web::resolve(source, &table, &nodes)).transpose()?,
+        nodes,
         operators,
         machine,
         guest,

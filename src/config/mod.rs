@@ -20,6 +20,7 @@ pub mod node;
 pub mod screen;
 mod several;
 mod values;
+pub mod web;
 
 #[cfg(test)]
 mod test;
@@ -36,6 +37,7 @@ pub use network::{Mode, Network};
 pub use node::{Config, Hooks, Limits, LogFormat, LogSettings, Metrics, NeedLinks, Tap, Uplink};
 pub use screen::Vnc;
 pub use values::{Blake3, Bounded, Egress, Mac, Release, Store};
+pub use web::Web;
 
 use error::Source;
 
@@ -50,7 +52,11 @@ impl Config {
     pub fn load(path: &Path) -> Result<Config, ConfigError> {
         let source = Source::read(path)?;
         let file: node::NodeFile = source.parse()?;
-        node::resolve(&source, file)
+        let mut config = node::resolve(&source, file)?;
+        if let Some(web) = &mut config.cluster.web {
+            path.clone_into(&mut web.node_file);
+        }
+        Ok(config)
     }
 }
 

@@ -1,4 +1,5 @@
 mod mistakes;
+mod web;
 
 use std::os::unix::fs::PermissionsExt;
 

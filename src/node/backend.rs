@@ -15,10 +15,10 @@ use tracing::{error, info, warn};
 
 use super::crash::CrashWatch;
 use super::statistics::Statistics;
-use super::{Node, Stop, build, overview};
+use super::{Node, NodeError, Stop, build, overview, web};
 use crate::admin::{
-    AdminBackend, AdminError, AdminServer, Authority, CONSOLE_PORT, DigestAt, EdgeStatus, Feed, PeerStatus, Readmitted,
-    Refusal, SnapshotStatus, Status, StoppedMachine,
+    AdminBackend, AdminServer, Authority, CONSOLE_PORT, DigestAt, EdgeStatus, Feed, PeerStatus, Readmitted, Refusal,
+    SnapshotStatus, Status, StoppedMachine,
 };
 use crate::clock;
 use crate::config::Config;
@@ -32,6 +32,7 @@ use crate::replica::{Activity, Event, Mono, Role};
 use crate::screen::Seats;
 use crate::store::Store;
 use crate::store::heartbeats::Heartbeats;
+use crate::web::{Server, Standing};
 
 /// Calls that wait for the main loop: it answers within one round, so more means it is stuck.
 const CALLS_MAX: usize = 64;
@@ -47,6 +48,7 @@ pub(super) enum Call {
     Status(oneshot::Sender<Status>),
     Digest(Option<Index>, oneshot::Sender<Result<StateDigest, DigestError>>),
     Operators(oneshot::Sender<Authority>),
+    Standing(String, oneshot::Sender<Standing>),
     Offer(Payload, oneshot::Sender<Result<(), Refusal>>),
     Drain(Option<Duration>, bool, oneshot::Sender<Result<(), Refusal>>),
     Undrain,
@@ -62,6 +64,7 @@ impl fmt::Debug for Call {
             Call::Status(_) => to.write_str("status"),
             Call::Digest(at, _) => write!(to, "digest at {at:?}"),
             Call::Operators(_) => to.write_str("operators"),
+            Call::Standing(id, _) => write!(to, "the standing of token {id}"),
             Call::Offer(Payload::Serial { bytes, .. }, _) => write!(to, "{} bytes typed", bytes.len()),
             Call::Offer(Payload::Order(order), _) => write!(to, "an order of {}", order.operator),
             Call::Offer(Payload::Button(button), _) => write!(to, "the button {button}"),
@@ -74,7 +77,7 @@ impl fmt::Debug for Call {
 }
 
 /// What the admin server holds.
-struct Backend {
+pub(super) struct Backend {
     calls: mpsc::Sender<Call>,
     console: Arc<Feed>,
     capture: Capture,
@@ -82,12 +85,12 @@ struct Backend {
 }
 
 impl Backend {
-    async fn call(&self, call: Call) -> Result<(), Refusal> {
+    pub(super) async fn call(&self, call: Call) -> Result<(), Refusal> {
         self.calls.send(call).await.map_err(|_| stopping())
     }
 }
 
-fn stopping() -> Refusal {
+pub(super) fn stopping() -> Refusal {
     Refusal("the node is stopping".into())
 }
 
@@ -169,6 +172,8 @@ pub(super) struct Admin {
     stopped: Option<Stopped>,
     /// When an input that does not count was last reported.
     ignored_at: Option<Instant>,
+    /// The browser console, if the settings want one.
+    pub(super) web: Option<Server>,
 }
 
 impl Admin {
@@ -179,7 +184,7 @@ impl Admin {
         seats: Option<Seats>,
         metrics: Option<(TcpListener, Durations)>,
         mut stopped: watch::Receiver<()>,
-    ) -> Result<Admin, AdminError> {
+    ) -> Result<Admin, NodeError> {
         let server = AdminServer::bind(&config.admin.socket)?;
         let (to, calls) = mpsc::channel(CALLS_MAX);
         let console = Arc::new(Feed::console());
@@ -189,6 +194,7 @@ impl Admin {
             capture,
             seats,
         });
+        let web = web::start(config, &backend)?;
         if let Some((listener, durations)) = metrics {
             let (backend, mut stopped) = (Arc::clone(&backend), stopped.clone());
             let until = async move { drop(stopped.changed().await) };
@@ -206,6 +212,7 @@ impl Admin {
             crashes: CrashWatch::default(),
             stopped: None,
             ignored_at: None,
+            web,
         })
     }
 
@@ -280,8 +287,10 @@ pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call
         Call::Operators(reply) => {
             let operators = node.replica.roll().operators();
             let (anchor, operators) = (operators.anchor(), operators.in_force().to_vec());
-            drop(reply.send(Authority { operators, anchor })); // the client hung up: nobody to tell
+            let web = web::site(&node.admin.config, node.replica.roll());
+            drop(reply.send(Authority { operators, anchor, web })); // the client hung up: nobody to tell
         }
+        Call::Standing(id, reply) => drop(reply.send(web::standing(node.replica.roll(), &id))),
         Call::Offer(payload, reply) => {
             let allowed = allowed(node, &payload);
             let is_trial = matches!(&payload, Payload::Order(order) if order.count == 0);
@@ -330,7 +339,7 @@ fn allowed<L: Log>(node: &Node<L>, payload: &Payload) -> Result<(), Refusal> {
         _ => {}
     }
     match payload {
-        Payload::Order(order) => operators.check(order).map_err(|why| Refusal(why.to_string())),
+        Payload::Order(order) => node.replica.roll().check(order).map_err(|why| Refusal(why.to_string())),
         _ if operators.in_force().is_empty() => Ok(()),
         _ => Err(Refusal("only an operator may do this, with a signature".into())),
     }

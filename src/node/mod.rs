@@ -35,6 +35,7 @@ mod statistics;
 pub mod uploader;
 mod viewers;
 mod watched;
+mod web;
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -57,6 +58,7 @@ use crate::node::egress::{Gate, Sent};
 use crate::node::executor::{Command, Executor, ExecutorGone, Report};
 use crate::node::uploader::{Uploaded, Uploader};
 use crate::peers::{PeerEvent, PeersHandle};
+use crate::replica::roll::Ignored;
 use crate::replica::{
     Action, Event, LogReply, LogRequest, Mono, Now, PeerMessage, Readiness, ReloadCause, Replica, Role, Votes,
 };
@@ -270,6 +272,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             Action::Evicted(index) => return Err(Stop::Evicted(index)),
             Action::PeerEvicted(node, index) => self.peer_evicted(node, index),
             Action::Ordered(operator, deed) => self.admin.ordered(&operator, deed),
+            Action::Ignored(_, Ignored::Repeated) => {}
             Action::Ignored(origin, why) => {
                 self.statistics.ignored += 1;
                 self.admin.ignored(origin, why);
@@ -322,6 +325,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             return Err(Stop::Evicted(index));
         }
         self.admin.serial(&report.serial);
+        web::applied(self.admin.web.as_ref(), &report);
         self.admin.stopped(report.stopped);
         if let Some(why) = report.network_failure {
             error!(

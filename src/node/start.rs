@@ -117,6 +117,7 @@ pub async fn run(config: Config, mut shutdown: mpsc::Receiver<Shutdown>) -> Resu
     let files = GuestFiles::open_with(&config.cluster, &config.state_dir)?;
     let digest = config.cluster.digest(files.hashes(), machine::ENGINE_ID);
     check_hooks(&config.hooks)?;
+    config.cluster.web.as_ref().map(crate::web::acceptor).transpose()?;
     // Before anything else is touched: a wrong file is found at once.
     let first = Entry::genesis(digest.digest, AgreedTime::default());
     Guest::check(

@@ -177,6 +177,7 @@ fn settings(cluster: &Cluster, plan: &Plan, saved: PathBuf, key_file: PathBuf) -
         external: Vec::new(),
     }];
     settings.operators.clear(); // it belongs to whoever made it
+    settings.web = None;
     move_nowhere(&mut settings.networks);
     let guest = &mut settings.guest;
     guest.saved = Some(saved);

@@ -21,7 +21,7 @@ mod removal;
 mod session;
 pub(crate) mod settings;
 mod survey;
-mod tls;
+pub(crate) mod tls;
 pub(crate) mod url;
 pub(crate) mod wire;
 

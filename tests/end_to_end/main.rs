@@ -6,6 +6,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod browser;
 mod bulk;
 mod cards;
 mod checkpoints;
@@ -29,3 +30,4 @@ mod patroni;
 mod screen;
 mod services;
 mod terminal;
+mod web;

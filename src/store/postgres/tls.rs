@@ -171,18 +171,18 @@ fn unreadable(parameter: &str, file: &Path, error: &pem::Error) -> String {
 
 /// What graviola asserts before it does anything (its README, "Limitations").
 #[cfg(target_arch = "x86_64")]
-const INSTRUCTIONS: &str = "AES, PCLMULQDQ, BMI1, ADX and AVX2: Intel since 2014, AMD since 2017";
+pub(crate) const INSTRUCTIONS: &str = "AES, PCLMULQDQ, BMI1, ADX and AVX2: Intel since 2014, AMD since 2017";
 #[cfg(not(target_arch = "x86_64"))]
-const INSTRUCTIONS: &str = "NEON, AES, PMULL and SHA2";
+pub(crate) const INSTRUCTIONS: &str = "NEON, AES, PMULL and SHA2";
 
 #[cfg(target_arch = "x86_64")]
-fn processor_fits() -> bool {
+pub(crate) fn processor_fits() -> bool {
     use std::arch::is_x86_feature_detected as has;
     has!("aes") && has!("pclmulqdq") && has!("bmi1") && has!("adx") && has!("avx") && has!("avx2")
 }
 
 #[cfg(target_arch = "aarch64")]
-fn processor_fits() -> bool {
+pub(crate) fn processor_fits() -> bool {
     use std::arch::is_aarch64_feature_detected as has;
     has!("neon") && has!("aes") && has!("pmull") && has!("sha2")
 }

@@ -1,0 +1,114 @@
+//! `quorate web`: tokens for the browser console, and its page as a file.
+
+use std::io::{self, Write};
+use std::time::{Duration, SystemTime};
+
+use clap::{Args, Subcommand};
+
+use super::admin::SocketArgs;
+use super::operator::{OperatorArgs, name_or_user};
+use super::{Exit, Failure, print};
+use crate::admin::{Authority, Client, WebSite};
+use crate::clock;
+use crate::config::Config;
+use crate::config::web::origin;
+use crate::log::pass::Terms;
+use crate::log::signing::NodeKey;
+use crate::web::{page, token};
+
+/// A token that somebody lost must end by itself.
+const VALID_MAX: Duration = Duration::from_secs(30 * 86_400);
+
+/// What `quorate web` can do.
+#[derive(Debug, Subcommand)]
+pub(super) enum WebCommand {
+    /// Print a token with which somebody can log in at every node; treat it like a password
+    Token(TokenArgs),
+    /// Print the page, to open it as a file: then no node can change it to steal your token
+    Page(SocketArgs),
+}
+
+/// Arguments of `web token`.
+#[derive(Debug, Args)]
+pub(super) struct TokenArgs {
+    /// Whom it is for; the log records this name with each key [default: your user name]
+    #[arg(long)]
+    name: Option<String>,
+    /// How long it is valid, 30 days at most
+    #[arg(long = "for", value_name = "TIME", default_value = "8h", value_parser = validity)]
+    valid: Duration,
+    /// Its holder sees everything, and cannot type
+    #[arg(long)]
+    view_only: bool,
+    #[command(flatten)]
+    socket: SocketArgs,
+    #[command(flatten)]
+    operator: OperatorArgs,
+}
+
+fn validity(text: &str) -> Result<Duration, String> {
+    let valid = humantime::parse_duration(text).map_err(|error| error.to_string())?;
+    let fits = (Duration::from_secs(1)..=VALID_MAX).contains(&valid);
+    fits.then_some(valid)
+        .ok_or_else(|| "write a time from 1s to 30d".to_owned())
+}
+
+pub(super) fn web(command: &WebCommand, config: impl Fn() -> Result<Config, Failure>) -> Result<(), Failure> {
+    match command {
+        WebCommand::Token(arguments) => new_token(arguments, config),
+        WebCommand::Page(socket) => {
+            let site = served(Client::connect(&socket.path(config)?)?.operators()?.web)?;
+            print(page::for_nodes(&site.urls).ok_or_else(no_page)?.as_bytes())
+        }
+    }
+}
+
+fn no_page() -> Failure {
+    Failure::new(Exit::Config, page::MISSING, page::HOW_TO_BUILD)
+}
+
+fn served(site: Option<WebSite>) -> Result<WebSite, Failure> {
+    let fix = "write [web] into cluster.toml on every host (see web.md), and restart the nodes one after the other";
+    let site = site.ok_or_else(|| Failure::new(Exit::Config, "the node serves no browser console", fix))?;
+    site.has_page.then_some(site).ok_or_else(no_page)
+}
+
+fn new_token(arguments: &TokenArgs, config: impl Fn() -> Result<Config, Failure>) -> Result<(), Failure> {
+    let name = name_or_user(arguments.name.as_ref(), "visitor")?;
+    let Authority { operators, web, .. } = Client::connect(&arguments.socket.path(&config)?)?.operators()?;
+    let site = served(web)?;
+    let early = || {
+        Failure::new(
+            Exit::Temporary,
+            "the machine has not started yet",
+            "try again when the node is ready",
+        )
+    };
+    let log = site.log.ok_or_else(early)?;
+    let (issuer, key) = match operators.is_empty() {
+        true => (token::ROOT.to_owned(), token::root_key(&config()?.cluster.key()?)),
+        false => arguments.operator.one_of(&operators)?,
+    };
+    let mut secret = [0; 32];
+    getrandom::fill(&mut secret)
+        .map_err(|error| Failure::new(Exit::Temporary, format!("there are no random bytes: {error}"), ""))?;
+    let expires = Duration::from_nanos(clock::wall_ns()) + arguments.valid;
+    let terms = Terms {
+        issuer,
+        name,
+        holder: NodeKey::new(secret).public(),
+        log,
+        expires_s: expires.as_secs(),
+        may_type: !arguments.view_only,
+    };
+    let pass = terms.sign(&key);
+    let until = humantime::format_rfc3339_seconds(SystemTime::UNIX_EPOCH + expires);
+    let urls: Vec<String> = site.urls.values().filter_map(|url| origin(url)).collect();
+    let (id, name, urls) = (pass.id(), &pass.terms.name, urls.join("\n  "));
+    // Standard output has only the token, for scripts.
+    let _ = writeln!(
+        io::stderr(),
+        "Token {id} for {name} is valid until {until}. Paste it at one of\n  {urls}\n"
+    );
+    print(format!("{}\n", token::text(&secret, &pass)).as_bytes())
+}

@@ -1,0 +1,62 @@
+//! The node's side of the browser console.
+
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+
+use super::NodeError;
+use super::backend::{Backend, Call, stopping};
+use super::executor::Report;
+use crate::admin::{CONSOLE_PORT, Refusal, WebSite};
+use crate::config::Config;
+use crate::replica::roll::Roll;
+use crate::web::{Host, Server, Standing, WebError, page};
+
+impl Host for Backend {
+    async fn standing(&self, id: String) -> Result<Standing, Refusal> {
+        let (reply, answer) = oneshot::channel();
+        self.call(Call::Standing(id, reply)).await?;
+        answer.await.map_err(|_| stopping())
+    }
+}
+
+/// Starts the server, if the settings want one.
+pub(super) fn start(config: &Config, backend: &Arc<Backend>) -> Result<Option<Server>, NodeError> {
+    let Some(settings) = &config.cluster.web else {
+        return Ok(None);
+    };
+    match Server::start(config, settings, Arc::clone(backend)) {
+        Ok(server) => Ok(Some(server)),
+        Err(WebError::Config(error)) => Err(error.into()),
+        Err(WebError::Io(error)) => {
+            let what = format!("listen on {} for [web]", settings.nodes[&config.node].listen);
+            Err(NodeError::Io { what, error })
+        }
+    }
+}
+
+/// Tells the `server` of an applied entry.
+pub(super) fn applied(server: Option<&Server>, report: &Report) {
+    let Some(server) = server else { return };
+    let console = report.serial.iter().filter(|out| out.port == CONSOLE_PORT);
+    let bytes: Vec<u8> = console.flat_map(|out| &out.bytes).copied().collect();
+    server.applied(report.applied.index, report.time, &bytes);
+}
+
+pub(super) fn standing(roll: &Roll, id: &str) -> Standing {
+    Standing {
+        log: roll.visitors().log(),
+        began: roll.visitors().began(),
+        operators: roll.operators().in_force().to_vec(),
+        anchor: roll.visitors().anchor(),
+        sessions: roll.visitors().sessions(id).collect(),
+    }
+}
+
+pub(super) fn site(config: &Config, roll: &Roll) -> Option<WebSite> {
+    Some(WebSite {
+        urls: config.cluster.web.as_ref()?.urls(),
+        log: roll.visitors().log(),
+        has_page: page::is_built(),
+    })
+}

@@ -1,0 +1,25 @@
+// What comes from a node or the guest only ever becomes text, never markup.
+
+export const byId = (id) => document.getElementById(id);
+
+export function element(tag, className, ...children) {
+  const made = Object.assign(document.createElement(tag), { className });
+  made.append(...children);
+  return made;
+}
+
+/** Gives `parent` these children, and keeps those that have not changed: somebody may be about to click one. */
+export function update(parent, children) {
+  if (children.length !== parent.childNodes.length) return parent.replaceChildren(...children);
+  children.forEach((child, at) => {
+    const old = parent.childNodes[at];
+    if (old.cloneNode().isEqualNode(child.cloneNode())) {
+      if (old.nodeType === Node.ELEMENT_NODE) update(old, [...child.childNodes]);
+    } else old.replaceWith(child);
+  });
+}
+
+/** Shows `text` over the console until it is clicked. */
+export function notify(text) {
+  Object.assign(byId("notice"), { textContent: text, hidden: false, onclick: () => (byId("notice").hidden = true) });
+}

@@ -1,0 +1,103 @@
+// The page has a link to every node, and uses one. So a move needs no handshake, and a node that the browser cannot reach shows
+// before it is needed. The other end is console.rs.
+import { Purpose, abandon, connect, pack } from "./wire.js";
+
+/** `Wish` in console.rs. */
+export const Wish = { serial: 0, order: 1 };
+
+/** A node reports four times a second. The page leaves one that is silent, and later connects again. */
+const SILENT_MS = 1200;
+const DEAD_MS = 10_000;
+const RETRY_MS = 2000;
+
+class Link {
+  /** The node's last report, while the link is up. */
+  report = null;
+  /** Why it did not let the visitor in. */
+  refusal = null;
+  #socket = null;
+  #heardAt = -Infinity;
+
+  constructor(name, url, token, tell) {
+    Object.assign(this, { name, url, token, tell });
+  }
+
+  /** 2: it serves; 1: it can at least say what is wrong; 0: neither. */
+  get worth() {
+    if (!this.report || performance.now() - this.#heardAt > SILENT_MS) return 0;
+    return this.report.status.state === "ready" ? 2 : 1;
+  }
+
+  send(...message) {
+    if (this.report && this.#socket.readyState === WebSocket.OPEN) this.#socket.send(pack(message));
+  }
+
+  maintain() {
+    if (performance.now() - this.#heardAt < (this.#socket ? DEAD_MS : RETRY_MS)) return;
+    this.#close();
+    this.#socket = connect(this.url, this.token, Purpose.console, (socket) => (socket.onmessage = ({ data }) => this.#hear(data)));
+    this.#socket.onclose = () => this.#close();
+  }
+
+  #close() {
+    abandon(this.#socket);
+    this.#socket = this.report = null;
+    this.#heardAt = performance.now();
+    this.tell(this, {});
+  }
+
+  #hear(data) {
+    const message = typeof data === "string" ? JSON.parse(data) : { serial: data };
+    this.#heardAt = performance.now();
+    this.refusal = message.refused;
+    if (message.welcome) this.welcome = message.welcome;
+    if (message.status) this.report = message;
+    this.tell(this, message);
+  }
+}
+
+export class Links {
+  /** The link in use; null: there is none. */
+  chosen = null;
+  /** Called with the link that was in use before. */
+  onmove = () => {};
+  /** Called with each message of the link in use. */
+  onmessage = () => {};
+  #startedAt = performance.now();
+
+  constructor(nodes, token) {
+    const tell = (link, message) => {
+      this.#choose();
+      if (link === this.chosen) this.onmessage(message);
+    };
+    this.all = nodes.map(([name, url]) => new Link(name, url, token, tell));
+  }
+
+  /** Call this often. */
+  maintain() {
+    this.all.forEach((link) => link.maintain());
+    this.#choose();
+  }
+
+  /** Moves to the next node that serves, if there is one. */
+  tryNext() {
+    const at = this.all.indexOf(this.chosen);
+    const next = [...this.all.slice(at + 1), ...this.all].find((link) => link.worth === 2);
+    if (next && next !== this.chosen) this.#move(next);
+  }
+
+  #choose() {
+    // The node whose address the visitor typed has a head start.
+    const home = this.all.find((link) => link.url === location.origin);
+    if (!this.chosen && home && !home.report && performance.now() - this.#startedAt < RETRY_MS) return;
+    const up = [this.chosen, home, ...this.all].filter((link) => link?.report);
+    const best = up.reduce((best, link) => (link.worth > best.worth ? link : best), up[0] ?? null);
+    if (best !== this.chosen) this.#move(best);
+  }
+
+  #move(to) {
+    const before = this.chosen;
+    this.chosen = to;
+    this.onmove(before);
+  }
+}

@@ -1,0 +1,95 @@
+// The serial console, now and as it was.
+import { Terminal } from "@xterm/xterm";
+import { byId } from "./dom.js";
+import { Wish } from "./links.js";
+import { list, pack, utf8, varint } from "./wire.js";
+
+/** `Act::Type` for port 0. */
+const TYPED = { itemsMax: 1024, encode: (bytes) => [0, 0, list(bytes)] };
+/** A serial line cannot tell the guest a size, and everybody must see the same. */
+const [COLUMNS, ROWS] = [80, 24];
+/** Output that is kept for time travel; a piece costs some bytes by itself. */
+const KEPT_BYTES_MAX = 2 << 20;
+const cost = (bytes) => bytes.length + 64;
+
+function openTerminal(view) {
+  const terminal = new Terminal({
+    cols: COLUMNS,
+    rows: ROWS,
+    scrollback: 5000,
+    fontFamily: 'ui-monospace, "DejaVu Sans Mono", Menlo, Consolas, monospace',
+    theme: { background: "#080a0e", foreground: "#d7dde8", cursor: "#45d49b", blue: "#5b96ec" },
+  });
+  // The guest's questions get no answer: every open page would give one, also to old questions. Nor may it show links.
+  const { parser } = terminal;
+  for (const prefix of [undefined, "?", ">"]) {
+    for (const id of [{ final: "n" }, { final: "c" }, { intermediates: "$", final: "p" }]) {
+      parser.registerCsiHandler({ prefix, ...id }, () => true);
+    }
+  }
+  parser.registerDcsHandler({ intermediates: "$", final: "q" }, () => true);
+  for (const number of [4, 8, 10, 11, 12]) parser.registerOscHandler(number, () => true);
+  terminal.open(view);
+  new ResizeObserver(() => {
+    const size = Math.min((view.clientWidth - 16) / COLUMNS / 0.61, view.clientHeight / ROWS / 1.22, 22);
+    if (size >= 4) terminal.options.fontSize = Math.floor(size);
+  }).observe(view);
+  return terminal;
+}
+
+export class Serial {
+  #live = openTerminal(byId("serial"));
+  #past = openTerminal(byId("serial-past"));
+  /** The output of all entries up to this one is shown. */
+  #seen = 0;
+  #kept = [];
+  #keptBytes = 0;
+  /** The time that is wanted in the past, and whether one is being drawn. */
+  #wantedMs = null;
+  #isDrawing = false;
+
+  constructor(give) {
+    this.#live.onData((text) => give(TYPED, utf8(text)));
+  }
+
+  focus() {
+    this.#live.focus();
+  }
+
+  move(from, to) {
+    from?.send(Wish.serial, 0);
+    to?.send(Wish.serial, 1, varint(this.#seen));
+  }
+
+  /** A message of the node in use; see `frame` in console.rs. */
+  hear({ serial, seen }) {
+    if (seen > this.#seen) this.#seen = seen;
+    if (!serial) return;
+    const header = new DataView(serial);
+    const [index, timeMs] = [0, 8].map((at) => Number(header.getBigUint64(at, true)));
+    if (index <= this.#seen) return;
+    if (header.getUint8(16) && this.#seen > 0) this.#show(timeMs, pack(utf8("\r\n[output may be missing]\r\n")));
+    this.#seen = index;
+    this.#show(timeMs, new Uint8Array(serial, 17));
+  }
+
+  #show(timeMs, bytes) {
+    this.#live.write(bytes);
+    this.#kept.push({ timeMs, bytes });
+    this.#keptBytes += cost(bytes);
+    while (this.#keptBytes > KEPT_BYTES_MAX) this.#keptBytes -= cost(this.#kept.shift().bytes);
+  }
+
+  /** Draws what the console showed at this agreed time. */
+  travel(timeMs) {
+    this.#wantedMs = timeMs;
+    if (this.#isDrawing) return;
+    this.#isDrawing = true;
+    this.#past.write("\x1bc");
+    for (const piece of this.#kept) if (piece.timeMs <= timeMs) this.#past.write(piece.bytes);
+    this.#past.write("\0", () => {
+      this.#isDrawing = false;
+      if (this.#wantedMs !== timeMs) this.travel(this.#wantedMs);
+    });
+  }
+}

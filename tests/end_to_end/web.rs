@@ -1,0 +1,256 @@
+//! The browser console in a real Chromium.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use quorate::config::{create_key_file, read_operator_key};
+use quorate::demo::topology::{PEERS, inside, node, output, peer_address};
+use serde_json::json;
+
+use crate::browser::{Browser, Page};
+use crate::common::certificates::Certificates;
+use crate::lab::{Lab, PATIENCE, Setup, StoreKind};
+
+const LETTERS: &str = "abcdefghijklmnopqrstuvwxyz";
+const DIGITS: &str = "01234567890123456789012345";
+
+/// The certificate of all nodes, and the key of the operator alice.
+struct Secrets {
+    certificates: Certificates,
+    folder: tempfile::TempDir,
+}
+
+impl Secrets {
+    fn new() -> Secrets {
+        let folder = tempfile::tempdir().unwrap();
+        let names = [0, 1, 2].map(|index| format!("IP:{}", peer_address(index)));
+        let certificates = Certificates::make(folder.path(), &names.join(","), "nobody");
+        create_key_file(&folder.path().join("alice")).unwrap();
+        Secrets { certificates, folder }
+    }
+
+    fn start(&self, setup: Setup, has_operator: bool) -> Option<(Lab, Browser)> {
+        assert!(quorate::web::page::is_built(), "run `make web` first");
+        let [certificate, key] = ["crt", "key"].map(|what| self.certificates.file("server", what));
+        let mut extra = format!(
+            "{}[web]\ncertificate = {certificate:?}\nkey_file = {key:?}\n",
+            setup.cluster_extra
+        );
+        if has_operator {
+            let key = read_operator_key(&self.folder.path().join("alice")).unwrap().public();
+            extra += &format!("[[operator]]\nname = \"alice\"\nkey = \"{key}\"\n");
+        }
+        let lab = Lab::start(&Setup {
+            cluster_extra: extra.leak(),
+            ..setup
+        })?;
+        let knows = || {
+            lab.cluster
+                .status(0)
+                .is_some_and(|status| status.operators.is_empty() != has_operator)
+        };
+        lab.cluster.wait_for("the operators", PATIENCE, knows).unwrap();
+        Some((lab, Browser::start(&certificate)))
+    }
+
+    fn token(&self, lab: &Lab, options: &[&str]) -> String {
+        let key = self.folder.path().join("alice");
+        let arguments = [&["web", "token", "--key", key.to_str().unwrap()], options].concat();
+        lab.prints(0, &arguments).trim().to_owned()
+    }
+}
+
+fn url(index: usize) -> String {
+    format!("https://{}:8443", peer_address(index))
+}
+
+fn log_in(page: &Page, token: &str) {
+    page.wait_for("the login", || page.value("document.activeElement.id") == "token");
+    page.enter(token);
+}
+
+/// Ann and Bob, each at a node.
+fn two_people<'a>(secrets: &Secrets, lab: &Lab, browser: &'a Browser, at: [usize; 2]) -> [Page<'a>; 2] {
+    [("ann", at[0]), ("bob", at[1])].map(|(name, index)| {
+        let page = browser.open(&url(index));
+        log_in(&page, &secrets.token(lab, &["--name", name]));
+        page.shows("#health", "3 of 3 nodes ready");
+        page
+    })
+}
+
+/// The node that `page` uses.
+fn route(page: &Page) -> Option<usize> {
+    let route = page.text("#route");
+    (0..3).find(|index| route.ends_with(&node(*index)))
+}
+
+/// Ann types letters and Bob digits, in turn. In the middle, `fault` hits Ann's node. Returns this node.
+fn type_through([ann, bob]: &[Page; 2], mut fault: impl FnMut(usize) -> Instant) -> usize {
+    let mut used = None;
+    ann.wait_for("a node", || {
+        used = route(ann);
+        used.is_some()
+    });
+    for at in 0..LETTERS.len() {
+        ann.type_in(&LETTERS[at..=at]);
+        bob.type_in(&DIGITS[at..=at]);
+        if at == LETTERS.len() / 2 {
+            fault(used.unwrap());
+        }
+    }
+    ann.wait_for("another node", || route(ann).is_some_and(|now| Some(now) != used));
+    used.unwrap()
+}
+
+/// Waits until the serial console has a line with `prefix`, and then each key of both once and in order.
+fn shows_all_keys(page: &Page, prefix: &str) {
+    page.wait_for(&format!("all keys after {prefix:?}"), || {
+        let text = page.text("#serial");
+        let lines = text.lines().filter_map(|line| Some(line.split_once(prefix)?.1.trim()));
+        let keys: Vec<(String, String)> = lines.map(|line| line.chars().partition(char::is_ascii_digit)).collect();
+        keys == [(DIGITS.to_owned(), LETTERS.to_owned())]
+    });
+}
+
+#[test]
+fn two_people_type_while_nodes_hang_and_die() {
+    let secrets = Secrets::new();
+    let Some((mut lab, browser)) = secrets.start(Setup::on(StoreKind::Postgres), false) else {
+        return;
+    };
+    let pages = two_people(&secrets, &lab, &browser, [lab.follower(None), lab.sequencer()]);
+    let [ann, bob] = &pages;
+    ann.shows("#serial", "net up");
+    ann.type_in("help\recho hung ");
+    bob.shows("#serial", "echo hung");
+    // What a node got while it hung reaches the log a second time when it wakes up.
+    let hung = type_through(&pages, |index| lab.cluster.pause(index));
+    shows_all_keys(ann, "echo hung");
+    lab.cluster.resume(hung);
+    lab.cluster.wait_ready(PATIENCE).unwrap();
+
+    ann.type_in("\recho killed ");
+    bob.shows("#serial", "echo killed");
+    let killed = type_through(&pages, |index| lab.cluster.kill(index));
+    for page in &pages {
+        shows_all_keys(page, "echo killed");
+        shows_all_keys(page, "echo hung");
+        page.shows("#health", "2 of 3 nodes ready");
+        page.shows(&format!("#nodes > :nth-child({})", killed + 1), "lost");
+    }
+    assert_eq!(ann.text("#serial").trim(), bob.text("#serial").trim());
+    ann.photograph("serial");
+    lab.assert_digests_equal();
+    assert_eq!(lab.cluster.status(lab.sequencer()).unwrap().ignored, 0);
+
+    ann.click("#slider", 0.01, 0.5);
+    ann.shows("#moment", "ago");
+    assert!(!ann.text("#stage").contains("killed"));
+    ann.value("$('#slider').value = -0.1; $('#slider').oninput()");
+    ann.shows("#serial-past", "echo killed");
+    assert_eq!(*browser.exceptions.borrow(), [""; 0]);
+}
+
+#[test]
+fn only_a_valid_token_opens_the_console() {
+    let secrets = Secrets::new();
+    let setup = Setup {
+        nodes: 1,
+        ..Setup::on(StoreKind::Sqlite)
+    };
+    let Some((lab, browser)) = secrets.start(setup, true) else {
+        return;
+    };
+    strangers_get_only_the_page(&secrets);
+    let without_key = lab.quorate(0, &["web", "token", "--key", "/nonexistent"]).output();
+    assert_eq!(without_key.unwrap().status.code(), Some(77), "root is no operator");
+
+    // A node knows the pass of everybody who logs in, but not the key.
+    let (watcher, typist) = (
+        secrets.token(&lab, &["--view-only"]),
+        secrets.token(&lab, &["--name", "bob"]),
+    );
+    let page = browser.open(&url(0));
+    let pass_at = typist.rfind('.').unwrap();
+    log_in(&page, &[&watcher[..pass_at], &typist[pass_at..]].concat());
+    page.shows("#problem", "damaged");
+    page.photograph("login");
+
+    // Somebody who may only watch changes the page.
+    page.value(
+        "{ const parse = JSON.parse; JSON.parse = text => parse(text, (key, value) => key == 'may_type' || value) }",
+    );
+    log_in(&page, &watcher);
+    page.shows("#serial", "net up");
+    page.type_in("echo forbidden\r");
+    page.shows("#notice", "does not allow this");
+
+    let file = secrets.folder.path().join("console.html");
+    std::fs::write(&file, lab.prints(0, &["web", "page"])).unwrap();
+    let own = browser.open(&format!("file://{}", file.display()));
+    log_in(&own, &typist);
+    own.shows("#serial", "net up");
+    own.type_in("echo allowed\r");
+    page.shows("#serial", "\nallowed");
+    assert!(!page.text("#serial").contains("forbidden"));
+    assert!(lab.log(0).contains("for bob)"), "{}", lab.log(0));
+
+    page.call("Page.reload", json!({}));
+    page.shows("#visitor", "view only");
+    page.click("#logout", 0.5, 0.5);
+    page.shows("#login", "Paste a token");
+    // A token also ends while it is used. A slow host needs a longer one to get in at all.
+    let was_in = ["3s", "10s", "30s"].into_iter().any(|valid| {
+        page.value("$('#problem').textContent = ''");
+        log_in(&page, &secrets.token(&lab, &["--for", valid]));
+        let mut was_in = false;
+        page.wait_for("the token to expire", || {
+            was_in |= page.text("#machine") == "test";
+            page.text("#problem").contains("expired")
+        });
+        was_in
+    });
+    assert!(was_in);
+    assert_eq!(*browser.exceptions.borrow(), [""; 0]);
+}
+
+fn strangers_get_only_the_page(secrets: &Secrets) {
+    let ask = |from: &str, path: &str, header: &str| {
+        let mut curl = Command::new("curl");
+        curl.args([
+            "-si",
+            "--noproxy",
+            "*",
+            "-m",
+            "10",
+            "-H",
+            header,
+            &(url(0) + path),
+            "--cacert",
+        ]);
+        let answer = output(from, curl.arg(secrets.certificates.file("ca", "crt"))).unwrap();
+        String::from_utf8_lossy(&answer.stdout).into_owned()
+    };
+    for (path, header, wanted) in [
+        ("/", "", "frame-ancestors 'none'"),
+        ("/socket", "", "403 Forbidden"),
+        ("/socket", "Origin: https://example.org", "403 Forbidden"),
+        ("/socket", &format!("Origin: {}", url(0)), "400 Bad Request"),
+        ("/%2e%2e/node.key", "", "404 Not Found"),
+    ] {
+        assert!(ask(PEERS, path, header).contains(wanted), "{path} {header}");
+    }
+    // One address gets a few places, and shuts out nobody else.
+    let connect = |_| TcpStream::connect((peer_address(0), 8443)).unwrap();
+    let mut idle: Vec<TcpStream> = inside(&node(0), || (0..100).map(connect).collect());
+    assert_eq!(ask(&node(0), "/", ""), "");
+    assert!(ask(PEERS, "/", "").contains("200 OK"));
+    let mut answer = Vec::new();
+    idle[0].set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+    idle[0].write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
+    idle[0].read_to_end(&mut answer).unwrap();
+    assert!(!answer.starts_with(b"HTTP"), "nothing is served without TLS");
+}

@@ -12,12 +12,20 @@ use crate::admin::{Authority, Client, WebSite};
 use crate::clock;
 use crate::config::Config;
 use crate::config::web::origin;
+use crate::guest::images::GuestFiles;
+use crate::log::AgreedTime;
 use crate::log::pass::Terms;
 use crate::log::signing::NodeKey;
+use crate::node::free_bytes;
+use crate::replay::{Moment, ReplayError, Source, Traveller};
+use crate::screen::png;
+use crate::web::past::{Answer, Question};
 use crate::web::{page, token};
 
 /// A token that somebody lost must end by itself.
 const VALID_MAX: Duration = Duration::from_secs(30 * 86_400);
+/// How long time travel waits for the database.
+const PATIENCE: Duration = Duration::from_secs(10);
 
 /// What `quorate web` can do.
 #[derive(Debug, Subcommand)]
@@ -26,6 +34,9 @@ pub(super) enum WebCommand {
     Token(TokenArgs),
     /// Print the page, to open it as a file: then no node can change it to steal your token
     Page(SocketArgs),
+    /// Rebuild screens of the past; the node starts this process
+    #[command(hide = true)]
+    Past,
 }
 
 /// Arguments of `web token`.
@@ -56,6 +67,7 @@ fn validity(text: &str) -> Result<Duration, String> {
 pub(super) fn web(command: &WebCommand, config: impl Fn() -> Result<Config, Failure>) -> Result<(), Failure> {
     match command {
         WebCommand::Token(arguments) => new_token(arguments, config),
+        WebCommand::Past => past(&config()?),
         WebCommand::Page(socket) => {
             let site = served(Client::connect(&socket.path(config)?)?.operators()?.web)?;
             print(page::for_nodes(&site.urls).ok_or_else(no_page)?.as_bytes())
@@ -111,4 +123,41 @@ fn new_token(arguments: &TokenArgs, config: impl Fn() -> Result<Config, Failure>
         "Token {id} for {name} is valid until {until}. Paste it at one of\n  {urls}\n"
     );
     print(format!("{}\n", token::text(&secret, &pass)).as_bytes())
+}
+
+/// Answers the node's questions until it closes the pipe: see [`crate::web::past`].
+fn past(config: &Config) -> Result<(), Failure> {
+    // The node comes first, for memory and for processors.
+    let yields = std::fs::write("/proc/self/oom_score_adj", "1000").and_then(|()| Ok(rustix::process::nice(10)?));
+    yields.map_err(|error| Failure::io(&error, format!("time travel cannot lower its priority: {error}"), ""))?;
+    let cluster = &config.cluster;
+    let files = GuestFiles::open_with(cluster, &config.state_dir)?;
+    let source = Source::open(&cluster.store.url(), &cluster.machine, PATIENCE)?;
+    let needed = files.definition(cluster, &source.first()?).ram_bytes;
+    if let Some(free) = free_bytes().filter(|free| *free < needed) {
+        let what = format!(
+            "time travel needs {} MB of memory, and {} MB are free",
+            needed >> 20,
+            free >> 20
+        );
+        return Err(Failure::new(
+            Exit::Temporary,
+            what,
+            "use another node, or write past_s = 0 into [web]",
+        ));
+    }
+    let mut traveller = Traveller::new(source, cluster, &files);
+    for Question { seat, time_ms } in io::stdin()
+        .lines()
+        .map_while(|line| serde_json::from_str(&line.ok()?).ok())
+    {
+        let answer: Answer = match traveller.go_to(Moment::At(AgreedTime(time_ms.saturating_mul(1_000_000)))) {
+            Err(ReplayError::BeforeRetained { .. }) => None,
+            machine => machine?.picture(seat, None).as_ref().map(png),
+        };
+        let bytes = postcard::to_stdvec(&answer).expect("bytes can be encoded");
+        print(&u32::try_from(bytes.len()).expect("screens are smaller").to_le_bytes())?;
+        print(&bytes)?;
+    }
+    Ok(())
 }

@@ -49,6 +49,7 @@ pub(super) enum Call {
     Digest(Option<Index>, oneshot::Sender<Result<StateDigest, DigestError>>),
     Operators(oneshot::Sender<Authority>),
     Standing(String, oneshot::Sender<Standing>),
+    TryOffer(Payload, oneshot::Sender<Result<bool, Refusal>>),
     Offer(Payload, oneshot::Sender<Result<(), Refusal>>),
     Drain(Option<Duration>, bool, oneshot::Sender<Result<(), Refusal>>),
     Undrain,
@@ -68,7 +69,7 @@ impl fmt::Debug for Call {
             Call::Offer(Payload::Serial { bytes, .. }, _) => write!(to, "{} bytes typed", bytes.len()),
             Call::Offer(Payload::Order(order), _) => write!(to, "an order of {}", order.operator),
             Call::Offer(Payload::Button(button), _) => write!(to, "the button {button}"),
-            Call::Offer(..) => to.write_str("an input"),
+            Call::Offer(..) | Call::TryOffer(..) => to.write_str("an input"),
             Call::Drain(back_after, ..) => write!(to, "drain, back after {back_after:?}"),
             Call::Undrain => to.write_str("undrain"),
             Call::Readmit(node, ..) => write!(to, "readmit {node}"),
@@ -290,6 +291,7 @@ pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call
             let web = web::site(&node.admin.config, node.replica.roll());
             drop(reply.send(Authority { operators, anchor, web })); // the client hung up: nobody to tell
         }
+        Call::TryOffer(order, reply) => return Ok(web::try_offer(node, order, reply)),
         Call::Standing(id, reply) => drop(reply.send(web::standing(node.replica.roll(), &id))),
         Call::Offer(payload, reply) => {
             let allowed = allowed(node, &payload);
@@ -314,7 +316,7 @@ pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call
 }
 
 /// Whether console input, a button, a readmission or an order would count. All nodes decide that again when it is in the log.
-fn allowed<L: Log>(node: &Node<L>, payload: &Payload) -> Result<(), Refusal> {
+pub(super) fn allowed<L: Log>(node: &Node<L>, payload: &Payload) -> Result<(), Refusal> {
     let operators = node.replica.roll().operators();
     let button = match payload {
         Payload::Order(order) => match order.act {

@@ -66,6 +66,7 @@ use crate::store::Store;
 use crate::store::heartbeats::Heartbeats;
 
 pub use hook::check_hooks;
+pub use room::free_bytes;
 pub use start::{NodeError, run};
 pub use watched::HANGS_AFTER;
 

@@ -57,6 +57,12 @@ impl<L: Log> Node<L> {
     }
 }
 
+/// How much more memory this process can get; `None`: the kernel does not say.
+#[must_use]
+pub fn free_bytes() -> Option<u64> {
+    measure(Path::new("/")).map(|room| room.free_bytes.min(room.allowed_bytes.unwrap_or(u64::MAX)))
+}
+
 /// What the kernel's files below `root` say; `None`: they are hidden.
 fn measure(root: &Path) -> Option<Room> {
     let boot = read_to_string(root.join("proc/sys/kernel/random/boot_id")).ok()?;

@@ -56,6 +56,11 @@ impl Viewers {
         Camera::new(self.seats.clone())
     }
 
+    /// Whether the input of a person may join so many `pending` control inputs.
+    pub(super) fn has_room(&self, pending: usize) -> bool {
+        pending < self.pending_max
+    }
+
     /// The next input, or (`None`) a new viewer. So many control inputs are `pending`. Cancel safe.
     pub(super) async fn next(&mut self, pending: usize) -> Option<SeatInput> {
         if self.server.is_none() {

@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use super::NodeError;
-use super::backend::{Backend, Call, stopping};
+use super::backend::{Backend, Call, allowed, stopping};
 use super::executor::Report;
+use super::{Node, NodeError};
 use crate::admin::{CONSOLE_PORT, Refusal, WebSite};
 use crate::config::Config;
+use crate::log::{Log, Payload};
+use crate::replica::Event;
 use crate::replica::roll::Roll;
 use crate::web::{Host, Server, Standing, WebError, page};
 
@@ -18,6 +20,27 @@ impl Host for Backend {
         self.call(Call::Standing(id, reply)).await?;
         answer.await.map_err(|_| stopping())
     }
+
+    async fn try_offer(&self, order: Payload) -> Result<bool, Refusal> {
+        let (reply, answer) = oneshot::channel();
+        self.call(Call::TryOffer(order, reply)).await?;
+        answer.await.map_err(|_| stopping())?
+    }
+}
+
+/// The main loop's part of [`Host::try_offer`].
+pub(super) fn try_offer<L: Log>(
+    node: &mut Node<L>,
+    order: Payload,
+    reply: oneshot::Sender<Result<bool, Refusal>>,
+) -> Option<Event> {
+    let offered = match node.viewers.has_room(node.replica.pending_control()) {
+        true => allowed(node, &order).map(|()| true),
+        false => Ok(false),
+    };
+    let event = (offered == Ok(true)).then_some(Event::Local(order));
+    drop(reply.send(offered)); // the page is gone: nobody to tell
+    event.inspect(|_| node.executor.hurry()) // somebody waits for the echo
 }
 
 /// Starts the server, if the settings want one.

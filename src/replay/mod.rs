@@ -18,11 +18,13 @@ pub mod show;
 mod source;
 mod start;
 pub mod translate;
+mod traveller;
 
 pub use moment::{Moment, MomentError};
 pub use rebuilt::{Part, Rebuilt, Witness};
 pub use source::Source;
 pub use start::{Start, Wanted, begin};
+pub use traveller::Traveller;
 
 use std::io;
 

@@ -6,16 +6,19 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::json;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 
 use super::socket::{End, Socket};
 use super::transcript::Piece;
 use super::{Host, Site, Standing};
 use crate::admin::{NodeState, Refusal, Status};
 use crate::log::{Index, Order, Pass, Payload};
+use crate::screen::Seats;
 
 /// The page leaves a node that misses several reports.
 const REPORT_EVERY: Duration = Duration::from_millis(250);
+/// An order for which the node had no room is offered again after this time. The later ones wait in the socket.
+const RETRY: Duration = Duration::from_millis(50);
 /// A megabyte of serial output a second: a browser cannot refuse what it has no time to show.
 const NS_PER_BYTE: u64 = 1000;
 
@@ -30,12 +33,12 @@ enum Wish {
 
 pub(super) async fn serve<H: Host>(socket: &mut Socket, pass: &Pass, site: &Site<H>) -> Result<Infallible, End> {
     let began_ms = site.host.standing(pass.id()).await?.began.0 / 1_000_000;
-    let seats = 0;
+    let seats = site.host.seats().map_or(0, Seats::count);
     let welcome = json!({ "terms": pass.terms, "past_s": site.settings.past_s, "began_ms": began_ms, "seats": seats });
     socket.say(json!({ "welcome": welcome })).await?;
     let mut reports = interval(REPORT_EVERY);
     reports.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut seen, mut due) = (None::<Index>, Instant::now());
+    let (mut seen, mut due, mut waiting) = (None::<Index>, Instant::now(), None);
     loop {
         let output = async move {
             if due > Instant::now() + REPORT_EVERY {
@@ -55,27 +58,27 @@ pub(super) async fn serve<H: Host>(socket: &mut Socket, pass: &Pass, site: &Site
                 due = due.max(Instant::now()) + Duration::from_nanos(NS_PER_BYTE * piece.bytes.len() as u64);
                 socket.send(frame(&piece, has_gap)).await?;
             }
-            wish = socket.receive() => match wish? {
+            wish = socket.receive(), if waiting.is_none() => match wish? {
                 Wish::Serial(after) => seen = after,
-                Wish::Order(order) => {
-                    if let Err(Refusal(why)) = offer(order, pass, &*site.host).await {
-                        socket.say(json!({ "declined": why })).await?;
-                    }
-                }
+                Wish::Order(order) => waiting = Some(checked(order, pass).ok_or(End::Closed)?),
             },
+            () = sleep(RETRY), if waiting.is_some() => {}
+        }
+        if let Some(order) = waiting.take() {
+            match site.host.try_offer(order.clone()).await {
+                Ok(true) => {}
+                Ok(false) => waiting = Some(order),
+                Err(Refusal(why)) => socket.say(json!({ "declined": why })).await?,
+            }
         }
     }
 }
 
-async fn offer(mut order: Box<Order>, pass: &Pass, host: &impl Host) -> Result<(), Refusal> {
-    // Without operators, nobody else checks this.
-    if !order.is_signed_by(&pass.terms.holder) {
-        return Err(Refusal("it is not signed with the token's key".into()));
-    }
+/// `order` with its pass; `None`: no page would send it. Without operators, nobody else checks its signature.
+fn checked(mut order: Box<Order>, pass: &Pass) -> Option<Payload> {
+    let is_signed = order.is_signed_by(&pass.terms.holder);
     order.pass = Some(Box::new(pass.clone()));
-    let payload = Payload::Order(order);
-    payload.check().map_err(|error| Refusal(error.to_string()))?;
-    host.offer(payload).await
+    Some(Payload::Order(order)).filter(|payload| is_signed && payload.check().is_ok())
 }
 
 /// Index and agreed time in milliseconds (8 bytes each, little-endian), 1 after a gap or else 0, and the output.

@@ -28,6 +28,8 @@ const REPORT_EVERY: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, Copy, Deserialize)]
 pub(super) enum Purpose {
     Console,
+    Screen { seat: u8 },
+    Past,
 }
 
 /// Somebody who has logged in.

@@ -8,7 +8,9 @@
 mod console;
 mod login;
 pub mod page;
+pub mod past;
 mod places;
+mod screen;
 mod server;
 mod socket;
 mod tls;
@@ -29,12 +31,14 @@ use transcript::Transcript;
 
 use crate::admin::{AdminBackend, Refusal};
 use crate::config::{Config, ConfigError, Web};
-use crate::log::{AgreedTime, Anchor, Chain, Index, Operator};
+use crate::log::{AgreedTime, Anchor, Chain, Index, Operator, Payload};
 
 /// The node, as the browser console needs it.
 pub trait Host: AdminBackend {
     /// What the log says of the pass with this id.
     fn standing(&self, id: String) -> impl Future<Output = Result<Standing, Refusal>> + Send;
+    /// Offers a visitor's order to the log. False: not now, because it could take the room of a vote.
+    fn try_offer(&self, order: Payload) -> impl Future<Output = Result<bool, Refusal>> + Send;
 }
 
 /// What the log says of a pass.
@@ -71,6 +75,7 @@ struct Site<H> {
     /// `None`: the program was built without it.
     page: Option<Bytes>,
     door: login::Door,
+    rebuilder: past::Rebuilder,
     transcript: Arc<Transcript>,
 }
 
@@ -93,6 +98,7 @@ impl Server {
             tls: acceptor(settings)?,
             page: page::for_nodes(&settings.urls()).map(Bytes::from),
             door: login::Door::new(config, settings)?,
+            rebuilder: past::Rebuilder::new(settings.node_file.clone()),
             transcript: Arc::clone(&transcript),
         });
         if site.page.is_none() {

@@ -26,7 +26,7 @@ use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body
 use super::login::{Purpose, Visitor};
 use super::places::Places;
 use super::socket::{End, Socket};
-use super::{Host, Site, console, page};
+use super::{Host, Site, console, page, past, screen};
 
 /// Connections that have not logged in: of everybody, and from one address.
 const STRANGERS_MAX: usize = 256;
@@ -62,6 +62,7 @@ pub(super) fn run<H: Host>(
         tokio::select! {
             _ = stopped => Ok(()),
             never = accept(&listener, site) => match never {},
+            never = site.rebuilder.end_when_idle() => match never {},
         }
     })
 }
@@ -129,6 +130,8 @@ async fn visit<H: Host>(mut socket: Socket, visitor: &Visitor, site: &Site<H>) {
     let served = async {
         match visitor.purpose {
             Purpose::Console => console::serve(&mut socket, &visitor.pass, site).await,
+            Purpose::Screen { seat } => screen::serve(&mut socket, site.host.seats(), seat).await,
+            Purpose::Past => past::serve(&mut socket, site).await,
         }
     };
     let Err(end) = tokio::select! {

@@ -11,7 +11,8 @@ use serde_json::json;
 
 use crate::browser::{Browser, Page};
 use crate::common::certificates::Certificates;
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind};
+use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
+use crate::terminal::Terminal;
 
 const LETTERS: &str = "abcdefghijklmnopqrstuvwxyz";
 const DIGITS: &str = "01234567890123456789012345";
@@ -253,4 +254,87 @@ fn strangers_get_only_the_page(secrets: &Secrets) {
     idle[0].write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
     idle[0].read_to_end(&mut answer).unwrap();
     assert!(!answer.starts_with(b"HTTP"), "nothing is served without TLS");
+}
+
+/// Waits until the canvas in `view` has this colour near its lower right corner.
+fn shows_colour(page: &Page, view: &str, [red, green, blue]: [u8; 3]) {
+    let pixel = format!("[...$('{view} canvas').getContext('2d').getImageData(600, 400, 1, 1).data]");
+    page.wait_for(&format!("{red}, {green}, {blue} in {view}"), || {
+        page.value(&pixel) == json!([red, green, blue, 255])
+    });
+}
+
+#[test]
+fn two_people_share_a_screen_and_look_back() {
+    const RED: [u8; 3] = [170, 0, 0];
+    const BLUE: [u8; 3] = [0, 0, 170];
+    let secrets = Secrets::new();
+    let setup = Setup {
+        guest: GuestKind::Shell,
+        guest_extra: "screen = { width = 640, height = 480 }\n",
+        ..Setup::on(StoreKind::Sqlite)
+    };
+    let Some((mut lab, browser)) = secrets.start(setup, true) else {
+        return;
+    };
+    let mut console = Terminal::open(&lab, 0);
+    console.wait_for("quorate# ", 5 * PATIENCE);
+    let pages = two_people(&secrets, &lab, &browser, [1, 2]);
+    let [ann, bob] = &pages;
+    let [to_screen, to_serial] =
+        ["first", "last"].map(|tab| move || bob.click(&format!("#tabs > :{tab}-child"), 0.5, 0.5));
+    let now_ms = |lab: &Lab| lab.cluster.status(lab.sequencer()).unwrap().agreed_time_ns / 1_000_000;
+
+    // Two commands for the shell on the screen. The guest also prints type, code and value of the pointer's events.
+    to_serial();
+    bob.enter(
+        r#"echo 'printf "\033[4$1m\033[2J\033[H"' >/bin/paint; echo 'echo "${0#/bin/}s $1" >/dev/console' >/bin/say"#,
+    );
+    bob.enter("busybox chmod +x /bin/paint /bin/say");
+    bob.enter("exec 3</dev/input/$(cd /sys/class/input; grep -l tablet event*/device/name | cut -d/ -f1)");
+    bob.enter("echo is-$((7*7)); while dd bs=24 count=1 <&3 2>/dev/null | od -An -tx2; do :; done");
+    bob.shows("#serial", "is-49");
+    ann.type_in("paint 1\r");
+    shows_colour(ann, "#screen", RED);
+    let red_ms = now_ms(&lab);
+    ann.click("#screen canvas", 0.26, 0.77);
+    for event in ["0003 0000 21", "0003 0001 62", "0001 0110 0001", "0001 0110 0000"] {
+        bob.shows("#serial", event);
+    }
+    ann.wait_for("time to pass", || now_ms(&lab) > red_ms + 3000);
+
+    to_screen();
+    ann.type_in("paint 2\rsay ");
+    shows_colour(bob, "#screen", [0, 170, 0]);
+    settle(ann);
+    type_through(&pages, |index| lab.cluster.kill(index));
+    settle(bob);
+    ann.type_in("\r");
+    ann.photograph("screen");
+    to_serial();
+    shows_all_keys(bob, "says ");
+    ann.type_in("paint 4\r");
+    shows_colour(ann, "#screen", BLUE);
+    lab.assert_digests_equal();
+
+    let slide = |back_ms: u64| {
+        ann.value(&format!(
+            "$('#slider').value = -{back_ms} / 1000; $('#slider').oninput()"
+        ))
+    };
+    slide(now_ms(&lab) - red_ms - 2000);
+    shows_colour(ann, "#screen-past", RED);
+    ann.photograph("past");
+    ann.click("#live", 0.5, 0.5);
+    shows_colour(ann, "#screen", BLUE);
+    slide(100);
+    shows_colour(ann, "#screen-past", BLUE);
+    assert_eq!(*browser.exceptions.borrow(), [""; 0]);
+}
+
+/// Waits until the log has all that was typed at `page`.
+fn settle(page: &Page) {
+    page.wait_for("the log to have all input", || {
+        page.value("$('#route').dataset.input") == "confirmed"
+    });
 }

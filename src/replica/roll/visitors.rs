@@ -65,7 +65,7 @@ impl Visitors {
     /// It would not count.
     pub fn check(&self, order: &Order, pass: &Pass, operators: &[Operator]) -> Result<(), Ignored> {
         let terms = &pass.terms;
-        if !terms.may_type || terms.have_ended(self.now_ns) || !matches!(order.act, Act::Type { .. }) {
+        if !terms.may_type || terms.have_ended(self.now_ns) || !matches!(order.act, Act::Type { .. } | Act::Seat(_)) {
             return Err(Ignored::Forbidden);
         }
         if Some(terms.log) != self.log || !self.anchors.contains(order.anchor) {

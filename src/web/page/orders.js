@@ -1,6 +1,6 @@
 // Signs what the visitor does (log/order.rs), and keeps it until the log has it. After a move it sends the same orders again; the
 // log counts each once (replica/roll/visitors.rs). An order is never signed anew, because then it could count twice.
-import { notify } from "./dom.js";
+import { byId, notify } from "./dom.js";
 import { Wish } from "./links.js";
 import { bytes32, list, varint } from "./wire.js";
 
@@ -36,6 +36,7 @@ export class Orders {
   give(kind, items) {
     this.#expire();
     for (const item of items) {
+      byId("route").dataset.input = "pending";
       const last = this.#waiting.at(-1);
       if (last?.kind === kind && last.items.length < kind.itemsMax) last.items.push(item);
       else this.#waiting.push({ kind, items: [item], at: Date.now() });
@@ -50,6 +51,7 @@ export class Orders {
       this.#unconfirmed.shift();
       this.#progressAt = Date.now();
     }
+    if (this.#unconfirmed.length + this.#waiting.length === 0 && !this.#isSigning) byId("route").dataset.input = "confirmed";
     this.#sign();
   }
 

@@ -7,14 +7,17 @@ import { Serial } from "./serial.js";
 export class Stage {
   /** Null: the serial console. */
   #seat = null;
-  /** Agreed times: of the machine, and of the slider's right end while the visitor is in the past. */
+  /** Agreed times: of the machine, and of the slider's right end and knob while the visitor is in the past. */
   #nowMs = 0;
   #endMs = null;
+  #thenMs = 0;
+  #pastMs;
 
   constructor(links, token, give) {
     this.links = links;
     [this.serial, this.screen, this.past] = [new Serial(give), new Screen(links, token, give), new Past(links, token)];
     const { seats, past_s } = links.chosen.welcome;
+    this.#pastMs = past_s * 1000;
     const choices = [...Array(seats).keys(), null];
     this.tabs = choices.map((seat) => {
       const button = element("button", "", seat === null ? "Serial console" : seats === 1 ? "Screen" : `Seat ${seat}`);
@@ -58,10 +61,6 @@ export class Stage {
     byId("moment").value = this.#endMs === null ? `up to ${span} back` : `${isRebuilding ? "rebuilding: " : ""}${span} ago`;
   }
 
-  get #thenMs() {
-    return this.#endMs + Math.round(byId("slider").value * 1000);
-  }
-
   #choose(chosen) {
     this.#seat = chosen;
     for (const { seat, button } of this.tabs) button.ariaPressed = seat === chosen;
@@ -72,6 +71,8 @@ export class Stage {
   #show() {
     const isPast = byId("slider").value < 0;
     this.#endMs = isPast ? (this.#endMs ?? this.#nowMs) : null;
+    // The oldest moment that a node shows moves on, also while the question travels.
+    this.#thenMs = Math.round(Math.max(this.#endMs + byId("slider").value * 1000, this.#nowMs - this.#pastMs * 0.98));
     const shown = `${this.#seat === null ? "serial" : "screen"}${isPast ? "-past" : ""}`;
     for (const view of document.querySelectorAll(".view")) view.hidden = view.id !== shown;
     document.querySelector("main").classList.toggle("past", isPast);

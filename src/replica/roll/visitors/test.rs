@@ -111,7 +111,11 @@ fn a_pass_allows_only_what_its_issuer_signed() {
     );
 
     let mut log = Log::new();
-    for act in [Act::Press(Button::Reset), Act::Readmit { node: NodeId(0) }] {
+    for act in [
+        Act::Press(Button::Reset),
+        Act::Resize(Default::default()),
+        Act::Readmit { node: NodeId(0) },
+    ] {
         let order = session(TOKEN, 1).sign(log.visitors.anchor().unwrap(), act);
         assert_eq!(log.take_in(&order), Err(Ignored::Forbidden));
     }

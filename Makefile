@@ -76,11 +76,12 @@ package: install-build web
 lab: guests install-test package
 	@$(CARGO) test --release --quiet --test lab -- --ignored --exact play --nocapture
 
-soak: guests guest-debian guest-pc guest-images clients install-soak
+soak: web guests guest-debian guest-pc guest-images clients install-soak
 	tests/arm64-host
 	tests/fuzz/run $(FUZZ)
 	$(CARGO) test --release -p machine --test debian --test firmware --test pc --test systems -- --ignored
 	$(CARGO) test --release --test firmware --test log -- --ignored
+	$(CARGO) test --release --test lab -- --ignored browser_console
 	QUORATE_SEEDS=$(SEEDS) $(CARGO) test --release --test simulation -- --nocapture
 	QUORATE_ROUNDS=$(ROUNDS) $(CARGO) test --release --test end_to_end -- --nocapture --test-threads=1 --include-ignored \
 		kills_in_a_row every_fault every_primary screen images

@@ -35,6 +35,8 @@ const STRANGERS_OF_ADDRESS_MAX: usize = 16;
 const STRANGER_MAX: Duration = Duration::from_secs(15);
 /// Pause after each stranger, so that handshakes take a small part of a processor; and after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(5);
+/// Threads that encode screens, however many people watch.
+const ENCODERS_MAX: usize = 2;
 /// Of a request's header, with cookies of other services on this host.
 const HEADER_BYTES_MAX: usize = 32 << 10;
 /// A browser whose host does not answer for so long loses its place.
@@ -56,7 +58,10 @@ pub(super) fn run<H: Host>(
     site: &Arc<Site<H>>,
     stopped: oneshot::Receiver<()>,
 ) -> io::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .max_blocking_threads(ENCODERS_MAX)
+        .enable_all()
+        .build()?;
     runtime.block_on(async {
         let listener = TcpListener::from_std(listener)?;
         tokio::select! {

@@ -295,9 +295,9 @@ fn two_people_share_a_screen_and_look_back() {
     bob.enter("echo is-$((7*7)); while dd bs=24 count=1 <&3 2>/dev/null | od -An -tx2; do :; done");
     bob.shows("#serial", "is-49");
     ann.type_in("paint 1\r");
-    shows_colour(ann, "#screen", RED);
+    shows_colour(ann, "#screen .frame", RED);
     let red_ms = now_ms(&lab);
-    ann.click("#screen canvas", 0.26, 0.77);
+    ann.click("#screen .frame canvas", 0.26, 0.77);
     for event in ["0003 0000 21", "0003 0001 62", "0001 0110 0001", "0001 0110 0000"] {
         bob.shows("#serial", event);
     }
@@ -305,7 +305,7 @@ fn two_people_share_a_screen_and_look_back() {
 
     to_screen();
     ann.type_in("paint 2\rsay ");
-    shows_colour(bob, "#screen", [0, 170, 0]);
+    shows_colour(bob, "#screen .frame", [0, 170, 0]);
     settle(ann);
     type_through(&pages, |index| lab.cluster.kill(index));
     settle(bob);
@@ -314,7 +314,7 @@ fn two_people_share_a_screen_and_look_back() {
     to_serial();
     shows_all_keys(bob, "says ");
     ann.type_in("paint 4\r");
-    shows_colour(ann, "#screen", BLUE);
+    shows_colour(ann, "#screen .frame", BLUE);
     lab.assert_digests_equal();
 
     let slide = |back_ms: u64| {
@@ -326,7 +326,7 @@ fn two_people_share_a_screen_and_look_back() {
     shows_colour(ann, "#screen-past", RED);
     ann.photograph("past");
     ann.click("#live", 0.5, 0.5);
-    shows_colour(ann, "#screen", BLUE);
+    shows_colour(ann, "#screen .frame", BLUE);
     slide(100);
     shows_colour(ann, "#screen-past", BLUE);
     assert_eq!(*browser.exceptions.borrow(), [""; 0]);

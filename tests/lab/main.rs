@@ -10,6 +10,7 @@ mod network;
 
 use std::process::Command;
 
+use common::certificates::Certificates;
 use common::shell::sh;
 use hosts::Lab;
 
@@ -128,6 +129,35 @@ fn an_upgrade_restarts_nothing() {
     lab.on(
         "a",
         "systemd-analyze security --threshold=15 quorate@door.service >/dev/null",
+    );
+}
+
+/// The service gets the certificate as a credential, and its sandbox lets the process for time travel work.
+#[test]
+#[ignore = "make soak"]
+fn the_browser_console_works_in_the_sandbox() {
+    let Some(lab) = Lab::start() else { return };
+    let certificates = Certificates::make(&lab.folder.path().join("web"), "IP:127.0.0.1", "nobody");
+    for what in ["crt", "key"] {
+        lab.copy("a", &certificates.file("server", what), &format!("web.{what}"));
+    }
+    let script = r#"set -e; cd /etc/quorate/door; install -m 600 /root/web.* secrets
+        printf '[web]\ncertificate = "secrets/web.crt"\nkey_file = "secrets/web.key"\n' >>cluster.toml
+        mkdir -p /etc/systemd/system/quorate@door.service.d
+        printf '%s\n' '[Service]' 'StandardInputText={"seat":0,"time_ms":99999999999999}' 'ExecStart=' \
+            'ExecStart=sh -c "quorate web past >/var/lib/quorate/door/answer; exec quorate run"' \
+            >/etc/systemd/system/quorate@door.service.d/past.conf
+        systemctl daemon-reload; systemctl restart quorate@door"#;
+    lab.on("a", script);
+    assert!(lab.on("a", "ss -ltn").contains(":8443"));
+    assert!(lab.on("a", "quorate web token").contains("web1."));
+    // It has rebuilt the machine, which has no screen.
+    let answer = lab.on("a", "od -An -tx1 /var/lib/quorate/door/answer");
+    assert_eq!(
+        answer.trim(),
+        "01 00 00 00 00",
+        "{}",
+        lab.on("a", "journalctl -u quorate@door")
     );
 }
 

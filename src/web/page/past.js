@@ -2,10 +2,13 @@
 import { byId, notify } from "./dom.js";
 import { Purpose, abandon, connect, pack, varint } from "./wire.js";
 
+const RETRY_MS = 2000;
+
 export class Past {
   #view = byId("screen-past");
   #socket = null;
   #isBusy = false;
+  #retry;
   /** `Question` in past.rs: the one that was asked, and the newest one. */
   #asked = null;
   #wanted = null;
@@ -23,18 +26,23 @@ export class Past {
   }
 
   close() {
+    clearTimeout(this.#retry);
     abandon(this.#socket);
     this.#socket = null;
   }
 
   #connect() {
+    this.close();
     if (!this.links.chosen) return;
     this.#isBusy = true;
     this.#socket = connect(this.links.chosen.url, this.token, Purpose.past, (socket) => {
       socket.onmessage = ({ data }) => this.#hear(data);
       this.#ask();
     });
-    this.#socket.onclose = () => this.close();
+    this.#socket.onclose = () => {
+      this.close();
+      if (this.#isBusy) this.#retry = setTimeout(() => this.#connect(), RETRY_MS);
+    };
   }
 
   #ask() {

@@ -18,6 +18,9 @@ const RETRY_MS = 2000;
 
 export class Screen {
   #view = byId("screen");
+  /** noVNC's picture, and below it the last one of the node before: it stays until the next node has sent one. */
+  #canvas = null;
+  #still = this.#view.firstChild;
   #seat = null;
   #kind = null;
   #socket = null;
@@ -42,27 +45,39 @@ export class Screen {
     this.#seat = seat;
     // An item has up to four events, and an input 64.
     this.#kind = { itemsMax: 16, encode: (items, session) => [ACT, seat, varint(session.number), list(items.flat())] };
+    this.#canvas = null;
+    this.#still.width = 0;
     this.connect();
-    this.#view.replaceChildren();
   }
 
   /** Gets the picture from the node in use. */
   connect() {
+    if (this.#measure()) this.#still.getContext("2d").drawImage(this.#canvas, 0, 0);
+    const frame = element("div", "frame");
+    this.#view.lastChild.replaceWith(frame);
     this.#socket?.close();
     this.#socket = null;
     if (this.#seat === null || !this.links.chosen) return;
     this.#connectedAt = performance.now();
     this.#socket = connect(this.links.chosen.url, this.token, [Purpose.screen, this.#seat], (socket) => {
-      const frame = element("div", "frame");
-      this.#view.replaceChildren(frame);
       Object.assign(new RFB(frame, socket), { viewOnly: true, scaleViewport: true, focusOnClick: false, background: "none" });
+      this.#canvas = frame.querySelector("canvas");
     });
   }
 
   /** Call this four times a second: the machine releases what a silent person holds. */
   maintain() {
+    this.#measure();
     if (this.#keys.size > 0 || this.#buttons) this.#send();
     if (this.#socket?.readyState === WebSocket.CLOSED && performance.now() - this.#connectedAt > RETRY_MS) this.connect();
+  }
+
+  /** Gives the still picture the size of the live one, if there is one. */
+  #measure() {
+    const { width, height } = this.#canvas ?? {};
+    if (!width || !height) return false;
+    if (width !== this.#still.width || height !== this.#still.height) Object.assign(this.#still, { width, height });
+    return true;
   }
 
   #send(...events) {
@@ -98,12 +113,14 @@ export class Screen {
     }
     if (document.activeElement !== this.#view) return;
     event.preventDefault();
-    const canvas = this.#view.querySelector("canvas");
-    const box = canvas?.getBoundingClientRect();
-    if (!box?.width) return this.#buttons && this.#letGo();
-    const pixel = (part, pixels) => Math.max(0, Math.min(pixels - 1, Math.floor(part * pixels)));
-    const x = pixel((event.clientX - box.left) / box.width, canvas.width);
-    const y = pixel((event.clientY - box.top) / box.height, canvas.height);
+    this.#measure();
+    const { width, height } = this.#still;
+    if (!width) return;
+    const box = this.#view.getBoundingClientRect();
+    const scale = Math.min(box.width / width, box.height / height);
+    const pixel = (fromMiddle, pixels) => Math.max(0, Math.min(pixels - 1, Math.floor(pixels / 2 + fromMiddle / scale)));
+    const x = pixel(event.clientX - box.left - box.width / 2, width);
+    const y = pixel(event.clientY - box.top - box.height / 2, height);
     // Browsers count left, right, middle; RFB counts left, middle, right.
     this.#buttons = (event.buttons & 1) | ((event.buttons & 2) << 1) | ((event.buttons & 4) >> 1);
     const wheel = event.deltaY ? [pointer(x, y, this.#buttons | (event.deltaY < 0 ? WHEEL_UP : WHEEL_DOWN))] : [];

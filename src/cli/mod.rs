@@ -226,7 +226,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Node(command) => node::node(&command, config),
         Command::Screen(arguments) => screen::screen(&arguments, config),
         Command::Console(arguments) => console::console(&arguments, config),
-        Command::Web(command) => web::web(&command, config),
+        Command::Web(command) => web::web(&command, cli.machine.as_deref(), config),
         Command::Digest(arguments) => admin::digest(&arguments, config),
         Command::Capture(arguments) => admin::capture(&arguments, config),
         Command::Reset(arguments) => admin::reset(&arguments, config),

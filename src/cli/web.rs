@@ -4,11 +4,13 @@ use std::io::{self, Write};
 use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
+use nix::sys::statvfs::statvfs;
 
 use super::admin::SocketArgs;
 use super::operator::{OperatorArgs, name_or_user};
 use super::{Exit, Failure, print};
-use crate::admin::{Authority, Client, WebSite};
+use crate::admin::{Authority, Client, Status, WebSite};
+use crate::checkpoint::Trust;
 use crate::clock;
 use crate::config::Config;
 use crate::config::web::origin;
@@ -16,7 +18,7 @@ use crate::guest::images::GuestFiles;
 use crate::log::AgreedTime;
 use crate::log::pass::Terms;
 use crate::log::signing::NodeKey;
-use crate::node::free_bytes;
+use crate::node::{free_bytes, log_id};
 use crate::replay::{Moment, ReplayError, Source, Traveller};
 use crate::screen::png;
 use crate::web::past::{Answer, Question};
@@ -24,6 +26,8 @@ use crate::web::{page, token};
 
 /// A token that somebody lost must end by itself.
 const VALID_MAX: Duration = Duration::from_secs(30 * 86_400);
+/// Clocks differ by less.
+const AHEAD_NS_MAX: u64 = 300_000_000_000;
 /// How long time travel waits for the database.
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -36,7 +40,12 @@ pub(super) enum WebCommand {
     Page(SocketArgs),
     /// Rebuild screens of the past; the node starts this process
     #[command(hide = true)]
-    Past,
+    Past {
+        /// So much memory must be free, if that is more than the guest boots with
+        ram_bytes: u64,
+        /// So much must be free in state_dir
+        disk_bytes: u64,
+    },
 }
 
 /// Arguments of `web token`.
@@ -51,6 +60,9 @@ pub(super) struct TokenArgs {
     /// Its holder sees everything, and cannot type
     #[arg(long)]
     view_only: bool,
+    /// Believe the node that the machine's time is far ahead of this computer's clock
+    #[arg(long)]
+    time_is_ahead: bool,
     #[command(flatten)]
     socket: SocketArgs,
     #[command(flatten)]
@@ -64,10 +76,14 @@ fn validity(text: &str) -> Result<Duration, String> {
         .ok_or_else(|| "write a time from 1s to 30d".to_owned())
 }
 
-pub(super) fn web(command: &WebCommand, config: impl Fn() -> Result<Config, Failure>) -> Result<(), Failure> {
+pub(super) fn web(
+    command: &WebCommand,
+    machine: Option<&str>,
+    config: impl Fn() -> Result<Config, Failure>,
+) -> Result<(), Failure> {
     match command {
-        WebCommand::Token(arguments) => new_token(arguments, config),
-        WebCommand::Past => past(&config()?),
+        WebCommand::Token(arguments) => new_token(arguments, machine, config),
+        WebCommand::Past { ram_bytes, disk_bytes } => past(&config()?, *ram_bytes, *disk_bytes),
         WebCommand::Page(socket) => {
             let site = served(Client::connect(&socket.path(config)?)?.operators()?.web)?;
             print(page::for_nodes(&site.urls).ok_or_else(no_page)?.as_bytes())
@@ -85,9 +101,36 @@ fn served(site: Option<WebSite>) -> Result<WebSite, Failure> {
     site.has_page.then_some(site).ok_or_else(no_page)
 }
 
-fn new_token(arguments: &TokenArgs, config: impl Fn() -> Result<Config, Failure>) -> Result<(), Failure> {
+/// A node that lies would like a token for another machine, or one that never ends.
+fn check_claims(status: &Status, machine: Option<&str>, may_be_ahead: bool) -> Result<(), Failure> {
+    if let Some(wanted) = machine.filter(|wanted| *wanted != status.machine) {
+        let what = format!(
+            "the node says that it runs machine {:?}, not {wanted:?}",
+            status.machine
+        );
+        return Err(Failure::new(Exit::Data, what, "check --socket, or ask another node"));
+    }
+    if !may_be_ahead && status.agreed_time_ns.saturating_sub(clock::wall_ns()) > AHEAD_NS_MAX {
+        let what = "the node says that the machine's time is far ahead of this computer's clock";
+        return Err(Failure::new(
+            Exit::Data,
+            what,
+            "check the clock; if other nodes say the same, use --time-is-ahead",
+        ));
+    }
+    Ok(())
+}
+
+fn new_token(
+    arguments: &TokenArgs,
+    machine: Option<&str>,
+    config: impl Fn() -> Result<Config, Failure>,
+) -> Result<(), Failure> {
     let name = name_or_user(arguments.name.as_ref(), "visitor")?;
-    let Authority { operators, web, .. } = Client::connect(&arguments.socket.path(&config)?)?.operators()?;
+    let socket = arguments.socket.path(&config)?;
+    let status = Client::connect(&socket)?.status()?;
+    check_claims(&status, machine, arguments.time_is_ahead)?;
+    let Authority { operators, web, .. } = Client::connect(&socket)?.operators()?;
     let site = served(web)?;
     let early = || {
         Failure::new(
@@ -111,6 +154,8 @@ fn new_token(arguments: &TokenArgs, config: impl Fn() -> Result<Config, Failure>
         holder: NodeKey::new(secret).public(),
         log,
         expires_s: expires.as_secs(),
+        expires_agreed_s: (Duration::from_nanos(status.agreed_time_ns) + arguments.valid).as_secs(),
+        machine: status.machine,
         may_type: !arguments.view_only,
     };
     let pass = terms.sign(&key);
@@ -120,33 +165,32 @@ fn new_token(arguments: &TokenArgs, config: impl Fn() -> Result<Config, Failure>
     // Standard output has only the token, for scripts.
     let _ = writeln!(
         io::stderr(),
-        "Token {id} for {name} is valid until {until}. Paste it at one of\n  {urls}\n"
+        "Token {id} lets {name} use machine {:?} until {until}. Paste it at one of\n  {urls}\n",
+        pass.terms.machine
     );
     print(format!("{}\n", token::text(&secret, &pass)).as_bytes())
 }
 
 /// Answers the node's questions until it closes the pipe: see [`crate::web::past`].
-fn past(config: &Config) -> Result<(), Failure> {
+fn past(config: &Config, ram_bytes: u64, disk_bytes: u64) -> Result<(), Failure> {
     // The node comes first, for memory and for processors.
     let yields = std::fs::write("/proc/self/oom_score_adj", "1000").and_then(|()| Ok(rustix::process::nice(10)?));
     yields.map_err(|error| Failure::io(&error, format!("time travel cannot lower its priority: {error}"), ""))?;
     let cluster = &config.cluster;
     let files = GuestFiles::open_with(cluster, &config.state_dir)?;
     let source = Source::open(&cluster.store.url(), &cluster.machine, PATIENCE)?;
-    let needed = files.definition(cluster, &source.first()?).ram_bytes;
-    if let Some(free) = free_bytes().filter(|free| *free < needed) {
-        let what = format!(
-            "time travel needs {} MB of memory, and {} MB are free",
-            needed >> 20,
-            free >> 20
-        );
-        return Err(Failure::new(
-            Exit::Temporary,
-            what,
-            "use another node, or write past_s = 0 into [web]",
-        ));
-    }
-    let mut traveller = Traveller::new(source, cluster, &files);
+    let ram_bytes = ram_bytes.max(files.definition(cluster, &source.first()?).ram_bytes);
+    let disk = statvfs(&config.state_dir).map_or(0, |disk| disk.blocks_available() * disk.fragment_size());
+    check_room("memory", ram_bytes, free_bytes().unwrap_or(u64::MAX))?;
+    check_room("disk space", disk_bytes, disk)?;
+    let file = log_id::file(&config.state_dir, &cluster.machine);
+    let log = log_id::read(&file).and_then(|log| log.ok_or(io::ErrorKind::NotFound.into()));
+    let log = log.map_err(|error| Failure::io(&error, format!("{}: {error}", file.display()), "restart the node"))?;
+    let (keys, inviter) = (
+        &config.keys(log)?,
+        config.invited_by.as_deref().and_then(|name| cluster.node_id(name)),
+    );
+    let mut traveller = Traveller::new(source, cluster, &files, Trust { keys, inviter });
     for Question { seat, time_ms } in io::stdin()
         .lines()
         .map_while(|line| serde_json::from_str(&line.ok()?).ok())
@@ -160,4 +204,20 @@ fn past(config: &Config) -> Result<(), Failure> {
         print(&bytes)?;
     }
     Ok(())
+}
+
+fn check_room(of: &str, needed: u64, free: u64) -> Result<(), Failure> {
+    if needed <= free {
+        return Ok(());
+    }
+    let what = format!(
+        "time travel needs {} MB of {of}, and {} MB are free",
+        needed >> 20,
+        free >> 20
+    );
+    Err(Failure::new(
+        Exit::Temporary,
+        what,
+        "use another node, or write past_s = 0 into [web]",
+    ))
 }

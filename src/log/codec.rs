@@ -54,8 +54,9 @@ const INDEX_AND_DIGEST_BYTES_MAX: usize = VARINT_BYTES_MAX + 32;
 /// Most bytes of an order beyond those typed and the input's: name, session, count, anchor, port and length, signature, no pass.
 const ORDER_BYTES_MAX: usize = 1 + OPERATOR_BYTES_MAX + 3 * VARINT_BYTES_MAX + 32 + 8 + 64 + 1;
 
-/// Most bytes of a pass: issuer, name and key, log, end, rights, signature.
-const PASS_BYTES_MAX: usize = 1 + OPERATOR_BYTES_MAX + NAME_AND_KEY_BYTES_MAX + 32 + VARINT_BYTES_MAX + 1 + 64;
+/// Most bytes of a pass: issuer and machine, name and key, log, two ends, rights, signature.
+const PASS_BYTES_MAX: usize =
+    2 * (1 + OPERATOR_BYTES_MAX) + NAME_AND_KEY_BYTES_MAX + 32 + 2 * VARINT_BYTES_MAX + 1 + 64;
 
 /// Most bytes of an operator's name and key.
 const NAME_AND_KEY_BYTES_MAX: usize = 1 + OPERATOR_BYTES_MAX + 1 + 64;
@@ -400,7 +401,7 @@ impl Payload {
                 for name in order
                     .pass
                     .iter()
-                    .flat_map(|pass| [&pass.terms.issuer, &pass.terms.name])
+                    .flat_map(|pass| [&pass.terms.issuer, &pass.terms.name, &pass.terms.machine])
                 {
                     limit("bytes of a name", name.len(), OPERATOR_BYTES_MAX)?;
                 }

@@ -22,10 +22,14 @@ pub struct Terms {
     pub name: String,
     /// The public half of the token's key.
     pub holder: PublicKey,
-    /// The machine: the chain hash of its log's first entry.
+    /// The machine's name, which the issuer can check.
+    pub machine: String,
+    /// The chain hash of its log's first entry, which the roll can check.
     pub log: Chain,
     /// When it ends, in seconds of real time since the UNIX epoch.
     pub expires_s: u64,
+    /// The same in agreed time. The earlier end counts: a sequencer can state any real time, but cannot turn agreed time back.
+    pub expires_agreed_s: u64,
     /// False: the visitor only watches.
     pub may_type: bool,
 }

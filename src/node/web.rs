@@ -34,11 +34,23 @@ pub(super) fn try_offer<L: Log>(
     order: Payload,
     reply: oneshot::Sender<Result<bool, Refusal>>,
 ) -> Option<Event> {
+    let roll = node.replica.roll();
+    let has_counted = matches!(&order, Payload::Order(order) if roll.visitors().has_counted(order));
+    let is_full = node
+        .admin
+        .config()
+        .cluster
+        .checkpoint
+        .is_log_too_long(roll.uncovered_bytes());
     let offered = match node.viewers.has_room(node.replica.pending_control()) {
+        _ if has_counted => Ok(true),
+        _ if is_full => Err(Refusal(
+            "the log is longer than log_max_mb; `quorate console` still works".into(),
+        )),
         true => allowed(node, &order).map(|()| true),
         false => Ok(false),
     };
-    let event = (offered == Ok(true)).then_some(Event::Local(order));
+    let event = (offered == Ok(true) && !has_counted).then_some(Event::Local(order));
     drop(reply.send(offered)); // the page is gone: nobody to tell
     event.inspect(|_| node.executor.hurry()) // somebody waits for the echo
 }

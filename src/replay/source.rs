@@ -7,7 +7,7 @@ use machine::Definition;
 use tokio::runtime::Runtime;
 
 use super::ReplayError;
-use crate::checkpoint::{Loaded, load};
+use crate::checkpoint::{Loaded, Trust, load};
 use crate::guest::{Guest, NetworkConfig};
 use crate::log::{self, Chain, Entry, Index, Log, LogError, NodeId, Row};
 use crate::replica::roll::{Roll, Turn};
@@ -111,6 +111,21 @@ impl Source {
         index: Index,
     ) -> Result<Loaded, ReplayError> {
         let loaded = load::at(&self.log, definition, networks, index);
+        Ok(self.runtime.block_on(loaded)?)
+    }
+
+    /// The guest at the newest checkpoint up to `until` that the nodes vouch for; `None`: there is no checkpoint so early.
+    ///
+    /// # Errors
+    /// Like [`Source::load`]; or they vouch for none.
+    pub fn load_vouched(
+        &self,
+        definition: &Definition,
+        networks: &[NetworkConfig],
+        until: Index,
+        trust: Trust<'_>,
+    ) -> Result<Option<Loaded>, ReplayError> {
+        let loaded = load::newest(&self.log, definition, networks, Some(until), Some(trust));
         Ok(self.runtime.block_on(loaded)?)
     }
 

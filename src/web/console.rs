@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::json;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use super::socket::{End, Socket};
 use super::transcript::Piece;
@@ -38,7 +38,8 @@ pub(super) async fn serve<H: Host>(socket: &mut Socket, pass: &Pass, site: &Site
     socket.say(json!({ "welcome": welcome })).await?;
     let mut reports = interval(REPORT_EVERY);
     reports.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut seen, mut due, mut waiting) = (None::<Index>, Instant::now(), None);
+    let (mut seen, mut due) = (None::<Index>, Instant::now());
+    let (mut waiting, mut offer_at) = (None, Instant::now());
     loop {
         let output = async move {
             if due > Instant::now() + REPORT_EVERY {
@@ -60,14 +61,17 @@ pub(super) async fn serve<H: Host>(socket: &mut Socket, pass: &Pass, site: &Site
             }
             wish = socket.receive(), if waiting.is_none() => match wish? {
                 Wish::Serial(after) => seen = after,
-                Wish::Order(order) => waiting = Some(checked(order, pass).ok_or(End::Closed)?),
+                Wish::Order(order) => {
+                    let order = waiting.insert(checked(order, pass).ok_or(End::Closed)?);
+                    offer_at = site.allowances.spend(pass.id(), order.encoded_bytes_max(), Instant::now());
+                }
             },
-            () = sleep(RETRY), if waiting.is_some() => {}
+            () = sleep_until(offer_at), if waiting.is_some() => {}
         }
-        if let Some(order) = waiting.take() {
+        if let Some(order) = waiting.take_if(|_| offer_at <= Instant::now()) {
             match site.host.try_offer(order.clone()).await {
                 Ok(true) => {}
-                Ok(false) => waiting = Some(order),
+                Ok(false) => (waiting, offer_at) = (Some(order), Instant::now() + RETRY),
                 Err(Refusal(why)) => socket.say(json!({ "declined": why })).await?,
             }
         }

@@ -40,6 +40,7 @@ pub(super) struct Visitor {
 }
 
 pub(super) struct Door {
+    machine: String,
     /// This node's.
     url: String,
     /// Issues passes while the log has no operators; `None`: this node's settings have some.
@@ -54,6 +55,7 @@ impl Door {
     pub(super) fn new(config: &Config, settings: &Web) -> Result<Door, ConfigError> {
         let (name, key) = (token::ROOT.to_owned(), token::root_key(&config.cluster.key()?).public());
         Ok(Door {
+            machine: config.cluster.machine.clone(),
             url: settings.nodes[&config.node].url.clone(),
             root: config.cluster.operators.is_empty().then_some(Operator { name, key }),
             revoked: settings.revoked.clone(),
@@ -102,7 +104,8 @@ impl Door {
         let issuer = root
             .chain(&standing.operators)
             .find(|issuer| issuer.name == pass.terms.issuer);
-        if pass.terms.log != log || !issuer.is_some_and(|issuer| pass.is_signed_by(&issuer.key)) {
+        let is_for_here = pass.terms.log == log && pass.terms.machine == self.machine;
+        if !is_for_here || !issuer.is_some_and(|issuer| pass.is_signed_by(&issuer.key)) {
             Err(End::Refused(
                 "The token is for another machine, or its issuer is not an operator.",
             ))
@@ -138,7 +141,9 @@ mod tests {
             name: "bob".into(),
             holder: NodeKey::new([9; 32]).public(),
             log: Chain([1; 32]),
+            machine: "door".into(),
             expires_s: 1,
+            expires_agreed_s: 1,
             may_type: true,
         };
         (
@@ -155,6 +160,7 @@ mod tests {
         let [(root, of_root), (alice, of_alice), (_, forged)] =
             [issuer("root", 1), issuer("alice", 2), issuer("alice", 3)];
         let mut door = Door {
+            machine: "door".into(),
             url: String::new(),
             root: Some(root),
             revoked: Vec::new(),
@@ -176,6 +182,9 @@ mod tests {
         assert_eq!(admits(&door, Some(1), alice, 1_000_000_000), [false; 3]);
         assert_eq!(admits(&door, Some(2), alice, 0), [false; 3]);
         assert_eq!(admits(&door, None, &[], 0), [false; 3]);
+        door.machine.push('2');
+        assert_eq!(admits(&door, Some(1), alice, 0), [false; 3]);
+        door.machine.pop();
         door.root = None;
         assert_eq!(admits(&door, Some(1), &[], 0), [false; 3]);
         door.revoked.push(of_alice.id());

@@ -5,6 +5,7 @@
 //!
 //! All this runs on a thread of its own, so that no handshake delays the main loop. It knows the node only as a [`Host`].
 
+mod allowance;
 mod console;
 mod login;
 pub mod page;
@@ -75,6 +76,7 @@ struct Site<H> {
     /// `None`: the program was built without it.
     page: Option<Bytes>,
     door: login::Door,
+    allowances: allowance::Allowances,
     rebuilder: past::Rebuilder,
     transcript: Arc<Transcript>,
 }
@@ -98,6 +100,7 @@ impl Server {
             tls: acceptor(settings)?,
             page: page::for_nodes(&settings.urls()).map(Bytes::from),
             door: login::Door::new(config, settings)?,
+            allowances: allowance::Allowances::default(),
             rebuilder: past::Rebuilder::new(settings.node_file.clone()),
             transcript: Arc::clone(&transcript),
         });

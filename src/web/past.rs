@@ -19,6 +19,7 @@ use tokio::time::{sleep, timeout};
 
 use super::socket::{End, Socket};
 use super::{Host, Site};
+use crate::admin::{DiskStatus, Status};
 
 /// The process has so long for an answer: to read the guest's files and a checkpoint, and to run the log from there.
 const ANSWER_MAX: Duration = Duration::from_secs(120);
@@ -52,9 +53,10 @@ pub(super) async fn serve<H: Host>(socket: &mut Socket, site: &Site<H>) -> Resul
     let seats = site.host.seats().filter(|_| past_ms > 0).ok_or(End::Closed)?.count();
     loop {
         let question: Question = socket.receive().await?;
-        let now_ms = site.host.status().await?.agreed_time_ns / 1_000_000;
+        let status = site.host.status().await?;
+        let now_ms = status.agreed_time_ns / 1_000_000;
         let answer = match question.seat < seats && now_ms.abs_diff(question.time_ms) <= past_ms {
-            true => site.rebuilder.ask(question).await,
+            true => site.rebuilder.ask(question, &status).await,
             false => Err("This moment is too long ago."),
         };
         match answer {
@@ -79,12 +81,12 @@ impl Rebuilder {
     }
 
     /// If this is cancelled, the process ends, so nobody gets the answer to another's question.
-    async fn ask(&self, question: Question) -> Result<Vec<u8>, &'static str> {
+    async fn ask(&self, question: Question, status: &Status) -> Result<Vec<u8>, &'static str> {
         let mut idle = self.idle.lock().await;
         let asked = async {
             let mut process = match idle.take() {
                 Some((process, _)) => process,
-                None => start(&self.node_file)?,
+                None => start(&self.node_file, status)?,
             };
             let answer = timeout(ANSWER_MAX, exchange(&mut process, question)).await??;
             *idle = Some((process, Instant::now()));
@@ -101,13 +103,22 @@ impl Rebuilder {
     }
 }
 
-fn start(node_file: &Path) -> io::Result<Child> {
+fn start(node_file: &Path, status: &Status) -> io::Result<Child> {
+    let ram_bytes = status.memory.as_ref().map_or(0, |memory| memory.size.bytes);
+    // For a second copy of what the guest may write, and for the rest of the node's own: a node ends if its disk is full.
+    let room = |disk: &DiskStatus| {
+        disk.written_bytes_max
+            .saturating_mul(2)
+            .saturating_sub(disk.written_bytes)
+    };
+    let disk_bytes = status.disks.iter().map(room).fold(0, u64::saturating_add);
     let mut command = Command::new("/proc/self/exe");
-    command
-        .arg0("quorate")
-        .arg("--config")
-        .arg(node_file)
-        .args(["web", "past"]);
+    command.arg0("quorate").arg("--config").arg(node_file).args([
+        "web",
+        "past",
+        &ram_bytes.to_string(),
+        &disk_bytes.to_string(),
+    ]);
     command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

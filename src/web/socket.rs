@@ -16,7 +16,7 @@ use crate::admin::Refusal;
 
 /// The longest message of a page is an order with 1 KiB of pasted text.
 const MESSAGE_BYTES_MAX: usize = 2048;
-/// A page may send 100 messages a second, and at once those of the last half second. This bounds what it adds to the log.
+/// A page may send 100 messages a second, and at once those of the last half second.
 const MESSAGE_EVERY: Duration = Duration::from_millis(10);
 const BURST: Duration = Duration::from_millis(500);
 /// A page that takes no message for so long is gone.

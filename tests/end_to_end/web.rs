@@ -2,7 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use quorate::config::{create_key_file, read_operator_key};
@@ -169,6 +169,10 @@ fn only_a_valid_token_opens_the_console() {
     let without_key = lab.quorate(0, &["web", "token", "--key", "/nonexistent"]).output();
     assert_eq!(without_key.unwrap().status.code(), Some(77), "root is no operator");
 
+    let elsewhere = lab.quorate(0, &["--machine", "other", "web", "token"]).output();
+    assert_eq!(elsewhere.unwrap().status.code(), Some(65));
+    time_travel_is_careful(&lab);
+
     // A node knows the pass of everybody who logs in, but not the key.
     let (watcher, typist) = (
         secrets.token(&lab, &["--view-only"]),
@@ -199,6 +203,15 @@ fn only_a_valid_token_opens_the_console() {
     assert!(!page.text("#serial").contains("forbidden"));
     assert!(lab.log(0).contains("for bob)"), "{}", lab.log(0));
 
+    // A node lies once, and the page recovers.
+    for (number, lie) in (0..).zip(["seen = 1e300", "seen = told.status.committed = 9e15", "status = {}"]) {
+        page.value(&format!("{{ const parse = JSON.parse; window.lied = false; JSON.parse = text => {{ const told = parse(text);
+            if (told.status && !lied) {{ told.{lie}; lied = true }} return told }}; window.repent = () => JSON.parse = parse }}"));
+        page.wait_for("the lie", || page.value("lied && !!repent()") == true);
+        own.type_in(&format!("echo lie{number}\r"));
+        page.shows("#serial", &format!("\nlie{number}"));
+    }
+
     page.call("Page.reload", json!({}));
     page.shows("#visitor", "view only");
     page.click("#logout", 0.5, 0.5);
@@ -216,6 +229,43 @@ fn only_a_valid_token_opens_the_console() {
     });
     assert!(was_in);
     assert_eq!(*browser.exceptions.borrow(), [""; 0]);
+}
+
+/// It leaves the node its room, and executes only what the nodes have signed.
+fn time_travel_is_careful(lab: &Lab) {
+    let ask = |room: [&str; 2], time_ms: u64| {
+        let mut command = lab.quorate(0, &["web", "past", room[0], room[1]]);
+        let process = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let _ = writeln!(
+            process.stdin.as_ref().unwrap(),
+            "{}",
+            json!({ "seat": 0, "time_ms": time_ms })
+        ); // it may have ended
+        let output = process.wait_with_output().unwrap();
+        (!output.status.success()).then(|| String::from_utf8(output.stderr).unwrap())
+    };
+    let (none, much) = ("0", &*u64::MAX.to_string());
+    assert!(ask([much, none], 0).unwrap().contains("of memory"));
+    assert!(ask([none, much], 0).unwrap().contains("of disk space"));
+    let is_stored = || lab.cluster.status(0).is_some_and(|status| status.checkpoint.is_some());
+    lab.cluster.wait_for("a checkpoint", PATIENCE, is_stored).unwrap();
+    assert_eq!(ask([none, none], u64::MAX), None);
+    // With another key in the settings, all that is in the database is a stranger's.
+    let [key, settings] = ["node.key", "cluster.toml"].map(|name| lab.cluster.node_directory(0).join(name));
+    let public = || read_operator_key(&key).unwrap().public().to_string();
+    let old = public();
+    std::fs::write(&key, "7".repeat(64)).unwrap();
+    std::fs::write(
+        &settings,
+        std::fs::read_to_string(&settings).unwrap().replace(&old, &public()),
+    )
+    .unwrap();
+    assert!(ask([none, none], u64::MAX).unwrap().contains("do not confirm it"));
 }
 
 fn strangers_get_only_the_page(secrets: &Secrets) {

@@ -145,7 +145,7 @@ fn the_browser_console_works_in_the_sandbox() {
         printf '[web]\ncertificate = "secrets/web.crt"\nkey_file = "secrets/web.key"\n' >>cluster.toml
         mkdir -p /etc/systemd/system/quorate@door.service.d
         printf '%s\n' '[Service]' 'StandardInputText={"seat":0,"time_ms":99999999999999}' 'ExecStart=' \
-            'ExecStart=sh -c "quorate web past >/var/lib/quorate/door/answer; exec quorate run"' \
+            'ExecStart=sh -c "quorate web past 0 1 >/var/lib/quorate/door/answer; exec quorate run"' \
             >/etc/systemd/system/quorate@door.service.d/past.conf
         systemctl daemon-reload; systemctl restart quorate@door"#;
     lab.on("a", script);

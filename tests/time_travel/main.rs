@@ -15,9 +15,11 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 
+use quorate::checkpoint::Trust;
+use quorate::config::create_key_file;
 use quorate::explain::rfc3339;
 use quorate::log::Index;
-use quorate::replay::{Rebuilt, Wanted, begin};
+use quorate::replay::{Moment, Rebuilt, Traveller, Wanted, begin};
 use site::{START, Site, Store, look};
 
 /// Moments of the conversation: switched on, booting, in the middle of it, before and after the reset at its end.
@@ -276,4 +278,24 @@ fn the_program_writes_a_capture() {
     let seconds: f64 = first.parse().unwrap();
     let start = START.0 as f64 / 1e9;
     assert!((start..start + 1.0).contains(&seconds), "{first}");
+}
+
+/// Nobody has signed the recorded log.
+#[test]
+fn the_browser_console_replays_no_unsigned_entry() {
+    let Some(site) = Site::conversation(Store::Sqlite) else {
+        return;
+    };
+    create_key_file(&site.path("cluster.key")).unwrap();
+    for (log, wanted) in [(site.entries[0].chain.0, "not signed"), ([0; 32], "another log")] {
+        let (keys, files) = (&site.config.keys(log).unwrap(), site.files());
+        let mut traveller = Traveller::new(
+            site.source(),
+            &site.config.cluster,
+            &files,
+            Trust { keys, inviter: None },
+        );
+        let error = traveller.go_to(Moment::End).err().unwrap().to_string();
+        assert!(error.contains(wanted), "{error}");
+    }
 }

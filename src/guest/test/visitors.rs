@@ -25,7 +25,9 @@ fn what_a_visitor_types_arrives_once_and_not_through_an_evicted_node() {
         name: "bob".into(),
         holder: key.public(),
         log: genesis.chain,
+        machine: "door".into(),
         expires_s: u64::MAX,
+        expires_agreed_s: u64::MAX,
         may_type: true,
     };
     let (pass, anchor) = (terms.sign(&key), guest.roll().visitors().anchor().unwrap());

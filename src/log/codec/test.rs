@@ -31,7 +31,9 @@ fn any_order() -> impl Strategy<Value = Payload> {
             name: "y".repeat(OPERATOR_BYTES_MAX),
             holder: key.public(),
             log: chain,
+            machine: "z".repeat(OPERATOR_BYTES_MAX),
             expires_s: u64::MAX,
+            expires_agreed_s: u64::MAX,
             may_type: true,
         };
         let pass = (port < 128).then(|| Box::new(terms.sign(&key)));

@@ -27,8 +27,10 @@ pub struct Visitors {
     log: Option<Chain>,
     /// Agreed time at the end of the entry after it.
     began: AgreedTime,
-    /// Real time at the end of the last entry, in nanoseconds since the UNIX epoch.
-    now_ns: u64,
+    /// Agreed time at the end of the last entry.
+    now: AgreedTime,
+    /// Real time there, in nanoseconds since the UNIX epoch.
+    real_ns: u64,
     anchors: Anchors,
     /// By the id of the pass and the session's number: how many orders have counted, and their newest anchor.
     sessions: BTreeMap<(String, u64), (u64, Index)>,
@@ -59,13 +61,25 @@ impl Visitors {
         sessions.map(|((_, number), (count, _))| (*number, *count))
     }
 
+    /// Whether `order` is a visitor's and has counted: then no node needs to offer it.
+    #[must_use]
+    pub fn has_counted(&self, order: &Order) -> bool {
+        let counted = |pass: &Pass| {
+            self.sessions
+                .get(&(pass.id(), order.session))
+                .map_or(0, |(count, _)| *count)
+        };
+        order.pass.as_ref().is_some_and(|pass| order.count <= counted(pass))
+    }
+
     /// Whether a node may offer `order`, which has this `pass`, while these `operators` are in force.
     ///
     /// # Errors
     /// It would not count.
     pub fn check(&self, order: &Order, pass: &Pass, operators: &[Operator]) -> Result<(), Ignored> {
         let terms = &pass.terms;
-        if !terms.may_type || terms.have_ended(self.now_ns) || !matches!(order.act, Act::Type { .. } | Act::Seat(_)) {
+        let has_ended = terms.have_ended(self.real_ns) || self.now.0 / 1_000_000_000 >= terms.expires_agreed_s;
+        if !terms.may_type || has_ended || !matches!(order.act, Act::Type { .. } | Act::Seat(_)) {
             return Err(Ignored::Forbidden);
         }
         if Some(terms.log) != self.log || !self.anchors.contains(order.anchor) {
@@ -111,8 +125,8 @@ impl Visitors {
         if self.log.is_none() {
             (self.log, self.began) = (Some(entry.previous), entry.grant.until);
         }
-        // Never before agreed time: a sequencer that lies could otherwise keep a pass alive for ever.
-        self.now_ns = entry.grant.until.0.saturating_add_signed(ahead_ns.max(0));
+        self.now = entry.grant.until;
+        self.real_ns = self.now.0.saturating_add_signed(ahead_ns);
         self.anchors.end(entry);
         self.sessions
             .retain(|_, (_, anchor)| !self.anchors.has_expired(*anchor));

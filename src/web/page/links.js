@@ -10,6 +10,13 @@ const SILENT_MS = 1200;
 const DEAD_MS = 10_000;
 const RETRY_MS = 2000;
 
+const isCount = (value) => Number.isSafeInteger(value) && value >= 0;
+
+/** Whether the page can use what it takes from a node that is not in use, or keeps after it has left one. */
+const isSound = ({ status, seen }) =>
+  [status.committed, status.time_ms, status.append_p50_us, seen ?? 0].every(isCount) &&
+  [status.nodes, status.peers].every((all) => Array.isArray(all) && all.every((one) => typeof one?.node === "string"));
+
 class Link {
   /** The node's last report, while the link is up. */
   report = null;
@@ -49,7 +56,8 @@ class Link {
   #hear(data) {
     const message = typeof data === "string" ? JSON.parse(data) : { serial: data };
     this.#heardAt = performance.now();
-    this.refusal = message.refused;
+    if (message.status && !(this.welcome && isSound(message))) return this.#close();
+    this.refusal = typeof message.refused === "string" ? message.refused : null;
     if (message.welcome) this.welcome = message.welcome;
     if (message.status) this.report = message;
     this.tell(this, message);

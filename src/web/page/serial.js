@@ -10,6 +10,8 @@ const TYPED = { itemsMax: 1024, encode: (bytes) => [0, 0, list(bytes)] };
 const [COLUMNS, ROWS] = [80, 24];
 /** Output that is kept for time travel; a piece costs some bytes by itself. */
 const KEPT_BYTES_MAX = 2 << 20;
+/** A node that serves is never so many entries behind another. */
+const BEHIND_MAX = 1000;
 const cost = (bytes) => bytes.length + 64;
 
 function openTerminal(view) {
@@ -42,6 +44,7 @@ export class Serial {
   #past = openTerminal(byId("serial-past"));
   /** The output of all entries up to this one is shown. */
   #seen = 0;
+  #link = null;
   #kept = [];
   #keptBytes = 0;
   /** The time that is wanted in the past, and whether one is being drawn. */
@@ -58,16 +61,22 @@ export class Serial {
 
   move(from, to) {
     from?.send(Wish.serial, 0);
+    this.#link = to;
     to?.send(Wish.serial, 1, varint(this.#seen));
   }
 
   /** A message of the node in use; see `frame` in console.rs. */
-  hear({ serial, seen }) {
-    if (seen > this.#seen) this.#seen = seen;
+  hear({ serial, status, seen }) {
+    if (status?.state === "ready" && this.#seen > status.committed + BEHIND_MAX) {
+      // The node before has lied, or the database has lost entries: begin again with what this node has.
+      [this.#seen, this.#kept, this.#keptBytes] = [0, [], 0];
+      this.#live.write("\x1bc");
+      this.move(null, this.#link);
+    } else if (status && seen > this.#seen && seen <= status.committed) this.#seen = seen;
     if (!serial) return;
     const header = new DataView(serial);
     const [index, timeMs] = [0, 8].map((at) => Number(header.getBigUint64(at, true)));
-    if (index <= this.#seen) return;
+    if (index <= this.#seen || !Number.isSafeInteger(index)) return;
     if (header.getUint8(16) && this.#seen > 0) this.#show(timeMs, pack(utf8("\r\n[output may be missing]\r\n")));
     this.#seen = index;
     this.#show(timeMs, new Uint8Array(serial, 17));

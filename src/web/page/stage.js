@@ -36,9 +36,9 @@ export class Stage {
 
   /** The page uses another node than `before`. */
   move(before) {
-    this.serial.move(before, this.links.chosen);
     this.screen.connect();
     this.past.close();
+    this.serial.move(before, this.links.chosen);
     this.#show();
   }
 

@@ -31,7 +31,9 @@ impl Log {
             name: "bob".into(),
             holder: key(TOKEN).public(),
             log: last.chain,
+            machine: "door".into(),
             expires_s: 1000,
+            expires_agreed_s: 1000,
             may_type: true,
         };
         let (name, key) = ("alice".into(), key(ALICE).public());
@@ -78,6 +80,11 @@ fn an_order_counts_once_with_and_without_operators() {
         // A node that starts from a checkpoint knows it, too.
         log.visitors = postcard::from_bytes(&postcard::to_stdvec(&log.visitors).unwrap()).unwrap();
         assert_eq!(log.take_in(&first), Err(Ignored::Repeated));
+        let counted = [first.clone(), second.clone()].map(|mut order| {
+            order.pass = Some(Box::new(log.terms.clone().sign(&key(ALICE))));
+            log.visitors.has_counted(&order)
+        });
+        assert_eq!(counted, [true, false]);
         assert_eq!(log.take_in(&second), Ok(()));
         // A node that was paused offers it at any later time.
         for _ in 0..130 {
@@ -126,6 +133,14 @@ fn a_pass_allows_only_what_its_issuer_signed() {
         log.visitors.check(&order, &longer, &log.operators),
         Err(Ignored::Forged)
     );
+}
+
+#[test]
+fn a_pass_works_while_agreed_time_is_far_ahead() {
+    let mut log = Log::new();
+    log.wait(9000, -9_000_000_000_000);
+    log.terms.expires_agreed_s += 9000;
+    assert_eq!(log.begin(TOKEN, 1), Ok(()));
 }
 
 #[test]

@@ -56,6 +56,8 @@ pub enum Input {
         /// All of its RAM afterwards.
         bytes: u64,
     },
+    /// Asks the guest to use so many processors. Counted and dropped if the machine cannot have that many (see [`Cpus`]).
+    Processors(u8),
     /// Tells an aware guest about its cluster; see [`BoardOptions::aware`].
     Cluster(ClusterView),
 }
@@ -180,7 +182,7 @@ pub struct Outputs {
     pub frames: Vec<FrameOut>,
     /// Serial bytes written.
     pub serial: Vec<SerialOut>,
-    /// Instructions really executed (idle time skipped is not in it).
+    /// Instructions really executed (idle time skipped is not in it). What several processors execute side by side counts once.
     pub executed: Ticks,
     /// What the guest does now.
     pub activity: Activity,
@@ -224,6 +226,8 @@ pub struct BoardOptions {
     pub ram_max_bytes: Option<u64>,
     /// The guest has ports that tell it about its cluster ([`Input::Cluster`]).
     pub aware: bool,
+    /// The machine has several processors; `None`: one.
+    pub cpus: Option<Cpus>,
 }
 
 /// How drivers reach a virtio device.
@@ -246,6 +250,29 @@ impl std::fmt::Display for Transport {
             Transport::Pci => "pci",
         })
     }
+}
+
+/// No machine has more processors: a GICv2 serves eight.
+pub const CPUS_MAX: u8 = 8;
+
+/// The processors of a machine that can have several. Only `virt-arm64` can.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cpus {
+    /// How many the guest may start until an [`Input::Processors`] says otherwise: 1 to `max`.
+    pub boot: u8,
+    /// How many there are: 2 to [`CPUS_MAX`].
+    pub max: u8,
+}
+
+/// How many processors such a machine has now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CpuCount {
+    /// Those that the guest has switched on.
+    pub on: u8,
+    /// Those that it was asked to use.
+    pub wanted: u8,
+    /// Those that it can have.
+    pub max: u8,
 }
 
 /// What the CPU starts when the machine is switched on or reset.

@@ -8,6 +8,7 @@ use crate::arm64;
 use crate::cortexm::{self, Lockup, scs};
 use crate::cpu::{Region, Stop, TimerRegister};
 use crate::processor::Processor;
+use crate::smp::Cores;
 use crate::x86;
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +21,8 @@ pub enum Core {
     Arm64(Box<arm64::CoreSystem>),
     /// What surrounds an x86-64 processor.
     X86(Box<x86::CoreSystem>),
+    /// What surrounds several arm64 cores.
+    Several(Box<Cores>),
 }
 
 /// A processor and a core of different architectures: a machine makes both from one board.
@@ -49,6 +52,7 @@ impl Core {
         match self {
             Core::CortexM(_) => "scs",
             Core::Arm64(_) => ["gicd", "gicc"][region],
+            Core::Several(_) => ["gicd", "gicc", "processors"][region],
             Core::X86(_) => ["apic", "pic", "reset"][region],
         }
     }
@@ -58,6 +62,7 @@ impl Core {
         match self {
             Core::CortexM(core) => core.nvic.set_levels(lines),
             Core::Arm64(core) => core.gic.set_lines(lines),
+            Core::Several(cores) => cores.change(|core| core.gic.set_lines(lines)),
             Core::X86(core) => core.pic.set_lines(lines),
         }
     }
@@ -67,6 +72,7 @@ impl Core {
         match self {
             Core::CortexM(core) => core.run_systick(now),
             Core::Arm64(core) => core.run_timers(now),
+            Core::Several(cores) => cores.change(|core| core.run_timers(now)),
             Core::X86(core) => core.apic.run(now),
         }
     }
@@ -76,6 +82,7 @@ impl Core {
         match self {
             Core::CortexM(core) => core.systick.next_event(),
             Core::Arm64(core) => core.next_event(),
+            Core::Several(cores) => cores.all().filter_map(arm64::CoreSystem::next_event).min(),
             Core::X86(core) => core.apic.next_event(),
         }
     }
@@ -85,6 +92,7 @@ impl Core {
         match self {
             Core::CortexM(core) => core.nvic.preempting_priority(),
             Core::Arm64(core) => core.gic.irq_asserted().then_some(0),
+            Core::Several(cores) => cores.current().gic.irq_asserted().then_some(0),
             Core::X86(core) => core.is_interrupted().then_some(0),
         }
     }
@@ -92,6 +100,7 @@ impl Core {
     /// Guest accesses the core's own registers, in region `region` of them. Returns what is read, or written.
     pub fn access(&mut self, region: usize, operation: Operation, offset: u32, size: u8, now: AgreedTime) -> u32 {
         match (self, operation) {
+            (Core::Several(cores), _) => cores.access(region, operation, offset, size),
             (Core::CortexM(core), Operation::Read) => core.read(offset, size, now),
             (Core::Arm64(core), Operation::Read) => core.read(region, offset, size),
             (Core::X86(core), Operation::Read) => core.read(region, offset, now),
@@ -112,8 +121,10 @@ impl Core {
 
     /// Guest accesses a timer's register. Returns what is read, or written.
     pub fn access_timer(&mut self, register: TimerRegister, write: Option<u64>, now: AgreedTime) -> u64 {
-        let Core::Arm64(core) = self else {
-            unreachable!("only an A-profile CPU has such registers");
+        let core = match self {
+            Core::Arm64(core) => core,
+            Core::Several(cores) => cores.current_mut(),
+            _ => unreachable!("only an A-profile CPU has such registers"),
         };
         match write {
             None => core.read_timer(register, now),
@@ -129,6 +140,7 @@ impl Core {
         match self {
             Core::CortexM(core) => core.reset_requested,
             Core::Arm64(core) => core.reset_requested,
+            Core::Several(cores) => cores.all().any(|core| core.reset_requested),
             Core::X86(core) => core.reset_requested,
         }
     }
@@ -138,6 +150,7 @@ impl Core {
         match self {
             Core::CortexM(core) => core.sleeping,
             Core::Arm64(core) => core.sleeping,
+            Core::Several(cores) => cores.awake() == 0,
             Core::X86(core) => matches!(core.run, x86::Run::Waits | x86::Run::Halted),
         }
     }
@@ -147,6 +160,7 @@ impl Core {
         match self {
             Core::CortexM(core) => core.sleeping &= core.nvic.preempting().is_none(),
             Core::Arm64(core) => core.sleeping &= !core.gic.irq_asserted(),
+            Core::Several(_) => {} // they have woken already
             Core::X86(core) => core.wake(),
         }
     }
@@ -156,6 +170,7 @@ impl Core {
         match self {
             Core::CortexM(core) => core.lockup.is_some(),
             Core::Arm64(core) => core.off,
+            Core::Several(cores) => cores.all().all(|core| core.off),
             Core::X86(core) => core.run == x86::Run::Off,
         }
     }
@@ -165,6 +180,7 @@ impl Core {
         match self {
             Core::CortexM(core) => core.lockup = Some(Lockup::Machine),
             Core::Arm64(core) => core.off = true,
+            Core::Several(cores) => cores.stop(),
             Core::X86(core) => core.run = x86::Run::Off,
         }
     }
@@ -173,7 +189,7 @@ impl Core {
     pub fn lockup(&self) -> Option<Lockup> {
         match self {
             Core::CortexM(core) => core.lockup,
-            Core::Arm64(_) | Core::X86(_) => None,
+            Core::Arm64(_) | Core::X86(_) | Core::Several(_) => None,
         }
     }
 
@@ -181,16 +197,17 @@ impl Core {
     pub fn hard_faults(&self) -> u64 {
         match self {
             Core::CortexM(core) => core.hard_faults,
-            Core::Arm64(_) | Core::X86(_) => 0,
+            Core::Arm64(_) | Core::X86(_) | Core::Several(_) => 0,
         }
     }
 
-    /// The timers' registers at `now` by their architectural names: those of an arm64 core, which are no registers of the
+    /// The timers' registers at `now` by their architectural names: those of arm64 core `number`, which are no registers of the
     /// CPU. (What a Cortex-M has of that kind is in memory.)
-    pub fn timer_registers(&self, now: AgreedTime) -> Vec<(&'static str, u128)> {
+    pub fn timer_registers(&self, number: usize, now: AgreedTime) -> Vec<(&'static str, u128)> {
         match self {
             Core::CortexM(_) | Core::X86(_) => Vec::new(),
             Core::Arm64(core) => core.timers.registers(now),
+            Core::Several(cores) => cores.all().nth(number).expect(MIXED).timers.registers(now),
         }
     }
 
@@ -202,11 +219,20 @@ impl Core {
         }
     }
 
+    /// What surrounds several processors.
+    pub fn several(&mut self) -> &mut Cores {
+        match self {
+            Core::Several(cores) => cores,
+            _ => unreachable!("{MIXED}"),
+        }
+    }
+
     /// The board's reset line.
     pub fn reset(&mut self) {
         match self {
             Core::CortexM(core) => core.reset(),
             Core::Arm64(core) => core.reset(),
+            Core::Several(cores) => cores.reset(),
             Core::X86(core) => core.reset(),
         }
     }
@@ -216,6 +242,7 @@ impl Core {
         match self {
             Core::CortexM(_) => {}
             Core::Arm64(core) => core.skip(ns, now),
+            Core::Several(cores) => cores.change(|core| core.skip(ns, now)),
             Core::X86(core) => core.skip(ns),
         }
     }
@@ -239,6 +266,10 @@ impl Core {
             (Core::Arm64(core), Core::Arm64(saved)) => {
                 core.restore(*saved, now)?;
                 core.gic.lines()
+            }
+            (Core::Several(cores), Core::Several(saved)) => {
+                cores.restore(*saved, now)?;
+                cores.current().gic.lines()
             }
             (Core::X86(core), Core::X86(saved)) => {
                 core.restore(*saved, now)?;
@@ -289,7 +320,7 @@ impl Core {
                 Stop::Waiting => core.halt(cpu),
                 other => unreachable!("{other:?}: an x86 CPU takes exceptions itself"),
             },
-            (Core::Arm64(_) | Core::X86(_), _) => unreachable!("{MIXED}"),
+            (Core::Arm64(_) | Core::X86(_) | Core::Several(_), _) => unreachable!("{MIXED}"),
         }
     }
 }

@@ -54,6 +54,14 @@ pub enum DefinitionError {
         /// What the board has.
         known: &'static [Transport],
     },
+    /// The board does not take that many processors.
+    #[error("the board has 1 to {max} processors, the definition says {} of {}", found.boot, found.max)]
+    Cpus {
+        /// What it can have.
+        max: u8,
+        /// What the definition says.
+        found: crate::Cpus,
+    },
     /// There is nobody to hand ACPI tables on, or nothing to choose.
     #[error("ACPI tables can be chosen only for a firmware on virt-arm64")]
     Acpi,
@@ -249,6 +257,11 @@ pub(crate) fn check(board: &Board, definition: &Definition) -> Result<Vec<Memory
     let takes_acpi = board.architecture == Architecture::CortexA53 && matches!(definition.boot, Boot::Firmware(_));
     if definition.options.acpi && !takes_acpi {
         return Err(DefinitionError::Acpi);
+    }
+    if let (Some(found), max) = (definition.options.cpus, board.cpus_max())
+        && !((2..=max).contains(&found.max) && (1..=found.max).contains(&found.boot))
+    {
+        return Err(DefinitionError::Cpus { max, found });
     }
     if definition.start > TIME_MAX {
         return Err(DefinitionError::Start {

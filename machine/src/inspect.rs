@@ -1,14 +1,16 @@
 //! Inspects a machine between two entries: registers by name, memory, disks. Nothing here changes the machine.
 
+use crate::core::Core;
 use crate::cpu::{GuestMemory, KNOWN_CODE_BASE, MemoryBlock, NoMemory};
 use crate::devices::name_state;
 use crate::disk::Overlay;
 use crate::machine::Machine;
-use crate::{BoardOptions, Picture, RamSize};
+use crate::processor::Processor;
+use crate::{BoardOptions, CpuCount, Picture, RamSize};
 
 impl Machine {
     /// All registers by their architectural names, in a fixed order that depends on the board's processor alone. A value of
-    /// fewer than 128 bits is in the low ones.
+    /// fewer than 128 bits is in the low ones. Of several processors they are those of [`Machine::processor`].
     ///
     /// - arm64 (ARM DDI 0487): X0 to X30; PSTATE, PC, SP (the one in use), SP_EL0, SP_EL1, FPCR, FPSR, the exclusive
     ///   monitor's; V0 to V31; system registers of EL1 and EL0, debug registers; the generic timers'.
@@ -17,8 +19,45 @@ impl Machine {
     /// - Cortex-M0 (ARM DDI 0419): R0 to R12, SP (the one in use), LR, PC, xPSR, MSP, PSP, PRIMASK, CONTROL.
     pub fn registers(&self) -> Vec<(&'static str, u128)> {
         let mut registers = self.cpu.registers();
-        registers.extend(self.system.core.timer_registers(self.now));
+        registers.extend(self.system.core.timer_registers(self.processor(), self.now));
         registers
+    }
+
+    /// The number of the processor that runs next, or ran last.
+    pub fn processor(&self) -> usize {
+        match &self.cpu {
+            Processor::Several(all) => all.current_number(),
+            _ => 0,
+        }
+    }
+
+    /// The registers of all processors, whether they are on or not. From the second on, names are as in `cpu1.PC`.
+    pub fn all_registers(&self) -> Vec<(String, u128)> {
+        let each: Vec<_> = match &self.cpu {
+            Processor::Several(all) => all.group.all().map(|cpu| cpu.registers()).collect(),
+            one => vec![one.registers()],
+        };
+        let mut named = Vec::new();
+        for (number, registers) in each.into_iter().enumerate() {
+            let prefix = if number == 0 {
+                String::new()
+            } else {
+                format!("cpu{number}.")
+            };
+            let registers = registers
+                .into_iter()
+                .chain(self.system.core.timer_registers(number, self.now));
+            named.extend(registers.map(|(name, value)| (format!("{prefix}{name}"), value)));
+        }
+        named
+    }
+
+    /// How many processors there are; `None`: always one.
+    pub fn cpu_count(&self) -> Option<CpuCount> {
+        match &self.system.core {
+            Core::Several(cores) => Some(cores.count()),
+            _ => None,
+        }
     }
 
     /// The board's devices by name, and what surrounds the CPU as `core`: their state by the names of its fields.
@@ -48,7 +87,7 @@ impl Machine {
 
     /// Where memory is, in the order of the board's map.
     pub fn memory(&self) -> impl Iterator<Item = &MemoryBlock> {
-        self.cpu.engine().blocks().filter(|block| block.base != KNOWN_CODE_BASE)
+        self.cpu.engine().blocks().filter(|block| block.base < KNOWN_CODE_BASE)
     }
 
     /// How much RAM it has; `None`: that cannot change.

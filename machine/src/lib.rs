@@ -8,7 +8,7 @@
 //! [`bus`] and [`devices`]; `core` contains the parts around the CPU, from [`cortexm`], [`arm64`] or [`x86`]; [`cpu`] executes
 //! instructions and contains all FFI; [`disk`] contains the disks' contents, `ram` the memory, `time` the arithmetic of
 //! agreed time, [`board`] the tables, [`boot`] the initial memory contents, and `failure` handles panics. [`strict`] is
-//! another CPU, which has no state of its own: the reference.
+//! another CPU, which has no state of its own: the reference. `smp` runs several processors.
 //!
 //! Two machines that execute the same entries are equal, bit for bit:
 //! ```
@@ -59,6 +59,7 @@ mod pieces;
 mod processor;
 mod ram;
 mod screen;
+mod smp;
 pub mod state;
 pub mod strict;
 mod system;
@@ -76,6 +77,7 @@ pub use machine::{Counters, FRAME_BYTES, Machine};
 pub use machine::{Disturbance, Flush};
 pub use pieces::Pieces;
 pub use screen::{PIXEL_BYTES, Picture, Scanout, ScreenDevice, Screens};
+pub use smp::Helper;
 pub use state::StateError;
 pub use system::Trace;
 pub use time::TIME_MAX;

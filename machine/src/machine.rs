@@ -23,13 +23,15 @@ use crate::core::Core;
 use crate::cortexm::Lockup;
 use crate::cpu::cortex_a53::CortexA53;
 use crate::cpu::cortex_m0::CortexM0;
+use crate::cpu::group::Group;
 use crate::cpu::x86_64::X86_64;
-use crate::cpu::{BYTES_PER_TICK, MemoryBlock, Stop, host_bytes_min};
+use crate::cpu::{BYTES_PER_TICK, Engine, MemoryBlock, Stop, host_bytes_min};
 use crate::definition::{self, DefinitionError};
 use crate::devices::DeviceInput;
 use crate::devices::tso::LargeSegment;
 use crate::processor::Processor;
 use crate::ram::ask_for;
+use crate::smp::{Cores, Helper, Processors};
 use crate::strict::{Accesses, Hal, HalError, Observed};
 use crate::system::{System, Trace};
 use crate::time::Span;
@@ -109,8 +111,9 @@ impl Machine {
     #[doc(hidden)]
     pub fn with_code_buffer(definition: &Definition, mib: Option<u16>) -> Result<Self, DefinitionError> {
         Self::with_processor(definition, |board, memory| {
+            let count = definition.options.cpus.map_or(1, |cpus| cpus.max);
             // Otherwise the engine ends the process without a word that helps.
-            let needed = host_bytes_min(memory);
+            let needed = host_bytes_min(memory, count);
             ask_for(needed).map_err(|error| match error.kind() {
                 ErrorKind::PermissionDenied => DefinitionError::Translation,
                 _ => DefinitionError::Memory { mib: needed >> 20 },
@@ -118,6 +121,9 @@ impl Machine {
             let regions = board.regions(definition);
             Ok(match board.architecture {
                 Architecture::CortexM0 => Processor::CortexM0(CortexM0::new(memory, &regions, mib)),
+                Architecture::CortexA53 if count > 1 => {
+                    Processor::Several(Box::new(Processors::new(Group::new(count, memory, &regions, mib))))
+                }
                 Architecture::CortexA53 => Processor::CortexA53(CortexA53::new(memory, &regions, mib)),
                 Architecture::X86_64 => Processor::X86_64(X86_64::new(memory, &regions, mib)),
             })
@@ -151,7 +157,10 @@ impl Machine {
         let loaded = definition::load(board, definition, &memory, &mut cpu)?;
         cpu.filled().expect("nothing is known at power on");
         let span = Span::new(definition.start, Grant::default());
-        let core = Core::new(board.architecture, definition.start);
+        let core = match definition.options.cpus {
+            Some(cpus) => Core::Several(Box::new(Cores::new(cpus, definition.start))),
+            None => Core::new(board.architecture, definition.start),
+        };
         let system = System::new(core, Bus::new(board, definition), span);
         let hardware_digest = definition.hardware_digest();
         let mut machine = Machine {
@@ -262,6 +271,15 @@ impl Machine {
         }
     }
 
+    /// What other threads can do for a machine with several processors, if it may use so many `threads`, its own included. Give
+    /// each helper a thread, once. Helpers make the machine faster, and never change what it computes.
+    pub fn helpers(&self, threads: usize) -> Vec<Helper> {
+        match &self.cpu {
+            Processor::Several(all) => all.helpers(threads),
+            _ => Vec::new(),
+        }
+    }
+
     /// Shows every device access to `trace` from now on. It sees the machine, it cannot change it.
     pub fn set_trace(&mut self, trace: Option<Trace>) {
         self.system.trace = trace;
@@ -298,6 +316,10 @@ impl Machine {
             Input::PowerButton => bus.accept(Kind::has_power_button, DeviceInput::PowerButton, self.now, memory),
             Input::Memory { bytes } => bus.offer(DeviceInput::Memory(*bytes), self.now, memory),
             Input::Cluster(view) => bus.offer(DeviceInput::Cluster(view), self.now, memory),
+            Input::Processors(count) => match &mut self.system.core {
+                Core::Several(cores) => cores.want(*count),
+                _ => false,
+            },
             Input::Reset | Input::Clear => {
                 if *input == Input::Clear {
                     bus.accept(Kind::is_flash, DeviceInput::Clear, self.now, memory);
@@ -352,6 +374,9 @@ impl Machine {
 
     fn step(&mut self) -> Option<u64> {
         let position = self.cpu.control().position();
+        if matches!(&self.cpu, Processor::Several(all) if all.is_in_phase()) {
+            return Some(self.execute(position));
+        }
         let end = self.system.span().end();
         let now = self.system.span().at(position);
         self.system.run_events(now, self.cpu.control_mut());
@@ -373,8 +398,7 @@ impl Machine {
             let next = self.system.next_stop();
             self.cpu.set_position(next);
         } else if !self.system.core.take_exception(&mut self.cpu) {
-            self.execute();
-            return Some(self.executed_since(position));
+            return Some(self.execute(position));
         }
         Some(0)
     }
@@ -384,13 +408,17 @@ impl Machine {
         self.cpu.control().position() - position - self.system.take_waited()
     }
 
-    /// Lets the CPU execute until something needs the machine, and does that.
-    fn execute(&mut self) {
+    /// Lets the CPU execute from `position` until something needs the machine, and does that. Returns the instructions executed.
+    fn execute(&mut self, position: u64) -> u64 {
         self.disturb_now();
+        if let Processor::Several(all) = &mut self.cpu {
+            return all.step(&mut self.system);
+        }
         self.system.arm(self.cpu.control_mut());
         let stop = self.cpu.run(&mut self.system);
         self.counters.bus_faults += u64::from(stop == Stop::BusFault);
         self.system.core.handle(&mut self.cpu, stop);
+        self.executed_since(position)
     }
 
     /// The board's reset line: devices and core start again, memory keeps what it holds, time goes on.
@@ -413,6 +441,13 @@ impl Machine {
             (Processor::CortexA53(cpu), Core::Arm64(_)) => {
                 arm64::start(cpu, self.loaded.as_ref().expect("an arm64 board has a device tree"));
             }
+            (Processor::Several(all), Core::Several(cores)) => {
+                all.follow(cores);
+                arm64::start(
+                    all.current_mut(),
+                    self.loaded.as_ref().expect("an arm64 board has a device tree"),
+                );
+            }
             (Processor::X86_64(cpu), Core::X86(_)) => {
                 x86::start(cpu, self.loaded.as_ref().expect("the board boots only a BIOS"));
             }
@@ -424,6 +459,11 @@ impl Machine {
         let Some(disturbance) = &mut self.disturbance else {
             return;
         };
+        // Several processors stop too often by themselves for a flush at each seventh stop.
+        let ahead = self.system.stop_at.saturating_sub(self.cpu.control().position());
+        if matches!(self.cpu, Processor::Several(_)) && (1..=disturbance.stop_every).contains(&ahead) {
+            return;
+        }
         // xorshift64* (Vigna): a seeded choice is all a test needs here.
         let mut random = disturbance.seed | 1;
         random ^= random >> 12;
@@ -433,10 +473,10 @@ impl Machine {
         let random = random.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 32;
         self.system.stop_at = self.cpu.control().position() + 1 + random % disturbance.stop_every;
         if disturbance.flush != Flush::Nothing && random % 7 == 0 {
-            self.cpu.engine_mut().flush_translations();
+            self.cpu.flush(Engine::flush_translations);
         }
         if disturbance.flush == Flush::TranslationsAndTlb && random % 5 == 0 {
-            self.cpu.engine_mut().flush_tlb();
+            self.cpu.flush(Engine::flush_tlb);
         }
     }
 }

@@ -3,10 +3,11 @@
 //!
 //! A piece ends where a stop of the engine does not affect the state (invariant 1 of [`crate::machine`]): before a
 //! translated block, so after straight-line code of at most 64 instructions. A stop inside a block would move the positions
-//! at which interrupts are taken and so change the history. So there are no smaller pieces.
+//! at which interrupts are taken and so change the history. So there are no smaller pieces. Processors that run in parallel
+//! are run one after the other here, which gives the same.
 
-use crate::cpu::Control;
 use crate::machine::Machine;
+use crate::processor::Processor;
 use crate::{AgreedTime, Entry, FrameOut, Outputs};
 
 /// An entry under way. It must be run to its end before the machine is used otherwise.
@@ -22,6 +23,9 @@ impl Machine {
     /// Begins an entry: feeds its inputs. Nothing of the grant has run yet.
     pub fn begin_pieces(&mut self, entry: &Entry) -> Pieces {
         self.begin(entry);
+        if let Processor::Several(all) = &mut self.cpu {
+            all.take_last_run();
+        }
         Pieces {
             frames: Vec::new(),
             executed: 0,
@@ -35,10 +39,13 @@ impl Machine {
         if pieces.done {
             return None;
         }
-        self.system.stop_at = self.cpu.engine().position() + 1;
+        self.system.stop_at = self.cpu.control().position() + 1;
         let executed = self.advance_in(pieces);
         self.system.stop_at = u64::MAX;
-        executed
+        match &mut self.cpu {
+            Processor::Several(all) => executed.map(|_| all.take_last_run()),
+            _ => executed,
+        }
     }
 
     fn advance_in(&mut self, pieces: &mut Pieces) -> Option<u64> {
@@ -61,7 +68,7 @@ impl Machine {
 
     /// Agreed time in the middle of an entry.
     pub fn time_within(&self) -> AgreedTime {
-        self.system.span().at(self.cpu.engine().position())
+        self.system.span().at(self.cpu.control().position())
     }
 
     /// Where the guest executes next. Bit 0 is zero on a Cortex-M.

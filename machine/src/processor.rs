@@ -4,6 +4,7 @@ use crate::cpu::cortex_a53::CortexA53;
 use crate::cpu::cortex_m0::CortexM0;
 use crate::cpu::x86_64::X86_64;
 use crate::cpu::{Control, Engine, Environment, MProfile, Register, Stop};
+use crate::smp::Processors;
 use crate::strict::Observed;
 
 /// A processor of one of the kinds there are.
@@ -14,6 +15,8 @@ pub enum Processor {
     CortexA53(CortexA53),
     /// An x86-64 processor.
     X86_64(X86_64),
+    /// Several A-profile processors.
+    Several(Box<Processors>),
     /// The reference model of an M-profile processor.
     Strict(Box<Observed>),
 }
@@ -25,6 +28,7 @@ impl Processor {
             Processor::CortexM0(cpu) => cpu.run(environment),
             Processor::CortexA53(cpu) => cpu.run(environment),
             Processor::X86_64(cpu) => cpu.run(environment),
+            Processor::Several(_) => unreachable!("several processors run by their schedule"),
             Processor::Strict(cpu) => cpu.model.run(environment),
         }
     }
@@ -35,6 +39,7 @@ impl Processor {
             Processor::CortexM0(cpu) => cpu.engine(),
             Processor::CortexA53(cpu) => cpu.engine(),
             Processor::X86_64(cpu) => cpu.engine(),
+            Processor::Several(all) => all.current().engine(),
             Processor::Strict(cpu) => &cpu.model,
         }
     }
@@ -45,6 +50,7 @@ impl Processor {
             Processor::CortexM0(cpu) => cpu.engine_mut(),
             Processor::CortexA53(cpu) => cpu.engine_mut(),
             Processor::X86_64(cpu) => cpu.engine_mut(),
+            Processor::Several(all) => all.current_mut().engine_mut(),
             Processor::Strict(cpu) => &mut cpu.model,
         }
     }
@@ -55,6 +61,10 @@ impl Processor {
             Processor::CortexM0(cpu) => cpu.engine_mut().set_position(position),
             Processor::CortexA53(cpu) => cpu.engine_mut().set_position(position),
             Processor::X86_64(cpu) => cpu.engine_mut().set_position(position),
+            Processor::Several(all) => all
+                .group
+                .all_mut()
+                .for_each(|cpu| cpu.engine_mut().set_position(position)),
             Processor::Strict(cpu) => cpu.model.set_position(position),
         }
     }
@@ -63,7 +73,7 @@ impl Processor {
     pub fn m_profile(&mut self) -> Option<&mut dyn MProfile> {
         match self {
             Processor::CortexM0(cpu) => Some(cpu),
-            Processor::CortexA53(_) | Processor::X86_64(_) => None,
+            Processor::CortexA53(_) | Processor::X86_64(_) | Processor::Several(_) => None,
             Processor::Strict(cpu) => Some(&mut cpu.model),
         }
     }
@@ -78,6 +88,10 @@ impl Processor {
                 cpu.fill();
                 Ok(())
             }
+            Processor::Several(all) => all
+                .group
+                .all_mut()
+                .try_for_each(|cpu| cpu.engine_mut().load_known_code()),
             _ => self.engine_mut().load_known_code(),
         }
     }
@@ -90,12 +104,13 @@ impl Processor {
         }
     }
 
-    /// The engine, to look at memory while the guest is at rest, to fill it before it runs, and to flush what it caches.
+    /// The engine, to look at memory while the guest is at rest, and to fill it before it runs.
     pub fn engine(&self) -> &Engine {
         match self {
             Processor::CortexM0(cpu) => cpu.engine(),
             Processor::CortexA53(cpu) => cpu.engine(),
             Processor::X86_64(cpu) => cpu.engine(),
+            Processor::Several(all) => all.group.owner(),
             Processor::Strict(cpu) => cpu.copy.engine(),
         }
     }
@@ -106,7 +121,16 @@ impl Processor {
             Processor::CortexM0(cpu) => cpu.engine_mut(),
             Processor::CortexA53(cpu) => cpu.engine_mut(),
             Processor::X86_64(cpu) => cpu.engine_mut(),
+            Processor::Several(all) => all.group.owner_mut(),
             Processor::Strict(cpu) => cpu.copy.engine_mut(),
+        }
+    }
+
+    /// Lets each engine forget something that it caches.
+    pub fn flush(&mut self, flush: fn(&mut Engine)) {
+        match self {
+            Processor::Several(all) => all.group.all_mut().map(CortexA53::engine_mut).for_each(flush),
+            _ => flush(self.engine_mut()),
         }
     }
 
@@ -116,6 +140,7 @@ impl Processor {
             Processor::CortexM0(cpu) => cpu.save_registers(),
             Processor::CortexA53(cpu) => cpu.save_registers(),
             Processor::X86_64(cpu) => cpu.save_registers(),
+            Processor::Several(all) => all.group.save_registers(),
             Processor::Strict(cpu) => cpu.copy.save_registers(),
         }
     }
@@ -126,6 +151,7 @@ impl Processor {
             Processor::CortexM0(cpu) => u64::from(cpu.register(Register::Pc) & !1),
             Processor::CortexA53(cpu) => cpu.program_counter(),
             Processor::X86_64(cpu) => cpu.program_counter(),
+            Processor::Several(all) => all.current().program_counter(),
             Processor::Strict(cpu) => u64::from(cpu.copy.register(Register::Pc) & !1),
         }
     }
@@ -136,6 +162,7 @@ impl Processor {
             Processor::CortexM0(cpu) => cpu.registers(),
             Processor::CortexA53(cpu) => cpu.registers(),
             Processor::X86_64(cpu) => cpu.registers(),
+            Processor::Several(all) => all.current().registers(),
             Processor::Strict(cpu) => cpu.copy.registers(),
         }
     }
@@ -147,6 +174,7 @@ impl Processor {
             Processor::CortexM0(cpu) => cpu.restore_registers(values),
             Processor::CortexA53(cpu) => cpu.restore_registers(values),
             Processor::X86_64(cpu) => cpu.restore_registers(values),
+            Processor::Several(all) => all.group.restore_registers(values),
             Processor::Strict(cpu) => cpu.copy.restore_registers(values),
         }
     }

@@ -28,6 +28,8 @@ pub struct System {
     pub trace: Option<Trace>,
     /// The CPU must stop here whatever else happens; tests use it to interrupt runs where nothing is due.
     pub stop_at: u64,
+    /// It must also stop here, if it is one of several.
+    pub turn_end: u64,
     armed: Armed,
 }
 
@@ -54,6 +56,7 @@ impl System {
             waited: 0,
             trace: None,
             stop_at: u64::MAX,
+            turn_end: u64::MAX,
             armed,
         }
     }
@@ -111,7 +114,7 @@ impl System {
         let limit = if self.bus.has_frames() || self.core.is_stopped() {
             0
         } else {
-            self.next_stop().min(self.stop_at)
+            self.next_stop().min(self.stop_at).min(self.turn_end)
         };
         Armed {
             limit,

@@ -172,7 +172,7 @@ fn volume(files: &[(&[u8; 11], Vec<u8>)]) -> Vec<u8> {
 }
 
 /// Linux, started by UEFI without a device tree and told nothing of its console, finds the board and hears the power button.
-fn linux_starts_by_acpi(virtio: Transport, found: &str) {
+fn linux_starts_by_acpi(virtio: Transport, cpus: Option<machine::Cpus>, found: &str) {
     let Some(firmware) = installed(UEFI, "qemu-efi-aarch64") else {
         return;
     };
@@ -192,11 +192,12 @@ fn linux_starts_by_acpi(virtio: Transport, found: &str) {
         options: BoardOptions {
             virtio: Some(virtio),
             acpi: true,
+            cpus,
             ..BoardOptions::default()
         },
         ..definition(firmware)
     };
-    let look = "cd /sys; echo $(ls firmware/acpi/tables) $(ls block)\r";
+    let look = "cd /sys; echo $(ls firmware/acpi/tables) $(ls block) $(cat devices/system/cpu/online)\r";
     let wait = "echo wait''ing; head -c 24 /dev/input/event0 >/dev/null; poweroff -f\r";
     let script = [
         ("UEFI firmware", typed("\r")),
@@ -211,12 +212,13 @@ fn linux_starts_by_acpi(virtio: Transport, found: &str) {
 
 #[test]
 fn linux_finds_pci_by_acpi() {
-    linux_starts_by_acpi(Transport::Pci, "APIC DSDT FACP GTDT MCFG SPCR data dynamic vda");
+    linux_starts_by_acpi(Transport::Pci, None, "APIC DSDT FACP GTDT MCFG SPCR data dynamic vda");
 }
 
 #[test]
-fn linux_finds_virtio_mmio_by_acpi() {
-    linux_starts_by_acpi(Transport::Mmio, "APIC DSDT FACP GTDT SPCR data dynamic vda");
+fn linux_finds_virtio_mmio_and_processors_by_acpi() {
+    let cpus = Some(machine::Cpus { boot: 2, max: 2 });
+    linux_starts_by_acpi(Transport::Mmio, cpus, "APIC DSDT FACP GTDT SPCR data dynamic vda 0-1");
 }
 
 /// A Debian with a disk that UEFI starts; `None` as for [`support::program`].

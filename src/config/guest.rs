@@ -401,6 +401,7 @@ impl Guest {
     pub fn board_options(&self) -> BoardOptions {
         BoardOptions {
             virtio: self.virtio,
+            cpus: None,
             acpi: self.acpi,
             screens: self.screen,
             ram_max_bytes: self.ram_max_mb.map(|mb| mb << 20),

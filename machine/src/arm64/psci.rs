@@ -14,10 +14,11 @@ pub enum Answer {
     Reset,
 }
 
-const SUCCESS: i64 = 0;
+pub(crate) const SUCCESS: i64 = 0;
 const NOT_SUPPORTED: i64 = -1;
-const INVALID_PARAMETERS: i64 = -2;
-const ALREADY_ON: i64 = -4;
+pub(crate) const INVALID_PARAMETERS: i64 = -2;
+pub(crate) const DENIED: i64 = -3;
+pub(crate) const ALREADY_ON: i64 = -4;
 /// AFFINITY_INFO: the CPU is on.
 const ON: i64 = 0;
 /// MIGRATE_INFO_TYPE: there is no trusted OS that would have to migrate.
@@ -62,6 +63,34 @@ pub fn call(x0: u64, x1: u64) -> Answer {
         CPU_OFF | SYSTEM_OFF => Answer::Off,
         SYSTEM_RESET => Answer::Reset,
         _ => Answer::Value(NOT_SUPPORTED),
+    }
+}
+
+/// A call whose answer is another on a machine with several CPUs. A `target` is a CPU's number, which need not exist.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Power {
+    /// CPU_ON (5.6): it starts at `entry`, with `context` in X0.
+    On { target: usize, entry: u64, context: u64 },
+    /// CPU_OFF (5.5), of the caller.
+    Off,
+    /// AFFINITY_INFO (5.7): 0 if it is on, 1 if it is off.
+    Ask { target: usize },
+}
+
+/// The call with these values of X0 to X3, if it is such a one.
+pub(crate) fn power(registers: [u64; 4]) -> Option<Power> {
+    let function = registers[0] as u32;
+    let width = if function & SMC64 == 0 {
+        u32::MAX.into()
+    } else {
+        u64::MAX
+    };
+    let [_, target, entry, context] = registers.map(|value| value & width);
+    let target = usize::try_from(target & AFFINITY).unwrap_or(usize::MAX);
+    match function & !SMC64 {
+        CPU_ON => Some(Power::On { target, entry, context }),
+        AFFINITY_INFO => Some(Power::Ask { target }),
+        _ => (function == CPU_OFF).then_some(Power::Off),
     }
 }
 

@@ -25,6 +25,7 @@ use crate::devices::uart::Uart;
 use crate::devices::virtio::empty::Empty;
 use crate::devices::virtio::{Pci, mem};
 use crate::devices::zero::Zero;
+use crate::smp;
 use crate::{BoardOptions, Boot, Definition, Screens, Transport};
 
 use std::ops::RangeInclusive;
@@ -208,6 +209,14 @@ impl Board {
         self.devices.iter().any(|device| device.kind.has_power_button())
     }
 
+    /// How many processors it takes.
+    pub fn cpus_max(&self) -> u8 {
+        match self.architecture {
+            Architecture::CortexA53 => crate::CPUS_MAX,
+            Architecture::CortexM0 | Architecture::X86_64 => 1,
+        }
+    }
+
     /// Whether its firmware can keep anything.
     pub fn has_flash(&self) -> bool {
         self.devices.iter().any(|device| device.kind.is_flash())
@@ -292,11 +301,16 @@ impl Board {
         });
         devices
             .chain(Core::regions(self.architecture).iter().copied())
+            .chain(definition.options.cpus.map(|_| smp::WANTED))
             .collect()
     }
 
     /// What a device tree says of it to what it boots.
     pub fn described(&self, definition: &Definition) -> Vec<DtDevice> {
+        let processors = definition.options.cpus.map(|cpus| DtDevice::Processors {
+            registers: smp::WANTED,
+            count: cpus.max,
+        });
         let controller = DtDevice::GicV2 {
             distributor: arm64::REGIONS[0],
             cpu_interface: arm64::REGIONS[1],
@@ -330,7 +344,11 @@ impl Board {
                 .framebuffers()
                 .map(move |memory| DtDevice::Framebuffer { memory, width, height })
         });
-        std::iter::once(controller).chain(devices).chain(framebuffers).collect()
+        std::iter::once(controller)
+            .chain(processors)
+            .chain(devices)
+            .chain(framebuffers)
+            .collect()
     }
 }
 

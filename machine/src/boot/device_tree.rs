@@ -18,6 +18,13 @@ pub enum DtDevice {
         /// Its CPU interface.
         cpu_interface: Region,
     },
+    /// There are several processors.
+    Processors {
+        /// The page that says how many of them the guest shall use.
+        registers: Region,
+        /// How many it can have.
+        count: u8,
+    },
     /// A PL011 UART; the first one is the console.
     Pl011 {
         /// Its registers.
@@ -78,6 +85,15 @@ pub enum DtDevice {
     },
 }
 
+/// How many processors a board with these devices has.
+pub(super) fn processors(devices: &[DtDevice]) -> u8 {
+    let count = devices.iter().find_map(|device| match device {
+        DtDevice::Processors { count, .. } => Some(*count),
+        _ => None,
+    });
+    count.unwrap_or(1)
+}
+
 /// What the boot loader chose.
 pub(super) struct Chosen<'a> {
     /// Without a zero byte.
@@ -127,7 +143,7 @@ fn write(memory: Region, devices: &[DtDevice], chosen: &Chosen<'_>) -> Result<Ve
     fdt.property_array_u64("reg", &[memory.base, memory.bytes])?;
     fdt.end_node(node)?;
 
-    write_core(&mut fdt)?;
+    write_core(&mut fdt, processors(devices))?;
     for device in devices {
         write_device(&mut fdt, device)?;
     }
@@ -161,16 +177,18 @@ fn write_aliases(fdt: &mut FdtWriter, devices: &[DtDevice]) -> Result<(), Error>
 }
 
 /// What stands around every core of ours.
-fn write_core(fdt: &mut FdtWriter) -> Result<(), Error> {
+fn write_core(fdt: &mut FdtWriter, processors: u8) -> Result<(), Error> {
     let cpus = fdt.begin_node("cpus")?;
     fdt.property_u32("#address-cells", 1)?;
     fdt.property_u32("#size-cells", 0)?;
-    let cpu = fdt.begin_node("cpu@0")?;
-    fdt.property_string("device_type", "cpu")?;
-    fdt.property_string("compatible", "arm,cortex-a53")?;
-    fdt.property_u32("reg", 0)?;
-    fdt.property_string("enable-method", "psci")?;
-    fdt.end_node(cpu)?;
+    for number in 0..processors {
+        let cpu = fdt.begin_node(&format!("cpu@{number}"))?;
+        fdt.property_string("device_type", "cpu")?;
+        fdt.property_string("compatible", "arm,cortex-a53")?;
+        fdt.property_u32("reg", number.into())?;
+        fdt.property_string("enable-method", "psci")?;
+        fdt.end_node(cpu)?;
+    }
     fdt.end_node(cpus)?;
 
     let psci = fdt.begin_node("psci")?;
@@ -180,7 +198,8 @@ fn write_core(fdt: &mut FdtWriter) -> Result<(), Error> {
 
     let timer = fdt.begin_node("timer")?;
     fdt.property_string_list("compatible", strings(&["arm,armv8-timer", "arm,armv7-timer"]))?;
-    let interrupts = TIMER_PPIS.map(|number| [PPI, number, TO_CPU_0 | LEVEL_HIGH]);
+    let to_all = (TO_CPU_0 << processors) - TO_CPU_0;
+    let interrupts = TIMER_PPIS.map(|number| [PPI, number, to_all | LEVEL_HIGH]);
     fdt.property_array_u32("interrupts", interrupts.as_flattened())?;
     // It counts on while the CPU waits for an interrupt.
     fdt.property_null("always-on")?;
@@ -210,6 +229,7 @@ fn write_device(fdt: &mut FdtWriter, device: &DtDevice) -> Result<(), Error> {
             fdt.property_u32("#address-cells", 0)?;
             fdt.property_phandle(GIC_PHANDLE)?;
         }
+        DtDevice::Processors { registers, .. } => write_processors(fdt, registers)?,
         DtDevice::Pl011 { registers, spi } => {
             fdt.property_string_list("compatible", strings(&["arm,pl011", "arm,primecell"]))?;
             write_place(fdt, registers, spi)?;
@@ -321,6 +341,11 @@ fn write_pci(fdt: &mut FdtWriter, registers: Region, windows: [Region; 2], spis:
     fdt.property_null("dma-coherent")
 }
 
+fn write_processors(fdt: &mut FdtWriter, registers: Region) -> Result<(), Error> {
+    fdt.property_string("compatible", "quorate,processors")?;
+    fdt.property_array_u64("reg", &[registers.base, registers.bytes])
+}
+
 fn write_place(fdt: &mut FdtWriter, registers: Region, spi: u32) -> Result<(), Error> {
     fdt.property_array_u64("reg", &[registers.base, registers.bytes])?;
     fdt.property_array_u32("interrupts", &[SPI, spi, LEVEL_HIGH])
@@ -330,6 +355,7 @@ fn write_place(fdt: &mut FdtWriter, registers: Region, spi: u32) -> Result<(), E
 fn name(device: &DtDevice) -> String {
     match device {
         DtDevice::GicV2 { distributor, .. } => format!("interrupt-controller@{:x}", distributor.base),
+        DtDevice::Processors { registers, .. } => format!("processors@{:x}", registers.base),
         DtDevice::Pl011 { registers, .. } => format!("serial@{:x}", registers.base),
         DtDevice::Pl031 { registers, .. } => format!("rtc@{:x}", registers.base),
         DtDevice::Pl061 { registers, .. } => format!("gpio@{:x}", registers.base),

@@ -26,19 +26,19 @@ fn bytes_min(guest: &[MemoryBlock]) -> u64 {
     PER_KNOWN_BYTE * known_code(guest).bytes
 }
 
-/// What a host must be able to give: the guest's memory, the least buffer, and the engine's tables of blocks.
-pub fn host_bytes_min(guest: &[MemoryBlock]) -> u64 {
-    guest.iter().map(|block| block.bytes).sum::<u64>() + bytes_min(guest) + BYTES_MIN
+/// What a host must be able to give: the guest's memory, and for each processor the least buffer and the engine's tables of blocks.
+pub fn host_bytes_min(guest: &[MemoryBlock], processors: u8) -> u64 {
+    guest.iter().map(|block| block.bytes).sum::<u64>() + u64::from(processors) * (bytes_min(guest) + BYTES_MIN)
 }
 
-/// For this process and a guest with this memory, in MiB.
-pub(super) fn mebibytes(guest: &[MemoryBlock]) -> u16 {
+/// For this process and each processor of a guest with this memory, in MiB.
+pub(super) fn mebibytes(guest: &[MemoryBlock], processors: u8) -> u16 {
     let allowed = fs::read_to_string("/proc/self/cgroup")
         .ok()
         .and_then(|groups| limit(Path::new(CGROUPS), &groups));
     let memory = host_bytes().min(allowed.unwrap_or(u64::MAX));
     let least = bytes_min(guest);
-    let mut bytes = (memory / SHARE).clamp(least, BYTES_MAX);
+    let mut bytes = (memory / SHARE / u64::from(processors)).clamp(least, BYTES_MAX);
     while bytes > least && ask_for(2 * bytes).is_err() {
         bytes = least.max(bytes / 2);
     }
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn this_process_gets_one() {
-        assert!((BYTES_MIN..=BYTES_MAX).contains(&(u64::from(mebibytes(&[])) << 20)));
+        assert!((BYTES_MIN..=BYTES_MAX).contains(&(u64::from(mebibytes(&[], 1)) << 20)));
         assert!(ask_for(1 << 60).is_err());
     }
 }

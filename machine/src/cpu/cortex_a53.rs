@@ -115,6 +115,9 @@ const SETUP: [(Encoding, u64); 3] = [
     ((3, 4, 14, 1, 0), 3),      // CNTHCTL_EL2: EL1PCEN, EL1PCTEN
 ];
 
+/// What the guest reads as MPIDR_EL1: the lowest byte is the number of the CPU.
+const VMPIDR_EL2: Encoding = (3, 4, 0, 0, 5);
+
 /// A Cortex-A53 and its memory.
 pub struct CortexA53 {
     engine: Engine,
@@ -126,13 +129,30 @@ impl CortexA53 {
     /// A CPU in front of `memory` and `regions`, which must not overlap, after reset at EL1. Accesses elsewhere are
     /// external aborts.
     pub fn new(memory: &[MemoryBlock], regions: &[Region], code_buffer_mib: Option<u16>) -> Self {
+        Self::several(1, memory, regions, code_buffer_mib).remove(0)
+    }
+
+    /// `count` of them on one memory, numbered from 0. The first must be dropped last.
+    pub(super) fn several(
+        count: u8,
+        memory: &[MemoryBlock],
+        regions: &[Region],
+        code_buffer_mib: Option<u16>,
+    ) -> Vec<Self> {
         let model = Model {
             profile: Profile::A,
             number: MODEL_CORTEX_A53,
             code_buffer_mib,
         };
+        let engines = (0..).zip(Engine::several(count, model, memory, regions));
+        engines.map(|(number, engine)| Self::set_up(engine, number)).collect()
+    }
+
+    fn set_up(mut engine: Engine, number: u64) -> Self {
+        let affinity = engine.system_register(named(VMPIDR_EL2, 0)) | number;
+        engine.set_system_register(named(VMPIDR_EL2, affinity));
         let mut cpu = CortexA53 {
-            engine: Engine::new(model, memory, regions),
+            engine,
             reset: Vec::new(),
         };
         for (encoding, value) in SETUP {

@@ -33,7 +33,9 @@ pub use unicorn_engine_sys::ENGINE_ID;
 
 /// A CPU's core and its memory.
 pub struct Engine {
-    handle: Handle,
+    pub(super) handle: Handle,
+    /// Which of the engines on this memory it is. The first owns the memory.
+    pub(super) number: u8,
     /// Owned here, but also reached from the engine's callbacks: raw, as a `Box` would claim to be the only way to it.
     hooks: NonNull<Hooks>,
     regions: NonNull<[RegionHook]>,
@@ -49,10 +51,20 @@ impl Engine {
     /// A core in front of `memory` and `regions`, which must not overlap; registers as after the engine's own reset.
     /// Panics when the engine cannot be set up: the map is a board's, so that is our own mistake.
     pub(super) fn new(model: Model, memory: &[MemoryBlock], regions: &[Region]) -> Self {
-        let known_code = (model.profile != Profile::M).then(|| super::known_code(memory));
-        let blocks = memory.iter().chain(&known_code);
+        Self::several(1, model, memory, regions).remove(0)
+    }
+
+    /// `count` such cores on one memory. The first must be dropped last.
+    pub(super) fn several(count: u8, model: Model, memory: &[MemoryBlock], regions: &[Region]) -> Vec<Self> {
+        let hidden = (model.profile != Profile::M).then(|| super::hidden(memory, count));
+        let blocks = memory.iter().chain(hidden.iter().flatten());
         let blocks = blocks.map(|&block| (block, Ram::new(block.bytes as usize)));
-        let handle = Handle::open(model, blocks.collect());
+        let blocks = NonNull::from(Box::leak(blocks.collect()));
+        let open = |number| Self::set_up(Handle::open(model, blocks, count), number, model, regions);
+        (0..count).map(open).collect()
+    }
+
+    fn set_up(handle: Handle, number: u8, model: Model, regions: &[Region]) -> Self {
         let hooks = NonNull::from(Box::leak(Box::new(Hooks::new(handle))));
         let region_hooks: Box<[_]> = (0..regions.len()).map(|index| RegionHook { hooks, index }).collect();
         let region_hooks = NonNull::from(Box::leak(region_hooks));
@@ -77,6 +89,7 @@ impl Engine {
         }
         let mut engine = Engine {
             handle,
+            number,
             hooks,
             regions: region_hooks,
             trees: Vec::new(),
@@ -91,7 +104,8 @@ impl Engine {
     /// It can never have held that.
     pub fn load_known_code(&mut self) -> Result<(), String> {
         let blocks = self.handle.blocks();
-        let Some((block, ram)) = blocks.iter().find(|(block, _)| block.base == KNOWN_CODE_BASE) else {
+        let base = KNOWN_CODE_BASE + u64::from(self.number) * super::KNOWN_CODE_STRIDE;
+        let Some((block, ram)) = blocks.iter().find(|(block, _)| block.base == base) else {
             return Ok(());
         };
         // SAFETY: the engine is open; the memory is as long as it says, and lives until the engine is closed.
@@ -194,7 +208,7 @@ impl Engine {
 
     /// Contents of memory block `block` of the map, to fill it; only before the first run.
     pub fn memory_mut(&mut self, block: usize) -> &mut [u8] {
-        // SAFETY: leaked by `open`, freed by `drop`; no callback runs, as `&mut self` is not inside `run`.
+        // SAFETY: leaked by `several`, freed by `drop`; no callback runs, as `&mut self` is not inside `run`.
         let blocks = unsafe { self.handle.blocks.as_mut() };
         blocks[block].1.bytes_mut()
     }
@@ -288,7 +302,9 @@ impl Drop for Engine {
             let result = sys::uc_close(self.handle.pointer());
             drop(Box::from_raw(self.regions.as_ptr()));
             drop(Box::from_raw(self.hooks.as_ptr()));
-            drop(Box::from_raw(self.handle.blocks.as_ptr()));
+            if self.number == 0 {
+                drop(Box::from_raw(self.handle.blocks.as_ptr()));
+            }
             result
         };
         debug_assert_eq!(result, uc_error::OK);

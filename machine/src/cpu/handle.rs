@@ -49,7 +49,7 @@ pub(super) struct Handle {
 }
 
 impl Handle {
-    pub(super) fn open(model: Model, blocks: Box<[(MemoryBlock, Ram)]>) -> Self {
+    pub(super) fn open(model: Model, blocks: NonNull<[(MemoryBlock, Ram)]>, processors: u8) -> Self {
         // The mode bit MCLASS would force a Cortex-M33 whatever the model (target/arm/cpu.c).
         let (arch, mode) = match model.profile {
             Profile::M => (Arch::ARM, Mode::THUMB),
@@ -62,7 +62,7 @@ impl Handle {
         let handle = Handle {
             engine: NonNull::new(engine).expect("uc_open succeeded"),
             profile: model.profile,
-            blocks: NonNull::from(Box::leak(blocks)),
+            blocks,
         };
         handle.control_with(ControlType::CPU_MODEL, model.number);
         // The engine's own choice of 1 KiB is for the tiny pages of ARMv5 and for MPUs with small regions. Both our ARM
@@ -71,7 +71,9 @@ impl Handle {
             handle.control_with(ControlType::UC_PAGE_SIZE, PAGE_BYTES as c_int);
         }
         let memory: Vec<MemoryBlock> = handle.guest_blocks().map(|(block, _)| *block).collect();
-        let mib = model.code_buffer_mib.unwrap_or_else(|| code_buffer::mebibytes(&memory));
+        let mib = model
+            .code_buffer_mib
+            .unwrap_or_else(|| code_buffer::mebibytes(&memory, processors));
         handle.control_with(ControlType::TCG_BUFFER_SIZE, c_int::from(mib) << 20);
         handle.control_with(ControlType::UC_USE_EXITS, 1);
         handle
@@ -83,13 +85,13 @@ impl Handle {
     }
 
     pub(super) fn blocks(&self) -> &[(MemoryBlock, Ram)] {
-        // SAFETY: leaked by `open`, freed when the CPU is dropped, which nothing that holds a handle outlives.
+        // SAFETY: leaked by `Engine::several`, freed when the CPU is dropped, which nothing that holds a handle outlives.
         unsafe { self.blocks.as_ref() }
     }
 
     /// What of them the guest can reach.
     pub(super) fn guest_blocks(&self) -> impl Iterator<Item = &(MemoryBlock, Ram)> {
-        self.blocks().iter().filter(|(block, _)| block.base != KNOWN_CODE_BASE)
+        self.blocks().iter().filter(|(block, _)| block.base < KNOWN_CODE_BASE)
     }
 
     fn block(&self, address: u64, length: usize) -> Option<(&MemoryBlock, &Ram, usize)> {

@@ -1,6 +1,6 @@
 //! The CPU: its interface to the machine, and the environment that it accesses while it runs.
 //!
-//! This module contains the traits and the code that all boards share. `engine` and `hooks` contain all FFI of the crate.
+//! This module contains the traits and the code that all boards share. `engine`, `group` and `hooks` contain all FFI of the crate.
 //! [`cortex_m0`], [`cortex_a53`] and [`x86_64`] are the processors that use the engine; another one, without the engine, is
 //! [`crate::strict`]. Guest memory belongs to the CPU, because the engine writes to it. Interrupt controllers and timers
 //! are not here but in [`crate::cortexm`] and [`crate::arm64`]: the engine executes instructions and reports why it
@@ -15,6 +15,7 @@ mod code_buffer;
 pub mod cortex_a53;
 pub mod cortex_m0;
 mod engine;
+pub(crate) mod group;
 mod handle;
 mod hooks;
 mod host;
@@ -104,6 +105,27 @@ fn known_code(memory: &[MemoryBlock]) -> MemoryBlock {
         bytes: mib << 20,
         writable: true,
     }
+}
+
+/// Each processor has its own known code, so far behind that of the one before.
+const KNOWN_CODE_STRIDE: u64 = 1 << 30;
+/// Behind them is a byte for each page of the address space: which of several processors hold it (patch 200).
+const HOLDERS_BASE: u64 = KNOWN_CODE_BASE + crate::CPUS_MAX as u64 * KNOWN_CODE_STRIDE;
+
+/// All blocks from [`KNOWN_CODE_BASE`] on, of a guest with this `memory` and `count` processors.
+fn hidden(memory: &[MemoryBlock], count: u8) -> Vec<MemoryBlock> {
+    const PAGE_BYTES: u64 = crate::ram::PAGE_BYTES as u64;
+    let known = (0..count).map(|number| MemoryBlock {
+        base: KNOWN_CODE_BASE + u64::from(number) * KNOWN_CODE_STRIDE,
+        ..known_code(memory)
+    });
+    let end = memory.iter().map(|block| block.base + block.bytes).max();
+    let holders = end.filter(|_| count > 1).map(|end| MemoryBlock {
+        base: HOLDERS_BASE,
+        bytes: (end / PAGE_BYTES).next_multiple_of(PAGE_BYTES),
+        writable: true,
+    });
+    known.chain(holders).collect()
 }
 
 /// A block of device registers on the bus.

@@ -20,7 +20,7 @@
 pub mod parts;
 
 use crate::core::Core;
-use crate::cpu::{ENGINE_ID, MProfile, MemoryBlock, Register};
+use crate::cpu::{ENGINE_ID, Engine, MProfile, MemoryBlock, Register};
 use crate::definition::DefinitionError;
 use crate::devices::DeviceStateError;
 use crate::disk::DiskError;
@@ -129,7 +129,7 @@ impl Machine {
     /// The machine between two entries.
     pub fn save(&mut self) -> State {
         // A restored machine starts without cached address translations; so does the one that goes on.
-        self.cpu.engine_mut().flush_tlb();
+        self.cpu.flush(Engine::flush_tlb);
         let mut bytes = vec![0; HEADER_BYTES];
         self.write_body(&mut |part| bytes.extend_from_slice(part));
         let length = (bytes.len() - HEADER_BYTES) as u64;
@@ -242,9 +242,12 @@ impl Machine {
             .map_err(|(device, error)| StateError::Device { device, error })?;
         self.now = description.now;
         self.load_core(description.core, &description.registers)?;
+        if let Processor::Several(all) = &mut self.cpu {
+            all.follow(self.system.core.several());
+        }
         self.counters = description.counters;
         // As the saved one did.
-        self.cpu.engine_mut().flush_tlb();
+        self.cpu.flush(Engine::flush_tlb);
         self.cpu.filled().map_err(StateError::Impossible)
     }
 
@@ -345,7 +348,7 @@ impl Machine {
         let executing = match &self.cpu {
             Processor::CortexM0(cpu) => cpu.register(Register::Xpsr) & XPSR_EXCEPTION,
             Processor::Strict(cpu) => cpu.copy.register(Register::Xpsr) & XPSR_EXCEPTION,
-            Processor::CortexA53(_) | Processor::X86_64(_) => 0,
+            Processor::CortexA53(_) | Processor::X86_64(_) | Processor::Several(_) => 0,
         };
         let lines = self.system.bus.lines();
         self.system

@@ -7,7 +7,7 @@
 //! index, [`Machine::mark`].
 
 use super::{StateError, digest_of, engine_identity, read_description};
-use crate::cpu::MemoryBlock;
+use crate::cpu::{Engine, MemoryBlock};
 use crate::disk::{self, Contents};
 use crate::machine::Machine;
 use crate::ram::{self, PAGE_BYTES};
@@ -117,7 +117,7 @@ impl Machine {
     /// Drops cached address translations, because a machine that is restored from its parts has none. Every node calls this
     /// at every index at which a checkpoint may be taken.
     pub fn settle(&mut self) {
-        self.cpu.engine_mut().flush_tlb();
+        self.cpu.flush(Engine::flush_tlb);
     }
 }
 

@@ -19,7 +19,7 @@ const ENTRY_NS: u64 = 50 * MS;
 const ENTRY_TICKS: u64 = 5 * MS;
 
 /// The machine as another node gets it: as a whole, or in parts from a checkpoint.
-fn again(definition: &Definition, machine: &mut Machine, as_a_whole: bool) -> Machine {
+pub fn again(definition: &Definition, machine: &mut Machine, as_a_whole: bool) -> Machine {
     if as_a_whole {
         return Machine::restore(definition, &machine.save()).unwrap();
     }

@@ -7,12 +7,12 @@
 //! 1. SGIs are always enabled and edge-triggered, and have no line.
 //! 2. Of a priority only the five highest bits are ever set.
 
-use super::{FIRST_PPI, INTERRUPTS};
+use super::{FIRST_PPI, FIRST_SPI, INTERRUPTS};
 use serde::{Deserialize, Serialize, Serializer};
 
 /// GICD_CTLR.
 pub(super) const CTLR: u32 = 0x000;
-const TYPER: u32 = 0x004;
+pub(super) const TYPER: u32 = 0x004;
 const IIDR: u32 = 0x008;
 /// First of the words with a bit an interrupt; each kind has room for 32 words, of which four are there.
 pub(super) const IGROUPR: u32 = 0x080;
@@ -25,7 +25,7 @@ pub(super) const ICACTIVER: u32 = 0x380;
 /// First of the priorities, a byte each.
 pub(super) const IPRIORITYR: u32 = 0x400;
 /// First of the targets, a byte each: RAZ/WI, as there is only one CPU (4.3.12).
-const ITARGETSR: u32 = 0x800;
+pub(super) const ITARGETSR: u32 = 0x800;
 /// First of the configurations, two bits each.
 pub(super) const ICFGR: u32 = 0xc00;
 const NSACR: u32 = 0xe00;
@@ -34,13 +34,13 @@ pub(super) const SGIR: u32 = 0xf00;
 /// First of the SGIs' pending state, a byte each with a bit per CPU that sent it.
 pub(super) const CPENDSGIR: u32 = 0xf10;
 pub(super) const SPENDSGIR: u32 = 0xf20;
-const SPENDSGIR_END: u32 = 0xf30;
+pub(super) const SPENDSGIR_END: u32 = 0xf30;
 /// First of twelve identification registers: PIDR4..7, PIDR0..3, CIDR0..3.
 pub(super) const PIDR4: u32 = 0xfd0;
 
 /// GICD_CTLR: EnableGrp0 and EnableGrp1, in this order.
 const CTLR_GROUPS: u32 = 0b11;
-const SGIS: u128 = (1 << FIRST_PPI) - 1;
+pub(super) const SGIS: u128 = (1 << FIRST_PPI) - 1;
 const PRIORITY_BITS: u32 = 0xf8f8_f8f8;
 /// Bits of [`SGIR`] and of a byte of [`SPENDSGIR`] that mean our CPU, number 0.
 const SGIR_CPU_0: u32 = 1 << 16;
@@ -77,6 +77,9 @@ pub(super) struct Distributor {
     pub(super) edge_triggered: u128,
     /// GICD_IPRIORITYR as they are: four priorities a word.
     pub(super) priorities: [u32; INTERRUPTS as usize / 4],
+    /// SPIs that are for other CPUs: follows from the targets, if there are several.
+    #[serde(skip)]
+    pub(super) elsewhere: u128,
 }
 
 impl Distributor {
@@ -90,6 +93,7 @@ impl Distributor {
             levels: 0,
             edge_triggered: SGIS,
             priorities: [0; INTERRUPTS as usize / 4],
+            elsewhere: 0,
         }
     }
 
@@ -98,6 +102,21 @@ impl Distributor {
             levels: self.levels,
             ..Distributor::new()
         };
+    }
+
+    /// Takes over all that is not banked (4.1.4) from the view of another CPU.
+    pub(super) fn share(&mut self, other: &Distributor) {
+        const BANKED: u128 = (1 << FIRST_SPI) - 1;
+        const BANKED_WORDS: usize = FIRST_SPI as usize / 4;
+        let share = |own: &mut u128, other: u128| *own = *own & BANKED | other & !BANKED;
+        share(&mut self.group_1, other.group_1);
+        share(&mut self.enabled, other.enabled);
+        share(&mut self.latched, other.latched);
+        share(&mut self.active, other.active);
+        share(&mut self.levels, other.levels);
+        share(&mut self.edge_triggered, other.edge_triggered);
+        self.priorities[BANKED_WORDS..].copy_from_slice(&other.priorities[BANKED_WORDS..]);
+        self.control = other.control;
     }
 
     /// Lines of the 32 interrupts from `first` on.
@@ -122,7 +141,7 @@ impl Distributor {
             0b10 => self.group_1,
             _ => u128::MAX,
         };
-        let mut set = self.pending() & self.enabled & forwarded & !self.active;
+        let mut set = self.pending() & self.enabled & forwarded & !(self.active | self.elsewhere);
         let mut best: Option<(u8, u32)> = None;
         while set != 0 {
             let id = set.trailing_zeros();

@@ -1,4 +1,5 @@
 //! The interrupt controller of an arm64 board: a GICv2 (ARM IHI 0048B) without the Security Extensions, for one CPU.
+//! [`Routing`] joins several of them.
 //!
 //! This module contains the distributor (`distributor`: which interrupts are pending, enabled, active), the CPU interface
 //! (`cpu_interface`: which interrupts reach the CPU, and when) and their two register blocks behind [`Gic`]. It does not
@@ -23,8 +24,11 @@
 
 mod cpu_interface;
 mod distributor;
+mod routing;
 #[cfg(test)]
 mod test;
+
+pub use routing::Routing;
 
 use cpu_interface::{CpuInterface, Side};
 use distributor::{Distributor, Pending};

@@ -6,7 +6,7 @@
 use super::aml::{self, opcode, operation};
 use super::resources::{self, Trigger, Window};
 use super::{Table, Tables};
-use crate::boot::device_tree::{DtDevice, Region, TIMER_PPIS};
+use crate::boot::device_tree::{DtDevice, Region, TIMER_PPIS, processors};
 use crate::devices::fw_cfg::Items;
 use crate::devices::pl061::Pl061;
 
@@ -33,7 +33,7 @@ pub fn items(devices: &[DtDevice]) -> Items {
             DtDevice::GicV2 {
                 distributor,
                 cpu_interface,
-            } => drop(tables.add(madt(distributor, cpu_interface))),
+            } => drop(tables.add(madt(distributor, cpu_interface, processors(devices)))),
             DtDevice::Pl011 { registers, spi } => drop(tables.add(spcr(registers, spi))),
             DtDevice::PciEcam { registers, .. } => drop(tables.add(mcfg(registers))),
             _ => {}
@@ -67,20 +67,26 @@ fn gtdt() -> Table {
         .with(&[0; 8]) // no other timers
 }
 
-/// Multiple APIC Description Table (5.2.12): the CPU's part of a GICv2, and the distributor.
-fn madt(distributor: Region, cpu_interface: Region) -> Table {
+/// Multiple APIC Description Table (5.2.12): each CPU's part of a GICv2, and the distributor.
+fn madt(distributor: Region, cpu_interface: Region, processors: u8) -> Table {
     const ENABLED: u32 = 1;
-    const START: usize = super::HEADER_BYTES + 8;
     const CPU_BYTES: u8 = 80;
-    const DISTRIBUTOR: usize = START + CPU_BYTES as usize;
     const DISTRIBUTOR_BYTES: u8 = 24;
-    Table::new(b"APIC", 5)
-        .with_field(START, &[11, CPU_BYTES])
-        .with_field(START + 12, &ENABLED.to_le_bytes())
-        .with_field(START + 32, &cpu_interface.base.to_le_bytes())
-        .with_field(DISTRIBUTOR, &[12, DISTRIBUTOR_BYTES])
-        .with_field(DISTRIBUTOR + 8, &distributor.base.to_le_bytes())
-        .with_field(DISTRIBUTOR + 20, &[2, 0, 0, 0]) // its version
+    let (mut table, mut start) = (Table::new(b"APIC", 5), super::HEADER_BYTES + 8);
+    for number in 0..processors {
+        table = table
+            .with_field(start, &[11, CPU_BYTES])
+            .with_field(start + 4, &[number]) // of its interface
+            .with_field(start + 8, &[number]) // its _UID
+            .with_field(start + 12, &ENABLED.to_le_bytes())
+            .with_field(start + 32, &cpu_interface.base.to_le_bytes())
+            .with_field(start + 68, &[number]); // its MPIDR
+        start += usize::from(CPU_BYTES);
+    }
+    table
+        .with_field(start, &[12, DISTRIBUTOR_BYTES])
+        .with_field(start + 8, &distributor.base.to_le_bytes())
+        .with_field(start + 20, &[2, 0, 0, 0]) // its version
 }
 
 /// Serial Port Console Redirection Table (Microsoft, revision 2): the first serial port is the console.
@@ -117,12 +123,14 @@ fn last_bus(registers: Region) -> u64 {
 
 /// The processor and the devices.
 fn definitions(devices: &[DtDevice]) -> Vec<Vec<u8>> {
-    let mut definitions = vec![device("CPU0", "ACPI0007", 0, &[])];
+    let processor = |number: u8| device(&format!("CPU{number}"), "ACPI0007", number.into(), &[]);
+    let mut definitions: Vec<_> = (0..processors(devices)).map(processor).collect();
     for (number, described) in (0..).zip(devices) {
         match *described {
             DtDevice::Pl011 { registers, spi } => {
                 definitions.push(device("COM0", "ARMH0011", 0, &[place(registers, Some(spi))]));
             }
+            DtDevice::Processors { .. } => {}
             DtDevice::Pl061 { registers, spi } => definitions.extend(power_button(registers, spi)),
             DtDevice::FwCfg { registers } => {
                 definitions.push(device("FWCF", "QEMU0002", 0, &[place(registers, None), coherent()]));

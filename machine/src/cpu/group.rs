@@ -1,0 +1,190 @@
+//! Several Cortex-A53 on one memory (patch 200).
+//!
+//! Each is an engine of its own, with its own TLBs, translations and known code. Each page of memory has **holders**: they may read
+//! it, and a sole holder may write it. A processor that runs alone takes the pages that it needs. One that runs in parallel stops in
+//! front of whatever concerns another processor, so its result does not depend on when the others run.
+//!
+//! Invariant: a call to one engine may change all of them, unless it is a parallel run. So a processor leaves the group only as a
+//! [`Lent`], which can do nothing else, and the group cannot be used until all are back.
+#![allow(unsafe_code)]
+
+use super::cortex_a53::CortexA53;
+use super::handle::check;
+use super::{Control, Engine, Environment, HOLDERS_BASE, MemoryBlock, Region, Stop};
+use std::cmp::Reverse;
+use unicorn_engine_sys as sys;
+
+/// The processors. Each begins with the engine of its own number.
+pub struct Group {
+    members: Vec<Option<CortexA53>>,
+    /// How many of them are lent.
+    lent: usize,
+}
+
+/// How a run ended.
+#[derive(Debug, Clone, Copy)]
+pub struct Ran {
+    /// Why.
+    pub stop: Stop,
+    /// The position reached.
+    pub position: u64,
+    /// Pages that the processor took.
+    pub taken: u32,
+    /// The next instruction cannot run in parallel.
+    pub blocked: bool,
+    /// The last instruction says that the guest waits for another processor (WFE, YIELD).
+    pub yielded: bool,
+}
+
+/// A processor that is ready for a parallel run, on any thread.
+pub struct Lent {
+    number: usize,
+    cpu: CortexA53,
+}
+
+const AWAY: &str = "processors are lent only for a parallel run";
+
+impl Group {
+    /// `count` processors, eight at most, as [`CortexA53::new`] makes one.
+    pub fn new(count: u8, memory: &[MemoryBlock], regions: &[Region], code_buffer_mib: Option<u16>) -> Self {
+        let members = CortexA53::several(count, memory, regions, code_buffer_mib);
+        let engines: Vec<_> = members.iter().map(|cpu| cpu.engine().handle.pointer()).collect();
+        let mut blocks = members[0].engine().handle.blocks().iter();
+        let holders = blocks.find(|(block, _)| block.base == HOLDERS_BASE);
+        let (block, holders) = holders.expect("several engines have that block");
+        // SAFETY: the engines are open, and have one memory. The block lives until the first is closed, and they leave before.
+        check("join", unsafe {
+            sys::uc_smp_join(engines.as_ptr(), count.into(), holders.as_ptr(), block.bytes)
+        });
+        Group {
+            members: members.into_iter().map(Some).collect(),
+            lent: 0,
+        }
+    }
+
+    /// All of them, by number.
+    pub fn all(&self) -> impl Iterator<Item = &CortexA53> {
+        assert_eq!(self.lent, 0, "{AWAY}");
+        self.members.iter().flatten()
+    }
+
+    /// The same.
+    pub fn all_mut(&mut self) -> impl Iterator<Item = &mut CortexA53> {
+        assert_eq!(self.lent, 0, "{AWAY}");
+        self.members.iter_mut().flatten()
+    }
+
+    /// Processor `number`.
+    pub fn get(&self, number: usize) -> &CortexA53 {
+        self.members[number].as_ref().filter(|_| self.lent == 0).expect(AWAY)
+    }
+
+    /// The same.
+    pub fn get_mut(&mut self, number: usize) -> &mut CortexA53 {
+        self.members[number].as_mut().filter(|_| self.lent == 0).expect(AWAY)
+    }
+
+    /// The engine that owns the memory.
+    pub fn owner(&self) -> &Engine {
+        self.get(self.user_of(0).expect("one has it")).engine()
+    }
+
+    /// The same.
+    pub fn owner_mut(&mut self) -> &mut Engine {
+        self.get_mut(self.user_of(0).expect("one has it")).engine_mut()
+    }
+
+    fn user_of(&self, engine: u64) -> Option<usize> {
+        self.all().position(|cpu| u64::from(cpu.engine().number) == engine)
+    }
+
+    /// Two processors exchange their engines, with pages and known code, unless the guest debugs one of them.
+    pub fn swap(&mut self, one: usize, other: usize) {
+        let [a, b] = [one, other].map(|number| self.get(number).engine().handle.pointer());
+        // SAFETY: these are two open engines, and neither runs.
+        if one != other && unsafe { sys::uc_smp_swap(a, b) } {
+            self.members.swap(one, other);
+        }
+    }
+
+    /// The number of each processor's engine, then the registers of one after the other.
+    pub fn save_registers(&self) -> Vec<u64> {
+        let engines = self.all().map(|cpu| cpu.engine().number.into());
+        engines.chain(self.all().flat_map(CortexA53::save_registers)).collect()
+    }
+
+    /// Writes back what [`Group::save_registers`] gave, before the first run.
+    pub fn restore_registers(&mut self, values: &[u64]) -> Result<(), String> {
+        let count = self.members.len();
+        if values.len() <= count || !values.len().is_multiple_of(count) {
+            return Err(format!("{} registers of {count} processors", values.len()));
+        }
+        let (engines, values) = values.split_at(count);
+        for (number, &engine) in engines.iter().enumerate() {
+            let user = self.user_of(engine).filter(|&user| user >= number);
+            self.swap(number, user.ok_or_else(|| format!("engines {engines:?}"))?);
+        }
+        let mut each = self.all_mut().zip(values.chunks(values.len() / count));
+        each.try_for_each(|(cpu, values)| cpu.restore_registers(values))
+    }
+
+    /// Runs processor `number` alone.
+    pub fn run(&mut self, number: usize, environment: &mut dyn Environment) -> Ran {
+        run(self.get_mut(number), false, environment)
+    }
+
+    /// Takes processor `number` out, until [`Group::take_back`].
+    pub fn lend(&mut self, number: usize) -> Lent {
+        let cpu = self.members[number].take().expect(AWAY);
+        self.lent += 1;
+        Lent { number, cpu }
+    }
+
+    /// The reverse of [`Group::lend`].
+    pub fn take_back(&mut self, lent: Lent) {
+        self.members[lent.number] = Some(lent.cpu);
+        self.lent -= 1;
+    }
+}
+
+impl Lent {
+    /// Runs from `position` up to `limit` at most, with this level of the interrupt input. The guest reaches nothing of
+    /// `environment` but [`Environment::load_timer`].
+    pub fn run(&mut self, position: u64, limit: u64, pending: Option<u8>, environment: &mut dyn Environment) -> Ran {
+        let engine = self.cpu.engine_mut();
+        engine.set_position(position);
+        engine.set_limit(limit);
+        engine.set_pending(pending);
+        run(&mut self.cpu, true, environment)
+    }
+}
+
+fn run(cpu: &mut CortexA53, parallel: bool, environment: &mut dyn Environment) -> Ran {
+    let engine = cpu.engine().handle.pointer();
+    // SAFETY: the engine is open and has joined. Unless the run is parallel, no other engine runs: see the invariant.
+    unsafe { sys::uc_smp_begin(engine, parallel) };
+    let stop = cpu.run(environment);
+    // SAFETY: as above.
+    let run = unsafe { sys::uc_smp_end(engine) };
+    Ran {
+        stop,
+        position: cpu.engine().position(),
+        taken: run.taken,
+        blocked: run.blocked,
+        yielded: run.yielded,
+    }
+}
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        if self.lent != 0 {
+            return std::mem::forget(std::mem::take(&mut self.members)); // another thread may still use the memory
+        }
+        for cpu in self.all() {
+            // SAFETY: the engine has joined, and never runs again.
+            unsafe { sys::uc_smp_leave(cpu.engine().handle.pointer()) };
+        }
+        self.members
+            .sort_by_key(|cpu| cpu.as_ref().map(|cpu| Reverse(cpu.engine().number))); // the memory goes last
+    }
+}

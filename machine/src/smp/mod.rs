@@ -1,0 +1,238 @@
+//! Several processors in one deterministic machine (docs/processors.md).
+//!
+//! All processors share one axis of positions, and so one clock. The axis is cut into turns and phases:
+//!
+//! ```text
+//!                 phase            turn    phase
+//! processor 0   |================|       |================|
+//! processor 1   |=====x          |=======|================|      x: blocked
+//! ```
+//!
+//! In a **turn** one processor runs alone, and may do anything. In a **phase** all that are awake run from the same position, on
+//! several threads if there are [`Helper`]s. A processor is **blocked** in front of whatever another one could notice
+//! ([`crate::cpu::group`]), and gets a turn after the phase. `schedule` falls back to turns while phases do not pay. If that
+//! lasts, the turns share one engine: then no page changes hands, and the host's caches have only one copy of the code.
+//!
+//! Invariants:
+//! 1. Devices, timers, the interrupt controller and the holders of pages do not change in a phase.
+//! 2. A phase ends within its entry; a turn may go on in the next one.
+//! 3. An unnecessary stop, in a turn or in a phase, never affects the state.
+
+mod cores;
+mod helpers;
+mod job;
+mod schedule;
+
+pub use cores::{Cores, WANTED};
+pub use helpers::Helper;
+
+use crate::cpu::cortex_a53::CortexA53;
+use crate::cpu::group::{Group, Ran};
+use crate::cpu::{Control, Stop};
+use crate::system::System;
+use helpers::Jobs;
+use job::{Clock, Job};
+use schedule::{Set, members};
+
+/// What hosts need long for counts as ticks, as in the engine: a turn that ends early, or each processor of a phase;
+const SWITCH_COST: u64 = 100;
+/// a processor that is switched on.
+const START_COST: u64 = 10_000;
+
+/// The processors.
+pub struct Processors {
+    pub(crate) group: Group,
+    /// The one that runs next, or ran last. Its engine has the position.
+    current: usize,
+    /// A phase that is under way. It outlasts a step only if that stops unnecessarily.
+    phase: Option<Phase>,
+    /// Ticks of the last run, for a debugger.
+    last_run: u64,
+    jobs: Jobs,
+}
+
+struct Phase {
+    start: u64,
+    limit: u64,
+    /// Those that have not come to their end.
+    running: Set,
+    ended: [Option<Ran>; crate::CPUS_MAX as usize],
+}
+
+impl Processors {
+    /// After power on.
+    pub fn new(group: Group) -> Self {
+        Processors {
+            group,
+            current: 0,
+            phase: None,
+            last_run: 0,
+            jobs: Jobs::default(),
+        }
+    }
+
+    /// The processor that runs next, or ran last.
+    pub fn current(&self) -> &CortexA53 {
+        self.group.get(self.current)
+    }
+
+    /// The same.
+    pub fn current_mut(&mut self) -> &mut CortexA53 {
+        self.group.get_mut(self.current)
+    }
+
+    /// Its number.
+    pub fn current_number(&self) -> usize {
+        self.current
+    }
+
+    /// Call this when `cores` were reset or restored.
+    pub fn follow(&mut self, cores: &Cores) {
+        let position = self.phase.take().map_or(self.position(), |phase| phase.limit);
+        self.select(cores.schedule.turn(), position);
+    }
+
+    /// See [`Machine::helpers`](crate::Machine::helpers).
+    pub fn helpers(&self, threads: usize) -> Vec<Helper> {
+        self.jobs.helpers(self.group.all().count(), threads)
+    }
+
+    /// Whether a phase is under way: then nothing but [`Processors::step`] may change the machine.
+    pub fn is_in_phase(&self) -> bool {
+        self.phase.is_some()
+    }
+
+    /// Takes the ticks of the last run.
+    pub fn take_last_run(&mut self) -> u64 {
+        std::mem::take(&mut self.last_run)
+    }
+
+    /// Lets the processors, of which one at least is awake, execute until something needs the machine. Returns the ticks of the
+    /// grant that this used.
+    pub fn step(&mut self, system: &mut System) -> u64 {
+        if self.phase.is_none() && system.core.several().schedule.left() == 0 {
+            self.choose(system);
+            if system.stop_at == self.position() + 1 {
+                return 0; // a debugger sees each block before it runs
+            }
+        }
+        match self.phase.take() {
+            Some(phase) => self.run_phase(system, phase),
+            None => self.run_turn(system),
+        }
+    }
+
+    fn position(&self) -> u64 {
+        self.current().engine().position()
+    }
+
+    fn select(&mut self, number: usize, position: u64) {
+        self.current = number;
+        self.current_mut().engine_mut().set_position(position);
+    }
+
+    fn choose(&mut self, system: &mut System) {
+        let (start, cores) = (self.position(), system.core.several());
+        let awake = cores.awake();
+        let Some(length) = cores.schedule.choose(awake) else {
+            if cores.schedule.shares_engine() {
+                self.group.swap(self.current, cores.schedule.turn());
+            }
+            return self.select(cores.schedule.turn(), start);
+        };
+        self.select(awake.trailing_zeros() as usize, start);
+        self.phase = Some(Phase {
+            start,
+            limit: system.next_stop().min(start.saturating_add(length)),
+            running: awake,
+            ended: Default::default(),
+        });
+    }
+
+    fn run_turn(&mut self, system: &mut System) -> u64 {
+        let start = self.position();
+        system.turn_end = start.saturating_add(system.core.several().schedule.left());
+        system.arm(self.current_mut().engine_mut());
+        let ran = self.group.run(self.current, system);
+        self.last_run = ran.position - start;
+        let (cores, ends) = (system.core.several(), ends_early(&ran));
+        cores.schedule.ran_alone(self.last_run, ran.taken, ends);
+        let started = cores.handle(&mut self.group, self.current, ran.stop);
+        let position = ran.position + u64::from(ends) * SWITCH_COST + u64::from(started) * START_COST;
+        self.select(self.current, position);
+        position - start
+    }
+
+    fn run_phase(&mut self, system: &mut System, mut phase: Phase) -> u64 {
+        let (first, position, limit) = (self.current, self.position(), phase.limit.min(system.stop_at));
+        // Whoever wants to stop in between gets the processors one after the other.
+        let together = system.stop_at > phase.limit;
+        let others = members(phase.running).filter(|&number| together && number != first);
+        for number in others.clone() {
+            let job = self.job(system, number, phase.start, limit);
+            self.jobs.post(number, job);
+        }
+        let mut own = self.job(system, first, position, limit);
+        own.run();
+        others.clone().for_each(|number| self.jobs.work(number));
+        let mut failure = None;
+        for (number, job) in others
+            .map(|number| (number, self.jobs.collect(number)))
+            .chain([(first, own)])
+        {
+            self.group.take_back(job.cpu);
+            match job.result.expect("it has run") {
+                Ok(ran) if ends_early(&ran) || ran.position >= phase.limit => {
+                    phase.running &= !(1 << number);
+                    phase.ended[number] = Some(ran);
+                }
+                Ok(_) => {}
+                Err(why) => failure = Some(why),
+            }
+        }
+        if let Some(why) = failure {
+            panic!("{why}");
+        }
+        self.last_run = self.position() - position;
+        match members(phase.running).next() {
+            None => return self.end_phase(system.core.several(), &phase),
+            Some(next) if next != first => self.select(next, phase.start),
+            Some(_) => {}
+        }
+        self.phase = Some(phase);
+        0
+    }
+
+    fn job(&mut self, system: &mut System, number: usize, position: u64, limit: u64) -> Job {
+        let (span, core) = (system.span(), &system.core.several().each[number]);
+        let timers = core.timers.clone();
+        Job {
+            cpu: self.group.lend(number),
+            clock: Clock { span, timers },
+            position,
+            limit,
+            pending: core.gic.irq_asserted().then_some(0),
+            result: None,
+        }
+    }
+
+    /// The position moves to where the furthest processor came, so no processor ever sees the clock go back.
+    fn end_phase(&mut self, cores: &mut Cores, phase: &Phase) -> u64 {
+        let (mut sum, mut longest, mut cost, mut blocked, mut whole) = (0, 0, 0, 0, true);
+        for (number, ran) in phase.ended.iter().enumerate() {
+            let Some(ran) = ran else { continue };
+            let ticks = ran.position - phase.start;
+            (sum, longest) = (sum + ticks, ticks.max(longest));
+            blocked |= Set::from(ran.blocked) << number;
+            whole &= !ends_early(ran);
+            cost += SWITCH_COST + u64::from(cores.handle(&mut self.group, number, ran.stop)) * START_COST;
+        }
+        cores.schedule.ran_in_parallel(sum - longest, blocked, whole);
+        self.select(cores.schedule.turn(), phase.start + longest + cost);
+        longest + cost
+    }
+}
+
+fn ends_early(ran: &Ran) -> bool {
+    ran.blocked || ran.yielded || ran.stop != Stop::Boundary
+}

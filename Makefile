@@ -79,7 +79,7 @@ lab: guests install-test package
 soak: web guests guest-debian guest-pc guest-images clients install-soak
 	tests/arm64-host
 	tests/fuzz/run $(FUZZ)
-	$(CARGO) test --release -p machine --test debian --test firmware --test pc --test systems -- --ignored
+	$(CARGO) test --release -p machine --test debian --test firmware --test pc --test smp --test systems -- --ignored
 	$(CARGO) test --release --test firmware --test log -- --ignored
 	$(CARGO) test --release --test lab -- --ignored browser_console
 	QUORATE_SEEDS=$(SEEDS) $(CARGO) test --release --test simulation -- --nocapture

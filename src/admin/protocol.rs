@@ -237,6 +237,9 @@ pub struct Status {
     /// The guest's disks, in its order.
     #[serde(default)]
     pub disks: Vec<DiskStatus>,
+    /// The guest's processors, if it can have several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpus: Option<machine::CpuCount>,
     /// The guest's memory, if it can change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory: Option<MemoryStatus>,

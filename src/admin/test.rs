@@ -42,6 +42,7 @@ pub(crate) fn status() -> Status {
         activity: "busy".to_owned(),
         crash: None,
         stopped: None,
+        cpus: None,
         memory: None,
         disks: vec![DiskStatus {
             written_bytes: 4096,

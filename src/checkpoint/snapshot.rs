@@ -193,10 +193,8 @@ impl<'a> Filled<'a> {
 }
 
 fn registers(guest: &Guest) -> Vec<(String, String)> {
-    let registers = guest.machine().registers().into_iter();
-    registers
-        .map(|(name, value)| (name.to_owned(), format!("0x{value:x}")))
-        .collect()
+    let registers = guest.machine().all_registers().into_iter();
+    registers.map(|(name, value)| (name, format!("0x{value:x}"))).collect()
 }
 
 fn devices(guest: &Guest) -> Vec<(String, Value)> {

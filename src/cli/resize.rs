@@ -7,18 +7,20 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use clap::{ArgGroup, Args};
+use machine::CpuCount;
 use machine::devices::virtio::mem::BLOCK_BYTES;
 
 use super::admin::SocketArgs;
 use super::check::MEMORY_MIB;
 use super::operator::OperatorArgs;
 use super::{Exit, Failure, print, seconds};
-use crate::admin::{Client, MemoryStatus};
+use crate::admin::{Client, MemoryStatus, Status};
 use crate::config::Config;
 use crate::log::{Act, Size};
 
 /// How often the command asks whether the guest has followed.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+const NOT_REACHED: &str = "the order has not reached the guest yet, or another one came after it; see `quorate status`";
 
 /// Arguments of `guest set`.
 #[derive(Debug, Args)]
@@ -27,6 +29,9 @@ pub(super) struct SetArgs {
     /// All of the guest's memory, as in 768M or 2G: from ram_mb to ram_max_mb of its settings
     #[arg(long, value_name = "SIZE", value_parser = mebibytes, group = "size")]
     ram: Option<u32>,
+    /// All of the guest's processors: from 1 to cpus_max of its settings
+    #[arg(long, value_name = "COUNT", group = "size")]
+    cpus: Option<u8>,
     /// Go on although a host lacks memory or does not answer
     #[arg(long)]
     force: bool,
@@ -43,17 +48,23 @@ pub(super) fn set(arguments: &SetArgs, config: impl FnOnce() -> Result<Config, F
     let socket = arguments.socket.path(config)?;
     let size = Size {
         ram_mb: arguments.ram,
-        cpus: None,
+        cpus: arguments.cpus,
     };
     let ram_bytes = size.ram_mb.map(|mb| u64::from(mb) << 20);
     if let Some(bytes) = ram_bytes {
         check_ram(&memory(&socket)?, bytes, arguments.force)?;
+    }
+    if let Some(count) = size.cpus {
+        check_cpus(cpus(&socket)?, count)?;
     }
     let signer = arguments.operator.signer(&socket)?;
     let order = signer.map(|mut signer| signer.sign(Act::Resize(size)));
     Client::connect(&socket)?.resize(size, order)?;
     if let Some(bytes) = ram_bytes {
         wait_for_ram(&socket, bytes, arguments.wait)?;
+    }
+    if let Some(count) = size.cpus {
+        wait_for_cpus(&socket, count, arguments.wait)?;
     }
     Ok(())
 }
@@ -71,8 +82,23 @@ fn mebibytes(text: &str) -> Result<u32, String> {
 }
 
 fn memory(socket: &Path) -> Result<MemoryStatus, Failure> {
+    let mut status = Client::connect(socket)?.status()?;
+    status
+        .memory
+        .take()
+        .ok_or_else(|| cannot_change(&status, "memory", "ram_max_mb"))
+}
+
+fn cpus(socket: &Path) -> Result<CpuCount, Failure> {
     let status = Client::connect(socket)?.status()?;
-    status.memory.ok_or_else(|| match status.activity.as_str() {
+    status
+        .cpus
+        .ok_or_else(|| cannot_change(&status, "processors", "cpus_max"))
+}
+
+/// Why `status` says nothing of `what`, which the setting `key` lets change.
+fn cannot_change(status: &Status, what: &str, key: &str) -> Failure {
+    match status.activity.as_str() {
         "off" => Failure::new(
             Exit::Temporary,
             "this node does not run the guest yet",
@@ -80,10 +106,43 @@ fn memory(socket: &Path) -> Result<MemoryStatus, Failure> {
         ),
         _ => Failure::new(
             Exit::Config,
-            "the memory of this guest cannot change",
-            "a machine needs ram_max_mb in [guest] from its beginning",
+            format!("the {what} of this guest cannot change"),
+            format!("a machine needs {key} in [guest] from its beginning"),
         ),
-    })
+    }
+}
+
+fn check_cpus(cpus: CpuCount, count: u8) -> Result<(), Failure> {
+    if (1..=cpus.max).contains(&count) {
+        return Ok(());
+    }
+    let what = format!("the guest cannot have {count} processors");
+    Err(Failure::new(
+        Exit::Usage,
+        what,
+        format!("choose from 1 to {} (cpus_max)", cpus.max),
+    ))
+}
+
+fn wait_for_cpus(socket: &Path, count: u8, patience: Duration) -> Result<(), Failure> {
+    let start = Instant::now();
+    loop {
+        let CpuCount { on, wanted, .. } = cpus(socket)?;
+        let has = format!("the guest has {on} processor{}", if on == 1 { "" } else { "s" });
+        if (on, wanted) == (count, count) {
+            return print(format!("{has}\n").as_bytes());
+        }
+        if start.elapsed() >= patience {
+            let fix = match wanted == count {
+                true => {
+                    "the order stands; the guest must switch them itself (Linux: /sys/devices/system/cpu/cpu*/online)"
+                }
+                false => NOT_REACHED,
+            };
+            return Err(Failure::new(Exit::Temporary, format!("{has}, not {count}"), fix));
+        }
+        std::thread::sleep(LOOK_EVERY);
+    }
 }
 
 /// Whether the guest can have so much, and all hosts can give it.
@@ -152,7 +211,7 @@ fn wait_for_ram(socket: &Path, bytes: u64, patience: Duration) -> Result<(), Fai
         std::thread::sleep(LOOK_EVERY);
     };
     let fix = if size.wanted_bytes != bytes {
-        "the order has not reached the guest yet, or another one came after it; see `quorate status`"
+        NOT_REACHED
     } else if size.bytes < bytes {
         "the order stands; the guest must run, and needs a driver for virtio-mem (Linux: modprobe virtio_mem)"
     } else {

@@ -223,6 +223,9 @@ fn show(status: &Status) -> String {
             status.agreed_time_ns / 1_000_000
         ),
     );
+    if let Some(cpus) = status.cpus {
+        row("processors", processors(cpus));
+    }
     if let Some(memory) = &status.memory {
         row("memory", memory.to_string());
     }
@@ -245,6 +248,13 @@ fn show(status: &Status) -> String {
     }
     show_work(status, &mut row);
     format!("{}\n", table.trim_fmt())
+}
+
+fn processors(machine::CpuCount { on, wanted, max }: machine::CpuCount) -> String {
+    match on == wanted {
+        true => format!("{on} of at most {max}"),
+        false => format!("{on} of at most {max}; it was asked to use {wanted}"),
+    }
 }
 
 /// What it does, and with whom.

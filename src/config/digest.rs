@@ -72,6 +72,11 @@ impl Cluster {
         if let Some(ram_mb) = self.guest.ram_mb {
             parts.push(("ram", format!("{ram_mb} MiB")));
         }
+        parts.extend(
+            options
+                .cpus
+                .map(|cpus| ("cpus", format!("{} of {}", cpus.boot, cpus.max))),
+        );
         parts.extend(options.virtio.map(|virtio| ("virtio", virtio.to_string())));
         parts.extend(self.guest.ram_max_mb.map(|mb| ("ram at most", format!("{mb} MiB"))));
         parts.extend(options.aware.then(|| ("aware", "true".to_owned())));

@@ -17,6 +17,8 @@
 //! command_line = "console=ttyAMA0"  # the kernel's                                                  default: ""
 //! firmware = "QEMU_EFI.fd"          # instead of these three: UEFI or U-Boot, which boots from a disk
 //! ram_mb = 512                      #                                                               default: the board's
+//! cpus = 2                          # processors, on virt-arm64 up to 8                             default: 1
+//! cpus_max = 4                      # `quorate guest set --cpus` can add processors up to this      default: cpus
 //! ram_max_mb = 4096                 # `quorate guest set --ram` can add memory up to this           default: it cannot
 //! aware = true                      # the guest can read how its cluster is                         default: false
 //! acpi = true                       # UEFI on virt-arm64 hands on ACPI tables, not a device tree     default: false
@@ -38,7 +40,7 @@ use std::path::PathBuf;
 
 use machine::board::{Architecture, Board, RAM_BYTES_MAX};
 use machine::disk::IMAGE_BYTES_MAX;
-use machine::{BoardOptions, Screens, Transport};
+use machine::{BoardOptions, CPUS_MAX, Cpus, Screens, Transport};
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
@@ -69,6 +71,12 @@ pub struct Guest {
     /// Memory in MiB; `None`: as much as the board has by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ram_mb: Option<u64>,
+    /// Processors at its beginning; `None`: there is always one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cpus: Option<u8>,
+    /// Processors at most; `None` likewise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cpus_max: Option<u8>,
     /// Memory can grow to so many MiB while the guest runs; `None`: it cannot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ram_max_mb: Option<u64>,
@@ -161,6 +169,8 @@ pub(super) struct GuestTable {
     initramfs: Option<Spanned<PathBuf>>,
     command_line: Option<Spanned<String>>,
     ram_mb: Option<Bounded<1, 65_536>>,
+    cpus: Option<Spanned<Bounded<1, { CPUS_MAX as u64 }>>>,
+    cpus_max: Option<Spanned<Bounded<1, { CPUS_MAX as u64 }>>>,
     ram_max_mb: Option<Spanned<Bounded<1, { RAM_BYTES_MAX >> 20 }>>>,
     aware: Option<Spanned<bool>>,
     virtio: Option<Spanned<Transport>>,
@@ -196,6 +206,7 @@ pub(super) fn resolve(
     let boot = boot(source, &table)?;
     let table = table.into_inner();
     let mode = mode(source, &table)?;
+    let cpus = cpus(source, &table)?;
     let virtio = virtio(source, &table)?;
     let (ram_max_mb, aware) = (ram_max_mb(source, &table)?, aware(source, &table)?);
     if let (Some(screen), Some(board)) = (&table.screen, Board::find(&table.board)) {
@@ -224,6 +235,8 @@ pub(super) fn resolve(
         mode,
         boot,
         ram_mb: table.ram_mb.map(Bounded::get),
+        cpus: cpus.map(|cpus| cpus.boot),
+        cpus_max: cpus.map(|cpus| cpus.max),
         ram_max_mb,
         aware,
         virtio,
@@ -300,6 +313,26 @@ fn virtio(source: &Source, table: &GuestTable) -> Result<Option<Transport>, Conf
             Err(source.wrong(virtio, "guest.virtio", what, fix))
         }
     }
+}
+
+/// One processor is the same machine, whether it is written down or not.
+fn cpus(source: &Source, table: &GuestTable) -> Result<Option<Cpus>, ConfigError> {
+    let (value, key) = match (&table.cpus_max, &table.cpus) {
+        (Some(value), _) => (value, "guest.cpus_max"),
+        (None, Some(value)) => (value, "guest.cpus"),
+        (None, None) => return Ok(None),
+    };
+    let boot = table.cpus.as_ref().map_or(1, |cpus| cpus.get_ref().get() as u8);
+    let max = value.get_ref().get() as u8;
+    if max < boot {
+        let what = format!("{max} is less than cpus");
+        return Err(source.wrong(value, key, what, format!("make it {boot} or more")));
+    }
+    if Board::find(&table.board).is_some_and(|board| max > board.cpus_max()) {
+        let what = format!("the board {} has one processor", table.board);
+        return Err(source.wrong(value, key, what, "remove it, or use board = \"virt-arm64\""));
+    }
+    Ok((max > 1).then_some(Cpus { boot, max }))
 }
 
 fn ram_max_mb(source: &Source, table: &GuestTable) -> Result<Option<u64>, ConfigError> {
@@ -401,7 +434,7 @@ impl Guest {
     pub fn board_options(&self) -> BoardOptions {
         BoardOptions {
             virtio: self.virtio,
-            cpus: None,
+            cpus: self.cpus.zip(self.cpus_max).map(|(boot, max)| Cpus { boot, max }),
             acpi: self.acpi,
             screens: self.screen,
             ram_max_bytes: self.ram_max_mb.map(|mb| mb << 20),

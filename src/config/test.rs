@@ -386,6 +386,14 @@ fn a_guest_boots_exactly_one_thing() {
             "guest.ram_max_mb: the board mps2-an385 has no virtio devices",
         ),
         (
+            "firmware = \"f\"\ncpus = 2",
+            "guest.cpus: the board mps2-an385 has one processor",
+        ),
+        (
+            "firmware = \"f\"\ncpus = 3\ncpus_max = 2",
+            "guest.cpus_max: 2 is less than cpus",
+        ),
+        (
             "firmware = \"f\"\naware = true",
             "guest.aware: the board mps2-an385 has no virtio devices",
         ),

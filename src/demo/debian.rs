@@ -294,12 +294,15 @@ impl Debian {
         Ok(file)
     }
 
-    /// The machine by itself, on this host only, with all its services and `second_disk` as `/dev/vdb`. It is booted now.
+    /// The machine by itself, on this host only, with all its services, `cpus` processors and `second_disk` as `/dev/vdb`. It is booted now.
     ///
     /// # Errors
     /// It does not boot.
-    pub fn solo(&self, second_disk: &Path) -> Result<Solo, DebianError> {
-        let cluster = self.solo_cluster(&format!("[[guest.disk]]\nimage = {second_disk:?}\n"))?;
+    pub fn solo(&self, second_disk: &Path, cpus: u8) -> Result<Solo, DebianError> {
+        let mut cluster = self.solo_cluster(&format!("[[guest.disk]]\nimage = {second_disk:?}\n"))?;
+        if cpus > 1 {
+            (cluster.guest.cpus, cluster.guest.cpus_max) = (Some(cpus), Some(cpus));
+        }
         let files = GuestFiles::open(&cluster)?;
         self.boot(&cluster, &files, &mut |_, _| {})
     }

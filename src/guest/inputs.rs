@@ -16,7 +16,8 @@ pub(super) fn pressed(button: Button) -> Input {
 /// The machine drops sizes that it cannot have.
 pub(super) fn resized(size: Size) -> impl Iterator<Item = Input> {
     let bytes = size.ram_mb.map(|mb| u64::from(mb) << 20);
-    bytes.map(|bytes| Input::Memory { bytes }).into_iter()
+    let memory = bytes.map(|bytes| Input::Memory { bytes });
+    memory.into_iter().chain(size.cpus.map(Input::Processors))
 }
 
 /// What an aware guest is told when `entry` starts at `time`. `roll` has taken the entry in. The nodes' names are not here: they are

@@ -12,6 +12,7 @@
 
 mod cloud_init;
 pub mod disks;
+pub mod helpers;
 pub mod images;
 mod inputs;
 mod network;

@@ -40,6 +40,7 @@ impl Solo {
         let genesis = Entry::genesis(digest.digest, start);
         let definition = files.definition(cluster, &genesis);
         let guest = Guest::new(&definition, &networks(cluster), None, &genesis)?;
+        super::helpers::start(guest.machine(), || ());
         Ok(Solo {
             guest,
             last: genesis,

@@ -409,6 +409,7 @@ fn status<L: Log>(node: &Node<L>) -> Status {
             .clone()
             .map(|Stopped { index, why }| StoppedMachine { index: index.0, why }),
         disks: statistics.disks.clone(),
+        cpus: statistics.cpus,
         memory: node.memory(),
         pending_inputs: node.replica.pending() as u64,
         append_p50_us: statistics.append_ns.percentile_us(50).unwrap_or_default(),

@@ -109,6 +109,8 @@ pub struct Report {
     pub stopped: Option<Stopped>,
     /// What the guest wrote to its disks.
     pub disks: Vec<DiskStatus>,
+    /// Its processors, if it can have several.
+    pub cpus: Option<machine::CpuCount>,
     /// Its memory, if that can change.
     pub memory: Option<MemoryStatus>,
     /// The translation failed in this entry, and has forgotten its flows: why.
@@ -148,6 +150,7 @@ impl Executor {
         // A checkpoint's members may be those of the log's end: then no entry says so again.
         egress.membership(guest.roll().ready(), guest.roll().leader(), mono_ns());
         let marks = BTreeMap::from([(start, guest.mark())]);
+        crate::guest::helpers::start(guest.machine(), confine_this_thread);
         let mut work = Work {
             me,
             guest,
@@ -164,9 +167,7 @@ impl Executor {
         let yields = Yields::default();
         let seen = yields.clone();
         let thread = std::thread::Builder::new().name("executor".into()).spawn(move || {
-            if let Err(error) = confine::to_what_is_open() {
-                tracing::warn!(%error, "the thread that runs the guest is not confined: it keeps all permissions of this process");
-            }
+            confine_this_thread();
             work.run(&queue, &seen, &report);
         })?;
         Ok(Executor {
@@ -220,6 +221,12 @@ impl Executor {
         if let Some(thread) = &mut self.thread {
             thread.hurry(mono_ns());
         }
+    }
+}
+
+fn confine_this_thread() {
+    if let Err(error) = confine::to_what_is_open() {
+        tracing::warn!(%error, "a thread that runs the guest is not confined: it keeps all permissions of this process");
     }
 }
 
@@ -387,6 +394,7 @@ impl Work {
             differs,
             stopped: self.guest.stopped().cloned(),
             disks: self.guest.machine().disks().map(disk_status).collect(),
+            cpus: self.guest.machine().cpu_count(),
             memory: MemoryStatus::of(self.guest.machine()),
             network_failure: outcome.network_failure,
         }

@@ -79,6 +79,8 @@ pub(super) struct Statistics {
     pub log_bytes: u64,
     /// What the guest wrote to its disks.
     pub disks: Vec<DiskStatus>,
+    /// Its processors, if it can have several.
+    pub cpus: Option<machine::CpuCount>,
     /// Its memory, if that can change.
     pub memory: Option<MemoryStatus>,
     /// What the guest did last.
@@ -117,6 +119,7 @@ impl Statistics {
         self.longest_ns = self.longest_ns.max(report.applied.ran_ns);
         self.dropped += u64::from(report.dropped);
         self.disks.clone_from(&report.disks);
+        self.cpus = report.cpus;
         self.memory.clone_from(&report.memory);
         observe(&self.durations.entry, report.applied.ran_ns);
         if let Some(ns) = report.snapshot_ns {

@@ -5,7 +5,7 @@
 use machine::Pieces;
 
 use super::{ReplayError, Source};
-use crate::guest::{Begun, Guest, Outcome};
+use crate::guest::{Begun, Guest, Outcome, helpers};
 use crate::log::{AgreedTime, Entry, Index};
 
 /// A guest and the entry it is at.
@@ -68,6 +68,7 @@ impl Rebuilt {
     #[must_use]
     pub fn new(guest: Guest, last: Entry) -> Rebuilt {
         assert_eq!(guest.applied(), last.index, "the guest is at the entry it comes with");
+        helpers::start(guest.machine(), || ());
         Rebuilt { guest, last }
     }
 

@@ -3,7 +3,7 @@
 //! others used while a group ran.
 //!
 //! `QUORATE_BENCH=name,...` runs only some groups: naive, strict, clock, echo, frames, flood, gaps, installed, idle, processor,
-//! firmware, native, worst, services, throughput, idle_linux, screen, checkpoints, database, busy. Keys of groups that did not run are
+//! firmware, native, smp, worst, services, throughput, idle_linux, screen, checkpoints, database, busy. Keys of groups that did not run are
 //! left out of the file. `QUORATE_BENCH_RAN_S=600` lets the guest run for ten minutes before a node has to come back
 //! (`rejoin_s`), instead of one.
 #![allow(clippy::unwrap_used)] // in the helpers it shares with the tests
@@ -42,6 +42,7 @@ mod processor;
 mod qemu;
 mod screen;
 mod services;
+mod smp;
 mod strict;
 mod throughput;
 mod worst;
@@ -146,6 +147,7 @@ fn main() {
         ("processor", processor::measure),
         ("firmware", processor::measure_firmware),
         ("native", native::measure),
+        ("smp", smp::measure),
         ("worst", worst::measure),
         ("services", services::measure),
         ("throughput", throughput::measure),

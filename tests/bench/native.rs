@@ -54,7 +54,7 @@ const WORKS: [(&str, &str); 16] = [
     ),
 ];
 /// Once, in the folder where `tests/guests/debian/workbench` is unpacked.
-const PREPARE: &str = "LD_LIBRARY_PATH=. ./slapd -T add -q -f slapd.conf -l people.ldif";
+pub const PREPARE: &str = "LD_LIBRARY_PATH=. ./slapd -T add -q -f slapd.conf -l people.ldif";
 /// The middle of so many rounds.
 const ROUNDS: usize = 3;
 /// Ten minutes of the guest's time.
@@ -62,7 +62,7 @@ const STEPS_MAX: usize = 60_000;
 
 pub fn measure(figures: &mut Figures) {
     let workbench = |architecture| built_with("tests/guests/debian/workbench", &[architecture]);
-    let mut guest = Shell::log_in(debian().solo(&workbench("arm64")).expect("the guest boots"));
+    let mut guest = Shell::log_in(debian().solo(&workbench("arm64"), 1).expect("the guest boots"));
     guest.run(&format!("tar -xf /dev/vdb && {PREPARE} && sync"));
     let folder = tempfile::tempdir().expect("a temporary folder");
     let archive = workbench(if cfg!(target_arch = "x86_64") { "amd64" } else { "arm64" });
@@ -102,14 +102,14 @@ fn native(folder: &Path, command: &str) -> f64 {
 }
 
 /// Debian's shell on the serial line of a machine that this process runs.
-struct Shell {
+pub struct Shell {
     machine: Solo,
     /// What it printed since something was typed.
     shown: String,
 }
 
 impl Shell {
-    fn log_in(machine: Solo) -> Shell {
+    pub fn log_in(machine: Solo) -> Shell {
         let shown = String::new();
         let mut shell = Shell { machine, shown };
         for (text, answer) in [("", "login:"), ("root", "Password:"), ("quorate", "~# ")] {
@@ -135,7 +135,7 @@ impl Shell {
     }
 
     /// Processor seconds of this process while the guest runs `command`.
-    fn run(&mut self, command: &str) -> f64 {
+    pub fn run(&mut self, command: &str) -> f64 {
         let seconds = || process_times("self")[..2].iter().sum::<f64>();
         let before = seconds();
         // A shell that nobody types at, as on this host. The echo of what is typed must not be taken for the end.

@@ -27,6 +27,7 @@ mod lab;
 mod networks;
 mod operator;
 mod patroni;
+mod processors;
 mod screen;
 mod services;
 mod terminal;

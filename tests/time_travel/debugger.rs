@@ -330,3 +330,30 @@ fn gdb_looks_at_an_arm64_core() {
     holds("monitor entry", "after entry 60 of 60");
     holds("monitor entry", &hex::encode(site.seen[60].digest));
 }
+
+#[test]
+fn a_breakpoint_stops_whichever_processor_reaches_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some((image, elf)) = arm64_program("several", folder.path()).filter(|_| has_gdb()) else {
+        return;
+    };
+    let guest = format!("board = \"virt-arm64\"\nram_mb = 32\ncpus = 4\nkernel = {image:?}");
+    let Some(site) = Site::of(&guest, 60) else { return };
+    let symbols = format!("symbol-file {} -o -0x200000", elf.display());
+    let commands = [
+        "break *identity",
+        "continue",
+        "monitor processors",
+        "delete",
+        "continue",
+        "monitor entry",
+    ];
+    let text = Server::start(&site, 0).gdb(&symbols, &commands);
+    assert!(answer(&text, "continue", 0).contains("in identity"), "{text}");
+    assert!(
+        answer(&text, "monitor processors", 0).contains("* processor 3"),
+        "{text}"
+    );
+    let digest = hex::encode(site.seen[60].digest);
+    assert!(answer(&text, "monitor entry", 0).contains(&digest), "{text}");
+}

@@ -77,7 +77,12 @@ impl Site {
             image.display(),
             disk.display()
         );
-        let mut site = Site::new(Store::Sqlite, &guest)?;
+        Site::of(&guest, count)
+    }
+
+    /// The same for a guest with these settings.
+    pub fn of(guest: &str, count: u64) -> Option<Site> {
+        let mut site = Site::new(Store::Sqlite, guest)?;
         let (genesis, mut original) = site.switched_on();
         let mut entries = vec![genesis];
         site.seen.push(look(&original, 0, 0));

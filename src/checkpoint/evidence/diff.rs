@@ -58,13 +58,13 @@ impl Difference {
     pub fn between(expected: &Guest, found: &Guest) -> Difference {
         let pairs = expected
             .machine()
-            .registers()
+            .all_registers()
             .into_iter()
-            .zip(found.machine().registers());
+            .zip(found.machine().all_registers());
         let registers = pairs
             .filter(|(a, b)| a != b)
             .map(|((name, expected), (_, found))| Register {
-                name: name.to_owned(),
+                name,
                 expected: format!("{expected:#x}"),
                 found: format!("{found:#x}"),
             });

@@ -153,8 +153,13 @@ pub(super) fn registers(machine: &str, rebuilt: &Rebuilt, json: &mut Value) -> S
     });
     json["digest"] = digest.as_str().into();
     json["registers"] = Value::Object(values.collect());
+    let mut whose = String::new();
+    if guest.machine().cpu_count().is_some() {
+        json["processor"] = guest.machine().processor().into();
+        whose = format!("processor {}, which ran last\n", json["processor"]);
+    }
     format!(
-        "{machine} after entry {} of term {}, {}: {} instructions executed, {}\ndigest {digest}\n{}",
+        "{machine} after entry {} of term {}, {}: {} instructions executed, {}\ndigest {digest}\n{whose}{}",
         entry.index.0,
         entry.term.0,
         rfc3339(guest.time()),

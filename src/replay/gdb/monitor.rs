@@ -11,6 +11,7 @@ monitor entry N          go to the end of entry N, back or on
 monitor entry +N | -N    the same, counted from here
 monitor inputs           what the entry feeds the guest
 monitor physical ADDRESS the physical address behind a virtual one
+monitor processors       where each processor is; gdb sees the one that runs next
 stepi runs straight-line code up to the next branch. Memory and registers cannot be written: `quorate replay --fork` makes
 a machine that can be changed.
 ";
@@ -25,6 +26,7 @@ pub(super) fn answer(copy: &mut Copy<'_>, command: &str) -> Result<String, Repla
             Some(index) => go(copy, index),
             None => Ok(format!("{to:?} is not an entry: write N, +N or -N\n")),
         },
+        ["processors"] => Ok(processors(copy)),
         ["inputs"] => inputs(copy),
         ["physical", address] => Ok(physical(copy, address)),
         _ => Ok(HELP.to_owned()),
@@ -76,6 +78,16 @@ fn inputs(copy: &Copy<'_>) -> Result<String, ReplayError> {
         "{}\n",
         explain(entry, before, entry.encode().len(), &copy.nodes())
     ))
+}
+
+fn processors(copy: &Copy<'_>) -> String {
+    let registers = copy.machine().all_registers().into_iter();
+    let counters = registers.filter(|(name, _)| matches!(name.rsplit('.').next(), Some("PC" | "RIP")));
+    let lines = counters.enumerate().map(|(number, (_, address))| {
+        let mark = if number == copy.machine().processor() { '*' } else { ' ' };
+        format!("{mark} processor {number} at {address:#x}\n")
+    });
+    lines.collect()
 }
 
 fn physical(copy: &Copy<'_>, text: &str) -> String {

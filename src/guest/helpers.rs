@@ -1,0 +1,24 @@
+//! The threads that run a guest's processors beside the one that owns the guest.
+
+use std::num::NonZero;
+use std::thread;
+
+use machine::Machine;
+
+/// Starts as many as the machine has use for and this process has cores for. Each calls `prepare` first, and ends with the
+/// machine. Without them the guest is slower, but computes the same.
+pub fn start(machine: &Machine, prepare: fn()) {
+    if machine.cpu_count().is_none() {
+        return;
+    }
+    let cores = thread::available_parallelism().map_or(1, NonZero::get);
+    for helper in machine.helpers(cores) {
+        let started = thread::Builder::new().name("processor".into()).spawn(move || {
+            prepare();
+            while helper.help() {}
+        });
+        if let Err(error) = started {
+            tracing::warn!(%error, "a processor of the guest gets no thread of its own");
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! A running guest gets processors, and keeps them busy while nodes die and come back.
+
+use crate::checkpoints::{OFTEN, wait_for_checkpoints};
+use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
+use crate::terminal::Terminal;
+
+/// The numbers of seccomp filters of the threads with that name.
+fn filters(pid: u32, name: &str) -> Vec<String> {
+    let tasks = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap();
+    let all = tasks.filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("status")).ok());
+    let named = all.filter(|status| status.starts_with(&format!("Name:\t{name}\n")));
+    let line = |status: String| {
+        status
+            .lines()
+            .find(|line| line.starts_with("Seccomp_filters"))
+            .map(str::to_owned)
+    };
+    named.filter_map(line).collect()
+}
+
+#[test]
+fn linux_gets_processors_and_loses_a_node() {
+    let setup = Setup {
+        guest: GuestKind::Shell,
+        guest_extra: "cpus_max = 3\nram_max_mb = 1024\n",
+        cluster_extra: OFTEN,
+        ..Setup::on(StoreKind::Postgres)
+    };
+    let Some(mut lab) = Lab::start(&setup) else { return };
+    let mut console = Terminal::open(&lab, 0);
+    console.wait_for("quorate# ", 5 * PATIENCE);
+    let pid = lab.cluster.pid(0).unwrap();
+    let helpers = std::thread::available_parallelism().unwrap().get().min(3) - 1;
+    assert_eq!(
+        filters(pid, "processor"),
+        vec![filters(pid, "executor").remove(0); helpers]
+    );
+
+    let refused = lab.quorate(0, &["guest", "set", "--cpus", "4"]).output().unwrap();
+    assert_eq!(refused.status.code(), Some(64), "{refused:?}");
+    let said = lab.prints(0, &["guest", "set", "--cpus", "3", "--ram", "640M", "--force"]);
+    assert_eq!(said, "the guest has 640 MiB\nthe guest has 3 processors\n");
+    assert!(lab.prints(0, &["status"]).contains("3 of at most 3"));
+    console.type_in("for i in 1 2; do until [ -e /end ]; do quorate-bench sha256 2; done & done\n");
+    console.wait("bench sha256 end");
+    lab.cluster.kill(2);
+    wait_for_checkpoints(&lab, 2);
+    console.type_in(": >/end; wait; echo on=$(cat /sys/devices/system/cpu/online)\n");
+    lab.cluster.start_node(2).unwrap();
+    console.wait("on=0-2");
+    lab.cluster.wait_ready(PATIENCE).unwrap();
+    assert_eq!(
+        lab.prints(2, &["guest", "set", "--cpus", "1"]),
+        "the guest has 1 processor\n"
+    );
+    lab.assert_digests_equal();
+}

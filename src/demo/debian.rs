@@ -294,7 +294,8 @@ impl Debian {
         Ok(file)
     }
 
-    /// The machine by itself, on this host only, with all its services, `cpus` processors and `second_disk` as `/dev/vdb`. It is booted now.
+    /// The machine by itself, on this host only, with all its services, `cpus` processors and `second_disk` as `/dev/vdb`.
+    /// It is booted now.
     ///
     /// # Errors
     /// It does not boot.

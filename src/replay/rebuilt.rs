@@ -7,6 +7,7 @@ use machine::Pieces;
 use super::{ReplayError, Source};
 use crate::guest::{Begun, Guest, Outcome, helpers};
 use crate::log::{AgreedTime, Entry, Index};
+use crate::node::confine;
 
 /// A guest and the entry it is at.
 pub struct Rebuilt {
@@ -68,7 +69,8 @@ impl Rebuilt {
     #[must_use]
     pub fn new(guest: Guest, last: Entry) -> Rebuilt {
         assert_eq!(guest.applied(), last.index, "the guest is at the entry it comes with");
-        helpers::start(guest.machine(), || ());
+        // They need nothing of the host. Where that cannot be enforced, the node has said so.
+        helpers::start(guest.machine(), || drop(confine::to_what_is_open()));
         Rebuilt { guest, last }
     }
 

@@ -17,9 +17,9 @@ const LONE_TURN: u64 = 50_000;
 /// A turn while phases do not pay. The pages that processors share change hands once in each.
 const TURN: u64 = 1_000_000;
 /// What hosts need for a phase besides its instructions,
-const PHASE_PRICE: u64 = 1_000;
+const PHASE_PRICE: u64 = 1_500;
 /// and for a page that changes hands after it.
-const PAGE_PRICE: u64 = 300;
+const PAGE_PRICE: u64 = 1_200;
 /// How much phases may lose when they are tried,
 const CREDIT_FIRST: u64 = 500_000;
 /// and when they have gained for long.

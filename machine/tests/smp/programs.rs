@@ -1,8 +1,8 @@
 //! Programs without an operating system.
 
-use super::support::{image, image_file, program, skip};
+use super::support::{self, image, image_file, program, skip};
 use super::{Host, Run, with_cpus};
-use machine::{Activity, Boot, DefinitionError, Disturbance, Flush, Input};
+use machine::{Activity, Boot, Definition, DefinitionError, Disturbance, Entry, Flush, Input, Machine};
 use std::process::Command;
 use std::sync::Arc;
 
@@ -68,15 +68,21 @@ fn firmware_interrupts_and_memory_are_as_on_qemu() {
     std::fs::remove_file(file).unwrap();
 }
 
+/// The program with these words in its header.
+fn told(definition: &Definition, words: [u64; 2]) -> Definition {
+    let mut definition = definition.clone();
+    let Boot::Linux { kernel, .. } = &mut definition.boot else {
+        unreachable!()
+    };
+    Arc::make_mut(kernel)[32..48].copy_from_slice(words.map(u64::to_le_bytes).as_flattened());
+    definition
+}
+
 fn races(seeds: std::ops::Range<u64>) {
-    let Some(mut definition) = image("races") else { return };
+    let Some(definition) = image("races") else { return };
     for seed in seeds {
-        let Boot::Linux { kernel, .. } = &mut definition.boot else {
-            unreachable!()
-        };
-        Arc::make_mut(kernel)[32..40].copy_from_slice(&seed.to_le_bytes());
         let count = [2, 3, 8][seed as usize % 3];
-        let definition = with_cpus(definition.clone(), count, count);
+        let definition = with_cpus(told(&definition, [seed, 0]), count, count);
         let run = |host| {
             let mut run = Run::new(&definition, host, 199_999, 19);
             (0..150).for_each(|_| run.entry(vec![]));
@@ -127,4 +133,59 @@ fn impossible_numbers_and_other_boards_are_refused() {
         let checked = with_cpus(definition.clone(), boot, max).check();
         assert!(matches!(checked, Err(DefinitionError::Cpus { .. })), "{checked:?}");
     }
+}
+
+#[test]
+fn processors_run_side_by_side_unless_they_contend() {
+    let Some(definition) = image("races") else { return };
+    let side_by_side = |actions| {
+        let mut machine = Machine::new(&with_cpus(told(&definition, [1, actions]), 4, 4)).unwrap();
+        support::run(&mut machine, 20_000_000);
+        let grant = support::grant(&machine, 500_000);
+        let mut pieces = machine.begin_pieces(&Entry { inputs: vec![], grant });
+        let sum: u64 = std::iter::from_fn(|| machine.run_piece(&mut pieces)).sum();
+        sum as f64 / machine.end_pieces(pieces).executed.0 as f64
+    };
+    let (reading, writing) = (side_by_side(1 << 0), side_by_side(1 << 3));
+    assert!(reading > 3.9 && (0.99..=1.0).contains(&writing), "{reading}, {writing}");
+}
+
+/// As `bad_guests` asks of one processor.
+#[test]
+#[allow(clippy::disallowed_types)] // measures with the host's clock
+fn eight_processors_keep_no_node_for_long() {
+    let Some(definition) = image("races") else { return };
+    let sets: [&[u8]; 9] = [
+        &[15],
+        &[1, 2, 15],
+        &[0, 6, 15],
+        &[8],
+        &[10, 11, 15],
+        &[12],
+        &[13],
+        &[16, 15],
+        &[17],
+    ];
+    for actions in sets {
+        let set = actions.iter().map(|action| 1 << action).sum();
+        let mut machine = Machine::new(&with_cpus(told(&definition, [1, set]), 8, 8)).unwrap();
+        let start = std::time::Instant::now();
+        assert_eq!(support::run(&mut machine, 15_000_000).failure, None);
+        println!("{actions:?}: {:?}", start.elapsed());
+        assert!(start.elapsed().as_secs() < 5, "{actions:?}");
+    }
+}
+
+#[test]
+fn a_machine_that_failed_is_restored_and_starts_again() {
+    let Some(definition) = image("several") else { return };
+    let definition = with_cpus(definition, 4, 4);
+    let mut run = Run::new(&definition, Host::default(), 100_000, 1);
+    // The fourth processor is the first to read its targets.
+    run.machine
+        .set_trace(Some(Box::new(|access| assert_ne!(access.offset, 0x800))));
+    let outputs = support::run(&mut run.machine, 10_000_000);
+    assert!(outputs.failure.is_some() && outputs.activity == Activity::Stopped);
+    run.machine = Machine::restore(&definition, &run.machine.save()).unwrap();
+    run.until(vec![Input::Reset], SEVERAL);
 }

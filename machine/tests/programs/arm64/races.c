@@ -1,7 +1,8 @@
 // All processors do random things to each other, without locks. What comes of it is undefined, but the same on every host.
 #include "several.h"
 
-extern u64 seed;
+// The second word, unless it is 0, is a set of actions: all processors do only these, without a rest.
+extern u64 seed[2];
 static volatile u8 data[17][4096] PAGES;
 static volatile u32 code[1024] PAGES = {0xd503201f, 0xd65f03c0}; // nop, ret
 
@@ -16,6 +17,7 @@ void on_interrupt(void)
 static u64 act(u64 random)
 {
     u64 a = random >> 8 & 15, b = random >> 12 & 15, c = random >> 16, address = WINDOW + a * 4096;
+    if (seed[1] && !(seed[1] >> random % 20 & 1)) return 0;
     switch (random % 20) {
     case 0: return *(volatile u64 *)(address + 4092); // over the end of a page
     case 1: return *(volatile u64 *)(address + 4092) = random;
@@ -46,11 +48,16 @@ void other(void)
     set_up();
     WRITE(cpacr_el1, 3 << 20);
     __asm__ volatile("msr daifclr, #2");
-    for (u64 random = mix(seed + ME, READ(cntvct_el0));; random = mix(random + 1, act(random))) work(random >> 52);
+    for (u64 random = mix(seed[0] + ME, READ(cntvct_el0));; random = mix(random + 1, act(random))) {
+        if (!seed[1]) work(random >> 52);
+    }
 }
 
 int main(void)
 {
+    for (int page = 0; page < 17; page++) leaves[page] = LEAF(data[page]);
+    set_up();
+    for (int number = 1; number < 8; number++) start(number);
     other();
     return 0;
 }

@@ -28,9 +28,14 @@ impl Code {
         }
     }
 
-    /// Where the first `count` instructions of `bytes` begin.
+    /// Where the first `count` instructions of `bytes` begin. On A64 a piece can count as more instructions than it has, so they end
+    /// with the first branch.
     pub(super) fn ends(self, bytes: &[u8], count: u64) -> Vec<u64> {
-        let count = usize::try_from(count).unwrap_or(usize::MAX);
+        let mut words = bytes.as_chunks().0.iter().map(|word| u32::from_le_bytes(*word));
+        let branch = words.position(|word| self == Code::A64 && a64_branches(word));
+        let count = usize::try_from(count)
+            .unwrap_or(usize::MAX)
+            .min(branch.map_or(usize::MAX, |place| place + 1));
         self.instructions(bytes).map(|(at, _)| at).take(count).collect()
     }
 
@@ -67,6 +72,11 @@ impl Code {
 /// No branch, exception or system instruction (ARM DDI 0487 C4.1.3: op0 is 101x).
 fn a64_goes_on(word: u32) -> bool {
     !matches!(word >> 25 & 0b1111, 0b1010 | 0b1011)
+}
+
+/// One of those, but no system instruction.
+fn a64_branches(word: u32) -> bool {
+    !a64_goes_on(word) && word >> 22 != 0b11_0101_0100
 }
 
 /// Of 16 bits, and no branch, nothing that writes PC, no hint and no change of state (ARM DDI 0419 A5.2).

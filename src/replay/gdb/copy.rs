@@ -271,7 +271,8 @@ impl<'a> Copy<'a> {
             return false;
         }
         let ends = self.code.ends(&self.read(start, code::PIECE_BYTES_MAX), executed);
-        candidates.any(|address| ends.contains(&(address - start)))
+        let now = self.machine().program_counter();
+        candidates.any(|address| ends.contains(&(address - start)) && !(start + 1..=address).contains(&now))
     }
 
     /// Whether the code at `start` leads straight to a breakpoint.

@@ -3,7 +3,7 @@
 use super::*;
 use machine::cpu::PLUGGABLE_BASE;
 use machine::state::parts::{BLOCK_BYTES, Space};
-use machine::{BoardOptions, ClusterView, Transport};
+use machine::{BoardOptions, ClusterView, Cpus, ScreenDevice, Screens, Transport};
 
 /// Two machines that get the same entries. The second one is disturbed, and restored from time to time.
 struct Twins {
@@ -24,7 +24,7 @@ impl Twins {
             virtio: Some(virtio),
             ram_max_bytes: Some(16 << 30),
             aware: true,
-            ..BoardOptions::default()
+            ..definition.options
         };
         let definition = Definition { options, ..definition };
         let mut machine = Machine::new(&definition).unwrap();
@@ -153,6 +153,40 @@ fn an_aware_guest_reads_its_cluster_and_hears_of_a_loss() {
     twins.index = 77_000;
     twins.says("quorate-cluster", "index      770");
     twins.resize(130);
+}
+
+/// Linux moves the pages of running programs away, and the device wipes code that several engines have translated.
+#[test]
+#[ignore = "takes half a minute: make soak"]
+fn memory_goes_while_three_processors_use_it() {
+    let Some(mut definition) = debian() else { return };
+    definition.ram_bytes = 192 << 20;
+    definition.options.cpus = Some(Cpus { boot: 1, max: 3 });
+    definition.options.screens = Some(Screens {
+        device: ScreenDevice::Framebuffer,
+        width: 320,
+        height: 200,
+        seats: 1,
+    });
+    let mut twins = Twins::of(definition, Transport::Mmio);
+    twins.apply(vec![Input::Processors(3)]);
+    twins.resize(256);
+    twins.says(
+        "mount -t tmpfs tmp /tmp; cp /bin/busybox /tmp; sleep 1; nproc",
+        "\n3\r\n",
+    );
+    let work = "until [ -e /end ]; do /tmp/busybox md5sum </tmp/busybox; done >>/sums 2>&1";
+    twins.says(
+        &format!("for i in 1 2 3; do {work} & done; usleep 100000; echo $?"),
+        "\n0\r\n",
+    );
+    for mib in [192, 224, 192] {
+        twins.resize(mib);
+        twins.says("usleep 300000; quorate-cluster", "ready      0,1,2");
+    }
+    let kinds = "touch /end; wait; echo kinds=$(md5sum </bin/busybox | sort -u - /sums | wc -l).";
+    twins.says(kinds, "kinds=1.");
+    assert_eq!(stored(&twins.machines[0]), 0);
 }
 
 #[test]

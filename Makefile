@@ -23,7 +23,7 @@ NEXTEST := $(shell $(CARGO) nextest --version >/dev/null 2>&1 && echo yes)
 # What is built on the way is told on standard error: standard output belongs to the demo (DEMO="--json").
 # DEMO="--guest door" needs the program of an intruder, which is never installed.
 # DEMO="--guest ldap" and DEMO="--guest mail" need the clients' libraries, too, and Debian, which the program builds for its board.
-demo: guests $(if $(findstring ldap,$(DEMO))$(findstring mail,$(DEMO)),install-debian clients)
+demo: guests $(if $(findstring ldap,$(DEMO))$(findstring mail,$(DEMO)),install-debian clients) $(if $(findstring office,$(DEMO)),install-debian)
 	@$(CARGO) build --release --bin quorate $(if $(findstring door,$(DEMO)),--example intruder)
 	@$${CARGO_TARGET_DIR:-target}/release/quorate demo $(DEMO)
 
@@ -84,7 +84,7 @@ soak: web guests guest-debian guest-pc guest-images clients install-soak
 	$(CARGO) test --release --test lab -- --ignored browser_console
 	QUORATE_SEEDS=$(SEEDS) $(CARGO) test --release --test simulation -- --nocapture
 	QUORATE_ROUNDS=$(ROUNDS) $(CARGO) test --release --test end_to_end -- --nocapture --test-threads=1 --include-ignored \
-		kills_in_a_row every_fault every_primary screen images
+		kills_in_a_row the_office every_fault every_primary screen images
 
 install-build:
 	@tests/install build

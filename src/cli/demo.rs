@@ -24,6 +24,8 @@ pub enum GuestName {
     Ldap,
     /// Debian: a mail server that uploads each accepted message
     Mail,
+    /// Debian: three people share a machine, which gets a processor and memory
+    Office,
 }
 
 /// One of our guests, or somebody's own.
@@ -39,7 +41,7 @@ fn guest_choice(text: &str) -> Result<GuestChoice, String> {
     match GuestName::from_str(text, false) {
         Ok(name) => Ok(GuestChoice::Ours(name)),
         Err(_) if Path::new(text).is_file() => Ok(GuestChoice::File(text.into())),
-        Err(_) => Err("it is none of freertos, door, ldap and mail, and there is no such file".to_owned()),
+        Err(_) => Err("it is none of freertos, door, ldap, mail and office, and there is no such file".to_owned()),
     }
 }
 
@@ -69,7 +71,8 @@ impl Kill {
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct DemoArgs {
     /// freertos (an echo server on a Cortex-M0), door (the same controls doors, and an intruder takes over a node), ldap or mail
-    /// (servers on Debian); or a file of yours, which then boots: a disk image, a kernel or a firmware
+    /// (servers on Debian), office (three people share a Debian that grows); or a file of yours, which then boots:
+    /// a disk image, a kernel or a firmware
     #[arg(long, value_name = "GUEST", value_parser = guest_choice, default_value = "freertos")]
     pub guest: GuestChoice,
     /// Firmware of the freertos and door guest [default: the one built with this program], or the one that starts your disk image
@@ -84,7 +87,7 @@ pub struct DemoArgs {
     /// Where the ldap and mail guest runs: virt-arm64 or pc-x86-64
     #[arg(long, value_name = "BOARD", value_parser = ["virt-arm64", "pc-x86-64"], default_value = "virt-arm64")]
     pub board: String,
-    /// Description of the ldap and mail guest [default: the one built with this program, for the board]
+    /// Description of the Debian guest [default: the one built with this program, for the board]
     #[arg(long, value_name = "GUEST.JSON")]
     pub image: Option<PathBuf>,
     /// Boot Debian on the cluster instead of starting from a saved machine
@@ -117,6 +120,9 @@ pub struct DemoArgs {
     /// A Python interpreter with the clients' libraries
     #[arg(long, hide = true, value_name = "PYTHON")]
     pub python: Option<PathBuf>,
+    /// The archive with the office's compiler
+    #[arg(long, hide = true, value_name = "TAR")]
+    pub workbench: Option<PathBuf>,
 }
 
 /// Fewer survivors have nobody to be compared with.
@@ -134,6 +140,10 @@ pub(super) fn run(arguments: &DemoArgs) -> Result<(), Failure> {
         );
         let fix = format!("use --nodes {NODES_MIN_TO_KILL} or more, or --kill none");
         return Err(Failure::new(Exit::Usage, what, fix));
+    }
+    if arguments.guest == GuestChoice::Ours(GuestName::Office) && arguments.board != "virt-arm64" {
+        let what = "the office needs a second processor, which only virt-arm64 can have";
+        return Err(Failure::new(Exit::Usage, what, "leave out --board"));
     }
     let files = guest_arguments(arguments)?;
     let program =
@@ -231,6 +241,10 @@ fn show(arguments: &DemoArgs) -> Result<Show, Failure> {
         },
         GuestName::Ldap => Show::Ldap(machine()?),
         GuestName::Mail => Show::Mail(machine()?),
+        GuestName::Office => Show::Office {
+            description: needed(&arguments.image)?,
+            workbench: needed(&arguments.workbench)?,
+        },
     })
 }
 
@@ -256,6 +270,7 @@ fn image(file: &Path, arguments: &DemoArgs) -> Result<Image, Failure> {
 fn guest_arguments(arguments: &DemoArgs) -> Result<Vec<OsString>, Failure> {
     const FREERTOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/guests/freertos/build");
     const DEBIAN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/guests/debian/build");
+    const WORKBENCH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/guests/debian/workbench");
     const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/python");
     let given = |path: &Option<PathBuf>, script, options: &[&str], fix| match path {
         Some(path) => Ok(path.clone()),
@@ -294,6 +309,14 @@ fn guest_arguments(arguments: &DemoArgs) -> Result<Vec<OsString>, Failure> {
         "--image".into(),
         given(&arguments.image, DEBIAN, &["--board", &arguments.board], fix)?.into(),
     ]);
+    if guest == GuestName::Office {
+        let fix = "the first run needs access to Debian's packages";
+        files.extend([
+            "--workbench".into(),
+            given(&arguments.workbench, WORKBENCH, &["arm64"], fix)?.into(),
+        ]);
+        return Ok(files);
+    }
     let fix = "the first run needs python3 with venv, and access to a package index";
     files.extend(["--python".into(), given(&arguments.python, CLIENTS, &[], fix)?.into()]);
     Ok(files)

@@ -1,6 +1,6 @@
 //! What the guest says on its console.
 
-use std::io::Read;
+use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -36,6 +36,11 @@ impl Console {
             }
         });
         Ok(Console { said, input })
+    }
+
+    /// Types `text`.
+    pub(super) fn type_in(&mut self, text: &str) -> io::Result<()> {
+        self.input.write_all(text.as_bytes())
     }
 
     /// All that it said.

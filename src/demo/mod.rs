@@ -11,6 +11,7 @@ pub mod doors;
 mod freertos;
 mod image;
 pub mod mail;
+mod office;
 mod relay;
 mod report;
 pub mod router;
@@ -74,6 +75,13 @@ pub enum Show {
     Ldap(Machine),
     /// Debian takes mail, and uploads it.
     Mail(Machine),
+    /// Three people use one Debian, which grows.
+    Office {
+        /// Its description, a guest.json.
+        description: PathBuf,
+        /// An archive with a compiler (`tests/guests/debian/workbench`).
+        workbench: PathBuf,
+    },
     /// Somebody's own guest boots.
     Image(Image),
 }
@@ -173,6 +181,7 @@ pub fn run(options: &Options) -> Result<Ending, DemoError> {
         Show::Freertos { firmware } => freertos::run(options, firmware, &story),
         Show::Doors { firmware, intruder } => doors::run(options, firmware, intruder.as_deref(), &story),
         Show::Ldap(machine) => services::run(options, machine, services::Kind::Ldap, &story),
+        Show::Office { description, workbench } => office::run(options, description, workbench, &story),
         Show::Image(image) => image::run(options, image, &story),
         Show::Mail(machine) => services::run(options, machine, services::Kind::Mail, &story),
     }

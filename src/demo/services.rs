@@ -97,7 +97,7 @@ fn saved(debian: &Debian, story: &Story) -> Result<PathBuf, DemoError> {
 }
 
 /// Shows how far the boot is, from the console of the first node.
-fn watch_boot(cluster: &Cluster, debian: &Debian, story: &Story) -> Result<(), DemoError> {
+pub(super) fn watch_boot(cluster: &Cluster, debian: &Debian, story: &Story) -> Result<(), DemoError> {
     let client = admin::Client::connect(&cluster.admin_socket(0)).and_then(admin::Client::console);
     let mut feed = client.map_err(|error| io_error("open the guest's console")(io::Error::other(error)))?;
     let mut bytes = vec![0; 4096];

@@ -54,6 +54,22 @@ fn it_prints_one_json_object_and_nothing_else() {
     assert_eq!(directory.path().read_dir().unwrap().count(), 0, "its files are gone");
 }
 
+#[test]
+#[ignore = "boots Debian and compiles on three nodes: make soak"]
+fn the_office_works_on_and_grows() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(child) = start(directory.path(), &["--guest", "office", "--json"]) else {
+        return;
+    };
+    let output = child.wait_with_output().unwrap();
+    let object: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert!(output.status.success() && object["held"] == true, "{object}");
+    assert!(
+        object["killed"] == "sequencer" && object["compiles"][1]["cpus"] == 2,
+        "{object}"
+    );
+}
+
 /// The program that attacks, which cargo puts beside this package's own.
 fn intruder() -> Option<PathBuf> {
     let program = Path::new(env!("CARGO_BIN_EXE_quorate")).with_file_name("examples/intruder");

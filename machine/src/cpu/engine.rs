@@ -70,6 +70,9 @@ impl Engine {
         let region_hooks = NonNull::from(Box::leak(region_hooks));
         for (block, ram) in handle.guest_blocks() {
             handle.map_memory(block, ram);
+            if block.base == PLUGGABLE_BASE {
+                ram.keep_pages_small();
+            }
         }
         for (index, region) in regions.iter().enumerate().filter(|(_, region)| region.bytes != 0) {
             // SAFETY: `region_hooks` has one element a region.

@@ -126,11 +126,9 @@ impl Ram {
     /// Which pages the host has, in memory or swapped out (Linux' Documentation/admin-guide/mm/pagemap.rst): the others
     /// are zero.
     fn touched(&self) -> Option<Vec<bool>> {
-        if host_page_bytes() != PAGE_BYTES {
-            return None;
-        }
-        let mut entries = vec![0; self.length / PAGE_BYTES * PAGEMAP_ENTRY_BYTES];
-        let first = self.pages.as_ptr() as usize / PAGE_BYTES;
+        let unit = host_page_bytes();
+        let mut entries = vec![0; self.length.div_ceil(unit) * PAGEMAP_ENTRY_BYTES];
+        let first = self.pages.as_ptr() as usize / unit;
         let pagemap = self.pagemap.as_ref()?;
         pagemap
             .read_exact_at(&mut entries, (first * PAGEMAP_ENTRY_BYTES) as u64)
@@ -139,8 +137,16 @@ impl Ram {
         Some(
             entries
                 .map(|entry| u64::from_ne_bytes(*entry) & (PAGEMAP_PRESENT | PAGEMAP_SWAPPED) != 0)
+                .flat_map(|has| std::iter::repeat_n(has, unit / PAGE_BYTES))
+                .take(self.length / PAGE_BYTES)
                 .collect(),
         )
+    }
+
+    /// Asks the host for small pages only. With huge pages, each store to memory that was given back would make it clear 2 MiB.
+    pub fn keep_pages_small(&self) {
+        // SAFETY: advice about our own mapping changes none of its contents. A host that refuses it has no huge pages.
+        unsafe { libc::madvise(self.as_ptr().cast(), self.length, libc::MADV_NOHUGEPAGE) };
     }
 
     /// Lets the host have these pages again. They must be zero, and the guest must be at rest.

@@ -51,13 +51,14 @@ impl Tree {
         }
     }
 
-    /// Updates the hashes of all pages that changed since the last call. Returns those that it looked at and found zero.
+    /// Updates the hashes of all pages that changed since the last call. Returns pages of zeroes that the host may have back.
     pub fn update(&mut self, ram: &Ram) -> Vec<Range<usize>> {
         let mut zeroes: Vec<Range<usize>> = Vec::new();
         let mut group_changed = None;
         for number in self.changes.take(ram).into_iter().flatten() {
             let hash = page_hash(&ram.bytes()[number * PAGE_BYTES..][..PAGE_BYTES]);
-            if hash == ZERO_PAGE {
+            // If the host does not say which pages it has, all are read each time: to give those back would be work in vain.
+            if hash == ZERO_PAGE && (ram.pagemap.is_some() || self.pages[number] != hash) {
                 let run = zeroes.pop_if(|run| run.end == number);
                 zeroes.push(run.map_or(number, |run| run.start)..number + 1);
             }
@@ -218,6 +219,22 @@ mod test {
         assert_eq!(all, [4, 9]);
         let later = tree.mark();
         assert_eq!(tree.changed_since(Some(later)).count(), 0);
+    }
+
+    #[test]
+    fn a_page_is_given_back_once() {
+        for has_pagemap in [true, false] {
+            let mut ram = Ram::new(64 * PAGE_BYTES);
+            ram.keep_pages_small();
+            ram.pagemap.take_if(|_| !has_pagemap);
+            let mut tree = Tree::with(Changes::Look, &ram);
+            ram.bytes_mut()[..16 * PAGE_BYTES].fill(1);
+            assert_eq!(tree.update(&ram), []);
+            ram.bytes_mut()[..16 * PAGE_BYTES].fill(0);
+            assert_eq!(tree.update(&ram).pop(), Some(0..16));
+            ram.give_back(0..16);
+            assert_eq!(tree.update(&ram), []);
+        }
     }
 
     #[test]

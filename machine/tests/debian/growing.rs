@@ -125,6 +125,20 @@ fn memory_comes_and_goes_and_what_was_in_it_stays() {
     twins.says(check, sum);
 }
 
+/// Also before the first digest, and so on hosts that cannot track writes ("uw").
+#[test]
+fn pluggable_memory_gets_no_huge_pages() {
+    let Some(mut definition) = debian() else { return };
+    definition.options.ram_max_bytes = Some(16 << 30);
+    let _machine = Machine::new(&definition).unwrap();
+    let maps = std::fs::read_to_string("/proc/self/smaps").unwrap();
+    let all = |name: &'static str| maps.lines().filter_map(move |line| line.strip_prefix(name));
+    let sizes_kib = all("Size:").map(|size| size.trim_end_matches("kB").trim().parse::<u64>().unwrap());
+    let mut large = sizes_kib.zip(all("VmFlags:")).filter(|(kib, _)| *kib >= 15 << 20);
+    let has_huge_pages = Path::new("/sys/kernel/mm/transparent_hugepage").exists();
+    assert!(large.any(|(_, flags)| flags.contains(" nh") == has_huge_pages && !flags.contains(" uw")));
+}
+
 #[test]
 fn a_guest_that_is_reset_gets_its_memory_again() {
     let Some(mut twins) = Twins::boot(Transport::Pci) else {

@@ -56,6 +56,7 @@ impl Config {
             incarnation,
             lease: Duration::from_millis(timing.lease_ms.get()),
             lead_max: Duration::from_millis(timing.lead_max_ms.get()),
+            cpus_per_core: self.cluster.guest.cpus_per_core(),
             confirm_max: Duration::from_millis(timing.confirm_max_ms.get()),
             lag_max: Duration::from_millis(timing.lag_max_ms.get()),
             watch_every: WATCH_EVERY,

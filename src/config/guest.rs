@@ -429,6 +429,13 @@ impl Guest {
         self.disks.len() + usize::from(self.cloud_init.is_some())
     }
 
+    /// How many of its processors a core of this host may have to run.
+    #[must_use]
+    pub fn cpus_per_core(&self) -> u64 {
+        let cores = || std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
+        self.cpus_max.map_or(1, |cpus| u64::from(cpus).div_ceil(cores()))
+    }
+
     /// What it chooses of what its board leaves open.
     #[must_use]
     pub fn board_options(&self) -> BoardOptions {

@@ -1,15 +1,16 @@
 //! The threads that run a guest's processors beside the one that owns the guest.
 
 use std::num::NonZero;
-use std::thread;
+use std::thread::{self, JoinHandle};
 
 use machine::Machine;
 
 /// Starts as many as the machine has use for and this process has cores for. Each calls `prepare` first, and ends with the
 /// machine. Without them the guest is slower, but computes the same.
-pub fn start(machine: &Machine, prepare: fn()) {
+pub fn start(machine: &Machine, prepare: fn()) -> Vec<JoinHandle<()>> {
+    let mut threads = Vec::new();
     if machine.cpu_count().is_none() {
-        return;
+        return threads;
     }
     let cores = thread::available_parallelism().map_or(1, NonZero::get);
     for helper in machine.helpers(cores) {
@@ -17,8 +18,10 @@ pub fn start(machine: &Machine, prepare: fn()) {
             prepare();
             while helper.help() {}
         });
-        if let Err(error) = started {
-            tracing::warn!(%error, "a processor of the guest gets no thread of its own");
+        match started {
+            Ok(thread) => threads.push(thread),
+            Err(error) => tracing::warn!(%error, "a processor of the guest gets no thread of its own"),
         }
     }
+    threads
 }

@@ -69,6 +69,8 @@ pub struct Duty {
 pub struct Polite {
     /// The handle is kept as long as its number is used: until then the number names no other thread.
     thread: JoinHandle<()>,
+    /// Threads that do parts of its work. They and it wait for each other, so all are scheduled alike.
+    helpers: Vec<JoinHandle<()>>,
     /// How it is scheduled when it does not yield; `None`: it has to stay as it is.
     usual: Option<Policy>,
     yields: Yields,
@@ -85,7 +87,7 @@ impl Polite {
     /// From now on, `thread` yields to others, provided that this can be undone later, which needs `CAP_SYS_NICE`. `yields`
     /// shows the current state.
     #[must_use]
-    pub fn new(thread: JoinHandle<()>, yields: Yields, now: u64) -> Polite {
+    pub fn new(thread: JoinHandle<()>, helpers: Vec<JoinHandle<()>>, yields: Yields, now: u64) -> Polite {
         // Tried, not asked for: in a container the capability may be there and mean nothing, and a thread that cannot be
         // stopped from yielding starves.
         let may = getpriority_process(None)
@@ -97,6 +99,7 @@ impl Polite {
         };
         let mut polite = Polite {
             thread,
+            helpers,
             usual,
             yields,
             sent: 0,
@@ -141,7 +144,10 @@ impl Polite {
         let policy = ThreadSchedulePolicy::Normal(if yields { Policy::Idle } else { usual });
         // The library sets the policy of the thread it is told, but the niceness of the thread that calls it.
         let own = getpriority_process(None);
-        match set_thread_priority_and_policy(self.thread.as_pthread_t(), ThreadPriority::Max, policy) {
+        let mut threads = std::iter::once(&self.thread).chain(&self.helpers);
+        match threads
+            .try_for_each(|thread| set_thread_priority_and_policy(thread.as_pthread_t(), ThreadPriority::Max, policy))
+        {
             Ok(()) => self.yields.0.store(yields, Ordering::Relaxed),
             Err(error) => tracing::debug!(?error, yields, "the executor is scheduled as before"),
         }
@@ -157,12 +163,16 @@ mod tests {
     /// A thread that yields until its sender is dropped.
     fn polite(now: u64) -> (Polite, std::sync::mpsc::Sender<()>) {
         let (end, ended) = channel();
-        let thread = std::thread::spawn(move || assert!(ended.recv().is_err(), "nobody sends"));
-        (Polite::new(thread, Yields::default(), now), end)
+        let ended = Arc::new(std::sync::Mutex::new(ended));
+        let wait = move || assert!(ended.lock().unwrap().recv().is_err(), "nobody sends");
+        let [thread, helper] = [wait.clone(), wait].map(std::thread::spawn);
+        (Polite::new(thread, vec![helper], Yields::default(), now), end)
     }
 
     fn is_idle(polite: &Polite) -> bool {
         let (policy, _) = thread_schedule_policy_param(polite.thread.as_pthread_t()).unwrap();
+        let (of_helper, _) = thread_schedule_policy_param(polite.helpers[0].as_pthread_t()).unwrap();
+        assert_eq!(of_helper, policy);
         policy == ThreadSchedulePolicy::Normal(Policy::Idle)
     }
 

@@ -150,7 +150,7 @@ impl Executor {
         // A checkpoint's members may be those of the log's end: then no entry says so again.
         egress.membership(guest.roll().ready(), guest.roll().leader(), mono_ns());
         let marks = BTreeMap::from([(start, guest.mark())]);
-        crate::guest::helpers::start(guest.machine(), confine_this_thread);
+        let helpers = crate::guest::helpers::start(guest.machine(), confine_this_thread);
         let mut work = Work {
             me,
             guest,
@@ -172,7 +172,7 @@ impl Executor {
         })?;
         Ok(Executor {
             commands: Some(commands),
-            thread: Some(Polite::new(thread, yields, mono_ns())),
+            thread: Some(Polite::new(thread, helpers, yields, mono_ns())),
             under_way: VecDeque::new(),
         })
     }

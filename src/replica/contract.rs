@@ -61,6 +61,8 @@ pub struct Settings {
     pub lease: Duration,
     /// An idle grant may lead real time by this much. Default 50 ms.
     pub lead_max: Duration,
+    /// How many of the guest's processors a core of this host may have to run; not 0.
+    pub cpus_per_core: u64,
     /// Not ready when the log was not confirmed (by a read or append of our own) for this long. Default 1.5 s.
     pub confirm_max: Duration,
     /// Not ready when the executor is this far behind the newest committed entry, in agreed time. Default 1 s.

@@ -31,6 +31,9 @@ pub const BUSY_NS_LIMITS: (u64, u64) = (2_000_000, 10_000_000);
 pub const QUIET_BUSY_NS_MIN: u64 = 5_000_000;
 /// Unless that is more than so many instructions. A fast guest can turn to the slowest ones, of which a host does 100 million a second.
 const QUIET_TICKS_MAX: u64 = 8_000_000;
+/// No grant has more instructions for one core of a host: the slowest ones then take [`TAKES_NS_MAX`]. All processors of a guest may
+/// wake at once, and a tick is then an instruction of each.
+const CORE_TICKS_MAX: u64 = 40_000_000;
 /// Without an input for this long, in nanoseconds, a guest is left to its work.
 pub const QUIET_NS: u64 = 500_000_000;
 /// Most agreed time one entry lets pass, in nanoseconds: half the shortest retransmission timer of Linux (200 ms), so that an
@@ -152,6 +155,8 @@ pub struct Situation {
     pub rate: u64,
     /// The lowest it was lately.
     pub rate_min: u64,
+    /// How many of the guest's processors a core may have to run; not 0.
+    pub cpus_per_core: u64,
     /// [`busy_ns`].
     pub busy_ns: u64,
     /// How far an idle grant leads, in nanoseconds.
@@ -175,7 +180,9 @@ pub fn grant(situation: &Situation) -> Grant {
         Purpose::Frozen => return Grant { ticks: 0, until: end },
     };
     Grant {
-        ticks: busy_ticks(situation.rate, busy_ns).min(ticks(situation.rate_min, TAKES_AGAIN_NS_MAX)),
+        ticks: busy_ticks(situation.rate, busy_ns)
+            .min(ticks(situation.rate_min, TAKES_AGAIN_NS_MAX))
+            .min(CORE_TICKS_MAX / situation.cpus_per_core),
         until: AgreedTime(until.clamp(end.0, end.0.saturating_add(situation.purpose.step_ns_max()))),
     }
 }
@@ -247,6 +254,7 @@ mod tests {
     #[test]
     fn a_slow_host_gets_grants_of_a_useful_size() {
         let situation = Situation {
+            cpus_per_core: 1,
             purpose: Purpose::Work,
             end: AgreedTime(0),
             now: AgreedTime(0),
@@ -261,6 +269,7 @@ mod tests {
     #[test]
     fn who_was_slow_lately_gets_less() {
         let situation = Situation {
+            cpus_per_core: 1,
             purpose: Purpose::Work,
             end: AgreedTime(0),
             now: AgreedTime(0),
@@ -270,6 +279,22 @@ mod tests {
             lead_ns_max: 50 * MS,
         };
         assert_eq!(grant(&situation).ticks, 800_000);
+    }
+
+    #[test]
+    fn processors_that_share_a_core_share_its_largest_grant() {
+        let situation = |cpus_per_core| Situation {
+            cpus_per_core,
+            purpose: Purpose::Work,
+            end: AgreedTime(0),
+            now: AgreedTime(0),
+            rate: RATE_LIMITS.1,
+            rate_min: RATE_LIMITS.1,
+            busy_ns: BUSY_NS_LIMITS.1,
+            lead_ns_max: 50 * MS,
+        };
+        let largest = ticks(RATE_LIMITS.1, BUSY_NS_LIMITS.1);
+        assert_eq!([1, 8].map(|cpus| grant(&situation(cpus)).ticks), [largest, largest / 8]);
     }
 
     #[test]
@@ -311,6 +336,7 @@ mod tests {
         for (purpose, end, now, until) in table {
             let until_ns = if until == 0 { end * MS + MS / 2 } else { until * MS };
             let situation = Situation {
+                cpus_per_core: 1,
                 purpose,
                 end: AgreedTime(end * MS),
                 now: AgreedTime(now * MS),
@@ -333,7 +359,7 @@ mod tests {
             purpose in prop::sample::select(vec![Purpose::Work, Purpose::Idle, Purpose::Stopped]),
             end: u64, now: u64, rate: u64, append_ns: u64, lead_ns_max: u64,
         ) {
-            let situation = Situation {
+            let situation = Situation { cpus_per_core: 1,
                 purpose, end: AgreedTime(end), now: AgreedTime(now), rate, rate_min: rate, busy_ns: busy_ns(rate, append_ns, false), lead_ns_max,
             };
             let until = grant(&situation).until.0;

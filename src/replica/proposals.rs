@@ -338,6 +338,7 @@ impl Replica {
             busy_ns: self.busy_ns(),
             rate,
             rate_min: self.work.lowest_rate(rate),
+            cpus_per_core: self.settings.cpus_per_core,
             lead_ns_max: ns(self.settings.lead_max),
         }
     }

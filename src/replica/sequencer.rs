@@ -94,6 +94,8 @@ pub struct Outlook {
     pub rate_min: u64,
     /// How far an idle grant leads.
     pub lead_ns_max: u64,
+    /// See [`grants::Situation::cpus_per_core`].
+    pub cpus_per_core: u64,
 }
 
 /// When the next entry is due.
@@ -265,6 +267,7 @@ impl Sequencer {
             rate_min: outlook.rate_min,
             busy_ns: outlook.busy_ns,
             lead_ns_max: outlook.lead_ns_max,
+            cpus_per_core: outlook.cpus_per_core,
         });
         let near_bytes_max = if self.distance.is_far() {
             bytes_max

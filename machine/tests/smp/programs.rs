@@ -155,7 +155,8 @@ fn processors_run_side_by_side_unless_they_contend() {
 #[allow(clippy::disallowed_types)] // measures with the host's clock
 fn eight_processors_keep_no_node_for_long() {
     let Some(definition) = image("races") else { return };
-    let sets: [&[u8]; 9] = [
+    let sets: [&[u8]; 10] = [
+        &[0],
         &[15],
         &[1, 2, 15],
         &[0, 6, 15],

@@ -43,6 +43,7 @@ pub(super) fn settings(me: u16, nodes: u16) -> Settings {
         incarnation: 1,
         lease: Duration::from_secs(1),
         lead_max: Duration::from_millis(50),
+        cpus_per_core: 1,
         confirm_max: Duration::from_millis(1500),
         lag_max: Duration::from_secs(1),
         watch_every: Duration::from_millis(500),

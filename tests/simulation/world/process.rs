@@ -60,6 +60,7 @@ impl World {
             incarnation,
             lease: Duration::from_secs(1),
             lead_max: Duration::from_millis(50),
+            cpus_per_core: 1,
             confirm_max: CONFIRM_MAX,
             lag_max: Duration::from_secs(1),
             watch_every: Duration::from_millis(500),

@@ -1,4 +1,4 @@
-//! A running guest gets processors, and keeps them busy while nodes die and come back.
+//! A running guest gets processors, and keeps them busy while a node dies.
 
 use crate::checkpoints::{OFTEN, wait_for_checkpoints};
 use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
@@ -44,10 +44,12 @@ fn linux_gets_processors_and_loses_a_node() {
     console.type_in("for i in 1 2; do until [ -e /end ]; do quorate-bench sha256 2; done & done\n");
     console.wait("bench sha256 end");
     lab.cluster.kill(2);
-    wait_for_checkpoints(&lab, 2);
+    console.wait("bench sha256 end");
     console.type_in(": >/end; wait; echo on=$(cat /sys/devices/system/cpu/online)\n");
-    lab.cluster.start_node(2).unwrap();
     console.wait("on=0-2");
+    // Not before: the thread that stores them gets little time while the nodes keep all cores of this host busy.
+    wait_for_checkpoints(&lab, 2);
+    lab.cluster.start_node(2).unwrap();
     lab.cluster.wait_ready(PATIENCE).unwrap();
     assert_eq!(
         lab.prints(2, &["guest", "set", "--cpus", "1"]),

@@ -112,9 +112,14 @@ impl Machine {
 
     /// What the screen of `seat` (from 0) shows; `None`: there is no such seat. Rows that are as in `before` are shared with it.
     pub fn picture(&self, seat: u8, before: Option<&Picture>) -> Option<Picture> {
+        self.picture_of_rows(seat, before, &|_| true)
+    }
+
+    /// The same for less work: rows for which `reads` is false are taken from `before` without a look.
+    pub fn picture_of_rows(&self, seat: u8, before: Option<&Picture>, reads: &dyn Fn(u16) -> bool) -> Option<Picture> {
         match self.system.bus.scanout(seat) {
-            Some(scanout) => Some(scanout.picture(self.cpu.engine(), before)),
-            None => self.options.screens?.picture(seat, self.cpu.engine(), before),
+            Some(scanout) => Some(scanout.picture(self.cpu.engine(), before, reads)),
+            None => self.options.screens?.picture(seat, self.cpu.engine(), before, reads),
         }
     }
 

@@ -74,7 +74,13 @@ impl Screens {
     }
 
     /// What the frame buffer of `seat` shows, if there is one.
-    pub(crate) fn picture(self, seat: u8, memory: &dyn GuestMemory, before: Option<&Picture>) -> Option<Picture> {
+    pub(crate) fn picture(
+        self,
+        seat: u8,
+        memory: &dyn GuestMemory,
+        before: Option<&Picture>,
+        reads: &dyn Fn(u16) -> bool,
+    ) -> Option<Picture> {
         let region = self.framebuffers().nth(seat.into())?;
         let whole = [Extent {
             offset: 0,
@@ -86,7 +92,7 @@ impl Screens {
             cursor: None,
             version: 0,
         };
-        Some(scanout.picture(memory, before))
+        Some(scanout.picture(memory, before, reads))
     }
 }
 
@@ -185,13 +191,22 @@ pub struct Scanout<'a> {
 }
 
 impl Scanout<'_> {
-    /// Reads the pixels. Rows that are as in `before` are shared with it.
-    pub(crate) fn picture(&self, memory: &dyn GuestMemory, before: Option<&Picture>) -> Picture {
+    /// Reads the pixels. Rows that are as in `before` are shared with it, and so are those for which `reads` is false.
+    pub(crate) fn picture(
+        &self,
+        memory: &dyn GuestMemory,
+        before: Option<&Picture>,
+        reads: &dyn Fn(u16) -> bool,
+    ) -> Picture {
         let mut row = vec![0; usize::from(self.plane.width) * PIXEL_BYTES];
         let rows = (0..self.plane.height).map(|y| {
+            let old = before.and_then(|before| before.rows.get(usize::from(y)));
+            if let Some(old) = old.filter(|old| old.len() == row.len() && !reads(y)) {
+                return Arc::clone(old);
+            }
             self.plane.read(y, memory, &mut row);
             self.draw_cursor(y, memory, &mut row);
-            match before.and_then(|before| before.rows.get(usize::from(y))) {
+            match old {
                 Some(old) if **old == *row => Arc::clone(old),
                 _ => Arc::from(&row[..]),
             }
@@ -258,9 +273,14 @@ impl Picture {
     }
 
     /// Whether row `y` is as in `other`.
-    pub fn has_row_of(&self, other: &Picture, y: u16) -> bool {
+    fn has_row_of(&self, other: &Picture, y: u16) -> bool {
         let (mine, theirs) = (self.row(y), other.row(y));
         std::ptr::eq(mine, theirs) || mine == theirs
+    }
+
+    /// Its rows that are not as in `other`, ascending.
+    pub fn rows_unlike(&self, other: &Picture) -> Vec<u16> {
+        (0..self.height()).filter(|y| !self.has_row_of(other, *y)).collect()
     }
 
     /// Red, green and blue of all pixels, row after row.

@@ -103,8 +103,12 @@ impl Encoder {
             return vec![self.screen];
         };
         let mut areas: Vec<Area> = Vec::new();
+        let unlike = [picture.rows_unlike(shown), (picture.height()..shown.height()).collect()].concat();
         for band in self.screen.bands() {
-            let rows: Vec<u16> = band.rows().filter(|y| !picture.has_row_of(shown, *y)).collect();
+            let rows: Vec<u16> = unlike.iter().copied().filter(|y| band.rows().contains(y)).collect();
+            if rows.is_empty() && again.is_none() {
+                continue;
+            }
             let of_tile = |tile: Area| {
                 if again.is_some_and(|again| again.meets(tile)) {
                     return Some(tile);

@@ -21,7 +21,7 @@ fn command(driver: &mut Driver<Gpu>, command: u32, words: &[u32]) -> u32 {
 /// With a memory in which each byte is its address.
 fn picture(driver: &Driver<Gpu>) -> Picture {
     let memory: Vec<u8> = (0..=255).collect();
-    driver.device.scanout().unwrap().picture(&memory, None)
+    driver.device.scanout().unwrap().picture(&memory, None, &|_| true)
 }
 
 /// It shows the right column of 2 x 3 pixels, red first. The second pixel is in two pieces, and the third is not in memory.

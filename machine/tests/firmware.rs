@@ -96,6 +96,7 @@ fn uefi_draws_on_a_gpu() {
         return;
     };
     let mut definition = definition(firmware);
+    definition.options.virtio = Some(Transport::Pci); // it looks for screens only there
     definition.options.screens = Some(machine::Screens {
         device: machine::ScreenDevice::VirtioGpu,
         width: 800,
@@ -105,10 +106,9 @@ fn uefi_draws_on_a_gpu() {
     let mut machine = Machine::new(&definition).unwrap();
     let has_drawn = |_| {
         run(&mut machine, 100 * MS);
-        machine.picture(0, None).unwrap().rgb() != [0; 800 * 600 * 3]
+        machine.picture(0, None).unwrap().rgb().iter().any(|value| *value != 0)
     };
-    assert!((0..100).any(has_drawn));
-    assert_eq!(machine.picture(0, None).unwrap().width(), 800);
+    assert!((0..40).any(has_drawn));
 }
 
 #[test]

@@ -11,10 +11,9 @@ use crate::log::{SeatEvent, SeatInput};
 
 /// Several renewals may be late before the keys are released.
 const RENEW_EVERY: Duration = Duration::from_nanos(SeatInput::HELD_NS / 4);
-/// The pause after an input: so a viewer costs the log at most 125 entries a second,
-const INPUT_PAUSE: Duration = Duration::from_millis(8);
-/// and types no faster than the guest's keyboard.
-const EVENT_PAUSE: Duration = Duration::from_millis(2);
+/// The pause after an input, for each of its events. So a viewer costs the log at most 125 entries a second, and types no faster than the
+/// guest's keyboard.
+const EVENT_PAUSE: Duration = Duration::from_millis(8);
 
 /// A person at a seat. When it is dropped, the person lets go of everything.
 pub(super) struct Hand(mpsc::Sender<SeatEvent>);
@@ -46,7 +45,7 @@ async fn pass_on(seat: u8, person: u64, mut from: mpsc::Receiver<SeatEvent>, to:
             events.push(SeatEvent::Leave);
         }
         let events = held.note(events);
-        let pause = INPUT_PAUSE.max(EVENT_PAUSE * events.len() as u32);
+        let pause = EVENT_PAUSE * events.len() as u32;
         if to.send(SeatInput { seat, person, events }).await.is_err() {
             return;
         }

@@ -22,8 +22,8 @@ const STATE_VERSION: u8 = 1;
 const EVENTS: usize = 0;
 /// Events that wait for the driver: a page of text.
 const WAITING_MAX: usize = 16_384;
-/// Agreed time that an event takes. Linux keeps only 64 events for a program, so a burst would lose keys.
-const EVENT_NS: u64 = 200_000;
+/// Agreed time between two reports, as on USB. Linux keeps only 32 for a program, so X loses keys if they come faster.
+const REPORT_NS: u64 = 4_000_000;
 
 /// What a driver can select in the configuration space (5.8.4).
 const ID_NAME: u8 = 0x01;
@@ -129,6 +129,12 @@ impl InputDevice {
             }
             SeatAction::Press(code) => waiting.push_back((EV_KEY, code, if down.insert(code) { 1 } else { 2 })),
             SeatAction::Move { x, y } => {
+                // It replaces a move that still waits, so the pointer does not lag behind several people.
+                if let Some(last) = waiting.len().checked_sub(3)
+                    && matches!(waiting[last], (EV_ABS, ABS_X, _))
+                {
+                    waiting.truncate(last);
+                }
                 waiting.extend([
                     (EV_ABS, ABS_X, position(x, width)),
                     (EV_ABS, ABS_Y, position(y, height)),
@@ -197,7 +203,7 @@ impl VirtioDevice for InputDevice {
         chain.writer().write(cx.memory(), &event)?;
         Ok(Served {
             written: event.len() as u32,
-            moved: EVENT_NS * pace::BYTES_PER_NS,
+            moved: u64::from(kind == EV_SYN) * REPORT_NS * pace::BYTES_PER_NS,
         })
     }
 

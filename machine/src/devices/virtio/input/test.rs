@@ -16,7 +16,7 @@ fn events(driver: &mut Driver<InputDevice>) -> Vec<Event> {
         let saved = driver.device.save();
         driver.device = Mmio::new(InputDevice::new(driver.device.device().shape, 1));
         driver.device.restore(&saved).unwrap();
-        driver.now.0 += EVENT_NS;
+        driver.now.0 += REPORT_NS;
         let (_, bytes) = driver.request(EVENTS, &[In(8)]);
         let value = i32::from_le_bytes(bytes[4..].try_into().unwrap());
         events.push((bytes[0], u16::from_le_bytes([bytes[2], bytes[3]]), value));
@@ -38,6 +38,7 @@ fn a_keyboard_takes_the_keys_of_its_seat() {
 #[test]
 fn a_tablet_points_at_the_middle_of_a_pixel_of_the_screen() {
     let driver = &mut Driver::new(InputDevice::new(Shape::Tablet, 1));
+    act(driver, 1, Move { x: 1, y: 1 }); // the next one replaces it
     act(driver, 1, Move { x: 512, y: u16::MAX });
     assert_eq!(events(driver), [(EV_ABS, ABS_X, 0x4010), (EV_ABS, ABS_Y, 0x7fff)]);
 }

@@ -28,6 +28,7 @@ fn measure_with(guest_extra: &'static str) -> (f64, f64) {
     let setup = Setup {
         guest: GuestKind::Shell,
         guest_extra,
+        cluster_extra: "[checkpoint]\nevery_s = 0\n", // storing one costs more than the viewer
         ..Setup::on(StoreKind::Postgres)
     };
     let lab = Lab::start(&setup).expect("the benchmarks need root and PostgreSQL");

@@ -13,6 +13,7 @@ __attribute__((interrupt)) static void on_timer(struct frame *frame)
     (void)frame;
     ticks++;
     mix(((u64 *)frame)[0]); // where it came
+    mix(((u64 *)frame)[2]); // the flags there
     out(0x20, 0x20);
 }
 // UD2 has two bytes.
@@ -89,6 +90,15 @@ static void table_as_code(void)
     __asm__ volatile("invlpg (%0)" : : "r"(page) : "memory");
 }
 
+// A loop that stays in the host's registers. Interrupts see the flags of its last round.
+static void loop(void)
+{
+    u64 value = sum, rounds = 3000;
+    __asm__ volatile("sti\n nop\n 1: imul $77, %0\n add %0, %0\n lea 1(%0, %1), %0\n dec %1\n jnz 1b\n cli"
+                     : "+r"(value), "+r"(rounds) : : "memory", "cc");
+    mix(value);
+}
+
 int main(void)
 {
     set_gate(0x20, on_timer);
@@ -100,6 +110,7 @@ int main(void)
         floats();
         accessed();
         table_as_code();
+        loop();
         u32 low, high;
         __asm__ volatile("rdtsc" : "=a"(low), "=d"(high));
         mix(low);

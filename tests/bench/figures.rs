@@ -45,6 +45,7 @@ mod services;
 mod smp;
 mod strict;
 mod throughput;
+mod turns;
 mod worst;
 
 use std::collections::BTreeMap;

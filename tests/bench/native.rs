@@ -56,7 +56,7 @@ const WORKS: [(&str, &str); 16] = [
 /// Once, in the folder where `tests/guests/debian/workbench` is unpacked.
 pub const PREPARE: &str = "LD_LIBRARY_PATH=. ./slapd -T add -q -f slapd.conf -l people.ldif";
 /// The middle of so many rounds.
-const ROUNDS: usize = 3;
+const ROUNDS: usize = 5;
 /// Ten minutes of the guest's time.
 const STEPS_MAX: usize = 60_000;
 

@@ -2,6 +2,7 @@
 //!
 //! Three nodes share this host's cores, caches and memory, so what is compared with is one of three QEMUs that do.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use quorate::demo::debian::{Boot, First, Parts};
@@ -12,25 +13,32 @@ use crate::lab::{GuestKind, Lab, Setup, StoreKind, built, debian};
 use crate::noise::process_times;
 use crate::qemu::{ARM64, Model, PC, Qemu};
 use crate::terminal::Terminal;
+use crate::turns::{Turn, in_turns};
 use crate::{Bound, Figures, apart};
 
 /// From power on to the shell, then the work of `quorate-bench` (tests/guests/debian/programs).
 const WORKS: [&str; 5] = ["boot", "loop", "fork", "sha256", "syscall"];
 /// Processor seconds for each work.
 type Spent = [f64; WORKS.len()];
-/// Each but the boot is done so often, and the median counts. All are printed: one round of some fifty took 2.6 times as
-/// long as the others, on all nodes, and it is not known why.
+/// Each but the boot is done so often, and the median counts. All are printed.
 const ROUNDS: usize = 5;
 const PROMPT: &str = "quorate# ";
 /// A server's disk on three machines that share two cores.
 const BOOT_PATIENCE: Duration = Duration::from_secs(600);
 
 pub fn measure(figures: &mut Figures) {
-    let works = |terminals: &mut [&mut Terminal], pids: &[u32]| spent(pids, terminals);
     let parts = debian().parts(Boot::Shell);
-    let (ours, longest_ms) = apart(|| replicated(GuestKind::Shell, works));
-    let qemu = apart(|| plain(ARM64, &parts, false, works));
-    let icount = apart(|| plain(ARM64, &parts, true, works));
+    let longest = OnceLock::new();
+    let [ours, qemu, icount] = in_turns([
+        &|turn| {
+            let (spent, longest_ms) = replicated(GuestKind::Shell, works(turn));
+            longest.get_or_init(|| longest_ms);
+            spent
+        },
+        &|turn| plain(ARM64, &parts, false, works(turn)),
+        &|turn| plain(ARM64, &parts, true, works(turn)),
+    ]);
+    let longest_ms = *longest.wait();
     figures.add("longest_entry_ms", longest_ms, Bound::AtMost(100.0)); // of Debian's boot and these works
     for (name, of) in [("a node", ours), ("QEMU", qemu), ("QEMU -icount", icount)] {
         println!("  {name}: {of:.2?} processor seconds for {WORKS:?}");
@@ -51,10 +59,9 @@ pub fn measure(figures: &mut Figures) {
 
 /// The same on the board `pc-x86-64`, and the way through UEFI on `virt-arm64`.
 pub fn measure_firmware(figures: &mut Figures) {
-    let works = |terminals: &mut [&mut Terminal], pids: &[u32]| spent(pids, terminals);
     let parts = debian_on("pc-x86-64").parts(Boot::Shell);
-    let (ours, _) = apart(|| replicated(GuestKind::PcShell, works));
-    let qemu = apart(|| plain(PC, &parts, false, works));
+    let on_nodes = |turn: &Turn| replicated(GuestKind::PcShell, works(turn)).0;
+    let [ours, qemu] = in_turns([&on_nodes, &|turn| plain(PC, &parts, false, works(turn))]);
     println!("  a node: {ours:.2?}, QEMU: {qemu:.2?} processor seconds for {WORKS:?}");
     for (index, work) in WORKS.iter().enumerate() {
         let ratio = ours[index] / qemu[index];
@@ -122,8 +129,12 @@ fn boot(pids: &[u32], terminals: &mut [&mut Terminal], prompt: &str) -> f64 {
     seconds(pids)
 }
 
+fn works(turn: &Turn) -> impl FnOnce(&mut [&mut Terminal], &[u32]) -> Spent {
+    |terminals, pids| spent(pids, terminals, turn)
+}
+
 /// Of one of the processes `pids`, on average; what is typed at `terminals` reaches them all.
-fn spent(pids: &[u32], terminals: &mut [&mut Terminal]) -> Spent {
+fn spent(pids: &[u32], terminals: &mut [&mut Terminal], turn: &Turn) -> Spent {
     let wait = |terminals: &mut [&mut Terminal], text: &str| {
         terminals.iter_mut().for_each(|terminal| terminal.wait(text));
     };
@@ -132,6 +143,7 @@ fn spent(pids: &[u32], terminals: &mut [&mut Terminal]) -> Spent {
             return boot(pids, terminals, PROMPT);
         }
         let mut rounds = [(); ROUNDS].map(|()| {
+            turn.pass();
             let before = seconds(pids);
             for terminal in terminals.iter_mut() {
                 terminal.type_in(&format!("quorate-bench {work}\r"));

@@ -23,9 +23,11 @@ NEXTEST := $(shell $(CARGO) nextest --version >/dev/null 2>&1 && echo yes)
 # What is built on the way is told on standard error: standard output belongs to the demo (DEMO="--json").
 # DEMO="--guest door" needs the program of an intruder, which is never installed.
 # DEMO="--guest ldap" and DEMO="--guest mail" need the clients' libraries, too, and Debian, which the program builds for its board.
+# A newcomer waits for the compiler, and the default guest needs no optimized node.
+OTHER_GUEST := $(findstring --guest,$(DEMO))
 demo: guests $(if $(findstring ldap,$(DEMO))$(findstring mail,$(DEMO)),install-debian clients) $(if $(findstring office,$(DEMO)),install-debian)
-	@$(CARGO) build --release --bin quorate $(if $(findstring door,$(DEMO)),--example intruder)
-	@$${CARGO_TARGET_DIR:-target}/release/quorate demo $(DEMO)
+	@CARGO_INCREMENTAL=0 $(CARGO) build $(if $(OTHER_GUEST),--release) --bin quorate $(if $(findstring door,$(DEMO)),--example intruder)
+	@$${CARGO_TARGET_DIR:-target}/$(if $(OTHER_GUEST),release,debug)/quorate demo $(DEMO)
 
 web: install-web
 	@src/web/page/build >&2

@@ -17,7 +17,7 @@ use crate::replica::roll::{Marks, Place, Roll};
 
 /// Committed entries that are not executed: enough for many small ones, few enough that a frame does not queue long.
 const ENTRIES_AHEAD_MAX: u64 = 64;
-/// Most bytes of inputs in an entry, unless the database is far: half of the widest window in `offers.rs`.
+/// Most bytes of inputs in an entry, unless the database is far: half of `WIDE_WINDOW_BYTES` in `offers.rs`.
 const NEAR_BYTES_MAX: usize = 768 << 10;
 /// Real time is put into the log again when it is this far from what the log says, in nanoseconds: what NTP reaches in a local
 /// network, and an entry's input in five seconds while the clock leans towards it.

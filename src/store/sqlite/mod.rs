@@ -17,7 +17,7 @@ mod removal;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use rusqlite::ffi::ErrorCode;
+use rusqlite::ffi::{ErrorCode, SQLITE_CONSTRAINT_NOTNULL};
 use rusqlite::{Connection, OpenFlags, OptionalExtension, TransactionBehavior, params};
 use tokio::sync::{mpsc, oneshot};
 
@@ -40,10 +40,11 @@ const TAKE: &str = "UPDATE lease SET term = term + 1, renewal = 0, holder = ?4, 
     AND ?3 IN (renewal, 9223372036854775807)";
 const RENEW: &str = "UPDATE lease SET renewal = renewal + 1, expires = strftime('%Y-%m-%d %H:%M:%f', 'now', ?4)
     WHERE machine = ?1 AND term = ?2 AND holder = ?3 RETURNING renewal";
-const BARRIER: &str = "INSERT INTO log (machine, pos, term, id, entry) SELECT machine, pos + 1, ?3, ?4, ?5 FROM log
-    WHERE machine = ?1 AND pos = ?2 - 1 AND term < ?3";
-const APPEND: &str = "INSERT INTO log (machine, pos, term, id, entry) SELECT machine, pos + 1, term, ?4, ?5 FROM log
-    WHERE machine = ?1 AND pos = ?2 - 1 AND term = ?3";
+// Without the right predecessor, `pos` is NULL, and the row is refused. INSERT ... SELECT would copy the entry to a temporary table.
+const BARRIER: &str = "INSERT INTO log (machine, pos, term, id, entry)
+    VALUES (?1, (SELECT pos + 1 FROM log WHERE machine = ?1 AND pos = ?2 - 1 AND term < ?3), ?3, ?4, ?5)";
+const APPEND: &str = "INSERT INTO log (machine, pos, term, id, entry)
+    VALUES (?1, (SELECT pos + 1 FROM log WHERE machine = ?1 AND pos = ?2 - 1 AND term = ?3), ?3, ?4, ?5)";
 const ID_AT: &str = "SELECT id FROM log WHERE machine = ?1 AND pos = ?2";
 const INCARNATE: &str = "INSERT INTO node (machine, node, incarnation) VALUES (?1, ?2, 1)
     ON CONFLICT (machine, node) DO UPDATE SET incarnation = node.incarnation + 1 RETURNING incarnation";
@@ -54,6 +55,9 @@ const QUEUE_MAX: usize = 64;
 const BUSY: Duration = Duration::from_millis(500);
 /// Between two attempts.
 const PAUSE: Duration = Duration::from_millis(5);
+/// Of a new file. SQLite makes four system calls for each page of an entry. With its own 4 KiB an upload is a third slower, and a short
+/// append a tenth of a millisecond faster.
+const PAGE_BYTES: u32 = 16 << 10;
 
 type Job = Box<dyn FnOnce(&Connection) + Send>;
 
@@ -172,8 +176,8 @@ impl Sqlite {
                 .prepare_cached(statement)?
                 .execute(params![machine, index, term, id, new.entry])
             {
-                Ok(0) => Ok(Appended::Fenced),
                 Ok(_) => Ok(Appended::Committed),
+                Err(error) if is_null(&error) => Ok(Appended::Fenced),
                 Err(error) if is_conflict(&error) => {
                     let found = to
                         .prepare_cached(ID_AT)?
@@ -385,6 +389,7 @@ pub(crate) fn connect(path: &Path, flags: OpenFlags) -> Result<Connection, Failu
     let flags = flags | OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let connection = Connection::open_with_flags(path, flags)?;
     connection.busy_timeout(BUSY)?;
+    connection.pragma_update(None, "page_size", PAGE_BYTES)?;
     let mode = connection.query_row("PRAGMA journal_mode = WAL", [], |row| row.get::<_, String>(0))?;
     if mode != "wal" {
         return Err(Failure::Log(LogError::Refused(format!(
@@ -440,7 +445,11 @@ fn from_now(duration: Duration) -> String {
     format!("+{}.{:03} seconds", duration.as_secs(), duration.subsec_millis())
 }
 
-/// Only primary keys and unique columns are constraints here that a statement can break.
+fn is_null(error: &rusqlite::Error) -> bool {
+    error.sqlite_error().map(|error| error.extended_code) == Some(SQLITE_CONSTRAINT_NOTNULL)
+}
+
+/// Apart from that, only primary keys and unique columns are constraints here that a statement can break.
 fn is_conflict(error: &rusqlite::Error) -> bool {
     error.sqlite_error_code() == Some(ErrorCode::ConstraintViolation)
 }

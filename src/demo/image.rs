@@ -128,7 +128,10 @@ fn end(cluster: &Cluster, witness: usize, screen: &Screen, is_silent: bool, bega
     }
     match status.activity.as_str() {
         "stopped" => Some(End::Off),
-        "idle" if is_silent => Some(End::Idle(screen.last_line.clone())),
+        // At their prompts, U-Boot and GRUB ask for keys in a loop.
+        activity if is_silent && (activity == "idle" || screen.last_line.ends_with('>')) => {
+            Some(End::Idle(screen.last_line.clone()))
+        }
         _ => None,
     }
 }

@@ -111,6 +111,12 @@ pub fn import(source: &Source) -> Result<Import, ConfigError> {
     if let Some(import) = program(path, &start) {
         return Ok(import);
     }
+    if is_u_boot(&file, &start).map_err(|error| damaged(error.into()))? {
+        return Ok(Import {
+            about: format!("{}: U-Boot for arm64", path.display()),
+            guest: Ok(format!("board = \"virt-arm64\"\nfirmware = {}\n", quoted(path))),
+        });
+    }
     let format = Format::of(&file).map_err(damaged)?;
     let disk = disks::contents(path, &source.backing)?;
     disk.check().map_err(|error| damaged(error.into()))?;
@@ -181,6 +187,19 @@ fn program(path: &Path, start: &[u8]) -> Option<Import> {
     }
     let (_, fix) = PACKED.into_iter().find(|(bytes, _)| has(0, bytes))?;
     import("a packed file", obstacle("it must be unpacked first", fix))
+}
+
+/// Whether it is U-Boot for QEMU's arm64 board. That has no header: it begins with a branch, and its environment names the board.
+fn is_u_boot(file: &impl Contents, start: &[u8]) -> std::io::Result<bool> {
+    const BOARD: &[u8] = b"\0board=qemu-arm\0";
+    /// Four times what Debian's has.
+    const BYTES_MAX: u64 = 4 << 20;
+    if start.get(3) != Some(&0x14) || file.bytes() > BYTES_MAX {
+        return Ok(false);
+    }
+    let mut all = vec![0; file.bytes() as usize];
+    file.read(0, &mut all)?;
+    Ok(all.windows(BOARD.len()).any(|bytes| bytes == BOARD))
 }
 
 /// How to take the kernel out of an EFI application; `start`: its first bytes.

@@ -14,7 +14,7 @@ FUZZ ?= 30
 SEEDS ?= 2000
 ROUNDS ?= 20
 # Other people's disks that only make soak boots
-IMAGES := alpine-arm64 alpine-x86-64 installer-arm64 installer-x86-64
+IMAGES := alpine-arm64 alpine-x86-64 debian-arm64 installer-arm64 installer-x86-64
 # nextest where it is installed; plain cargo test otherwise, end-to-end tests one at a time
 NEXTEST := $(shell $(CARGO) nextest --version >/dev/null 2>&1 && echo yes)
 

@@ -8,9 +8,9 @@ use quorate::demo::ssh;
 use crate::common::skip;
 use crate::demo::start;
 use crate::lab::guests::built_with;
-use crate::lab::{GuestKind, Lab, Setup, StoreKind, built, debian, firmware};
+use crate::lab::{GuestKind, Lab, Setup, StoreKind, built, debian};
 
-/// `quorate demo --guest FILE` with further arguments; what it says of the guest, and how the guest's boot ended.
+/// `quorate demo --guest FILE` with further arguments; what it says of the guest, and the last line of the guest, which then waits.
 fn boots(file: &Path, arguments: &[&str]) -> Option<(String, String)> {
     let directory = tempfile::tempdir().unwrap();
     let child = start(
@@ -29,24 +29,34 @@ fn boots(file: &Path, arguments: &[&str]) -> Option<(String, String)> {
     );
     assert_eq!(object["digests"].as_array().map(Vec::len), Some(2));
     let text = |key: &str| object[key].as_str().unwrap().to_owned();
-    Some((text("guest"), text("ended")))
+    assert_eq!(object["ended"], "idle", "{object}");
+    Some((text("guest"), text("last_line")))
 }
 
 #[test]
-fn a_firmware_boots_while_a_node_dies() {
-    // A file like any other: nothing says that it is ours.
-    if let Some((guest, ended)) = boots(&firmware(), &["--silence", "1"]) {
+fn micropython_boots_while_a_node_dies() {
+    if let Some((guest, line)) = boots(&built("tests/guests/micropython/build"), &["--silence", "1"]) {
         assert!(guest.ends_with("a firmware for 32-bit ARM"), "{guest}");
-        assert_eq!(ended, "idle");
+        assert_eq!(line, ">>>");
     }
 }
 
 #[test]
-fn a_pc_boots_from_its_disk_while_a_node_dies() {
-    let guest = built_with("tests/guests/debian/build", &["--board", "pc-x86-64", "--kernel"]);
-    let disk = guest.with_file_name("shell.img");
-    if let Some((_, ended)) = boots(&disk, &["--silence", "3"]) {
-        assert_eq!(ended, "idle");
+fn u_boot_boots_while_a_node_dies() {
+    let file = Path::new("/usr/lib/u-boot/qemu_arm64/u-boot.bin");
+    if !file.exists() {
+        return skip("there is no U-Boot (Debian: u-boot-qemu)");
+    }
+    if let Some((guest, line)) = boots(file, &["--silence", "3"]) {
+        assert!(guest.ends_with("U-Boot for arm64"), "{guest}");
+        assert_eq!(line, "=>");
+    }
+}
+
+#[test]
+fn debian_boots_on_a_pc_while_a_node_dies() {
+    if let Some((_, line)) = boots(&built("tests/guests/pc/build").join("disk.img"), &["--silence", "6"]) {
+        assert!(line.contains("debian login:"), "{line}");
     }
 }
 
@@ -68,18 +78,17 @@ fn the_directory_on_a_pc_survives_two_nodes() {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn every_image_boots_while_a_node_dies() {
-    let images = [
-        built("tests/guests/micropython/build"),
-        built("tests/guests/pc/build").join("disk.img"),
-        built("tests/guests/debian/disk"),
+    let systems = [
+        "debian-arm64",
+        "alpine-arm64",
+        "alpine-x86-64",
+        "installer-arm64",
+        "installer-x86-64",
     ];
-    let others = ["alpine-arm64", "alpine-x86-64", "installer-arm64", "installer-x86-64"];
-    let others = others.map(|system| built_with("tests/guests/images/build", &[system]));
-    for image in images.into_iter().chain(others) {
-        if let Some((_, ended)) = boots(&image, &[]) {
-            assert_eq!(ended, "idle", "{}", image.display());
-        }
+    for system in systems {
+        boots(&built_with("tests/guests/images/build", &[system]), &[]);
     }
+    boots(&built("tests/guests/debian/disk"), &[]);
 }
 
 #[test]

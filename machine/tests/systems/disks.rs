@@ -70,6 +70,18 @@ fn alpine_starts_from_its_disk_with_a_bios() {
     plays("alpine-x86-64", &script);
 }
 
+#[test]
+#[ignore = "takes minutes: make soak"]
+fn debian_13_starts_from_its_disk_with_uefi() {
+    let script = [
+        ("UEFI firmware", typed("\r")),
+        ("debian login: ", typed("root\r")),
+        ("# ", typed("touch /kept && cat /etc/os-release\r")),
+        ("VERSION_CODENAME=trixie", typed("")),
+    ];
+    plays("debian-arm64", &script);
+}
+
 /// Debian 13's kernel.
 #[test]
 #[ignore = "takes minutes: make soak"]

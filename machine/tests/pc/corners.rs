@@ -132,3 +132,8 @@ fn a_guest_names_more_registers_than_there_are() {
 fn a_guest_rotates_by_all_bits() {
     is_harmless(18);
 }
+
+#[test]
+fn a_guest_switches_the_upper_half() {
+    is_harmless(19);
+}

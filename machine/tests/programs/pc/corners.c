@@ -245,6 +245,32 @@ static void rotates_by_all_bits(void)
     say(FREE[0] == 5);
 }
 
+// A page of the upper half that is not global changes with CR3: after it was only read, only executed, or both.
+static void switches_the_upper_half(void)
+{
+    enum { READ = 1, EXECUTED = 2 };
+    volatile u64 *top = (u64 *)0x1000; // start.S made it, and turned global pages on
+    volatile u8 *upper = (u8 *)(0xffff800000000000 + PAGED);
+    top[256] = top[0];
+    for (u8 page = 0; page < 2; page++) {
+        FREE[page * 4096] = 0xb0; // mov $page, %al
+        FREE[page * 4096 + 1] = page;
+        FREE[page * 4096 + 2] = RET;
+    }
+    for (;;) {
+        int good = 1;
+        for (int use = READ; use <= (READ | EXECUTED); use++) {
+            for (u8 page = 0; page < 2; page++) {
+                pages[0] = (u64)(FREE + page * 4096) | PAGE;
+                TRY("mov %0, %%cr3", "r"(top));
+                if (use & READ) good &= upper[1] == page;
+                if (use & EXECUTED) good &= ((u8 (*)(void))upper)() == page;
+            }
+        }
+        say(good);
+    }
+}
+
 static void (*const corners[])(void) = {
     locks_registers,
     negates_a_timer,
@@ -265,6 +291,7 @@ static void (*const corners[])(void) = {
     loads_half_an_environment,
     names_more_registers_than_there_are,
     rotates_by_all_bits,
+    switches_the_upper_half,
 };
 
 int main(void)

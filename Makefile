@@ -25,8 +25,9 @@ NEXTEST := $(shell $(CARGO) nextest --version >/dev/null 2>&1 && echo yes)
 # DEMO="--guest ldap" and DEMO="--guest mail" need the clients' libraries, too, and Debian, which the program builds for its board.
 # A newcomer waits for the compiler, and the default guest needs no optimized node.
 OTHER_GUEST := $(findstring --guest,$(DEMO))
+ONCE := --config profile.dev.incremental=false --config profile.dev.codegen-units=1 --config profile.dev.build-override.codegen-units=1
 demo: guests $(if $(findstring ldap,$(DEMO))$(findstring mail,$(DEMO)),install-debian clients) $(if $(findstring office,$(DEMO)),install-debian)
-	@CARGO_INCREMENTAL=0 $(CARGO) build $(if $(OTHER_GUEST),--release) --bin quorate $(if $(findstring door,$(DEMO)),--example intruder)
+	@$(CARGO) build $(if $(OTHER_GUEST),--release,$(ONCE)) --bin quorate $(if $(findstring door,$(DEMO)),--example intruder)
 	@$${CARGO_TARGET_DIR:-target}/$(if $(OTHER_GUEST),release,debug)/quorate demo $(DEMO)
 
 web: install-web

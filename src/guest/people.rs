@@ -5,7 +5,7 @@
 //! - Holding is a lease: a person without any input for [`SeatInput::HELD_NS`] lets go of everything. So it does not matter whether
 //!   a viewer, a network or a node failed.
 //!
-//! Invariant: only people who hold something are remembered, and at most [`PEOPLE_MAX`].
+//! Invariant: only people who hold something are remembered, and at most [`PEOPLE_MAX`] at each seat.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,9 +15,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::log::{Index, SeatEvent, SeatInput};
 
-/// People who hold something at the same moment. With one more, the one who was silent for longest lets go.
+/// People who hold something at one seat. One more lets go at once, so that a crowd takes nobody's Ctrl away.
 const PEOPLE_MAX: usize = 64;
-/// Events are dropped in an entry that has so many inputs for the machine already. Only a node that lies brings that many.
+/// Events are dropped in an entry that has so many inputs for the machine already. Nobody types that much.
 const FED_MAX: usize = 2 * crate::log::INPUTS_MAX;
 /// Left and right Shift, as in Linux' input-event-codes.h.
 const SHIFTS: [u16; 2] = [42, 54];
@@ -51,16 +51,24 @@ impl People {
         self.expire(machine.time(), inputs);
     }
 
-    /// Appends what the seat's devices get because of `input`.
-    pub(super) fn take_in(&mut self, input: &SeatInput, now: AgreedTime, inputs: &mut Vec<Input>) {
+    /// Appends what the seat's devices get because of `input`, if `machine` has this seat.
+    pub(super) fn take_in(&mut self, input: &SeatInput, machine: &Machine, inputs: &mut Vec<Input>) {
+        if machine
+            .options()
+            .screens
+            .is_some_and(|screens| input.seat < screens.seats)
+        {
+            self.merge(input, machine.time(), inputs);
+        }
+    }
+
+    fn merge(&mut self, input: &SeatInput, now: AgreedTime, inputs: &mut Vec<Input>) {
         if inputs.len() >= FED_MAX {
             return;
         }
         self.play((input.seat, input.person), &input.events, now, inputs);
-        if self.0.len() > PEOPLE_MAX
-            && let Some((&silent, _)) = self.0.iter().min_by_key(|(_, person)| person.heard_at)
-        {
-            self.play(silent, &[SeatEvent::Leave], now, inputs);
+        if self.0.range((input.seat, 0)..=(input.seat, u64::MAX)).count() > PEOPLE_MAX {
+            self.play((input.seat, input.person), &[SeatEvent::Leave], now, inputs);
         }
     }
 
@@ -181,7 +189,7 @@ mod test {
     fn entry(people: &mut People, ms: u64, (seat, person): (u8, u64), events: &[SeatEvent]) -> Vec<SeatAction> {
         let (now, events, mut inputs) = (AgreedTime(ms * 1_000_000), events.to_vec(), Vec::new());
         people.expire(now, &mut inputs);
-        people.take_in(&SeatInput { seat, person, events }, now, &mut inputs);
+        people.merge(&SeatInput { seat, person, events }, now, &mut inputs);
         let action = |input| match input {
             Input::Seat { action, .. } => action,
             other => panic!("{other:?}"),
@@ -199,6 +207,16 @@ mod test {
         assert_eq!(entry(people, 0, (0, 3), &up), []);
         assert_eq!(entry(people, 0, (0, 1), &up), []);
         assert_eq!(entry(people, 0, (0, 2), &up), [Release(42), Release(30)]);
+    }
+
+    #[test]
+    fn a_crowd_releases_no_key_of_somebody_else() {
+        let people = &mut People::default();
+        entry(people, 0, (0, 0), &[key(SHIFT, true)]);
+        for person in 1..200 {
+            assert!(!entry(people, 1, (0, person), &[key(A, true)]).contains(&Release(42)));
+        }
+        assert_eq!(entry(people, 1, (1, 0), &[key(A, true)]), [Press(30)], "another seat");
     }
 
     #[test]

@@ -10,12 +10,12 @@ use miniz_oxide::deflate::core::{CompressorOxide, TDEFLFlush, compress_to_output
 
 use super::message::{Area, PixelFormat};
 
-const RAW: i32 = 0;
-const ZRLE: i32 = 16;
+pub(super) const RAW: i32 = 0;
+pub(super) const ZRLE: i32 = 16;
 /// The viewer can change its size (7.8.2).
-const DESKTOP_SIZE: i32 = -223;
+pub(super) const DESKTOP_SIZE: i32 = -223;
 /// The viewer can send scan codes, and does so after it got this back.
-const QEMU_KEYS: i32 = -258;
+pub(super) const QEMU_KEYS: i32 = -258;
 /// Width and height of ZRLE's tiles. Changes are looked for in the same grid.
 const TILE: u16 = 64;
 /// Most colours of a packed palette (7.7.5).
@@ -27,6 +27,14 @@ pub(super) struct Wishes {
     pub(super) format: PixelFormat,
     /// The best first.
     pub(super) encodings: Vec<i32>,
+}
+
+impl Wishes {
+    /// In which pixels are sent.
+    pub(super) fn encoding(&self) -> i32 {
+        let best = self.encodings.iter().find(|encoding| [RAW, ZRLE].contains(encoding));
+        *best.unwrap_or(&RAW)
+    }
 }
 
 /// What a viewer has got.
@@ -68,12 +76,8 @@ impl Encoder {
             (self.screen, self.shown) = (Area::of(picture), None);
             rectangles.push((self.screen, DESKTOP_SIZE));
         } else {
-            let best = wishes.encodings.iter().find(|encoding| [RAW, ZRLE].contains(encoding));
-            rectangles.extend(
-                self.changed(picture, again)
-                    .into_iter()
-                    .map(|area| (area, *best.unwrap_or(&RAW))),
-            );
+            let encoding = wishes.encoding();
+            rectangles.extend(self.changed(picture, again).into_iter().map(|area| (area, encoding)));
             self.shown = Some(picture.clone());
         }
         if rectangles.is_empty() && again.is_none() {

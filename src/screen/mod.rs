@@ -28,5 +28,5 @@ pub use png::png;
 pub use relay::relay;
 pub use seats::Seats;
 pub use security::Tls;
-pub use server::{LocalSocket, Server, socket_path};
+pub use server::{LocalSocket, Server, sender, socket_path};
 pub use session::{Access, serve};

@@ -16,6 +16,7 @@ use tokio_rustls::server::TlsStream;
 
 use super::message::invalid;
 use crate::config::{ConfigError, Vnc};
+use crate::store::postgres::tls::{INSTRUCTIONS, processor_fits};
 
 pub(super) const VERSION: &[u8; 12] = b"RFB 003.008\n";
 pub(super) const NONE: u8 = 1;
@@ -81,6 +82,13 @@ impl Tls {
         const CERTIFICATE: &str = "name a certificate in PEM format as vnc.certificate";
         const KEY: &str = "name the certificate's key in PEM format as vnc.key_file";
         const PASSWORD: &str = "write a password of 12 to 256 characters into vnc.password_file";
+        if !processor_fits() {
+            return Err(ConfigError::Key {
+                file: settings.certificate.clone(),
+                what: format!("TLS needs instructions that this host's processor does not have ({INSTRUCTIONS})"),
+                fix: "remove [vnc] from node.toml on this host",
+            });
+        }
         let chain = load(&settings.certificate, CERTIFICATE, |pem| {
             let chain: Vec<_> = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>()?;
             if chain.is_empty() {

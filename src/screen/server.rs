@@ -4,10 +4,11 @@
 use std::collections::VecDeque;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use super::security::{HANDSHAKE_MAX, Tls};
 use super::{Access, Seats, session};
@@ -83,6 +84,7 @@ async fn listen(seats: &Seats, state_dir: &Path, network: Option<(SocketAddr, Tl
             seats: seats.clone(),
             seat,
             places: Arc::clone(&places),
+            wrong_passwords: Arc::default(),
         };
         if let Some((mut address, tls)) = network.clone() {
             address.set_port(address.port().saturating_add(seat.into()));
@@ -101,6 +103,7 @@ struct Door {
     seats: Seats,
     seat: u8,
     places: Arc<Semaphore>,
+    wrong_passwords: Arc<AtomicU64>,
 }
 
 impl Door {
@@ -119,7 +122,7 @@ impl Door {
         loop {
             if let Ok((stream, from)) = listener.accept().await {
                 let greeting = tokio::spawn(self.clone().greet(stream, from, tls.clone()));
-                strangers.push_back((from.ip(), greeting.abort_handle()));
+                strangers.push_back((sender(from.ip()), greeting.abort_handle()));
                 make_room(&mut strangers);
             }
             sleep(ACCEPT_PAUSE).await;
@@ -140,6 +143,12 @@ impl Door {
                 let session = session::run(stream, &self.seats, self.seat, Access::Use);
                 self.attend(&from.to_string(), session).await;
             })),
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                let in_all = self.wrong_passwords.fetch_add(1, Ordering::Relaxed) + 1;
+                if in_all.is_power_of_two() {
+                    warn!(%from, in_all, "a VNC viewer gave a wrong password; not each is reported");
+                }
+            }
             Err(error) => debug!(%from, %error, "a VNC viewer was not let in"),
         }
     }
@@ -152,6 +161,15 @@ impl Door {
         info!(from, seat = self.seat, "a VNC viewer connected");
         let error = session.await.err().map(tracing::field::display);
         info!(from, seat = self.seat, error, "a VNC viewer left");
+    }
+}
+
+/// Whose connections are counted together. With IPv6, everybody has a network of 64 bits.
+#[must_use]
+pub fn sender(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        address => address,
     }
 }
 

@@ -4,7 +4,7 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -27,6 +27,7 @@ use super::login::{Purpose, Visitor};
 use super::places::Places;
 use super::socket::{End, Socket};
 use super::{Host, Site, console, page, past, screen};
+use crate::screen::sender;
 
 /// Connections that have not logged in: of everybody, and from one address.
 const STRANGERS_MAX: usize = 256;
@@ -89,14 +90,6 @@ async fn accept<H: Host>(listener: &TcpListener, site: &Arc<Site<H>>) -> Infalli
             });
         }
         sleep(ACCEPT_PAUSE).await;
-    }
-}
-
-/// With IPv6, everybody has a network of 64 bits.
-fn sender(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-        address => address,
     }
 }
 

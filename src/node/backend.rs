@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use machine::board::Board;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
 use super::crash::CrashWatch;
@@ -32,7 +32,7 @@ use crate::replica::{Activity, Event, Mono, Role};
 use crate::screen::Seats;
 use crate::store::Store;
 use crate::store::heartbeats::Heartbeats;
-use crate::web::{Server, Standing};
+use crate::web::{Host, Server, Standing};
 
 /// Calls that wait for the main loop: it answers within one round, so more means it is stuck.
 const CALLS_MAX: usize = 64;
@@ -42,6 +42,9 @@ const COMMIT_MAX: Duration = Duration::from_secs(8);
 
 /// Inputs that do not count are reported no more often.
 const IGNORED_EVERY: Duration = Duration::from_secs(10);
+
+/// How often the order of a viewer is offered while there is no room for it.
+const OFFER_EVERY: Duration = Duration::from_millis(10);
 
 /// A request on its way to the main loop.
 pub(super) enum Call {
@@ -122,6 +125,13 @@ impl AdminBackend for Backend {
     }
 
     async fn offer(&self, payload: Payload) -> Result<(), Refusal> {
+        // A moving mouse would soon take the room of votes. And after one order that was dropped, no later one counts.
+        if matches!(&payload, Payload::Order(order) if order.count > 0 && matches!(order.act, Act::Seat(_))) {
+            while !self.try_offer(payload.clone()).await? {
+                sleep(OFFER_EVERY).await;
+            }
+            return Ok(());
+        }
         let (reply, answer) = oneshot::channel();
         self.call(Call::Offer(payload, reply)).await?;
         answer.await.map_err(|_| stopping())?

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Read};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use quorate::demo::topology::{self, node};
 use quorate::screen::socket_path;
@@ -206,6 +207,7 @@ fn only_an_operator_types(guest: GuestKind) {
         guest,
         guest_extra: "screen = { device = \"virtio-gpu\", width = 648, height = 410, seats = 2 }\n",
         cluster_extra: String::from_utf8(listed).unwrap().leak(),
+        node_extra: "[limits]\npending_max = 16\n",
         nodes: 2,
         ..Setup::on(StoreKind::Sqlite)
     };
@@ -224,7 +226,14 @@ fn only_an_operator_types(guest: GuestKind) {
     let mut operator = Viewer::connect(&socket);
     paint(&mut operator);
     Desktop::start(folder.path()).uses(&lab, &mut console, "xtigervncviewer -MenuKey= ./vnc.sock", 0);
+    // While the database takes nothing, more keys come than the node has room for.
+    let database = rusqlite::Connection::open(lab.cluster.node_directory(0).with_file_name("log.sqlite")).unwrap();
+    database
+        .execute_batch("BEGIN IMMEDIATE; UPDATE lease SET term = term")
+        .unwrap();
     operator.type_in("printf '\\033c%40s' X\n");
+    std::thread::sleep(Duration::from_millis(400));
+    drop(database);
     stranger.wait_until(|screen| screen.has_letter(39) && !screen.has_letter(0));
     assert!(!console.shows("intruder"));
     lab.assert_digests_equal();

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 use machine::{AgreedTime, Boot, Definition, Entry, Grant, Input, Machine, Ticks};
 use quorate::admin::Client;
 
-use crate::lab::{Lab, Setup, StoreKind, firmware};
+use crate::lab::guests::firmware;
+use crate::lab::{Lab, Setup, StoreKind};
 use crate::noise::Noise;
 use crate::{Bound, Figures};
 

@@ -9,7 +9,7 @@ use quorate::strict;
 use quorate::strict::compare::Comparison;
 
 use crate::common::postgres::{Options, Postgres};
-use crate::lab::firmware;
+use crate::lab::guests::firmware;
 use crate::{Bound, Figures};
 
 /// Long enough for some thousand accesses.

@@ -16,7 +16,7 @@ use crate::common::skip;
 
 #[path = "guests.rs"]
 pub mod guests;
-pub use guests::{GuestKind, built, debian, firmware, python};
+pub use guests::{GuestKind, built, debian, python};
 
 /// Patience for what takes seconds at most on two busy cores.
 pub const PATIENCE: Duration = Duration::from_secs(60);

@@ -384,7 +384,7 @@ impl Guest {
                 });
             }
             Payload::Button(button) => inputs.push(pressed(*button)),
-            Payload::Seat(input) => self.people.take_in(input, &self.machine, inputs),
+            Payload::Seat(input) => self.people.take_in(input, self.machine.time(), inputs),
             Payload::Resize(size) => inputs.extend(resized(*size)),
             Payload::Order(order) => match &order.act {
                 Act::Type { port, bytes } => inputs.push(machine::Input::Serial {
@@ -392,7 +392,7 @@ impl Guest {
                     bytes: bytes.clone(),
                 }),
                 Act::Press(button) => inputs.push(pressed(*button)),
-                Act::Seat(input) => self.people.take_in(input, &self.machine, inputs),
+                Act::Seat(input) => self.people.take_in(input, self.machine.time(), inputs),
                 Act::Resize(size) => inputs.extend(resized(*size)),
                 Act::Readmit { .. } => {}
             },

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use machine::SeatAction::{self, Move, Press, Release, Scroll};
-use machine::{AgreedTime, Input, Machine};
+use machine::{AgreedTime, Input, Machine, Screens};
 use serde::{Deserialize, Serialize};
 
 use crate::log::{Index, SeatEvent, SeatInput};
@@ -51,19 +51,9 @@ impl People {
         self.expire(machine.time(), inputs);
     }
 
-    /// Appends what the seat's devices get because of `input`, if `machine` has this seat.
-    pub(super) fn take_in(&mut self, input: &SeatInput, machine: &Machine, inputs: &mut Vec<Input>) {
-        if machine
-            .options()
-            .screens
-            .is_some_and(|screens| input.seat < screens.seats)
-        {
-            self.merge(input, machine.time(), inputs);
-        }
-    }
-
-    fn merge(&mut self, input: &SeatInput, now: AgreedTime, inputs: &mut Vec<Input>) {
-        if inputs.len() >= FED_MAX {
+    /// Appends what the seat's devices get because of `input`.
+    pub(super) fn take_in(&mut self, input: &SeatInput, now: AgreedTime, inputs: &mut Vec<Input>) {
+        if inputs.len() >= FED_MAX || input.seat >= *Screens::SEATS.end() {
             return;
         }
         self.play((input.seat, input.person), &input.events, now, inputs);
@@ -189,7 +179,7 @@ mod test {
     fn entry(people: &mut People, ms: u64, (seat, person): (u8, u64), events: &[SeatEvent]) -> Vec<SeatAction> {
         let (now, events, mut inputs) = (AgreedTime(ms * 1_000_000), events.to_vec(), Vec::new());
         people.expire(now, &mut inputs);
-        people.merge(&SeatInput { seat, person, events }, now, &mut inputs);
+        people.take_in(&SeatInput { seat, person, events }, now, &mut inputs);
         let action = |input| match input {
             Input::Seat { action, .. } => action,
             other => panic!("{other:?}"),
@@ -217,6 +207,7 @@ mod test {
             assert!(!entry(people, 1, (0, person), &[key(A, true)]).contains(&Release(42)));
         }
         assert_eq!(entry(people, 1, (1, 0), &[key(A, true)]), [Press(30)], "another seat");
+        assert_eq!(entry(people, 1, (200, 0), &[key(A, true)]), [], "no machine has it");
     }
 
     #[test]

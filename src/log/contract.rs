@@ -8,6 +8,9 @@ use crate::log::{Index, NodeId, Term};
 /// A store ends a tail after the row at which its entries reach this many bytes: large entries must not fill the memory.
 pub const TAIL_BYTES_MAX: usize = 16 << 20;
 
+/// Most appends of one sequencer that are under way at once.
+pub const APPENDS_MAX: u8 = 16;
+
 /// A row of the log as a store holds it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
@@ -57,7 +60,7 @@ impl Lease {
 /// How an append ended. Appending the same row again is harmless: the answer is the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Appended {
-    /// The row is in the log, durably.
+    /// The row is stored, durably. It is in the log as soon as all rows before it are.
     Committed,
     /// The predecessor is missing or not of this term: another sequencer's barrier came between. Step down.
     Fenced,
@@ -133,6 +136,19 @@ pub trait Log: Send + Sync + 'static {
     fn barrier(&self, row: NewRow) -> impl Future<Output = Result<Appended, LogError>> + Send;
     /// Append a row: its predecessor must be of the same term.
     fn append(&self, row: NewRow) -> impl Future<Output = Result<Appended, LogError>> + Send;
+    /// Append a row while the results of the `ahead` rows before it are not known; `ahead` is less than [`APPENDS_MAX`]. The
+    /// row before those, its **base**, must be in the log and of the same term.
+    ///
+    /// If one of those rows never arrives, this one is **void**: no reader sees it, and a later term replaces it. A store with
+    /// only one session answers as for [`Log::append`].
+    fn append_ahead(&self, row: NewRow, _ahead: u8) -> impl Future<Output = Result<Appended, LogError>> + Send {
+        self.append(row)
+    }
+    /// Keep sessions for `wanted` appends at once. Returns for how many there are now, at least one. Never waits: call it again
+    /// and again.
+    fn keep_sessions(&self, _wanted: u8) -> u8 {
+        1
+    }
     /// Count this node's start: returns its new incarnation (1, 2, ...).
     fn incarnate(&self, node: NodeId) -> impl Future<Output = Result<u64, LogError>> + Send;
 }

@@ -27,7 +27,7 @@ mod seat;
 pub mod signing;
 
 pub use codec::{CodecError, ENTRY_BYTES_MAX, INPUT_BYTES_MAX, INPUTS_MAX};
-pub use contract::{Appended, Head, Lease, Log, LogError, NewRow, Row, TAIL_BYTES_MAX};
+pub use contract::{APPENDS_MAX, Appended, Head, Lease, Log, LogError, NewRow, Row, TAIL_BYTES_MAX};
 pub use entry::{Entry, Grant, Input, InputId, Payload};
 pub use order::{Act, Anchor, Button, Operator, Order, Size};
 pub use pass::Pass;

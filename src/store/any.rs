@@ -217,6 +217,18 @@ impl Log for AnyLog {
         each!(self, log => log.append(row))
     }
 
+    async fn append_ahead(&self, row: NewRow, ahead: u8) -> Result<Appended, LogError> {
+        each!(self, log => log.append_ahead(row, ahead))
+    }
+
+    fn keep_sessions(&self, wanted: u8) -> u8 {
+        match self {
+            AnyLog::Memory(log) => log.keep_sessions(wanted),
+            AnyLog::Sqlite(log) => log.keep_sessions(wanted),
+            AnyLog::Postgres(log) => log.keep_sessions(wanted),
+        }
+    }
+
     async fn incarnate(&self, node: NodeId) -> Result<u64, LogError> {
         each!(self, log => log.incarnate(node))
     }

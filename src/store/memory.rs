@@ -21,6 +21,8 @@ pub struct Memory {
 #[derive(Debug, Default)]
 struct Tables {
     rows: BTreeMap<Index, Row>,
+    /// Of rows that were appended ahead: the position of their base.
+    bases: BTreeMap<Index, Index>,
     /// Rows that exist but that readers do not see yet.
     concealed: BTreeSet<Index>,
     lease: Lease,
@@ -67,12 +69,20 @@ impl Memory {
         let mut tables = self.tables();
         let tables = &mut *tables;
         tables.rows.split_off(&from);
+        tables.bases.split_off(&from);
         tables.checkpoints.split_off(&from);
         for versions in tables.blocks.values_mut() {
             versions.split_off(&from);
         }
         tables.blocks.retain(|_, versions| !versions.is_empty());
         tables.lease = lease;
+    }
+
+    /// The row at `index`, if it is in the log, whether readers see it or not.
+    #[must_use]
+    pub fn committed(&self, index: Index) -> Option<Row> {
+        let tables = self.tables();
+        tables.counts(index).then(|| tables.rows[&index].clone())
     }
 
     /// Loses the newest `count` checkpoints, as if somebody had deleted their rows; those of their blocks remain.
@@ -108,24 +118,54 @@ impl Tables {
     }
 
     fn visible(&self, from: Index, limit: u32) -> Vec<Row> {
-        let rows = self
-            .rows
-            .range(from..)
-            .filter(|(index, _)| !self.concealed.contains(index));
-        rows.take(limit as usize).map(|(_, row)| row.clone()).collect()
+        let end = self.head().map_or(Index(0), |head| head.index);
+        let rows = self.rows.range(from..).map(|(_, row)| row);
+        let rows = rows
+            .take_while(|row| row.index <= end)
+            .filter(|row| self.shows(row.index));
+        rows.take(limit as usize).cloned().collect()
+    }
+
+    /// Whether readers see this position. Who sees a row sees its base, because the append has read it.
+    fn shows(&self, index: Index) -> bool {
+        !self.concealed.contains(&index) && !self.concealed.contains(&self.base(index))
+    }
+
+    /// The newest row that was known to be in the log when the one at `index` was stored; that one itself if it was not ahead.
+    fn base(&self, index: Index) -> Index {
+        self.bases.get(&index).copied().unwrap_or(index)
+    }
+
+    /// The last of `rows` before a hole, or before a row of an older term.
+    fn end_of<'a>(rows: impl Iterator<Item = &'a Row>) -> Option<&'a Row> {
+        let mut rows = rows.peekable();
+        let mut end = rows.next()?;
+        while let Some(next) = rows.next_if(|next| next.index == end.index.next() && next.term >= end.term) {
+            end = next;
+        }
+        Some(end)
+    }
+
+    /// Whether the row at `index` exists, and is not void.
+    fn counts(&self, index: Index) -> bool {
+        let Some(last) = self.rows.keys().next_back() else {
+            return false;
+        };
+        let end = Tables::end_of(self.rows.range(self.base(*last)..).map(|(_, row)| row));
+        self.rows.contains_key(&index) && end.is_some_and(|end| index <= end.index)
     }
 
     fn head(&self) -> Result<Head, LogError> {
-        let last = self
-            .rows
-            .values()
-            .rev()
-            .find(|row| !self.concealed.contains(&row.index));
-        let last = last.ok_or_else(crate::store::no_genesis)?;
+        let last = self.rows.keys().rev().find(|index| self.shows(**index));
+        let rows = self.rows.range(last.map_or(Index(0), |last| self.base(*last))..);
+        let rows = rows
+            .map(|(_, row)| row)
+            .filter(|row| !self.concealed.contains(&row.index));
+        let end = Tables::end_of(rows).ok_or_else(crate::store::no_genesis)?;
         Ok(Head {
-            index: last.index,
-            term: last.term,
-            id: last.id,
+            index: end.index,
+            term: end.term,
+            id: end.id,
         })
     }
 
@@ -138,6 +178,7 @@ impl Tables {
             .collect();
         for index in &page {
             self.rows.remove(index);
+            self.bases.remove(index);
         }
         let from = page.last()?.next();
         Some(Page::Entries { from })
@@ -186,20 +227,21 @@ impl Tables {
         }
     }
 
-    /// Like the databases' INSERT ... SELECT from the predecessor, whose term must pass.
-    fn insert(&mut self, row: NewRow, may_follow: impl Fn(Term) -> bool) -> Appended {
-        let predecessor = row
-            .index
-            .0
-            .checked_sub(1)
-            .and_then(|index| self.rows.get(&Index(index)));
-        if !predecessor.is_some_and(|predecessor| may_follow(predecessor.term)) {
+    /// Like the databases' INSERT ... SELECT from the base, whose term must pass.
+    fn insert(&mut self, row: NewRow, ahead: u8, may_follow: impl Fn(Term) -> bool) -> Appended {
+        let base = row.index.0.checked_sub(1 + u64::from(ahead)).map(Index);
+        let base = base.filter(|base| self.counts(*base)).map(|base| &self.rows[&base]);
+        let Some(&Row { index: base, term, .. }) = base.filter(|base| may_follow(base.term)) else {
             return Appended::Fenced;
-        }
+        };
         match self.rows.get(&row.index) {
             Some(present) if present.id == row.id => Appended::Committed,
-            Some(_) => Appended::Taken,
-            None => {
+            Some(present) if present.term >= term => Appended::Taken,
+            _ => {
+                match ahead {
+                    0 => self.bases.remove(&row.index),
+                    _ => self.bases.insert(row.index, base),
+                };
                 self.rows.insert(row.index, row);
                 Appended::Committed
             }
@@ -394,13 +436,21 @@ impl Log for Memory {
     async fn barrier(&self, row: NewRow) -> Result<Appended, LogError> {
         crate::store::check_size(&row)?;
         let term = row.term;
-        Ok(self.tables().insert(row, |predecessor| predecessor < term))
+        Ok(self.tables().insert(row, 0, |base| base < term))
     }
 
     async fn append(&self, row: NewRow) -> Result<Appended, LogError> {
+        self.append_ahead(row, 0).await
+    }
+
+    async fn append_ahead(&self, row: NewRow, ahead: u8) -> Result<Appended, LogError> {
         crate::store::check_size(&row)?;
         let term = row.term;
-        Ok(self.tables().insert(row, |predecessor| predecessor == term))
+        Ok(self.tables().insert(row, ahead, |base| base == term))
+    }
+
+    fn keep_sessions(&self, wanted: u8) -> u8 {
+        wanted.max(1)
     }
 
     async fn incarnate(&self, node: NodeId) -> Result<u64, LogError> {

@@ -1,13 +1,16 @@
 //! The log in PostgreSQL or CockroachDB: the statements and what their answers mean.
 //!
-//! Every statement goes through `Lane::run`, which connects, retries and gives up. A store has five lanes, each with its
-//! own connection: for appends, the lease, reading, checkpoints, and heartbeats. So reading a long tail, storing a
-//! checkpoint or writing a heartbeat never delays an append or a renewal. Each lane runs one statement at a time.
+//! Every statement goes through `Lane::run`, which connects, retries and gives up. A store has lanes, each with its own
+//! connection, for the lease, reading, checkpoints and heartbeats, and a `Pool` of them for appends. So reading a long tail,
+//! storing a checkpoint or writing a heartbeat never delays an append or a renewal. Each lane runs one statement at a time.
 //!
-//! The statements themselves contain the fence: APPEND builds its row from the row before it, which must belong to the
+//! The statements themselves contain the fence: APPEND builds its row from its base, an earlier row that must belong to the
 //! appender's term. So it is safe at READ COMMITTED and needs no transaction of several statements. If the result of an
 //! append is unknown, the statement simply runs again: the primary key accepts the row only once, and the id shows whether
 //! the existing row is this one.
+//!
+//! Appends that are under way together arrive in any order. The log ends before the first hole, or the first row of an older
+//! term; the rows after that are void ([`Log::append_ahead`]). No statement here returns one.
 
 mod checkpoint;
 #[cfg(test)]
@@ -17,6 +20,7 @@ mod heartbeat;
 mod hosts;
 pub(crate) mod lane;
 mod machines;
+mod pool;
 mod removal;
 mod session;
 pub(crate) mod settings;
@@ -35,8 +39,20 @@ use crate::log::{Appended, Head, Index, Lease, Log, LogError, NewRow, NodeId, Ro
 use crate::store::schema::{self, Migrated};
 use crate::store::{Missing, column};
 use lane::{Answer, Lane};
+use pool::Pool;
 use settings::Settings;
 pub(super) use survey::survey;
+
+/// The log's last row. The search begins at the base of the table's last row, which is in the log for certain. A subquery for each row,
+/// not NOT EXISTS: the planner could make that a join over the whole table.
+macro_rules! end {
+    () => {
+        "SELECT e.pos, e.term, e.id FROM log e WHERE e.machine = $1::INT8
+        AND e.pos >= (SELECT pos - ahead - least(ahead, 1) FROM log WHERE machine = $1::INT8 ORDER BY pos DESC LIMIT 1)
+        AND NOT coalesce((SELECT n.term >= e.term FROM log n WHERE n.machine = e.machine AND n.pos = e.pos + 1), false)
+        ORDER BY e.pos LIMIT 1"
+    };
+}
 
 const SERVER: &str = "SELECT version()";
 const VERSION: &str = "SELECT coalesce(max(version), 0)::INT8 FROM quorate_schema";
@@ -50,24 +66,42 @@ const LEASE_ADD: &str = "INSERT INTO lease (machine, term, renewal, holder, inca
     VALUES ($1::INT8, 0, 0, 0, 0, now()) ON CONFLICT (machine) DO NOTHING";
 const GENESIS: &str = "INSERT INTO log (machine, pos, term, id, entry)
     VALUES ($1::INT8, 0, $2::INT8, $3::UUID, $4::BYTEA) ON CONFLICT (machine, pos) DO NOTHING";
-const TAIL: &str = "SELECT pos, term, id, entry FROM log
-    WHERE machine = $1::INT8 AND pos >= $2::INT8 ORDER BY pos LIMIT $3::INT8";
-const HEAD: &str = "SELECT pos, term, id FROM log WHERE machine = $1::INT8 ORDER BY pos DESC LIMIT 1";
-const WATCH: &str = "SELECT l.term, l.renewal, l.holder, l.incarnation, e.pos, e.term, e.id FROM lease l,
-    (SELECT pos, term, id FROM log WHERE machine = $1::INT8 ORDER BY pos DESC LIMIT 1) e WHERE l.machine = $1::INT8";
+const TAIL: &str = concat!(
+    "SELECT pos, term, id, entry FROM log WHERE machine = $1::INT8 AND pos >= $2::INT8 AND pos <= (SELECT pos FROM (",
+    end!(),
+    ") AS e) ORDER BY pos LIMIT $3::INT8"
+);
+const HEAD: &str = end!();
+const WATCH: &str = concat!(
+    "SELECT l.term, l.renewal, l.holder, l.incarnation, e.pos, e.term, e.id FROM lease l, (",
+    end!(),
+    ") e WHERE l.machine = $1::INT8"
+);
 const LEASE: &str = "SELECT term, renewal, holder, incarnation FROM lease WHERE machine = $1::INT8";
 const TAKE: &str = "UPDATE lease SET term = term + 1, renewal = 0, holder = $4::INT8, incarnation = $5::INT8,
     expires = now() + $6::INT8 * INTERVAL '1 millisecond'
     WHERE machine = $1::INT8 AND term = $2::INT8 AND $3::INT8 IN (renewal, 9223372036854775807) RETURNING term";
 const RENEW: &str = "UPDATE lease SET renewal = renewal + 1, expires = now() + $4::INT8 * INTERVAL '1 millisecond'
     WHERE machine = $1::INT8 AND term = $2::INT8 AND holder = $3::INT8 RETURNING renewal";
-const BARRIER: &str = "INSERT INTO log (machine, pos, term, id, entry)
-    SELECT machine, pos + 1, $3::INT8, $4::UUID, $5::BYTEA FROM log
-    WHERE machine = $1::INT8 AND pos = $2::INT8 - 1 AND term < $3::INT8";
-const APPEND: &str = "INSERT INTO log (machine, pos, term, id, entry)
-    SELECT machine, pos + 1, term, $4::UUID, $5::BYTEA FROM log
-    WHERE machine = $1::INT8 AND pos = $2::INT8 - 1 AND term = $3::INT8";
-const ID_AT: &str = "SELECT id FROM log WHERE machine = $1::INT8 AND pos = $2::INT8";
+const BARRIER: &str = concat!(
+    "INSERT INTO log (machine, pos, term, id, entry, ahead)
+    SELECT machine, pos + 1, $3::INT8, $4::UUID, $5::BYTEA, $6::INT8 FROM log
+    WHERE machine = $1::INT8 AND pos = $2::INT8 - 1 AND term < $3::INT8 AND pos <= (SELECT pos FROM (",
+    end!(),
+    ") AS e)"
+);
+/// The base must not be void either, as it would be after a failover that lost a row before it.
+const APPEND: &str = "INSERT INTO log (machine, pos, term, id, entry, ahead)
+    SELECT b.machine, $2::INT8, b.term, $4::UUID, $5::BYTEA, $6::INT8 FROM log b
+    WHERE b.machine = $1::INT8 AND b.pos = $2::INT8 - $6::INT8 - 1 AND b.term = $3::INT8 AND (b.ahead = 0 OR b.ahead =
+    (SELECT count(*) FROM log r WHERE r.machine = b.machine AND r.pos >= b.pos - b.ahead AND r.pos < b.pos AND r.term = b.term))";
+/// The id of the row at a position, and whether it is void: of an older term than a base before it.
+const OCCUPANT: &str =
+    "SELECT id, term < (SELECT term FROM log WHERE machine = $1::INT8 AND pos = $2::INT8 - $3::INT8 - 1)
+    FROM log WHERE machine = $1::INT8 AND pos = $2::INT8";
+const REPLACE_VOID: &str = "UPDATE log SET term = $3::INT8, id = $4::UUID, entry = $5::BYTEA, ahead = $6::INT8
+    WHERE machine = $1::INT8 AND pos = $2::INT8
+    AND term < (SELECT term FROM log WHERE machine = $1::INT8 AND pos = $2::INT8 - $6::INT8 - 1)";
 const INCARNATE: &str = "INSERT INTO node (machine, node, incarnation) VALUES ($1::INT8, $2::INT8, 1)
     ON CONFLICT (machine, node) DO UPDATE SET incarnation = node.incarnation + 1 RETURNING incarnation";
 
@@ -84,7 +118,7 @@ pub struct Postgres {
     machine: i64,
     patience: Duration,
     /// Appends and barriers.
-    append: Lane,
+    appends: Pool,
     /// The lease, the head, small things.
     control: Lane,
     /// Tails.
@@ -110,7 +144,7 @@ impl Postgres {
         Ok(Postgres {
             machine,
             patience,
-            append: lane("append").hedged(),
+            appends: Pool::new(settings.clone(), APPEND),
             control,
             read: lane("read").hedged(),
             checkpoint: lane("checkpoint"),
@@ -178,27 +212,35 @@ impl Postgres {
         Instant::now() + self.patience
     }
 
-    async fn insert(&self, statement: &'static str, new: &NewRow) -> Result<Appended, LogError> {
+    async fn insert(&self, statement: &'static str, new: &NewRow, ahead: u8) -> Result<Appended, LogError> {
         crate::store::check_size(new)?;
         let until = self.until();
         let index = column::put("position", new.index.0)?;
         let term = column::put("term", new.term.0)?;
-        let id = Uuid::from_u128(new.id);
-        let params: Params = &[&self.machine, &index, &term, &id, &new.entry.as_slice()];
-        match self.append.run(until, statement, params).await? {
-            Answer::Done(done) if done.affected > 0 => Ok(Appended::Committed),
-            Answer::Done(_) => Ok(Appended::Fenced),
-            Answer::Conflict => {
-                let found = self.append.run(until, ID_AT, &[&self.machine, &index]).await?.done()?;
-                let found = found.rows.first().ok_or_else(|| {
-                    LogError::Unavailable(format!("position {index} is taken, but its row cannot be found"))
-                })?;
-                Ok(if value::<Uuid>(found, 0)? == id {
-                    Appended::Committed
-                } else {
-                    Appended::Taken
-                })
-            }
+        let (id, ahead) = (Uuid::from_u128(new.id), i64::from(ahead));
+        let params: Params = &[&self.machine, &index, &term, &id, &new.entry.as_slice(), &ahead];
+        let lane = self.appends.lend(until).await?;
+        if let Answer::Done(done) = lane.run(until, statement, params).await? {
+            return Ok(match done.affected {
+                0 => Appended::Fenced,
+                _ => Appended::Committed,
+            });
+        }
+        let in_doubt = |what| LogError::Unavailable(format!("position {index} is taken, but its row {what}"));
+        let found = lane
+            .run(until, OCCUPANT, &[&self.machine, &index, &ahead])
+            .await?
+            .done()?;
+        let found = found.rows.first().ok_or_else(|| in_doubt("cannot be found"))?;
+        if value::<Uuid>(found, 0)? == id {
+            return Ok(Appended::Committed);
+        }
+        if value::<Option<bool>>(found, 1)? != Some(true) {
+            return Ok(Appended::Taken);
+        }
+        match lane.run(until, REPLACE_VOID, params).await?.done()?.affected {
+            0 => Err(in_doubt("has just been replaced")), // perhaps by an attempt whose answer got lost
+            _ => Ok(Appended::Committed),
         }
     }
 
@@ -212,7 +254,7 @@ impl Log for Postgres {
         let id = Uuid::from_u128(new.id);
         let term = column::put("term", new.term.0)?;
         let params: Params = &[&self.machine, &term, &id, &new.entry.as_slice()];
-        self.append.run(self.until(), GENESIS, params).await?.done()?;
+        self.control(GENESIS, params).await?;
         self.range(Index(0), 1)
             .await?
             .into_iter()
@@ -283,11 +325,19 @@ impl Log for Postgres {
     }
 
     async fn barrier(&self, row: NewRow) -> Result<Appended, LogError> {
-        self.insert(BARRIER, &row).await
+        self.insert(BARRIER, &row, 0).await
     }
 
     async fn append(&self, row: NewRow) -> Result<Appended, LogError> {
-        self.insert(APPEND, &row).await
+        self.insert(APPEND, &row, 0).await
+    }
+
+    async fn append_ahead(&self, row: NewRow, ahead: u8) -> Result<Appended, LogError> {
+        self.insert(APPEND, &row, ahead).await
+    }
+
+    fn keep_sessions(&self, wanted: u8) -> u8 {
+        self.appends.keep(wanted)
     }
 
     async fn incarnate(&self, node: NodeId) -> Result<u64, LogError> {

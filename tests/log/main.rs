@@ -5,6 +5,7 @@
 // Helpers of tests: a broken assumption is a failed test.
 #![allow(clippy::unwrap_used)]
 
+mod ahead;
 mod checkpoints;
 #[path = "../common/mod.rs"]
 mod common;

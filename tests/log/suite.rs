@@ -79,6 +79,8 @@ pub async fn run(place: &Place) {
     barriers_start_terms(place).await;
     println!("fencing");
     super::fencing::at_every_point(place).await;
+    println!("ahead");
+    super::ahead::run(place).await;
     println!("lease");
     the_lease_has_one_holder(place).await;
     one_of_many_takes(place).await;

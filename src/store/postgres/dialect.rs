@@ -15,6 +15,7 @@ const FUNCTIONS: &[&str] = &[
     "encode",
     "extract",
     "greatest",
+    "least",
     "max",
     "min",
     "now",

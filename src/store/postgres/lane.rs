@@ -100,6 +100,20 @@ impl Lane {
         Lane { answer, ..self }
     }
 
+    /// Connect now, and prepare `statement`, so that its first run takes one round trip. `None`: not possible before `until`.
+    pub(super) async fn connected(self, until: Instant, statement: &'static str) -> Option<Lane> {
+        let mut open = self.connect(until, None).await.ok()?;
+        timeout_at(until, open.session.prepare(statement)).await.ok()?.ok()?;
+        let session = Mutex::new(Some(open));
+        Some(Lane { session, ..self })
+    }
+
+    /// The position of the host with which it has a session.
+    pub(super) fn host(&mut self) -> Option<usize> {
+        let open = self.session.get_mut().as_ref();
+        open.filter(|open| !open.session.is_closed()).map(|open| open.host)
+    }
+
     /// Run one statement. It may be run more than once, also after an earlier attempt was carried out without our
     /// learning of it: the statement must stand that.
     ///

@@ -132,15 +132,18 @@ impl Session {
         self.client.is_closed()
     }
 
+    /// The statement as the server knows it. The first time, that takes a round trip.
+    pub(super) async fn prepare(&mut self, text: &'static str) -> Result<Statement, Error> {
+        if let Some(statement) = self.prepared.get(text) {
+            return Ok(statement.clone());
+        }
+        let statement = self.client.prepare(text).await?;
+        self.prepared.insert(text, statement.clone());
+        Ok(statement)
+    }
+
     pub(super) async fn execute(&mut self, text: &'static str, params: Params<'_>) -> Result<Done, Error> {
-        let statement = match self.prepared.get(text) {
-            Some(statement) => statement.clone(),
-            None => {
-                let statement = self.client.prepare(text).await?;
-                self.prepared.insert(text, statement.clone());
-                statement
-            }
-        };
+        let statement = self.prepare(text).await?;
         let stream = self.client.query_raw(&statement, params.iter().copied()).await?;
         let mut stream = std::pin::pin!(stream);
         let mut done = Done::default();

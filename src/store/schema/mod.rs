@@ -9,12 +9,13 @@
 //! - `checkpoint`, `content`, `block` and what goes with them: see `checkpoints`
 //! - `content_use`: see `removal`
 //! - `heartbeat`: see `heartbeats`
-//! - `log`: the agreed sequence; rows are immutable. Position 0 is genesis, term 0. The last row is never deleted: an
-//!   append is built from it.
+//! - `log`: the agreed sequence; its rows are immutable. Position 0 is genesis, term 0. The last row is never deleted: an
+//!   append is built from it. Behind it there may be void rows: see `pipeline`.
 
 mod cards;
 mod checkpoints;
 mod heartbeats;
+mod pipeline;
 mod removal;
 
 use crate::log::LogError;
@@ -33,7 +34,14 @@ pub(super) struct Step {
 }
 
 /// `STEPS[n]` leads from version n to n + 1.
-pub(super) const STEPS: &[Step] = &[LOG, checkpoints::STEP, heartbeats::STEP, removal::STEP, cards::STEP];
+pub(super) const STEPS: &[Step] = &[
+    LOG,
+    checkpoints::STEP,
+    heartbeats::STEP,
+    removal::STEP,
+    cards::STEP,
+    pipeline::STEP,
+];
 
 /// Machines, nodes, leases, and the log.
 const LOG: Step = Step {

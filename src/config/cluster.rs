@@ -35,6 +35,8 @@
 //!
 //! [web]                             # the browser console, see [`super::web`]                       default: none
 //!
+//! [apart]                           # hosts in different cities, see [`super::apart`]
+//!
 //! [timing]                          # milliseconds
 //! lease_ms = 1000                   # the right to append lasts this long without renewal           default: 1000
 //! lead_max_ms = 50                  # an idle guest may be this much ahead of real time             default: 50
@@ -67,6 +69,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
+use super::apart::{self, Apart};
 use super::error::Source;
 use super::guest::{self, Guest, GuestTable};
 use super::network::{self, Network, NetworkTable};
@@ -113,6 +116,8 @@ pub struct Cluster {
     pub timing: Timing,
     /// How the loss of a node is noticed.
     pub detect: Detect,
+    /// What matters when hosts are far apart.
+    pub apart: Apart,
     /// When checkpoints are made, and how long they are kept.
     pub checkpoint: Checkpoints,
     /// The browser console.
@@ -330,6 +335,7 @@ pub(super) struct ClusterFile {
     #[serde(default)]
     timing: Timing,
     detect: Option<Spanned<Detect>>,
+    apart: Option<Spanned<Apart>>,
     web: Option<Spanned<WebTable>>,
     #[serde(default)]
     checkpoint: Checkpoints,
@@ -390,6 +396,7 @@ pub(super) fn resolve(source: &Source, file: ClusterFile) -> Result<Cluster, Con
         networks,
         timing: file.timing,
         detect,
+        apart: apart::resolve(source, file.apart)?,
         checkpoint: file.checkpoint,
     })
 }

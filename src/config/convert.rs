@@ -74,6 +74,7 @@ impl Config {
                 status_max: Duration::from_millis(detect.status_max_ms.get()),
                 heartbeat_max: Duration::from_millis(detect.heartbeat_max_ms.get()),
             },
+            apart: self.cluster.apart.into(),
             votes_urgent: self.cluster.release() == Release::Vote,
             seed,
             keys: Some(keys),

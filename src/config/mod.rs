@@ -8,6 +8,7 @@
 //! does the database answer): the code that opens these things does. For keys and defaults see [`node`], [`cluster`] and
 //! [`guest`].
 
+pub mod apart;
 pub mod cloud_init;
 pub mod cluster;
 mod convert;

@@ -24,8 +24,8 @@ use crate::store::heartbeats::{Heartbeat, Heartbeats, Seen};
 /// Entries whose agreed times are remembered, to tell how far another node is behind: a minute of an idle log.
 const TIMES_MAX: usize = 1024;
 
-/// The rows of all nodes, when they were read, too.
-type Beaten = Result<Option<Vec<Seen>>, LogError>;
+/// How many nanoseconds the write took, and the rows of all nodes, when they were read, too.
+type Beaten = Result<(u64, Option<Vec<Seen>>), LogError>;
 type Beating = Pin<Box<dyn Future<Output = Beaten> + Send>>;
 
 /// What can happen.
@@ -173,7 +173,10 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                     warn!(%error, "the heartbeat cannot be written");
                 }
             }
-            Happened::Beaten(Ok(rows)) => return self.beaten(rows),
+            Happened::Beaten(Ok((took_ns, rows))) => {
+                self.handle(Event::Wrote(took_ns))?;
+                return self.beaten(rows);
+            }
         }
         Ok(())
     }
@@ -203,12 +206,11 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         self.health.beats += 1;
         self.statistics.statements += u64::from(reads);
         self.health.beating = Some(Box::pin(async move {
+            let started = clock::mono_ns();
             log.beat(&heartbeat).await?;
-            if reads {
-                log.heartbeats().await.map(Some)
-            } else {
-                Ok(None)
-            }
+            let took_ns = clock::mono_ns() - started;
+            let rows = if reads { Some(log.heartbeats().await?) } else { None };
+            Ok((took_ns, rows))
         }));
     }
 

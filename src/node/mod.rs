@@ -93,6 +93,8 @@ struct Node<L> {
     me: NodeId,
     incarnation: u64,
     log: Arc<L>,
+    /// For how many appends at once it has sessions, as the replica was told.
+    sessions: u8,
     answers: FuturesUnordered<Pin<Box<dyn Future<Output = Answer> + Send>>>,
     replica: Replica,
     executor: Executor,
@@ -237,12 +239,12 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         match action {
             Action::Log(tag, request) => self.ask(tag, request),
             Action::Send(to, message) => {
-                let doorbell_bytes = match &message {
-                    PeerMessage::Committed { entry, .. } => entry.len(),
-                    PeerMessage::Abridged(abridged) => abridged.rest.len(),
-                    _ => 0,
-                };
-                if doorbell_bytes > DOORBELL_BYTES_MAX {
+                // A short doorbell must not overtake a long one: its receiver would read the store for the gap.
+                let is_doorbell = matches!(
+                    message,
+                    PeerMessage::Committed { .. } | PeerMessage::Abridged(_) | PeerMessage::Bare { .. }
+                );
+                if is_doorbell && (message.carried_bytes() > DOORBELL_BYTES_MAX || !self.doorbells.is_empty()) {
                     self.doorbells.push((to, message));
                 } else {
                     self.peers.send(to, &message);
@@ -296,7 +298,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 LogRequest::Take { seen, lease } => log.take(seen, me, incarnation, lease).await.map(LogReply::Take),
                 LogRequest::Renew { term, lease } => log.renew(term, me, lease).await.map(LogReply::Renew),
                 LogRequest::Barrier(row) => log.barrier(row).await.map(LogReply::Appended),
-                LogRequest::Append(row) => log.append(row).await.map(LogReply::Appended),
+                LogRequest::Append { row, ahead } => log.append_ahead(row, ahead).await.map(LogReply::Appended),
             };
             (tag, started, answer)
         }));
@@ -433,6 +435,10 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         }
         self.look_at_log();
         self.look_at_room();
+        let sessions = self.log.keep_sessions(self.replica.sessions_wanted());
+        if std::mem::replace(&mut self.sessions, sessions) != sessions {
+            self.handle(Event::Sessions(sessions))?;
+        }
         let fit = self.edges.links_up();
         self.set_edge_fit(fit)?;
         self.look_at_drain()

@@ -484,6 +484,7 @@ async fn open(
         me: config.me,
         incarnation,
         log: Arc::new(log),
+        sessions: 1,
         answers: Default::default(),
         replica,
         executor,

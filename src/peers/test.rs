@@ -198,6 +198,8 @@ async fn a_broadcast_reaches_every_linked_peer() {
     }
     let status = PeerMessage::Status {
         applied: Index(3),
+        known: Index(3),
+        placement: Default::default(),
         readiness: Readiness::Ready,
         ticks_per_s: 5,
         sequencing: Some(Term(2)),
@@ -435,7 +437,7 @@ async fn one_way_latency_on_loopback() {
 }
 
 /// Both ends of an established Noise session.
-fn session() -> (Arc<StatelessTransportState>, Arc<StatelessTransportState>) {
+pub(super) fn session() -> (Arc<StatelessTransportState>, Arc<StatelessTransportState>) {
     let new = || {
         snow::Builder::new("Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s".parse().unwrap())
             .psk(0, &[7; 32])

@@ -7,8 +7,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::log::{
-    AgreedTime, Appended, Entry, Head, Index, InputId, Keys, Lease, LogError, NewRow, NodeId, Offer, Operator, Payload,
-    Row, Signature, Term,
+    APPENDS_MAX, AgreedTime, Appended, Entry, Head, Index, InputId, Keys, Lease, LogError, NewRow, NodeId, Offer,
+    Operator, Payload, Row, Signature, Term,
 };
 use crate::replica::roll::{Deed, Ignored};
 
@@ -79,6 +79,8 @@ pub struct Settings {
     pub checkpoint_every: Option<Duration>,
     /// How the loss of a node is noticed.
     pub detect: Detect,
+    /// What matters when hosts are far apart.
+    pub apart: Apart,
     /// Outputs wait for votes: these are appended at once.
     pub votes_urgent: bool,
     /// Seed for append ids.
@@ -107,6 +109,30 @@ impl Default for Detect {
             enabled: true,
             status_max: Duration::from_millis(500),
             heartbeat_max: Duration::from_secs(5),
+        }
+    }
+}
+
+/// What matters when hosts are far apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Apart {
+    /// So many appends may be under way when the database is close; not 0. Default 1.
+    pub appends_min: u8,
+    /// The same when it is far; from `appends_min` to [`APPENDS_MAX`], the default.
+    pub appends_max: u8,
+    /// The sequencer hands over to a node that has written clearly faster for this long; `None`: never. Default 30 s.
+    pub move_after: Option<Duration>,
+    /// Entries and inputs use at most so many bytes a second of the link to each peer; not 0. Default: no limit.
+    pub link_bytes_per_s: Option<u64>,
+}
+
+impl Default for Apart {
+    fn default() -> Apart {
+        Apart {
+            appends_min: 1,
+            appends_max: APPENDS_MAX,
+            move_after: Some(Duration::from_secs(30)),
+            link_bytes_per_s: None,
         }
     }
 }
@@ -150,6 +176,10 @@ pub enum Event {
     Applied(Applied),
     /// The heartbeats of all nodes that wrote one were read from the database.
     Heartbeats(Vec<Beat>),
+    /// This node's heartbeat was written, which took so many nanoseconds.
+    Wrote(u64),
+    /// The store has sessions for so many appends at once (see [`crate::log::Log::keep_sessions`]). At first it has one.
+    Sessions(u8),
 }
 
 /// What the executor saw while it applied one entry.
@@ -217,7 +247,7 @@ impl std::fmt::Display for ReloadCause {
 /// An action for the shell, which carries out all actions in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Ask the store; answer with [`Event::Log`] and the same tag. At most one append is in flight.
+    /// Ask the store; answer with [`Event::Log`] and the same tag.
     Log(u64, LogRequest),
     /// Send to a peer; lost silently if there is no link.
     Send(NodeId, PeerMessage),
@@ -328,6 +358,8 @@ pub enum Cause {
     VotedOut,
     /// An operator takes it out of service, and another one is ready.
     Draining,
+    /// The sequencer hands over to a node that writes to the database clearly faster.
+    Moved,
     /// Another node has the lease.
     Replaced,
 }
@@ -341,7 +373,7 @@ pub enum LogRequest {
     Take { seen: Lease, lease: Duration },
     Renew { term: Term, lease: Duration },
     Barrier(NewRow),
-    Append(NewRow),
+    Append { row: NewRow, ahead: u8 },
 }
 
 /// The reply of a store.
@@ -378,6 +410,8 @@ pub enum PeerMessage {
     Status {
         /// Highest index applied.
         applied: Index,
+        /// Highest index that it has, and could apply.
+        known: Index,
         /// Whether it is ready.
         readiness: Readiness,
         /// Instructions a second while the guest was busy, as measured lately; 0: not known.
@@ -390,6 +424,8 @@ pub enum PeerMessage {
         suspects: Option<Term>,
         /// Whom the sender has a link to, ascending.
         links: Vec<NodeId>,
+        /// Where the sequencer should be.
+        placement: Placement,
     },
     /// Between two nodes without a link, through one that has a link to both.
     Relay {
@@ -409,6 +445,37 @@ pub enum PeerMessage {
     Abridged(super::Abridged),
     /// To all, once a second if the guest's memory can grow. It is for the node, not for its replica.
     Room(Room),
+    /// From the sequencer: a doorbell without its entry, for which the link has no bandwidth left. The receiver reads the store.
+    Bare {
+        /// Position.
+        index: Index,
+        /// Reign.
+        term: Term,
+    },
+}
+
+impl PeerMessage {
+    /// About how many bytes of entries or inputs it carries.
+    #[must_use]
+    pub fn carried_bytes(&self) -> usize {
+        match self {
+            PeerMessage::Offer(offer) | PeerMessage::Overdue(offer) => offer.encoded_bytes_max(),
+            PeerMessage::Committed { entry, .. } => entry.len(),
+            PeerMessage::Abridged(abridged) => abridged.rest.len(),
+            _ => 0,
+        }
+    }
+}
+
+/// What a node says about where the sequencer should be.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Placement {
+    /// How long a write to the database takes the sender, in microseconds; `None`: not known yet.
+    pub write_us: Option<u32>,
+    /// From the sequencer: this node is to take over.
+    pub successor: Option<NodeId>,
+    /// The term whose lease the sender has taken, even if it does not append yet.
+    pub holds: Option<Term>,
 }
 
 /// How much more memory a node could get.

@@ -11,7 +11,7 @@ const LATELY_NS: u64 = 1_000_000_000;
 /// A database in another city: longer than a short append takes on a busy host.
 const FAR_NS: u64 = 20_000_000;
 /// A database in the same room: a short append takes less than the bytes of a long one.
-const CLOSE_NS: u64 = 3_000_000;
+pub const CLOSE_NS: u64 = 3_000_000;
 
 /// The shortest time of this second and of the one before it.
 #[derive(Debug, Default)]
@@ -43,7 +43,9 @@ impl Distance {
         self.lately_ns().is_some_and(|shortest_ns| shortest_ns < CLOSE_NS)
     }
 
-    fn lately_ns(&self) -> Option<u64> {
+    /// The shortest time, in nanoseconds; `None`: nothing was noted yet.
+    #[must_use]
+    pub fn lately_ns(&self) -> Option<u64> {
         self.shortest_ns.into_iter().chain(self.before_ns).min()
     }
 }

@@ -101,7 +101,16 @@ impl Replica {
     pub(super) fn ring(&mut self, entry: &Entry, row: &Row, actions: &mut Vec<Action>) {
         let nodes: Vec<NodeId> = self.peers.nodes().collect();
         for node in nodes {
-            self.send(node, doorbell_for(node, entry, row), actions);
+            let has_room = self
+                .peers
+                .get(node)
+                .is_some_and(|peer| peer.bandwidth.room_at() <= self.now.mono);
+            let Row { index, term, .. } = *row;
+            let doorbell = match has_room {
+                true => doorbell_for(node, entry, row),
+                false => PeerMessage::Bare { index, term },
+            };
+            self.send(node, doorbell, actions);
         }
     }
 
@@ -119,11 +128,14 @@ impl Replica {
         let is_sequencer = node == self.follower.end().author;
         match abridged.complete(|input| self.offers.frame(input).filter(|_| is_sequencer)) {
             Some(row) => self.rung(node, row, actions),
-            None => {
-                self.note_ringer(node, abridged.term);
-                self.follower.note_rumour(abridged.index);
-            }
+            None => self.rung_bare(node, abridged.index, abridged.term),
         }
+    }
+
+    /// The same, without the entry: it has to be read.
+    pub(super) fn rung_bare(&mut self, node: NodeId, index: Index, term: Term) {
+        self.note_ringer(node, term);
+        self.follower.note_rumour(index);
     }
 
     fn note_ringer(&mut self, node: NodeId, term: Term) {

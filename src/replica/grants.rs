@@ -1,8 +1,8 @@
 //! Computes how much time passes in an entry: pure functions of the sequencer's knowledge (rules 3 and 4 of
 //! ARCHITECTURE.md).
 //!
-//! A busy guest gets grants of [`busy_ns`]: about two appends long, so that the next append overlaps the execution of this
-//! entry. Grants are longer while no inputs arrive, because then no input has to wait for the end of a grant. `rate`
+//! A busy guest gets grants of [`busy_ns`]: twice the time between two appends, so that the next append overlaps the execution of
+//! this entry. Grants are longer while no inputs arrive, because then no input has to wait for the end of a grant. `rate`
 //! converts the duration into instructions, so that the slowest ready node needs about that long for them. An idle guest
 //! gets one grant that is ahead of real time by `lead_max`; executing it takes a node only microseconds.
 
@@ -26,6 +26,8 @@ pub const TAKES_AGAIN_NS_MAX: u64 = 2_000_000_000;
 /// statements, doorbells and wake-ups take a twelfth of a host that runs three nodes), longer ones let a frame wait too
 /// long.
 pub const BUSY_NS_LIMITS: (u64, u64) = (2_000_000, 10_000_000);
+/// But the guest must not starve while the database is far and few appends are under way: grants then have up to so many nanoseconds.
+const FAR_BUSY_NS_MAX: u64 = 75_000_000;
 /// Grants of a busy guest that nothing came in for in [`QUIET_NS`] are at least this long, in nanoseconds: the first
 /// packet after that may wait for one and a half of them.
 pub const QUIET_BUSY_NS_MIN: u64 = 5_000_000;
@@ -82,13 +84,25 @@ pub fn rate(
     rate.clamp(RATE_LIMITS.0, RATE_LIMITS.1)
 }
 
-/// How long a busy guest's grant is, in nanoseconds, when an append takes `append_ns`; `quiet`: nothing came in lately.
+/// The time between two appends that follow each other as fast as they may, in nanoseconds.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Between {
+    /// On average. A busy host makes it long for a while.
+    pub usual_ns: u64,
+    /// At best. Only distance makes it long.
+    pub shortest_ns: u64,
+}
+
+/// How long a busy guest's grant is, in nanoseconds; `quiet`: nothing came in lately.
 #[must_use]
-pub fn busy_ns(rate: u64, append_ns: u64, quiet: bool) -> u64 {
+pub fn busy_ns(rate: u64, between: Between, quiet: bool) -> u64 {
     let (shortest, longest) = BUSY_NS_LIMITS;
     let quiet_ns = duration_ns(rate, QUIET_TICKS_MAX).clamp(shortest, QUIET_BUSY_NS_MIN);
     let shortest = if quiet { quiet_ns } else { shortest };
-    append_ns.saturating_mul(2).clamp(shortest, longest)
+    let longest = (between.shortest_ns / 2)
+        .saturating_mul(3)
+        .clamp(longest, FAR_BUSY_NS_MAX);
+    between.usual_ns.saturating_mul(2).clamp(shortest, longest)
 }
 
 /// Instructions that take `duration_ns` at `rate` a second.
@@ -229,6 +243,24 @@ mod tests {
         }
     }
 
+    /// Of a database that is close, however long it takes now.
+    fn close(usual_ns: u64) -> Between {
+        let shortest_ns = 0;
+        Between { usual_ns, shortest_ns }
+    }
+
+    #[test]
+    fn a_far_database_makes_grants_longer_than_its_appends() {
+        let far = |ns| {
+            let (usual_ns, shortest_ns) = (ns, ns);
+            busy_ns(RATE_START, Between { usual_ns, shortest_ns }, false)
+        };
+        assert_eq!(
+            [5 * MS, 20 * MS, 50 * MS, u64::MAX].map(far),
+            [10 * MS, 30 * MS, 75 * MS, 75 * MS]
+        );
+    }
+
     #[test]
     fn a_busy_grant_is_two_appends_long() {
         for (append_us, quiet, want_us) in [
@@ -240,14 +272,14 @@ mod tests {
             (4_000, true, 8_000),
         ] {
             assert_eq!(
-                busy_ns(RATE_START, append_us * 1000, quiet),
+                busy_ns(RATE_START, close(append_us * 1000), quiet),
                 want_us * 1000,
                 "{append_us}"
             );
         }
-        assert_eq!(busy_ns(RATE_START, u64::MAX, true), 10 * MS);
+        assert_eq!(busy_ns(RATE_START, close(u64::MAX), true), 10 * MS);
         for fast in [2_000_000_000, RATE_LIMITS.1] {
-            assert_eq!(ticks(fast, busy_ns(fast, 0, true)), QUIET_TICKS_MAX);
+            assert_eq!(ticks(fast, busy_ns(fast, close(0), true)), QUIET_TICKS_MAX);
         }
     }
 
@@ -360,7 +392,7 @@ mod tests {
             end: u64, now: u64, rate: u64, append_ns: u64, lead_ns_max: u64,
         ) {
             let situation = Situation { cpus_per_core: 1,
-                purpose, end: AgreedTime(end), now: AgreedTime(now), rate, rate_min: rate, busy_ns: busy_ns(rate, append_ns, false), lead_ns_max,
+                purpose, end: AgreedTime(end), now: AgreedTime(now), rate, rate_min: rate, busy_ns: busy_ns(rate, Between { usual_ns: append_ns, shortest_ns: append_ns }, false), lead_ns_max,
             };
             let until = grant(&situation).until.0;
             prop_assert!(until >= end && until - end <= STOPPED_NS);

@@ -13,8 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::log::{Index, NodeId, Term};
 
+use super::bandwidth::Bandwidth;
 use super::grants::is_hopeless;
-use super::{Beat, Detect, Mono, Readiness, ns};
+use super::placement::is_faster;
+use super::{Beat, Detect, Mono, Placement, Readiness, ns};
 
 /// Two peers whose last signs of life lie closer together than this are thought to be lost by one cause. A link that went
 /// silent is noticed within about a second.
@@ -35,6 +37,8 @@ pub struct PeerStatus {
     pub hears: Option<Term>,
     /// The term whose sequencer leaves something out.
     pub suspects: Option<Term>,
+    /// Where the sequencer should be.
+    pub placement: Placement,
     /// When it came.
     pub at: Mono,
 }
@@ -54,6 +58,8 @@ pub struct Peer {
     pub relayed_at: (u64, u64),
     /// Its newest heartbeat.
     pub beat: Option<LastBeat>,
+    /// What entries and inputs use of the way to it.
+    pub bandwidth: Bandwidth,
 }
 
 impl Peer {
@@ -308,19 +314,30 @@ impl Peers {
         statuses.map(|status| (status.readiness, status.ticks_per_s))
     }
 
-    /// How many nodes should try to take over before this one. Ready nodes on hosts that are fast enough go first, then the
-    /// order is by number; `lost` is left out. `me_fit`: whether this node is ready and fast enough.
+    /// The ready peers on hosts that are fast enough beside `usual`, with the times of their writes in microseconds.
+    pub fn fit(&self, now_mono: Mono, usual: u64) -> impl Iterator<Item = (NodeId, Option<u32>)> {
+        self.peers.iter().filter_map(move |(node, peer)| {
+            let status = peer.status?;
+            let is_fit = self.is_ready(*node, peer, now_mono) && !is_hopeless(status.ticks_per_s, usual);
+            is_fit.then_some((*node, status.placement.write_us))
+        })
+    }
+
+    /// How many nodes should try to take over before this one. [Fit](Peers::fit) nodes go first, of them those whose writes are not
+    /// clearly slower than another's, then the order is by number; `lost` is left out. `me`: whether this node is fit, and the time
+    /// of its writes.
     #[must_use]
-    pub fn rank(&self, now_mono: Mono, me_fit: bool, usual: u64, lost: Option<NodeId>) -> u64 {
-        let is_fit = |node: NodeId, peer: &Peer| {
-            let speed = peer.status.map_or(0, |status| status.ticks_per_s);
-            self.is_ready(node, peer, now_mono) && !is_hopeless(speed, usual)
+    pub fn rank(&self, now_mono: Mono, me: (bool, Option<u32>), usual: u64, lost: Option<NodeId>) -> u64 {
+        let others = self.fit(now_mono, usual).filter(|(node, _)| Some(*node) != lost);
+        let fit: BTreeMap<_, _> = others.chain(me.0.then_some((self.me, me.1))).collect();
+        let fastest_us = fit.values().flatten().min().copied();
+        let place = |node: NodeId| match fit.get(&node) {
+            Some(write_us) => (false, is_faster(fastest_us, *write_us), node),
+            None => (true, false, node),
         };
-        let before = |(node, peer): &(&NodeId, &Peer)| {
-            let node = **node;
-            Some(node) != lost && self.reaches(node, now_mono) && (!is_fit(node, peer), node) < (!me_fit, self.me)
-        };
-        self.peers.iter().filter(before).count() as u64
+        let before =
+            |node: &NodeId| Some(*node) != lost && self.reaches(*node, now_mono) && place(*node) < place(self.me);
+        self.nodes().filter(before).count() as u64
     }
 }
 
@@ -340,6 +357,7 @@ mod tests {
                     sequencing: None,
                     hears: None,
                     suspects: None,
+                    placement: Placement::default(),
                     at: Mono(1000),
                 }),
                 links: BTreeSet::new(),
@@ -393,15 +411,15 @@ mod tests {
     #[test]
     fn the_first_to_take_over_is_ready_and_has_the_lowest_number() {
         let mut peers = peers();
-        assert_eq!(peers.rank(Mono(1000), true, 0, None), 1);
-        assert_eq!(peers.rank(Mono(1000), true, 0, Some(NodeId(0))), 0);
-        assert_eq!(peers.rank(Mono(1000), false, 0, Some(NodeId(0))), 2);
+        assert_eq!(peers.rank(Mono(1000), (true, None), 0, None), 1);
+        assert_eq!(peers.rank(Mono(1000), (true, None), 0, Some(NodeId(0))), 0);
+        assert_eq!(peers.rank(Mono(1000), (false, None), 0, Some(NodeId(0))), 2);
         assert_eq!(
-            peers.rank(Mono(1000), false, 500, Some(NodeId(0))),
+            peers.rank(Mono(1000), (false, None), 500, Some(NodeId(0))),
             1,
             "node 2 is too slow"
         );
         peers.get_mut(NodeId(0)).expect("a peer").linked = false;
-        assert_eq!(peers.rank(Mono(1000), true, 0, None), 0);
+        assert_eq!(peers.rank(Mono(1000), (true, None), 0, None), 0);
     }
 }

@@ -15,10 +15,12 @@
 //!
 //! Invariants:
 //! - `Execute` comes exactly once for each index, in ascending order, and only for committed entries.
-//! - Only one append is in flight. If its result is unknown, the same row is sent again until the result is known or the
-//!   term is over.
+//! - An entry is committed when the store has it and all before it. If the result of an append is unknown, the same row is sent
+//!   again until the result is known or the term is over.
 //! - Nothing is appended unless the store confirmed this node's term within the lease.
 
+mod appending;
+mod bandwidth;
 mod clock;
 mod contract;
 mod distance;
@@ -32,6 +34,8 @@ mod neglect;
 mod offers;
 mod pace;
 mod peers;
+mod pipeline;
+mod placement;
 mod proposals;
 mod queue;
 mod reading;
@@ -43,11 +47,13 @@ pub mod roll;
 mod sequencer;
 mod silence;
 mod sparse;
+mod status;
 mod stored;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod test;
 mod votes;
 
+pub use bandwidth::Bandwidth;
 pub use contract::*;
 pub use doorbell::Abridged;
 pub use fair::flow_of;
@@ -58,7 +64,7 @@ pub use votes::Votes;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::log::{Entry, Index, InputId, LogError, NodeId, Payload, Row, Term};
+use crate::log::{APPENDS_MAX, Entry, Index, InputId, LogError, NodeId, Payload, Row, Term};
 
 use crate::replica::roll::{Roll, Turn};
 use doorbell::doorbell;
@@ -68,18 +74,12 @@ use membership::Peers;
 use neglect::Neglect;
 use offers::Offers;
 use pace::{Latency, Work};
+use placement::{Invitations, Writes};
 use reload::Kept;
 use requests::{Kind, Requests};
 use roles::RoleState;
+use status::{STATUS_EVERY_NS, Said};
 use stored::Stored;
-
-/// Every node tells every other how it is this often, in nanoseconds.
-const STATUS_EVERY_NS: u64 = 100_000_000;
-/// A sequencer does so more often: its peers take over when they do not hear it.
-const SEQUENCER_EVERY_NS: u64 = 30_000_000;
-
-/// What a status says besides progress: readiness, the terms its node sequences in, hears and suspects, its links.
-type Said = (Readiness, [Option<Term>; 3], Vec<NodeId>);
 
 /// One node's part in the agreement.
 #[derive(Debug)]
@@ -93,6 +93,10 @@ pub struct Replica {
     requests: Requests,
     work: Work,
     latency: Latency,
+    writes: Writes,
+    invitations: Invitations,
+    /// For how many appends at once the store has sessions.
+    sessions: u8,
     role_state: RoleState,
     /// The whole log as of then was known here: start of the newest question that proved it.
     confirmed_at: Option<Mono>,
@@ -163,6 +167,9 @@ impl Replica {
             requests: Requests::default(),
             work: Work::default(),
             latency: Latency::default(),
+            writes: Writes::default(),
+            invitations: Invitations::default(),
+            sessions: 1,
             role_state: RoleState::Follower,
             confirmed_at: None,
             confirms: None,
@@ -228,6 +235,8 @@ impl Replica {
             Event::Peer(peer, message) => self.peer_said(peer, message, actions),
             Event::Log(tag, reply) => self.log_answered(tag, reply, actions),
             Event::Heartbeats(beats) => self.peers.note_beats(&beats, self.now.mono),
+            Event::Wrote(took_ns) => self.writes.note(took_ns),
+            Event::Sessions(count) => self.sessions = count.clamp(1, APPENDS_MAX),
             Event::Applied(applied) => match self.follower.applied_one(applied.index) {
                 Ok(()) => self.work.note(applied, self.rate(), self.now.mono),
                 Err(what) => self.fatal(what, actions),
@@ -358,6 +367,7 @@ impl Replica {
         self.offer(actions);
         self.watch_sequencer(actions);
         self.sequence(actions);
+        self.look_for_successor();
         self.read(actions);
         self.announce_role(actions);
         self.tell_status(actions);
@@ -498,66 +508,6 @@ impl Replica {
         }
         if matches!(self.role_state, RoleState::Follower) {
             self.cause = None;
-        }
-    }
-
-    fn status(&self) -> PeerMessage {
-        PeerMessage::Status {
-            applied: self.follower.applied(),
-            readiness: self.own_readiness,
-            ticks_per_s: self.work.ticks_per_s(),
-            sequencing: self.upheld_term(),
-            hears: self.heard_term(),
-            suspects: self.suspects(),
-            links: self.peers.links().collect(),
-        }
-    }
-
-    /// The newest term, if its sequencer can be reached, says so, and is not silent.
-    fn heard_term(&self) -> Option<Term> {
-        let (term, node) = self.holder.newest()?;
-        let reached = self.peers.reaches(node, self.now.mono);
-        let status = self.peers.get(node).filter(|_| reached)?.status?;
-        let (_, silent_at) = self.holder.lost_holder(self.now.mono, ns(self.settings.lease))?;
-        (status.sequencing == Some(term) && self.now.mono < silent_at).then_some(term)
-    }
-
-    /// The term this node sequences in, while the store confirms it. To say so without that would keep the others from
-    /// taking over from a sequencer that they can reach and the store cannot.
-    fn upheld_term(&self) -> Option<Term> {
-        let reign = match &self.role_state {
-            RoleState::Sequencer(own) => &own.reign,
-            _ => return None,
-        };
-        reign
-            .holds(self.now.mono, ns(self.settings.lease))
-            .then_some(reign.term)
-    }
-
-    fn sequencing_term(&self) -> Option<Term> {
-        match &self.role_state {
-            RoleState::Sequencer(own) => Some(own.reign.term),
-            _ => None,
-        }
-    }
-
-    fn tell_status(&mut self, actions: &mut Vec<Action>) {
-        let (sequencing, hears) = (self.upheld_term(), self.heard_term());
-        let terms = [sequencing, hears, self.suspects()];
-        let content = Some((self.own_readiness, terms, self.peers.links().collect()));
-        if self.status_sent != content || self.now.mono >= self.status_at {
-            self.status_sent = content;
-            let every_ns = sequencing.map_or(STATUS_EVERY_NS, |_| SEQUENCER_EVERY_NS);
-            self.status_at = self.now.mono + every_ns;
-            let status = self.status();
-            self.send_all(&status, actions);
-        }
-        self.wake(self.status_at);
-        if let (Some(_), Some(reign)) = (sequencing, self.role_state.reign()) {
-            self.wake(reign.confirmed_at + ns(self.settings.lease) + 1);
-        }
-        if let (Some(_), Some((_, at))) = (hears, self.holder.lost_holder(self.now.mono, ns(self.settings.lease))) {
-            self.wake(at);
         }
     }
 

@@ -14,12 +14,13 @@ use std::collections::BTreeMap;
 
 use super::roles::RoleState;
 use super::{Action, Mono, PeerMessage, Replica};
-use crate::log::{Index, InputId, NodeId, Offer, Term};
+use crate::log::{APPENDS_MAX, Index, InputId, NodeId, Offer, Term};
 use crate::replica::roll::Place;
 
 /// An input waits for so long at most, in nanoseconds, while the log gets so many entries. Both: the database may be slow.
+/// Entries that were under way before it came do not count.
 const OVERDUE_NS: u64 = 1_500_000_000;
-const OVERDUE_ENTRIES: u64 = 16;
+const OVERDUE_ENTRIES: u64 = 16 + APPENDS_MAX as u64;
 /// A neglected node repeats its offer this often, and the others look at it no more often than that: they check its signature.
 const TELL_EVERY_NS: u64 = 500_000_000;
 /// A node that was voted out is suspected for so long when it sequences.
@@ -58,6 +59,13 @@ impl Neglect {
     #[must_use]
     pub fn voted_out_at(&self) -> Option<Mono> {
         self.voted_out_at
+    }
+
+    /// Whether `node` was voted out lately.
+    #[must_use]
+    pub fn distrusts(&self, node: NodeId, now_mono: Mono) -> bool {
+        let is_recent = |at: &Mono| now_mono.since(*at) < DISTRUSTED_NS;
+        self.distrusted.get(&node).is_some_and(is_recent)
     }
 
     fn note(&mut self, node: NodeId, id: InputId, end: Index, now_mono: Mono) -> &mut Wait {
@@ -121,8 +129,7 @@ impl Replica {
     pub(super) fn suspects(&self) -> Option<Term> {
         let (term, holder) = self.holder.sequencer()?;
         let (now, end) = (self.now.mono, self.follower.end().index);
-        let is_recent = |at: &Mono| now.since(*at) < DISTRUSTED_NS;
-        let was_voted_out = self.neglect.distrusted.get(&holder).is_some_and(is_recent);
+        let was_voted_out = self.neglect.distrusts(holder, now);
         let is_overdue = self.neglect.waits.values().any(|wait| wait.is_overdue(end, now));
         let is_out = self.follower.roll().is_evicted(holder);
         (self.neglect.term == term && (was_voted_out || is_overdue || is_out)).then_some(term)

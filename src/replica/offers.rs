@@ -42,6 +42,8 @@ const OFFER_EVERY_NS: u64 = 200_000;
 /// Nothing moved for this long: offer again. Doubles up to the other one, so that a database that is away for a minute
 /// does not fill the links.
 const AGAIN_NS: (u64, u64) = (200_000_000, 1_600_000_000);
+/// But not before so many times the shortest way to the log and back.
+const AGAIN_DISTANCES: u64 = 4;
 
 /// How many inputs of one kind there are.
 #[derive(Debug)]
@@ -107,6 +109,8 @@ pub struct Offers {
     sparse: Sparse,
     again_ns: u64,
     again_at: Mono,
+    /// When the log got an entry last.
+    moved_at: Mono,
 }
 
 impl Offers {
@@ -132,6 +136,7 @@ impl Offers {
             sparse: Sparse::default(),
             again_ns: AGAIN_NS.0,
             again_at: Mono::default(),
+            moved_at: Mono::default(),
         }
     }
 
@@ -226,6 +231,16 @@ impl Offers {
         self.transparent.get(usize::from(nic)) == Some(&true)
     }
 
+    /// The log has a new entry.
+    pub fn log_moved(&mut self, now_mono: Mono) {
+        self.moved_at = now_mono;
+    }
+
+    fn first_again_ns(&self) -> u64 {
+        let distance_ns = self.distance.lately_ns().unwrap_or(0);
+        (AGAIN_DISTANCES * distance_ns).clamp(AGAIN_NS.0, AGAIN_NS.1)
+    }
+
     /// This input, of any node, is in the log.
     pub fn observe(&mut self, payload: &Payload, now_mono: Mono) {
         if let Payload::Frame { nic, .. } = payload {
@@ -258,7 +273,7 @@ impl Offers {
             self.distance.note(now_mono.since(at), now_mono);
         }
         self.frames.window_bytes = self.window_bytes(now_mono);
-        self.again_ns = AGAIN_NS.0;
+        self.again_ns = self.first_again_ns();
         self.again_at = now_mono + self.again_ns;
         Ok(true)
     }
@@ -277,13 +292,17 @@ impl Offers {
     pub fn start_over(&mut self) {
         self.offered = 0;
         self.offered_at.clear();
-        self.again_ns = AGAIN_NS.0;
+        self.again_ns = self.first_again_ns();
     }
 
     /// The inputs to offer now, to be signed together: at most 64 KiB, or one that is larger. `None`: there is nothing to offer.
     pub fn next_offer(&mut self, now_mono: Mono) -> Option<Vec<Input>> {
         if self.offered > 0 && now_mono >= self.again_at {
-            self.offered = 0;
+            // While the log stands still, the sequencer most likely has them. Only few bytes are worth sending in case it has not.
+            let stands_still = now_mono.since(self.moved_at) > self.again_ns / 2;
+            if !stands_still || self.frames.numbered_bytes <= SHORT_QUEUE_BYTES || self.again_ns == AGAIN_NS.1 {
+                self.offered = 0;
+            }
             self.offered_at.clear();
             self.again_ns = (self.again_ns * 2).min(AGAIN_NS.1);
             self.again_at = now_mono + self.again_ns;

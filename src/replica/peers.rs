@@ -52,15 +52,18 @@ impl Replica {
                 self.rung(node, Row { index, term, id, entry }, actions)
             }
             PeerMessage::Abridged(abridged) => self.rung_abridged(node, &abridged, actions),
+            PeerMessage::Bare { index, term } => self.rung_bare(node, index, term),
             PeerMessage::Room(_) => {}
             PeerMessage::Status {
                 applied,
+                known,
                 readiness,
                 ticks_per_s,
                 sequencing,
                 hears,
                 suspects,
                 links,
+                placement,
             } => {
                 let lost = peer.note_links(links);
                 let status = PeerStatus {
@@ -70,13 +73,14 @@ impl Replica {
                     sequencing,
                     hears,
                     suspects,
+                    placement,
                     at: now,
                 };
                 let before = peer.status.replace(status).and_then(|before| before.sequencing);
                 lost.into_iter().for_each(|node| self.note_loss(node));
                 self.follower.note_rumour(applied);
                 if readiness == Readiness::Ready && applied <= self.follower.end().index {
-                    self.note_progress(applied);
+                    self.note_progress(applied, known);
                 }
                 match sequencing {
                     Some(term) => self.note_sequencer(term, node),
@@ -105,6 +109,7 @@ impl Replica {
     /// These entries are committed now: own inputs among them have arrived.
     pub(super) fn acknowledge(&mut self, entries: &[Arc<Entry>], actions: &mut Vec<Action>) {
         for entry in entries {
+            self.offers.log_moved(self.now.mono);
             for input in &entry.inputs {
                 self.offers.observe(&input.payload, self.now.mono);
                 match self.offers.acknowledge(input.id, self.now.mono) {

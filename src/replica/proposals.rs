@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 
 use super::pace::Share;
+use super::pipeline::{Pending, Pipeline};
 use super::roles::RoleState;
-use super::sequencer::{Due, Outlook, Pending};
-use super::{Action, Activity, PeerMessage, Readiness, Replica, grants, ns};
+use super::sequencer::{Due, Outlook};
+use super::{Action, Activity, Mono, PeerMessage, Readiness, Replica, grants, ns};
 use crate::log::{Entry, Index, Input, NodeId, Offer, OfferSignature, Payload};
 
 /// A checkpoint that is not stored after this much agreed time is given up. The next one gets twice as long, by another node: a
@@ -48,19 +49,34 @@ impl Replica {
         }
     }
 
-    fn busy_ns(&self) -> u64 {
-        let quiet = match &self.role_state {
-            RoleState::Sequencer(own) => own.sequencer.is_quiet(self.now.mono),
-            _ => false,
+    /// As a sequencer: [`grants::busy_ns`] of the next entry.
+    fn busy_ns(&self, rate: u64) -> u64 {
+        let RoleState::Sequencer(own) = &self.role_state else {
+            return 0;
         };
-        grants::busy_ns(self.rate(), self.latency.average_ns(), quiet)
+        let (pipeline, depth) = (&own.sequencer.pipeline, u64::from(self.depth()));
+        // What wakes a guest may be all that it gets until the log shows it busy: this grant must be enough for a whole request.
+        let is_alone = self.work.activity() != Activity::Busy && !pipeline.has_guest_input();
+        let between = grants::Between {
+            usual_ns: self.latency.average_ns() / if is_alone { 1 } else { depth },
+            shortest_ns: pipeline.distance().lately_ns().unwrap_or(0) / depth,
+        };
+        grants::busy_ns(rate, between, own.sequencer.is_quiet(self.now.mono))
     }
 
-    /// As a sequencer of a busy guest: a ready node has applied the entry at `applied`.
-    pub(super) fn note_progress(&mut self, applied: Index) {
-        let (rate, busy_ns) = (self.rate(), self.busy_ns());
+    fn early_ns(&self) -> u64 {
+        Pipeline::early_ns(self.depth(), self.latency.average_ns())
+    }
+
+    /// As a sequencer of a busy guest: a ready node has applied the entry at `applied`, and had those up to `known`. What was still
+    /// on its way to the node is no sign that it is slow.
+    pub(super) fn note_progress(&mut self, applied: Index, known: Index) {
+        let rate = self.rate();
+        let busy_ns = self.busy_ns(rate);
+        let reserve_ns = self.early_ns().saturating_sub(self.latency.average_ns());
         if let (RoleState::Sequencer(own), Activity::Busy) = (&mut self.role_state, self.work.activity()) {
-            let behind_ns = grants::duration_ns(rate, own.backlog.after(applied));
+            let behind = own.backlog.after(applied).saturating_sub(own.backlog.after(known));
+            let behind_ns = grants::duration_ns(rate, behind).saturating_sub(reserve_ns);
             own.share.note(behind_ns, grants::takes_ns(rate, busy_ns));
         }
     }
@@ -218,7 +234,17 @@ impl Replica {
         if !is_sequencer && next_at > now {
             return self.wake(next_at);
         }
-        while let Some(inputs) = self.offers.next_offer(now) {
+        loop {
+            let room_at = self
+                .peers
+                .get(node)
+                .map_or(Mono::default(), |peer| peer.bandwidth.room_at());
+            if room_at > now {
+                return self.wake(room_at);
+            }
+            let Some(inputs) = self.offers.next_offer(now) else {
+                break;
+            };
             if let RoleState::Sequencer(own) = &mut self.role_state {
                 let signature = None; // the whole entry gets one
                 own.sequencer
@@ -247,42 +273,44 @@ impl Replica {
         entry
     }
 
-    /// As a sequencer: append the next entry if it is due, or repeat the one in doubt.
+    /// As a sequencer: append the next entry if it is due, and repeat those in doubt.
     pub(super) fn sequence(&mut self, actions: &mut Vec<Action>) {
-        let outlook = self.outlook();
-        let (now, lease_ns) = (self.now.mono, ns(self.settings.lease));
-        let RoleState::Sequencer(own) = &mut self.role_state else {
-            return;
-        };
-        if own.sequencer.pending.is_none() {
-            if !own.reign.holds(now, lease_ns) {
-                return;
-            }
-            let purpose = match own.sequencer.due(&outlook) {
-                Due::Now(purpose) => purpose,
-                Due::At(at) => return self.wake(at),
-                Due::WhenApplied => return,
-            };
-            let id = self.append_id();
-            let membership = self.membership();
-            let RoleState::Sequencer(own) = &mut self.role_state else {
-                return;
-            };
-            let (end, bytes_max) = (self.follower.end(), self.settings.entry_bytes_max);
-            let term = own.reign.term;
-            assert_eq!(
-                end.term, term,
-                "a sequencer's own entries are the newest, or review_part() ended its term"
-            );
-            let (entry, offers) = own
-                .sequencer
-                .build((end, term, id), purpose, &outlook, bytes_max, &membership);
-            let pending = Pending::new(self.signed(entry, offers));
-            if let RoleState::Sequencer(own) = &mut self.role_state {
-                own.sequencer.pending = Some(pending);
-            }
-        }
+        while self.build_entry() {}
         self.ask_pending(actions);
+    }
+
+    /// Puts the next entry into the pipeline. False: it is not due, or there is no room.
+    fn build_entry(&mut self) -> bool {
+        let Some(outlook) = self.outlook() else { return false };
+        let RoleState::Sequencer(own) = &mut self.role_state else {
+            return false;
+        };
+        let purpose = match own.sequencer.due(&outlook) {
+            Due::Now(purpose) => purpose,
+            Due::At(at) => {
+                self.wake(at);
+                return false;
+            }
+            Due::WhenApplied => return false,
+        };
+        let (id, membership) = (self.append_id(), self.membership());
+        let RoleState::Sequencer(own) = &mut self.role_state else {
+            return false;
+        };
+        let (end, bytes_max) = (self.follower.end(), self.settings.entry_bytes_max);
+        let term = own.reign.term;
+        assert_eq!(
+            end.term, term,
+            "a sequencer's own entries are the newest, or review_part() ended its term"
+        );
+        let (entry, offers) = own
+            .sequencer
+            .build((end, term, id), purpose, &outlook, bytes_max, &membership);
+        let pending = Pending::new(self.signed(entry, offers), self.now.mono);
+        if let RoleState::Sequencer(own) = &mut self.role_state {
+            own.sequencer.pipeline.push(pending);
+        }
+        true
     }
 
     /// What the log should say of the nodes, as this one sees them.
@@ -324,22 +352,43 @@ impl Replica {
         self.peers.ready(self.now.mono, self.own_readiness.takes_part())
     }
 
-    fn outlook(&self) -> Outlook {
-        let (ahead_entries, ahead_ticks) = self.follower.ahead();
+    /// What decides about the next entry. `None`: this node may not build one now.
+    fn outlook(&mut self) -> Option<Outlook> {
+        let (now, depth) = (self.now.mono, self.depth());
+        let RoleState::Sequencer(own) = &mut self.role_state else {
+            return None;
+        };
+        let (pipeline, end) = (&mut own.sequencer.pipeline, self.follower.end());
+        let room_at = pipeline.room_at(depth, self.latency.average_ns(), now);
+        let room_at = room_at.filter(|_| own.reign.holds(now, ns(self.settings.lease)))?;
+        if room_at > now {
+            self.wake(room_at);
+            return None;
+        }
+        let frozen = pipeline.ends_in_split(end.index, self.follower.roll());
+        let until = pipeline.newest().unwrap_or(end).grant.until;
+        let (activity, (ahead_entries, ahead_ticks)) = (self.work.activity(), self.follower.ahead());
+        // A guest that waits will use little of the grants under way.
+        let coming_ticks = if activity == Activity::Busy {
+            pipeline.ticks()
+        } else {
+            0
+        };
         let rate = self.rate();
-        Outlook {
+        Some(Outlook {
             now: self.now,
-            end: self.follower.end().grant.until,
+            end: until,
             ahead_entries,
-            work_ns: self.work.left_ns(self.now.mono) + grants::duration_ns(rate, ahead_ticks),
-            activity: self.work.activity(),
+            work_ns: self.work.left_ns(now) + grants::duration_ns(rate, ahead_ticks + coming_ticks),
+            early_ns: self.early_ns(),
+            activity,
             gateway_pending: self.work.gateway_pending(),
-            frozen: self.follower.roll().split().is_some(),
-            busy_ns: self.busy_ns(),
+            frozen,
+            busy_ns: self.busy_ns(rate),
             rate,
             rate_min: self.work.lowest_rate(rate),
             cpus_per_core: self.settings.cpus_per_core,
             lead_ns_max: ns(self.settings.lead_max),
-        }
+        })
     }
 }

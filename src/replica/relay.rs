@@ -10,6 +10,11 @@ use crate::log::signing::Relayed;
 impl Replica {
     /// Send to a peer, over its link or through another one. Lost silently if there is neither.
     pub(super) fn send(&mut self, to: NodeId, message: PeerMessage, actions: &mut Vec<Action>) {
+        if let Some(peer) = self.peers.get_mut(to) {
+            let bytes_per_s = self.settings.apart.link_bytes_per_s;
+            peer.bandwidth
+                .spend(message.carried_bytes(), bytes_per_s, self.now.mono);
+        }
         if self.peers.linked(to) {
             actions.push(Action::Send(to, message));
         } else if let Some(between) = self.peers.between(to, self.now.mono) {

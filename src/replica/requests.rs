@@ -1,6 +1,7 @@
-//! Pending requests to the store: at most one of each kind.
+//! Pending requests to the store: at most one of each kind, except for appends.
 
 use super::{Action, LogRequest, Mono};
+use crate::log::APPENDS_MAX;
 
 /// Pause before a read is repeated that showed less than is known to exist: visibility lags behind a commit.
 pub const HOLE_PAUSE_NS: u64 = 10_000_000;
@@ -27,7 +28,7 @@ impl Kind {
             LogRequest::Watch => Kind::Watch,
             LogRequest::Take { .. } => Kind::Take,
             LogRequest::Renew { .. } => Kind::Renew,
-            LogRequest::Barrier(_) | LogRequest::Append(_) => Kind::Append,
+            LogRequest::Barrier(_) | LogRequest::Append { .. } => Kind::Append,
         }
     }
 }
@@ -54,16 +55,23 @@ impl Requests {
     /// Whether one of this kind is open.
     #[must_use]
     pub fn is_open(&self, kind: Kind) -> bool {
-        self.open.iter().any(|open| open.kind == kind)
+        self.count(kind) > 0
+    }
+
+    /// How many of this kind are open.
+    #[must_use]
+    pub fn count(&self, kind: Kind) -> usize {
+        self.open.iter().filter(|open| open.kind == kind).count()
     }
 
     /// Ask.
     ///
     /// # Panics
-    /// If one of this kind is open.
+    /// If too many of this kind are open.
     pub fn ask(&mut self, request: LogRequest, now_mono: Mono, actions: &mut Vec<Action>) -> u64 {
         let kind = Kind::of(&request);
-        assert!(!self.is_open(kind), "two questions of kind {kind:?}");
+        let most = if kind == Kind::Append { APPENDS_MAX } else { 1 };
+        assert!(self.count(kind) < most.into(), "too many questions of kind {kind:?}");
         self.tags += 1;
         let tag = self.tags;
         self.open.push(Open {

@@ -10,11 +10,13 @@
 //!
 //! Every step is safe at any time, because the log fences itself: a wrong step only causes a pause.
 
-use crate::log::{Appended, Entry, Grant, Index, Lease, LogError, Term};
+use crate::log::{Entry, Grant, Index, Lease, LogError, Term};
 
 use super::pace::{Backlog, Share};
-use super::requests::{HOLE_PAUSE_NS, Kind};
-use super::sequencer::{Pending, Sequencer};
+use super::pipeline::Pending;
+use super::placement::Succession;
+use super::requests::Kind;
+use super::sequencer::Sequencer;
 use super::{Action, Activity, Cause, LogReply, LogRequest, Mono, Readiness, Replica, Settings, grants, ns};
 
 /// Pause before a question about the lease is repeated that the store could not answer, in nanoseconds.
@@ -25,8 +27,6 @@ const LEASE_PAUSE_NS: u64 = 20_000_000;
 const UNFIT_LEASES: u64 = 2;
 /// A sequencer that is too slow while the guest works hands over after so many leases.
 const HOPELESS_LEASES: u64 = 3;
-/// A slow database writes a byte in so many nanoseconds. What an append takes longer than that is its distance.
-const WRITES_BYTE_NS: u64 = 20;
 /// A drained node that had to take the term keeps it for so long.
 const DRAINED_KEEPS_NS: u64 = 300_000_000_000;
 /// The patience of one that got nothing into the log is doubled so often at most, and is what it was when it was not stuck for this long.
@@ -68,7 +68,7 @@ pub enum RoleState {
 pub struct SequencerState {
     /// Its term.
     pub reign: Reign,
-    /// The queue and the append in flight.
+    /// The queue and the appends under way.
     pub sequencer: Sequencer,
     /// Its executor is behind since then.
     pub behind_since: Option<Mono>,
@@ -78,6 +78,8 @@ pub struct SequencerState {
     pub backlog: Backlog,
     /// How much of the slowest node's speed it grants.
     pub share: Share,
+    /// Whether another node should have its place.
+    pub succession: Succession,
 }
 
 /// A term this node holds.
@@ -101,7 +103,7 @@ impl Reign {
     }
 
     /// The store confirmed it, to a question of `asked_at`.
-    fn confirm(&mut self, asked_at: Mono, now_mono: Mono, lease_ns: u64) {
+    pub(super) fn confirm(&mut self, asked_at: Mono, now_mono: Mono, lease_ns: u64) {
         if !self.holds(now_mono, lease_ns) {
             self.held_since = now_mono;
         }
@@ -120,7 +122,7 @@ impl RoleState {
         }
     }
 
-    fn reign_mut(&mut self) -> Option<&mut Reign> {
+    pub(super) fn reign_mut(&mut self) -> Option<&mut Reign> {
         match self {
             RoleState::Follower | RoleState::Taking { .. } => None,
             RoleState::Reading { reign, .. } | RoleState::Barrier { reign, .. } => Some(reign),
@@ -128,11 +130,12 @@ impl RoleState {
         }
     }
 
-    fn pending_mut(&mut self) -> Option<&mut Pending> {
+    /// The entries that are built and not committed, oldest first.
+    pub(super) fn pending_mut(&mut self) -> &mut [Pending] {
         match self {
-            RoleState::Barrier { pending, .. } => Some(pending),
-            RoleState::Sequencer(own) => own.sequencer.pending.as_mut(),
-            _ => None,
+            RoleState::Barrier { pending, .. } => std::slice::from_mut(pending),
+            RoleState::Sequencer(own) => own.sequencer.pipeline.pending_mut(),
+            _ => &mut [],
         }
     }
 }
@@ -148,7 +151,9 @@ impl Replica {
                 .is_some_and(|reign| self.holder.term() > reign.term || self.follower.end().term > reign.term),
         };
         let (now, lease_ns) = (self.now.mono, ns(self.settings.lease));
-        let cause = if superseded {
+        let cause = if self.is_succeeded() {
+            Cause::Moved
+        } else if superseded {
             Cause::Replaced
         } else if self.hands_over() {
             Cause::Draining
@@ -166,7 +171,7 @@ impl Replica {
         if matches!(cause, Cause::LogStuck | Cause::Alone) {
             self.stuck = Some((self.stuck_lately() + 1, now));
         }
-        if !superseded {
+        if !superseded && cause != Cause::Moved {
             self.not_before = now + UNFIT_LEASES * lease_ns;
         }
         self.step_down(cause);
@@ -182,8 +187,8 @@ impl Replica {
         };
         let since = match &self.role_state {
             RoleState::Reading { since, .. } => Some(*since),
-            RoleState::Barrier { pending, .. } => pending.asked_at,
-            RoleState::Sequencer(own) => own.sequencer.pending.as_ref().and_then(|pending| pending.asked_at),
+            RoleState::Barrier { pending, .. } => Some(pending.since),
+            RoleState::Sequencer(own) => own.sequencer.pipeline.waits_since(),
             RoleState::Follower | RoleState::Taking { .. } => None,
         };
         let Some(since) = since.map(|since| since.max(reign.held_since)) else {
@@ -241,7 +246,7 @@ impl Replica {
     }
 
     /// How often in a row it was stuck, unless that is long ago.
-    fn stuck_lately(&self) -> u32 {
+    pub(super) fn stuck_lately(&self) -> u32 {
         let lately = |(_, at): &(u32, Mono)| self.now.mono.since(*at) < STUCK_FORGOTTEN_NS;
         self.stuck.filter(lately).map_or(0, |(times, _)| times)
     }
@@ -267,15 +272,15 @@ impl Replica {
     }
 
     /// [`grants::usual`] of the nodes that keep up, in instructions a second; 0: not known.
-    fn usual_speed(&self) -> u64 {
+    pub(super) fn usual_speed(&self) -> u64 {
         let others = self.peers.speeds(self.now.mono);
         let others = others.filter(|(readiness, _)| readiness.takes_part());
         let others = others.map(|(_, speed)| speed);
         grants::usual(others.chain([self.work.ticks_per_s()])).unwrap_or_default()
     }
 
-    /// Back to following. What others offered is forgotten: they offer it again; so is an append in doubt: if it landed,
-    /// it will be read.
+    /// Back to following. What others offered is forgotten: they offer it again; so are the appends under way:
+    /// those that landed will be read.
     pub(super) fn step_down(&mut self, cause: Cause) {
         self.cause = Some(cause);
         self.role_state = RoleState::Follower;
@@ -289,6 +294,9 @@ impl Replica {
             return None;
         }
         let now = self.now.mono;
+        if self.is_invited() {
+            return Some(self.not_before);
+        }
         let voted_out = self.neglect.voted_out_at().zip(self.holder.newest());
         let voted_out = voted_out.map(|(at, (_, node))| (node, at));
         let lost = voted_out.or_else(|| self.holder.lost_holder(now, ns(self.settings.lease)));
@@ -304,7 +312,12 @@ impl Replica {
         });
         let usual = self.usual_speed();
         let me_fit = self.own_readiness == Readiness::Ready && !grants::is_hopeless(self.work.ticks_per_s(), usual);
-        let rank = self.peers.rank(now, me_fit, usual, lost.map(|(node, _)| node));
+        let rank = self.peers.rank(
+            now,
+            (me_fit, self.writes.shortest_us()),
+            usual,
+            lost.map(|(node, _)| node),
+        );
         let Settings {
             me, incarnation, lease, ..
         } = self.settings;
@@ -318,11 +331,15 @@ impl Replica {
     pub(super) fn challenge(&mut self, asked_at: Mono) {
         let due = self.challenge_at().is_some_and(|at| at <= asked_at);
         if let (true, Some(mut seen)) = (due, self.holder.seen()) {
-            if self.neglect.voted_out_at().is_some() {
-                seen.renewal = Lease::ANY_RENEWAL;
+            let cause = match self.neglect.voted_out_at() {
+                Some(_) => Cause::VotedOut,
+                None if self.is_invited() => Cause::Moved,
+                None => self.holder.doubt(self.now.mono, ns(self.settings.lease)),
+            };
+            if matches!(cause, Cause::VotedOut | Cause::Moved) {
+                seen.renewal = Lease::ANY_RENEWAL; // the holder still renews it
             }
-            let doubt = || self.holder.doubt(self.now.mono, ns(self.settings.lease));
-            self.cause = Some(self.neglect.voted_out_at().map_or_else(doubt, |_| Cause::VotedOut));
+            self.cause = Some(cause);
             self.hand_over_at = self.now.mono + DRAINED_KEEPS_NS;
             self.role_state = RoleState::Taking {
                 seen,
@@ -413,7 +430,7 @@ impl Replica {
             until: end.grant.until,
         };
         let barrier = Entry::by(self.settings.me, end, (reign.term, id), Vec::new(), grant);
-        let pending = Pending::new(self.signed(barrier, Vec::new()));
+        let pending = Pending::new(self.signed(barrier, Vec::new()), self.now.mono);
         self.role_state = RoleState::Barrier { reign, pending };
     }
 
@@ -431,125 +448,5 @@ impl Replica {
             RoleState::Barrier { .. } => self.ask_pending(actions),
             _ => {}
         }
-    }
-
-    /// Ask for the pending row, if that is due and this node may append.
-    pub(super) fn ask_pending(&mut self, actions: &mut Vec<Action>) {
-        let (now, lease_ns) = (self.now.mono, ns(self.settings.lease));
-        let holds = self.role_state.reign().is_some_and(|reign| reign.holds(now, lease_ns));
-        let is_barrier = matches!(self.role_state, RoleState::Barrier { .. });
-        let Some(pending) = self.role_state.pending_mut() else {
-            return;
-        };
-        pending.asked_at.get_or_insert(now);
-        if !holds || pending.tag.is_some() || self.requests.is_open(Kind::Append) {
-            return;
-        }
-        let ask_at = pending.ask_at;
-        if now < ask_at {
-            return self.wake(ask_at);
-        }
-        let row = pending.row.clone();
-        let request = if is_barrier {
-            LogRequest::Barrier(row)
-        } else {
-            LogRequest::Append(row)
-        };
-        pending.tag = Some(self.requests.ask(request, now, actions));
-    }
-
-    pub(super) fn append_answered(
-        &mut self,
-        tag: u64,
-        asked_at: Mono,
-        reply: Result<LogReply, LogError>,
-        actions: &mut Vec<Action>,
-    ) {
-        let now = self.now;
-        let Some(pending) = self.role_state.pending_mut().filter(|pending| pending.tag == Some(tag)) else {
-            return;
-        };
-        match reply {
-            Ok(LogReply::Appended(Appended::Committed)) => self.append_landed(asked_at, actions),
-            Ok(LogReply::Appended(Appended::Taken)) => match self.role_state {
-                // A row that was not visible yet, or the predecessor's last one: read on.
-                RoleState::Barrier { reign, .. } => {
-                    self.role_state = RoleState::Reading { reign, since: now.mono };
-                    self.tail_at = now.mono + HOLE_PAUSE_NS;
-                }
-                _ => self.step_down(Cause::Replaced),
-            },
-            Ok(_) => self.step_down(Cause::Replaced),
-            Err(_) => pending.doubt(now.mono),
-        }
-    }
-
-    /// The pending row is in the log.
-    fn append_landed(&mut self, asked_at: Mono, actions: &mut Vec<Action>) {
-        let now = self.now;
-        if now.mono.since(asked_at) > ns(self.settings.lease)
-            && let Some((_, at)) = &mut self.stuck
-        {
-            *at = now.mono; // it still needs the patience that it has learned
-        }
-        let pending = match std::mem::replace(&mut self.role_state, RoleState::Follower) {
-            RoleState::Barrier { reign, pending } => {
-                let (roll, until) = (self.follower.roll(), pending.entry.grant.until);
-                let sequencer = Sequencer::new(self.settings.me, roll, until, now, self.settings.votes_urgent);
-                self.role_state = RoleState::Sequencer(Box::new(SequencerState {
-                    reign,
-                    sequencer,
-                    behind_since: None,
-                    alone_since: None,
-                    backlog: Backlog::default(),
-                    share: Share::default(),
-                }));
-                self.holder.appends(reign.term, self.settings.me, now.mono);
-                self.work.take_over(now.mono);
-                self.offers.start_over();
-                pending
-            }
-            RoleState::Sequencer(mut own) => {
-                let pending = own.sequencer.pending.take().expect("the caller saw it");
-                own.backlog.note(pending.entry.index, pending.entry.grant.ticks);
-                let writing_ns = WRITES_BYTE_NS * pending.row.entry.len() as u64;
-                own.sequencer
-                    .appended(now.mono.since(asked_at).saturating_sub(writing_ns), now.mono);
-                self.role_state = RoleState::Sequencer(own);
-                pending
-            }
-            _ => unreachable!("only these have a pending row"),
-        };
-        let lease_ns = ns(self.settings.lease);
-        if let Some(reign) = self.role_state.reign_mut() {
-            reign.confirm(asked_at, now.mono, lease_ns);
-        }
-        if !pending.in_doubt {
-            self.latency.note(now.mono.since(asked_at));
-        }
-        self.stored.has(pending.entry.index);
-        match self.follower.take_in_own(&pending.entry, pending.row.entry.len()) {
-            Ok(true) => {
-                self.confirm(pending.entry.index, asked_at);
-                self.acknowledge(std::slice::from_ref(&pending.entry), actions);
-            }
-            Ok(false) => {}
-            Err(error) => return self.misfit(format_args!("own append: {error}"), actions),
-        }
-        self.ring(&pending.entry, &pending.row, actions);
-    }
-
-    /// A name no other append has: of this node, this start of it, and this attempt.
-    pub(super) fn append_id(&mut self) -> u128 {
-        self.ids += 1;
-        let mut hash = blake3::Hasher::new();
-        hash.update(&self.settings.seed.to_le_bytes());
-        hash.update(&self.settings.me.0.to_le_bytes());
-        hash.update(&self.settings.incarnation.to_le_bytes());
-        hash.update(&self.ids.to_le_bytes());
-        let bytes = hash.finalize().as_bytes()[..16]
-            .try_into()
-            .expect("a hash has 32 bytes");
-        u128::from_le_bytes(bytes)
     }
 }

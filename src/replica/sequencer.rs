@@ -1,16 +1,11 @@
-//! The work of a sequencer during its term: collect inputs, decide when the next entry is due, build it, and keep one
-//! append in flight until its result is known.
-//!
-//! If the result of an append is unknown, the very same row is sent again until the store answers committed, fenced or
-//! taken. No other entry is built meanwhile. The store guarantees that every repetition gets the same answer.
+//! The work of a sequencer during its term: collect inputs, decide when the next entry is due, and build it. `pipeline.rs` takes it
+//! from there.
 
-use std::sync::Arc;
-
-use crate::log::{AgreedTime, Entry, INPUTS_MAX, Input, NodeId, Offer, OfferSignature, Payload, Row, Term};
+use crate::log::{AgreedTime, Entry, INPUTS_MAX, Input, NodeId, Offer, OfferSignature, Payload, Term};
 
 use super::clock::AgreedClock;
-use super::distance::Distance;
 use super::grants::{self, Purpose};
+use super::pipeline::Pipeline;
 use super::queue::Queue;
 use super::{Activity, Mono, Now};
 use crate::replica::roll::{Marks, Place, Roll};
@@ -24,62 +19,20 @@ const NEAR_BYTES_MAX: usize = 768 << 10;
 const REAL_TIME_OFF_NS: u64 = 1_000_000;
 /// But no more often than this, in nanoseconds: a wall clock that jumps about does not fill the log.
 const REAL_TIME_EVERY_NS: u64 = 1_000_000_000;
-/// First and longest pause before an append in doubt is repeated, in nanoseconds.
-const REPEAT_NS: (u64, u64) = (5_000_000, 200_000_000);
-
-/// An append whose result is not known yet.
-#[derive(Debug)]
-pub struct Pending {
-    /// The entry.
-    pub entry: Arc<Entry>,
-    /// The same, as the row to append.
-    pub row: Row,
-    /// The pending request to the store, if there is one.
-    pub tag: Option<u64>,
-    /// When to ask again if none is.
-    pub ask_at: Mono,
-    /// When it was wanted in the log first.
-    pub asked_at: Option<Mono>,
-    /// It was asked more than once.
-    pub in_doubt: bool,
-    pause_ns: u64,
-}
-
-impl Pending {
-    /// To be asked at once.
-    #[must_use]
-    pub fn new(entry: Entry) -> Pending {
-        Pending {
-            row: entry.to_row(),
-            entry: Arc::new(entry),
-            tag: None,
-            ask_at: Mono::default(),
-            asked_at: None,
-            in_doubt: false,
-            pause_ns: REPEAT_NS.0,
-        }
-    }
-
-    /// The store could not say.
-    pub fn doubt(&mut self, now_mono: Mono) {
-        self.tag = None;
-        self.in_doubt = true;
-        self.ask_at = now_mono + self.pause_ns;
-        self.pause_ns = (self.pause_ns * 2).min(REPEAT_NS.1);
-    }
-}
 
 /// The data for the decision about the next entry.
 #[derive(Debug, Clone, Copy)]
 pub struct Outlook {
     /// Now.
     pub now: Now,
-    /// Agreed time at the end of the log.
+    /// Agreed time at the end of the last entry that was built.
     pub end: AgreedTime,
     /// Entries committed and not applied here.
     pub ahead_entries: u64,
-    /// How long the slowest ready node needs to execute all committed entries, in nanoseconds.
+    /// How long the slowest ready node needs to execute all committed entries, in nanoseconds; for a busy guest also those under way.
     pub work_ns: u64,
+    /// [`Pipeline::early_ns`].
+    pub early_ns: u64,
     /// What the guest does.
     pub activity: Activity,
     /// The gateway holds answers for the guest.
@@ -124,9 +77,8 @@ pub struct Sequencer {
     queue_urgent: usize,
     /// When an input for the guest was last put into an entry.
     input_at: Mono,
-    distance: Distance,
-    /// The append in flight.
-    pub pending: Option<Pending>,
+    /// The appends under way.
+    pub pipeline: Pipeline,
     /// Offered inputs that were dropped: known already, early, too large, or too many.
     pub dropped: u64,
 }
@@ -144,8 +96,7 @@ impl Sequencer {
             queue: Queue::default(),
             queue_urgent: 0,
             input_at: now.mono,
-            distance: Distance::default(),
-            pending: None,
+            pipeline: Pipeline::default(),
             dropped: 0,
         }
     }
@@ -192,25 +143,27 @@ impl Sequencer {
         self.queue_urgent == 0 && now_mono.since(self.input_at) > grants::QUIET_NS
     }
 
-    /// When the next entry is due, if nothing is in flight (rule 4 of ARCHITECTURE.md).
+    /// When the next entry is due, if the pipeline has room (rule 4 of ARCHITECTURE.md).
     pub fn due(&mut self, outlook: &Outlook) -> Due {
         let Outlook {
             now,
             ahead_entries,
             work_ns,
+            early_ns,
             busy_ns,
             ..
         } = *outlook;
-        if ahead_entries >= ENTRIES_AHEAD_MAX {
+        let unapplied = ahead_entries + self.pipeline.len() as u64;
+        if unapplied >= ENTRIES_AHEAD_MAX {
             return Due::WhenApplied;
         }
         let grant_ns = grants::takes_ns(outlook.rate, busy_ns);
-        // No more than so many thousandths of a grant are left to execute.
-        let within = |permille: u64| match work_ns.checked_sub(grant_ns.saturating_mul(permille) / 1000) {
+        // No more than so many thousandths of a grant are left to execute when the entry arrives.
+        let within = |permille: u64| match work_ns.checked_sub(early_ns + grant_ns.saturating_mul(permille) / 1000) {
             None | Some(0) => Due::Now(Purpose::Work),
             Some(wait_ns) => Due::At(now.mono + wait_ns),
         };
-        let gateway = outlook.gateway_pending && ahead_entries == 0;
+        let gateway = outlook.gateway_pending && unapplied == 0;
         if outlook.frozen {
             return if self.queue.is_empty() {
                 Due::WhenApplied
@@ -226,7 +179,7 @@ impl Sequencer {
         match outlook.activity {
             // The next grant is appended while this one runs, and early enough to be there before its end although the
             // host's processors are busy.
-            Activity::Busy if ahead_entries <= 2 => within(1500),
+            Activity::Busy if ahead_entries <= 2 || early_ns > 0 => within(1500),
             _ if ahead_entries > 0 => Due::WhenApplied,
             Activity::Busy => within(1000),
             Activity::Idle { .. } => match end.0.saturating_sub(read(Purpose::Idle).0) {
@@ -243,12 +196,8 @@ impl Sequencer {
         }
     }
 
-    /// An append was committed after `took_ns`, without the time for writing its bytes.
-    pub fn appended(&mut self, took_ns: u64, now_mono: Mono) {
-        self.distance.note(took_ns, now_mono);
-    }
-
-    /// Builds the next entry after `end` from the queued offers, and returns it with the signatures of other nodes' offers.
+    /// Builds the next entry from the queued offers, after those under way or else after `end`,
+    /// and returns it with the signatures of other nodes' offers.
     /// This node's membership inputs get the contents of `membership`, and its real time is read now: what it wrote when it
     /// offered them may be outdated.
     pub fn build(
@@ -269,7 +218,7 @@ impl Sequencer {
             lead_ns_max: outlook.lead_ns_max,
             cpus_per_core: outlook.cpus_per_core,
         });
-        let near_bytes_max = if self.distance.is_far() {
+        let near_bytes_max = if self.pipeline.distance().is_far() {
             bytes_max
         } else {
             NEAR_BYTES_MAX
@@ -278,6 +227,7 @@ impl Sequencer {
         if inputs.iter().any(|input| input.payload.is_for_guest()) {
             self.input_at = outlook.now.mono;
         }
+        let end = self.pipeline.newest().unwrap_or(end);
         (Entry::by(self.me, end, (term, id), inputs, grant), signatures)
     }
 

@@ -30,7 +30,7 @@ fn measure_board(figures: &mut Figures, board: Board, suffix: &str) {
     // A program that was good until now does the worst: its grant is still that of a fast guest.
     let worst = (0..guests.len()).min_by(|a, b| guests[*a].speed.total_cmp(&guests[*b].speed));
     let rate = grants::rate([usual as u64], [], 1000);
-    let ticks = grants::ticks(rate, grants::busy_ns(rate, 0, true));
+    let ticks = grants::ticks(rate, grants::busy_ns(rate, grants::Between::default(), true));
     let longest = entry_of(board, worst.expect("there are some"), ticks);
     figures.add(
         &format!("attack_slowest_entry{suffix}_ms"),

@@ -133,6 +133,8 @@ impl Intruder {
     fn status(&self) -> PeerMessage {
         PeerMessage::Status {
             applied: Index(self.history.next.0 - 1),
+            known: Index(self.history.next.0 - 1),
+            placement: Default::default(),
             readiness: Readiness::Ready,
             ticks_per_s: 0,
             sequencing: self.claims,

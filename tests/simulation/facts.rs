@@ -107,6 +107,10 @@ pub struct Happened {
     /// Appends that came too late: fenced or taken.
     pub too_late: u64,
     pub invisible: u64,
+    /// Appends that began before earlier ones were answered; void rows that a later term replaced; moves of the sequencer.
+    pub ahead: u64,
+    pub replaced: u64,
+    pub moves: u64,
     /// Checkpoints: agreed on, given up, loaded by a node, removed meanwhile; removals; calls of dead uploaders.
     pub checkpoints: u64,
     pub given_up: u64,
@@ -125,7 +129,7 @@ pub struct Happened {
 }
 
 impl Happened {
-    pub fn counts(&self) -> [(&'static str, u64); 25] {
+    pub fn counts(&self) -> [(&'static str, u64); 28] {
         let mut all = self.clone();
         all.each().map(|(what, count)| (what, *count))
     }
@@ -137,7 +141,7 @@ impl Happened {
         }
     }
 
-    fn each(&mut self) -> [(&'static str, &mut u64); 25] {
+    fn each(&mut self) -> [(&'static str, &mut u64); 28] {
         [
             ("entries", &mut self.entries),
             ("inputs", &mut self.inputs),
@@ -152,6 +156,9 @@ impl Happened {
             ("unanswered", &mut self.unanswered),
             ("too late", &mut self.too_late),
             ("invisible", &mut self.invisible),
+            ("ahead", &mut self.ahead),
+            ("replaced", &mut self.replaced),
+            ("moves", &mut self.moves),
             ("checkpoints", &mut self.checkpoints),
             ("given up", &mut self.given_up),
             ("loaded", &mut self.loaded),

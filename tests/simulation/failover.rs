@@ -3,7 +3,7 @@
 use quorate::replica::Readiness;
 
 use crate::adversary::{goes_on, settled};
-use crate::dice::MS;
+use crate::dice::{MS, US};
 use crate::fake_log::Kind;
 use crate::partial::{run, writes};
 
@@ -56,11 +56,15 @@ fn a_lease_that_a_failover_took_back_is_forgotten() {
         let sequencer = world.sequencer().expect("one sequences");
         world.crash(sequencer, false);
         world.restart(sequencer, 100 * MS);
-        let entries = world.log.end();
         while world.log.lease().term == world.log.last_row_lease().term {
-            run(&mut world, 1);
+            let soon = world.now + 100 * US; // the barrier follows within a millisecond
+            world.run_until(soon).expect("nothing breaks");
         }
-        assert_eq!(world.log.end(), entries, "seed {seed}: the barrier is not written yet");
+        let last = world.log.memory.committed(world.log.end()).expect("it is the last one");
+        assert!(
+            last.term < world.log.lease().term,
+            "seed {seed}: the barrier is not written yet"
+        );
         // The others learn of it.
         let until = world.now + 700 * MS;
         world

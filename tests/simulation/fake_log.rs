@@ -1,7 +1,7 @@
 //! The store as a cluster meets it: the memory store's semantics behind latency, lost answers, appends that land late,
 //! commits a reader does not see yet, and outages.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
@@ -25,6 +25,11 @@ pub struct FakeLog {
     pub memory: Memory,
     /// Typical time of one statement.
     pub latency_ns: u64,
+    /// What each node's way there and back adds to it.
+    pub distances_ns: Vec<u64>,
+    /// Rows that were stored beyond the end, and how many of them another one replaced.
+    early: BTreeMap<Index, u128>,
+    pub replaced: u64,
     /// One request in this many goes wrong.
     pub trouble: u32,
     /// One commit in this many is invisible for a while.
@@ -69,6 +74,9 @@ impl FakeLog {
         FakeLog {
             memory,
             latency_ns: [200 * US, 600 * US, 2 * MS, 5 * MS][dice.between(0, 3) as usize],
+            distances_ns: vec![0; usize::from(nodes)],
+            early: BTreeMap::new(),
+            replaced: 0,
             trouble: [20, 100, 1000][dice.between(0, 2) as usize],
             invisible: [5, 50, 1000][dice.between(0, 2) as usize],
             outages: vec![0; usize::from(nodes)],
@@ -138,6 +146,11 @@ impl FakeLog {
         self.unheard.clear();
     }
 
+    /// How long a statement of `node` takes when nothing goes wrong.
+    pub fn takes_ns(&self, node: NodeId, dice: &mut Dice) -> u64 {
+        self.distances_ns[usize::from(node.0)] + dice.latency(self.latency_ns)
+    }
+
     pub fn fate(&mut self, node: NodeId, request: &LogRequest, now: u64, dice: &mut Dice) -> Fate {
         let is_unheard = |(of, kind, until): &(NodeId, Kind, u64)| *of == node && now < *until && kind(request);
         if self.unheard.iter().any(is_unheard) {
@@ -167,7 +180,7 @@ impl FakeLog {
                 answered: false,
             };
         }
-        let mut answer_after = dice.latency(self.latency_ns);
+        let mut answer_after = self.takes_ns(node, dice);
         if dice.one_in(self.trouble) {
             answer_after += dice.between(1, 4) * self.latency_ns; // 40001: tried again by the store
         }
@@ -191,13 +204,13 @@ impl FakeLog {
         }
     }
 
-    /// Do it. The second value is the row that got into the log, if one did. The only error is that the log was trimmed.
+    /// Do it. The second value is the entries that got into the log by it. The only error is that the log was trimmed.
     pub fn execute(
         &mut self,
         node: NodeId,
         incarnation: u64,
         request: &LogRequest,
-    ) -> (Result<LogReply, LogError>, Option<Entry>) {
+    ) -> (Result<LogReply, LogError>, Vec<Entry>) {
         self.statements += 1;
         let log = &self.memory;
         let reply: Result<LogReply, LogError> = match request.clone() {
@@ -207,27 +220,31 @@ impl FakeLog {
                 now_or_never(log.take(seen, node, incarnation, lease)).map(LogReply::Take)
             }
             LogRequest::Renew { term, lease } => now_or_never(log.renew(term, node, lease)).map(LogReply::Renew),
-            LogRequest::Barrier(row) | LogRequest::Append(row) if self.upsert => {
+            LogRequest::Barrier(row) | LogRequest::Append { row, .. } if self.upsert => {
                 log.overwrite(row.clone());
                 let entry = Entry::decode(&row).expect("nodes append entries");
-                return (Ok(LogReply::Appended(Appended::Committed)), Some(entry));
+                return (Ok(LogReply::Appended(Appended::Committed)), vec![entry]);
             }
             LogRequest::Barrier(row) => now_or_never(log.barrier(row)).map(LogReply::Appended),
-            LogRequest::Append(row) => now_or_never(log.append(row)).map(LogReply::Appended),
+            LogRequest::Append { row, ahead } => now_or_never(log.append_ahead(row, ahead)).map(LogReply::Appended),
         };
-        let new = match (&reply, request) {
-            (Ok(LogReply::Appended(Appended::Committed)), LogRequest::Barrier(row) | LogRequest::Append(row))
-                if row.index > self.end =>
-            {
+        let mut new = Vec::new();
+        if let (
+            Ok(LogReply::Appended(Appended::Committed)),
+            LogRequest::Barrier(row) | LogRequest::Append { row, .. },
+        ) = (&reply, request)
+        {
+            self.replaced += u64::from(self.early.insert(row.index, row.id).is_some_and(|id| id != row.id));
+            while let Some(row) = self.memory.committed(self.end.next()) {
                 self.end = row.index;
                 self.leases.push_back((row.index, self.lease()));
                 if self.leases.len() > LEASES {
                     self.leases.pop_front();
                 }
-                Some(Entry::decode(row).expect("nodes append entries"))
+                new.push(Entry::decode(&row).expect("nodes append entries"));
             }
-            _ => None,
-        };
+            self.early.retain(|index, _| *index > self.end);
+        }
         (reply, new)
     }
 }

@@ -27,6 +27,10 @@ pub struct FakeNet {
     links: BTreeMap<(NodeId, NodeId), Link>,
     /// Typical time of a message.
     pub latency_ns: u64,
+    /// What the way adds to it.
+    pub distance_ns: u64,
+    /// Bytes of entries and inputs that were sent from one node to another.
+    pub carried: BTreeMap<(NodeId, NodeId), u64>,
     /// Bytes a second that a link carries in each direction; all others carry everything at once.
     pub thin: BTreeMap<(NodeId, NodeId), u64>,
 }
@@ -53,6 +57,8 @@ impl FakeNet {
         FakeNet {
             links: BTreeMap::new(),
             thin: BTreeMap::new(),
+            distance_ns: 0,
+            carried: BTreeMap::new(),
             latency_ns: [60 * US, 300 * US, 2 * MS][dice.between(0, 2) as usize],
         }
     }
@@ -101,7 +107,8 @@ impl FakeNet {
             return Sent::Lost;
         };
         let last = &mut link.last[usize::from(from > to)];
-        *last = (*last + 1).max(now + dice.latency(self.latency_ns));
+        *last = (*last + 1).max(now + self.distance_ns + dice.latency(self.latency_ns));
+        *self.carried.entry((from, to)).or_default() += message.carried_bytes() as u64;
         if let Some(bytes_per_s) = self.thin.get(&pair(from, to)) {
             let bytes = postcard::to_stdvec(message).expect("plain data").len() as u64;
             *last += bytes * 1_000 * MS / bytes_per_s;

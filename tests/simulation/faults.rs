@@ -81,7 +81,7 @@ fn strike_partly(world: &mut World, node: NodeId, other: NodeId) {
     let duration = world.dice.between(50 * MS, 3000 * MS);
     match world.dice.between(0, 3) {
         0 => {
-            let writes: Kind = |request| matches!(request, LogRequest::Append(_) | LogRequest::Barrier(_));
+            let writes: Kind = |request| matches!(request, LogRequest::Append { .. } | LogRequest::Barrier(_));
             let reads: Kind = |request| matches!(request, LogRequest::Tail { .. });
             let leases: Kind = |request| matches!(request, LogRequest::Renew { .. } | LogRequest::Take { .. });
             let kind = [writes, reads, leases][world.dice.between(0, 2) as usize];

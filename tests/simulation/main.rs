@@ -5,6 +5,7 @@
 //! that fails is run again with ever fewer faults, and the command that repeats the shortest run is printed.
 
 mod adversary;
+mod apart;
 #[path = "../../machine/tests/support/cable.rs"]
 mod cable;
 mod client;
@@ -40,6 +41,7 @@ mod waits;
 mod world;
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::time::Instant;
 
 use dice::MS;
@@ -69,6 +71,9 @@ fn run_without(seed: u64, mutation: Mutation, transcript: bool, skip: &Skip) -> 
     let nodes = [3, 3, 3, 2, 5][(seed % 5) as usize];
     let mut world = World::new(seed, nodes, mutation, transcript);
     world.skip = skip.clone();
+    if seed >= apart::FIRST_SEED {
+        apart::vary(&mut world, seed);
+    }
     world.visit(seed, [20, 100, 1_000][(seed % 3) as usize] * MS);
     let result = storm(&mut world).and_then(|()| progress::recover(&mut world));
     match result {
@@ -95,7 +100,7 @@ fn storm(world: &mut World) -> Result<(), Violation> {
 
 /// Run `seeds`; panics at the first failure with its seed and the end of its transcript. A simulation in which nothing
 /// happens proves nothing: what did happen is counted.
-fn check(seeds: impl Iterator<Item = u64>) {
+fn check(seeds: impl Iterator<Item = u64>, expected: fn(&str, u64) -> RangeInclusive<u64>) {
     let started = Instant::now();
     let (mut runs, mut happened) = (0, Happened::default());
     for seed in seeds {
@@ -118,12 +123,20 @@ fn check(seeds: impl Iterator<Item = u64>) {
     let a_minute = runs as f64 * 60.0 / started.elapsed().as_secs_f64();
     println!("{runs} seeds hold, {a_minute:.0} a minute: {happened:?}");
     for (what, count) in happened.counts() {
-        let (least, most) = match what {
-            "beyond votes" => (0, runs / 50),
-            "overtaken" | "late calls" | "trimmed" | "too late" => (runs / 600, u64::MAX),
-            _ => (runs / 8, u64::MAX),
-        };
-        assert!((least..=most).contains(&count), "{what} {count} times in {runs} seeds");
+        assert!(
+            expected(what, runs).contains(&count),
+            "{what} {count} times in {runs} seeds"
+        );
+    }
+}
+
+/// How often something happens in so many runs.
+fn usually(what: &str, runs: u64) -> RangeInclusive<u64> {
+    match what {
+        "beyond votes" => 0..=runs / 50,
+        "replaced" | "moves" => 0..=u64::MAX,
+        "overtaken" | "late calls" | "trimmed" | "too late" => runs / 600..=u64::MAX,
+        _ => runs / 8..=u64::MAX,
     }
 }
 
@@ -163,12 +176,26 @@ fn one_seed() {
 /// Two halves, so that two cores share them.
 #[test]
 fn seeds_even() {
-    check((0..seeds()).step_by(2));
+    check((0..seeds()).step_by(2), usually);
 }
 
 #[test]
 fn seeds_odd() {
-    check((1..seeds()).step_by(2));
+    check((1..seeds()).step_by(2), usually);
+}
+
+/// With several appends under way.
+#[test]
+fn seeds_apart() {
+    check(
+        apart::FIRST_SEED..apart::FIRST_SEED + seeds() / 2,
+        |what, runs| match what {
+            "replaced" | "moves" => runs / 8..=u64::MAX,
+            "overtaken" => 0..=u64::MAX,
+            "splits" => runs / 20..=u64::MAX,
+            _ => usually(what, runs),
+        },
+    );
 }
 
 /// The same seed gives the same world.

@@ -89,6 +89,8 @@ fn what_one_node_claims_changes_nothing() {
     let lies = |world: &mut World| {
         let claim = PeerMessage::Status {
             applied: Index(1 << 63),
+            known: Index(1 << 63),
+            placement: Default::default(),
             readiness: Readiness::Ready,
             ticks_per_s: 1,
             sequencing: None,
@@ -116,6 +118,8 @@ fn a_node_that_claims_the_last_term_does_not_stop_the_machine() {
         for _ in 0..times {
             let claim = PeerMessage::Status {
                 applied: Index(1),
+                known: Index(1),
+                placement: Default::default(),
                 readiness: Readiness::Ready,
                 ticks_per_s: 0,
                 sequencing: Some(Term(u64::MAX)),

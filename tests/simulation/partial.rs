@@ -44,7 +44,7 @@ fn goes_on(world: &mut World, what: &str) {
 }
 
 pub fn writes(request: &LogRequest) -> bool {
-    matches!(request, LogRequest::Append(_) | LogRequest::Barrier(_))
+    matches!(request, LogRequest::Append { .. } | LogRequest::Barrier(_))
 }
 
 fn touches_the_log(request: &LogRequest) -> bool {

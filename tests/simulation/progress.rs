@@ -16,7 +16,8 @@ pub fn recover(world: &mut World) -> Result<(), Violation> {
     let until = world.now + RECOVERY_NS;
     let (mut fresh, mut goal, mut answers) = (false, None, 0);
     while world.now < until && !world.beyond_votes {
-        let next = world.now + 50 * MS;
+        let next = world.now + if is_far(world) { 250 * MS } else { 50 * MS };
+        world.invariants.inputs.age();
         world.run_until(next)?;
         operator::look(world);
         match (missing(world), goal) {
@@ -48,6 +49,10 @@ pub fn recover(world: &mut World) -> Result<(), Violation> {
             .or_else(waits)
             .unwrap_or_else(|| "recovered too late".into()),
     })
+}
+
+fn is_far(world: &World) -> bool {
+    world.log.distances_ns.iter().any(|ns| *ns > 0)
 }
 
 /// Answers that the client got.
@@ -82,7 +87,9 @@ fn missing(world: &World) -> Option<String> {
         if replica.readiness() != Readiness::Ready {
             return Some(format!("node {} is {:?}", node.0, replica.readiness()));
         }
-        if replica.pending() + lost > 0 {
+        // Far from the store, a client that talks all the time always has something under way.
+        let overdue = world.invariants.inputs.overdue(node, world.incarnation(node));
+        if overdue > 0 || !is_far(world) && replica.pending() + lost > 0 {
             return Some(format!(
                 "node {}: {} inputs wait, {lost} are missing",
                 node.0,

@@ -16,9 +16,9 @@ use std::time::Duration;
 
 use netbridge::egress::Policy;
 use quorate::guest::Effect;
-use quorate::log::{AgreedTime, Entry, Index, NodeId};
+use quorate::log::{APPENDS_MAX, AgreedTime, Entry, Index, NodeId};
 use quorate::replica::roll::{Roll, Turn};
-use quorate::replica::{Event, LogRequest, Now, PeerMessage, Readiness, Replica, Role, Votes};
+use quorate::replica::{Apart, Event, LogRequest, Now, PeerMessage, Readiness, Replica, Role, Votes};
 use quorate::store::Retention;
 
 use crate::client::Client;
@@ -215,7 +215,7 @@ pub struct World {
     pub now: u64,
     pub dice: Dice,
     pub log: FakeLog,
-    net: FakeNet,
+    pub net: FakeNet,
     genesis: Entry,
     hosts: Vec<Host>,
     coming: BinaryHeap<Reverse<Scheduled>>,
@@ -240,6 +240,9 @@ pub struct World {
     outside: Option<Outside>,
     policy: Policy,
     pub checkpoint_every: Option<Duration>,
+    pub apart: Apart,
+    /// For how many appends at once the store has sessions.
+    pub sessions: u8,
     /// Each call of an uploader takes so much longer.
     pub upload_call_ns: u64,
     /// This node's uploads are lost.
@@ -334,6 +337,8 @@ impl World {
             outside: None,
             policy,
             checkpoint_every,
+            apart: Apart::default(),
+            sessions: APPENDS_MAX,
             upload_call_ns: 0,
             cannot_store: None,
             leaves_out: None,

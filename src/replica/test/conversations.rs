@@ -77,8 +77,15 @@ prop_compose! {
 }
 
 fn word() -> impl Strategy<Value = Word> {
-    let status = (number(), number(), [term(), term(), term()], nodes(), 0..4_u8).prop_map(
-        |(applied, ticks_per_s, [sequencing, hears, suspects], links, readiness)| {
+    let placement = (any::<Option<u32>>(), prop::option::of(0..5_u16), term());
+    let placement = placement.prop_map(|(write_us, successor, holds)| Placement {
+        write_us,
+        successor: successor.map(NodeId),
+        holds,
+    });
+    let numbers = [number(), number(), number()];
+    let status = (numbers, [term(), term(), term()], nodes(), 0..4_u8, placement).prop_map(
+        |([applied, known, ticks_per_s], [sequencing, hears, suspects], links, readiness, placement)| {
             let all = [
                 Readiness::Ready,
                 Readiness::CatchingUp,
@@ -87,6 +94,8 @@ fn word() -> impl Strategy<Value = Word> {
             ];
             Word::Message(PeerMessage::Status {
                 applied: Index(applied),
+                known: Index(known),
+                placement,
                 readiness: all[usize::from(readiness)],
                 ticks_per_s,
                 sequencing,

@@ -196,7 +196,7 @@ fn an_append_in_doubt_is_repeated_until_its_fate_is_known() {
     node.event(frame(1));
     let appends = |node: &Node| -> Vec<Row> {
         let asked = node.asked.iter().filter_map(|(_, request)| match request {
-            LogRequest::Append(row) => Some(row.clone()),
+            LogRequest::Append { row, .. } => Some(row.clone()),
             _ => None,
         });
         asked.collect()

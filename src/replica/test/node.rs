@@ -52,6 +52,7 @@ pub(super) fn settings(me: u16, nodes: u16) -> Settings {
         pending_max: 4096,
         checkpoint_every: None,
         detect: Detect::default(),
+        apart: Apart::default(),
         votes_urgent: false,
         seed: 7,
         keys: None,
@@ -118,7 +119,7 @@ impl Node {
             }
             LogRequest::Renew { term, lease } => now_or_never(log.renew(term, me, lease)).map(LogReply::Renew),
             LogRequest::Barrier(row) => now_or_never(log.barrier(row)).map(LogReply::Appended),
-            LogRequest::Append(row) => now_or_never(log.append(row)).map(LogReply::Appended),
+            LogRequest::Append { row, ahead } => now_or_never(log.append_ahead(row, ahead)).map(LogReply::Appended),
         };
         reply.expect("memory")
     }
@@ -207,6 +208,8 @@ pub(super) fn idle(index: Index) -> Applied {
 pub(super) fn status(sequencing: Option<u64>) -> PeerMessage {
     PeerMessage::Status {
         applied: Index(0),
+        known: Index(0),
+        placement: Default::default(),
         readiness: Readiness::Ready,
         ticks_per_s: 0,
         sequencing: sequencing.map(Term),
@@ -267,13 +270,14 @@ pub(super) fn line(action: &Action) -> Option<String> {
         Action::Log(_, LogRequest::Take { seen, .. }) => format!("take after {}.{}", seen.term.0, seen.renewal),
         Action::Log(_, LogRequest::Renew { term, .. }) => format!("renew {}", term.0),
         Action::Log(_, LogRequest::Barrier(new)) => format!("barrier {}", row(new)),
-        Action::Log(_, LogRequest::Append(new)) => format!("append {}", row(new)),
+        Action::Log(_, LogRequest::Append { row: new, .. }) => format!("append {}", row(new)),
         Action::Send(_, PeerMessage::Status { .. }) => return None,
         Action::Send(to, PeerMessage::Relay { to: last, .. }) => format!("relay through {} to {}", to.0, last.0),
         Action::Send(to, PeerMessage::Offer(offer)) => format!("offer to {}: {}", to.0, names(&offer.inputs)),
         Action::Send(to, PeerMessage::Overdue(offer)) => format!("overdue to {}: {}", to.0, names(&offer.inputs)),
         Action::Send(to, PeerMessage::Committed { index, .. }) => format!("doorbell to {}: {}", to.0, index.0),
         Action::Send(to, PeerMessage::Abridged(bell)) => format!("abridged doorbell to {}: {}", to.0, bell.index.0),
+        Action::Send(to, PeerMessage::Bare { index, .. }) => format!("bare doorbell to {}: {}", to.0, index.0),
         Action::Send(_, PeerMessage::Room(_)) => unreachable!("only a node sends it"),
         Action::Execute(entry) => format!("execute {}", entry.index.0),
         Action::Refused(_) => "refused".into(),

@@ -9,10 +9,15 @@ use quorate::replica::flow_of;
 use super::Invariant;
 use crate::facts::Fact;
 
+/// Each number has the epoch in which it was taken in.
+type Flows = BTreeMap<u64, VecDeque<(u64, u64)>>;
+
 #[derive(Default)]
 pub struct InputsOnce {
     /// Numbers taken in and not seen in the log, by process and flow.
-    waiting: BTreeMap<(NodeId, u64), BTreeMap<u64, VecDeque<u64>>>,
+    waiting: BTreeMap<(NodeId, u64), Flows>,
+    /// Counts the calls of [`InputsOnce::age`].
+    epoch: u64,
     /// Last sequence number in the log, by process.
     sequences: BTreeMap<(NodeId, u64), u64>,
     places: BTreeMap<InputId, Index>,
@@ -23,6 +28,18 @@ impl InputsOnce {
     pub fn missing(&self, node: NodeId, incarnation: u64) -> usize {
         let flows = self.waiting.get(&(node, incarnation)).into_iter().flatten();
         flows.map(|(_, waiting)| waiting.len()).sum()
+    }
+
+    /// All inputs that were taken in so far count as old.
+    pub fn age(&mut self) {
+        self.epoch += 1;
+    }
+
+    /// Those of the [missing](InputsOnce::missing) inputs that are old.
+    pub fn overdue(&self, node: NodeId, incarnation: u64) -> usize {
+        let flows = self.waiting.get(&(node, incarnation)).into_iter().flatten();
+        let waiting = flows.flat_map(|(_, waiting)| waiting);
+        waiting.filter(|(_, epoch)| *epoch < self.epoch).count()
     }
 
     fn committed(&mut self, entry: &Entry) -> Result<(), String> {
@@ -39,7 +56,8 @@ impl InputsOnce {
                 let flows = self.waiting.entry(process).or_default();
                 let next = flows
                     .get_mut(&flow_of(&input.payload, false))
-                    .and_then(VecDeque::pop_front);
+                    .and_then(VecDeque::pop_front)
+                    .map(|(number, _)| number);
                 if next != Some(number) {
                     return Err(format!("{} holds {number}, expected {next:?}", input.id));
                 }
@@ -63,7 +81,7 @@ impl Invariant for InputsOnce {
                 flow,
             } => {
                 let flows = self.waiting.entry((*node, *incarnation)).or_default();
-                flows.entry(*flow).or_default().push_back(*number);
+                flows.entry(*flow).or_default().push_back((*number, self.epoch));
             }
             Fact::Committed { entry, .. } => self.committed(entry)?,
             Fact::Acknowledged { node, id, index } if self.places.get(id) != Some(index) || id.origin != *node => {

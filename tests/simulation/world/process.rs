@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate::log::{Entry, Index, Log, NodeId, Payload, StateDigest};
 use quorate::replica::roll::Turn;
 use quorate::replica::{
-    Action, Applied, Detect, Event, Readiness, ReloadCause, Replica, Role, Settings, Start, Votes, flow_of,
+    Action, Applied, Cause, Detect, Event, Readiness, ReloadCause, Replica, Role, Settings, Start, Votes, flow_of,
 };
 
 use super::checkpoints::{Job, Uploader, load_ns};
@@ -69,6 +69,7 @@ impl World {
             pending_max: 4096,
             checkpoint_every: self.checkpoint_every,
             detect: Detect::default(),
+            apart: self.apart,
             votes_urgent: self.votes_urgent,
             seed: 1,
             keys: None,
@@ -98,6 +99,7 @@ impl World {
         self.note(|| format!("node {} starts at {}, incarnation {incarnation}", node.0, index.0));
         self.fact(&Fact::Started { node, index });
         self.deliver(node, Item::Event(Event::Edge { fit: true }));
+        self.tell(node, Event::Sessions(self.sessions));
         for peer in self.nodes() {
             if peer != node && self.replica(peer).is_some() {
                 self.connect(node, peer);
@@ -426,6 +428,7 @@ impl World {
             }
             Action::Role(role, cause) => {
                 self.note(|| format!("node {} is {role:?} {cause:?}", node.0));
+                self.happened.moves += u64::from(matches!((role, cause), (Role::Candidate(_), Some(Cause::Moved))));
                 if matches!(role, Role::Sequencer(_)) {
                     self.happened.reigns += 1;
                     self.reigns.push((self.now, node));

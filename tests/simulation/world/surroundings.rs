@@ -13,16 +13,17 @@ use crate::fake_log::Kind;
 
 impl World {
     pub(super) fn ask(&mut self, node: NodeId, tag: u64, request: LogRequest) {
-        let appends = matches!(request, LogRequest::Append(_) | LogRequest::Barrier(_));
-        let mono = self.read_clock(node).mono.0;
-        if let (Mutation::ExecutesUncommitted, LogRequest::Append(row)) = (self.mutation, &request) {
+        let appends = matches!(request, LogRequest::Append { .. } | LogRequest::Barrier(_));
+        let (mono, sessions) = (self.read_clock(node).mono.0, usize::from(self.sessions));
+        self.happened.ahead += u64::from(matches!(request, LogRequest::Append { ahead: 1.., .. }));
+        if let (Mutation::ExecutesUncommitted, LogRequest::Append { row, .. }) = (self.mutation, &request) {
             self.hand(node, Arc::new(Entry::decode(row).expect("own entry")));
         }
         let Some(process) = &mut self.host(node).process else {
             return;
         };
-        if appends && process.open.iter().any(|open| open.2) {
-            self.violate("one append in flight", format!("node {}", node.0));
+        if appends && process.open.iter().filter(|open| open.2).count() >= sessions {
+            self.violate("a session for each append", format!("node {}", node.0));
             return;
         }
         process.open.push((tag, mono, appends));
@@ -56,7 +57,7 @@ impl World {
     pub(super) fn effect(&mut self, node: NodeId, life: u64, tag: u64, request: &LogRequest, answered_at: Option<u64>) {
         let incarnation = self.incarnation(node);
         let invisible = self.dice.one_in(self.log.invisible);
-        if let (true, LogRequest::Append(row) | LogRequest::Barrier(row)) = (invisible, request) {
+        if let (true, LogRequest::Append { row, .. } | LogRequest::Barrier(row)) = (invisible, request) {
             self.happened.invisible += 1;
             self.log.conceal(row.index);
             let after = self.dice.between(MS, 80 * MS);
@@ -66,7 +67,8 @@ impl World {
         if matches!(reply, Ok(LogReply::Appended(Appended::Fenced | Appended::Taken))) {
             self.happened.too_late += 1;
         }
-        if let Some(entry) = new {
+        self.happened.replaced = self.log.replaced;
+        for entry in new {
             self.happened.entries += 1;
             self.happened.inputs += entry.inputs.len() as u64;
             self.happened.landed_unanswered += u64::from(answered_at.is_none());
@@ -169,6 +171,15 @@ impl World {
         }
     }
 
+    /// From now on every node writes a heartbeat so often, and learns how long that took.
+    pub fn beat(&mut self, every_ns: u64) {
+        for node in self.nodes() {
+            let took_ns = self.log.takes_ns(node, &mut self.dice);
+            self.tell(node, Event::Wrote(took_ns));
+        }
+        self.later(every_ns, move |world| world.beat(every_ns));
+    }
+
     /// Requests of this kind get no answer from this node for a while.
     pub fn lose_table(&mut self, node: NodeId, kind: Kind, duration: u64) {
         self.log.unheard.push((node, kind, self.now + duration));
@@ -209,6 +220,6 @@ fn brief(request: &LogRequest) -> String {
         LogRequest::Take { seen, .. } => format!("take after {}.{}", seen.term.0, seen.renewal),
         LogRequest::Renew { term, .. } => format!("renew {}", term.0),
         LogRequest::Barrier(row) => format!("barrier {} of term {}", row.index.0, row.term.0),
-        LogRequest::Append(row) => format!("append {} of term {}", row.index.0, row.term.0),
+        LogRequest::Append { row, .. } => format!("append {} of term {}", row.index.0, row.term.0),
     }
 }

@@ -1,0 +1,173 @@
+//! Asks the store for the barrier and for the entries under way, and commits them in order when it has answered.
+
+use super::pace::{Backlog, Share};
+use super::pipeline::{self, Pending, State};
+use super::placement::Succession;
+use super::requests::{HOLE_PAUSE_NS, Kind};
+use super::roles::{RoleState, SequencerState};
+use super::sequencer::Sequencer;
+use super::{Action, Cause, LogReply, LogRequest, Mono, Replica, ns};
+use crate::log::{Appended, LogError};
+
+impl Replica {
+    /// For how many appends at once the store should keep sessions (see [`crate::log::Log::keep_sessions`]). A candidate
+    /// needs them soon.
+    #[must_use]
+    pub fn sessions_wanted(&self) -> u8 {
+        let appends_ns = match &self.role_state {
+            RoleState::Follower => return 1,
+            RoleState::Sequencer(own) => own.sequencer.pipeline.distance().lately_ns(),
+            _ => None,
+        };
+        let writes_ns = self.writes.shortest_us().map(|us| u64::from(us) * 1000);
+        pipeline::depth(appends_ns.or(writes_ns).unwrap_or(0), &self.settings.apart)
+    }
+
+    /// How many appends may be under way now.
+    #[must_use]
+    pub fn depth(&self) -> u8 {
+        self.sessions_wanted().min(self.sessions)
+    }
+
+    /// Ask for the pending rows that are due, if this node may append.
+    pub(super) fn ask_pending(&mut self, actions: &mut Vec<Action>) {
+        let (now, lease_ns) = (self.now.mono, ns(self.settings.lease));
+        if !self.role_state.reign().is_some_and(|reign| reign.holds(now, lease_ns)) {
+            return;
+        }
+        let is_barrier = matches!(self.role_state, RoleState::Barrier { .. });
+        let mut later = None;
+        for (ahead, pending) in (0..).zip(self.role_state.pending_mut()) {
+            let State::Due(at) = pending.state else { continue };
+            // Requests of an earlier term may still have sessions. Older rows go first: the others count only after them.
+            if self.requests.count(Kind::Append) >= self.sessions.into() {
+                break;
+            }
+            if now < at {
+                later = Some(at);
+                break;
+            }
+            let row = pending.row.clone();
+            let request = match is_barrier {
+                true => LogRequest::Barrier(row),
+                false => LogRequest::Append { row, ahead },
+            };
+            pending.ahead = ahead;
+            pending.state = State::Asked(self.requests.ask(request, now, actions));
+        }
+        if let Some(at) = later {
+            self.wake(at);
+        }
+    }
+
+    pub(super) fn append_answered(
+        &mut self,
+        tag: u64,
+        asked_at: Mono,
+        reply: Result<LogReply, LogError>,
+        actions: &mut Vec<Action>,
+    ) {
+        let now = self.now.mono;
+        let mut pending = self.role_state.pending_mut().iter_mut();
+        let Some(pending) = pending.find(|pending| pending.state == State::Asked(tag)) else {
+            return;
+        };
+        match reply {
+            Ok(LogReply::Appended(Appended::Committed)) => {
+                pending.state = State::Stored(asked_at);
+                if !pending.in_doubt {
+                    self.latency.note(now.since(asked_at));
+                }
+                let bytes = pending.row.entry.len();
+                self.append_stored(bytes, asked_at, actions);
+            }
+            Ok(LogReply::Appended(Appended::Taken)) => match self.role_state {
+                // A row that was not visible yet, or the predecessor's last one: read on.
+                RoleState::Barrier { reign, .. } => {
+                    self.role_state = RoleState::Reading { reign, since: now };
+                    self.tail_at = now + HOLE_PAUSE_NS;
+                }
+                _ => self.step_down(Cause::Replaced),
+            },
+            // Its base may have been removed meanwhile, because a checkpoint covers it. The next attempt has a newer one.
+            Ok(LogReply::Appended(Appended::Fenced)) if pending.ahead > 0 => pending.doubt(now),
+            Ok(_) => self.step_down(Cause::Replaced),
+            Err(_) => pending.doubt(now),
+        }
+    }
+
+    /// The store has a pending row of `bytes`, as it answered to a request of `asked_at`.
+    fn append_stored(&mut self, bytes: usize, asked_at: Mono, actions: &mut Vec<Action>) {
+        let now = self.now.mono;
+        if now.since(asked_at) > ns(self.settings.lease)
+            && let Some((_, at)) = &mut self.stuck
+        {
+            *at = now; // it still needs the patience that it has learned
+        }
+        let RoleState::Sequencer(own) = &mut self.role_state else {
+            let barrier = self.begin_term();
+            return self.commit(&barrier, asked_at, actions);
+        };
+        own.sequencer.pipeline.note(bytes, now.since(asked_at), now);
+        while !self.halted
+            && let RoleState::Sequencer(own) = &mut self.role_state
+            && let Some((pending, asked_at)) = own.sequencer.pipeline.pop_committed()
+        {
+            own.backlog.note(pending.entry.index, pending.entry.grant.ticks);
+            self.commit(&pending, asked_at, actions);
+        }
+    }
+
+    /// The barrier is in the log: this node is the sequencer. Returns the barrier.
+    fn begin_term(&mut self) -> Pending {
+        let RoleState::Barrier { reign, pending } = std::mem::replace(&mut self.role_state, RoleState::Follower) else {
+            unreachable!("only a candidate and a sequencer have pending rows")
+        };
+        let (me, roll, until) = (self.settings.me, self.follower.roll(), pending.entry.grant.until);
+        self.role_state = RoleState::Sequencer(Box::new(SequencerState {
+            reign,
+            sequencer: Sequencer::new(me, roll, until, self.now, self.settings.votes_urgent),
+            behind_since: None,
+            alone_since: None,
+            backlog: Backlog::default(),
+            share: Share::default(),
+            succession: Succession::default(),
+        }));
+        self.holder.appends(reign.term, me, self.now.mono);
+        self.work.take_over(self.now.mono);
+        self.offers.start_over();
+        pending
+    }
+
+    /// This row and all before it are in the log.
+    fn commit(&mut self, pending: &Pending, asked_at: Mono, actions: &mut Vec<Action>) {
+        let (now, lease_ns) = (self.now.mono, ns(self.settings.lease));
+        if let Some(reign) = self.role_state.reign_mut() {
+            reign.confirm(asked_at, now, lease_ns);
+        }
+        self.stored.has(pending.entry.index);
+        match self.follower.take_in_own(&pending.entry, pending.row.entry.len()) {
+            Ok(true) => {
+                self.confirm(pending.entry.index, asked_at);
+                self.acknowledge(std::slice::from_ref(&pending.entry), actions);
+            }
+            Ok(false) => {}
+            Err(error) => return self.misfit(format_args!("own append: {error}"), actions),
+        }
+        self.ring(&pending.entry, &pending.row, actions);
+    }
+
+    /// A name no other append has: of this node, this start of it, and this attempt.
+    pub(super) fn append_id(&mut self) -> u128 {
+        self.ids += 1;
+        let mut hash = blake3::Hasher::new();
+        hash.update(&self.settings.seed.to_le_bytes());
+        hash.update(&self.settings.me.0.to_le_bytes());
+        hash.update(&self.settings.incarnation.to_le_bytes());
+        hash.update(&self.ids.to_le_bytes());
+        let bytes = hash.finalize().as_bytes()[..16]
+            .try_into()
+            .expect("a hash has 32 bytes");
+        u128::from_le_bytes(bytes)
+    }
+}

@@ -1,0 +1,185 @@
+//! The sequencer should be the node whose appends are fastest, because every input waits for one.
+//!
+//! A follower appends nothing. So all nodes compare how long their heartbeats take, which are writes of one row, too.
+//!
+//! ```text
+//!   sequencer: appends ... names its successor ... appends ... steps down
+//!   successor:                  reads and takes the lease, says so ... reads the log's end, barrier, appends
+//! ```
+//!
+//! The lease fences no append, so the log goes on until the successor holds it. If it never does, nothing was lost.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::distance::CLOSE_NS;
+use super::roles::RoleState;
+use super::{Mono, Placement, Readiness, Replica, ns};
+use crate::log::NodeId;
+
+/// The shortest of so many writes counts.
+const WRITES_KEPT: usize = 5;
+/// A successor has so many leases to take over.
+const INVITED_LEASES: u64 = 2;
+/// A node that was named lately must be faster for twice as long the next time: it may not have come, or lied, or failed as the
+/// sequencer. That is doubled so often at most, and forgotten after a day.
+const DOUBLED_MAX: u32 = 8;
+const FORGOTTEN_NS: u64 = 86_400_000_000_000;
+
+/// Whether a node whose writes take `one_us` is clearly faster than one with `other_us`: by a third, and by more than the noise of a
+/// busy host.
+#[must_use]
+pub fn is_faster(one_us: Option<u32>, other_us: Option<u32>) -> bool {
+    let clearly = |(one, other): (u64, u64)| 3 * one <= 2 * other && one + CLOSE_NS / 1000 <= other;
+    one_us.map(u64::from).zip(other_us.map(u64::from)).is_some_and(clearly)
+}
+
+/// How long this node's last heartbeats took, in microseconds.
+#[derive(Debug, Default)]
+pub struct Writes(VecDeque<u32>);
+
+impl Writes {
+    /// One took `took_ns`.
+    pub fn note(&mut self, took_ns: u64) {
+        if self.0.len() == WRITES_KEPT {
+            self.0.pop_front();
+        }
+        self.0.push_back(u32::try_from(took_ns / 1000).unwrap_or(u32::MAX));
+    }
+
+    /// The shortest. The first one alone says nothing: it included the login.
+    #[must_use]
+    pub fn shortest_us(&self) -> Option<u32> {
+        self.0.iter().copied().min().filter(|_| self.0.len() > 1)
+    }
+}
+
+/// A sequencer's search for its successor.
+#[derive(Debug, Default)]
+pub struct Succession {
+    /// The nodes that are clearly faster, and since when.
+    faster: BTreeMap<NodeId, Mono>,
+    /// Who is to take over, and since when.
+    invited: Option<(NodeId, Mono)>,
+}
+
+/// How often this node named each other one as its successor lately, and when last.
+#[derive(Debug, Default)]
+pub struct Invitations(BTreeMap<NodeId, (u32, Mono)>);
+
+impl Invitations {
+    fn lately(&self, node: NodeId, now_mono: Mono) -> u32 {
+        let named = self.0.get(&node).filter(|(_, at)| now_mono.since(*at) < FORGOTTEN_NS);
+        named.map_or(0, |(times, _)| *times)
+    }
+}
+
+impl Replica {
+    /// How long a write to the database takes this node, in microseconds; `None`: not known yet.
+    #[must_use]
+    pub fn write_us(&self) -> Option<u32> {
+        self.writes.shortest_us()
+    }
+
+    /// This node's part of its status.
+    pub(super) fn placement(&self) -> Placement {
+        Placement {
+            write_us: self.write_us(),
+            successor: self.successor(),
+            holds: self.role_state.reign().map(|reign| reign.term),
+        }
+    }
+
+    fn successor(&self) -> Option<NodeId> {
+        match &self.role_state {
+            RoleState::Sequencer(own) => own.succession.invited.map(|(node, _)| node),
+            _ => None,
+        }
+    }
+
+    /// As the sequencer: name a successor when one has been clearly faster for long enough. While clients are active it waits twice
+    /// as long, for a moment in which nobody would notice.
+    pub(super) fn look_for_successor(&mut self) {
+        let (now, lease_ns) = (self.now.mono, ns(self.settings.lease));
+        let Some(move_after) = self.settings.apart.move_after else {
+            return;
+        };
+        let faster = self.faster_nodes();
+        let RoleState::Sequencer(own) = &mut self.role_state else {
+            return;
+        };
+        let (is_quiet, succession) = (own.sequencer.is_quiet(now), &mut own.succession);
+        if let Some((node, since)) = succession.invited {
+            if now.since(since) > INVITED_LEASES * lease_ns {
+                succession.invited = None;
+                succession.faster.remove(&node);
+            }
+            return;
+        }
+        succession.faster.retain(|node, _| faster.contains(node));
+        let mut is_due = |node: &NodeId| {
+            let doubled = self.invitations.lately(*node, now).min(DOUBLED_MAX) + u32::from(!is_quiet);
+            now.since(*succession.faster.entry(*node).or_insert(now)) >= ns(move_after) << doubled
+        };
+        // Each of them is looked at, so that its time begins.
+        let due: Vec<NodeId> = faster.into_iter().filter(|node| is_due(node)).collect();
+        if let Some(&node) = due.first() {
+            let times = self.invitations.lately(node, now) + 1;
+            self.invitations.0.insert(node, (times, now));
+            succession.invited = Some((node, now));
+        }
+    }
+
+    /// As the sequencer: the nodes that could have its place and are clearly faster, the fastest first.
+    fn faster_nodes(&self) -> Vec<NodeId> {
+        let is_far = |own: &super::roles::SequencerState| !own.sequencer.pipeline.distance().is_close();
+        if !matches!(&self.role_state, RoleState::Sequencer(own) if is_far(own)) || self.roll().split().is_some() {
+            return Vec::new();
+        }
+        let now = self.now.mono;
+        let mut fit: Vec<_> = self.peers.fit(now, self.usual_speed()).collect();
+        fit.retain(|(node, write_us)| {
+            is_faster(*write_us, self.write_us())
+                && self.ready_nodes().contains(node)
+                && !self.neglect.distrusts(*node, now)
+        });
+        fit.sort_unstable_by_key(|(node, write_us)| (*write_us, *node));
+        fit.into_iter().map(|(node, _)| node).collect()
+    }
+
+    /// As the sequencer: its successor says that it holds the lease. If that is a lie, the others take over as from any lost sequencer.
+    pub(super) fn is_succeeded(&self) -> bool {
+        let status = self.successor().and_then(|node| self.peers.get(node)?.status);
+        status.is_some_and(|status| status.placement.holds > self.sequencing_term())
+    }
+
+    /// As a follower: the sequencer names this node as its successor, and it can be one.
+    pub(super) fn is_invited(&self) -> bool {
+        let Some((term, node)) = self.holder.sequencer() else {
+            return false;
+        };
+        let status = self.peers.get(node).and_then(|peer| peer.status);
+        let status = status.filter(|status| status.sequencing == Some(term));
+        status.is_some_and(|status| status.placement.successor == Some(self.settings.me))
+            && self.own_readiness == Readiness::Ready
+            && self.stuck_lately() == 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_clear_difference_counts() {
+        for (one_us, other_us, faster) in [
+            (300, 2_900, false),
+            (300, 3_300, true),
+            (20_000, 29_000, false),
+            (20_000, 30_000, true),
+            (u32::MAX, 0, false),
+        ] {
+            assert_eq!(is_faster(Some(one_us), Some(other_us)), faster, "{one_us} {other_us}");
+        }
+        assert!(!is_faster(None, Some(50_000)) && !is_faster(Some(0), None));
+    }
+}

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{CheckpointStatus, EvictedNode, MemoryStatus, NodeStatus};
 use crate::log::{Anchor, Button, Chain, Operator, Order, Size};
-use crate::peers::PeerCounters;
+use crate::peers::{PeerCounters, Traffic};
 use crate::replica::{Readiness, Role};
 
 /// A client's request: one JSON object on one line, as in `{"request":"digest","at":7}`.
@@ -249,6 +249,12 @@ pub struct Status {
     pub append_p50_us: u64,
     /// Time of an append, 99th percentile.
     pub append_p99_us: u64,
+    /// How many appends it may have under way at once.
+    #[serde(default)]
+    pub append_depth: u8,
+    /// How long a write to the database takes it: the shortest of its last heartbeats.
+    #[serde(default)]
+    pub write_us: Option<u32>,
     /// The longest that the machine ran for one entry, in microseconds: inputs wait meanwhile.
     #[serde(default)]
     pub longest_entry_us: u64,
@@ -325,6 +331,12 @@ pub struct PeerStatus {
     pub readiness: Option<Readiness>,
     /// The newest entry that it reported as applied.
     pub applied: Option<u64>,
+    /// How long its writes to the database take, as it reported.
+    #[serde(default)]
+    pub write_us: Option<u32>,
+    /// What passes over the link.
+    #[serde(default)]
+    pub traffic: Traffic,
 }
 
 /// The name of an enum value without fields, as used in JSON and in the database.

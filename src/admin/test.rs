@@ -51,6 +51,8 @@ pub(crate) fn status() -> Status {
         pending_inputs: 0,
         append_p50_us: 700,
         append_p99_us: 900,
+        append_depth: 1,
+        write_us: Some(600),
         longest_entry_us: 21_000,
         snapshots: SnapshotStatus::default(),
         statements: 10,
@@ -70,6 +72,8 @@ pub(crate) fn status() -> Status {
             link_up: false,
             readiness: None,
             applied: None,
+            write_us: None,
+            traffic: Default::default(),
         }],
         nodes: vec![NodeStatus {
             node: "b".to_owned(),

@@ -12,7 +12,7 @@ use super::admin::SocketArgs;
 use super::log::StoreArgs;
 use super::{Failure, print, runtime};
 use crate::admin::{
-    CheckpointStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeRole, NodeState, NodeStatus, Status,
+    CheckpointStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Status,
     StoppedMachine, unword,
 };
 use crate::config::{Cluster, Config, Detect};
@@ -259,10 +259,11 @@ fn processors(machine::CpuCount { on, wanted, max }: machine::CpuCount) -> Strin
 
 /// What it does, and with whom.
 fn show_work(status: &Status, row: &mut impl FnMut(&str, String)) {
-    row(
-        "append",
-        format!("p50 {} us, p99 {} us", status.append_p50_us, status.append_p99_us),
-    );
+    let mut append = format!("p50 {} us, p99 {} us", status.append_p50_us, status.append_p99_us);
+    if status.append_depth > 1 {
+        let _ = write!(append, ", up to {} at once", status.append_depth);
+    }
+    row("append", append);
     row(
         "longest entry",
         format!("{} ms", status.longest_entry_us.div_ceil(1000)),
@@ -279,16 +280,12 @@ fn show_work(status: &Status, row: &mut impl FnMut(&str, String)) {
         row("digest", format!("{} {}", digest.index, digest.digest));
     }
     let available = if status.store_available { "" } else { " (not available)" };
-    row("store", format!("{}{available}", status.store));
+    row(
+        "store",
+        format!("{}{available}{}", status.store, show_writes(status.write_us)),
+    );
     for peer in &status.peers {
-        let mut value = format!("{}: link {}", peer.node, if peer.link_up { "up" } else { "down" });
-        if let Some(readiness) = peer.readiness {
-            let _ = write!(value, ", {}", show_readiness(readiness));
-        }
-        if let Some(applied) = peer.applied {
-            let _ = write!(value, ", {applied} applied");
-        }
-        row("peer", value);
+        row("peer", show_peer(peer));
     }
     if let Some(checkpoint) = status.checkpoint {
         row("checkpoint", show_checkpoint(checkpoint));
@@ -308,6 +305,32 @@ fn show_work(status: &Status, row: &mut impl FnMut(&str, String)) {
     if let Some(index) = status.split {
         row("split", show_split(index));
     }
+}
+
+fn show_peer(peer: &PeerStatus) -> String {
+    let mut text = format!("{}: link {}", peer.node, if peer.link_up { "up" } else { "down" });
+    if let Some(readiness) = peer.readiness {
+        let _ = write!(text, ", {}", show_readiness(readiness));
+    }
+    if let Some(applied) = peer.applied {
+        let _ = write!(text, ", {applied} applied");
+    }
+    text += &show_writes(peer.write_us);
+    if peer.link_up {
+        let traffic = peer.traffic;
+        let [out, into] = [traffic.bytes_out_per_s, traffic.bytes_in_per_s].map(|bytes| bytes as f64 * 8e-6);
+        let _ = match traffic.round_trip_us {
+            Some(us) => write!(text, "\n  round trip {:.1} ms", us as f64 / 1e3),
+            None => write!(text, "\n  no answer by UDP"),
+        };
+        let _ = write!(text, ", {out:.2} Mbit/s out, {into:.2} in");
+    }
+    text
+}
+
+fn show_writes(write_us: Option<u32>) -> String {
+    let show = |us| format!(", writes in {:.1} ms", f64::from(us) / 1e3);
+    write_us.map(show).unwrap_or_default()
 }
 
 fn show_role(role: NodeRole) -> &'static str {

@@ -21,6 +21,7 @@ impl Collector for Collected {
         let to = &mut encoder;
         self.node(to)?;
         self.cluster(to)?;
+        self.links(to)?;
         self.log(to)?;
         self.edge(to)
     }
@@ -133,6 +134,24 @@ impl Collected {
         )
     }
 
+    fn links(&self, to: &mut DescriptorEncoder) -> fmt::Result {
+        let Collected(status) = self;
+        let peers = || {
+            status
+                .peers
+                .iter()
+                .map(|peer| ([("of", peer.node.as_str())], peer.traffic))
+        };
+        let round_trips = peers().filter_map(|(of, traffic)| Some((of, traffic.round_trip_us? as f64 / 1e6)));
+        labelled(to, "link_round_trip_seconds", "Round trip to another node", round_trips)?;
+        let sent = peers().map(|(of, traffic)| (of, traffic.bytes_out));
+        counters(to, "link_sent_bytes", "Bytes sent to another node", sent)?;
+        let received = peers().map(|(of, traffic)| (of, traffic.bytes_in));
+        counters(to, "link_received_bytes", "Bytes received from another node", received)?;
+        let help = "How many appends the node may have under way at once";
+        gauge(to, "append_depth", help, None, status.append_depth.into())
+    }
+
     fn log(&self, to: &mut DescriptorEncoder) -> fmt::Result {
         let Collected(status) = self;
         gauge(
@@ -207,18 +226,9 @@ impl Collected {
             "Of the frames sent, those repeated in place of a lost node",
             edge.repeated,
         )?;
-        let counter = ConstCounter::new(0u64);
-        let mut dropped = to.encode_descriptor(
-            "frames_dropped",
-            "Frames dropped, by reason",
-            None,
-            counter.metric_type(),
-        )?;
-        for (reason, count) in &edge.dropped {
-            let of = [("reason", reason.as_str())];
-            ConstCounter::new(*count).encode(dropped.encode_family(&of)?)?;
-        }
-        Ok(())
+        let dropped = edge.dropped.iter();
+        let dropped = dropped.map(|(reason, count)| ([("reason", reason.as_str())], *count));
+        counters(to, "frames_dropped", "Frames dropped, by reason", dropped)
     }
 }
 
@@ -250,6 +260,20 @@ fn gauge(to: &mut DescriptorEncoder, name: &str, help: &str, unit: Option<Unit>,
 fn counter(to: &mut DescriptorEncoder, name: &str, help: &str, value: u64) -> fmt::Result {
     let counter = ConstCounter::new(value);
     counter.encode(to.encode_descriptor(name, help, None, counter.metric_type())?)
+}
+
+/// A counter for each value of a label.
+fn counters<'a>(
+    to: &mut DescriptorEncoder,
+    name: &str,
+    help: &str,
+    values: impl IntoIterator<Item = ([(&'a str, &'a str); 1], u64)>,
+) -> fmt::Result {
+    let mut encoder = to.encode_descriptor(name, help, None, ConstCounter::new(0u64).metric_type())?;
+    for (label, value) in values {
+        ConstCounter::new(value).encode(encoder.encode_family(&label)?)?;
+    }
+    Ok(())
 }
 
 /// A gauge for each value of a label.

@@ -424,6 +424,8 @@ fn status<L: Log>(node: &Node<L>) -> Status {
         pending_inputs: node.replica.pending() as u64,
         append_p50_us: statistics.append_ns.percentile_us(50).unwrap_or_default(),
         append_p99_us: statistics.append_ns.percentile_us(99).unwrap_or_default(),
+        append_depth: node.replica.depth(),
+        write_us: node.replica.write_us(),
         longest_entry_us: statistics.longest_ns / 1000,
         snapshots: snapshots(statistics),
         statements: statistics.statements,
@@ -503,6 +505,8 @@ fn peers<L: Log>(node: &Node<L>) -> Vec<PeerStatus> {
             link_up: view.linked,
             readiness: view.status.map(|said| said.readiness),
             applied: view.status.map(|said| said.applied.0),
+            write_us: view.status.and_then(|said| said.placement.write_us),
+            traffic: node.peers.traffic(view.node),
         })
         .collect()
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
@@ -13,9 +13,10 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::counters::{Complaints, Counters, count};
+use super::counters::{Complaints, Counters, Meter, Traffic, count};
+use super::datagram::{self, DATAGRAM_BYTES_MAX};
 use super::handshake::{self, Channel, HandshakeError, Hello, Purpose, Refusal};
-use super::link::{Ended, Link};
+use super::link::{Ended, Ends, Link};
 use super::wire::Frame;
 use super::{PeerEvent, PeersConfig};
 use crate::log::NodeId;
@@ -37,18 +38,24 @@ const PENDING_STRANGERS_MAX: usize = 16;
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(2);
 /// Pause after a failed `accept` (out of file descriptors).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// After so many datagrams of strangers, none is read for so long: a flood then costs copies, and no time of the main loop.
+const REFUSED_MAX: u32 = 16;
+const REFUSED_PAUSE: Duration = Duration::from_millis(10);
 
 /// What all tasks of this module share.
 pub(super) struct Shared {
     pub(super) config: PeersConfig,
     pub(super) counters: Counters,
     complaints: Complaints,
+    /// It closes with the tasks, so that the port is free again.
+    udp: Weak<UdpSocket>,
     peers: BTreeMap<NodeId, Peer>,
 }
 
 /// One other node.
 struct Peer {
     address: SocketAddr,
+    meter: Meter,
     slot: Mutex<Slot>,
     /// Held while a link is up, from before `Up` until after `Down`: the next link waits for it.
     turn: tokio::sync::Mutex<()>,
@@ -68,12 +75,13 @@ struct Slot {
 }
 
 impl Shared {
-    pub(super) fn new(config: PeersConfig) -> Shared {
+    pub(super) fn new(config: PeersConfig, udp: Option<&Arc<UdpSocket>>) -> Shared {
         let others = config.nodes.iter().filter(|(node, _)| *node != config.me);
         let peers = others
             .map(|(node, address)| {
                 let peer = Peer {
                     address: *address,
+                    meter: Meter::default(),
                     slot: Mutex::default(),
                     turn: tokio::sync::Mutex::default(),
                     knocked: Notify::new(),
@@ -82,6 +90,7 @@ impl Shared {
             })
             .collect();
         Shared {
+            udp: udp.map(Arc::downgrade).unwrap_or_default(),
             config,
             counters: Counters::default(),
             complaints: Complaints::default(),
@@ -99,6 +108,18 @@ impl Shared {
                 tracing::warn!(peer = to.0, "the peer does not read its messages: link dropped");
             }
         }
+    }
+
+    pub(super) fn traffic(&self, node: NodeId) -> Traffic {
+        let peer = self.peers.get(&node);
+        peer.map(|peer| *peer.meter.traffic()).unwrap_or_default()
+    }
+
+    /// Hands a datagram to the link of its sender. False: it is of none.
+    fn take_datagram(&self, bytes: &[u8]) -> bool {
+        let peer = datagram::sender(bytes).and_then(|node| self.peers.get(&node));
+        let link = peer.and_then(|peer| peer.slot().link.clone());
+        link.is_some_and(|link| link.take_datagram(bytes))
     }
 
     pub(super) fn addresses(&self) -> Vec<IpAddr> {
@@ -178,11 +199,14 @@ impl Peer {
 /// Runs listener, dialers and links until `shutdown` or until nobody reads the events.
 pub(super) async fn run(
     shared: Arc<Shared>,
-    listener: TcpListener,
+    (listener, udp): (TcpListener, Option<Arc<UdpSocket>>),
     events: mpsc::Sender<PeerEvent>,
     shutdown: impl Future<Output = ()>,
 ) {
     let mut tasks = JoinSet::new();
+    if let Some(udp) = udp {
+        tasks.spawn(receive_datagrams(Arc::clone(&shared), udp));
+    }
     for node in shared.peers.keys().copied() {
         let (shared, events) = (Arc::clone(&shared), events.clone());
         if shared.config.me < node {
@@ -201,6 +225,32 @@ pub(super) async fn run(
     for peer in shared.peers.values() {
         if let Some(link) = peer.slot().link.take() {
             link.close();
+        }
+    }
+}
+
+/// The socket for datagrams. The links work without one.
+pub(super) fn bind_udp(address: SocketAddr) -> Option<Arc<UdpSocket>> {
+    let udp = UdpSocket::bind(address).and_then(|udp| udp.set_nonblocking(true).map(|()| udp));
+    let warn = |error: &io::Error| {
+        tracing::warn!(%error, %address, "no UDP beside the links: a lost packet will delay the entries behind it");
+    };
+    udp.inspect_err(warn).ok().map(Arc::new)
+}
+
+async fn receive_datagrams(shared: Arc<Shared>, udp: Arc<UdpSocket>) {
+    let Ok(receiver) = udp.try_clone().and_then(tokio::net::UdpSocket::from_std) else {
+        return; // out of file descriptors: no ping is answered, so no copies are sent
+    };
+    let (mut bytes, mut refused) = ([0; DATAGRAM_BYTES_MAX], 0);
+    loop {
+        let received = receiver.recv(&mut bytes).await;
+        if !received.is_ok_and(|length| shared.take_datagram(&bytes[..length])) {
+            count(&shared.counters.datagrams_refused);
+            refused = (refused + 1) % REFUSED_MAX;
+            if refused == 0 {
+                sleep(REFUSED_PAUSE).await;
+            }
         }
     }
 }
@@ -320,7 +370,13 @@ async fn dial(shared: &Shared, node: NodeId, purpose: Purpose) -> Result<(Channe
 async fn serve(shared: &Shared, channel: Channel, hello: &Hello, events: &mpsc::Sender<PeerEvent>) {
     let node = hello.node;
     let peer = shared.peers.get(&node).expect("only known nodes are let in");
-    let (link, opener) = Link::new(channel, hello.incarnation);
+    let ends = Ends {
+        me: shared.config.me,
+        address: peer.address,
+        udp: shared.udp.upgrade(),
+        meter: peer.meter.clone(),
+    };
+    let (link, inbox) = Link::new(channel, hello.incarnation, ends);
     let link = Arc::new(link);
     let mine = {
         let mut slot = peer.slot();
@@ -355,7 +411,7 @@ async fn serve(shared: &Shared, channel: Channel, hello: &Hello, events: &mpsc::
         return;
     }
     let ended = link
-        .run(node, opener, events, shared.config.silence_max, || {
+        .run(node, inbox, events, shared.config.silence_max, || {
             count(&shared.counters.messages_in)
         })
         .await;

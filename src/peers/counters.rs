@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
@@ -17,6 +17,7 @@ macro_rules! counters {
     ($($(#[$doc:meta])* $name:ident,)*) => {
         /// Counters since the start of the process.
         #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(default)]
         pub struct PeerCounters { $($(#[$doc])* pub $name: u64,)* }
 
         #[derive(Debug, Default)]
@@ -55,6 +56,33 @@ counters! {
     nodes_refused,
     /// Messages not sent because they are longer than a peer accepts.
     messages_too_long,
+    /// Datagrams that were forged, late, or of no link.
+    datagrams_refused,
+}
+
+/// What passes between this node and one peer, without the headers of TCP, UDP and IP.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Traffic {
+    /// The round trip lately, in microseconds; `None`: there is no link, or UDP does not pass.
+    pub round_trip_us: Option<u64>,
+    /// Bytes sent since the start of the process.
+    pub bytes_out: u64,
+    /// Bytes received.
+    pub bytes_in: u64,
+    /// Bytes sent in the last second.
+    pub bytes_out_per_s: u64,
+    /// Bytes received in it.
+    pub bytes_in_per_s: u64,
+}
+
+/// The [`Traffic`] of a peer, over all its links.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Meter(Arc<Mutex<Traffic>>);
+
+impl Meter {
+    pub(super) fn traffic(&self) -> MutexGuard<'_, Traffic> {
+        self.0.lock().expect("no panic while it is held")
+    }
 }
 
 /// Adds one.

@@ -4,25 +4,34 @@
 //! once is left to the link's task. This saves a task switch (10 to 50 us on a busy host) for every committed entry.
 
 use std::io;
-use std::sync::Mutex;
+use std::net::{SocketAddr, UdpSocket};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::BytesMut;
 use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, mpsc};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::PeerEvent;
+use super::counters::{Meter, Traffic};
+use super::datagram::{Datagram, Datagrams, Merge, Piece};
 use super::handshake::Channel;
 use super::wire::{FRAME_BYTES_MAX, Frame, Opener, Sealer, WireError};
+use crate::clock;
 use crate::log::NodeId;
+use crate::replica::Mono;
 
 /// Most bytes that wait for a peer that does not read: some of the largest messages, or 100 ms at 1 Gbit/s. A peer so
 /// far behind is better off reading the log itself.
 const QUEUE_BYTES_MAX: usize = 16 << 20;
 /// A send buffer larger than this is given back when it is empty.
 const BUFFER_BYTES_KEPT: usize = 1 << 20;
+/// Copies that wait for the link's task; further ones are dropped.
+const COPIES_MAX: usize = 64;
+/// How often the round trip and the bandwidth are measured.
+const MEASURE_EVERY: Duration = Duration::from_secs(1);
 
 /// Why a link ended.
 #[derive(Debug, thiserror::Error)]
@@ -44,10 +53,29 @@ pub(super) struct Link {
     outbox: Mutex<Outbox>,
     /// Signalled when the kernel did not take everything.
     unsent: Notify,
+    ends: Ends,
+    copies: mpsc::Sender<Piece>,
+}
+
+/// What all links to one peer have in common.
+pub(super) struct Ends {
+    pub(super) me: NodeId,
+    pub(super) address: SocketAddr,
+    /// Does not block. `None`: the port could not be had.
+    pub(super) udp: Option<Arc<UdpSocket>>,
+    pub(super) meter: Meter,
+}
+
+/// The receiving half.
+pub(super) struct Inbox {
+    opener: Opener,
+    merge: Merge,
+    copies: mpsc::Receiver<Piece>,
 }
 
 struct Outbox {
     sealer: Sealer,
+    datagrams: Datagrams,
     /// Sealed bytes; those before `sent` are gone.
     bytes: Vec<u8>,
     sent: usize,
@@ -58,37 +86,52 @@ struct Outbox {
 pub(super) struct Overflow;
 
 impl Link {
-    /// Takes over an authenticated channel. The opener goes to [`Link::run`].
-    pub(super) fn new(channel: Channel, incarnation: u64) -> (Link, Opener) {
+    /// Takes over an authenticated channel. The inbox goes to [`Link::run`].
+    pub(super) fn new(channel: Channel, incarnation: u64, ends: Ends) -> (Link, Inbox) {
         let Channel {
             stream, sealer, opener, ..
         } = channel;
         let outbox = Mutex::new(Outbox {
+            datagrams: Datagrams::new(ends.me, sealer.noise()),
             sealer,
             bytes: Vec::new(),
             sent: 0,
         });
-        (
-            Link {
-                incarnation,
-                stream,
-                outbox,
-                unsent: Notify::new(),
-            },
-            opener,
-        )
+        let (to, copies) = mpsc::channel(COPIES_MAX);
+        let link = Link {
+            incarnation,
+            stream,
+            outbox,
+            unsent: Notify::new(),
+            ends,
+            copies: to,
+        };
+        let merge = Merge::new(opener.sealed.len());
+        (link, Inbox { opener, merge, copies })
+    }
+
+    fn outbox(&self) -> MutexGuard<'_, Outbox> {
+        self.outbox.lock().expect("no panic while it is held")
     }
 
     /// Sends or queues a frame; never waits. On a link that has ended it does nothing.
     pub(super) fn send(&self, frame: &Frame) -> Result<(), Overflow> {
-        let mut outbox = self.outbox.lock().expect("no panic while it is held");
+        let mut outbox = self.outbox();
         let waiting = outbox.bytes.len() - outbox.sent;
         if waiting + frame.len() > QUEUE_BYTES_MAX {
             self.close();
             return Err(Overflow);
         }
-        let Outbox { sealer, bytes, .. } = &mut *outbox;
+        let Outbox {
+            sealer,
+            datagrams,
+            bytes,
+            ..
+        } = &mut *outbox;
+        let start = bytes.len();
         sealer.seal(frame, bytes);
+        self.ends.meter.traffic().bytes_out += (bytes.len() - start) as u64;
+        let copy = datagrams.copy(&bytes[start..], now());
         // With something waiting already, the task below is at it; writing here would only find the socket full.
         if waiting == 0 {
             match outbox.flush(&self.stream) {
@@ -97,7 +140,49 @@ impl Link {
                 Err(_) => self.close(),
             }
         }
+        copy.iter().for_each(|datagram| self.send_datagram(datagram));
         Ok(())
+    }
+
+    /// Nothing depends on its arrival.
+    fn send_datagram(&self, datagram: &[u8]) {
+        if let Some(Ok(bytes)) = self
+            .ends
+            .udp
+            .as_ref()
+            .map(|udp| udp.send_to(datagram, self.ends.address))
+        {
+            self.ends.meter.traffic().bytes_out += bytes as u64;
+        }
+    }
+
+    /// Acts on a datagram in the peer's name. False: it is not the peer's.
+    pub(super) fn take_datagram(&self, bytes: &[u8]) -> bool {
+        let datagrams = &mut self.outbox().datagrams;
+        match datagrams.open(bytes) {
+            Some(Datagram::Ping(at_ns)) => self.send_datagram(&datagrams.seal(&Datagram::Pong(at_ns))),
+            Some(Datagram::Pong(at_ns)) => datagrams.answered(Mono(at_ns), now()),
+            Some(Datagram::Copy(piece)) => drop(self.copies.try_send(piece)), // TCP brings it, too
+            None => return false,
+        }
+        let mut traffic = self.ends.meter.traffic();
+        traffic.bytes_in += bytes.len() as u64;
+        traffic.round_trip_us = datagrams.round_trip_ns().map(|ns| ns / 1000);
+        true
+    }
+
+    async fn measure(&self) -> Ended {
+        loop {
+            let before = *self.ends.meter.traffic();
+            let ping = self.outbox().datagrams.ping(now());
+            self.send_datagram(&ping);
+            sleep(MEASURE_EVERY).await;
+            let round_trip_ns = self.outbox().datagrams.round_trip_ns();
+            let mut traffic = self.ends.meter.traffic();
+            traffic.round_trip_us = round_trip_ns.map(|ns| ns / 1000);
+            traffic.bytes_out_per_s = traffic.bytes_out - before.bytes_out;
+            traffic.bytes_in_per_s = traffic.bytes_in - before.bytes_in;
+        }
     }
 
     /// Ends the link: [`Link::run`] returns as soon as it has handed over what it received.
@@ -110,23 +195,34 @@ impl Link {
     pub(super) async fn run(
         &self,
         peer: NodeId,
-        opener: Opener,
+        inbox: Inbox,
         events: &mpsc::Sender<PeerEvent>,
         silence_max: Duration,
         count: impl Fn(),
     ) -> Ended {
         let ended = tokio::select! {
-            ended = self.receive(peer, opener, events, silence_max, count) => ended,
+            ended = self.receive(peer, inbox, events, silence_max, count) => ended,
             ended = self.flush_when_writable() => ended,
+            ended = self.measure() => ended,
         };
         self.close();
+        let mut traffic = self.ends.meter.traffic();
+        *traffic = Traffic {
+            bytes_out: traffic.bytes_out,
+            bytes_in: traffic.bytes_in,
+            ..Traffic::default()
+        };
         ended
     }
 
     async fn receive(
         &self,
         peer: NodeId,
-        mut opener: Opener,
+        Inbox {
+            mut opener,
+            mut merge,
+            mut copies,
+        }: Inbox,
         events: &mpsc::Sender<PeerEvent>,
         silence_max: Duration,
         count: impl Fn(),
@@ -145,9 +241,21 @@ impl Link {
                     Err(error) => return error.into(),
                 }
             }
-            match self.read(&mut opener.sealed, received_at + silence_max).await {
+            let read = tokio::select! {
+                biased;
+                read = self.read(&mut opener.sealed, received_at + silence_max) => read,
+                Some(piece) = copies.recv() => {
+                    merge.copied(&mut opener.sealed, &piece);
+                    continue;
+                }
+            };
+            match read {
                 Ok(Some(0)) => return Ended::Closed(io::ErrorKind::UnexpectedEof),
-                Ok(Some(_)) => received_at = Instant::now(),
+                Ok(Some(bytes)) => {
+                    merge.streamed(&mut opener.sealed, bytes);
+                    self.ends.meter.traffic().bytes_in += bytes as u64;
+                    received_at = Instant::now();
+                }
                 Ok(None) => return Ended::Silent(silence_max),
                 Err(error) => return Ended::Closed(error.kind()),
             }
@@ -176,12 +284,7 @@ impl Link {
                 if let Err(error) = self.stream.writable().await {
                     return Ended::Closed(error.kind());
                 }
-                match self
-                    .outbox
-                    .lock()
-                    .expect("no panic while it is held")
-                    .flush(&self.stream)
-                {
+                match self.outbox().flush(&self.stream) {
                     Ok(()) => break,
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                     Err(error) => return Ended::Closed(error.kind()),
@@ -189,6 +292,10 @@ impl Link {
             }
         }
     }
+}
+
+fn now() -> Mono {
+    Mono(clock::mono_ns())
 }
 
 impl Outbox {

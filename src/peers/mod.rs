@@ -15,6 +15,7 @@
 
 mod connect;
 mod counters;
+mod datagram;
 mod handshake;
 mod link;
 mod wire;
@@ -38,7 +39,7 @@ use crate::replica::PeerMessage;
 use connect::Shared;
 use wire::Frame;
 
-pub use counters::PeerCounters;
+pub use counters::{PeerCounters, Traffic};
 pub use wire::WireError;
 
 /// Events that may wait for the node's loop; the links stop reading while it is full, so a slow node slows its peers'
@@ -126,8 +127,9 @@ impl Peers {
     ) -> io::Result<(PeersHandle, mpsc::Receiver<PeerEvent>)> {
         let listener = TcpListener::bind(config.listen).await?;
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
-        let shared = Arc::new(Shared::new(config));
-        tokio::spawn(connect::run(Arc::clone(&shared), listener, events, shutdown));
+        let udp = connect::bind_udp(config.listen);
+        let shared = Arc::new(Shared::new(config, udp.as_ref()));
+        tokio::spawn(connect::run(Arc::clone(&shared), (listener, udp), events, shutdown));
         Ok((PeersHandle { shared }, receiver))
     }
 }
@@ -166,6 +168,12 @@ impl PeersHandle {
     #[must_use]
     pub fn addresses(&self) -> Vec<IpAddr> {
         self.shared.addresses()
+    }
+
+    /// What passes between this node and `node`.
+    #[must_use]
+    pub fn traffic(&self, node: NodeId) -> Traffic {
+        self.shared.traffic(node)
     }
 
     /// What was counted so far.

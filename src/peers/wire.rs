@@ -18,7 +18,7 @@ use snow::StatelessTransportState;
 /// Longest ciphertext of one record (Noise specification, revision 34, section 3).
 const RECORD_BYTES_MAX: usize = 65_535;
 /// Poly1305 tag at the end of every record.
-const TAG_BYTES: usize = 16;
+pub(super) const TAG_BYTES: usize = 16;
 /// Longest message: an entry of 4 MiB, or as many offered inputs, with room for what surrounds them.
 pub(super) const FRAME_BYTES_MAX: usize = 6 << 20;
 /// Length field in front of a message.
@@ -84,6 +84,11 @@ pub(super) struct Sealer {
 impl Sealer {
     pub(super) fn new(noise: Arc<StatelessTransportState>) -> Sealer {
         Sealer { noise, record: 0 }
+    }
+
+    /// The keys of the link.
+    pub(super) fn noise(&self) -> Arc<StatelessTransportState> {
+        Arc::clone(&self.noise)
     }
 
     /// Appends `frame` as records to `out`.

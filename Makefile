@@ -18,15 +18,17 @@ IMAGES := alpine-arm64 alpine-x86-64 debian-arm64 installer-arm64 installer-x86-
 # nextest where it is installed; plain cargo test otherwise, end-to-end tests one at a time
 NEXTEST := $(shell $(CARGO) nextest --version >/dev/null 2>&1 && echo yes)
 
-.PHONY: demo test bench check soak package lab web guests guest-debian guest-pc guest-micropython guest-images clients install-build install-web install-debian install-test install-soak
+.PHONY: demo test bench check soak package lab web guests guest-debian guest-pc guest-micropython guest-images clients install-build install-web install-debian install-postgresql install-test install-soak
 
 # What is built on the way is told on standard error: standard output belongs to the demo (DEMO="--json").
 # DEMO="--guest door" needs the program of an intruder, which is never installed.
 # DEMO="--guest ldap" and DEMO="--guest mail" need the clients' libraries, too, and Debian, which the program builds for its board.
+# DEMO="--apart 20ms" needs PostgreSQL.
 # A newcomer waits for the compiler, and the default guest needs no optimized node.
 OTHER_GUEST := $(findstring --guest,$(DEMO))
 ONCE := --config profile.dev.incremental=false --config profile.dev.codegen-units=1 --config profile.dev.build-override.codegen-units=1
-demo: guests $(if $(findstring ldap,$(DEMO))$(findstring mail,$(DEMO)),install-debian clients) $(if $(findstring office,$(DEMO)),install-debian)
+demo: guests $(if $(findstring ldap,$(DEMO))$(findstring mail,$(DEMO)),install-debian clients) $(if $(findstring office,$(DEMO)),install-debian) \
+		$(if $(findstring --apart,$(DEMO)),install-postgresql)
 	@$(CARGO) build $(if $(OTHER_GUEST),--release,$(ONCE)) --bin quorate $(if $(findstring door,$(DEMO)),--example intruder)
 	@$${CARGO_TARGET_DIR:-target}/$(if $(OTHER_GUEST),release,debug)/quorate demo $(DEMO)
 
@@ -97,6 +99,9 @@ install-web:
 
 install-debian:
 	@tests/install debian
+
+install-postgresql:
+	@tests/install postgresql
 
 install-test:
 	@tests/install test

@@ -5,9 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use clap::builder::ArgPredicate;
 use clap::{Args, ValueEnum};
 
 use super::{Exit, Failure, seconds};
+use crate::demo::cities::Distances;
 use crate::demo::cluster::ClusterError;
 use crate::demo::debian::DebianError;
 use crate::demo::{self, DemoError, Ended, Image, Machine, Options, Show, Victim};
@@ -43,6 +45,15 @@ fn guest_choice(text: &str) -> Result<GuestChoice, String> {
         Err(_) if Path::new(text).is_file() => Ok(GuestChoice::File(text.into())),
         Err(_) => Err("it is none of freertos, door, ldap, mail and office, and there is no such file".to_owned()),
     }
+}
+
+/// The default limits in time are made for commits of at most twice as long.
+const APART_MAX: Duration = Duration::from_millis(100);
+
+fn round_trip(text: &str) -> Result<Duration, String> {
+    let time = humantime::parse_duration(text).ok();
+    time.filter(|time| (Duration::from_millis(1)..=APART_MAX).contains(time))
+        .ok_or_else(|| format!("write a time from 1ms to {APART_MAX:?}, with its unit"))
 }
 
 /// Which node dies.
@@ -102,8 +113,16 @@ pub struct DemoArgs {
     /// Which node to kill while the client is connected
     #[arg(long, value_enum, default_value = "sequencer")]
     pub kill: Kill,
-    /// `sqlite`, or the URL of a PostgreSQL or CockroachDB database as this host reaches it
-    #[arg(long, default_value = "sqlite")]
+    /// Put the nodes into different cities, with this round trip between them: 20ms, for example
+    #[arg(long, value_name = "TIME", value_parser = round_trip)]
+    pub apart: Option<Duration>,
+    /// `sqlite`; `postgresql`, a server of the demo's own (the default with --apart); or the URL of a PostgreSQL or CockroachDB
+    /// database as this host reaches it
+    #[arg(
+        long,
+        default_value = "sqlite",
+        default_value_if("apart", ArgPredicate::IsPresent, "postgresql")
+    )]
     pub store: String,
     /// Print one JSON object instead of progress messages
     #[arg(long)]
@@ -145,7 +164,18 @@ pub(super) fn run(arguments: &DemoArgs) -> Result<(), Failure> {
         let what = "the office needs a second processor, which only virt-arm64 can have";
         return Err(Failure::new(Exit::Usage, what, "leave out --board"));
     }
-    let files = guest_arguments(arguments)?;
+    if arguments.apart.is_some() && arguments.store.starts_with("sqlite") {
+        let what = "SQLite is a file on this host, and cannot be far away";
+        return Err(Failure::new(
+            Exit::Usage,
+            what,
+            "leave out --store, or name a PostgreSQL",
+        ));
+    }
+    let mut files = guest_arguments(arguments)?;
+    if let Some(apart) = arguments.apart {
+        files.extend(["--apart".into(), format!("{}us", apart.as_micros()).into()]);
+    }
     let program =
         std::env::current_exe().map_err(|error| Failure::io(&error, format!("find the program: {error}"), ""))?;
     let ended = demo::supervise(&arguments.store, |directory, store| {
@@ -178,9 +208,11 @@ pub(super) fn run(arguments: &DemoArgs) -> Result<(), Failure> {
 
 /// Tells the story, on the only thread of the process, which may have to enter a user namespace.
 fn tell(arguments: &DemoArgs, directory: &Path, parent: u32) -> Result<(), Failure> {
+    let nodes = usize::from(arguments.nodes);
     let options = Options {
         show: show(arguments)?,
-        nodes: usize::from(arguments.nodes),
+        nodes,
+        distances: arguments.apart.map(|between| Distances::of_cities(nodes, between)),
         kill: match arguments.kill {
             Kill::Sequencer => Victim::Sequencer,
             Kill::Follower => Victim::Follower,

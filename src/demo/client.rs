@@ -104,7 +104,7 @@ impl Conversation {
     ///
     /// # Errors
     /// It is not open any more.
-    fn over(stream: TcpStream, size: usize, pace: Pace) -> io::Result<Conversation> {
+    pub(super) fn over(stream: TcpStream, size: usize, pace: Pace) -> io::Result<Conversation> {
         let local = stream.local_addr()?;
         let shared = Arc::new(Shared {
             stop: AtomicBool::new(false),
@@ -159,7 +159,12 @@ impl Conversation {
 /// # Errors
 /// Refused, or no answer in time.
 pub fn connect(to: SocketAddr) -> io::Result<TcpStream> {
-    let stream = inside("client", || TcpStream::connect_timeout(&to, Duration::from_secs(5)))?;
+    connect_from("client", to)
+}
+
+/// The same from another namespace.
+pub(super) fn connect_from(namespace: &str, to: SocketAddr) -> io::Result<TcpStream> {
+    let stream = inside(namespace, || TcpStream::connect_timeout(&to, Duration::from_secs(5)))?;
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(PATIENCE))?;
     stream.set_write_timeout(Some(PATIENCE))?;

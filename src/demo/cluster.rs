@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use super::cities::{Distances, Network};
 use super::router::Router;
 use super::topology::{
     ANNOUNCE, SECOND_TAP, TAP, Topology, TopologyError, UPLINK, node, output, own_address, peer_address, spawn,
@@ -84,6 +85,8 @@ pub struct Spec {
     pub second_card: bool,
     /// Whether every node has an external address of its own beside the shared one (mode `nat`).
     pub own_addresses: bool,
+    /// How far the nodes are from each other and from `store`, which then replaces `stores`. `None`: all are in one room.
+    pub distances: Option<Distances>,
 }
 
 /// The lines of `[guest]` for a microcontroller with `firmware`. It answers at [`FIRMWARE_IPV6`], too, because it makes that
@@ -162,6 +165,8 @@ pub struct Cluster {
     pub topology: Topology,
     /// The router between the client and the nodes.
     pub router: Router,
+    /// The network between the nodes, if they are far apart.
+    pub network: Option<Network>,
     spec: Spec,
     directory: PathBuf,
     processes: Vec<Process>,
@@ -182,7 +187,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Something cannot be made or started.
-    pub fn start_on(topology: Topology, spec: Spec, directory: &Path) -> Result<Cluster, ClusterError> {
+    pub fn start_on(topology: Topology, mut spec: Spec, directory: &Path) -> Result<Cluster, ClusterError> {
         if spec.own_addresses {
             topology.route_own_addresses()?;
         }
@@ -191,6 +196,12 @@ impl Cluster {
             topology.join_segment(SECOND_TAP)?;
         } else if spec.mode == "l2" {
             topology.join_segment(TAP)?;
+        }
+        let mut network = None;
+        if let Some(distances) = &spec.distances {
+            let built = distances.build(&topology, &spec.store, directory);
+            let (wide, stores) = built.map_err(io_error("put the nodes far apart"))?;
+            (network, spec.stores) = (Some(wide), stores);
         }
         let router = Router::start((0..spec.nodes).collect()).map_err(io_error("start the router"))?;
         let processes = (0..spec.nodes)
@@ -203,6 +214,7 @@ impl Cluster {
         let mut cluster = Cluster {
             topology,
             router,
+            network,
             spec,
             directory,
             processes,

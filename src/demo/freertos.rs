@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use super::cities::clients::{Clients, Seen};
 use super::client::{Conversation, Pace, Transcript, get};
 use super::cluster::{self, Cluster};
 use super::report::{Digests, Outcome};
@@ -29,8 +30,16 @@ pub(super) fn run(options: &Options, firmware: &Path, story: &Story) -> Result<E
     story.say("  client - router - node0, node1, ...   the guest answers at 203.0.113.10 behind every node");
     let mut cluster = start(options, cluster::firmware(firmware), Default::default(), story)?;
     wait_answering(&cluster, story)?;
-    let outcome = converse(options, &mut cluster, story)?;
-    story.finish(&outcome.json(), &outcome.table(), &outcome.verdict());
+    let (mut outcome, cities) = converse(options, &mut cluster, story)?;
+    if let Some(broken) = cities.as_ref().and_then(Seen::broken) {
+        (outcome.same_connection, outcome.broken) = (false, Some(broken));
+    }
+    let (mut json, mut table) = (outcome.json(), outcome.table());
+    if let Some(cities) = cities {
+        json["cities"] = cities.json();
+        table = format!("{table}\n{}", cities.table());
+    }
+    story.finish(&json, &table, &outcome.verdict());
     if options.keep {
         story.keep(&cluster, &format!("curl -s http://{EXTERNAL}/status.json"));
     }
@@ -60,7 +69,7 @@ pub(super) fn wait_answering(cluster: &Cluster, story: &Story) -> Result<(), Dem
     Ok(())
 }
 
-fn converse(options: &Options, cluster: &mut Cluster, story: &Story) -> Result<Outcome, DemoError> {
+fn converse(options: &Options, cluster: &mut Cluster, story: &Story) -> Result<(Outcome, Option<Seen>), DemoError> {
     let echo = SocketAddr::new(IpAddr::V4(EXTERNAL), 7);
     let conversation = Conversation::start(echo, MESSAGE_BYTES, Pace::Every(MESSAGE_EVERY))
         .map_err(io_error("connect to the guest"))?;
@@ -68,6 +77,12 @@ fn converse(options: &Options, cluster: &mut Cluster, story: &Story) -> Result<O
         "client {} opens one TCP connection to {echo} and checks every byte that comes back",
         conversation.local()
     ));
+    let mut cities = None;
+    if let Some(distances) = &options.distances {
+        let clients = cities.insert(Clients::start(cluster, echo)?);
+        story.say("one more client in each city asks the node beside it, and waits for every answer");
+        clients.wait_for_move(cluster, distances, story);
+    }
     talk(&conversation, TALK_BEFORE, story);
     let victim = victim(options.kill, cluster);
     let append_p50_us = cluster
@@ -78,7 +93,10 @@ fn converse(options: &Options, cluster: &mut Cluster, story: &Story) -> Result<O
         story.say(&format!("kill -9 {} (the {})", node(index), role(options.kill)));
         cluster.kill(index)
     });
-    if struck.is_some() {
+    if let Some((victim, struck)) = victim.zip(struck) {
+        if let Some(clients) = &mut cities {
+            clients.lose(cluster, victim, struck)?;
+        }
         let mut sequencer = None;
         cluster.wait_for("a node to sequence the log", GUEST_PATIENCE, || {
             sequencer = cluster.sequencer();
@@ -89,17 +107,11 @@ fn converse(options: &Options, cluster: &mut Cluster, story: &Story) -> Result<O
     }
     talk(&conversation, TALK_AFTER, story);
     let transcript = conversation.finish();
+    let cities = cities.map(Clients::finish);
     let running = cluster.running();
     let digests = cluster.digests(&running)?;
-    Ok(outcome(
-        options,
-        victim,
-        struck,
-        &transcript,
-        append_p50_us,
-        &running,
-        digests,
-    ))
+    let outcome = outcome(options, victim, struck, &transcript, append_p50_us, &running, digests);
+    Ok((outcome, cities))
 }
 
 fn talk(conversation: &Conversation, time: Duration, story: &Story) {

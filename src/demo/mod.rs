@@ -3,6 +3,7 @@
 //! [`supervise()`] runs in the host's namespaces and cleans up; [`run`] is the story, in a process and namespaces of its own.
 //! The topology and the cluster here are also what the end-to-end tests and the benchmarks run on.
 
+pub mod cities;
 pub mod client;
 pub mod cluster;
 mod console;
@@ -12,6 +13,7 @@ mod freertos;
 mod image;
 pub mod mail;
 mod office;
+pub mod postgres;
 mod relay;
 mod report;
 pub mod router;
@@ -27,6 +29,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use cities::Distances;
 use cluster::{Cluster, ClusterError, Spec};
 use debian::DebianError;
 use story::Story;
@@ -115,6 +118,8 @@ pub struct Options {
     pub show: Show,
     /// Nodes, 1 to 9.
     pub nodes: usize,
+    /// How far they are from each other and from the database; `None`: all are in one room.
+    pub distances: Option<Distances>,
     /// Who dies.
     pub kill: Victim,
     /// Store URL that is reachable from network namespaces.
@@ -192,10 +197,21 @@ pub fn run(options: &Options) -> Result<Ending, DemoError> {
 fn start(
     options: &Options,
     guest: String,
-    [network_extra, cluster_extra]: [String; 2],
+    [network_extra, mut cluster_extra]: [String; 2],
     story: &Story,
 ) -> Result<Cluster, DemoError> {
     let program = std::env::current_exe().map_err(io_error("find the program's own file"))?;
+    if let Some(Distances { between, database }) = &options.distances {
+        story.say(&format!(
+            "The nodes are in different cities, {between:?} there and back. A commit takes"
+        ));
+        let each = database.iter().enumerate();
+        let each: Vec<String> = each
+            .map(|(index, time)| format!("{time:?} from {}", node(index)))
+            .collect();
+        story.say(&format!("  {}, where the database has its leader", each.join(", ")));
+        cluster_extra += cities::clients::SETTINGS;
+    }
     let spec = Spec {
         program,
         nodes: options.nodes,
@@ -211,6 +227,7 @@ fn start(
         node_extra: String::new(),
         second_card: false,
         own_addresses: false,
+        distances: options.distances.clone(),
     };
     let step = story.step("starting the nodes");
     let cluster = Cluster::start(spec, &options.directory)?;

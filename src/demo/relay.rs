@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use tokio::io::copy_bidirectional;
 use tokio::net::UnixListener;
+use tokio_postgres::Config;
 
 use crate::store::postgres::settings::Settings;
 use crate::store::postgres::url::{Url, encode};
@@ -20,7 +21,7 @@ use crate::store::postgres::wire::dial;
 /// Pause when this process has no file descriptors left.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The file name PostgreSQL clients look for in a socket directory.
-const SOCKET: &str = ".s.PGSQL.5432";
+pub(super) const SOCKET: &str = ".s.PGSQL.5432";
 
 /// The relay; passes on while its future [`Relay::run`] is polled.
 pub(super) struct Relay {
@@ -46,28 +47,7 @@ impl Relay {
 
     /// The database's URL through the relay.
     pub(super) fn url(&self) -> String {
-        let config = &self.url.config;
-        let mut url = format!(
-            "postgresql:///{}?port=5432&host={}",
-            encode(config.get_dbname().unwrap_or_default().as_bytes()),
-            encode(self.directory.as_os_str().as_encoded_bytes())
-        );
-        // Inside its namespace an ordinary user is root: the default must be found out here.
-        let me = || nix::unistd::User::from_uid(nix::unistd::getuid()).ok().flatten();
-        let user = config
-            .get_user()
-            .map(str::to_owned)
-            .or_else(|| me().map(|user| user.name));
-        for (key, value) in [
-            ("user", user.as_deref().map(str::as_bytes)),
-            ("password", config.get_password()),
-            ("options", config.get_options().map(str::as_bytes)),
-        ] {
-            if let Some(value) = value {
-                let _ = write!(url, "&{key}={}", encode(value)); // a String takes everything
-            }
-        }
-        url
+        url_through(&self.url.config, &self.directory)
     }
 
     /// Pass on until dropped.
@@ -88,11 +68,35 @@ impl Relay {
     }
 }
 
+/// The URL of the database of `config`, through the socket in `directory`.
+pub(super) fn url_through(config: &Config, directory: &Path) -> String {
+    let mut url = format!(
+        "postgresql:///{}?port=5432&host={}",
+        encode(config.get_dbname().unwrap_or_default().as_bytes()),
+        encode(directory.as_os_str().as_encoded_bytes())
+    );
+    // Inside its namespace an ordinary user is root: the default must be found out here.
+    let me = || nix::unistd::User::from_uid(nix::unistd::getuid()).ok().flatten();
+    let user = config
+        .get_user()
+        .map(str::to_owned)
+        .or_else(|| me().map(|user| user.name));
+    for (key, value) in [
+        ("user", user.as_deref().map(str::as_bytes)),
+        ("password", config.get_password()),
+        ("options", config.get_options().map(str::as_bytes)),
+    ] {
+        if let Some(value) = value {
+            let _ = write!(url, "&{key}={}", encode(value)); // a String takes everything
+        }
+    }
+    url
+}
+
 #[cfg(test)]
 mod test {
     use tokio::net::UnixStream;
     use tokio::time::timeout;
-    use tokio_postgres::Config;
     use tokio_postgres::config::Host;
 
     use super::*;

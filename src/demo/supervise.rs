@@ -20,6 +20,7 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use tokio::process::Command;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use super::postgres::Postgres;
 use super::relay::Relay;
 use super::{DemoError, io_error};
 use crate::store::migrate;
@@ -39,7 +40,8 @@ pub enum Ended {
 }
 
 /// Run the inner process made by `command` (from the demo's directory and a store URL that works in namespaces) until it
-/// ends or a signal comes. Nothing is left behind. `store` is `sqlite` (a file in the directory) or a store URL of the host.
+/// ends or a signal comes. Nothing is left behind. `store` is `sqlite` (a file in the directory), `postgresql` (a server of the
+/// demo's own) or a store URL of the host.
 ///
 /// # Errors
 /// The database or the system refuses.
@@ -59,7 +61,10 @@ async fn run(store: &str, directory: &Path, command: impl FnOnce(&Path, &str) ->
     let asked = |kind| signal(kind).map_err(io_error("watch for signals"));
     let (interrupt, terminate) = (asked(SignalKind::interrupt())?, asked(SignalKind::terminate())?);
     let mut signals = [interrupt, terminate, asked(SignalKind::hangup())?];
-    let relay = match store {
+    let own = (store == "postgresql").then(Postgres::start).transpose();
+    let own = own.map_err(io_error("start PostgreSQL"))?;
+    let own_url = own.as_ref().map(Postgres::url);
+    let relay = match own_url.as_deref().unwrap_or(store) {
         file if file == "sqlite" || file.starts_with("sqlite:") => None,
         url => {
             // Here, where the database's own name and errors are known, rather than through the relay.

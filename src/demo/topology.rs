@@ -21,6 +21,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
+use netbridge::Tap;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns, unshare};
 
@@ -254,6 +255,23 @@ impl Topology {
     /// A command failed.
     pub fn set_peer_link(&self, index: usize, up: bool) -> Result<(), TopologyError> {
         set_port(&format!("p{index}"), up)
+    }
+
+    /// Unplug node `index` from the bridge between the nodes, and return a TAP that has its address instead.
+    ///
+    /// # Errors
+    /// A command failed.
+    pub fn tap_peer_link(&self, index: usize) -> Result<Tap, TopologyError> {
+        let (name, address) = (node(index), format!("{}/24", peer_address(index)));
+        ip(&["-n", &name, "link", "del", "m0"])?;
+        let options = netbridge::tap::Options {
+            carrier: true,
+            ..Default::default()
+        };
+        let tap =
+            inside(&name, || Tap::open("m0", options)).map_err(|error| TopologyError::Tun(io::Error::other(error)))?;
+        ip(&["-n", &name, "addr", "add", &address, "dev", "m0"])?;
+        Ok(tap)
     }
 
     /// Add a host to the network between the nodes, in a namespace `name` of its own: a server of the database.

@@ -27,7 +27,7 @@ pub fn measure(figures: &mut Figures) {
     let before = beside_ticks_per_s();
     let noise_before = noise.percent();
     let noise = Noise::start();
-    let effective = replicated_ticks_per_s();
+    let effective = replicated_ticks_per_s(&Setup::on(StoreKind::Postgres));
     let noise_replicated = noise.percent();
     let noise = Noise::start();
     let beside = (before + beside_ticks_per_s()) / 2.0;
@@ -62,8 +62,8 @@ pub fn measure(figures: &mut Figures) {
 }
 
 /// Instructions a second of a cluster's guest.
-fn replicated_ticks_per_s() -> f64 {
-    let lab = Lab::start(&Setup::on(StoreKind::Postgres)).expect("the benchmarks need root and PostgreSQL");
+pub fn replicated_ticks_per_s(setup: &Setup) -> f64 {
+    let lab = Lab::start(setup).expect("the benchmarks need root and PostgreSQL");
     let sequencer = lab.sequencer();
     let console = Client::connect(&lab.cluster.admin_socket(sequencer)).and_then(Client::console);
     let mut input = console

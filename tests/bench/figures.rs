@@ -3,8 +3,8 @@
 //! others used while a group ran.
 //!
 //! `QUORATE_BENCH=name,...` runs only some groups: naive, strict, clock, echo, frames, flood, gaps, installed, idle, processor,
-//! firmware, native, smp, worst, services, throughput, idle_linux, screen, checkpoints, database, busy. Keys of groups that did not run are
-//! left out of the file. `QUORATE_BENCH_RAN_S=600` lets the guest run for ten minutes before a node has to come back
+//! firmware, native, smp, worst, services, throughput, cities, idle_linux, screen, checkpoints, database, busy. Keys of groups that did not
+//! run are left out of the file. `QUORATE_BENCH_RAN_S=600` lets the guest run for ten minutes before a node has to come back
 //! (`rejoin_s`), instead of one.
 #![allow(clippy::unwrap_used)] // in the helpers it shares with the tests
 
@@ -27,6 +27,7 @@ mod terminal;
 
 mod busy;
 mod checkpoints;
+mod cities;
 mod clock;
 mod database;
 mod echo;
@@ -152,6 +153,7 @@ fn main() {
         ("worst", worst::measure),
         ("services", services::measure),
         ("throughput", throughput::measure),
+        ("cities", cities::measure),
         ("idle_linux", idle::measure_linux),
         ("screen", screen::measure),
         ("checkpoints", checkpoints::measure),

@@ -24,19 +24,19 @@ const MB: f64 = BYTES as f64 / 1e6;
 /// Transfers each way; the median counts.
 const ROUNDS: u16 = 5;
 /// Ports of the guest's sinks, sources and echo.
-const SINKS: u16 = 5001;
+pub const SINKS: u16 = 5001;
 const SOURCES: u16 = 5101;
 const ECHO: u16 = 5201;
 /// What the log takes, and nothing else: the first checkpoint, of all memory, is larger than what is sent here. What
 /// checkpoints take is measured with them (`db_mb_per_hour_*`).
-const NO_CHECKPOINTS: &str = "\n[checkpoint]\nevery_s = 0\n";
+pub const NO_CHECKPOINTS: &str = "\n[checkpoint]\nevery_s = 0\n";
 /// Over and above a frame's payload: Ethernet, IPv4 and TCP headers (with timestamps).
 const HEADERS: usize = 14 + 20 + 32;
 /// Payload of a full frame.
 const SEGMENT: usize = 1448;
 
 /// Congestion controls of the client (Linux' names).
-const CUBIC: &str = "cubic";
+pub const CUBIC: &str = "cubic";
 const BBR: &str = "bbr";
 
 /// What the log holds.
@@ -99,7 +99,7 @@ pub fn measure(figures: &mut Figures) {
 
 /// Makes the database one that has been in use: it has files for its write-ahead log. A new one makes each when it is needed,
 /// which takes 30 ms after every 16 MB.
-fn put_into_use(lab: &Lab) {
+pub fn put_into_use(lab: &Lab) {
     lab.sql("ALTER SYSTEM SET min_wal_size = '1GB'");
     lab.sql("SELECT pg_reload_conf()");
     for _ in 0..60 {
@@ -125,7 +125,7 @@ fn transfers(guest: Ipv4Addr) -> Speed {
     }
 }
 
-fn median(mut of: Vec<f64>) -> f64 {
+pub fn median(mut of: Vec<f64>) -> f64 {
     of.sort_unstable_by(f64::total_cmp);
     of[of.len() / 2]
 }
@@ -135,7 +135,7 @@ fn at(guest: Ipv4Addr, port: u16) -> SocketAddr {
 }
 
 /// Starts so many sinks and sources in the guest, and an echo.
-fn listen(guest: Ipv4Addr, sinks: u16, sources: u16) {
+pub fn listen(guest: Ipv4Addr, sinks: u16, sources: u16) {
     let serve =
         |port: u16, program: &str| format!("busybox nc -l -p {port} -e {program} >/dev/null 2>&1 </dev/null &\n");
     let sink = |number| serve(SINKS + number, "/bin/dd of=/dev/null bs=262144");
@@ -157,7 +157,7 @@ fn listen(guest: Ipv4Addr, sinks: u16, sources: u16) {
 }
 
 /// Sends `bytes` and waits until the guest has read them: it closes the connection then.
-fn push(to: SocketAddr, congestion: &str, bytes: usize) -> Duration {
+pub fn push(to: SocketAddr, congestion: &str, bytes: usize) -> Duration {
     let mut chunk = vec![0; 1 << 18];
     rand::rng().fill_bytes(&mut chunk); // PostgreSQL compresses what it can
     let mut stream = connect(to).expect("the guest listens");

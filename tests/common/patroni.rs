@@ -20,7 +20,9 @@ use std::time::{Duration, Instant};
 use quorate::demo::topology::{self, PEERS, Topology};
 use tempfile::TempDir;
 
-use super::postgres::{find_programs, give, signal};
+use quorate::demo::postgres::find_programs;
+
+use super::postgres::{give, signal};
 
 /// With fewer there is no majority for etcd when one is lost.
 const SERVERS: usize = 3;

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use quorate::demo::postgres::find_programs;
 use tempfile::TempDir;
 
 use super::certificates::Certificates;
@@ -304,28 +305,6 @@ pub fn give(path: &Path, user: &str) {
 /// Send a signal to one process.
 pub fn signal(which: &str, pid: u32) {
     let _ = Command::new("kill").args([which, &pid.to_string()]).status();
-}
-
-/// Debian's folders, newest version first, then $PATH.
-pub fn find_programs() -> Option<PathBuf> {
-    let versions = fs::read_dir("/usr/lib/postgresql")
-        .into_iter()
-        .flatten()
-        .filter_map(Result::ok);
-    let mut found = versions.map(|version| version.path().join("bin")).collect::<Vec<_>>();
-    found.sort_by_key(|path| std::cmp::Reverse(version_of(path)));
-    found.extend(std::env::var_os("PATH").iter().flat_map(std::env::split_paths));
-    let complete = |folder: &PathBuf| {
-        ["initdb", "postgres", "psql"]
-            .iter()
-            .all(|name| folder.join(name).exists())
-    };
-    found.into_iter().find(complete)
-}
-
-fn version_of(programs: &Path) -> u32 {
-    let version = programs.parent().and_then(Path::file_name).and_then(OsStr::to_str);
-    version.and_then(|version| version.parse().ok()).unwrap_or(0)
 }
 
 fn output<A: AsRef<OsStr>>(

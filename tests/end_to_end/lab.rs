@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::process::Command;
 use std::time::Duration;
 
+use quorate::demo::cities::Distances;
 use quorate::demo::client::{Conversation, Pace, connect, get};
 use quorate::demo::cluster::{Cluster, Spec};
 use quorate::demo::topology::{self, EXTERNAL, Topology, isolate, node};
@@ -62,6 +63,8 @@ pub struct Setup {
     pub own_addresses: bool,
     /// Start with every node's wire to the database cut (PostgreSQL only).
     pub database_down: bool,
+    /// The nodes are in different cities (PostgreSQL only, and without gateways).
+    pub distances: Option<Distances>,
 }
 
 impl Setup {
@@ -79,6 +82,17 @@ impl Setup {
             second_card: false,
             own_addresses: false,
             database_down: false,
+            distances: None,
+        }
+    }
+
+    /// The same on PostgreSQL, in cities that are so many milliseconds apart; a commit takes as long from each.
+    pub fn apart(ms: u64) -> Setup {
+        let between = Duration::from_millis(ms);
+        let database = vec![between; 3];
+        Setup {
+            distances: Some(Distances { between, database }),
+            ..Setup::on(StoreKind::Postgres)
         }
     }
 
@@ -161,6 +175,7 @@ impl Lab {
             node_extra: setup.node_extra.into(),
             second_card: setup.second_card,
             own_addresses: setup.own_addresses,
+            distances: setup.distances.clone(),
         };
         let cluster = Cluster::start_on(topology, spec, directory.path()).unwrap();
         Some(Lab {

@@ -10,6 +10,7 @@ mod browser;
 mod bulk;
 mod cards;
 mod checkpoints;
+mod cities;
 mod database;
 mod debian;
 mod demo;

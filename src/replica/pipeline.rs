@@ -18,7 +18,7 @@ use std::sync::Arc;
 use super::distance::{CLOSE_NS, Distance};
 use super::roll::Roll;
 use super::{Apart, Mono};
-use crate::log::{APPENDS_MAX, Entry, Index, Row};
+use crate::log::{APPENDS_MAX, AgreedTime, Entry, Index, Row};
 
 /// First and longest pause before an append in doubt is repeated, in nanoseconds.
 const REPEAT_NS: (u64, u64) = (5_000_000, 200_000_000);
@@ -29,6 +29,8 @@ const BETWEEN_NS: u64 = 1_000_000;
 /// No entry is built while an append is so much later than the fastest ones, in nanoseconds. All that wait behind it are committed at
 /// the same moment, and the guest would live through their time at once.
 const LATE_NS: u64 = 20_000_000;
+/// For the same reason all entries under way let at most so many nanoseconds pass: less than a retransmission timer.
+const PASSES_NS_MAX: u64 = 150_000_000;
 
 /// How many appends should be under way when the fastest take `shortest_ns`. Few values, because each needs a session.
 #[must_use]
@@ -158,6 +160,15 @@ impl Pipeline {
         (count < depth && !is_late).then(|| newest.since + append_ns * count / (depth * depth))
     }
 
+    /// How far the next entry may let agreed time pass, if the committed ones end at `end`.
+    #[must_use]
+    pub fn until_max(&self, end: AgreedTime) -> AgreedTime {
+        match self.newest() {
+            None => AgreedTime(u64::MAX),
+            Some(newest) => AgreedTime(end.0.saturating_add(PASSES_NS_MAX)).max(newest.grant.until),
+        }
+    }
+
     /// How long before a busy guest needs a grant its append must begin, in nanoseconds: what appends take, and a quarter more for
     /// late ones. With only one under way, grants are long enough for that themselves.
     #[must_use]
@@ -206,7 +217,7 @@ impl Pipeline {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::{AgreedTime, Term};
+    use crate::log::Term;
 
     const MS: u64 = 1_000_000;
 

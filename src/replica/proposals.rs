@@ -366,7 +366,10 @@ impl Replica {
             return None;
         }
         let frozen = pipeline.ends_in_split(end.index, self.follower.roll());
-        let until = pipeline.newest().unwrap_or(end).grant.until;
+        let (until, until_max) = (
+            pipeline.newest().unwrap_or(end).grant.until,
+            pipeline.until_max(end.grant.until),
+        );
         let (activity, (ahead_entries, ahead_ticks)) = (self.work.activity(), self.follower.ahead());
         // A guest that waits will use little of the grants under way.
         let coming_ticks = if activity == Activity::Busy {
@@ -378,6 +381,7 @@ impl Replica {
         Some(Outlook {
             now: self.now,
             end: until,
+            until_max,
             ahead_entries,
             work_ns: self.work.left_ns(now) + grants::duration_ns(rate, ahead_ticks + coming_ticks),
             early_ns: self.early_ns(),

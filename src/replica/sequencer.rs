@@ -27,6 +27,8 @@ pub struct Outlook {
     pub now: Now,
     /// Agreed time at the end of the last entry that was built.
     pub end: AgreedTime,
+    /// [`Pipeline::until_max`].
+    pub until_max: AgreedTime,
     /// Entries committed and not applied here.
     pub ahead_entries: u64,
     /// How long the slowest ready node needs to execute all committed entries, in nanoseconds; for a busy guest also those under way.
@@ -182,6 +184,7 @@ impl Sequencer {
             Activity::Busy if ahead_entries <= 2 || early_ns > 0 => within(1500),
             _ if ahead_entries > 0 => Due::WhenApplied,
             Activity::Busy => within(1000),
+            _ if end >= outlook.until_max => Due::WhenApplied,
             Activity::Idle { .. } => match end.0.saturating_sub(read(Purpose::Idle).0) {
                 0 => Due::Now(Purpose::Idle),
                 lead_ns => Due::At(now.mono + lead_ns),
@@ -208,7 +211,7 @@ impl Sequencer {
         bytes_max: usize,
         membership: &Payload,
     ) -> (Entry, Vec<OfferSignature>) {
-        let grant = grants::grant(&grants::Situation {
+        let mut grant = grants::grant(&grants::Situation {
             purpose,
             end: outlook.end,
             now: self.clock.read(outlook.now, outlook.end, purpose.step_ns_max()),
@@ -218,6 +221,7 @@ impl Sequencer {
             lead_ns_max: outlook.lead_ns_max,
             cpus_per_core: outlook.cpus_per_core,
         });
+        grant.until = grant.until.min(outlook.until_max);
         let near_bytes_max = if self.pipeline.distance().is_far() {
             bytes_max
         } else {

@@ -2,7 +2,7 @@
 
 use super::pace::{Backlog, Share};
 use super::pipeline::{self, Pending, State};
-use super::placement::Succession;
+use super::placement::Nomination;
 use super::requests::{HOLE_PAUSE_NS, Kind};
 use super::roles::{RoleState, SequencerState};
 use super::sequencer::Sequencer;
@@ -131,7 +131,7 @@ impl Replica {
             alone_since: None,
             backlog: Backlog::default(),
             share: Share::default(),
-            succession: Succession::default(),
+            nomination: Nomination::default(),
         }));
         self.holder.appends(reign.term, me, self.now.mono);
         self.work.take_over(self.now.mono);

@@ -473,7 +473,7 @@ pub struct Placement {
     /// How long a write to the database takes the sender, in microseconds; `None`: not known yet.
     pub write_us: Option<u32>,
     /// From the sequencer: this node is to take over.
-    pub successor: Option<NodeId>,
+    pub nominee: Option<NodeId>,
     /// The term whose lease the sender has taken, even if it does not append yet.
     pub holds: Option<Term>,
 }

@@ -74,7 +74,7 @@ use membership::Peers;
 use neglect::Neglect;
 use offers::Offers;
 use pace::{Latency, Work};
-use placement::{Invitations, Writes};
+use placement::{Nominations, Writes};
 use reload::Kept;
 use requests::{Kind, Requests};
 use roles::RoleState;
@@ -94,7 +94,7 @@ pub struct Replica {
     work: Work,
     latency: Latency,
     writes: Writes,
-    invitations: Invitations,
+    nominations: Nominations,
     /// For how many appends at once the store has sessions.
     sessions: u8,
     role_state: RoleState,
@@ -168,7 +168,7 @@ impl Replica {
             work: Work::default(),
             latency: Latency::default(),
             writes: Writes::default(),
-            invitations: Invitations::default(),
+            nominations: Nominations::default(),
             sessions: 1,
             role_state: RoleState::Follower,
             confirmed_at: None,
@@ -367,7 +367,7 @@ impl Replica {
         self.offer(actions);
         self.watch_sequencer(actions);
         self.sequence(actions);
-        self.look_for_successor();
+        self.look_for_nominee();
         self.read(actions);
         self.announce_role(actions);
         self.tell_status(actions);

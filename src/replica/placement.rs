@@ -3,11 +3,11 @@
 //! A follower appends nothing. So all nodes compare how long their heartbeats take, which are writes of one row, too.
 //!
 //! ```text
-//!   sequencer: appends ... names its successor ... appends ... steps down
-//!   successor:                  reads and takes the lease, says so ... reads the log's end, barrier, appends
+//!   sequencer: appends ... names its nominee ... appends ... steps down
+//!   nominee:                    reads and takes the lease, says so ... reads the log's end, barrier, appends
 //! ```
 //!
-//! The lease fences no append, so the log goes on until the successor holds it. If it never does, nothing was lost.
+//! The lease fences no append, so the log goes on until the nominee holds it. If it never does, nothing was lost.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,8 +18,8 @@ use crate::log::NodeId;
 
 /// The shortest of so many writes counts.
 const WRITES_KEPT: usize = 5;
-/// A successor has so many leases to take over.
-const INVITED_LEASES: u64 = 2;
+/// A nominee has so many leases to take over.
+const NOMINATED_LEASES: u64 = 2;
 /// A node that was named lately must be faster for twice as long the next time: it may not have come, or lied, or failed as the
 /// sequencer. That is doubled so often at most, and forgotten after a day.
 const DOUBLED_MAX: u32 = 8;
@@ -53,20 +53,20 @@ impl Writes {
     }
 }
 
-/// A sequencer's search for its successor.
+/// A sequencer's search for its nominee.
 #[derive(Debug, Default)]
-pub struct Succession {
+pub struct Nomination {
     /// The nodes that are clearly faster, and since when.
     faster: BTreeMap<NodeId, Mono>,
     /// Who is to take over, and since when.
-    invited: Option<(NodeId, Mono)>,
+    nominee: Option<(NodeId, Mono)>,
 }
 
-/// How often this node named each other one as its successor lately, and when last.
+/// How often this node named each other one as its nominee lately, and when last.
 #[derive(Debug, Default)]
-pub struct Invitations(BTreeMap<NodeId, (u32, Mono)>);
+pub struct Nominations(BTreeMap<NodeId, (u32, Mono)>);
 
-impl Invitations {
+impl Nominations {
     fn lately(&self, node: NodeId, now_mono: Mono) -> u32 {
         let named = self.0.get(&node).filter(|(_, at)| now_mono.since(*at) < FORGOTTEN_NS);
         named.map_or(0, |(times, _)| *times)
@@ -84,21 +84,21 @@ impl Replica {
     pub(super) fn placement(&self) -> Placement {
         Placement {
             write_us: self.write_us(),
-            successor: self.successor(),
+            nominee: self.nominee(),
             holds: self.role_state.reign().map(|reign| reign.term),
         }
     }
 
-    fn successor(&self) -> Option<NodeId> {
+    fn nominee(&self) -> Option<NodeId> {
         match &self.role_state {
-            RoleState::Sequencer(own) => own.succession.invited.map(|(node, _)| node),
+            RoleState::Sequencer(own) => own.nomination.nominee.map(|(node, _)| node),
             _ => None,
         }
     }
 
-    /// As the sequencer: name a successor when one has been clearly faster for long enough. While clients are active it waits twice
+    /// As the sequencer: name a nominee when one has been clearly faster for long enough. While clients are active it waits twice
     /// as long, for a moment in which nobody would notice.
-    pub(super) fn look_for_successor(&mut self) {
+    pub(super) fn look_for_nominee(&mut self) {
         let (now, lease_ns) = (self.now.mono, ns(self.settings.lease));
         let Some(move_after) = self.settings.apart.move_after else {
             return;
@@ -107,25 +107,25 @@ impl Replica {
         let RoleState::Sequencer(own) = &mut self.role_state else {
             return;
         };
-        let (is_quiet, succession) = (own.sequencer.is_quiet(now), &mut own.succession);
-        if let Some((node, since)) = succession.invited {
-            if now.since(since) > INVITED_LEASES * lease_ns {
-                succession.invited = None;
-                succession.faster.remove(&node);
+        let (is_quiet, nomination) = (own.sequencer.is_quiet(now), &mut own.nomination);
+        if let Some((node, since)) = nomination.nominee {
+            if now.since(since) > NOMINATED_LEASES * lease_ns {
+                nomination.nominee = None;
+                nomination.faster.remove(&node);
             }
             return;
         }
-        succession.faster.retain(|node, _| faster.contains(node));
+        nomination.faster.retain(|node, _| faster.contains(node));
         let mut is_due = |node: &NodeId| {
-            let doubled = self.invitations.lately(*node, now).min(DOUBLED_MAX) + u32::from(!is_quiet);
-            now.since(*succession.faster.entry(*node).or_insert(now)) >= ns(move_after) << doubled
+            let doubled = self.nominations.lately(*node, now).min(DOUBLED_MAX) + u32::from(!is_quiet);
+            now.since(*nomination.faster.entry(*node).or_insert(now)) >= ns(move_after) << doubled
         };
         // Each of them is looked at, so that its time begins.
         let due: Vec<NodeId> = faster.into_iter().filter(|node| is_due(node)).collect();
         if let Some(&node) = due.first() {
-            let times = self.invitations.lately(node, now) + 1;
-            self.invitations.0.insert(node, (times, now));
-            succession.invited = Some((node, now));
+            let times = self.nominations.lately(node, now) + 1;
+            self.nominations.0.insert(node, (times, now));
+            nomination.nominee = Some((node, now));
         }
     }
 
@@ -146,20 +146,20 @@ impl Replica {
         fit.into_iter().map(|(node, _)| node).collect()
     }
 
-    /// As the sequencer: its successor says that it holds the lease. If that is a lie, the others take over as from any lost sequencer.
-    pub(super) fn is_succeeded(&self) -> bool {
-        let status = self.successor().and_then(|node| self.peers.get(node)?.status);
+    /// As the sequencer: its nominee says that it holds the lease. If that is a lie, the others take over as from any lost sequencer.
+    pub(super) fn has_nominee_taken_over(&self) -> bool {
+        let status = self.nominee().and_then(|node| self.peers.get(node)?.status);
         status.is_some_and(|status| status.placement.holds > self.sequencing_term())
     }
 
-    /// As a follower: the sequencer names this node as its successor, and it can be one.
-    pub(super) fn is_invited(&self) -> bool {
+    /// As a follower: the sequencer names this node as its nominee, and it can be one.
+    pub(super) fn is_nominated(&self) -> bool {
         let Some((term, node)) = self.holder.sequencer() else {
             return false;
         };
         let status = self.peers.get(node).and_then(|peer| peer.status);
         let status = status.filter(|status| status.sequencing == Some(term));
-        status.is_some_and(|status| status.placement.successor == Some(self.settings.me))
+        status.is_some_and(|status| status.placement.nominee == Some(self.settings.me))
             && self.own_readiness == Readiness::Ready
             && self.stuck_lately() == 0
     }

@@ -14,7 +14,7 @@ use crate::log::{Entry, Grant, Index, Lease, LogError, Term};
 
 use super::pace::{Backlog, Share};
 use super::pipeline::Pending;
-use super::placement::Succession;
+use super::placement::Nomination;
 use super::requests::Kind;
 use super::sequencer::Sequencer;
 use super::{Action, Activity, Cause, LogReply, LogRequest, Mono, Readiness, Replica, Settings, grants, ns};
@@ -79,7 +79,7 @@ pub struct SequencerState {
     /// How much of the slowest node's speed it grants.
     pub share: Share,
     /// Whether another node should have its place.
-    pub succession: Succession,
+    pub nomination: Nomination,
 }
 
 /// A term this node holds.
@@ -151,7 +151,7 @@ impl Replica {
                 .is_some_and(|reign| self.holder.term() > reign.term || self.follower.end().term > reign.term),
         };
         let (now, lease_ns) = (self.now.mono, ns(self.settings.lease));
-        let cause = if self.is_succeeded() {
+        let cause = if self.has_nominee_taken_over() {
             Cause::Moved
         } else if superseded {
             Cause::Replaced
@@ -294,7 +294,7 @@ impl Replica {
             return None;
         }
         let now = self.now.mono;
-        if self.is_invited() {
+        if self.is_nominated() {
             return Some(self.not_before);
         }
         let voted_out = self.neglect.voted_out_at().zip(self.holder.newest());
@@ -333,7 +333,7 @@ impl Replica {
         if let (true, Some(mut seen)) = (due, self.holder.seen()) {
             let cause = match self.neglect.voted_out_at() {
                 Some(_) => Cause::VotedOut,
-                None if self.is_invited() => Cause::Moved,
+                None if self.is_nominated() => Cause::Moved,
                 None => self.holder.doubt(self.now.mono, ns(self.settings.lease)),
             };
             if matches!(cause, Cause::VotedOut | Cause::Moved) {

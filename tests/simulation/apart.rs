@@ -187,9 +187,9 @@ fn a_node_that_only_seems_fastest_is_tried_ever_more_rarely() {
     assert!((1..=14).contains(&moves), "{moves} moves in 20 minutes");
 }
 
-/// One node names another as its successor, or says that it holds a lease, though nobody asked it.
+/// One node names another as its nominee, or says that it holds a lease, though nobody asked it.
 #[test]
-fn only_the_sequencer_names_a_successor() {
+fn only_the_sequencer_names_a_nominee() {
     let mut world = cities(0, [20; 3], |_| ());
     let (first, reigns) = (sequencer(&world), world.reigns.len());
     let [liar, other] = [1, 2].map(|next| NodeId((first.0 + next) % 3));
@@ -206,7 +206,7 @@ fn only_the_sequencer_names_a_successor() {
             links: vec![first, other],
             placement: Placement {
                 write_us: None,
-                successor: Some(other),
+                nominee: Some(other),
                 holds: Some(Term(term.0 + 1)),
             },
         };

@@ -78,9 +78,9 @@ prop_compose! {
 
 fn word() -> impl Strategy<Value = Word> {
     let placement = (any::<Option<u32>>(), prop::option::of(0..5_u16), term());
-    let placement = placement.prop_map(|(write_us, successor, holds)| Placement {
+    let placement = placement.prop_map(|(write_us, nominee, holds)| Placement {
         write_us,
-        successor: successor.map(NodeId),
+        nominee: nominee.map(NodeId),
         holds,
     });
     let numbers = [number(), number(), number()];

@@ -45,6 +45,25 @@ pub fn read_operator_key(path: &Path) -> Result<NodeKey, ConfigError> {
     read_secret(path, "the operator's key", fix).map(NodeKey::new)
 }
 
+/// Checks who may read the secret in `path`, which people know as `name`. Whoever reads the file finds out whether it is there.
+///
+/// # Errors
+/// Everybody may.
+pub fn check_secret(path: &Path, name: &str) -> Result<(), ConfigError> {
+    let mode = path.metadata().map_or(0, |file| file.permissions().mode());
+    if mode & WORLD != 0 {
+        return Err(ConfigError::Key {
+            file: path.to_owned(),
+            what: format!("{name} has mode {:04o}: everybody may use it", mode & 0o7777),
+            fix: "run `chmod 600` on it, and make a new key if others have seen it",
+        });
+    }
+    if mode & GROUP != 0 {
+        tracing::warn!(file = %path.display(), mode = format_args!("{:04o}", mode & 0o7777), "the group can read {name}");
+    }
+    Ok(())
+}
+
 /// `name`: which key it is. `fix`: how to get one.
 fn read_secret(path: &Path, name: &str, fix: &'static str) -> Result<[u8; 32], ConfigError> {
     let wrong = |what: String, fix| ConfigError::Key {
@@ -58,17 +77,7 @@ fn read_secret(path: &Path, name: &str, fix: &'static str) -> Result<[u8; 32], C
         fix,
     };
     let file = std::fs::File::open(path).map_err(unreadable)?;
-    let mode = file.metadata().map_err(unreadable)?.permissions().mode();
-    if mode & WORLD != 0 {
-        let what = format!("{name} has mode {:04o}: everybody may use it", mode & 0o7777);
-        return Err(wrong(
-            what,
-            "run `chmod 600` on it, and make a new key if others have seen it",
-        ));
-    }
-    if mode & GROUP != 0 {
-        tracing::warn!(file = %path.display(), mode = format_args!("{:04o}", mode & 0o7777), "the group can read {name}");
-    }
+    check_secret(path, name)?;
     let mut text = String::new();
     file.take(KEY_FILE_BYTES_MAX)
         .read_to_string(&mut text)

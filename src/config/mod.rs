@@ -33,7 +33,7 @@ pub use cluster::{Checkpoints, Cluster, ClusterNode, Detect, Timing};
 pub use digest::ClusterDigest;
 pub use error::ConfigError;
 pub use guest::{Boot, Disk, Execution, Guest};
-pub use key::{create_key_file, read_key_file, read_node_key, read_operator_key};
+pub use key::{check_secret, create_key_file, read_key_file, read_node_key, read_operator_key};
 pub use network::{Mode, Network};
 pub use node::{Config, Hooks, Limits, LogFormat, LogSettings, Metrics, NeedLinks, Tap, Uplink};
 pub use screen::Vnc;

@@ -15,7 +15,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::message::invalid;
-use crate::config::{ConfigError, Vnc};
+use crate::config::{ConfigError, Vnc, check_secret};
 use crate::store::postgres::tls::{INSTRUCTIONS, processor_fits};
 
 pub(super) const VERSION: &[u8; 12] = b"RFB 003.008\n";
@@ -77,7 +77,7 @@ impl Tls {
     /// Reads the files that `[vnc]` names.
     ///
     /// # Errors
-    /// One cannot be read, or holds something else.
+    /// One cannot be read, or holds something else, or everybody can read a secret.
     pub fn load(settings: &Vnc) -> Result<Tls, ConfigError> {
         const CERTIFICATE: &str = "name a certificate in PEM format as vnc.certificate";
         const KEY: &str = "name the certificate's key in PEM format as vnc.key_file";
@@ -89,6 +89,8 @@ impl Tls {
                 fix: "remove [vnc] from node.toml on this host",
             });
         }
+        check_secret(&settings.key_file, "vnc.key_file")?;
+        check_secret(&settings.password_file, "vnc.password_file")?;
         let chain = load(&settings.certificate, CERTIFICATE, |pem| {
             let chain: Vec<_> = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>()?;
             if chain.is_empty() {
@@ -151,4 +153,33 @@ fn load<T>(
         error,
         fix,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[test]
+    fn secrets_that_everybody_can_read_are_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        let [private, public] = [0o600, 0o644].map(|mode| {
+            let file = folder.path().join(mode.to_string());
+            fs::write(&file, "a password of some length").unwrap();
+            fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
+            file
+        });
+        for (key_file, password_file, name) in [(&public, &private, "key_file"), (&private, &public, "password_file")] {
+            let settings = Vnc {
+                listen: ([127, 0, 0, 1], 5900).into(),
+                certificate: public.clone(),
+                key_file: key_file.clone(),
+                password_file: password_file.clone(),
+            };
+            let error = Tls::load(&settings).map(drop).unwrap_err().to_string();
+            assert!(error.contains(&format!("vnc.{name} has mode 0644")), "{error}");
+        }
+    }
 }

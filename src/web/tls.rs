@@ -1,6 +1,5 @@
 //! The server's side of TLS 1.3. There is no way to serve the page without it.
 
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -9,7 +8,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::TlsAcceptor;
 
-use crate::config::{ConfigError, Web};
+use crate::config::{ConfigError, Web, check_secret};
 use crate::store::postgres::tls::{INSTRUCTIONS, processor_fits};
 
 const FIX: &str = "give this host a certificate and its key as PEM (see web.md), or remove [web] from cluster.toml";
@@ -36,13 +35,7 @@ pub fn acceptor(
     let chain = chain.map_err(|error| wrong(certificate, format!("web.certificate: {error}"), FIX))?;
     let key = PrivateKeyDer::from_pem_file(key_file);
     let key = key.map_err(|error| wrong(key_file, format!("web.key_file: {error}"), FIX))?;
-    if key_file
-        .metadata()
-        .is_ok_and(|file| file.permissions().mode() & 0o007 != 0)
-    {
-        let fix = "run `chmod 600` on it, and make a new key if others have seen it";
-        return Err(wrong(key_file, "web.key_file: everybody may use it".into(), fix));
-    }
+    check_secret(key_file, "web.key_file")?;
     let config = ServerConfig::builder_with_provider(Arc::new(rustls_graviola::default_provider()))
         .with_protocol_versions(&[&rustls::version::TLS13])
         .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))

@@ -148,6 +148,7 @@ fn people_use_screens_at_all_nodes_and_one_node_dies() {
     let certificates = Certificates::make(folder.path(), "IP:127.0.0.1", "nobody");
     let password = folder.path().join("password");
     std::fs::write(&password, format!("{PASSWORD}\n")).unwrap();
+    std::fs::set_permissions(&password, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
     let [certificate, key] = ["crt", "key"].map(|what| certificates.file("server", what));
     let files = format!("certificate = {certificate:?}\nkey_file = {key:?}\npassword_file = {password:?}\n");
     let setup = Setup {

@@ -35,7 +35,7 @@ use tokio::time::Instant;
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
-use crate::log::{Appended, Head, Index, Lease, Log, LogError, NewRow, NodeId, Row, Term};
+use crate::log::{APPENDS_MAX, Appended, Head, Index, Lease, Log, LogError, NewRow, NodeId, Row, Term};
 use crate::store::schema::{self, Migrated};
 use crate::store::{Missing, column};
 use lane::{Answer, Lane};
@@ -43,16 +43,18 @@ use pool::Pool;
 use settings::Settings;
 pub(super) use survey::survey;
 
-/// The log's last row. The search begins at the base of the table's last row, which is in the log for certain. A subquery for each row,
-/// not NOT EXISTS: the planner could make that a join over the whole table.
+/// The log's last row. The search begins at the base of the table's last row, which is in the log for certain, and among the last
+/// [`APPENDS_MAX`] + 1 rows. Every range has constant bounds: CockroachDB would scan the whole table for one that a subquery gives.
 macro_rules! end {
     () => {
-        "SELECT e.pos, e.term, e.id FROM log e WHERE e.machine = $1::INT8
-        AND e.pos >= (SELECT pos - ahead - least(ahead, 1) FROM log WHERE machine = $1::INT8 ORDER BY pos DESC LIMIT 1)
-        AND NOT coalesce((SELECT n.term >= e.term FROM log n WHERE n.machine = e.machine AND n.pos = e.pos + 1), false)
-        ORDER BY e.pos LIMIT 1"
+        "SELECT pos, term, id FROM (SELECT pos, term, id, first_value(pos - ahead - least(ahead, 1)) OVER w AS base,
+            lag(pos) OVER w = pos + 1 AND lag(term) OVER w >= term AS goes_on
+            FROM (SELECT pos, term, id, ahead FROM log WHERE machine = $1::INT8 ORDER BY pos DESC LIMIT 17) AS newest
+            WINDOW w AS (ORDER BY pos DESC)) AS judged
+        WHERE pos >= base AND NOT coalesce(goes_on, false) ORDER BY pos LIMIT 1"
     };
 }
+const _: () = assert!(APPENDS_MAX == 16, "the statements say so");
 
 const SERVER: &str = "SELECT version()";
 const VERSION: &str = "SELECT coalesce(max(version), 0)::INT8 FROM quorate_schema";
@@ -94,7 +96,8 @@ const BARRIER: &str = concat!(
 const APPEND: &str = "INSERT INTO log (machine, pos, term, id, entry, ahead)
     SELECT b.machine, $2::INT8, b.term, $4::UUID, $5::BYTEA, $6::INT8 FROM log b
     WHERE b.machine = $1::INT8 AND b.pos = $2::INT8 - $6::INT8 - 1 AND b.term = $3::INT8 AND (b.ahead = 0 OR b.ahead =
-    (SELECT count(*) FROM log r WHERE r.machine = b.machine AND r.pos >= b.pos - b.ahead AND r.pos < b.pos AND r.term = b.term))";
+    (SELECT count(*) FROM log r WHERE r.machine = $1::INT8 AND r.pos > $2::INT8 - $6::INT8 - 17 AND r.pos < $2::INT8 - $6::INT8 - 1
+        AND r.pos >= b.pos - b.ahead AND r.term = b.term))";
 /// The id of the row at a position, and whether it is void: of an older term than a base before it.
 const OCCUPANT: &str =
     "SELECT id, term < (SELECT term FROM log WHERE machine = $1::INT8 AND pos = $2::INT8 - $3::INT8 - 1)

@@ -298,3 +298,32 @@ async fn settings_of_the_database_do_not_weaken_the_log() {
         Ok("on|read committed")
     );
 }
+
+/// A sequencer wants more sessions than the server has. Another node must still be able to start.
+#[tokio::test(flavor = "multi_thread")]
+async fn sessions_for_appends_leave_connections_to_others() {
+    let settings = vec!["max_connections = 22".to_owned()];
+    let Some(postgres) = Postgres::start_or_skip(Options {
+        settings,
+        ..Options::default()
+    }) else {
+        return;
+    };
+    migrate(&postgres.url(), PATIENCE).await.unwrap();
+    let place = Place::new(&postgres.url());
+    let log = place.begun("crowded").await;
+    let until = Instant::now() + PATIENCE;
+    let keep_until = async |wanted, done: fn(u8) -> bool| {
+        while !done(log.keep_sessions(wanted)) {
+            assert!(Instant::now() < until, "{} sessions", log.keep_sessions(wanted));
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    keep_until(4, |sessions| sessions == 4).await;
+    let greedy = keep_until(16, |sessions| sessions > 6);
+    let is_greedy = tokio::time::timeout(Duration::from_secs(2), greedy).await.is_ok();
+    assert!(!is_greedy, "{} sessions", log.keep_sessions(16));
+    for _ in 0..2 {
+        place.open("crowded").await.tail(Index(0), 1).await.unwrap();
+    }
+}

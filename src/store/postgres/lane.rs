@@ -100,12 +100,14 @@ impl Lane {
         Lane { answer, ..self }
     }
 
-    /// Connect now, and prepare `statement`, so that its first run takes one round trip. `None`: not possible before `until`.
-    pub(super) async fn connected(self, until: Instant, statement: &'static str) -> Option<Lane> {
+    /// Connect now, and prepare `statement`, so that its first run takes one round trip. `None`: that is not possible before `until`,
+    /// or it would leave fewer than `spare` connections to others.
+    pub(super) async fn connected(self, until: Instant, statement: &'static str, spare: u8) -> Option<Lane> {
         let mut open = self.connect(until, None).await.ok()?;
         timeout_at(until, open.session.prepare(statement)).await.ok()?.ok()?;
+        let is_welcome = timeout_at(until, open.session.leaves(spare)).await.ok()?.ok()?;
         let session = Mutex::new(Some(open));
-        Some(Lane { session, ..self })
+        is_welcome.then_some(Lane { session, ..self })
     }
 
     /// The position of the host with which it has a session.

@@ -2,7 +2,7 @@
 //! shared one would wait for each other's commits.
 //!
 //! A login takes several round trips, and every later entry would wait for it. So further lanes connect in the background, and
-//! count only when they are ready. If the database has no more connections to give, fewer appends are under way.
+//! count only when they are ready. If the database is short of connections, fewer appends are under way.
 //!
 //! Invariants: there is always a lane, idle or lent; the semaphore has no more permits than there are idle lanes.
 
@@ -20,6 +20,8 @@ use crate::log::LogError;
 
 /// Lanes that nobody wanted for so long are closed.
 const UNWANTED_MAX: Duration = Duration::from_secs(10);
+/// Further lanes leave so many connections to others: enough for a node that starts, and stores a checkpoint.
+const SPARE: u8 = 12;
 /// First and longest pause after a lane could not connect.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
@@ -106,9 +108,17 @@ impl Pool {
         self.0.close(&mut lanes, 1, |lane| lane.host().is_none());
         // A follower's lane is connected, too: it may have to write a barrier at any time.
         let is_cold = lanes.count == 1 && lanes.idle.first_mut().is_some_and(|lane| lane.host().is_none());
-        while now >= lanes.connect_at && lanes.count - u8::from(is_cold) + lanes.connecting < wanted {
+        let connected = lanes.count - u8::from(is_cold);
+        // After a failure one lane tries first.
+        let wanted = if lanes.pause > PAUSES.0 {
+            wanted.min(connected + 1)
+        } else {
+            wanted
+        };
+        while now >= lanes.connect_at && connected + lanes.connecting < wanted {
+            let spare = if connected + lanes.connecting == 0 { 0 } else { SPARE };
             lanes.connecting += 1;
-            tokio::spawn(Arc::clone(&self.0).connect());
+            tokio::spawn(Arc::clone(&self.0).connect(spare));
         }
         lanes.count
     }
@@ -119,9 +129,9 @@ impl Shared {
         self.lanes.lock().expect("no panic while it is held")
     }
 
-    async fn connect(self: Arc<Shared>) {
+    async fn connect(self: Arc<Shared>, spare: u8) {
         let lane = lane(&self.settings)
-            .connected(Instant::now() + LOGIN, self.statement)
+            .connected(Instant::now() + LOGIN, self.statement, spare)
             .await;
         let (now, mut lanes) = (Instant::now(), self.lanes());
         lanes.connecting -= 1;

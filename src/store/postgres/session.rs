@@ -33,6 +33,15 @@ const BEGIN: &str = "SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL 
     SELECT set_config(name, 'lz4', false) FROM pg_settings WHERE name = 'default_toast_compression' AND 'lz4' = ANY (enumvals);
     SELECT pg_logical_emit_message(true, 'quorate', '') WHERE NOT pg_is_in_recovery()";
 
+/// How many more connections PostgreSQL gives: by its own limit, that of the user, and that of the database.
+const SPARE: &str =
+    "SELECT least(current_setting('max_connections')::INT8 - current_setting('superuser_reserved_connections')::INT8
+        - (SELECT sum(numbackends) FROM pg_stat_database)::INT8,
+    (SELECT rolconnlimit - (SELECT count(*) FROM pg_stat_activity WHERE usename = rolname) FROM pg_roles
+        WHERE rolname = session_user AND rolconnlimit >= 0),
+    (SELECT datconnlimit - numbackends FROM pg_database JOIN pg_stat_database USING (datname)
+        WHERE datname = current_database() AND datconnlimit >= 0))";
+
 /// Rows returned and rows changed.
 #[derive(Debug, Default)]
 pub(crate) struct Done {
@@ -47,6 +56,7 @@ pub(super) struct Session {
     /// Moves the bytes; ending it closes the socket at once.
     driver: JoinHandle<()>,
     prepared: HashMap<&'static str, Statement>,
+    is_cockroach: bool,
 }
 
 impl Drop for Session {
@@ -112,15 +122,17 @@ impl Session {
                 (client, tokio::spawn(drive(connection)))
             }
         };
-        let session = Session {
+        let mut session = Session {
             client,
             driver,
             prepared: HashMap::new(),
+            is_cockroach: false,
         };
         let mut asked = Instant::now();
         let version = session.client.query_one("SELECT version()", &[]).await?;
+        session.is_cockroach = version.try_get::<_, &str>(0)?.contains("CockroachDB");
         // CockroachDB is serializable, and shows only what a majority of its nodes has.
-        if !version.try_get::<_, &str>(0)?.contains("CockroachDB") {
+        if !session.is_cockroach {
             asked = Instant::now();
             session.client.batch_execute(BEGIN).await?;
         }
@@ -130,6 +142,15 @@ impl Session {
 
     pub(super) fn is_closed(&self) -> bool {
         self.client.is_closed()
+    }
+
+    /// Whether the database has so many more connections to give. CockroachDB has no limit unless somebody sets one.
+    pub(super) async fn leaves(&self, connections: u8) -> Result<bool, Error> {
+        if self.is_cockroach || connections == 0 {
+            return Ok(true);
+        }
+        let spare = self.client.query_typed_one(SPARE, &[]).await?;
+        Ok(spare.try_get::<_, i64>(0)? >= connections.into())
     }
 
     /// The statement as the server knows it. The first time, that takes a round trip.

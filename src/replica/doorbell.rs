@@ -110,7 +110,7 @@ impl Replica {
                 true => doorbell_for(node, entry, row),
                 false => PeerMessage::Bare { index, term },
             };
-            self.send(node, doorbell, actions);
+            self.send_own(node, doorbell, actions);
         }
     }
 

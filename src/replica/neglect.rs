@@ -48,6 +48,8 @@ pub struct Neglect {
     term: Term,
     /// The oldest input of this node, and of those that said that theirs is overdue.
     waits: BTreeMap<NodeId, Wait>,
+    /// When each of the others said so last, of whichever input.
+    heard_at: BTreeMap<NodeId, Mono>,
     /// Most nodes suspect the present sequencer since then.
     voted_out_at: Option<Mono>,
     /// Who was voted out, and when.
@@ -160,13 +162,14 @@ impl Replica {
         else {
             return;
         };
-        let told_at = self.neglect.waits.get(&node).map(|wait| wait.told_at);
-        if told_at.is_some_and(|at| now.since(at) < TELL_EVERY_NS / 2) {
+        let heard_at = self.neglect.heard_at.get(&node);
+        if heard_at.is_some_and(|at| now.since(*at) < TELL_EVERY_NS / 2) {
             return;
         }
+        self.neglect.heard_at.insert(node, now);
         let keys = self.settings.keys.as_ref();
         if keys.is_none_or(|keys| keys.check_offer(node, &offer).is_ok()) {
-            self.neglect.note(node, first, end, now).told_at = now;
+            self.neglect.note(node, first, end, now);
             self.send(sequencer, PeerMessage::Offer(offer), actions);
         }
     }

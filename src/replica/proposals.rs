@@ -251,7 +251,7 @@ impl Replica {
                     .enqueue(self.settings.me, Offer { inputs, signature }, |_| true);
             } else {
                 let offer = self.signed_offer(inputs);
-                self.send(node, PeerMessage::Offer(offer), actions);
+                self.send_own(node, PeerMessage::Offer(offer), actions);
             }
         }
         if let Some(at) = self.offers.again_at() {

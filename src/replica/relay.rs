@@ -10,11 +10,6 @@ use crate::log::signing::Relayed;
 impl Replica {
     /// Send to a peer, over its link or through another one. Lost silently if there is neither.
     pub(super) fn send(&mut self, to: NodeId, message: PeerMessage, actions: &mut Vec<Action>) {
-        if let Some(peer) = self.peers.get_mut(to) {
-            let bytes_per_s = self.settings.apart.link_bytes_per_s;
-            peer.bandwidth
-                .spend(message.carried_bytes(), bytes_per_s, self.now.mono);
-        }
         if self.peers.linked(to) {
             actions.push(Action::Send(to, message));
         } else if let Some(between) = self.peers.between(to, self.now.mono) {
@@ -33,6 +28,16 @@ impl Replica {
             };
             actions.push(Action::Send(between, relay));
         }
+    }
+
+    /// The same for this node's own entries and inputs, which use its bandwidth. What it sends for others must not: they could use it up.
+    pub(super) fn send_own(&mut self, to: NodeId, message: PeerMessage, actions: &mut Vec<Action>) {
+        if let Some(peer) = self.peers.get_mut(to) {
+            let bytes_per_s = self.settings.apart.link_bytes_per_s;
+            peer.bandwidth
+                .spend(message.carried_bytes(), bytes_per_s, self.now.mono);
+        }
+        self.send(to, message, actions);
     }
 
     /// Send to every peer that can be reached.

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use quorate::log::{Index, NodeId, Term};
+use quorate::log::{Index, Input, InputId, NodeId, Offer, Payload, Term};
+use quorate::replica::roll::Place;
 use quorate::replica::{Event, PeerMessage, Placement, Readiness, Replica};
 
 use crate::adversary::goes_on;
@@ -260,6 +261,38 @@ fn a_link_carries_no_more_than_it_may_and_all_nodes_serve() {
     run(&mut world, 6_000);
     assert_eq!(world.invariants.inputs.missing(other, world.incarnation(other)), 0);
     assert_eq!(world.reigns.len(), reigns);
+}
+
+/// It offers short inputs, and tells another node that long ones with their numbers are overdue, so that this one passes them on.
+#[test]
+fn a_liar_cannot_use_up_the_bandwidth_of_another_node() {
+    for liar in [0, 1] {
+        let mut world = cities(0, [20; 3], |world| world.apart.link_bytes_per_s = Some(125_000));
+        let [liar, victim] = [liar, 2].map(|next| NodeId((sequencer(&world).0 + next) % 3));
+        let mut id = InputId {
+            origin: liar,
+            incarnation: world.incarnation(liar),
+            sequence: 1,
+        };
+        for _ in 0..500 {
+            stream(&mut world, liar, 60, 10);
+            while world.replica(victim).expect("it runs").roll().marks().place(id) != Place::Next {
+                id.sequence += 1;
+            }
+            let inputs = vec![Input {
+                id,
+                payload: Payload::frame(vec![0; 60_000]),
+            }];
+            let overdue = PeerMessage::Overdue(Offer {
+                inputs,
+                signature: None,
+            });
+            world.tell(victim, Event::Peer(liar, overdue));
+        }
+        world.input_of(victim, 60);
+        run(&mut world, 100);
+        assert_eq!(world.invariants.inputs.missing(victim, world.incarnation(victim)), 0);
+    }
 }
 
 /// A database whose commits wait for no standby loses rows, and takes those that were under way: the log has a hole.

@@ -33,8 +33,10 @@ use crate::{AgreedTime, Definition, Digest, Grant, State};
 use serde::{Deserialize, Serialize};
 
 const MAGIC: [u8; 8] = *b"QUORATEM";
-/// Version of this layout and of everything in the description.
+/// Version of this layout, of everything in the description, and of the engine's registers and known code.
 pub const STATE_VERSION: u32 = 4;
+/// The versions that are read.
+const STATE_VERSIONS: std::ops::RangeInclusive<u32> = 4..=STATE_VERSION;
 const HEADER_BYTES: usize = 92;
 const PAGE_RECORD_BYTES: usize = 8 + PAGE_BYTES;
 /// Begins what a machine's digest is made from, so that no other hash of ours is over the same bytes.
@@ -68,7 +70,7 @@ pub enum StateError {
         length: usize,
     },
     /// Saved by another version.
-    #[error("saved in format {found}, this program reads {STATE_VERSION}")]
+    #[error("saved in format {found}, this program reads {STATE_VERSIONS:?}")]
     Version {
         /// What the state says.
         found: u32,
@@ -151,6 +153,7 @@ impl Machine {
     /// The machine that [`Machine::save`] described. `state` may be anything: it is checked.
     pub fn restore(definition: &Definition, state: &State) -> Result<Self, StateError> {
         let (machine, saved_from) = Machine::load(definition, state)?;
+        check_engine(state)?;
         if saved_from == machine.definition_digest {
             Ok(machine)
         } else {
@@ -161,6 +164,7 @@ impl Machine {
     /// The same, in strict mode; see [`Machine::strict`].
     pub fn strict_from(definition: &Definition, state: &State, hal: Box<dyn Hal>) -> Result<Self, StateError> {
         let (machine, saved_from) = Machine::load_into(Machine::strict(definition, hal)?, state)?;
+        check_engine(state)?;
         if saved_from == machine.definition_digest {
             Ok(machine)
         } else {
@@ -170,7 +174,7 @@ impl Machine {
 
     /// A machine that continues from the saved state of another machine with the same hardware. It is switched on at
     /// `definition.start` with the registers, memory and disks of that machine, and takes its randomness from its own seed.
-    /// The guest does not notice the time in between, except on its real-time clock.
+    /// The guest does not notice the time in between, except on its real-time clock. Another engine may have saved it.
     pub fn resume(definition: &Definition, state: &State) -> Result<Self, StateError> {
         let (mut machine, _) = Machine::load(definition, state)?;
         // A clock that is behind the one the machine was saved by catches up.
@@ -358,6 +362,16 @@ impl Machine {
     }
 }
 
+/// Whether this engine saved `state`, whose header is complete.
+fn check_engine(state: &State) -> Result<(), StateError> {
+    let engine = &state.0[12..44];
+    if engine == engine_identity() {
+        return Ok(());
+    }
+    let found = engine.iter().map(|byte| format!("{byte:02x}")).collect();
+    Err(StateError::Engine { found })
+}
+
 /// Body and disks; the body is what was saved.
 fn checked_parts(bytes: &[u8]) -> Result<(&[u8], &[u8]), StateError> {
     let length = bytes.len();
@@ -366,12 +380,8 @@ fn checked_parts(bytes: &[u8]) -> Result<(&[u8], &[u8]), StateError> {
     }
     let (header, rest) = bytes.split_at(HEADER_BYTES);
     let version = u32::from_le_bytes(header[8..12].try_into().expect("four bytes"));
-    if version != STATE_VERSION {
+    if !STATE_VERSIONS.contains(&version) {
         return Err(StateError::Version { found: version });
-    }
-    if header[12..44] != engine_identity() {
-        let found = header[12..44].iter().map(|byte| format!("{byte:02x}")).collect();
-        return Err(StateError::Engine { found });
     }
     let [body, disks] = [44, 52].map(|at| u64::from_le_bytes(header[at..at + 8].try_into().expect("eight bytes")));
     let expected = body.saturating_add(disks);

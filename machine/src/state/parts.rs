@@ -124,6 +124,7 @@ impl Machine {
 /// A machine on its way from its parts.
 pub struct Assembly {
     machine: Machine,
+    any_engine: bool,
 }
 
 impl Assembly {
@@ -134,7 +135,20 @@ impl Assembly {
     pub fn new(definition: &Definition) -> Result<Self, StateError> {
         let mut machine = Machine::new(definition)?;
         machine.clear_memory();
-        Ok(Assembly { machine })
+        let any_engine = false;
+        Ok(Assembly { machine, any_engine })
+    }
+
+    /// The same for parts that another engine may have computed. The machine may not go on as it would with that engine.
+    ///
+    /// # Errors
+    /// `definition` is invalid.
+    pub fn of_any_engine(definition: &Definition) -> Result<Self, StateError> {
+        let any_engine = true;
+        Ok(Assembly {
+            any_engine,
+            ..Assembly::new(definition)?
+        })
     }
 
     /// Stores a block at its place; call this once for each block. `contents`: `None` for zeroes.
@@ -171,10 +185,10 @@ impl Assembly {
         let (engine, rest) = description.split_first_chunk::<ENGINE_BYTES>().ok_or_else(malformed)?;
         let (version, rest) = rest.split_first_chunk::<4>().ok_or_else(malformed)?;
         let found = u32::from_le_bytes(*version);
-        if found != super::STATE_VERSION {
+        if !super::STATE_VERSIONS.contains(&found) {
             return Err(StateError::Version { found });
         }
-        if *engine != engine_identity() {
+        if *engine != engine_identity() && !self.any_engine {
             let found = engine.iter().map(|byte| format!("{byte:02x}")).collect();
             return Err(StateError::Engine { found });
         }

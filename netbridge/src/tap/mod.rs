@@ -22,7 +22,7 @@ mod sys;
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, IoSliceMut, Read, Write};
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use thiserror::Error;
 
@@ -146,6 +146,29 @@ impl Tap {
             result => result.map_err(call("bring up"))?,
         }
         Ok(tap)
+    }
+
+    /// Goes on with a TAP that another process opened, as that process left it: carrier and waiting frames stay.
+    ///
+    /// # Errors
+    /// `descriptor` is not of a TAP, or the TAP is gone.
+    pub fn adopt(name: &str, descriptor: OwnedFd) -> Result<Tap, TapError> {
+        let call = |source| TapError::Call {
+            doing: "take over",
+            name: name.to_owned(),
+            source,
+        };
+        let (attached, flags) = sys::attached(descriptor.as_fd()).map_err(call)?;
+        if attached != name {
+            return Err(call(io::Error::other(format!("the node has used {attached} so far"))));
+        }
+        Ok(Tap {
+            file: descriptor.into(),
+            control: Control::new().map_err(call)?,
+            name: attached,
+            persistent: flags & libc::IFF_PERSIST as u16 != 0,
+            large_segments: flags & libc::IFF_VNET_HDR as u16 != 0,
+        })
     }
 
     /// Raises (ready) or drops (not ready) the carrier. See the module for when others notice.

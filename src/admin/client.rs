@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 
 use super::{AdminError, Authority, DigestAt, Readmitted, Reply, Request, Status};
-use crate::log::{Button, Order, Size};
+use crate::log::{Button, Order, Size, Step};
 
 /// A status of the largest cluster has some KB.
 const REPLY_BYTES_MAX: u64 = 1 << 20;
@@ -100,6 +100,15 @@ impl Client {
     pub fn resize(mut self, size: Size, order: Option<Order>) -> Result<(), AdminError> {
         let order = order.map(Box::new);
         self.ask(&Request::Resize { size, order })
+    }
+
+    /// Takes a step of an upgrade; `order`: the same, signed, if there are operators.
+    ///
+    /// # Errors
+    /// See [`Client::status`].
+    pub fn upgrade(mut self, step: Step, order: Option<Order>) -> Result<(), AdminError> {
+        let order = order.map(Box::new);
+        self.ask(&Request::Upgrade { step, order })
     }
 
     /// Takes the node out of service: for `for_s` seconds, or until it is put back. With `force`, also if no other node

@@ -14,6 +14,7 @@ mod memory;
 mod nodes;
 mod protocol;
 mod server;
+mod upgrade;
 
 #[cfg(test)]
 pub(crate) mod test;
@@ -32,6 +33,7 @@ pub use protocol::{
     SnapshotStatus, Status, StoppedMachine, WebSite, unword, word,
 };
 pub use server::AdminServer;
+pub use upgrade::{Process, TrialStatus, TriedStatus, UpgradeStatus};
 
 use crate::log::{Index, Order, Payload};
 use crate::screen::Seats;

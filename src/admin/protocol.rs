@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{CheckpointStatus, EvictedNode, MemoryStatus, NodeStatus};
-use crate::log::{Anchor, Button, Chain, Operator, Order, Size};
+use super::{CheckpointStatus, EvictedNode, MemoryStatus, NodeStatus, UpgradeStatus};
+use crate::log::{Anchor, Button, Chain, Operator, Order, Size, Step};
 use crate::peers::{PeerCounters, Traffic};
 use crate::replica::{Readiness, Role};
 
@@ -50,6 +50,14 @@ pub enum Request {
     Resize {
         /// To what.
         size: Size,
+        /// Signed by an operator, if there are any.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        order: Option<Box<Order>>,
+    },
+    /// Take a step of an upgrade: answered by `null`. The status shows what comes of it.
+    Upgrade {
+        /// Which.
+        step: Step,
         /// Signed by an operator, if there are any.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         order: Option<Box<Order>>,
@@ -205,6 +213,9 @@ pub struct Status {
     pub node: String,
     /// Version of the program.
     pub version: String,
+    /// The version that the log names, and the one on trial.
+    #[serde(default)]
+    pub upgrade: UpgradeStatus,
     /// Time since its start.
     pub uptime_ms: u64,
     /// What it does for the log.

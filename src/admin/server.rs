@@ -154,6 +154,10 @@ async fn answer<B: AdminBackend>(stream: UnixStream, backend: &B) -> io::Result<
             let payload = order.map_or(Payload::Resize(size), Payload::Order);
             reply(stream.get_mut(), backend.offer(payload).await).await
         }
+        Request::Upgrade { step, order } => {
+            let payload = order.map_or(Payload::Upgrade(step), Payload::Order);
+            reply(stream.get_mut(), backend.offer(payload).await).await
+        }
         Request::Operators {} => reply(stream.get_mut(), backend.operators().await).await,
         Request::Drain { for_s, force } => {
             let drained = backend.drain(for_s.map(Duration::from_secs), force).await;

@@ -29,6 +29,7 @@ pub(crate) fn status() -> Status {
         machine: "door".to_owned(),
         node: "a".to_owned(),
         version: "1".to_owned(),
+        upgrade: Default::default(),
         uptime_ms: 1,
         role: NodeRole::Sequencer,
         sequencer: Some("a".to_owned()),

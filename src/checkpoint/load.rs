@@ -8,7 +8,7 @@ use tracing::{info, warn};
 
 use super::vouch::{Trust, is_vouched};
 use crate::guest::{Guest, GuestAssembly, GuestError, NetworkConfig};
-use crate::log::{CodecError, Entry, Index, Log, LogError};
+use crate::log::{CodecError, Entry, Index, Log, LogError, Version};
 use crate::replica::Start;
 use crate::replica::roll::Roll;
 use crate::store::checkpoints::{Header, Store, StoredBlock, contents, description, space_of};
@@ -95,6 +95,50 @@ pub async fn newest<S: Store + Log>(
     }
 }
 
+/// The newest checkpoint that the nodes vouch for.
+async fn newest_vouched<S: Store + Log>(store: &S, trust: Trust<'_>) -> Result<Option<Index>, LogError> {
+    choose(store, &store.agreed().await?, Some(trust), &mut BTreeMap::new()).await
+}
+
+/// The version that goes on from the newest checkpoint, which this program may be unable to load. `None`: there is none, or it
+/// does not say.
+///
+/// # Errors
+/// The database cannot be read.
+pub async fn version<S: Store + Log>(store: &S, trust: Trust<'_>) -> Result<Option<Version>, LogError> {
+    let Some(index) = newest_vouched(store, trust).await? else {
+        return Ok(None);
+    };
+    match described(store, index).await {
+        Ok((_, description)) => Ok(Guest::version_in(&description).unwrap_or_default()),
+        Err(LoadError::Log(error)) => Err(error),
+        Err(_) => Ok(None),
+    }
+}
+
+/// The guest at the newest checkpoint, which another version may have stored, and whether this one computes the same digest of it.
+///
+/// # Errors
+/// See [`LoadError`].
+pub async fn of_any_version<S: Store + Log>(
+    store: &S,
+    definition: &Definition,
+    networks: &[NetworkConfig],
+    trust: Trust<'_>,
+) -> Result<Option<(Loaded, bool)>, LoadError> {
+    let Some(index) = newest_vouched(store, trust).await? else {
+        return Ok(None);
+    };
+    let assembly = GuestAssembly::of_any_version(definition).map_err(|error| LoadError::Guest { index, error })?;
+    let (mut guest, header, _) = assemble(store, assembly, networks, index).await?;
+    if store.header(index).await?.is_none() {
+        let what = "it was removed while it was loaded".into();
+        return Err(LoadError::Damaged { index, what });
+    }
+    let is_same = guest.current_digest().digest == header.digest;
+    Ok(Some((in_log(store, guest, index).await?, is_same)))
+}
+
 /// The newest of `headers` that counts. Those that the nodes do not vouch for are added to `damaged`.
 async fn choose(
     log: &impl Log,
@@ -129,8 +173,12 @@ pub async fn at<S: Store + Log>(
     networks: &[NetworkConfig],
     index: Index,
 ) -> Result<Loaded, LoadError> {
+    in_log(store, guest(store, definition, networks, index).await?, index).await
+}
+
+/// `guest` with its entry, which is at `index`.
+async fn in_log(store: &impl Log, guest: Guest, index: Index) -> Result<Loaded, LoadError> {
     let damaged = |what: String| LoadError::Damaged { index, what };
-    let guest = guest(store, definition, networks, index).await?;
     let end = entry(store, index).await?.map_err(|error| damaged(error.to_string()))?;
     let end = end.ok_or_else(|| damaged("the log does not have its entry any more".into()))?;
     if end.chain.0 != guest.chain() {
@@ -171,10 +219,27 @@ pub async fn guest(
     index: Index,
 ) -> Result<Guest, LoadError> {
     let damaged = |what: String| LoadError::Damaged { index, what };
-    let of_guest = |error: GuestError| LoadError::Guest { index, error };
-    let (header, description) = described(store, index).await?;
     let begun = Instant::now();
-    let mut assembly = GuestAssembly::new(definition).map_err(of_guest)?;
+    let assembly = GuestAssembly::new(definition).map_err(|error| LoadError::Guest { index, error })?;
+    let (mut guest, header, count) = assemble(store, assembly, networks, index).await?;
+    let digest = guest.current_digest();
+    if (digest.index, digest.digest) != (index, header.digest) {
+        let (found, expected) = (hex::encode(digest.digest), hex::encode(header.digest));
+        return Err(damaged(format!("its digest is {found}, {expected} was stored with it")));
+    }
+    let ms = begun.elapsed().as_millis();
+    info!(entry = index.0, blocks = count, ms, "checkpoint loaded");
+    Ok(guest)
+}
+
+/// Reads the checkpoint at `index` into `assembly`. Returns the guest, the checkpoint's header and the number of its blocks.
+async fn assemble(
+    store: &impl Store,
+    mut assembly: GuestAssembly,
+    networks: &[NetworkConfig],
+    index: Index,
+) -> Result<(Guest, Header, u64), LoadError> {
+    let (header, description) = described(store, index).await?;
     let (mut after, mut count) = (None, 0_u64);
     loop {
         let blocks = store.blocks(index, after, BLOCKS_AT_ONCE).await?;
@@ -188,15 +253,8 @@ pub async fn guest(
             }
         }
     }
-    let mut guest = assembly.finish(networks, &description).map_err(of_guest)?;
-    let digest = guest.current_digest();
-    if (digest.index, digest.digest) != (index, header.digest) {
-        let (found, expected) = (hex::encode(digest.digest), hex::encode(header.digest));
-        return Err(damaged(format!("its digest is {found}, {expected} was stored with it")));
-    }
-    let ms = begun.elapsed().as_millis();
-    info!(entry = index.0, blocks = count, ms, "checkpoint loaded");
-    Ok(guest)
+    let guest = assembly.finish(networks, &description);
+    Ok((guest.map_err(|error| LoadError::Guest { index, error })?, header, count))
 }
 
 async fn entry(log: &impl Log, index: Index) -> Result<Result<Option<Entry>, CodecError>, LogError> {

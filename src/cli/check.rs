@@ -349,7 +349,7 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>) -> Finding {
         Ok(files) => files,
         Err(error) => return Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix()),
     };
-    let digest = config.cluster.digest(files.hashes(), machine::ENGINE_ID);
+    let digest = config.cluster.digest(files.hashes());
     let genesis = match genesis {
         Ok(genesis) => genesis,
         Err(LogError::Machine(_)) => None,

@@ -17,14 +17,16 @@ pub(super) fn check_config(config: &Config) -> Result<(), Failure> {
     config.vnc.as_ref().map(Tls::load).transpose()?;
     config.cluster.web.as_ref().map(web::acceptor).transpose()?;
     let files = GuestFiles::open(&config.cluster)?;
-    let digest = config.cluster.digest(files.hashes(), machine::ENGINE_ID);
+    let digest = config.cluster.digest(files.hashes());
     let settings = toml::to_string(config)
         .map_err(|error| Failure::new(Exit::Data, format!("the settings cannot be printed: {error}"), ""))?;
     let mut text = format!("{settings}\n# digest {}\n", hex::encode(digest.digest));
     for (name, value) in &digest.parts {
         let _ = writeln!(text, "# digest of {name}: {value}");
     }
-    // Not in the digest: nodes may differ in it.
+    // Not in the digest: it changes with an upgrade.
+    let _ = writeln!(text, "# engine: {}", machine::ENGINE_ID);
+    // Nodes may differ in it.
     let _ = writeln!(
         text,
         "# this host's processor, as the engine uses it: {}",

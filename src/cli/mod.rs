@@ -25,6 +25,7 @@ mod screen;
 mod status;
 mod strict;
 mod tap;
+mod upgrade;
 mod web;
 
 use std::ffi::OsString;
@@ -45,7 +46,7 @@ use crate::node::HANGS_AFTER;
 
 /// Runs one virtual machine on several hosts at once, so that it survives the loss of a host.
 #[derive(Debug, Parser)]
-#[command(name = "quorate", version, max_term_width = 100)]
+#[command(name = "quorate", version = crate::node::build::version().as_str(), max_term_width = 100)]
 struct Cli {
     /// This node's settings file [default: /etc/quorate/node.toml, or node.toml of the machine]
     #[arg(long, short, global = true, value_name = "FILE")]
@@ -98,6 +99,8 @@ enum Command {
     /// The guest
     #[command(subcommand)]
     Guest(GuestCommand),
+    /// Try another version of quorate on the running machine, or switch to it without a pause
+    Upgrade(upgrade::UpgradeArgs),
     /// Rebuild the machine's state at a given moment from the log; works without a running node
     Replay(Box<replay::ReplayArgs>),
     /// Inspect the log
@@ -207,11 +210,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
     }
     let config = || Config::load(&settings(cli.config.as_deref(), cli.machine.as_deref())?).map_err(Failure::from);
     match cli.command {
-        Command::Run(arguments) => {
-            let config = config()?;
-            logging::start(&config.log);
-            run::run(config, &arguments)
-        }
+        Command::Run(arguments) => run::run(&settings(cli.config.as_deref(), cli.machine.as_deref())?, &arguments),
         Command::Init(arguments) => init::init(&arguments),
         Command::Join(arguments) => init::join(&arguments),
         Command::Invite { node, key } => {
@@ -232,6 +231,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Reset(arguments) => admin::reset(&arguments, config),
         Command::Guest(GuestCommand::Shutdown(arguments)) => admin::shutdown(&arguments, config),
         Command::Guest(GuestCommand::Set(arguments)) => resize::set(&arguments, config),
+        Command::Upgrade(arguments) => upgrade::upgrade(&arguments, config),
         Command::Replay(arguments) => replay::replay(&arguments, config),
         Command::Log(command) => log::log(&command, config),
         Command::Db(command) => log::db(&command, config),

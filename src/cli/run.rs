@@ -1,16 +1,18 @@
 //! `quorate run`.
 
+use std::path::Path;
+
 use clap::Args;
 use machine::DefinitionError;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-use super::{Exit, Failure};
+use super::{Exit, Failure, logging};
 use crate::checkpoint::LoadError;
 use crate::config::{Config, Execution};
 use crate::guest::GuestError;
 use crate::node::lifetime::end_with;
-use crate::node::{self, NodeError, Shutdown};
+use crate::node::{self, Launch, NodeError, Shutdown};
 
 /// How to run.
 #[derive(Debug, Args)]
@@ -18,10 +20,23 @@ pub(super) struct RunArgs {
     /// Be killed when this process, which started this one, ends: for nodes of a demo or a test
     #[arg(long, hide = true, value_name = "PID")]
     parent: Option<u32>,
+    /// Take over from the node that started this process, at a switch of versions
+    #[arg(long, hide = true)]
+    successor: bool,
+    /// So many other versions have been this process before
+    #[arg(long, hide = true, default_value = "0")]
+    hops: u8,
 }
 
 /// Runs the node until SIGTERM, which drains it, or SIGINT.
-pub(super) fn run(config: Config, arguments: &RunArgs) -> Result<(), Failure> {
+pub(super) fn run(file: &Path, arguments: &RunArgs) -> Result<(), Failure> {
+    let config = Config::load(file)?;
+    logging::start(&config.log);
+    let launch = Launch {
+        arguments: vec!["run".into(), "--config".into(), file.into()],
+        is_successor: arguments.successor,
+        hops: arguments.hops,
+    };
     if config.cluster.guest.mode == Execution::Strict {
         return Err(Failure::new(
             Exit::Config,
@@ -50,7 +65,7 @@ pub(super) fn run(config: Config, arguments: &RunArgs) -> Result<(), Failure> {
                 how = Shutdown::Now; // who asks again does not want to wait
             }
         });
-        node::run(config, shutdown).await.map_err(Failure::from)
+        node::run(config, launch, shutdown).await.map_err(Failure::from)
     })
 }
 
@@ -91,6 +106,8 @@ impl From<NodeError> for Failure {
                 what,
                 "use the program version and guest files that wrote the checkpoint, or restore the database from a backup",
             ),
+            NodeError::NotInstalled(_) => Failure::new(Exit::Config, what, "install its package: the log names it"),
+            NodeError::StartAgain(_) => Failure::new(Exit::Temporary, what, "start the node again"),
             NodeError::Genesis(_) => Failure::new(Exit::Data, what, ""),
             NodeError::Order { .. } => Failure::new(
                 Exit::Config,

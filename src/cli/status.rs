@@ -12,8 +12,8 @@ use super::admin::SocketArgs;
 use super::log::StoreArgs;
 use super::{Failure, print, runtime};
 use crate::admin::{
-    CheckpointStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Status,
-    StoppedMachine, unword,
+    CheckpointStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Process,
+    Status, StoppedMachine, unword,
 };
 use crate::config::{Cluster, Config, Detect};
 use crate::log::LogError;
@@ -286,6 +286,19 @@ fn show_work(status: &Status, row: &mut impl FnMut(&str, String)) {
     );
     for peer in &status.peers {
         row("peer", show_peer(peer));
+    }
+    if let (Process::StandsIn, Some(version)) = (status.upgrade.process, &status.upgrade.version) {
+        row(
+            "upgrade",
+            format!("version {version} failed to take over, and this program stands in: roll back"),
+        );
+    }
+    if let Some(trial) = &status.upgrade.trial {
+        row(
+            "on trial",
+            format!("version {} since entry {}", trial.version, trial.since),
+        );
+        trial.nodes.iter().for_each(|node| row("", node.to_string()));
     }
     if let Some(checkpoint) = status.checkpoint {
         row("checkpoint", show_checkpoint(checkpoint));

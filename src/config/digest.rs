@@ -1,7 +1,8 @@
 //! The digest over all settings that must be equal on all nodes, so that all nodes compute the same state.
 //!
 //! It is part of the genesis entry and of the Hello on peer links. Settings that may differ or change safely are left out:
-//! the list of nodes, peer addresses, the store, timing, failure detection, and the egress policy.
+//! the list of nodes, peer addresses, the store, timing, failure detection, and the egress policy. So is the CPU engine: it
+//! changes with the version that the log names.
 
 use std::fmt::Write as _;
 
@@ -12,7 +13,7 @@ use super::values::show_forward;
 use super::{Boot, Cluster, ConfigError, Mac, Network};
 
 /// Version of what is digested, and of how.
-const CONTEXT: &str = "quorate cluster settings 5";
+const CONTEXT: &str = "quorate cluster settings 6";
 
 /// The digest and the parts it is made of, to compare between nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,14 +37,13 @@ struct Digested<'a> {
     macs: &'a [Mac],
     /// Without settings: transparent.
     networks: &'a [Option<&'a nat::Config>],
-    engine: &'a str,
 }
 
 impl Cluster {
     /// Digests the settings together with the names and hashes of the guest's files (see
-    /// [`GuestFiles`](crate::guest::images::GuestFiles)) and the engine's id.
+    /// [`GuestFiles`](crate::guest::images::GuestFiles)).
     #[must_use]
-    pub fn digest(&self, files: &[(&'static str, [u8; 32])], engine: &str) -> ClusterDigest {
+    pub fn digest(&self, files: &[(&'static str, [u8; 32])]) -> ClusterDigest {
         let networks: Vec<Option<&nat::Config>> = self.networks.iter().map(Network::translation).collect();
         let command_line = match &self.guest.boot {
             Boot::Firmware { .. } => "",
@@ -59,7 +59,6 @@ impl Cluster {
             written_max_mb: self.guest.disks.iter().map(|disk| disk.written_max_mb).collect(),
             macs: &self.guest.macs,
             networks: &networks,
-            engine,
         };
         const PLAIN: &str = "strings, arrays and integers can be encoded";
         let mut bytes = postcard::to_stdvec(&digested).expect(PLAIN);
@@ -101,7 +100,6 @@ impl Cluster {
             parts.push(("mac", mac.to_string()));
             parts.push(("network", network.map_or("l2".to_owned(), describe)));
         }
-        parts.push(("engine", engine.to_owned()));
         ClusterDigest {
             digest: blake3::derive_key(CONTEXT, &bytes),
             parts,

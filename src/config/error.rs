@@ -87,7 +87,7 @@ impl ConfigError {
             ConfigError::OtherFile { .. } => "copy the right file to this host, or correct the hash on all of them",
             ConfigError::At { fix, .. } => fix,
             ConfigError::Differs { .. } => {
-                "restore the old settings, files or program: a machine's guest, network and CPU engine cannot change after its \
+                "restore the old settings and files: a machine's guest and network cannot change after its \
                  first start. `quorate check-config` on a running node shows them"
             }
         }

@@ -166,12 +166,7 @@ fn transparent_mode_needs_no_addresses() {
             mode: Mode::L2
         }]
     );
-    assert!(
-        cluster
-            .digest(&[], "engine")
-            .parts
-            .contains(&("network", "l2".to_owned()))
-    );
+    assert!(cluster.digest(&[]).parts.contains(&("network", "l2".to_owned())));
 }
 
 /// A second network card, in `cluster.toml` and `node.toml`.
@@ -198,7 +193,7 @@ fn each_network_card_has_a_network_and_a_tap() {
     );
     assert_ne!(config.cluster.guest.macs[0], config.cluster.guest.macs[1]);
     assert_ne!(config.taps[0].mac, config.taps[1].mac);
-    let digest = |config: &Config| config.cluster.digest(&[], "engine").digest;
+    let digest = |config: &Config| config.cluster.digest(&[]).digest;
     assert_ne!(digest(&config), digest(&one));
     // As `quorate check-config` shows it, it can be read again.
     let shown = toml::to_string(&config.cluster).expect("it can be printed");
@@ -244,11 +239,11 @@ fn each_network_card_has_a_network_and_a_tap() {
 
 #[test]
 fn the_digest_holds_what_must_be_equal_and_nothing_else() {
-    let digest = |text: &str, firmware: &[u8], engine: &str| {
+    let digest = |text: &str, firmware: &[u8]| {
         let files = [("firmware", *blake3::hash(firmware).as_bytes())];
-        cluster(text).expect("valid").digest(&files, engine)
+        cluster(text).expect("valid").digest(&files)
     };
-    let here = digest(CLUSTER, b"elf", "engine 1");
+    let here = digest(CLUSTER, b"elf");
     for (from, to) in [
         ("mps2-an385", "other"),
         ("\"door\"", "\"window\""),
@@ -273,12 +268,11 @@ fn the_digest_holds_what_must_be_equal_and_nothing_else() {
             "[[guest.disk]]\nimage = \"root.img\"\nwritten_max_mb = 64\n[network]",
         ),
     ] {
-        let other = digest(&CLUSTER.replacen(from, to, 1), b"elf", "engine 1");
+        let other = digest(&CLUSTER.replacen(from, to, 1), b"elf");
         assert_ne!(other.digest, here.digest, "{to}");
         assert_ne!(other.parts, here.parts, "{to}: an operator can see it");
     }
-    assert_ne!(digest(CLUSTER, b"ELF", "engine 1").digest, here.digest);
-    assert_ne!(digest(CLUSTER, b"elf", "engine 2").digest, here.digest);
+    assert_ne!(digest(CLUSTER, b"ELF").digest, here.digest);
     for (from, to) in [
         ("sqlite:door.db", "postgresql://db/door"),
         ("192.0.2.2:7100", "192.0.2.3:7100"),
@@ -290,13 +284,13 @@ fn the_digest_holds_what_must_be_equal_and_nothing_else() {
         ),
     ] {
         assert_eq!(
-            digest(&CLUSTER.replacen(from, to, 1), b"elf", "engine 1").digest,
+            digest(&CLUSTER.replacen(from, to, 1), b"elf").digest,
             here.digest,
             "{to}"
         );
     }
     // Pinned: a change here makes every existing log unreadable and needs a new CONTEXT.
-    assert_eq!(hex::encode(&here.digest[..8]), "abdd0d0ca6cbb4ed");
+    assert_eq!(hex::encode(&here.digest[..8]), "ad4b97fb83e0f7a7");
     here.check(here.digest).expect("equal");
     let error = here.check([0; 32]).expect_err("other settings");
     assert!(error.to_string().contains(&hex::encode(here.digest)) && error.fix().contains("check-config"));
@@ -417,7 +411,7 @@ fn screens_belong_to_the_machine() {
     let with = |board: &str, screen: &str| {
         let text = CLUSTER.replace("mps2-an385", board);
         let text = text.replace("firmware = \"guest.elf\"", &format!("kernel = \"k\"\n{screen}"));
-        let digest = cluster(&text).map(|cluster| cluster.digest(&[], "engine").digest);
+        let digest = cluster(&text).map(|cluster| cluster.digest(&[]).digest);
         digest.map_err(|error| error.to_string())
     };
     let usual = with("virt-arm64", "screen = {}").expect("valid");
@@ -433,7 +427,7 @@ fn the_default_transport_is_the_same_machine() {
     let digest = |virtio: &str| {
         let text = CLUSTER.replace("mps2-an385", "virt-arm64");
         let text = text.replace("firmware = \"guest.elf\"", &format!("kernel = \"k\"\n{virtio}"));
-        cluster(&text).expect("valid").digest(&[], "engine").digest
+        cluster(&text).expect("valid").digest(&[]).digest
     };
     assert_eq!(digest(""), digest("virtio = \"mmio\""));
     assert_ne!(digest(""), digest("virtio = \"pci\""));

@@ -338,7 +338,8 @@ impl Debian {
     fn saved_key(&self, cluster: &Cluster, files: &GuestFiles) -> String {
         let mut hasher = blake3::Hasher::new_derive_key("quorate booted guest 1");
         hasher.update(self.description.key.as_bytes());
-        hasher.update(&cluster.digest(files.hashes(), machine::ENGINE_ID).digest);
+        hasher.update(&cluster.digest(files.hashes()).digest);
+        hasher.update(machine::ENGINE_ID.as_bytes());
         hasher.update(&machine::state::STATE_VERSION.to_le_bytes());
         hex::encode(&hasher.finalize().as_bytes()[..8])
     }

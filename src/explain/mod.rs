@@ -81,6 +81,8 @@ fn meaning(payload: &Payload, nodes: &[String]) -> String {
         Payload::Frame { nic, bytes, .. } => format!("at network card {nic}: {}", packet(bytes)),
         Payload::Serial { port, bytes } => format!("typed at serial port {port}: \"{}\"", bytes.escape_ascii()),
         Payload::Seat(input) => format!("keys and pointer at {input}"),
+        Payload::Upgrade(step) => format!("the machine {step}"),
+        Payload::Tried { finding, .. } => format!("its finding about the version on trial: {finding}"),
         Payload::Resize(size) => format!("the guest gets {size}"),
         Payload::Button(button) => format!("the board's button \"{button}\""),
         Payload::Membership { ready, .. } if ready.is_empty() => {

@@ -34,6 +34,7 @@ use machine::{Definition, Machine, State};
 use nat::Nat;
 use network::Networks;
 use people::People;
+use saved::FORMATS;
 
 use crate::log::{Act, AgreedTime, Entry, Index, NodeId, Payload, StateDigest};
 use crate::replica::Activity;
@@ -195,6 +196,9 @@ pub enum GuestError {
         /// How many the settings name.
         configured: usize,
     },
+    /// Another version described it.
+    #[error("the saved guest is not in a format that this program reads ({FORMATS:?})")]
+    Format,
     /// The rest of it.
     #[error("the saved guest cannot be read: {0}")]
     Malformed(#[from] postcard::Error),
@@ -246,7 +250,7 @@ impl Guest {
             networks: Networks::new(networks)?,
             people: People::default(),
             outputs: [0; 32],
-            roll: Roll::default(),
+            roll: Roll::at(genesis),
             stopped: None,
             applied: genesis.index,
             chain: genesis.chain.0,
@@ -349,7 +353,11 @@ impl Guest {
             self.networks.let_out(frame, &mut outcome);
         }
         self.note_outputs(&outcome.effects, &outputs.serial);
-        let snapshots = outcome.turns.iter().any(|turn| matches!(turn, Turn::Snapshot(_)));
+        // At a switch, too, some nodes may go on with a machine that was restored.
+        let snapshots = outcome
+            .turns
+            .iter()
+            .any(|turn| matches!(turn, Turn::Snapshot(_) | Turn::Switched));
         if snapshots {
             self.machine.settle();
         }
@@ -394,7 +402,7 @@ impl Guest {
                 Act::Press(button) => inputs.push(pressed(*button)),
                 Act::Seat(input) => self.people.take_in(input, self.machine.time(), inputs),
                 Act::Resize(size) => inputs.extend(resized(*size)),
-                Act::Readmit { .. } => {}
+                Act::Readmit { .. } | Act::Upgrade(_) => {}
             },
             // The roll's.
             Payload::Membership { .. }
@@ -403,6 +411,8 @@ impl Guest {
             | Payload::Stored { .. }
             | Payload::Readmit { .. }
             | Payload::RealTime { .. }
+            | Payload::Upgrade(_)
+            | Payload::Tried { .. }
             | Payload::Operators(_) => {}
         }
     }

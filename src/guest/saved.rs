@@ -1,5 +1,16 @@
 //! Saves a guest as bytes and restores it: either complete, or as a description with the blocks of memory and disks stored
 //! separately.
+//!
+//! ```text
+//!  0  4  magic "QGST"
+//!  4  1  format
+//!  5  1  length of the name of the version that executes the next entry; 0: the log names none
+//!  6  .  that name
+//!     .  postcard of `Description`, and of `Stopped` if the machine failed
+//! ```
+//! All formats begin like this up to the name, so that every version can tell which one has to read the rest.
+
+use std::ops::RangeInclusive;
 
 use machine::state::parts::{Assembly, Space};
 use machine::strict::Hal;
@@ -9,8 +20,13 @@ use serde::{Deserialize, Serialize};
 use super::network::{Networks, SavedNetwork};
 use super::people::People;
 use super::{Guest, GuestError, NetworkConfig, Stopped};
-use crate::log::Index;
+use crate::log::{Index, Version};
 use crate::replica::roll::Roll;
+
+const MAGIC: [u8; 4] = *b"QGST";
+/// The format of descriptions that is written, and those that are read.
+const FORMAT: u8 = 1;
+pub(super) const FORMATS: RangeInclusive<u8> = 1..=FORMAT;
 
 /// A saved guest: the data to restore it, given the same definition and settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,6 +131,14 @@ impl Guest {
         Ok(read(description)?.0.rest.roll)
     }
 
+    /// The version that goes on from a description, whatever its format is.
+    ///
+    /// # Errors
+    /// `description` is none.
+    pub fn version_in(description: &[u8]) -> Result<Option<Version>, GuestError> {
+        Ok(read_head(description).ok_or(GuestError::Format)?.1)
+    }
+
     /// Everything but the machine's memory and disks, as bytes.
     #[must_use]
     pub fn describe(&self) -> Vec<u8> {
@@ -125,7 +149,10 @@ impl Guest {
             rest: self.rest(),
         };
         const PLAIN: &str = "plain data: postcard cannot refuse it";
-        let bytes = postcard::to_stdvec(&description).expect(PLAIN);
+        let name = self.roll.version().map_or("", Version::as_str).as_bytes();
+        let length = u8::try_from(name.len()).expect("names of versions are short");
+        let head = [&MAGIC[..], &[FORMAT, length], name].concat();
+        let bytes = postcard::to_extend(&description, head).expect(PLAIN);
         match &self.stopped {
             Some(stopped) => postcard::to_extend(stopped, bytes).expect(PLAIN),
             None => bytes,
@@ -133,8 +160,25 @@ impl Guest {
     }
 }
 
-fn read(description: &[u8]) -> Result<(Description, Option<Stopped>), postcard::Error> {
-    let (description, rest) = postcard::take_from_bytes(description)?;
+/// Format, version, and the rest.
+fn read_head(description: &[u8]) -> Option<(u8, Option<Version>, &[u8])> {
+    let ([format, length], rest) = description.strip_prefix(&MAGIC)?.split_first_chunk()?;
+    let (name, rest) = rest.split_at_checked(usize::from(*length))?;
+    let version = match name {
+        [] => None,
+        name => Some(std::str::from_utf8(name).ok()?.parse().ok()?),
+    };
+    Some((*format, version, rest))
+}
+
+fn read(description: &[u8]) -> Result<(Description, Option<Stopped>), GuestError> {
+    let head = read_head(description).filter(|(format, ..)| FORMATS.contains(format));
+    let (_, version, rest) = head.ok_or(GuestError::Format)?;
+    let (description, rest) = postcard::take_from_bytes::<Description>(rest)?;
+    // No digest covers the head.
+    if description.rest.roll.version() != version.as_ref() {
+        return Err(GuestError::Format);
+    }
     let stopped = (!rest.is_empty()).then(|| postcard::from_bytes(rest)).transpose()?;
     Ok((description, stopped))
 }
@@ -149,6 +193,14 @@ impl GuestAssembly {
     /// `definition` is invalid.
     pub fn new(definition: &Definition) -> Result<GuestAssembly, GuestError> {
         Ok(GuestAssembly(Assembly::new(definition)?))
+    }
+
+    /// The same for a state that another version may have computed: see [`Assembly::of_any_engine`].
+    ///
+    /// # Errors
+    /// `definition` is invalid.
+    pub fn of_any_version(definition: &Definition) -> Result<GuestAssembly, GuestError> {
+        Ok(GuestAssembly(Assembly::of_any_engine(definition)?))
     }
 
     /// Stores a block at its place.

@@ -36,7 +36,7 @@ impl Solo {
     /// # Errors
     /// It cannot be made.
     pub fn new(cluster: &Cluster, files: &GuestFiles, start: AgreedTime) -> Result<Solo, SoloError> {
-        let digest = cluster.digest(files.hashes(), machine::ENGINE_ID);
+        let digest = cluster.digest(files.hashes());
         let genesis = Entry::genesis(digest.digest, start);
         let definition = files.definition(cluster, &genesis);
         let guest = Guest::new(&definition, &networks(cluster), None, &genesis)?;

@@ -3,7 +3,7 @@
 //! ```text
 //!  offset  bytes
 //!       0      4  magic "QLOG"
-//!       4      2  version, 8
+//!       4      2  version, 9
 //!       6      2  flags: bit 0 genesis; the others are 0
 //!       8      4  length of the payload
 //!      12      4  CRC-32 (IEEE) over the row's index, term and id, then offsets 0..12 and all from 16 on
@@ -22,8 +22,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::order::{Act, OPERATOR_BYTES_MAX, OPERATORS_MAX, Operator};
+use super::upgrade::UPGRADE_BYTES_MAX;
 use super::{
-    AgreedTime, Chain, Entry, Grant, Index, Input, InputId, NodeId, Offer, Payload, Row, SeatInput, Signatures, Term,
+    AgreedTime, Chain, Entry, Grant, Index, Input, InputId, NodeId, Offer, Payload, Row, SeatInput, Signatures, Step,
+    Term, Version,
 };
 
 #[cfg(test)]
@@ -62,7 +64,9 @@ const PASS_BYTES_MAX: usize =
 const NAME_AND_KEY_BYTES_MAX: usize = 1 + OPERATOR_BYTES_MAX + 1 + 64;
 
 const MAGIC: [u8; 4] = *b"QLOG";
-const VERSION: u16 = 8;
+const VERSION: u16 = 9;
+/// The oldest format that is read. 8 has no inputs about upgrades.
+const VERSION_MIN: u16 = 8;
 const FLAG_GENESIS: u16 = 1;
 const HEADER_BYTES: usize = 48;
 /// The checksum's own place in the header.
@@ -90,7 +94,7 @@ pub enum CodecError {
     #[error("not an entry: it starts with {0:02x?}")]
     Magic([u8; 4]),
     /// Written by another version of quorate.
-    #[error("entry format {0}; this program reads format {VERSION}")]
+    #[error("entry format {0}; this program reads formats {VERSION_MIN} to {VERSION}")]
     Version(u16),
     /// Flag bits this version does not know, or that contradict the contents.
     #[error("the entry's flags {0:#06x} do not match its contents")]
@@ -179,6 +183,16 @@ impl Entry {
         };
         entry.chain = chain(entry.previous, entry.index, entry.term, entry.id, &entry.payload());
         entry
+    }
+
+    /// This first entry, naming the `version` that executes the log.
+    #[must_use]
+    pub fn naming(mut self, version: Version) -> Entry {
+        let (id, may_differ) = (InputId::default(), false);
+        let payload = Payload::Upgrade(Step::Switch { version, may_differ });
+        self.inputs = vec![Input { id, payload }];
+        self.chain = chain(self.previous, self.index, self.term, self.id, &self.payload());
+        self
     }
 
     /// The entry that comes after `previous` (an entry, or its index and chain hash), appended by node 0.
@@ -408,7 +422,7 @@ impl Payload {
                 match &order.act {
                     Act::Seat(input) => limit("events of a seat", input.events.len(), SeatInput::EVENTS_MAX),
                     Act::Type { bytes, .. } => limit("bytes of serial input", bytes.len(), INPUT_BYTES_MAX),
-                    Act::Press(_) | Act::Readmit { .. } | Act::Resize(_) => Ok(()),
+                    Act::Press(_) | Act::Readmit { .. } | Act::Resize(_) | Act::Upgrade(_) => Ok(()),
                 }
             }
             Payload::Operators(operators) => {
@@ -418,6 +432,8 @@ impl Payload {
             }
             Payload::Button(_)
             | Payload::Resize(_)
+            | Payload::Upgrade(_)
+            | Payload::Tried { .. }
             | Payload::Snapshot { .. }
             | Payload::Digest { .. }
             | Payload::Stored { .. }
@@ -435,12 +451,14 @@ impl Payload {
             Payload::Membership { ready, witnesses, .. } => 3 * (ready.len() + witnesses.len() + 2),
             Payload::Digest { .. } => INDEX_AND_DIGEST_BYTES_MAX + 3,
             Payload::Seat(input) => input.encoded_bytes_max(),
+            Payload::Upgrade(_) | Payload::Tried { .. } => UPGRADE_BYTES_MAX,
             Payload::Stored { .. } => INDEX_AND_DIGEST_BYTES_MAX,
             Payload::RealTime { .. } | Payload::Resize(_) => VARINT_BYTES_MAX,
             Payload::Order(order) => {
                 let typed = match &order.act {
                     Act::Seat(input) => input.encoded_bytes_max(),
                     Act::Type { bytes, .. } => bytes.len(),
+                    Act::Upgrade(_) => UPGRADE_BYTES_MAX,
                     Act::Press(_) | Act::Readmit { .. } | Act::Resize(_) => 0,
                 };
                 ORDER_BYTES_MAX + typed + order.pass.as_ref().map_or(0, |_| PASS_BYTES_MAX)
@@ -496,13 +514,6 @@ impl Offer {
     }
 }
 
-impl std::fmt::Display for InputId {
-    /// origin.incarnation.sequence
-    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(to, "{}.{}.{}", self.origin.0, self.incarnation, self.sequence)
-    }
-}
-
 /// Reads what follows the payload.
 fn read_signatures(bytes: &[u8]) -> Result<Option<Signatures>, CodecError> {
     if bytes.is_empty() {
@@ -535,7 +546,7 @@ fn open(row: &Row) -> Result<(&[u8], &[u8]), CodecError> {
         return Err(CodecError::Magic(magic));
     }
     let version = u16::from_le_bytes([bytes[4], bytes[5]]);
-    if version != VERSION {
+    if !(VERSION_MIN..=VERSION).contains(&version) {
         return Err(CodecError::Version(version));
     }
     let length = u32::from_le_bytes([bytes[8], bytes[9], bytes[10], bytes[11]]);

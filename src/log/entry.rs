@@ -2,10 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Act, AgreedTime, Button, Chain, Index, NodeId, Operator, Order, SeatInput, Signatures, Size, Term};
+use super::{
+    Act, AgreedTime, Button, Chain, Finding, Index, NodeId, Operator, Order, SeatInput, Signatures, Size, Step, Term,
+};
 
 /// Names one offered input for ever: an input is in the log at most once.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct InputId {
     /// The node that took the input in.
     pub origin: NodeId,
@@ -13,6 +15,13 @@ pub struct InputId {
     pub incarnation: u64,
     /// 1, 2, 3, ... within the incarnation; offered and appended in this order, without gaps.
     pub sequence: u64,
+}
+
+impl std::fmt::Display for InputId {
+    /// origin.incarnation.sequence
+    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(to, "{}.{}.{}", self.origin.0, self.incarnation, self.sequence)
+    }
 }
 
 /// The payload of an input. For the log, it is bytes with a kind.
@@ -89,6 +98,15 @@ pub enum Payload {
     Resize(Size),
     /// Keys and the pointer of a person at a seat. They only count while there are no operators.
     Seat(SeatInput),
+    /// A step of an upgrade. It only counts while there are no operators.
+    Upgrade(Step),
+    /// What the origin found out about the version on trial.
+    Tried {
+        /// The entry that began the trial.
+        since: Index,
+        /// What it found.
+        finding: Finding,
+    },
 }
 
 impl Payload {
@@ -107,13 +125,26 @@ impl Payload {
     #[must_use]
     pub fn is_for_guest(&self) -> bool {
         match self {
-            Payload::Order(order) => !matches!(order.act, Act::Readmit { .. }),
+            Payload::Order(order) => !matches!(order.act, Act::Readmit { .. } | Act::Upgrade(_)),
             Payload::Frame { .. }
             | Payload::Serial { .. }
             | Payload::Button(_)
             | Payload::Resize(_)
             | Payload::Seat(_) => true,
             _ => false,
+        }
+    }
+
+    /// The step of an upgrade that it brings, signed or not.
+    #[must_use]
+    pub fn step(&self) -> Option<&Step> {
+        match self {
+            Payload::Upgrade(step) => Some(step),
+            Payload::Order(order) => match &order.act {
+                Act::Upgrade(step) => Some(step),
+                _ => None,
+            },
+            _ => None,
         }
     }
 

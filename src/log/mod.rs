@@ -25,6 +25,7 @@ pub mod order;
 pub mod pass;
 mod seat;
 pub mod signing;
+pub mod upgrade;
 
 pub use codec::{CodecError, ENTRY_BYTES_MAX, INPUT_BYTES_MAX, INPUTS_MAX};
 pub use contract::{APPENDS_MAX, Appended, Head, Lease, Log, LogError, NewRow, Row, TAIL_BYTES_MAX};
@@ -33,6 +34,7 @@ pub use order::{Act, Anchor, Button, Operator, Order, Size};
 pub use pass::Pass;
 pub use seat::{SeatEvent, SeatInput};
 pub use signing::{Keys, Offer, OfferSignature, Signature, SignatureError, Signatures};
+pub use upgrade::{Finding, Step, Version};
 
 use serde::{Deserialize, Serialize};
 

@@ -13,7 +13,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::signing::{NodeKey, PublicKey, Signature};
-use super::{Chain, Index, NodeId, Pass, SeatInput};
+use super::{Chain, Index, NodeId, Pass, SeatInput, Step};
 
 /// Domain separation, as in `signing.rs`.
 const ORDER: &[u8] = b"quorate 1 order\0";
@@ -63,6 +63,8 @@ pub enum Act {
     Resize(Size),
     /// Uses the keyboard and pointer of a seat.
     Seat(SeatInput),
+    /// Takes a step of an upgrade.
+    Upgrade(Step),
 }
 
 /// What the guest should have from now on; `None`: as much as before.
@@ -207,6 +209,7 @@ impl fmt::Display for Act {
             Act::Type { port, bytes } => write!(to, "types at serial port {port}: \"{}\"", bytes.escape_ascii()),
             Act::Press(button) => write!(to, "presses the button \"{button}\""),
             Act::Seat(input) => write!(to, "uses {input}"),
+            Act::Upgrade(step) => step.fmt(to),
             Act::Resize(size) => write!(to, "gives the guest {size}"),
             Act::Readmit { node } => write!(to, "readmits node {}", node.0),
         }

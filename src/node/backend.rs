@@ -263,6 +263,7 @@ impl Admin {
             Deed::Typed => info!(operator, "an operator types at the console"),
             Deed::Pressed(button) => info!(operator, %button, "an operator presses a button of the guest's board"),
             Deed::Resized(size) => info!(operator, %size, "an operator changes the guest's size"),
+            Deed::Upgraded => info!(operator, "an operator takes a step of an upgrade"),
             Deed::Readmitted(node) => info!(operator, node = %self.node_name(node), "an operator readmits a node"),
         }
     }
@@ -350,6 +351,7 @@ pub(super) fn allowed<L: Log>(node: &Node<L>, payload: &Payload) -> Result<(), R
         }
         _ => {}
     }
+    node.may_switch(payload)?;
     match payload {
         Payload::Order(order) => node.replica.roll().check(order).map_err(|why| Refusal(why.to_string())),
         _ if operators.in_force().is_empty() => Ok(()),
@@ -401,6 +403,7 @@ fn status<L: Log>(node: &Node<L>) -> Status {
         machine: config.cluster.machine.clone(),
         node: config.node.clone(),
         version: build::name().into(),
+        upgrade: node.upgrade_status(),
         uptime_ms: u64::try_from(node.admin.started.elapsed().as_millis()).unwrap_or(u64::MAX),
         role: role.into(),
         sequencer: sequencer.map(name),

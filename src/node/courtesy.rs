@@ -130,10 +130,11 @@ impl Polite {
         self.set(false);
     }
 
-    /// Wait until the thread has ended. A panic in it was reported by the panic hook already.
-    pub fn join(mut self) {
+    /// Wait until the thread has ended, and return its helpers. A panic in it was reported by the panic hook already.
+    pub fn join(mut self) -> Vec<JoinHandle<()>> {
         self.set(false);
         let _ = self.thread.join();
+        self.helpers
     }
 
     fn set(&mut self, yields: bool) {

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use tracing::{info, warn};
 
+use super::upgrade::Duties;
 use super::{Node, Stop, watched};
 use crate::admin::Service;
 use crate::clock;
@@ -70,6 +71,26 @@ impl Drain {
             drain.wait();
         }
         (!drain.ends).then_some(drain)
+    }
+
+    /// What a successor has to know. `serves`: the node is ready.
+    pub(super) fn duties(&self, serves: bool) -> Duties {
+        let left = self.back_at.map(|at| at.saturating_duration_since(Instant::now()));
+        Duties {
+            serves,
+            is_drained: self.stage != Stage::InService,
+            back_in_s: left.or(self.back_after).map(|left| left.as_secs()),
+        }
+    }
+
+    /// That of a successor.
+    pub(super) fn inherited(duties: Duties) -> Drain {
+        let mut drain = Drain::new();
+        if duties.is_drained {
+            (drain.stage, drain.back_after) = (Stage::Drained, duties.back_in_s.map(Duration::from_secs));
+            drain.wait();
+        }
+        drain
     }
 
     /// It is drained: the time runs.

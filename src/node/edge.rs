@@ -201,6 +201,11 @@ impl Edge {
         })
     }
 
+    /// The guest's TAP, and the announcing one if there is one.
+    pub fn taps(&self) -> impl Iterator<Item = &Tap> {
+        std::iter::once(&self.wire.tap).chain(&self.announcing)
+    }
+
     /// The half for the executor.
     #[must_use]
     pub fn wire(&self) -> Arc<Wire> {

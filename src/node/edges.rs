@@ -79,6 +79,11 @@ impl Edges {
         self.edges.iter().map(Edge::announcing)
     }
 
+    /// Of each card the guest's TAP, and the announcing one if there is one.
+    pub(super) fn taps(&self) -> impl Iterator<Item = &Tap> {
+        self.edges.iter().flat_map(Edge::taps)
+    }
+
     /// Whether all devices are there.
     pub(super) fn are_there(&self) -> bool {
         self.edges.iter().all(Edge::is_there)

@@ -1,8 +1,10 @@
 //! The thread that owns the guest: it applies committed entries in order and passes on the outputs.
 //!
 //! Entries arrive over a bounded channel. The replica ensures that they are committed and in index order. Each entry is
-//! applied to the [`Guest`]; its effects go to the [`Egress`] at once, on this thread, and a [`Report`] goes back to the
+//! applied to the guest; its effects go to the [`Egress`] at once, on this thread, and a [`Report`] goes back to the
 //! node. Digests are also computed here, between two entries, because only here is the state at rest.
+
+mod warm;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -10,14 +12,13 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Instant;
 
 use machine::disk::Overlay;
-use machine::state::parts::Mark;
 use tokio::sync::oneshot;
 
 use crate::admin::{DiskStatus, MemoryStatus};
 use crate::checkpoint::{Record, Snapshot};
 use crate::clock::mono_ns;
 use crate::config::Release;
-use crate::guest::{Effect, Guest, Outcome, Output, Stopped};
+use crate::guest::{Effect, Outcome, Output, Stopped};
 use crate::log::{AgreedTime, Entry, Index, NodeId, Payload, StateDigest};
 use crate::node::confine;
 use crate::node::courtesy::{Duty, Polite, Yields};
@@ -26,13 +27,13 @@ use crate::replica::Applied;
 use crate::replica::roll::Turn;
 use crate::screen::Camera;
 
+pub use warm::Warm;
+
 /// Commands that may wait in front of the executor. The replica hands out at most 64 entries ahead (its flow control);
 /// the rest is room for digest requests.
 const QUEUE_MAX: usize = 256;
 /// Outputs that wait for a majority at most: a second of a fast network.
 const HELD_MAX: usize = 65_536;
-/// Snapshots that are remembered until a later one is stored.
-const MARKS_MAX: usize = 16;
 /// Own digests that are remembered: as many as indexes can be voted on.
 const OWN_MAX: usize = 64;
 /// Digest requests that may wait for a later index: consoles and tests ask for a few, never for many.
@@ -115,12 +116,16 @@ pub struct Report {
     pub memory: Option<MemoryStatus>,
     /// The translation failed in this entry, and has forgotten its flows: why.
     pub network_failure: Option<String>,
+    /// The entry is a switch of versions: no other follows.
+    pub is_switch: bool,
 }
 
 /// The handle the node keeps.
 pub struct Executor {
     commands: Option<SyncSender<Command>>,
     thread: Option<Polite>,
+    /// The guest, when the thread has ended.
+    left: Receiver<Warm>,
     /// Entries that were handed over and not reported, and when the node learned of them.
     under_way: VecDeque<(Index, u64)>,
 }
@@ -137,42 +142,40 @@ impl Executor {
     /// The host cannot make a thread.
     pub fn start(
         me: NodeId,
-        mut guest: Guest,
+        mut warm: Warm,
         mut egress: Egress,
         release: Release,
         camera: Camera,
         report: impl Fn(Report) + Send + 'static,
     ) -> std::io::Result<Executor> {
         let (commands, queue) = sync_channel(QUEUE_MAX);
-        // The first digest reads all memory: now, not while a client waits. A guest from a checkpoint is what is stored.
-        let start = guest.current_digest().index;
+        let (guest, helpers) = (&warm.guest, std::mem::take(&mut warm.helpers));
         guest.vlans().for_each(|(nic, vlans)| egress.speaks_in(nic, vlans));
         // A checkpoint's members may be those of the log's end: then no entry says so again.
         egress.membership(guest.roll().ready(), guest.roll().leader(), mono_ns());
-        let marks = BTreeMap::from([(start, guest.mark())]);
-        let helpers = crate::guest::helpers::start(guest.machine(), confine_this_thread);
         let mut work = Work {
             me,
-            guest,
+            warm,
             egress,
             camera,
             views: BTreeMap::new(),
             waiting: Vec::new(),
-            marks,
             base_lost: false,
             record: Record::default(),
             held: (release == Release::Vote).then(Held::default),
             own: OwnDigests::default(),
         };
         let yields = Yields::default();
-        let seen = yields.clone();
+        let (seen, (leave, left)) = (yields.clone(), sync_channel(1));
         let thread = std::thread::Builder::new().name("executor".into()).spawn(move || {
             confine_this_thread();
             work.run(&queue, &seen, &report);
+            let _ = leave.send(work.warm); // the node has ended
         })?;
         Ok(Executor {
             commands: Some(commands),
             thread: Some(Polite::new(thread, helpers, yields, mono_ns())),
+            left,
             under_way: VecDeque::new(),
         })
     }
@@ -192,6 +195,15 @@ impl Executor {
             .ok_or(ExecutorGone)?
             .send(command)
             .map_err(|_| ExecutorGone)
+    }
+
+    /// Ends the thread, and returns its guest; `None`: it panicked.
+    pub fn leave(&mut self) -> Option<Warm> {
+        self.commands = None; // the thread ends when the last sender is gone
+        let helpers = self.thread.take()?.join();
+        let mut warm = self.left.try_recv().ok()?;
+        warm.helpers = helpers;
+        Some(warm)
     }
 
     /// A new viewer waits for a picture. Never blocks: an executor that has work takes pictures afterwards anyway.
@@ -224,7 +236,8 @@ impl Executor {
     }
 }
 
-fn confine_this_thread() {
+/// For each thread that runs a guest.
+pub(super) fn confine_this_thread() {
     if let Err(error) = confine::to_what_is_open() {
         tracing::warn!(%error, "a thread that runs the guest is not confined: it keeps all permissions of this process");
     }
@@ -232,10 +245,7 @@ fn confine_this_thread() {
 
 impl Drop for Executor {
     fn drop(&mut self) {
-        self.commands = None; // the thread ends when the last sender is gone
-        if let Some(thread) = self.thread.take() {
-            thread.join();
-        }
+        self.leave();
     }
 }
 
@@ -294,14 +304,12 @@ struct Concluded {
 /// Everything the thread owns.
 struct Work {
     me: NodeId,
-    guest: Guest,
+    warm: Warm,
     egress: Egress,
     camera: Camera,
     /// Generations of the views the node has, by network card.
     views: BTreeMap<u8, u64>,
     waiting: Vec<(Index, DigestReply)>,
-    /// Where memory and disks were at snapshots that a later one may build on.
-    marks: BTreeMap<Index, Mark>,
     /// The checkpoint that the next snapshot should build on is not in the database.
     base_lost: bool,
     /// Output that waits for the next checkpoint.
@@ -321,8 +329,8 @@ impl Work {
                     self.camera.ran(entry.seats_used());
                 }
                 Command::Evidence { reply } => {
-                    let digest = self.guest.current_digest();
-                    let snapshot = Snapshot::take(&self.guest, digest, None, &mut self.record);
+                    let digest = self.warm.guest.current_digest();
+                    let snapshot = Snapshot::take(&self.warm.guest, digest, None, &mut self.record);
                     let _ = reply.send(Box::new(snapshot)); // the node gave up waiting
                 }
                 Command::SnapshotAll => self.base_lost = true,
@@ -334,7 +342,7 @@ impl Work {
 
     /// Takes the pictures that are due, and waits for the next command.
     fn next(&mut self, queue: &Receiver<Command>) -> Option<Command> {
-        let Some(due) = self.camera.look(self.guest.machine()) else {
+        let Some(due) = self.camera.look(self.warm.guest.machine()) else {
             return queue.recv().ok();
         };
         match queue.recv_timeout(due.saturating_duration_since(Instant::now())) {
@@ -345,11 +353,9 @@ impl Work {
 
     fn apply(&mut self, entry: &Entry, received: u64, yields: &Yields) -> Report {
         let (start, yielded) = (Instant::now(), yields.now());
-        let Work {
-            guest, egress, held, ..
-        } = self;
+        let Work { warm, egress, held, .. } = self;
         egress.begin(received);
-        let outcome = guest.apply_with(entry, &mut |effect| match (effect, &mut *held) {
+        let outcome = warm.guest.apply_with(entry, &mut |effect| match (effect, &mut *held) {
             (Effect::Emit(output), Some(held)) => held.push(entry.index, received, output),
             (Effect::Emit(output), None) => egress.emit(output, mono_ns()),
             (Effect::Moved { nic, flow, node }, _) => egress.inherit(*nic, *flow, *node, mono_ns()),
@@ -365,26 +371,26 @@ impl Work {
             .as_ref()
             .is_some_and(|held| held.newest() == Some(entry.index));
         let stands = Instant::now();
-        let vote = (outcome.vote || waits).then(|| self.guest.current_digest());
+        let vote = (outcome.vote || waits).then(|| self.warm.guest.current_digest());
         vote.into_iter().for_each(|vote| self.own.note(vote));
         let Concluded {
             snapshot,
             snapshot_ns,
             differs,
         } = self.conclude(&outcome.turns, vote, stands);
-        let views = self.guest.views_since(&self.views);
+        let views = self.warm.guest.views_since(&self.views);
         let generations = views.iter().map(|(nic, view)| (*nic, view.generation()));
         self.views.extend(generations);
         Report {
             applied: Applied {
                 index: entry.index,
                 activity: outcome.activity,
-                gateway_pending: self.guest.gateway_pending(),
+                gateway_pending: self.warm.guest.gateway_pending(),
                 executed: outcome.executed,
                 ran_ns,
                 yielded,
             },
-            time: self.guest.time(),
+            time: self.warm.guest.time(),
             serial: outcome.serial,
             dropped: outcome.dropped,
             views,
@@ -392,11 +398,12 @@ impl Work {
             snapshot_ns,
             snapshot,
             differs,
-            stopped: self.guest.stopped().cloned(),
-            disks: self.guest.machine().disks().map(disk_status).collect(),
-            cpus: self.guest.machine().cpu_count(),
-            memory: MemoryStatus::of(self.guest.machine()),
+            stopped: self.warm.guest.stopped().cloned(),
+            disks: self.warm.guest.machine().disks().map(disk_status).collect(),
+            cpus: self.warm.guest.machine().cpu_count(),
+            memory: MemoryStatus::of(self.warm.guest.machine()),
             network_failure: outcome.network_failure,
+            is_switch: outcome.turns.contains(&Turn::Switched),
         }
     }
 
@@ -459,43 +466,41 @@ impl Work {
 
     /// The log asks every node for its state: mark it, and copy what a checkpoint needs if this node stores it.
     fn snapshot(&mut self, digest: StateDigest, mine: bool) -> Option<Box<Snapshot>> {
-        let stored = self.guest.roll().stored();
-        let base = stored.and_then(|stored| Some((stored, self.marks.get(&stored)?)));
+        let stored = self.warm.guest.roll().stored();
+        let base = stored.and_then(|stored| Some((stored, self.warm.marks.get(&stored)?)));
         let base = base.filter(|_| !self.base_lost);
         // Without a mark where the last one is, this node leaves it to others: everything is a lot.
-        let possible = mine && (self.base_lost || base.is_some() == stored.is_some());
-        let snapshot = possible.then(|| Box::new(Snapshot::take(&self.guest, digest, base, &mut self.record)));
-        self.marks.insert(digest.index, self.guest.mark());
-        while self.marks.len() > MARKS_MAX {
-            let oldest = self.marks.keys().copied().find(|index| Some(*index) != stored);
-            self.marks.remove(&oldest.expect("more than one"));
-        }
+        // But after a switch at which all nodes took over a whole state, none has such a mark.
+        let is_newer = stored < self.warm.marks.keys().next().copied();
+        let possible = mine && (self.base_lost || is_newer || base.is_some() == stored.is_some());
+        let snapshot = possible.then(|| Box::new(Snapshot::take(&self.warm.guest, digest, base, &mut self.record)));
+        self.warm.mark();
         snapshot
     }
 
     fn forget_before(&mut self, stored: Index) {
-        self.marks.retain(|index, _| *index >= stored);
+        self.warm.forget_before(stored);
         self.base_lost = false;
         self.record.forget(stored);
     }
 
     fn digest(&mut self, at: Option<Index>, reply: DigestReply) {
-        let applied = self.guest.applied();
+        let applied = self.warm.guest.applied();
         let answer = match at {
             Some(asked) if asked < applied => Err(DigestError::Passed { asked, applied }),
             Some(asked) if asked > applied && self.waiting.len() >= DIGESTS_WAITING_MAX => Err(DigestError::Busy),
             Some(asked) if asked > applied => return self.waiting.push((asked, reply)),
-            _ => Ok(self.guest.current_digest()),
+            _ => Ok(self.warm.guest.current_digest()),
         };
         let _ = reply.send(answer);
     }
 
     fn answer_digests(&mut self) {
-        let applied = self.guest.applied();
+        let applied = self.warm.guest.applied();
         if self.waiting.iter().all(|(at, _)| *at > applied) {
             return;
         }
-        let digest = self.guest.current_digest();
+        let digest = self.warm.guest.current_digest();
         for (_, reply) in self.waiting.extract_if(.., |(at, _)| *at <= applied) {
             let _ = reply.send(Ok(digest));
         }

@@ -264,7 +264,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_of_several_builds_stays() {
-        let other = |hash| format!("1.0+{}.{hash}", std::env::consts::ARCH);
+        let other = |hash| format!("{}+{}.{hash}", build::version(), std::env::consts::ARCH);
         let (x, y, own) = (other("00"), other("01"), build::name().to_owned());
         // Versions of the nodes 0 to 2; what this node is; who makes it go.
         for (versions, me, expected) in [

@@ -22,6 +22,7 @@ mod drain;
 pub mod edge;
 mod edges;
 pub mod egress;
+mod error;
 pub mod executor;
 mod health;
 mod hook;
@@ -32,6 +33,7 @@ mod refused;
 mod room;
 mod start;
 mod statistics;
+mod upgrade;
 pub mod uploader;
 mod viewers;
 mod watched;
@@ -65,9 +67,11 @@ use crate::replica::{
 use crate::store::Store;
 use crate::store::heartbeats::Heartbeats;
 
+pub use error::NodeError;
 pub use hook::check_hooks;
 pub use room::free_bytes;
-pub use start::{NodeError, run};
+pub use start::run;
+pub use upgrade::Launch;
 pub use watched::HANGS_AFTER;
 
 /// How often the uplinks and the executor are looked at.
@@ -121,6 +125,7 @@ struct Node<L> {
     /// To whom the guest may not begin to talk.
     known: Arc<refused::Known>,
     viewers: viewers::Viewers,
+    upgrade: upgrade::Upgrade,
 }
 
 /// Read the log's tail; an end that is none, because the rest was removed, is an error.
@@ -152,6 +157,8 @@ enum Stop {
     Tap,
     #[error("{0} runs another build")]
     OtherBuild(String),
+    #[error("the log names another process from here on")]
+    Switched,
     #[error(transparent)]
     Executor(#[from] ExecutorGone),
 }
@@ -348,6 +355,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         self.handle(Event::Applied(report.applied))?;
         self.note_checkpoint();
         match report.vote {
+            _ if report.is_switch => Err(Stop::Switched),
             Some(vote) => self.vote(vote),
             None => Ok(()),
         }
@@ -435,6 +443,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         }
         self.look_at_log();
         self.look_at_room();
+        self.look_at_upgrade()?;
         let sessions = self.log.keep_sessions(self.replica.sessions_wanted());
         if std::mem::replace(&mut self.sessions, sessions) != sessions {
             self.handle(Event::Sessions(sessions))?;
@@ -477,6 +486,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
 
     /// The carrier is the node's readiness as routing daemons see it.
     fn readiness(&mut self, readiness: Readiness) {
+        let (own, readiness) = (readiness, self.upgrade.excuse(readiness));
         if !readiness.may_emit() {
             self.gate.set_ready(false); // first the gate: nothing leaves after this line
         }
@@ -484,7 +494,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         if readiness.may_emit() {
             self.gate.set_ready(true);
         }
-        info!(?readiness, "readiness");
+        info!(readiness = ?own, "readiness");
         let state = NodeState::from(readiness);
         self.watched.tell(readiness == Readiness::Ready, &state.to_string());
         if readiness == Readiness::Split {
@@ -493,7 +503,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     }
 
     fn is_ready(&self) -> bool {
-        self.replica.readiness() == Readiness::Ready
+        self.upgrade.excuse(self.replica.readiness()) == Readiness::Ready
     }
 
     /// Raise or drop the carriers of a node that is ready, or not.

@@ -2,45 +2,44 @@
 //! if it is unreachable; then runs until told to stop.
 
 mod cards;
+mod parts;
+mod succession;
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use machine::board::Board;
 use netbridge::tap::Options;
 use netbridge::{Tap, TapError};
-use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{error, info, warn};
 
-use super::edges::Edges;
 use super::statistics::Statistics;
+use super::upgrade::{Inherited, Launch, Line, Predecessor, Upgrade};
 use super::viewers::Viewers;
 use super::watched::{self, Watched};
-use super::{Node, Shutdown, Stop, backend, build as program, check_hooks, drain, health, log_id};
-use crate::admin::AdminError;
+use super::{Node, NodeError, Shutdown, Stop, backend, build as program, check_hooks, drain, health, log_id};
 use crate::checkpoint::{LoadError, Loaded, Trust, evidence, load};
 use crate::clock;
-use crate::config::{ClusterDigest, Config, ConfigError};
+use crate::config::{ClusterDigest, Config};
+use crate::guest::Guest;
 use crate::guest::images::{GuestFiles, networks};
-use crate::guest::{Guest, GuestError};
-use crate::log::{AgreedTime, CodecError, Entry, Index, Keys, Log, LogError};
-use crate::metrics::Durations;
-use crate::node::egress::{Egress, Gate, Sent};
-use crate::node::executor::{Command, Executor, Report};
+use crate::log::{AgreedTime, Entry, Index, Keys, Log, LogError};
+use crate::node::egress::Sent;
+use crate::node::executor::{Command, Warm};
 use crate::node::refused;
-use crate::node::uploader::{Target, Uploaded, Uploader};
 use crate::peers::Peers;
 use crate::replica::{Readiness, ReloadCause, Replica, Start, Votes};
 use crate::store::heartbeats::Heartbeats;
 use crate::store::{self, AnyLog, Missing};
-use cards::{hosts, open_edges, policy};
+use cards::{hosts, open_edges};
+use parts::{executor, gate, listen_for_metrics, uploader, way_out};
+use succession::Handed;
 
 /// How long a call to the store keeps trying by itself. The replica repeats what failed, so this only bounds how late it
 /// learns of it.
-const PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 /// An evicted node's state is some 100 MB; it must not hold up the end for longer.
 const EVIDENCE_WITHIN: Duration = Duration::from_secs(60);
 /// Time between two attempts to reach the database at start.
@@ -52,70 +51,29 @@ const TAP_HELD_MAX: Duration = Duration::from_secs(1);
 /// systemd's watchdog waits this long for a node that loads its state again, or leaves it behind.
 const LOADING_MAX: Duration = Duration::from_secs(600);
 
-/// Why a node could not start, or stopped by itself. Each has an [`Exit`](crate::cli::Exit) code.
-#[derive(Debug, thiserror::Error)]
-pub enum NodeError {
-    /// A setting.
-    #[error(transparent)]
-    Config(#[from] ConfigError),
-    /// The guest cannot be built.
-    #[error("the guest cannot be built: {0}")]
-    Guest(#[from] GuestError),
-    /// The database, for good.
-    #[error(transparent)]
-    Log(#[from] LogError),
-    /// A checkpoint.
-    #[error(transparent)]
-    Checkpoint(#[from] LoadError),
-    /// An entry that is none.
-    #[error("the log's first entry cannot be read: {0}; check it with `quorate db check`")]
-    Genesis(#[from] CodecError),
-    /// Another node runs under this one's number.
-    #[error("node {other} runs under the number of this node, {me}: their files list the nodes in different orders")]
-    Order {
-        /// What the other one's file calls it.
-        other: String,
-        /// This node.
-        me: String,
-    },
-    /// The database holds another log than before, or none.
-    #[error("the database does not hold the log that this node followed before ({what})")]
-    OtherLog {
-        /// What is there.
-        what: String,
-        /// Where the node remembers its log.
-        file: PathBuf,
-    },
-    /// The TAP.
-    #[error(transparent)]
-    Tap(#[from] TapError),
-    /// The admin socket.
-    #[error(transparent)]
-    Admin(#[from] AdminError),
-    /// A socket, a thread.
-    #[error("{what}: {error}")]
-    Io {
-        /// What was tried.
-        what: String,
-        /// What the system said.
-        error: io::Error,
-    },
-    /// Most nodes say that its state was wrong.
-    #[error("evicted: this node's state at entry {} differs from the majority's", .0.0)]
-    Evicted(Index),
-    /// An invariant of ours is broken, or the log is damaged.
-    #[error("the node stopped itself: {0}")]
-    Stopped(String),
-}
-
 /// Run a node until `shutdown` says so. Must be called in a tokio runtime of one thread.
 ///
 /// # Errors
 /// The node cannot start, or an invariant is violated while it runs. An unreachable database is not an error: the node
 /// waits for it.
-pub async fn run(config: Config, mut shutdown: mpsc::Receiver<Shutdown>) -> Result<(), NodeError> {
+pub async fn run(config: Config, launch: Launch, mut shutdown: mpsc::Receiver<Shutdown>) -> Result<(), NodeError> {
+    let (mut line, predecessor) = Line::new(launch).map_err(io_error("reach the node's other processes".into()))?;
+    let Some(successor) = serve(config, &mut line, predecessor, &mut shutdown).await? else {
+        return Ok(());
+    };
+    let left = line.leave_to(successor, &mut shutdown).await;
+    left.map_err(io_error("keep the node's process".into()))
+}
+
+/// Be the node. Returns the process that is it afterwards, if there is one.
+async fn serve(
+    config: Config,
+    line: &mut Line,
+    predecessor: Option<Predecessor>,
+    shutdown: &mut mpsc::Receiver<Shutdown>,
+) -> Result<Option<u32>, NodeError> {
     let files = GuestFiles::open_with(&config.cluster, &config.state_dir)?;
-    let digest = config.cluster.digest(files.hashes(), machine::ENGINE_ID);
+    let digest = config.cluster.digest(files.hashes());
     check_hooks(&config.hooks)?;
     config.cluster.web.as_ref().map(crate::web::acceptor).transpose()?;
     // Before anything else is touched: a wrong file is found at once.
@@ -125,21 +83,28 @@ pub async fn run(config: Config, mut shutdown: mpsc::Receiver<Shutdown>) -> Resu
         &networks(&config.cluster),
         files.saved(),
     )?;
-    let board = Board::find(&config.cluster.guest.board);
-    let large_segments = board.is_some_and(Board::takes_large_segments);
     let (mut before, mut again, mut drain) = (None, false, drain::Drain::new());
+    let mut next = match predecessor {
+        Some(predecessor) => Some(succession::succeed(&config, &files, &digest, predecessor).await?),
+        None => None,
+    };
     loop {
-        let taps = tokio::select! {
-            Some(_) = shutdown.recv() => return Ok(()),
-            taps = open_taps(&config.taps, large_segments, again) => taps?,
+        let prepared = match next.take() {
+            Some(prepared) => prepared,
+            None => tokio::select! {
+                Some(_) = shutdown.recv() => return Ok(None),
+                prepared = prepare(&config, &files, &digest, line, again) => prepared?,
+            },
         };
-        let (ended, drained) = run_once(&config, &files, &digest, taps, drain, &mut shutdown).await?;
-        let Some(drained) = drained.resumed() else {
-            return Ok(());
+        let (ended, drained) = run_once(&config, digest.digest, prepared, line, drain, shutdown).await?;
+        let Some(drained) = drained else {
+            return Ok(None);
         };
         drain = drained;
         match ended {
-            Ended::Told => return Ok(()),
+            Ended::Told => return Ok(None),
+            Ended::Handed(Handed::To(successor)) => return Ok(Some(successor)),
+            Ended::Handed(Handed::Back(prepared)) => next = Some(*prepared),
             Ended::Reload(cause) => {
                 if matches!(cause, ReloadCause::Misfit { .. }) && before.as_ref() == Some(&cause) {
                     return Err(NodeError::Stopped(format!("the log is damaged: {cause}")));
@@ -153,6 +118,28 @@ pub async fn run(config: Config, mut shutdown: mpsc::Receiver<Shutdown>) -> Resu
         again = true;
         watched::wait_for("loading the last agreed state again");
     }
+}
+
+/// Opens the TAPs, and gets the guest from the database. `again`: this process has been the node before.
+async fn prepare(
+    config: &Config,
+    files: &GuestFiles,
+    digest: &ClusterDigest,
+    line: &Line,
+    again: bool,
+) -> Result<Prepared, NodeError> {
+    let board = Board::find(&config.cluster.guest.board);
+    let large_segments = board.is_some_and(Board::takes_large_segments);
+    let taps = open_taps(&config.taps, large_segments, again).await?;
+    let begun = patiently(async || begin(config, digest.digest).await).await?;
+    let built = patiently(async || build(config, files, (&begun, digest), line).await).await?;
+    let inherited = None;
+    Ok(Prepared {
+        begun,
+        built,
+        taps,
+        inherited,
+    })
 }
 
 /// The TAP of a network card, and the one that announces the route.
@@ -195,46 +182,72 @@ enum Ended {
     TapGone,
     /// Another node runs another build: wait for it.
     OtherBuild(String),
+    /// It has executed a switch of versions.
+    Handed(Handed),
 }
 
-/// From opening everything to the end of the main loop. All that was opened is closed then.
+/// What a node needs before it opens its sockets.
+struct Prepared {
+    begun: Begun,
+    built: (Warm, Start),
+    taps: Vec<Taps>,
+    /// From the process that was the node a moment ago.
+    inherited: Option<Inherited>,
+}
+
+/// From opening everything to the end of the main loop. All that was opened is closed then. Without a drain, the process ends.
 async fn run_once(
     config: &Config,
-    files: &GuestFiles,
-    digest: &ClusterDigest,
-    taps: Vec<Taps>,
+    digest: [u8; 32],
+    prepared: Prepared,
+    line: &mut Line,
     drain: drain::Drain,
     shutdown: &mut mpsc::Receiver<Shutdown>,
-) -> Result<(Ended, drain::Drain), NodeError> {
-    let begun = tokio::select! {
-        Some(_) = shutdown.recv() => return Ok((Ended::Told, drain)),
-        begun = patiently(async || begin(config, digest.digest).await) => begun?,
-    };
-    digest.check(begun.genesis.config.unwrap_or_default())?;
-    let built = tokio::select! {
-        Some(_) = shutdown.recv() => return Ok((Ended::Told, drain)),
-        built = patiently(async || build(config, files, &begun).await) => built?,
-    };
+) -> Result<(Ended, Option<drain::Drain>), NodeError> {
+    let Prepared {
+        begun,
+        built,
+        taps,
+        inherited,
+    } = prepared;
     let (stop, stopped) = watch::channel(());
-    let mut node = open(config, begun, built, taps, digest.digest, stopped).await?;
-    node.drain = drain;
+    let mut node = open(config, begun, built, taps, digest, stopped, Upgrade::new(line.clone())).await?;
+    node.drain = inherited
+        .as_ref()
+        .map_or(drain, |inherited| drain::Drain::inherited(inherited.duties));
     info!(
         node = config.node,
         machine = config.cluster.machine,
         incarnation = node.incarnation,
+        version = program::name(),
         "started"
     );
     watched::busy_no_more();
-    let result = node.run(shutdown).await;
+    let mut result = match inherited.map_or(Ok(()), |inherited| node.inherit(inherited)) {
+        Ok(()) => node.run(shutdown).await,
+        stopped => stopped,
+    };
     watched::busy_for(LOADING_MAX);
+    if !matches!(result, Err(Stop::Fatal(_) | Stop::Executor(_))) {
+        node.upgrade.release_predecessor();
+    }
+    let leaving = matches!(result, Err(Stop::Switched)).then(|| node.leave());
+    let drain = std::mem::replace(&mut node.drain, drain::Drain::new()).resumed();
+    match leaving {
+        Some(Ok(leaving)) if drain.is_some() => {
+            let handed = succession::hand_over(config, (node, stop), leaving, line, digest).await?;
+            return Ok((Ended::Handed(handed), drain));
+        }
+        Some(Err(stop)) => result = Err(stop),
+        _ => {}
+    }
     drop(stop);
     if let Err(Stop::Evicted(index)) = result {
         node.readiness(Readiness::Evicted); // silent, and no carrier, however it was found
         leave_evidence(config, &mut node, index).await;
     }
-    let drain = std::mem::replace(&mut node.drain, drain::Drain::new());
     match result {
-        Ok(()) => Ok((Ended::Told, drain)),
+        Ok(()) | Err(Stop::Switched) => Ok((Ended::Told, drain)),
         Err(Stop::Reload(cause)) => Ok((Ended::Reload(cause), drain)),
         Err(Stop::Tap) => Ok((Ended::TapGone, drain)),
         Err(Stop::OtherBuild(node)) => Ok((Ended::OtherBuild(node), drain)),
@@ -294,8 +307,22 @@ async fn patiently<T>(attempt: impl AsyncFn() -> Result<T, NodeError>) -> Result
     }
 }
 
-/// Reach the database, and read the first entry. Only a node that never followed a log may write it.
+/// Reach the database, and count this start.
 async fn begin(config: &Config, digest: [u8; 32]) -> Result<Begun, NodeError> {
+    let (log, genesis, keys) = reach(config, digest).await?;
+    check_order(config, &log).await?;
+    wait_for_one_build(config, &log).await?;
+    let incarnation = log.incarnate(config.me).await?;
+    Ok(Begun {
+        log,
+        genesis,
+        keys,
+        incarnation,
+    })
+}
+
+/// Reach the database, and read the first entry. Only a node that never followed a log may write it.
+async fn reach(config: &Config, digest: [u8; 32]) -> Result<(AnyLog, Entry, Keys), NodeError> {
     let _ = program::name(); // reads the whole program: not in the main loop
     let machine = &config.cluster.machine;
     let file = log_id::file(&config.state_dir, machine);
@@ -317,7 +344,7 @@ async fn begin(config: &Config, digest: [u8; 32]) -> Result<Begun, NodeError> {
         Some(_) => log.tail(Index(0), 1).await?.pop(),
         None => {
             let first = Entry::begin(digest, AgreedTime(clock::wall_ns()), random_id()?);
-            Some(log.genesis(first.to_row()).await?)
+            Some(log.genesis(first.naming(program::version().clone()).to_row()).await?)
         }
     };
     let genesis = Entry::decode(&first.ok_or_else(|| other("the machine's log is empty".into()))?)?;
@@ -331,15 +358,7 @@ async fn begin(config: &Config, digest: [u8; 32]) -> Result<Begun, NodeError> {
         }
     }
     let keys = config.keys(genesis.chain.0)?;
-    check_order(config, &log).await?;
-    wait_for_one_build(config, &log).await?;
-    let incarnation = log.incarnate(config.me).await?;
-    Ok(Begun {
-        log,
-        genesis,
-        keys,
-        incarnation,
-    })
+    Ok((log, genesis, keys))
 }
 
 /// A node's number is its place in the list of nodes. If two hosts have different lists, two nodes may run under the same
@@ -402,66 +421,59 @@ async fn wait_for_one_build(config: &Config, log: &AnyLog) -> Result<(), NodeErr
     }
 }
 
-/// Build the guest as it is at the newest checkpoint, or after `genesis`.
+fn trust<'a>(config: &Config, keys: &'a Keys) -> Trust<'a> {
+    let inviter = config.invited_by.as_deref();
+    let inviter = inviter.and_then(|name| config.cluster.node_id(name));
+    Trust { keys, inviter }
+}
+
+/// Build the guest as it is at the newest checkpoint, or after `genesis`. If the log names another version there, this process
+/// becomes that version's program instead.
 async fn build(
     config: &Config,
     files: &GuestFiles,
-    Begun { log, genesis, keys, .. }: &Begun,
-) -> Result<(Guest, Start), NodeError> {
-    let cluster = &config.cluster;
+    (Begun { log, genesis, keys, .. }, digest): (&Begun, &ClusterDigest),
+    line: &Line,
+) -> Result<(Warm, Start), NodeError> {
+    let (cluster, trust) = (&config.cluster, trust(config, keys));
+    if line.chooses() {
+        line.run_as(load::version(log, trust).await?.as_ref())?;
+    }
+    digest.check(genesis.config.unwrap_or_default())?;
     let (definition, networks) = (files.definition(cluster, genesis), networks(cluster));
-    let inviter = config.invited_by.as_deref().and_then(|name| cluster.node_id(name));
-    let trust = Trust { keys, inviter };
     if let Some(Loaded { guest, start }) = load::newest(log, &definition, &networks, None, Some(trust)).await? {
-        return Ok((guest, start));
+        line.run_as(start.roll.version())?;
+        return Ok((Warm::new(guest), start));
     }
     if log.head().await?.index > genesis.index && log.tail(genesis.index.next(), 1).await?.is_empty() {
         let why = "the log's first entries were removed, and there is no checkpoint to start from: do not stop the nodes that \
                    run, they store one while they are most; if none runs, restore the database from a backup";
         return Err(LogError::Unavailable(why.into()).into());
     }
+    let start = Start::at(genesis);
+    line.run_as(start.roll.version())?;
     let guest = Guest::new(&definition, &networks, files.saved(), genesis)?;
-    Ok((guest, Start::at(genesis)))
-}
-
-/// What stores this node's checkpoints, if the settings want any.
-fn uploader(config: &Config) -> Result<(Option<Uploader>, mpsc::UnboundedReceiver<Uploaded>), NodeError> {
-    let (to, uploads) = mpsc::unbounded_channel(); // one message a snapshot
-    let checkpoint = &config.cluster.checkpoint;
-    if checkpoint.every().is_none() {
-        return Ok((None, uploads));
-    }
-    let target = Target {
-        url: config.cluster.store.url(),
-        machine: config.cluster.machine.clone(),
-        me: config.me,
-        retention: checkpoint.retention(),
-    };
-    let report = move |uploaded| {
-        let _ = to.send(uploaded); // the node is ending: nobody waits for it
-    };
-    let uploader = Uploader::start(target, report);
-    let uploader = uploader.map_err(io_error("start the checkpoints' thread".into()))?;
-    Ok((Some(uploader), uploads))
+    Ok((Warm::new(guest), start))
 }
 
 async fn open(
     config: &Config,
     begun: Begun,
-    (guest, start): (Guest, Start),
+    (warm, start): (Warm, Start),
     taps: Vec<Taps>,
     digest: [u8; 32],
     stopped: watch::Receiver<()>,
+    upgrade: Upgrade,
 ) -> Result<Node<AnyLog>, NodeError> {
     let Begun {
         log, incarnation, keys, ..
     } = begun;
     let known = refused::watch(hosts(config)).map_err(io_error("start the thread that looks for addresses".into()))?;
-    let (capture, edges) = open_edges(config, taps, &known)?;
+    let (capture, edges) = open_edges(config, taps, &known, &warm.guest)?;
     let (gate, sent) = (gate(config), Arc::new(Sent::default()));
     let egress = way_out(config, &edges, &gate, &sent);
-    let viewers = Viewers::start(config, guest.roll()).await?;
-    let (executor, reports) = executor(config, guest, egress, &viewers)?;
+    let viewers = Viewers::start(config, warm.guest.roll()).await?;
+    let (executor, reports) = executor(config, warm, egress, &viewers)?;
     let mut peers_config = config.peers(incarnation, digest, keys.clone(), machine::ENGINE_ID)?;
     peers_config.addresses = refused::told().collect();
     let listen = peers_config.listen;
@@ -511,46 +523,8 @@ async fn open(
         doorbells: Vec::new(),
         known,
         viewers,
+        upgrade,
     })
-}
-
-fn executor(
-    config: &Config,
-    guest: Guest,
-    egress: Egress,
-    viewers: &Viewers,
-) -> Result<(Executor, mpsc::UnboundedReceiver<Report>), NodeError> {
-    let (to, reports) = mpsc::unbounded_channel(); // bounded by the replica: at most 64 entries are handed out ahead
-    let (release, report) = (config.cluster.release(), move |report| drop(to.send(report)));
-    let executor = Executor::start(config.me, guest, egress, release, viewers.camera(), report);
-    let executor = executor.map_err(io_error("start the executor's thread".into()))?;
-    Ok((executor, reports))
-}
-
-fn gate(config: &Config) -> Arc<Gate> {
-    let confirm_max = Duration::from_millis(config.cluster.timing.confirm_max_ms.get());
-    Arc::new(Gate::new(confirm_max))
-}
-
-/// The executor's.
-fn way_out(config: &Config, edges: &Edges, gate: &Arc<Gate>, sent: &Arc<Sent>) -> Egress {
-    let stale_max = Duration::from_millis(config.cluster.timing.stale_max_ms.get());
-    let policies = config.cluster.networks.iter().map(|network| policy(network.egress));
-    let ways = policies.zip(edges.wires());
-    Egress::new(config.me, ways, Arc::clone(gate), Arc::clone(sent), stale_max)
-}
-
-/// Where monitoring systems ask, if the settings say so, and what they are told of durations.
-async fn listen_for_metrics(
-    config: &Config,
-    statistics: &Statistics,
-) -> Result<Option<(TcpListener, Durations)>, NodeError> {
-    let Some(address) = config.metrics.listen else {
-        return Ok(None);
-    };
-    let listener = TcpListener::bind(address).await;
-    let listener = listener.map_err(io_error(format!("listen on {address} for metrics.listen")))?;
-    Ok(Some((listener, statistics.durations.clone())))
 }
 
 fn random_seed() -> Result<u64, NodeError> {

@@ -133,6 +133,13 @@ impl Uploader {
         })
     }
 
+    /// Gives up what is being stored, without waiting for the thread: dropping does that.
+    #[must_use]
+    pub fn give_up(mut self) -> Uploader {
+        self.stop = None;
+        self
+    }
+
     /// Store `snapshot`. False: the thread is busy with an earlier one, and this one is dropped.
     pub fn store(&self, snapshot: Box<Snapshot>) -> bool {
         self.try_send(Job::Store(snapshot))

@@ -54,6 +54,12 @@ impl Watched {
         }
     }
 
+    /// Takes the guards away: they outlive the main loop.
+    pub(super) fn take(&mut self) -> Watched {
+        let guards = std::mem::take(&mut self.guards);
+        Watched { guards, ..*self }
+    }
+
     /// The main loop turns. True: a guard dropped the carrier of one of `taps`, because it had not.
     pub(super) fn beat<'a>(&mut self, taps: impl Iterator<Item = &'a Tap>) -> bool {
         let now = Instant::now();

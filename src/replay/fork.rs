@@ -146,10 +146,11 @@ fn make(
 
     let config = Config::load(&config_file).map_err(ReplayError::from)?;
     let files = GuestFiles::open(&config.cluster).map_err(ReplayError::from)?;
-    let digest = config.cluster.digest(files.hashes(), machine::ENGINE_ID).digest;
+    let digest = config.cluster.digest(files.hashes()).digest;
     let mut id = [0; 16];
     getrandom::fill(&mut id).map_err(|error| ReplayError::io("read random bytes")(io::Error::other(error)))?;
     let genesis = Entry::begin(digest, rebuilt.guest().time(), u128::from_le_bytes(id));
+    let genesis = genesis.naming(crate::node::build::version().clone());
     runtime.block_on(async {
         let log = store::open(&plan.store, &plan.name, plan.patience, Missing::Create).await?;
         match log.genesis(genesis.to_row()).await? {

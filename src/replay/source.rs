@@ -150,7 +150,7 @@ impl Source {
     pub fn eviction(&mut self, node: NodeId) -> Result<Option<Index>, ReplayError> {
         let mut last = self.earliest()?;
         let mut roll = match last.index {
-            Index(0) => Roll::default(),
+            Index(0) => Roll::at(&last),
             index => self.runtime.block_on(load::roll(&self.log, index))?,
         };
         let mut evicted = roll.evicted().get(&node).copied();

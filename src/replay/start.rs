@@ -87,8 +87,13 @@ pub fn begin(
     wanted: Wanted,
 ) -> Result<Rebuilt, ReplayError> {
     let genesis = source.first()?;
-    let digest = cluster.digest(files.hashes(), machine::ENGINE_ID);
+    let digest = cluster.digest(files.hashes());
     digest.check(genesis.config.unwrap_or_default())?;
     let start = Start::choose(source, index, wanted)?;
-    start.build(source, genesis, cluster, files)
+    let rebuilt = start.build(source, genesis, cluster, files)?;
+    let own = crate::node::build::version();
+    if let Some(ran) = rebuilt.guest().roll().version().filter(|ran| *ran != own) {
+        tracing::warn!(%ran, %own, "another version executed these entries: only its program is sure to compute the same");
+    }
+    Ok(rebuilt)
 }

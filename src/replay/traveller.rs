@@ -65,7 +65,7 @@ impl<'a> Traveller<'a> {
         if genesis.chain.0 != trust.keys.log() {
             return Err(damaged(genesis.index, "it begins another log than this node follows"));
         }
-        let digest = cluster.digest(files.hashes(), machine::ENGINE_ID);
+        let digest = cluster.digest(files.hashes());
         digest.check(genesis.config.unwrap_or_default())?;
         let (definition, networks) = (files.definition(cluster, &genesis), networks(cluster));
         Ok(match self.source.load_vouched(&definition, &networks, until, *trust)? {

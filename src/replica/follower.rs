@@ -113,7 +113,7 @@ impl Start {
     pub fn at(genesis: &Entry) -> Start {
         Start {
             end: genesis.clone(),
-            roll: Roll::default(),
+            roll: Roll::at(genesis),
         }
     }
 }
@@ -159,6 +159,8 @@ pub struct Follower {
     past: Option<Index>,
     /// The end of the log was read once.
     end_read: bool,
+    /// The end is a switch: what follows is for another process, and may have a format that this one cannot read.
+    is_switched: bool,
 }
 
 impl Follower {
@@ -188,6 +190,7 @@ impl Follower {
             keeps_up: false,
             past: None,
             end_read: false,
+            is_switched: false,
         }
     }
 
@@ -195,6 +198,12 @@ impl Follower {
     #[must_use]
     pub fn end(&self) -> &Entry {
         &self.end
+    }
+
+    /// Whether the log ends here for this process, because its end is a switch to another.
+    #[must_use]
+    pub fn is_switched(&self) -> bool {
+        self.is_switched
     }
 
     /// The newest entry applied.
@@ -253,7 +262,7 @@ impl Follower {
     /// How many rows to ask the store for.
     #[must_use]
     pub fn room(&self) -> u32 {
-        if self.waiting_bytes > WAITING_BYTES_MAX {
+        if self.waiting_bytes > WAITING_BYTES_MAX || self.is_switched {
             return 0;
         }
         let room = WAITING_MAX.saturating_sub(self.waiting.len());
@@ -350,6 +359,9 @@ impl Follower {
         if entry.index <= self.end.index {
             return self.compare(entry.index, entry.id).map(|()| false);
         }
+        if self.is_switched {
+            return Ok(false);
+        }
         self.push(Arc::clone(entry), bytes)?;
         Ok(true)
     }
@@ -429,7 +441,7 @@ impl Follower {
     /// The stashed row that comes next, once there is one; drops those the log has passed.
     fn unstash(&mut self) -> Option<Row> {
         while let Some(first) = self.stash.first_entry() {
-            if *first.key() > self.end.index.next() {
+            if *first.key() > self.end.index.next() || self.is_switched {
                 return None;
             }
             let row = first.remove();
@@ -476,8 +488,9 @@ impl Follower {
             .follows(&self.end)
             .map_err(|error| FollowError::Entry { index, error })?;
         let turns = self.roll.take_in(&entry);
-        self.turns
-            .extend(turns.map_err(|input| FollowError::Input { index, input })?);
+        let turns = turns.map_err(|input| FollowError::Input { index, input })?;
+        self.is_switched = turns.contains(&Turn::Switched);
+        self.turns.extend(turns);
         self.ahead_ticks += entry.grant.ticks;
         self.waiting_bytes += bytes;
         if self.names.len() == NAMES_MAX {

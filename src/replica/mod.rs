@@ -49,6 +49,7 @@ mod silence;
 mod sparse;
 mod status;
 mod stored;
+mod switch;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod test;
 mod votes;

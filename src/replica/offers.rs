@@ -241,6 +241,14 @@ impl Offers {
         (AGAIN_DISTANCES * distance_ns).clamp(AGAIN_NS.0, AGAIN_NS.1)
     }
 
+    /// Takes all that wait, for another process: this one offers nothing more.
+    pub fn take_all(&mut self) -> impl Iterator<Item = Payload> + use<> {
+        let mut all = std::mem::replace(self, Offers::new(self.origin, self.incarnation, 0));
+        let numbered = all.numbered.into_iter().map(|input| input.payload);
+        let frames = std::iter::from_fn(move || all.frames_waiting.pop_if(|_| true));
+        numbered.chain(all.control_waiting).chain(frames)
+    }
+
     /// This input, of any node, is in the log.
     pub fn observe(&mut self, payload: &Payload, now_mono: Mono) {
         if let Payload::Frame { nic, .. } = payload {

@@ -275,7 +275,10 @@ impl Replica {
 
     /// As a sequencer: append the next entry if it is due, and repeat those in doubt.
     pub(super) fn sequence(&mut self, actions: &mut Vec<Action>) {
-        while self.build_entry() {}
+        if self.follower.is_switched() {
+            return;
+        }
+        while !self.may_be_switching() && self.build_entry() {}
         self.ask_pending(actions);
     }
 

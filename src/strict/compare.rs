@@ -91,7 +91,7 @@ impl Comparison {
         after: u64,
         hal: impl FnOnce() -> Result<Box<dyn Hal>, LogError>,
     ) -> Result<Comparison, CompareError> {
-        let digest = cluster.digest(files.hashes(), machine::ENGINE_ID);
+        let digest = cluster.digest(files.hashes());
         let genesis = Entry::genesis(digest.digest, AgreedTime::default());
         let definition = files.definition(cluster, &genesis);
         let networks = networks(cluster);

@@ -76,7 +76,7 @@ impl Intruder {
         let genesis = Entry::decode(&log.tail(Index(0), 1).await?[0])?;
         let keys = config.keys(genesis.chain.0)?;
         let incarnation = log.incarnate(config.me).await?;
-        let digest = cluster.digest(GuestFiles::open(cluster)?.hashes(), machine::ENGINE_ID);
+        let digest = cluster.digest(GuestFiles::open(cluster)?.hashes());
         let links = config.peers(incarnation, digest.digest, keys.clone(), machine::ENGINE_ID)?;
         let (peers, events) = Peers::start(links, std::future::pending()).await?;
         let from = log.head().await?.index.0.saturating_sub(PAST).max(1);

@@ -91,7 +91,7 @@ fn a_fork_runs(store: Store, into: &str) {
     let files = GuestFiles::open(&config.cluster).unwrap();
     let source = Source::open(&fork_store, "what-if", PATIENCE).unwrap();
     let genesis = source.first().unwrap();
-    let digest = config.cluster.digest(files.hashes(), machine::ENGINE_ID);
+    let digest = config.cluster.digest(files.hashes());
     digest.check(genesis.config.unwrap()).unwrap();
     assert_eq!(genesis.grant.until, site.entries[at].grant.until);
     let build = || {

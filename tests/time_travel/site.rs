@@ -150,7 +150,7 @@ impl Site {
 
     fn switched_on(&self) -> (Entry, Guest) {
         let (cluster, files) = (&self.config.cluster, self.files());
-        let digest = cluster.digest(files.hashes(), machine::ENGINE_ID).digest;
+        let digest = cluster.digest(files.hashes()).digest;
         let genesis = Entry::begin(digest, START, 7);
         let definition = files.definition(cluster, &genesis);
         let guest = Guest::new(&definition, &networks(cluster), None, &genesis).unwrap();

@@ -71,6 +71,15 @@ fn any_payload() -> impl Strategy<Value = Payload> {
                 Payload::Seat(SeatInput { seat, person, events })
             }
         ),
+        ("[0-9][a-z.]{0,47}", any::<bool>()).prop_map(|(name, may_differ)| {
+            let version = name.parse().unwrap();
+            Payload::Upgrade(Step::Switch { version, may_differ })
+        }),
+        any::<[u64; 3]>().prop_map(|indexes| {
+            let [since, after, at] = indexes.map(Index);
+            let finding = crate::log::Finding::Differs { after, at };
+            Payload::Tried { since, finding }
+        }),
         Just(Payload::Button(Button::Power)),
         any::<(Option<u32>, Option<u8>)>()
             .prop_map(|(ram_mb, cpus)| Payload::Resize(crate::log::Size { ram_mb, cpus })),
@@ -300,6 +309,22 @@ fn follows_checks_index_chain_term_and_time() {
     ] {
         let error = wrong.follows(&first).unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
+    }
+}
+
+#[test]
+fn the_format_before_is_read_and_no_other() {
+    let entry = Entry::genesis([7; 32], AgreedTime(1));
+    for version in 7..=10_u16 {
+        let mut row = entry.to_row();
+        row.entry[4..6].copy_from_slice(&version.to_le_bytes());
+        let crc = checksum(row.index, row.term, row.id, &row.entry);
+        row.entry[CRC_AT].copy_from_slice(&crc.to_le_bytes());
+        let expected = match version {
+            8 | 9 => Ok(entry.clone()),
+            _ => Err(CodecError::Version(version)),
+        };
+        assert_eq!(Entry::decode(&row), expected);
     }
 }
 

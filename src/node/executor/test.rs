@@ -9,6 +9,7 @@ use netbridge::{Mac, Tap};
 use nix::sched::{CloneFlags, unshare};
 
 use super::*;
+use crate::guest::Guest;
 use crate::guest::NetworkConfig;
 use crate::guest::test::{Story, definition, make_fragile, typed};
 use crate::log::Button;
@@ -73,7 +74,7 @@ fn executor(genesis: &Entry) -> Option<(Executor, Receiver<Report>)> {
     let (to, reports) = channel();
     let report = move |report| drop(to.send(report));
     let camera = Camera::new(crate::screen::Seats::new("test", 0).0);
-    let executor = Executor::start(NodeId(0), guest, egress, Release::Commit, camera, report).unwrap();
+    let executor = Executor::start(NodeId(0), Warm::new(guest), egress, Release::Commit, camera, report).unwrap();
     Some((executor, reports))
 }
 

@@ -11,6 +11,7 @@ use netbridge::{Mac, tso};
 
 use super::{NodeError, Taps, io_error};
 use crate::config::{Config, Mode};
+use crate::guest::Guest;
 use crate::node::capture::Capture;
 use crate::node::edge::{Edge, Uplinks};
 use crate::node::edges::Edges;
@@ -25,7 +26,12 @@ const COOKIES: &str = "quorate 1 secret of SYN cookies";
 const VLAN_TAG_BYTES: usize = 4;
 
 /// The edges of all network cards, and the captures of what crosses them.
-pub(super) fn open_edges(config: &Config, taps: Vec<Taps>, known: &Arc<Known>) -> Result<(Capture, Edges), NodeError> {
+pub(super) fn open_edges(
+    config: &Config,
+    taps: Vec<Taps>,
+    known: &Arc<Known>,
+    guest: &Guest,
+) -> Result<(Capture, Edges), NodeError> {
     let names: Vec<&str> = config.taps.iter().map(|tap| tap.name.as_str()).collect();
     let captures = Capture::of(&names);
     let capture = captures.first().expect("there is a network, and a TAP for it").clone();
@@ -45,7 +51,12 @@ pub(super) fn open_edges(config: &Config, taps: Vec<Taps>, known: &Arc<Known>) -
         let refused = Refused::new(tap.refuse.clone(), tap.reach.clone(), Arc::clone(known));
         open_edge(config, nic, taps, ingress, (capture, Some(refused)))
     });
-    Ok((capture, Edges::new(edges.collect::<Result<_, _>>()?)))
+    let mut edges = Edges::new(edges.collect::<Result<_, _>>()?);
+    // After a switch, frames wait at the TAP before the executor has reported anything.
+    for (nic, view) in guest.views_since(&Default::default()) {
+        edges.set_view(nic, view);
+    }
+    Ok((capture, edges))
 }
 
 /// Whom the guest may not attack from inside.

@@ -128,3 +128,40 @@ proptest! {
         prop_assert_eq!(out, expected);
     }
 }
+
+/// The next version may write rows that this one cannot read.
+#[test]
+fn nothing_is_taken_in_after_a_switch() {
+    use crate::log::{Finding, Step, Version};
+    let (version, may_differ): (Version, _) = ("2".parse().expect("a version"), false);
+    let (ready, witnesses, nodes) = (vec![NodeId(0)], Vec::new(), 1);
+    let (since, finding) = (Index(1), Finding::Same(Index(0)));
+    let payloads = [
+        Payload::Membership {
+            ready,
+            witnesses,
+            nodes,
+        },
+        Payload::Upgrade(Step::Try(version.clone())),
+        Payload::Tried { since, finding },
+        Payload::Upgrade(Step::Switch { version, may_differ }),
+    ];
+    let inputs = (1..).zip(payloads).map(|(sequence, payload)| {
+        let id = InputId {
+            sequence,
+            ..InputId::default()
+        };
+        Input { id, payload }
+    });
+    let genesis = &chain_of(0)[0];
+    let switch = Entry::after(genesis, Term(1), 1, inputs.collect(), genesis.grant);
+    let next = Entry::after(&switch, Term(1), 2, Vec::new(), genesis.grant);
+    let mut follower = Follower::new(&Start::at(genesis), None);
+    assert_eq!(follower.take_in(next.to_row()), Ok(vec![]));
+    assert_eq!(indices(&follower.take_in(switch.to_row()).expect("it fits")), [1]);
+    let mut unreadable = next.to_row();
+    unreadable.entry[4] += 1;
+    assert_eq!(follower.take_in(unreadable), Ok(vec![]));
+    assert_eq!(follower.take_in_own(&Arc::new(next), 0), Ok(false));
+    assert!(follower.is_switched() && !follower.wants_reading() && follower.end().index == Index(1));
+}

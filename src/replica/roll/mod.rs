@@ -10,6 +10,7 @@ mod ballot;
 mod marks;
 mod operators;
 mod split;
+mod versions;
 mod visitors;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,8 @@ pub use ballot::{Ballot, Verdict};
 pub use marks::{Marks, Place};
 pub use operators::{Ignored, Operators};
 use split::Doubt;
+use versions::Versions;
+pub use versions::{Obstacle, Trial};
 pub use visitors::Visitors;
 
 /// A snapshot that the log asked for.
@@ -76,6 +79,7 @@ pub struct Roll {
     covered: u64,
     operators: Operators,
     visitors: Visitors,
+    versions: Versions,
 }
 
 /// Before nodes that disagree stop, they wait for the votes of others who voted so long ago, in nanoseconds of agreed time.
@@ -95,6 +99,8 @@ pub enum Deed {
     Resized(Size),
     /// Let this node come back.
     Readmitted(NodeId),
+    /// Took a step of an upgrade.
+    Upgraded,
 }
 
 /// The result of a vote on a digest.
@@ -132,6 +138,8 @@ pub enum Turn {
     Split(Index),
     /// This node may come back.
     Readmitted(NodeId),
+    /// Another process executes the entries after this one: that of [`Roll::version`].
+    Switched,
     /// The operator of this name did something.
     Ordered(String, Deed),
     /// An input does not count: neither for the roll nor for the machine.
@@ -190,6 +198,7 @@ impl Roll {
             | Payload::Button(_)
             | Payload::Resize(_)
             | Payload::Seat(_)
+            | Payload::Upgrade(_)
             | Payload::Readmit { .. }
                 if !self.operators.in_force().is_empty() =>
             {
@@ -223,7 +232,7 @@ impl Roll {
     fn take_in_one(&mut self, entry: &Entry, input: &Input, turns: &mut Vec<Turn>) {
         let origin = input.id.origin;
         match &input.payload {
-            Payload::Order(order) => self.obey(order, turns),
+            Payload::Order(order) => self.obey(order, entry.index, turns),
             // It may still append: it knows how to reach the database.
             _ if self.evicted.contains_key(&origin) => {}
             Payload::Frame { .. }
@@ -269,24 +278,29 @@ impl Roll {
                 self.counted.insert(origin, (*nodes, self.now));
                 self.count_one(*index, turns);
             }
-            Payload::Stored { index, digest } => {
-                let newest = |requested: Requested| (requested.index, requested.uploader) == (*index, origin);
-                if self.requested.is_some_and(newest) {
-                    self.claimed = Some((*index, *digest));
-                }
-                let agreed = match self.verdict(*index) {
-                    Verdict::Agreed { digest, .. } => Some(digest),
-                    Verdict::Open => self.sealed.filter(|(at, _)| at == index).map(|(_, digest)| digest),
-                    Verdict::Unopposed(_) | Verdict::Split => None,
-                };
-                if let Some(digest) = agreed {
-                    self.confirm(*index, digest, turns);
-                }
-            }
+            Payload::Stored { index, digest } => self.claim(origin, *index, *digest, turns),
+            Payload::Upgrade(step) => self.step(step, entry.index, turns),
+            Payload::Tried { since, finding } => self.tried(input.id, *since, *finding),
             Payload::Readmit { node } => self.readmit(*node, turns),
             Payload::Operators(operators) => self.operators.state(origin, operators, self.marks.nodes()),
             Payload::RealTime { ahead_ns } => self.ahead_ns = *ahead_ns,
             Payload::Digest { .. } => {}
+        }
+    }
+
+    /// `origin` says that it has stored the state at `index`.
+    fn claim(&mut self, origin: NodeId, index: Index, digest: [u8; 32], turns: &mut Vec<Turn>) {
+        let newest = |requested: Requested| (requested.index, requested.uploader) == (index, origin);
+        if self.requested.is_some_and(newest) {
+            self.claimed = Some((index, digest));
+        }
+        let agreed = match self.verdict(index) {
+            Verdict::Agreed { digest, .. } => Some(digest),
+            Verdict::Open => self.sealed.filter(|(at, _)| *at == index).map(|(_, digest)| digest),
+            Verdict::Unopposed(_) | Verdict::Split => None,
+        };
+        if let Some(digest) = agreed {
+            self.confirm(index, digest, turns);
         }
     }
 
@@ -303,12 +317,16 @@ impl Roll {
     }
 
     /// An order counts. What is for the machine reaches it elsewhere.
-    fn obey(&mut self, order: &Order, turns: &mut Vec<Turn>) {
+    fn obey(&mut self, order: &Order, index: Index, turns: &mut Vec<Turn>) {
         let deed = match order.act {
             Act::Type { .. } | Act::Seat(_) if order.count > 1 => return,
             Act::Type { .. } | Act::Seat(_) => Deed::Typed,
             Act::Press(button) => Deed::Pressed(button),
             Act::Resize(size) => Deed::Resized(size),
+            Act::Upgrade(ref step) => {
+                self.step(step, index, turns);
+                Deed::Upgraded
+            }
             Act::Readmit { node } => {
                 self.readmit(node, turns);
                 Deed::Readmitted(node)

@@ -1,0 +1,182 @@
+//! `quorate upgrade`: tries another version of the program on the running machine, and switches to it.
+//!
+//! The command gives orders, and watches a node's status. Whether a switch counts is decided by the log, on all nodes alike.
+
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+
+use super::admin::SocketArgs;
+use super::operator::OperatorArgs;
+use super::{Exit, Failure, print, seconds};
+use crate::admin::{AdminError, Client, Process, TrialStatus, UpgradeStatus};
+use crate::config::Config;
+use crate::log::{Act, Finding, Step, Version};
+use crate::node::build;
+
+/// How often the command asks how far the nodes are.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// Arguments of `upgrade`.
+#[derive(Debug, Args)]
+pub(super) struct UpgradeArgs {
+    /// The version; an older one rolls back [default: that of this program]
+    #[arg(id = "to", value_name = "VERSION")]
+    version: Option<Version>,
+    /// Do not switch: let every node run the version in the shadow, and print what they find
+    #[arg(long = "try")]
+    try_it: bool,
+    /// End the trial
+    #[arg(long, conflicts_with_all = ["to", "try_it", "may_differ"])]
+    cancel: bool,
+    /// Switch although the version computes other states; the guest stands still while its memory is copied
+    #[arg(long, conflicts_with = "try_it")]
+    may_differ: bool,
+    /// Wait this long for the nodes
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "300")]
+    wait: Duration,
+    #[command(flatten)]
+    socket: SocketArgs,
+    #[command(flatten)]
+    operator: OperatorArgs,
+}
+
+/// One run of the command.
+struct Upgrade<'a> {
+    arguments: &'a UpgradeArgs,
+    socket: PathBuf,
+    version: Version,
+}
+
+pub(super) fn upgrade(
+    arguments: &UpgradeArgs,
+    config: impl FnOnce() -> Result<Config, Failure>,
+) -> Result<(), Failure> {
+    let upgrade = Upgrade {
+        arguments,
+        socket: arguments.socket.path(config)?,
+        version: arguments.version.as_ref().unwrap_or(build::version()).clone(),
+    };
+    if arguments.cancel {
+        upgrade.order(Step::Cancel)?;
+        upgrade.wait_until("the trial has not ended", |status| status.trial.is_none())?;
+        print(b"no version is on trial\n")
+    } else if arguments.try_it {
+        upgrade.try_it()
+    } else {
+        upgrade.switch()
+    }
+}
+
+fn status(socket: &Path) -> Result<UpgradeStatus, AdminError> {
+    Ok(Client::connect(socket)?.status()?.upgrade)
+}
+
+impl Upgrade<'_> {
+    fn order(&self, step: Step) -> Result<(), Failure> {
+        let signer = self.arguments.operator.signer(&self.socket)?;
+        let order = signer.map(|mut signer| signer.sign(Act::Upgrade(step.clone())));
+        let is_switch = matches!(step, Step::Switch { .. });
+        match Client::connect(&self.socket)?.upgrade(step, order) {
+            Err(AdminError::Refused(why)) if is_switch => Err(Failure::new(
+                Exit::Temporary,
+                format!("no switch to version {}: {why}", self.version),
+                format!("run `quorate upgrade --try {}`, and do what it says", self.version),
+            )),
+            result => Ok(result?),
+        }
+    }
+
+    /// The node does not answer while it hands over.
+    fn wait_until(&self, otherwise: &str, is_done: impl Fn(&UpgradeStatus) -> bool) -> Result<UpgradeStatus, Failure> {
+        let start = Instant::now();
+        loop {
+            match status(&self.socket) {
+                Ok(status) if is_done(&status) => return Ok(status),
+                _ if start.elapsed() < self.arguments.wait => std::thread::sleep(LOOK_EVERY),
+                Ok(_) => return Err(Failure::new(Exit::Temporary, otherwise, "see `quorate status`")),
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    fn try_it(&self) -> Result<(), Failure> {
+        let before = status(&self.socket)?.trial.map(|trial| trial.since);
+        self.order(Step::Try(self.version.clone()))?;
+        let is_decided = |trial: &TrialStatus| {
+            let mut ready = trial.nodes.iter().filter(|node| node.is_ready).peekable();
+            let all_know =
+                ready.peek().is_some() && ready.all(|node| node.finding.is_some_and(|it| it != Finding::Behind));
+            Some(trial.since) > before && trial.version == self.version && all_know
+        };
+        let otherwise = "the trial goes on, but not all ready nodes have caught up in the shadow";
+        let status = self.wait_until(otherwise, |status| status.trial.as_ref().is_some_and(is_decided))?;
+        let nodes = status.trial.map(|trial| trial.nodes).unwrap_or_default();
+        let mut text = String::new();
+        nodes.iter().for_each(|node| _ = writeln!(text, "{node}"));
+        print(text.as_bytes())?;
+        let findings = nodes
+            .iter()
+            .filter(|node| node.is_ready)
+            .filter_map(|node| node.finding);
+        let mut failures: Vec<Failure> = findings.filter_map(|finding| self.failure(finding)).collect();
+        // A difference is the only thing that the operator may accept.
+        failures.sort_by_key(|failure| failure.exit == Exit::Divergence);
+        match failures.into_iter().next() {
+            Some(failure) => Err(failure),
+            None => print(format!("`quorate upgrade {}` switches to it\n", self.version).as_bytes()),
+        }
+    }
+
+    fn failure(&self, finding: Finding) -> Option<Failure> {
+        let (exit, what, fix) = match finding {
+            Finding::Same(_) | Finding::Behind => return None,
+            Finding::Missing => (
+                Exit::Config,
+                "is not installed on every ready node",
+                "install its package there, and try again",
+            ),
+            Finding::NoRoom => (
+                Exit::Temporary,
+                "needs memory for a second copy of the guest",
+                "free memory there, and try again",
+            ),
+            Finding::Failed => (
+                Exit::Data,
+                "does not run on every ready node",
+                "that node's log says why; `quorate upgrade --cancel` ends the trial",
+            ),
+            Finding::Differs { .. } => (
+                Exit::Divergence,
+                "computes other states",
+                "if its changelog announces that, switch with --may-differ; otherwise run `quorate upgrade --cancel`",
+            ),
+        };
+        Some(Failure::new(exit, format!("version {} {what}", self.version), fix))
+    }
+
+    fn switch(&self) -> Result<(), Failure> {
+        let (version, may_differ) = (self.version.clone(), self.arguments.may_differ);
+        self.order(Step::Switch { version, may_differ })?;
+        let is_over = |status: &UpgradeStatus| {
+            status.trial.is_none() && matches!(status.process, Process::Running | Process::StandsIn)
+        };
+        let status = self.wait_until("the log has no switch: a node's finding may have changed", is_over)?;
+        let version = &self.version;
+        match status.process {
+            _ if status.version.as_ref() != Some(version) => Err(Failure::new(
+                Exit::Temporary,
+                "somebody ended the trial before the switch",
+                "see `quorate status`",
+            )),
+            Process::StandsIn => Err(Failure::new(
+                Exit::Data,
+                format!("version {version} failed to take over on this node, so the old program goes on"),
+                "the node's log says why; roll back before a node is restarted",
+            )),
+            _ => print(format!("the machine runs version {version}\n").as_bytes()),
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Starts the parts of a node that need nothing but its settings and each other.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::net::TcpListener;
+use tokio::sync::mpsc;
+
+use super::cards::policy;
+use super::io_error;
+use crate::config::Config;
+use crate::metrics::Durations;
+use crate::node::NodeError;
+use crate::node::edges::Edges;
+use crate::node::egress::{Egress, Gate, Sent};
+use crate::node::executor::{Executor, Report, Warm};
+use crate::node::statistics::Statistics;
+use crate::node::uploader::{Target, Uploaded, Uploader};
+use crate::node::viewers::Viewers;
+
+/// What stores this node's checkpoints, if the settings want any.
+pub(super) fn uploader(config: &Config) -> Result<(Option<Uploader>, mpsc::UnboundedReceiver<Uploaded>), NodeError> {
+    let (to, uploads) = mpsc::unbounded_channel(); // one message a snapshot
+    let checkpoint = &config.cluster.checkpoint;
+    if checkpoint.every().is_none() {
+        return Ok((None, uploads));
+    }
+    let target = Target {
+        url: config.cluster.store.url(),
+        machine: config.cluster.machine.clone(),
+        me: config.me,
+        retention: checkpoint.retention(),
+    };
+    let report = move |uploaded| {
+        let _ = to.send(uploaded); // the node is ending: nobody waits for it
+    };
+    let uploader = Uploader::start(target, report);
+    let uploader = uploader.map_err(io_error("start the checkpoints' thread".into()))?;
+    Ok((Some(uploader), uploads))
+}
+
+pub(super) fn executor(
+    config: &Config,
+    warm: Warm,
+    egress: Egress,
+    viewers: &Viewers,
+) -> Result<(Executor, mpsc::UnboundedReceiver<Report>), NodeError> {
+    let (to, reports) = mpsc::unbounded_channel(); // bounded by the replica: at most 64 entries are handed out ahead
+    let (release, report) = (config.cluster.release(), move |report| drop(to.send(report)));
+    let executor = Executor::start(config.me, warm, egress, release, viewers.camera(), report);
+    let executor = executor.map_err(io_error("start the executor's thread".into()))?;
+    Ok((executor, reports))
+}
+
+pub(super) fn gate(config: &Config) -> Arc<Gate> {
+    let confirm_max = Duration::from_millis(config.cluster.timing.confirm_max_ms.get());
+    Arc::new(Gate::new(confirm_max))
+}
+
+/// The executor's.
+pub(super) fn way_out(config: &Config, edges: &Edges, gate: &Arc<Gate>, sent: &Arc<Sent>) -> Egress {
+    let stale_max = Duration::from_millis(config.cluster.timing.stale_max_ms.get());
+    let policies = config.cluster.networks.iter().map(|network| policy(network.egress));
+    let ways = policies.zip(edges.wires());
+    Egress::new(config.me, ways, Arc::clone(gate), Arc::clone(sent), stale_max)
+}
+
+/// Where monitoring systems ask, if the settings say so, and what they are told of durations.
+pub(super) async fn listen_for_metrics(
+    config: &Config,
+    statistics: &Statistics,
+) -> Result<Option<(TcpListener, Durations)>, NodeError> {
+    let Some(address) = config.metrics.listen else {
+        return Ok(None);
+    };
+    let listener = TcpListener::bind(address).await;
+    let listener = listener.map_err(io_error(format!("listen on {address} for metrics.listen")))?;
+    Ok(Some((listener, statistics.durations.clone())))
+}

@@ -1,0 +1,162 @@
+//! The start of a node at a switch of versions: in the successor, or in the old process again if the successor fails.
+
+use std::os::fd::AsFd;
+
+use netbridge::Tap;
+use tokio::sync::watch;
+use tracing::{error, info};
+
+use super::{Begun, DATABASE_RETRY, Prepared, Taps, begin, io_error, patiently, reach, trust};
+use crate::clock;
+use crate::config::{ClusterDigest, Config};
+use crate::guest::images::{GuestFiles, networks};
+use crate::log::{Log, LogError};
+use crate::node::upgrade::{Inherited, Leaving, Line, Origin, Predecessor, Successor};
+use crate::node::{Node, NodeError, build};
+use crate::replica::Start;
+use crate::store::AnyLog;
+
+/// Turns of the runtime in which tasks write what they were given, or end: each wakes the next, a few deep.
+const TURNS: usize = 8;
+
+/// How a handover has ended.
+pub(super) enum Handed {
+    /// This process is the node now.
+    To(u32),
+    /// This one goes on.
+    Back(Box<Prepared>),
+}
+
+/// As a successor: from the shadow to the moment at which the predecessor has closed its sockets.
+pub(super) async fn succeed(
+    config: &Config,
+    files: &GuestFiles,
+    digest: &ClusterDigest,
+    predecessor: Predecessor,
+) -> Result<Prepared, NodeError> {
+    let (log, genesis, keys) = quietly(async || reach(config, digest.digest).await).await?;
+    digest.check(genesis.config.unwrap_or_default())?;
+    let origin = Origin {
+        config,
+        log: &log,
+        trust: trust(config, &keys),
+        genesis: &genesis,
+        definition: files.definition(&config.cluster, &genesis),
+        networks: networks(&config.cluster),
+        saved: files.saved(),
+    };
+    let (warm, start) = predecessor.shadow(&origin).await?;
+    let incarnate = async || Ok((clock::mono_ns(), log.incarnate(config.me).await?));
+    let (asked_at, incarnation) = quietly(incarnate).await?;
+    let count = config
+        .taps
+        .iter()
+        .map(|tap| 1 + usize::from(tap.announce.is_some()))
+        .sum();
+    let mut inherited = predecessor.take_over(count, asked_at)?;
+    Ok(Prepared {
+        begun: Begun {
+            log,
+            genesis,
+            keys,
+            incarnation,
+        },
+        built: (warm, start),
+        taps: adopt(config, &mut inherited)?,
+        inherited: Some(inherited),
+    })
+}
+
+/// Like [`patiently`], but tells systemd nothing: another process is still the node.
+async fn quietly<T>(attempt: impl AsyncFn() -> Result<T, NodeError>) -> Result<T, NodeError> {
+    loop {
+        match attempt().await {
+            Err(NodeError::Log(LogError::Unavailable(_))) => tokio::time::sleep(DATABASE_RETRY).await,
+            result => return result,
+        }
+    }
+}
+
+fn adopt(config: &Config, inherited: &mut Inherited) -> Result<Vec<Taps>, NodeError> {
+    let mut descriptors = inherited.taps.drain(..);
+    let mut next = |name: &str| Tap::adopt(name, descriptors.next().expect("one was taken for each name"));
+    let both = |of_card: &crate::config::Tap| {
+        let guest = next(&of_card.name)?;
+        let announcing = of_card.announce.as_deref().map(&mut next).transpose()?;
+        Ok(Taps { guest, announcing })
+    };
+    config.taps.iter().map(both).collect()
+}
+
+/// As the old process: closes `node`, whose sockets end with `stop`, and lets the version that the log names take over.
+pub(super) async fn hand_over(
+    config: &Config,
+    (mut node, stop): (Node<AnyLog>, watch::Sender<()>),
+    mut leaving: Leaving,
+    line: &mut Line,
+    settings: [u8; 32],
+) -> Result<Handed, NodeError> {
+    let version = leaving.warm.guest.roll().version().cloned();
+    let version = version.expect("a switch names a version");
+    info!(%version, entry = leaving.end.index.0, "switching");
+    // The other nodes need the doorbell of the switch.
+    node.doorbells
+        .drain(..)
+        .for_each(|(to, message)| node.peers.send(to, &message));
+    turn().await;
+    let successor = match node.upgrade.successor() {
+        Some(shadow) => Ok(shadow),
+        None => Successor::start(&build::installed(&version)?, line, None),
+    };
+    let digest = leaving.warm.guest.current_digest().digest;
+    let successor = successor.and_then(|successor| successor.go(&leaving.end, digest).map(|()| successor));
+    // These take long to end, and are in nobody's way.
+    let slow = (
+        node.uploader.take().map(|uploader| uploader.give_up()),
+        node.log.clone(),
+    );
+    leaving.guards = Some(node.watched.take());
+    drop(node);
+    stop.send_replace(());
+    stop.closed().await;
+    turn().await;
+    let taken = successor.and_then(|successor| successor.take_over(&mut leaving, line));
+    drop(slow);
+    match taken {
+        Ok(process) => Ok(Handed::To(process)),
+        Err(error) => {
+            error!(%version, %error, "the new version has failed to take over: this program goes on in its place; roll back");
+            line.stands_in_for = Some(version);
+            Ok(Handed::Back(Box::new(stand_in(config, leaving, settings).await?)))
+        }
+    }
+}
+
+async fn turn() {
+    for _ in 0..TURNS {
+        tokio::task::yield_now().await;
+    }
+}
+
+async fn stand_in(config: &Config, leaving: Leaving, settings: [u8; 32]) -> Result<Prepared, NodeError> {
+    let confirmed_at = clock::mono_ns();
+    let begun = patiently(async || begin(config, settings).await).await?;
+    let taps = leaving.taps.iter().map(|tap| tap.as_fd().try_clone_to_owned());
+    let taps = taps
+        .collect::<Result<_, _>>()
+        .map_err(io_error("keep the TAPs".into()))?;
+    let mut inherited = Inherited {
+        duties: leaving.duties(),
+        inputs: leaving.inputs,
+        confirmed_at,
+        taps,
+        predecessor: None,
+    };
+    let (end, roll) = (leaving.end, leaving.warm.guest.roll().clone());
+    Ok(Prepared {
+        begun,
+        built: (leaving.warm, Start { end, roll }),
+        taps: adopt(config, &mut inherited)?,
+        inherited: Some(inherited),
+    })
+}

@@ -1,0 +1,132 @@
+//! Which version of the program executes the log, and which one is on trial.
+//!
+//! A switch counts only if the nodes said in the log that the new version runs on their hosts: all ready nodes, and more than half
+//! of all nodes. So neither an operator's mistake nor a node that lies can switch to a version that most nodes cannot run.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Roll, Turn};
+use crate::log::{Entry, Finding, Index, InputId, NodeId, Payload, Step, Version};
+
+/// The versions that the log names.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Versions {
+    running: Option<Version>,
+    trial: Option<Trial>,
+}
+
+/// A version that the nodes run in the shadow.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Trial {
+    /// Which.
+    pub version: Version,
+    /// The entry that began the trial.
+    pub since: Index,
+    /// What each node said last, and in which incarnation: a shadow ends with its node.
+    findings: BTreeMap<NodeId, (u64, Finding)>,
+}
+
+/// Why a switch would not count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
+    /// There is no trial, or one of another version.
+    #[error("nobody has tried this version")]
+    Untried,
+    /// Nobody knows whose state is right.
+    #[error("the nodes' states differ")]
+    Split,
+    /// A ready node has found something else than it should, or nothing yet.
+    #[error("a ready node cannot switch")]
+    Node(NodeId, Option<Finding>),
+    /// The others could not go on by themselves.
+    #[error("at most half of all nodes run it in the shadow")]
+    TooFew,
+}
+
+impl Roll {
+    /// The roll after the first entry of a log.
+    #[must_use]
+    pub fn at(genesis: &Entry) -> Roll {
+        let mut roll = Roll::default();
+        if let Some(Payload::Upgrade(Step::Switch { version, .. })) = genesis.inputs.first().map(|input| &input.payload)
+        {
+            roll.versions.running = Some(version.clone());
+        }
+        roll
+    }
+
+    /// The version that executes the next entry; `None`: the log names none, so any may.
+    #[must_use]
+    pub fn version(&self) -> Option<&Version> {
+        self.versions.running.as_ref()
+    }
+
+    /// The version on trial.
+    #[must_use]
+    pub fn trial(&self) -> Option<&Trial> {
+        self.versions.trial.as_ref()
+    }
+
+    /// What the present process of `node` has found in the trial.
+    #[must_use]
+    pub fn finding(&self, node: NodeId) -> Option<Finding> {
+        let (incarnation, finding) = self.trial()?.findings.get(&node)?;
+        (*incarnation == self.marks.incarnation(node) && !self.is_evicted(node)).then_some(*finding)
+    }
+
+    /// Whether a switch to `version` would count now.
+    ///
+    /// # Errors
+    /// It would not.
+    pub fn may_switch(&self, version: &Version, may_differ: bool) -> Result<(), Obstacle> {
+        let trial = self.trial().filter(|trial| trial.version == *version);
+        let trial = trial.ok_or(Obstacle::Untried)?;
+        if self.split.is_some() {
+            return Err(Obstacle::Split);
+        }
+        let can = |node: &&NodeId| match self.finding(**node) {
+            Some(Finding::Same(_)) => true,
+            Some(Finding::Differs { .. }) => may_differ,
+            _ => false,
+        };
+        if let Some(node) = self.ready.iter().find(|node| !can(node)) {
+            return Err(Obstacle::Node(*node, self.finding(*node)));
+        }
+        // A sequencer that lies may list only itself.
+        match self.nodes > 0 && 2 * trial.findings.keys().filter(can).count() > usize::from(self.nodes) {
+            true => Ok(()),
+            false => Err(Obstacle::TooFew),
+        }
+    }
+
+    /// A step in the entry at `index`, of somebody who may take it.
+    pub(super) fn step(&mut self, step: &Step, index: Index, turns: &mut Vec<Turn>) {
+        match step {
+            Step::Try(version) => {
+                self.versions.trial = Some(Trial {
+                    version: version.clone(),
+                    since: index,
+                    findings: BTreeMap::new(),
+                });
+            }
+            Step::Cancel => self.versions.trial = None,
+            Step::Switch { version, may_differ } if self.may_switch(version, *may_differ).is_ok() => {
+                (self.versions.running, self.versions.trial) = (Some(version.clone()), None);
+                turns.push(Turn::Switched);
+            }
+            Step::Switch { .. } => {}
+        }
+    }
+
+    /// The input `id` says what its node found in the trial that began at `since`.
+    pub(super) fn tried(&mut self, id: InputId, since: Index, finding: Finding) {
+        if let Some(trial) = self.versions.trial.as_mut().filter(|trial| trial.since == since) {
+            trial.findings.insert(id.origin, (id.incarnation, finding));
+        }
+    }
+}
+
+#[cfg(test)]
+mod test;

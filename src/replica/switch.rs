@@ -1,0 +1,42 @@
+//! The end of a replica at a switch of versions. It takes in no later entry and appends none; its successor goes on from there.
+
+use super::Replica;
+use super::roles::RoleState;
+use crate::log::{Entry, Payload, Step};
+
+impl Replica {
+    /// The newest entry, if it is a switch.
+    #[must_use]
+    pub fn switched_at(&self) -> Option<&Entry> {
+        self.follower.is_switched().then(|| self.follower.end())
+    }
+
+    /// Whether an entry that is under way may be a switch. None must follow it: the inputs in it would be offered again.
+    pub(super) fn may_be_switching(&self) -> bool {
+        let (RoleState::Sequencer(own), Some(_)) = (&self.role_state, self.follower.roll().trial()) else {
+            return false;
+        };
+        let mut inputs = own
+            .sequencer
+            .pipeline
+            .newest()
+            .into_iter()
+            .flat_map(|entry| &entry.inputs);
+        inputs.any(|input| matches!(input.payload.step(), Some(Step::Switch { .. })))
+    }
+
+    /// Takes this node's inputs that are not in the log and that its successor should offer. A client would otherwise wait for its
+    /// retransmission timer, and a checkpoint for a vote.
+    pub fn leave_inputs(&mut self) -> Vec<Payload> {
+        let is_owed = |payload: &Payload| {
+            matches!(
+                payload,
+                Payload::Digest { .. } | Payload::Stored { .. } | Payload::Order(_)
+            )
+        };
+        let inputs = self.offers.take_all();
+        inputs
+            .filter(|payload| payload.is_for_guest() || is_owed(payload))
+            .collect()
+    }
+}

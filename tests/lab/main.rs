@@ -111,7 +111,7 @@ fn start_all(lab: &Lab) {
     lab.settle();
 }
 
-/// An upgrade must not end a node: all nodes of a machine run the same build, so the operator says when.
+/// A package ends no node: the operator says when to switch.
 #[test]
 fn an_upgrade_restarts_nothing() {
     let Some(lab) = Lab::start() else { return };
@@ -121,6 +121,10 @@ fn an_upgrade_restarts_nothing() {
     lab.on("a", "dpkg -i /root/next.deb");
     assert_eq!(process(), before);
     assert!(lab.on("a", "dpkg-query -W quorate").contains("9.9"));
+    lab.on(
+        "a",
+        concat!("test -x /usr/lib/quorate/", env!("CARGO_PKG_VERSION"), "/quorate"),
+    );
     let score = lab.on(
         "a",
         "systemd-analyze security --no-pager quorate@door.service | tail -n 1",
@@ -129,6 +133,41 @@ fn an_upgrade_restarts_nothing() {
     lab.on(
         "a",
         "systemd-analyze security --threshold=15 quorate@door.service >/dev/null",
+    );
+}
+
+/// The service stays the same through a switch, in its sandbox and with its watchdog.
+#[test]
+#[ignore = "make soak"]
+fn a_switch_under_systemd() {
+    let Some(mut lab) = Lab::start() else { return };
+    let process = |lab: &Lab| lab.on("a", "systemctl show -p MainPID --value quorate@door");
+    let (before, next) = (process(&lab), lab.next_package());
+    lab.copy("a", &next, "next.deb");
+    lab.on("a", "dpkg -i /root/next.deb");
+    let refused = lab.try_on("a", "quorate upgrade --try").unwrap_err();
+    assert!(refused.contains("not installed"), "{refused}");
+    let runs = |lab: &Lab, host, version| lab.on(host, "quorate status --json").contains(&format!("\"{version}+"));
+    for host in ["b", "c"] {
+        lab.copy(host, &next, "next.deb");
+        lab.on(host, "dpkg -i /root/next.deb");
+    }
+    // The new program starts it, and becomes the one that the log names.
+    lab.on("b", "systemctl restart quorate@door");
+    lab.settle();
+    assert!(runs(&lab, "b", env!("CARGO_PKG_VERSION")));
+    lab.on("a", "quorate upgrade --try");
+    lab.survives(network::ANYCAST, "upgraded", |lab, host, _| {
+        drop(lab.on(host, "quorate upgrade"))
+    });
+    // Longer than the watchdog waits.
+    lab.on("a", "sleep 11");
+    assert!(network::HOSTS.iter().all(|host| runs(&lab, host, "9.9")));
+    assert_eq!(process(&lab), before);
+    lab.on("a", "systemctl stop quorate@door");
+    assert_eq!(
+        lab.on("a", "systemctl show -p Result --value quorate@door").trim(),
+        "success"
     );
 }
 

@@ -86,10 +86,10 @@ soak: web guests guest-debian guest-pc guest-images clients install-soak
 	tests/fuzz/run $(FUZZ)
 	$(CARGO) test --release -p machine --test debian --test firmware --test pc --test smp --test systems -- --ignored
 	$(CARGO) test --release --test firmware --test log -- --ignored
-	$(CARGO) test --release --test lab -- --ignored browser_console
+	$(CARGO) test --release --test lab -- --ignored --test-threads=1 browser_console a_switch_under_systemd
 	QUORATE_SEEDS=$(SEEDS) $(CARGO) test --release --test simulation -- --nocapture
 	QUORATE_ROUNDS=$(ROUNDS) $(CARGO) test --release --test end_to_end -- --nocapture --test-threads=1 --include-ignored \
-		kills_in_a_row the_office every_fault every_primary screen images
+		kills_in_a_row the_office every_fault every_primary screen images upgrade::
 
 install-build:
 	@tests/install build

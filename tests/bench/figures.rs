@@ -3,9 +3,9 @@
 //! others used while a group ran.
 //!
 //! `QUORATE_BENCH=name,...` runs only some groups: naive, strict, clock, echo, frames, flood, gaps, installed, idle, processor,
-//! firmware, native, smp, worst, services, throughput, cities, idle_linux, screen, checkpoints, database, busy. Keys of groups that did not
-//! run are left out of the file. `QUORATE_BENCH_RAN_S=600` lets the guest run for ten minutes before a node has to come back
-//! (`rejoin_s`), instead of one.
+//! firmware, native, smp, worst, services, throughput, cities, idle_linux, screen, checkpoints, database, upgrade, busy. Keys of
+//! groups that did not run are left out of the file. `QUORATE_BENCH_RAN_S=600` lets the guest run for ten minutes before a node has to
+//! come back (`rejoin_s`), instead of one.
 #![allow(clippy::unwrap_used)] // in the helpers it shares with the tests
 
 #[path = "../common/mod.rs"]
@@ -47,6 +47,7 @@ mod smp;
 mod strict;
 mod throughput;
 mod turns;
+mod upgrade;
 mod worst;
 
 use std::collections::BTreeMap;
@@ -158,6 +159,7 @@ fn main() {
         ("screen", screen::measure),
         ("checkpoints", checkpoints::measure),
         ("database", database::measure),
+        ("upgrade", upgrade::measure),
         ("busy", busy::measure),
     ];
     for (name, measure) in groups {

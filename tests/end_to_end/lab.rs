@@ -1,6 +1,7 @@
 //! A cluster under test: namespaces, nodes, router, client, and a real store whose wire to each node can be cut.
 
 use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -65,6 +66,8 @@ pub struct Setup {
     pub database_down: bool,
     /// The nodes are in different cities (PostgreSQL only, and without gateways).
     pub distances: Option<Distances>,
+    /// The nodes are started as this version, beside which [`Lab::install`] puts others.
+    pub version: Option<&'static str>,
 }
 
 impl Setup {
@@ -82,6 +85,7 @@ impl Setup {
             second_card: false,
             own_addresses: false,
             database_down: false,
+            version: None,
             distances: None,
         }
     }
@@ -113,7 +117,7 @@ pub struct Lab {
     guest: GuestKind,
     postgres: Option<Postgres>,
     quorum: Option<Patroni>,
-    _directory: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl Lab {
@@ -158,7 +162,10 @@ impl Lab {
         };
         let (guest, network_extra) = setup.guest.settings();
         let spec = Spec {
-            program: env!("CARGO_BIN_EXE_quorate").into(),
+            program: match setup.version {
+                Some(version) => install(directory.path(), version),
+                None => env!("CARGO_BIN_EXE_quorate").into(),
+            },
             nodes: setup.nodes,
             machine: "test".into(),
             store: match (&postgres, &quorum) {
@@ -184,7 +191,7 @@ impl Lab {
             guest: setup.guest,
             postgres,
             quorum,
-            _directory: directory,
+            directory,
         })
     }
 
@@ -247,6 +254,26 @@ impl Lab {
             output.status
         );
         out.into_owned()
+    }
+
+    /// Installs the program under test as `version`, and returns its path.
+    pub fn install(&self, version: &str) -> PathBuf {
+        install(self.directory.path(), version)
+    }
+
+    /// Tries `version`, and switches to it.
+    pub fn upgrade(&self, version: &str) {
+        self.prints(0, &["upgrade", "--try", version, "--wait", "60"]);
+        self.prints(0, &["upgrade", version, "--wait", "60"]);
+    }
+
+    /// The process that runs in the shadow of node `index`.
+    pub fn shadow(&self, index: usize) -> u32 {
+        let pid = self.cluster.status(index).unwrap().upgrade.pid;
+        let read = |file: String| std::fs::read_to_string(file).unwrap_or_default();
+        let children = read(format!("/proc/{pid}/task/{pid}/children"));
+        let is_shadow = |child: &&str| read(format!("/proc/{child}/cmdline")).contains("--successor");
+        children.split_whitespace().find(is_shadow).unwrap().parse().unwrap()
     }
 
     /// What node `index` logged.
@@ -346,6 +373,26 @@ impl Lab {
         );
         out.into_owned()
     }
+}
+
+fn install(directory: &Path, version: &str) -> PathBuf {
+    use std::os::unix::fs::DirBuilderExt;
+    let folder = directory.join("versions").join(version);
+    std::fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o755)
+        .create(&folder)
+        .unwrap();
+    // By another process: a file that this one has open for writing cannot be executed.
+    let mut copy = Command::new("install");
+    assert!(
+        copy.arg(env!("CARGO_BIN_EXE_quorate"))
+            .arg(&folder)
+            .status()
+            .unwrap()
+            .success()
+    );
+    folder.join("quorate")
 }
 
 /// How often a test of faults in a row goes round: `usual` times, or as `make soak` says.

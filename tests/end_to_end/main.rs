@@ -32,4 +32,5 @@ mod processors;
 mod screen;
 mod services;
 mod terminal;
+mod upgrade;
 mod web;

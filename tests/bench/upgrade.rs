@@ -1,0 +1,92 @@
+//! How long a client of Debian's directory waits when all nodes switch to another version.
+//!
+//! One LDAP connection lives through ten upgrades and ten rollbacks. The versions are one program in two folders.
+
+use std::time::{Duration, Instant};
+
+use quorate::demo::topology::EXTERNAL;
+
+use crate::flip::flip_bits;
+use crate::lab::{Lab, PATIENCE, Setup, StoreKind, rounds};
+use crate::services::search_at_most;
+use crate::{Bound, Figures};
+
+/// Searches a second: six copies of the guest share this host during a trial.
+const PER_S: f64 = 50.0;
+
+pub fn measure(figures: &mut Figures) {
+    let setup = Setup {
+        version: Some("1.0"),
+        ..Setup::debian_on(StoreKind::Postgres)
+    };
+    let lab = Lab::start(&setup).expect("the benchmarks need root and PostgreSQL");
+    lab.install("2.0");
+    // A shadow that starts from the first entry would replay the whole run.
+    let is_stored = || lab.cluster.status(0).is_some_and(|status| status.checkpoint.is_some());
+    lab.cluster
+        .wait_for("a checkpoint", PATIENCE, is_stored)
+        .expect("nodes store one");
+    let client = search_at_most(PER_S, EXTERNAL);
+    std::thread::sleep(Duration::from_secs(3));
+    let mut times = Vec::new();
+    for version in ["2.0", "1.0"].repeat(rounds(10)) {
+        let began = Instant::now();
+        lab.prints(0, &["upgrade", "--try", version]);
+        let tried = Instant::now();
+        lab.prints(0, &["upgrade", version]);
+        lab.cluster.wait_ready(PATIENCE).expect("all nodes go on");
+        times.push((began, tried, Instant::now()));
+    }
+    let (copying, copied) = switch_with_differences(&lab);
+    assert!(client.alive(), "{:?}", client.finish());
+    let transcript = client.finish();
+    assert_eq!(transcript.broken(), None);
+    lab.assert_digests_equal();
+    // Of the searches that were under way in this time.
+    let longest_ms = |from: Instant, to: Instant| {
+        let meets = |(at, ms): &(Instant, f64)| *at >= from && *at <= to + Duration::from_secs_f64(ms / 1e3);
+        transcript.done().filter(meets).map(|(_, ms)| ms).fold(0.0, f64::max)
+    };
+    let mut switches: Vec<f64> = times.iter().map(|(_, tried, over)| longest_ms(*tried, *over)).collect();
+    let trials: Vec<f64> = times
+        .iter()
+        .map(|(began, tried, _)| longest_ms(*began, *tried))
+        .collect();
+    println!("  switches: {switches:.0?}\n  trials: {trials:.0?}");
+    switches.sort_unstable_by(f64::total_cmp);
+    figures.add("gap_upgrade_ms", switches[switches.len() - 1], Bound::AtMost(150.0));
+    let median = switches[switches.len() / 2];
+    figures.add("gap_upgrade_p50_ms", median, Bound::Note("the median switch"));
+    let longest = trials.into_iter().fold(0.0, f64::max);
+    figures.add(
+        "gap_upgrade_trial_ms",
+        longest,
+        Bound::Note("the longest search while shadows start"),
+    );
+    let pause = longest_ms(copying, copied);
+    figures.add(
+        "gap_upgrade_differs_ms",
+        pause,
+        Bound::Note("a switch at which all nodes copy their state"),
+    );
+    let trial_s = times.iter().map(|(began, tried, _)| (*tried - *began).as_secs_f64());
+    figures.add(
+        "upgrade_trial_s",
+        trial_s.fold(0.0, f64::max),
+        Bound::Note("the longest `upgrade --try`"),
+    );
+}
+
+/// Damages all shadows, and switches all the same. Returns when that began and ended.
+fn switch_with_differences(lab: &Lab) -> (Instant, Instant) {
+    lab.prints(0, &["upgrade", "--try", "2.0"]);
+    (0..3).for_each(|index| flip_bits(lab.shadow(index)));
+    let all_differ = || lab.prints(0, &["status"]).matches("first difference").count() == 3;
+    lab.cluster
+        .wait_for("the differences", PATIENCE, all_differ)
+        .expect("votes show them");
+    let began = Instant::now();
+    lab.prints(0, &["upgrade", "2.0", "--may-differ"]);
+    lab.cluster.wait_ready(PATIENCE).expect("all nodes go on");
+    (began, Instant::now())
+}

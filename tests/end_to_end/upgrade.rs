@@ -1,0 +1,299 @@
+//! Upgrades of a running cluster. The versions are one program in several folders: to a node, the folder is the version.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use quorate::admin::{Process, Service, UpgradeStatus};
+use quorate::config::{create_key_file, read_operator_key};
+use quorate::demo::client::Conversation;
+use quorate::demo::topology::{node, output};
+
+use crate::flip::flip_bits;
+use crate::lab::{Lab, PATIENCE, Setup, StoreKind};
+
+const EVERY_SECOND: &str = "[checkpoint]\nevery_s = 1\n";
+const NEVER: &str = "[checkpoint]\nevery_s = 0\n";
+
+fn start(store: StoreKind, cluster_extra: &'static str) -> Option<Lab> {
+    let lab = Lab::start(&Setup {
+        version: Some("1.0"),
+        cluster_extra,
+        ..Setup::on(store)
+    })?;
+    lab.install("2.0");
+    Some(lab)
+}
+
+fn state(lab: &Lab, index: usize) -> UpgradeStatus {
+    lab.cluster
+        .status(index)
+        .map(|status| status.upgrade)
+        .unwrap_or_default()
+}
+
+/// Waits until all running nodes are ready, with the program of `version`, while the log names `named`.
+fn all_run(lab: &Lab, version: &str, named: &str, process: Process) {
+    let runs = |index| {
+        lab.cluster.status(index).is_some_and(|status| {
+            let is_named = status.upgrade.version.is_some_and(|version| version.as_str() == named);
+            status.version.starts_with(&format!("{version}+")) && is_named && status.upgrade.process == process
+        })
+    };
+    let all = || lab.cluster.running().into_iter().all(runs);
+    lab.cluster
+        .wait_for(&format!("version {version}"), PATIENCE, all)
+        .unwrap();
+    lab.cluster.wait_ready(PATIENCE).unwrap();
+}
+
+/// `quorate upgrade ...` at node 0 ends with `code`, and says `what`.
+fn fails(lab: &Lab, arguments: &[&str], code: i32, what: &str) {
+    let done = output(&node(0), lab.quorate(0, &["upgrade"]).args(arguments)).unwrap();
+    let said = String::from_utf8_lossy(&done.stdout) + String::from_utf8_lossy(&done.stderr);
+    let is_right = done.status.code() == Some(code) && said.contains(what);
+    assert!(
+        is_right,
+        "{arguments:?}: {}\n{said}\n{}",
+        done.status,
+        lab.cluster.describe()
+    );
+}
+
+fn survived(lab: &Lab, conversation: Conversation) {
+    let transcript = conversation.finish();
+    let outcome = (transcript.broken.as_deref(), transcript.bytes_lost());
+    assert_eq!(outcome, (None, 0), "{}", lab.cluster.describe());
+    assert!(
+        (0..3).all(|index| !lab.log(index).contains("no UDP")),
+        "each process got the port"
+    );
+    eprintln!("longest gap: {:?}", transcript.longest_gap(None));
+    lab.assert_digests_equal();
+}
+
+fn wait_for_checkpoint(lab: &Lab) {
+    let now = lab.cluster.status(0).unwrap().committed;
+    let newest = || lab.cluster.status(0).and_then(|status| status.checkpoint);
+    let is_new = || newest().is_some_and(|checkpoint| checkpoint.index > now);
+    lab.cluster.wait_for("a checkpoint", PATIENCE, is_new).unwrap();
+}
+
+fn has_ended(pid: u32) -> bool {
+    !fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
+}
+
+#[test]
+fn a_connection_lives_through_an_upgrade_and_a_rollback() {
+    let Some(mut lab) = start(StoreKind::Postgres, EVERY_SECOND) else {
+        return;
+    };
+    let (conversation, route) = (lab.converse(), lab.cluster.router.route().since);
+    fails(&lab, &["2.0"], 75, "nobody has tried");
+    fails(&lab, &["--try", "../../bin"], 64, "begins with a digit");
+    fails(&lab, &["--try", "3.0"], 78, "node1: not installed");
+    fails(&lab, &["3.0"], 75, "not installed");
+    assert!(
+        lab.prints(0, &["upgrade", "--try", "2.0"])
+            .contains("node2: equal digests")
+    );
+    let shadows = [0, 1, 2].map(|index| lab.shadow(index));
+    assert_eq!(lab.prints(1, &["upgrade", "2.0"]), "the machine runs version 2.0\n");
+    all_run(&lab, "2.0", "2.0", Process::Running);
+    assert_eq!([0, 1, 2].map(|index| state(&lab, index).pid), shadows);
+    assert!(
+        (0..3).all(|index| !lab.log(index).contains("whole state")),
+        "nothing is copied"
+    );
+    assert_eq!(lab.cluster.router.route().since, route, "the route has stayed");
+
+    // Killed, a node takes all its processes along. The old program starts it, and becomes the new one.
+    wait_for_checkpoint(&lab);
+    lab.cluster.kill(2);
+    lab.cluster
+        .wait_for("its end", PATIENCE, || has_ended(shadows[2]))
+        .unwrap();
+    lab.cluster.start_node(2).unwrap();
+    all_run(&lab, "2.0", "2.0", Process::Running);
+    assert_eq!(Some(state(&lab, 2).pid), lab.cluster.pid(2));
+
+    lab.prints(1, &["node", "drain"]);
+    lab.upgrade("1.0");
+    let is_drained = || {
+        lab.cluster
+            .status(1)
+            .is_some_and(|it| it.version.starts_with("1.0+") && it.service == Service::Drained)
+    };
+    lab.cluster
+        .wait_for("it to stay drained", PATIENCE, is_drained)
+        .unwrap();
+    lab.prints(1, &["node", "undrain"]);
+    all_run(&lab, "1.0", "1.0", Process::Running);
+    lab.cluster
+        .wait_for("the middle process to end", PATIENCE, || has_ended(shadows[1]))
+        .unwrap();
+    survived(&lab, conversation);
+    lab.prints(0, &["log", "verify"]);
+
+    // The first process passes the signal on to the third, and ends as that does.
+    let last = state(&lab, 1).pid;
+    lab.cluster.terminate(1);
+    lab.cluster.wait_for("its end", PATIENCE, || has_ended(last)).unwrap();
+    let first = lab.cluster.pid(1).unwrap();
+    lab.cluster
+        .wait_for("the keeper's end", PATIENCE, || has_ended(first))
+        .unwrap();
+    assert_eq!(lab.cluster.ended(1).unwrap().code(), Some(0));
+}
+
+/// Without checkpoints, a node that starts executes the whole log: each part with its version. An operator gives the orders.
+#[test]
+fn a_version_that_differs_or_a_node_that_was_away_takes_the_whole_state() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("alice");
+    create_key_file(&file).unwrap();
+    let (public, key) = (read_operator_key(&file).unwrap().public(), file.to_str().unwrap());
+    let settings = format!("{NEVER}[[operator]]\nname = \"alice\"\nkey = \"{public}\"\n");
+    let Some(mut lab) = start(StoreKind::Sqlite, settings.leak()) else {
+        return;
+    };
+    fails(&lab, &["--try", "2.0", "--key", "/nowhere"], 77, "only an operator");
+    lab.cluster.kill(2);
+    lab.wait_answering();
+    let conversation = lab.converse();
+    lab.prints(0, &["upgrade", "--try", "2.0", "--key", key]);
+    flip_bits(lab.shadow(1));
+    let differs = || {
+        lab.prints(0, &["status"])
+            .contains("node1: the first difference is in entries")
+    };
+    lab.cluster.wait_for("the difference", PATIENCE, differs).unwrap();
+    fails(&lab, &["2.0", "--key", key], 75, "first difference");
+    lab.prints(0, &["upgrade", "2.0", "--may-differ", "--key", key]);
+    lab.cluster.start_node(2).unwrap();
+    all_run(&lab, "2.0", "2.0", Process::Running);
+    let copied = [0, 1, 2].map(|index| lab.log(index).contains("took the whole state"));
+    assert_eq!(copied, [false, true, true]);
+    survived(&lab, conversation);
+}
+
+#[test]
+fn a_version_that_fails_does_not_lose_the_machine() {
+    let Some(lab) = start(StoreKind::Sqlite, EVERY_SECOND) else {
+        return;
+    };
+    let conversation = lab.converse();
+    let broken = lab.install("3.0");
+    fs::remove_file(&broken).unwrap();
+    fs::write(&broken, "#!/bin/sh\nexit 1\n").unwrap();
+    fs::set_permissions(&broken, PermissionsExt::from_mode(0o755)).unwrap();
+    fails(&lab, &["--try", "3.0"], 65, "node0: failed");
+    fails(&lab, &["3.0", "--may-differ"], 75, "failed");
+
+    // A shadow opens no socket, so this shows only when it takes over: on all nodes at once.
+    let settings = [0, 1, 2].map(|index| lab.cluster.node_directory(index).join("node.toml"));
+    let before = settings.clone().map(|file| fs::read_to_string(file).unwrap());
+    let write = |more: &str| {
+        for (file, text) in settings.iter().zip(&before) {
+            fs::write(file, format!("{text}{more}")).unwrap();
+        }
+    };
+    write("[metrics]\nlisten = \"198.51.100.99:9464\"\n");
+    lab.prints(0, &["upgrade", "--try", "2.0"]);
+    fails(&lab, &["2.0"], 65, "failed to take over");
+    all_run(&lab, "1.0", "2.0", Process::StandsIn);
+
+    // The rollback reads the settings anew, too.
+    write("[metrics]\nlisten = \"127.0.0.1:9464\"\n");
+    lab.upgrade("1.0");
+    all_run(&lab, "1.0", "1.0", Process::Running);
+    let address = ([127, 0, 0, 1], 9464).into();
+    let listens = move || std::net::TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok();
+    assert!(quorate::demo::topology::inside(&node(0), listens));
+    survived(&lab, conversation);
+}
+
+/// Several appends are under way when the switch comes.
+#[test]
+#[ignore = "make soak"]
+fn nodes_in_different_cities_switch() {
+    let version = Some("1.0");
+    let Some(lab) = Lab::start(&Setup {
+        version,
+        ..Setup::apart(20)
+    }) else {
+        return;
+    };
+    lab.install("2.0");
+    let conversation = lab.converse();
+    for version in ["2.0", "1.0"] {
+        lab.upgrade(version);
+        all_run(&lab, version, version, Process::Running);
+    }
+    survived(&lab, conversation);
+}
+
+/// A shadow that hangs stops counting; one that dies fails; and one that dies as the node is replaced by its predecessor.
+#[test]
+#[ignore = "make soak"]
+fn successors_that_hang_and_die() {
+    let Some(lab) = start(StoreKind::Postgres, EVERY_SECOND) else {
+        return;
+    };
+    let conversation = lab.converse();
+    let strike = |pid: u32, by| kill(Pid::from_raw(pid.cast_signed()), by).unwrap();
+    lab.prints(0, &["upgrade", "--try", "2.0"]);
+    for (by, found) in [
+        (Signal::SIGSTOP, "node1: catching up"),
+        (Signal::SIGKILL, "node1: failed"),
+    ] {
+        strike(lab.shadow(1), by);
+        lab.cluster
+            .wait_for(found, PATIENCE, || lab.prints(0, &["status"]).contains(found))
+            .unwrap();
+        fails(&lab, &["2.0"], 75, found);
+    }
+    let shadow = lab.shadow(0);
+    lab.prints(0, &["upgrade", "--cancel"]);
+    lab.cluster.wait_for("its end", PATIENCE, || has_ended(shadow)).unwrap();
+
+    lab.prints(0, &["upgrade", "--try", "2.0"]);
+    let victim = lab.sequencer();
+    let shadow = lab.shadow(victim);
+    std::thread::scope(|scope| {
+        scope.spawn(|| lab.prints((victim + 1) % 3, &["upgrade", "2.0"]));
+        let has_arrived = || state(&lab, victim).pid == shadow;
+        lab.cluster.wait_for("the handover", PATIENCE, has_arrived).unwrap();
+        strike(shadow, Signal::SIGKILL);
+    });
+    let stands_in = || state(&lab, victim).process == Process::StandsIn;
+    lab.cluster.wait_for("the old program", PATIENCE, stands_in).unwrap();
+    lab.wait_answering();
+    survived(&lab, conversation);
+}
+
+/// After a switch at which every node took a whole state, none has a mark at the last checkpoint.
+#[test]
+#[ignore = "make soak"]
+fn checkpoints_go_on_after_all_nodes_took_the_whole_state() {
+    let Some(mut lab) = start(StoreKind::Postgres, EVERY_SECOND) else {
+        return;
+    };
+    let conversation = lab.converse();
+    wait_for_checkpoint(&lab);
+    lab.prints(0, &["upgrade", "--try", "2.0"]);
+    (0..3).for_each(|index| flip_bits(lab.shadow(index)));
+    let all_differ = || lab.prints(0, &["status"]).matches("first difference").count() == 3;
+    lab.cluster.wait_for("the differences", PATIENCE, all_differ).unwrap();
+    lab.prints(0, &["upgrade", "2.0", "--may-differ"]);
+    all_run(&lab, "2.0", "2.0", Process::Running);
+    wait_for_checkpoint(&lab);
+    for index in 0..3 {
+        lab.cluster.kill(index);
+    }
+    (0..3).for_each(|index| lab.cluster.start_node(index).unwrap());
+    all_run(&lab, "2.0", "2.0", Process::Running);
+    survived(&lab, conversation);
+}

@@ -114,6 +114,8 @@ impl Roll {
             Step::Cancel => self.versions.trial = None,
             Step::Switch { version, may_differ } if self.may_switch(version, *may_differ).is_ok() => {
                 (self.versions.running, self.versions.trial) = (Some(version.clone()), None);
+                // No process that sees later entries could compute an earlier state again, so a split about one would never end.
+                self.settled = self.settled.max(Some(index));
                 turns.push(Turn::Switched);
             }
             Step::Switch { .. } => {}

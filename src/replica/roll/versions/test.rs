@@ -147,3 +147,22 @@ fn with_operators_only_orders_count() {
     assert!(!log.say(0, Payload::Upgrade(switch("2", false))));
     assert!(log.say(0, order(switch("2", false))));
 }
+
+/// No process after a switch knows a digest from before it, so nobody could ever end such a split.
+#[test]
+fn no_split_is_about_an_entry_before_a_switch() {
+    let mut log = Log::new();
+    log.list(&[0, 1]); // node 2 is away
+    log.say(0, Payload::Upgrade(Step::Try(version("2"))));
+    log.find(&[0, 1], SAME);
+    let index = log.last.index;
+    let vote = |byte| Payload::Digest {
+        index,
+        digest: [byte; 32],
+        nodes: 3,
+    };
+    log.say(0, vote(1));
+    assert!(log.say(0, Payload::Upgrade(switch("2", false))));
+    log.say(1, vote(2)); // late: inherited by its successor, or held back on purpose
+    assert_eq!(log.roll.split(), None);
+}

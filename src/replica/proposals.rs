@@ -222,7 +222,7 @@ impl Replica {
 
     /// Offer what waits to the sequencer, a peer or this node.
     pub(super) fn offer(&mut self, actions: &mut Vec<Action>) {
-        let Some((_, node)) = self.holder.sequencer() else {
+        let Some((_, node)) = self.holder.sequencer().filter(|(term, _)| self.may_offer_in(*term)) else {
             return;
         };
         let now = self.now.mono;

@@ -2,7 +2,7 @@
 
 use super::Replica;
 use super::roles::RoleState;
-use crate::log::{Entry, Payload, Step};
+use crate::log::{Entry, Payload, Step, Term};
 
 impl Replica {
     /// The newest entry, if it is a switch.
@@ -23,6 +23,13 @@ impl Replica {
             .into_iter()
             .flat_map(|entry| &entry.inputs);
         inputs.any(|input| matches!(input.payload.step(), Some(Step::Switch { .. })))
+    }
+
+    /// Whether this process would learn what the sequencer of `term` does with an offer. If that term may begin after a switch, it would
+    /// not, and its successor would offer the same inputs again.
+    pub(super) fn may_offer_in(&self, term: Term) -> bool {
+        let is_switch_far = self.caught_up && self.follower.roll().trial().is_none();
+        !self.follower.is_switched() && (is_switch_far || term <= self.follower.end().term)
     }
 
     /// Takes this node's inputs that are not in the log and that its successor should offer. A client would otherwise wait for its

@@ -10,6 +10,8 @@ mod lies;
 mod node;
 #[cfg(test)]
 mod orders;
+#[cfg(test)]
+mod switch;
 mod words;
 
 pub use words::fuzz_conversation;

@@ -33,7 +33,7 @@ pub(super) fn run(file: &Path, arguments: &RunArgs) -> Result<(), Failure> {
     let config = Config::load(file)?;
     logging::start(&config.log);
     let launch = Launch {
-        arguments: vec!["run".into(), "--config".into(), file.into()],
+        settings_file: file.to_owned(),
         is_successor: arguments.successor,
         hops: arguments.hops,
     };
@@ -108,6 +108,7 @@ impl From<NodeError> for Failure {
             ),
             NodeError::NotInstalled(_) => Failure::new(Exit::Config, what, "install its package: the log names it"),
             NodeError::StartAgain(_) => Failure::new(Exit::Temporary, what, "start the node again"),
+            NodeError::SettingsChanged => Failure::new(Exit::Config, what, "run `quorate upgrade --try` again"),
             NodeError::Genesis(_) => Failure::new(Exit::Data, what, ""),
             NodeError::Order { .. } => Failure::new(
                 Exit::Config,

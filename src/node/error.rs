@@ -52,6 +52,9 @@ pub enum NodeError {
     /// Only a node's first process can become another version.
     #[error("the last agreed checkpoint is from before the last upgrade, and needs version {0}")]
     StartAgain(Version),
+    /// A shadow has read its settings when it started.
+    #[error("the settings have changed since the trial began")]
+    SettingsChanged,
     /// The TAP.
     #[error(transparent)]
     Tap(#[from] TapError),

@@ -9,7 +9,8 @@ use nix::unistd::Pid;
 use quorate::admin::{Process, Service, UpgradeStatus};
 use quorate::config::{create_key_file, read_operator_key};
 use quorate::demo::client::Conversation;
-use quorate::demo::topology::{node, output};
+use quorate::demo::topology::{inside, node, output};
+use quorate::log::Finding;
 
 use crate::flip::flip_bits;
 use crate::lab::{Lab, PATIENCE, Setup, StoreKind};
@@ -296,4 +297,69 @@ fn checkpoints_go_on_after_all_nodes_took_the_whole_state() {
     (0..3).for_each(|index| lab.cluster.start_node(index).unwrap());
     all_run(&lab, "2.0", "2.0", Process::Running);
     survived(&lab, conversation);
+}
+
+/// Node 2 is paused while another trial begins and ends, and then reads both at once.
+#[test]
+fn the_shadow_of_an_earlier_trial_does_not_take_over() {
+    let Some(mut lab) = start(StoreKind::Sqlite, NEVER) else {
+        return;
+    };
+    lab.install("3.0");
+    lab.prints(0, &["upgrade", "--try", "2.0"]);
+    flip_bits(lab.shadow(2));
+    let differs = || lab.prints(0, &["status"]).contains("node2: the first difference");
+    lab.cluster.wait_for("the difference", PATIENCE, differs).unwrap();
+    lab.cluster.pause(2);
+    let is_unlisted = || state(&lab, 0).trial.is_some_and(|trial| !trial.nodes[2].is_ready);
+    lab.cluster
+        .wait_for("node 2 to be unlisted", PATIENCE, is_unlisted)
+        .unwrap();
+    lab.upgrade("3.0");
+    lab.cluster.resume(2);
+    let has_switched = || {
+        let now = state(&lab, 2);
+        now.process == Process::Running && now.version.is_some_and(|version| version.as_str() == "3.0")
+    };
+    lab.cluster.wait_for("its switch", PATIENCE, has_switched).unwrap();
+    let runs = lab.cluster.status(2).unwrap().version;
+    assert!(runs.starts_with("3.0+"), "the log names 3.0, and node 2 runs {runs}");
+}
+
+#[test]
+fn settings_that_change_during_the_trial_end_it() {
+    let Some(lab) = start(StoreKind::Sqlite, EVERY_SECOND) else {
+        return;
+    };
+    lab.prints(0, &["upgrade", "--try", "2.0"]);
+    let file = lab.cluster.node_directory(0).join("node.toml");
+    let text = fs::read_to_string(&file).unwrap();
+    fs::write(&file, format!("{text}[metrics]\nlisten = \"127.0.0.1:9464\"\n")).unwrap();
+    let has_failed = || {
+        state(&lab, 0)
+            .trial
+            .is_some_and(|trial| trial.nodes[0].finding == Some(Finding::Failed))
+    };
+    lab.cluster.wait_for("the trial to fail", PATIENCE, has_failed).unwrap();
+    assert!(lab.log(0).contains("the settings have changed"));
+    lab.upgrade("2.0");
+    all_run(&lab, "2.0", "2.0", Process::Running);
+    let address = ([127, 0, 0, 1], 9464).into();
+    inside(&node(0), || std::net::TcpStream::connect_timeout(&address, PATIENCE)).unwrap();
+}
+
+/// The lock stands for an outage right after the switch's commit. `node` is where starts are counted.
+#[test]
+#[ignore = "waits for a quarter of a minute: make soak"]
+fn an_outage_of_the_database_is_no_failure_of_the_new_version() {
+    let Some(lab) = start(StoreKind::Postgres, EVERY_SECOND) else {
+        return;
+    };
+    lab.prints(0, &["upgrade", "--try", "2.0"]);
+    std::thread::scope(|scope| {
+        scope.spawn(|| lab.sql("BEGIN; LOCK TABLE node; SELECT pg_sleep(15); COMMIT"));
+        std::thread::sleep(Duration::from_millis(300));
+        lab.prints(0, &["upgrade", "2.0"]);
+    });
+    all_run(&lab, "2.0", "2.0", Process::Running);
 }

@@ -46,7 +46,10 @@ pub(super) async fn succeed(
         saved: files.saved(),
     };
     let (warm, start) = predecessor.shadow(&origin).await?;
-    let incarnate = async || Ok((clock::mono_ns(), log.incarnate(config.me).await?));
+    let incarnate = async || {
+        predecessor.keep_waiting()?;
+        Ok((clock::mono_ns(), log.incarnate(config.me).await?))
+    };
     let (asked_at, incarnation) = quietly(incarnate).await?;
     let count = config
         .taps
@@ -104,9 +107,10 @@ pub(super) async fn hand_over(
         .drain(..)
         .for_each(|(to, message)| node.peers.send(to, &message));
     turn().await;
-    let successor = match node.upgrade.successor() {
+    let program = build::installed(&version)?;
+    let successor = match node.upgrade.successor(&program) {
         Some(shadow) => Ok(shadow),
-        None => Successor::start(&build::installed(&version)?, line, None),
+        None => Successor::start(&program, line, None),
     };
     let digest = leaving.warm.guest.current_digest().digest;
     let successor = successor.and_then(|successor| successor.go(&leaving.end, digest).map(|()| successor));

@@ -5,8 +5,8 @@
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
-use std::path::Path;
-use std::process::{Child, Command};
+use std::path::{Path, PathBuf};
+use std::process::Child;
 use std::time::{Duration, Instant};
 
 use machine::disk::Contents;
@@ -35,6 +35,7 @@ const BLOCKS_BYTES: usize = 256 << 10;
 /// A process of another version, beside this node. It is killed when this is dropped.
 #[derive(Debug)]
 pub(in crate::node) struct Successor {
+    program: PathBuf,
     process: Option<Child>,
     link: Link,
     finding: Finding,
@@ -60,11 +61,12 @@ impl Successor {
     /// Starts `program` for the trial that began at this entry, or (`None`) for a switch without a shadow.
     pub(in crate::node) fn start(program: &Path, line: &Line, trial: Option<Index>) -> io::Result<Successor> {
         let (ours, theirs) = UnixStream::pair()?;
-        let mut command = Command::new(program);
-        command.args(&line.launch.arguments).arg("--successor");
+        let mut command = line.launch.command(program);
+        command.arg("--successor");
         // It names the keeper, and would tell the successor that systemd's watchdog is not for it.
         command.env_remove("WATCHDOG_PID").stdin(OwnedFd::from(theirs));
         let successor = Successor {
+            program: program.to_owned(),
             process: Some(command.spawn()?),
             link: Link(ours),
             finding: Finding::Behind,
@@ -93,6 +95,11 @@ impl Successor {
             self.finding = Finding::Behind;
         }
         self.finding
+    }
+
+    /// Whether it was started from `program`.
+    pub(super) fn runs(&self, program: &Path) -> bool {
+        self.program == program
     }
 
     /// Whether it will answer at once when the switch comes.

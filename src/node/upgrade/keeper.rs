@@ -4,11 +4,11 @@
 //! no sockets, passes signals on, and ends as the node does. All later processes share a **lifeline** with it. Each names its
 //! successor there before it ends, and each dies when the keeper does. So a node is stopped, killed and watched as before.
 
-use std::ffi::OsString;
 use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
@@ -30,12 +30,21 @@ const HOPS_MAX: u8 = 3;
 /// How this process was started.
 #[derive(Debug, Clone, Default)]
 pub struct Launch {
-    /// The arguments that run this node, in every version.
-    pub arguments: Vec<OsString>,
+    /// Its node.toml.
+    pub settings_file: PathBuf,
     /// A running node started it, and talks to it through its standard input.
     pub is_successor: bool,
     /// So many other versions have been this process before.
     pub hops: u8,
+}
+
+impl Launch {
+    /// Runs this node with `program`. The arguments are the same in every version.
+    pub(super) fn command(&self, program: &Path) -> Command {
+        let mut command = Command::new(program);
+        command.args(["run", "--config"]).arg(&self.settings_file);
+        command
+    }
 }
 
 /// This process among those of its node.
@@ -55,6 +64,7 @@ pub(in crate::node) struct Line {
 pub(in crate::node) struct Predecessor {
     pub(super) link: Link,
     pub(super) trial: Option<Index>,
+    pub(super) settings_file: PathBuf,
 }
 
 impl Line {
@@ -70,7 +80,16 @@ impl Line {
             };
             let lifeline = Arc::new(UnixStream::from(link.take()?));
             die_with_keeper(Arc::clone(&lifeline))?;
-            (lifeline, None, Some(Predecessor { link, trial }))
+            let settings_file = launch.settings_file.clone();
+            (
+                lifeline,
+                None,
+                Some(Predecessor {
+                    link,
+                    trial,
+                    settings_file,
+                }),
+            )
         } else {
             let (lifeline, kept) = UnixStream::pair()?;
             kept.set_nonblocking(true)?;
@@ -106,8 +125,7 @@ impl Line {
         }
         let error = if self.launch.hops < HOPS_MAX {
             info!(%version, "the log names another version: starting it");
-            let mut command = Command::new(&program);
-            command.args(&self.launch.arguments);
+            let mut command = self.launch.command(&program);
             command.arg(format!("--hops={}", self.launch.hops + 1)).exec()
         } else {
             io::Error::other("the installed programs do not agree which of them has to run")

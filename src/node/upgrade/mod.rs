@@ -11,6 +11,7 @@ mod shadow;
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use netbridge::Tap;
@@ -94,9 +95,10 @@ impl Upgrade {
         }
     }
 
-    /// The shadow, if it can take over at once.
-    pub(super) fn successor(&mut self) -> Option<Successor> {
-        self.trial.take()?.1.ok().filter(Successor::is_waiting)
+    /// The shadow, if it can take over at once. A node that was behind may have one of an earlier trial, and of another `program`.
+    pub(super) fn successor(&mut self, program: &Path) -> Option<Successor> {
+        let shadow = self.trial.take()?.1.ok();
+        shadow.filter(|shadow| shadow.runs(program) && shadow.is_waiting())
     }
 }
 

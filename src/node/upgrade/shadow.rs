@@ -155,6 +155,11 @@ impl Predecessor {
         Ok((warm, Start { end, roll }))
     }
 
+    /// Says that this process is alive, though it is not ready: a database that is away is no failure of its version.
+    pub(in crate::node) fn keep_waiting(&self) -> Result<(), NodeError> {
+        self.link.say(&Word::Found(Finding::Behind)).map_err(of_link)
+    }
+
     /// Says that this process has all it needs, and takes the node's work. `confirmed_at`: when it last asked the database.
     pub(in crate::node) fn take_over(self, taps: usize, confirmed_at: u64) -> Result<Inherited, NodeError> {
         let link = self.link;
@@ -253,6 +258,10 @@ impl Predecessor {
                 continue;
             }
             said = (finding, Instant::now());
+            // The operator would believe that the switch brings the new ones.
+            if Config::load(&self.settings_file)? != *origin.config {
+                return Err(NodeError::SettingsChanged);
+            }
         }
         or_wait(None, told).await.map(Some)
     }

@@ -15,7 +15,7 @@ const MESSAGES: u64 = 150;
 const UPLOAD_BYTES: usize = 32_000_000;
 /// For a comparison with the same cities and only one append under way.
 const ONE_APPEND: &str = "\n[apart]\nappends_max = 1\n";
-const ROUNDS: usize = 3;
+const ROUNDS: usize = 5;
 
 pub fn measure(figures: &mut Figures) {
     for ms in [20, 50] {
@@ -36,7 +36,9 @@ pub fn measure(figures: &mut Figures) {
 
         let speed = |setup: &Setup| apart(|| clock::replicated_ticks_per_s(setup));
         let round = |_| speed(&setup) / speed(&Setup::on(StoreKind::Postgres));
-        let ratio = median((0..ROUNDS).map(round).collect());
+        let rounds: Vec<f64> = (0..ROUNDS).map(round).collect();
+        println!("  busy: {rounds:.2?}");
+        let ratio = median(rounds);
         let note = "beside three nodes in one room";
         figures.add(&format!("busy_speed_{ms}ms"), ratio, bound(Bound::AtLeast(0.95), note));
 

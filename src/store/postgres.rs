@@ -92,6 +92,10 @@ const BARRIER: &str = concat!(
     end!(),
     ") AS e)"
 );
+/// APPEND where neither the row nor its base is ahead. That is usual close to the database, where it saves a seventh of the time.
+const APPEND_NEXT: &str = "INSERT INTO log (machine, pos, term, id, entry, ahead)
+    SELECT machine, pos + 1, term, $4::UUID, $5::BYTEA, $6::INT8 FROM log
+    WHERE machine = $1::INT8 AND pos = $2::INT8 - 1 AND term = $3::INT8 AND ahead = 0";
 /// The base must not be void either, as it would be after a failover that lost a row before it.
 const APPEND: &str = "INSERT INTO log (machine, pos, term, id, entry, ahead)
     SELECT b.machine, $2::INT8, b.term, $4::UUID, $5::BYTEA, $6::INT8 FROM log b
@@ -147,7 +151,7 @@ impl Postgres {
         Ok(Postgres {
             machine,
             patience,
-            appends: Pool::new(settings.clone(), APPEND),
+            appends: Pool::new(settings.clone(), &[APPEND, APPEND_NEXT, BARRIER]),
             control,
             read: lane("read").hedged(),
             checkpoint: lane("checkpoint"),
@@ -332,10 +336,16 @@ impl Log for Postgres {
     }
 
     async fn append(&self, row: NewRow) -> Result<Appended, LogError> {
-        self.insert(APPEND, &row, 0).await
+        self.append_ahead(row, 0).await
     }
 
     async fn append_ahead(&self, row: NewRow, ahead: u8) -> Result<Appended, LogError> {
+        if ahead == 0 && self.appends.has_one_lane() {
+            match self.insert(APPEND_NEXT, &row, 0).await? {
+                Appended::Fenced => {} // or only its base was ahead
+                answer => return Ok(answer),
+            }
+        }
         self.insert(APPEND, &row, ahead).await
     }
 

@@ -100,11 +100,11 @@ impl Lane {
         Lane { answer, ..self }
     }
 
-    /// Connect now, and prepare `statement`, so that its first run takes one round trip. `None`: that is not possible before `until`,
-    /// or it would leave fewer than `spare` connections to others.
-    pub(super) async fn connected(self, until: Instant, statement: &'static str, spare: u8) -> Option<Lane> {
+    /// Connect now, and prepare `statements`, so that the first run of each takes one round trip. `None`: that is not possible before
+    /// `until`, or it would leave fewer than `spare` connections to others.
+    pub(super) async fn connected(self, until: Instant, statements: &[&'static str], spare: u8) -> Option<Lane> {
         let mut open = self.connect(until, None).await.ok()?;
-        timeout_at(until, open.session.prepare(statement)).await.ok()?.ok()?;
+        timeout_at(until, open.session.prepare(statements)).await.ok()?.ok()?;
         let is_welcome = timeout_at(until, open.session.leaves(spare)).await.ok()?.ok()?;
         let session = Mutex::new(Some(open));
         is_welcome.then_some(Lane { session, ..self })

@@ -33,7 +33,7 @@ pub(super) struct Pool(Arc<Shared>);
 struct Shared {
     settings: Settings,
     /// What the lanes will run.
-    statement: &'static str,
+    statements: &'static [&'static str],
     /// It is fair, so the oldest row goes first.
     free: Semaphore,
     lanes: Mutex<Lanes>,
@@ -62,7 +62,7 @@ pub(super) struct Lent<'a> {
 
 impl Pool {
     /// With one lane, which connects when it is needed.
-    pub(super) fn new(settings: Settings, statement: &'static str) -> Pool {
+    pub(super) fn new(settings: Settings, statements: &'static [&'static str]) -> Pool {
         let lanes = Lanes {
             idle: vec![lane(&settings)],
             count: 1,
@@ -73,10 +73,15 @@ impl Pool {
         };
         Pool(Arc::new(Shared {
             settings,
-            statement,
+            statements,
             free: Semaphore::new(1),
             lanes: Mutex::new(lanes),
         }))
+    }
+
+    /// Whether appends follow each other.
+    pub(super) fn has_one_lane(&self) -> bool {
+        self.0.lanes().count == 1
     }
 
     /// The next free lane.
@@ -131,7 +136,7 @@ impl Shared {
 
     async fn connect(self: Arc<Shared>, spare: u8) {
         let lane = lane(&self.settings)
-            .connected(Instant::now() + LOGIN, self.statement, spare)
+            .connected(Instant::now() + LOGIN, self.statements, spare)
             .await;
         let (now, mut lanes) = (Instant::now(), self.lanes());
         lanes.connecting -= 1;

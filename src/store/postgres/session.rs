@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, TryStreamExt};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -153,19 +154,19 @@ impl Session {
         Ok(spare.try_get::<_, i64>(0)? >= connections.into())
     }
 
-    /// The statement as the server knows it. The first time, that takes a round trip.
-    pub(super) async fn prepare(&mut self, text: &'static str) -> Result<Statement, Error> {
-        if let Some(statement) = self.prepared.get(text) {
-            return Ok(statement.clone());
-        }
-        let statement = self.client.prepare(text).await?;
-        self.prepared.insert(text, statement.clone());
-        Ok(statement)
+    /// Makes `texts` known to the server, all in one round trip.
+    pub(super) async fn prepare(&mut self, texts: &[&'static str]) -> Result<(), Error> {
+        let statements = try_join_all(texts.iter().map(|text| self.client.prepare(text))).await?;
+        self.prepared.extend(texts.iter().copied().zip(statements));
+        Ok(())
     }
 
     pub(super) async fn execute(&mut self, text: &'static str, params: Params<'_>) -> Result<Done, Error> {
-        let statement = self.prepare(text).await?;
-        let stream = self.client.query_raw(&statement, params.iter().copied()).await?;
+        if !self.prepared.contains_key(text) {
+            self.prepare(&[text]).await?;
+        }
+        let statement = &self.prepared[text];
+        let stream = self.client.query_raw(statement, params.iter().copied()).await?;
         let mut stream = std::pin::pin!(stream);
         let mut done = Done::default();
         let mut bytes = 0;

@@ -276,12 +276,9 @@ fn states_of_other_machines_are_refused() {
         Ok(()),
         "it may go on with another seed"
     );
-    for (definition, state) in [
-        (&other, &state),
-        (&definition, &version),
-        (&definition, &engine),
-        (&definition, &long),
-    ] {
+    assert_eq!(Machine::check(&definition, &engine), Ok(()), "and with another engine");
+    assert!(Machine::resume(&definition, &engine).is_ok());
+    for (definition, state) in [(&other, &state), (&definition, &version), (&definition, &long)] {
         assert_eq!(
             Machine::check(definition, state).err(),
             Machine::restore(definition, state).err()

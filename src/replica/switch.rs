@@ -1,8 +1,11 @@
 //! The end of a replica at a switch of versions. It takes in no later entry and appends none; its successor goes on from there.
 
-use super::Replica;
 use super::roles::RoleState;
+use super::{Replica, ns};
 use crate::log::{Entry, Payload, Step, Term};
+
+/// Packets may still reach a node for so long after it lost its readiness, in nanoseconds. It offers them even without the store.
+const ROUTE_STAYS_NS: u64 = 250_000_000;
 
 impl Replica {
     /// The newest entry, if it is a switch.
@@ -28,7 +31,9 @@ impl Replica {
     /// Whether this process would learn what the sequencer of `term` does with an offer. If that term may begin after a switch, it would
     /// not, and its successor would offer the same inputs again.
     pub(super) fn may_offer_in(&self, term: Term) -> bool {
-        let is_switch_far = self.caught_up && self.follower.roll().trial().is_none();
+        // A trial takes some votes, so none has begun and ended since the store last confirmed the log.
+        let is_recent = |at| self.now.mono.since(at) <= ns(self.settings.confirm_max) + ROUTE_STAYS_NS;
+        let is_switch_far = self.confirmed_at.is_some_and(is_recent) && self.follower.roll().trial().is_none();
         !self.follower.is_switched() && (is_switch_far || term <= self.follower.end().term)
     }
 

@@ -47,6 +47,8 @@ pub struct FakeLog {
     pub statements: u64,
     /// Requests that get no answer from a node until then: its way to that table is broken, while all others answer.
     pub unheard: Vec<(NodeId, Kind, u64)>,
+    /// Until then a node waits for such a read, and cannot vote.
+    pub read_hangs_until: u64,
     /// Requests of a kind that take so long, of whichever node.
     pub slow: Option<(Kind, u64)>,
 }
@@ -86,6 +88,7 @@ impl FakeLog {
             leases: VecDeque::new(),
             statements: 0,
             unheard: Vec::new(),
+            read_hangs_until: 0,
             slow: None,
         }
     }
@@ -154,6 +157,9 @@ impl FakeLog {
     pub fn fate(&mut self, node: NodeId, request: &LogRequest, now: u64, dice: &mut Dice) -> Fate {
         let is_unheard = |(of, kind, until): &(NodeId, Kind, u64)| *of == node && now < *until && kind(request);
         if self.unheard.iter().any(is_unheard) {
+            if matches!(request, LogRequest::Tail { .. }) {
+                self.read_hangs_until = now + UNHEARD_NS;
+            }
             return Fate {
                 effect_after: None,
                 answer_after: UNHEARD_NS,

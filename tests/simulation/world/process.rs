@@ -212,6 +212,7 @@ impl World {
             process.is_some_and(ready) && !host.paused && self.log.outages[usize::from(node.0)] <= self.now
         };
         let unheard = self.log.unheard.iter().any(|(.., until)| *until > self.now);
+        let unheard = unheard || self.log.read_hangs_until > self.now;
         let all_fine = nodes.iter().all(|node| fine(node) && links(node));
         self.roll.split().is_none() && !unheard && all_fine && self.roll.ready() == nodes
     }

@@ -24,12 +24,12 @@ NEXTEST := $(shell $(CARGO) nextest --version >/dev/null 2>&1 && echo yes)
 # DEMO="--guest door" needs the program of an intruder, which is never installed.
 # DEMO="--guest ldap" and DEMO="--guest mail" need the clients' libraries, too, and Debian, which the program builds for its board.
 # DEMO="--apart 20ms" needs PostgreSQL.
-# A newcomer waits for the compiler, and the default guest needs no optimized node.
+# A newcomer waits for the compiler, and the default guest needs no optimized node, and no processor but its own.
 OTHER_GUEST := $(findstring --guest,$(DEMO))
 ONCE := --config profile.dev.incremental=false --config profile.dev.codegen-units=1 --config profile.dev.build-override.codegen-units=1
 demo: guests $(if $(findstring ldap,$(DEMO))$(findstring mail,$(DEMO)),install-debian clients) $(if $(findstring office,$(DEMO)),install-debian) \
 		$(if $(findstring --apart,$(DEMO)),install-postgresql)
-	@$(CARGO) build $(if $(OTHER_GUEST),--release,$(ONCE)) --bin quorate $(if $(findstring door,$(DEMO)),--example intruder)
+	@$(CARGO) build $(if $(OTHER_GUEST),--release,--no-default-features $(ONCE)) --bin quorate $(if $(findstring door,$(DEMO)),--example intruder)
 	@$${CARGO_TARGET_DIR:-target}/$(if $(OTHER_GUEST),release,debug)/quorate demo $(DEMO)
 
 web: install-web

@@ -13,6 +13,9 @@
 
 include!(concat!(env!("OUT_DIR"), "/upstream_lib.rs"));
 
+#[cfg(not(feature = "arch_aarch64"))]
+mod without_arm64;
+
 /// SHA-256 of the engine's patched source, in hexadecimal. Two machines with the same entries are equal only on the
 /// same engine: nodes, and whoever restores a saved machine, compare it.
 pub const ENGINE_ID: &str = env!("ENGINE_ID");

@@ -68,6 +68,11 @@ impl<T: Clone + PartialEq> Names<T> {
         self.generation
     }
 
+    /// From now on its generation is one that `before` never had.
+    pub fn follow(&mut self, before: &Self) {
+        self.generation += before.generation + 1;
+    }
+
     /// FNV-1a, from a start that strangers do not know.
     fn part(&self, name: &Ends) -> usize {
         const PRIME: u64 = 0x0100_0000_01b3;

@@ -95,6 +95,16 @@ impl Table {
         Some(table)
     }
 
+    /// This empty table takes the place of `before`, and these of its `flows`, for which it has room. No id is given out twice.
+    pub fn inherit(&mut self, before: &Table, flows: Vec<&Flow>) {
+        self.next_id = before.next_id;
+        self.visitors.follow(&before.visitors);
+        self.answered.follow(&before.answered);
+        for flow in flows {
+            self.insert(flow.clone());
+        }
+    }
+
     /// Forgets all flows, even if they break an invariant. No id is given out twice.
     pub fn clear(&mut self) {
         let mut empty = Self::new(self.flows_max, self.seed);

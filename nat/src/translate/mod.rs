@@ -23,6 +23,7 @@ use crate::packet::{Datagram, Payload, Quoted, ipv4, ipv6, ntp};
 use crate::view::{self, View};
 use crate::{AgreedTime, Config, DropReason, NodeId, PacketOut, Protocol, TimeRequest, Translated};
 
+mod change;
 mod proxied;
 mod rewrite;
 

@@ -82,6 +82,7 @@ lab: guests install-test package
 	@$(CARGO) test --release --quiet --test lab -- --ignored --exact play --nocapture
 
 soak: web guests guest-debian guest-pc guest-images clients install-soak
+	tests/guests/debian/build --board pc-x86-64
 	tests/arm64-host
 	tests/fuzz/run $(FUZZ)
 	$(CARGO) test --release -p machine --test debian --test firmware --test pc --test smp --test systems -- --ignored
@@ -89,7 +90,7 @@ soak: web guests guest-debian guest-pc guest-images clients install-soak
 	$(CARGO) test --release --test lab -- --ignored --test-threads=1 browser_console a_switch_under_systemd
 	QUORATE_SEEDS=$(SEEDS) $(CARGO) test --release --test simulation -- --nocapture
 	QUORATE_ROUNDS=$(ROUNDS) $(CARGO) test --release --test end_to_end -- --nocapture --test-threads=1 --include-ignored \
-		kills_in_a_row the_office every_fault every_primary screen images upgrade::
+		kills_in_a_row the_office every_fault every_primary screen images upgrade:: change::
 
 install-build:
 	@tests/install build

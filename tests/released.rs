@@ -3,6 +3,7 @@
 //! `tests/released` has a recording of each version: settings, a tiny guest, a signed log with the digest after each entry, and a
 //! checkpoint and a saved machine from its middle. A recording is never changed after its release. Before a release,
 //! `cargo test --test released -- --ignored` records the version of Cargo.toml. docs/upgrade.md says what to do if a test here fails.
+//! What follows `_` in a file's name is a remark.
 //!
 //! A line is a word and its fields. Bytes are hexadecimal; `(N)` stands for N zeroes.
 
@@ -14,7 +15,7 @@ use std::fs;
 use machine::{Definition, Machine, State};
 use quorate::config::Cluster;
 use quorate::guest::images::{GuestFiles, networks};
-use quorate::guest::{Guest, GuestAssembly, NetworkConfig};
+use quorate::guest::{Guest, GuestAssembly, NetworkConfig, Outline};
 use quorate::log::order::Session;
 use quorate::log::signing::{NodeKey, PublicKeys};
 use quorate::log::{
@@ -133,13 +134,12 @@ fn replay(name: &str, recording: &str) {
     let opened = Opened::new(&lines(recording, "setting").join("\n"), &bytes("kernel"));
     let log: Vec<(Entry, String)> = lines(recording, "entry").into_iter().map(entry).collect();
     let genesis = &log[0].0;
-    let settings = opened.cluster.digest(opened.files.hashes());
-    settings.check(genesis.config.unwrap()).unwrap();
+    opened.files.check(&opened.cluster, genesis).unwrap();
     let (definition, networks) = opened.guest(genesis);
 
     let description = bytes("description");
     assert_eq!(Guest::version_in(&description).unwrap(), name.parse().ok());
-    let mut assembly = GuestAssembly::of_any_version(&definition).unwrap();
+    let mut assembly = GuestAssembly::of_any_version(&definition, &networks, &description).unwrap();
     for line in lines(recording, "block") {
         let fields: Vec<&str> = line.split(' ').collect();
         let (space, number) = (
@@ -150,7 +150,7 @@ fn replay(name: &str, recording: &str) {
             .put(space, number, Some(&from_text(fields[2]).try_into().unwrap()))
             .unwrap();
     }
-    let restored = assembly.finish(&networks, &description).unwrap();
+    let restored = assembly.finish().unwrap();
     let resumed = Machine::resume(&definition, &State(bytes("saved"))).unwrap();
     assert_eq!(resumed.digest(), restored.machine_digest(), "{name}: the saved machine");
 
@@ -171,7 +171,8 @@ fn replay(name: &str, recording: &str) {
 fn what_each_released_version_wrote_is_read_and_replayed() {
     let mut names = Vec::new();
     for file in fs::read_dir(FOLDER).unwrap().map(|file| file.unwrap().path()) {
-        let name = file.file_stem().unwrap().to_str().unwrap().to_owned();
+        let stem = file.file_stem().unwrap().to_str().unwrap();
+        let name = stem.split('_').next().unwrap().to_owned();
         let recording = fs::read_to_string(&file).unwrap();
         // Also while this program still has the engine that wrote it.
         replay(&name, &recording.replace(machine::ENGINE_ID, &"e0".repeat(32)));
@@ -184,7 +185,7 @@ fn what_each_released_version_wrote_is_read_and_replayed() {
 }
 
 /// The inputs of the entry at `index`: every kind of input comes once.
-fn story(index: u64, guest: &Guest, version: &Version) -> Option<Vec<Payload>> {
+fn story(index: u64, guest: &Guest, version: &Version, next: &Outline) -> Option<Vec<Payload>> {
     let (me, alice) = (NodeId(0), || NodeKey::new([2; 32]));
     let typed = |text: &str| Payload::Serial {
         port: 0,
@@ -228,6 +229,10 @@ fn story(index: u64, guest: &Guest, version: &Version) -> Option<Vec<Payload>> {
         ],
         4 => vec![
             Payload::Upgrade(Step::Try(version.clone())),
+            Payload::Upgrade(Step::Change {
+                version: version.clone(),
+                outline: next.encode(),
+            }),
             Payload::Operators(vec![Operator { name, key }]),
         ],
         5 => vec![
@@ -279,8 +284,10 @@ fn record() {
     let mut text: String = SETTINGS.lines().map(|line| format!("setting {line}\n")).collect();
     writeln!(text, "kernel {}", to_text(&kernel)).unwrap();
     let opened = Opened::new(SETTINGS, &kernel);
-    let settings = opened.cluster.digest(opened.files.hashes()).digest;
-    let mut last = Entry::genesis(settings, AgreedTime(1_700_000_000_000_000_000)).naming(version.clone());
+    let start = AgreedTime(1_700_000_000_000_000_000);
+    let mut last = opened.files.genesis(&opened.cluster, version.clone(), start, 1);
+    let changed = Opened::new(&SETTINGS.replace("\"all\"", "\"tcp/7\""), &kernel);
+    let next = changed.files.outline(&changed.cluster, None);
     let ((definition, networks), keys) = (opened.guest(&last), keys(&last));
     let mut guest = Guest::new(&definition, &networks, None, &last).unwrap();
     let (mut id, mut printed) = (
@@ -313,7 +320,7 @@ fn record() {
             }
             writeln!(text, "saved {}", to_text(&guest.save_machine().0)).unwrap();
         }
-        let Some(payloads) = story(last.index.0 + 1, &guest, &version) else {
+        let Some(payloads) = story(last.index.0 + 1, &guest, &version, &next) else {
             break;
         };
         let inputs = payloads.into_iter().map(|payload| {

@@ -29,6 +29,7 @@ fn definition() -> Option<Definition> {
         ram_bytes: 0,
         macs: vec![MAC],
         disks: vec![],
+        added: vec![],
         seed: [0; 32],
         start: machine::AgreedTime(1_000_000_000),
         options: machine::BoardOptions::default(),

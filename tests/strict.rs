@@ -39,6 +39,7 @@ fn definition(firmware: &str) -> Definition {
         ram_bytes: 0,
         macs: vec![[2, 0, 0, 0, 0, 1]],
         disks: vec![],
+        added: vec![],
         seed: [0; 32],
         start: AgreedTime(0),
         options: machine::BoardOptions::default(),

@@ -122,6 +122,7 @@ fn options() -> Result<Options, Box<dyn std::error::Error>> {
             ram_bytes: 0,
             macs: vec![[0x52, 0x54, 0, 0, 0, 1]],
             disks: vec![],
+            added: vec![],
             seed: [7; 32],
             start: AgreedTime(1_700_000_000_000_000_000),
             options: machine::BoardOptions::default(),

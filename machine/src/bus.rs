@@ -4,7 +4,7 @@
 //! Every access of the guest to a device passes [`Bus::access`]; nothing else reads or writes a register.
 
 pub use crate::access::{Access, Operation};
-use crate::board::{Board, Kind, PortTarget, Ports, Wire};
+use crate::board::{Board, Kind, Occupant, PortTarget, Ports, Wire, functions};
 use crate::cpu::GuestMemory;
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, Emitted};
 use crate::disk::Overlay;
@@ -28,6 +28,10 @@ struct Slot {
     kind: Kind,
     wires: &'static [Wire],
     device: Box<dyn Device>,
+    /// Its number among the network cards, if it is one.
+    nic: Option<u8>,
+    /// The running machine got the device.
+    is_added: bool,
     /// Lines this device drives high: follows from the device.
     lines: u32,
     /// When it wants to run: follows from the device.
@@ -38,17 +42,9 @@ impl Bus {
     /// The devices of `board` after power on. The board takes `definition`.
     pub fn new(board: &Board, definition: &Definition) -> Self {
         let placements: Vec<_> = board.placements(definition.options).collect();
-        let slots = placements.iter().map(|placement| {
-            let device = placement.kind.build(definition);
-            Slot {
-                name: placement.name,
-                kind: placement.kind,
-                wires: placement.wires,
-                device,
-                lines: 0,
-                next_event: None,
-            }
-        });
+        let slots = placements
+            .iter()
+            .map(|placement| Slot::new(placement.name, placement.kind, placement.wires, definition));
         let find = |wanted: fn(&Kind) -> bool| placements.iter().position(|placement| wanted(&placement.kind));
         let mut bus = Bus {
             slots: slots.collect(),
@@ -60,6 +56,23 @@ impl Bus {
         };
         bus.look_at_all();
         bus
+    }
+
+    /// The definition has changed as [`Machine::change`](crate::Machine::change) allows. The board takes `after`.
+    pub fn change(&mut self, before: &Definition, after: &Definition) {
+        for slot in &mut self.slots {
+            match (slot.kind.occupant(before), slot.kind.occupant(after)) {
+                (None, Some(_)) => *slot = Slot::new(slot.name, slot.kind, slot.wires, after),
+                (Some(Occupant::Disk(number)), _) => slot.device.enlarge(&after.disks[number]),
+                _ => {}
+            }
+        }
+        if let Some((bridge, _)) = self.pci {
+            for function in &functions(after)[functions(before).len()..] {
+                self.slots[bridge].device.plug(function);
+            }
+        }
+        self.look_at_all();
     }
 
     /// How many devices.
@@ -105,7 +118,7 @@ impl Bus {
     ) -> u32 {
         let (index, offset) = self.behind(index, offset);
         let slot = &mut self.slots[index];
-        let mut cx = Context::new(at, slot.kind.port(), &mut self.emitted, memory);
+        let mut cx = Context::new(at, slot.port(), &mut self.emitted, memory);
         let data = match operation {
             Operation::Read => slot.device.read(offset, size, &mut cx),
             Operation::Write(value) => {
@@ -129,10 +142,20 @@ impl Bus {
             return false;
         };
         let slot = &mut self.slots[index];
-        let mut cx = Context::new(at, slot.kind.port(), &mut self.emitted, memory);
+        let mut cx = Context::new(at, slot.port(), &mut self.emitted, memory);
         let taken = slot.device.accept(input, &mut cx);
         self.look_at(index);
         taken
+    }
+
+    /// A frame for network card `nic`; false if there is none.
+    pub fn receive(&mut self, nic: u8, frame: &[u8], at: AgreedTime, memory: &mut dyn GuestMemory) -> bool {
+        let card = self
+            .slots
+            .iter()
+            .find(|slot| slot.nic == Some(nic))
+            .map(|slot| slot.kind);
+        self.accept(|kind| Some(kind) == card, DeviceInput::Frame(frame), at, memory)
     }
 
     /// An input for the first virtio device that takes it; false if none does.
@@ -164,7 +187,7 @@ impl Bus {
         for index in 0..self.slots.len() {
             let slot = &mut self.slots[index];
             if slot.next_event.is_some_and(|event| event <= now) {
-                let mut cx = Context::new(now, slot.kind.port(), &mut self.emitted, memory);
+                let mut cx = Context::new(now, slot.port(), &mut self.emitted, memory);
                 slot.device.run_events(&mut cx);
                 self.look_at(index);
                 let Slot { name, next_event, .. } = &self.slots[index];
@@ -246,9 +269,11 @@ impl Bus {
         Ok(())
     }
 
-    /// The disks behind devices, in the table's order; flash that the guest can write is one, too.
+    /// The disks behind devices, in the table's order; flash that the guest can write is one, too. Added disks come last, because
+    /// checkpoints name a disk by its place here.
     pub fn disks(&self) -> impl Iterator<Item = &Overlay> {
-        self.slots.iter().filter_map(|slot| slot.device.disk())
+        let (added, first): (Vec<_>, Vec<_>) = self.slots.iter().partition(|slot| slot.is_added);
+        first.into_iter().chain(added).filter_map(|slot| slot.device.disk())
     }
 
     /// The same without flash: what a guest calls disks.
@@ -259,7 +284,8 @@ impl Bus {
 
     /// The disks and their devices' names, to restore them; before the devices.
     pub fn disks_mut(&mut self) -> impl Iterator<Item = (&'static str, &mut Overlay)> {
-        self.slots.iter_mut().filter_map(|slot| {
+        let (added, first): (Vec<_>, Vec<_>) = self.slots.iter_mut().partition(|slot| slot.is_added);
+        first.into_iter().chain(added).filter_map(|slot| {
             let name = slot.name;
             slot.device.disk_mut().map(|disk| (name, disk))
         })
@@ -281,6 +307,24 @@ impl Bus {
 }
 
 impl Slot {
+    fn new(name: &'static str, kind: Kind, wires: &'static [Wire], definition: &Definition) -> Slot {
+        Slot {
+            name,
+            kind,
+            wires,
+            device: kind.build(definition),
+            nic: kind.nic(definition),
+            is_added: kind.is_added(definition),
+            lines: 0,
+            next_event: None,
+        }
+    }
+
+    /// The number by which its outputs name it.
+    fn port(&self) -> u8 {
+        self.kind.serial_port().or(self.nic).unwrap_or(0)
+    }
+
     /// Looks at the device's outputs; true if they changed.
     fn look(&mut self) -> bool {
         let before = (self.lines, self.next_event);

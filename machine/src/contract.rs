@@ -205,12 +205,30 @@ pub struct Definition {
     pub macs: Vec<[u8; 6]>,
     /// Disks, in the guest's order.
     pub disks: Vec<Disk>,
+    /// So many of the last cards and disks were [added](crate::Machine::change) to the running machine, in this order.
+    pub added: Vec<Added>,
     /// The seed of the guest's random numbers.
     pub seed: [u8; 32],
     /// Agreed time at which the machine is switched on.
     pub start: AgreedTime,
     /// What the board leaves open.
     pub options: BoardOptions,
+}
+
+/// A device that a machine got while it ran.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Added {
+    /// A network card.
+    Card,
+    /// A disk.
+    Disk,
+}
+
+impl Added {
+    /// How many of `added` are of this kind.
+    pub fn count(self, added: &[Added]) -> usize {
+        added.iter().filter(|kind| **kind == self).count()
+    }
 }
 
 /// What a board leaves open, because not every guest has drivers for what others need.

@@ -7,7 +7,7 @@ use crate::cpu::MemoryBlock;
 use crate::disk::DiskError;
 use crate::processor::Processor;
 use crate::time::TIME_MAX;
-use crate::{BoardOptions, Boot, Definition, Screens, Transport};
+use crate::{Added, BoardOptions, Boot, Definition, Screens, Transport};
 
 /// Why a machine could not be made.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
@@ -19,6 +19,12 @@ pub enum DefinitionError {
         name: String,
         /// The names that exist.
         known: String,
+    },
+    /// The feature `all-boards` is off.
+    #[error("this program was built for the first demo, without the processor of {board}")]
+    NotBuilt {
+        /// The board.
+        board: &'static str,
     },
     /// The board has another number of network cards.
     #[error("the board has {min} to {max} network cards, the definition gives {found} addresses")]
@@ -95,6 +101,12 @@ pub enum DefinitionError {
         /// Devices given.
         found: usize,
     },
+    /// More devices were added than there are.
+    #[error("the definition names more added cards or disks than it has")]
+    Added,
+    /// The guest would lose something that it uses.
+    #[error("a running machine keeps its cards and disks, and no disk gets shorter, other contents or a lower quota")]
+    Change,
     /// The host does not give as much memory as the guest and the engine need.
     #[error("this process cannot get {mib} MiB of memory from the host")]
     Memory {
@@ -221,21 +233,8 @@ pub(crate) fn load(
 
 /// Does `board` take `definition`? Its memory, if so.
 pub(crate) fn check(board: &Board, definition: &Definition) -> Result<Vec<MemoryBlock>, DefinitionError> {
-    if !board.nics.contains(&definition.macs.len()) {
-        return Err(DefinitionError::Macs {
-            min: *board.nics.start(),
-            max: *board.nics.end(),
-            found: definition.macs.len(),
-        });
-    }
-    if definition.disks.len() > board.disks_max {
-        return Err(DefinitionError::Disks {
-            max: board.disks_max,
-            found: definition.disks.len(),
-        });
-    }
-    for (number, disk) in definition.disks.iter().enumerate() {
-        disk.check().map_err(|error| DefinitionError::Disk { number, error })?;
+    if !cfg!(feature = "all-boards") && board.architecture != Architecture::CortexM0 {
+        return Err(DefinitionError::NotBuilt { board: board.name });
     }
     if let Some(found) = definition.options.virtio
         && !board.transports.contains(&found)
@@ -246,9 +245,7 @@ pub(crate) fn check(board: &Board, definition: &Definition) -> Result<Vec<Memory
         });
     }
     check_screens(board, definition.options)?;
-    if let Some((found, max)) = board.lacks_slots(definition) {
-        return Err(DefinitionError::Slots { max, found });
-    }
+    check_devices(board, definition)?;
     if let Some(found) = definition.options.ram_max_bytes
         && !board.can_grow(definition.ram_bytes, found)
     {
@@ -274,6 +271,37 @@ pub(crate) fn check(board: &Board, definition: &Definition) -> Result<Vec<Memory
         max: *board.ram_bytes.end(),
         found: definition.ram_bytes,
     })
+}
+
+/// Does `board` take the cards and disks of `definition`?
+pub(crate) fn check_devices(board: &Board, definition: &Definition) -> Result<(), DefinitionError> {
+    if !board.nics.contains(&definition.macs.len()) {
+        return Err(DefinitionError::Macs {
+            min: *board.nics.start(),
+            max: *board.nics.end(),
+            found: definition.macs.len(),
+        });
+    }
+    if definition.disks.len() > board.disks_max {
+        return Err(DefinitionError::Disks {
+            max: board.disks_max,
+            found: definition.disks.len(),
+        });
+    }
+    for (number, disk) in definition.disks.iter().enumerate() {
+        disk.check().map_err(|error| DefinitionError::Disk { number, error })?;
+    }
+    let (cards, disks) = (
+        Added::Card.count(&definition.added),
+        Added::Disk.count(&definition.added),
+    );
+    if cards + board.nics.start() > definition.macs.len() || disks > definition.disks.len() {
+        return Err(DefinitionError::Added);
+    }
+    if let Some((found, max)) = board.lacks_slots(definition) {
+        return Err(DefinitionError::Slots { max, found });
+    }
+    Ok(())
 }
 
 fn check_screens(board: &Board, options: BoardOptions) -> Result<(), DefinitionError> {
@@ -319,12 +347,18 @@ impl Definition {
     /// BLAKE3 over everything except seed, start and the disks' quotas: machines with equal hardware digests can continue from
     /// each other's saved states.
     pub fn hardware_digest(&self) -> [u8; 32] {
+        self.hardware_digest_with(&BootDigest::of(&self.boot))
+    }
+
+    /// The same, if it booted `boot`.
+    pub(crate) fn hardware_digest_with(&self, boot: &BootDigest) -> [u8; 32] {
         let Definition {
             board,
-            boot,
+            boot: _,
             ram_bytes,
             macs,
             disks,
+            added,
             seed: _,
             start: _,
             options,
@@ -333,22 +367,33 @@ impl Definition {
             .iter()
             .map(|disk| (disk.image.bytes(), disk.digest, disk.read_only))
             .collect();
-        // Of files of many MB only their digests go through the encoder, which takes bytes one by one.
+        let mut bytes = postcard::to_stdvec(&(board, boot, ram_bytes, macs, disks)).expect(PLAIN);
+        // Without any, the digest is the one of builds that had none.
+        if *options != BoardOptions::default() || !added.is_empty() {
+            bytes = postcard::to_extend(options, bytes).expect(PLAIN);
+        }
+        if !added.is_empty() {
+            bytes = postcard::to_extend(added, bytes).expect(PLAIN);
+        }
+        blake3::hash(&bytes).into()
+    }
+}
+
+/// The hashes of the files that a machine boots, and its command line. The encoder takes bytes one by one, so no file goes through it.
+#[derive(Clone, serde::Serialize)]
+pub(crate) struct BootDigest(Vec<[u8; 32]>, Option<String>);
+
+impl BootDigest {
+    pub fn of(boot: &Boot) -> BootDigest {
         let digest = |bytes: &[u8]| *blake3::hash(bytes).as_bytes();
-        let boot = match boot {
-            Boot::Firmware(firmware) => (vec![digest(firmware)], None),
+        match boot {
+            Boot::Firmware(firmware) => BootDigest(vec![digest(firmware)], None),
             Boot::Linux {
                 kernel,
                 initramfs,
                 command_line,
-            } => (vec![digest(kernel), digest(initramfs)], Some(command_line)),
-        };
-        let mut bytes = postcard::to_stdvec(&(board, boot, ram_bytes, macs, disks)).expect(PLAIN);
-        // Without any, the digest is the one of builds that had none.
-        if *options != BoardOptions::default() {
-            bytes = postcard::to_extend(options, bytes).expect(PLAIN);
+            } => BootDigest(vec![digest(kernel), digest(initramfs)], Some(command_line.clone())),
         }
-        blake3::hash(&bytes).into()
     }
 }
 

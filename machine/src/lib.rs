@@ -26,6 +26,7 @@
 //!     ram_bytes: 32 << 20,
 //!     macs: vec![],
 //!     disks: vec![],
+//!     added: vec![],
 //!     seed: [0; 32],
 //!     start: AgreedTime(0),
 //!     options: machine::BoardOptions::default(),
@@ -45,6 +46,7 @@ pub mod arm64;
 pub mod board;
 pub mod boot;
 pub mod bus;
+mod change;
 mod contract;
 mod core;
 pub mod cortexm;

@@ -19,6 +19,7 @@ use crate::arm64;
 use crate::board::{Architecture, Board, Kind};
 use crate::boot::Loaded;
 use crate::bus::Bus;
+use crate::change::Defined;
 use crate::core::Core;
 use crate::cortexm::Lockup;
 use crate::cpu::cortex_a53::CortexA53;
@@ -86,8 +87,7 @@ pub struct Disturbance {
 
 /// A guest machine: a deterministic function of its [`Definition`] and the entries applied.
 pub struct Machine {
-    pub(crate) definition_digest: [u8; 32],
-    pub(crate) hardware_digest: [u8; 32],
+    pub(crate) defined: Defined,
     pub(crate) options: BoardOptions,
     /// What is put into RAM before each start: by a boot loader, or for a firmware to find.
     loaded: Option<Loaded<'static>>,
@@ -162,10 +162,8 @@ impl Machine {
             None => Core::new(board.architecture, definition.start),
         };
         let system = System::new(core, Bus::new(board, definition), span);
-        let hardware_digest = definition.hardware_digest();
         let mut machine = Machine {
-            definition_digest: definition.digest_on(&hardware_digest),
-            hardware_digest,
+            defined: Defined::new(board, definition),
             options: definition.options,
             loaded,
             cpu,
@@ -295,12 +293,7 @@ impl Machine {
     fn feed(&mut self, input: &Input) {
         let (bus, memory) = (&mut self.system.bus, self.cpu.control_mut());
         let taken = match input {
-            Input::Frame { nic, bytes } if is_frame(bytes) => bus.accept(
-                |kind| kind.nic() == Some(*nic),
-                DeviceInput::Frame(bytes),
-                self.now,
-                memory,
-            ),
+            Input::Frame { nic, bytes } if is_frame(bytes) => bus.receive(*nic, bytes, self.now, memory),
             Input::Frame { .. } => false,
             Input::Serial { port, bytes } => bus.accept(
                 |kind| kind.serial_port() == Some(*port),

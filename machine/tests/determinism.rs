@@ -342,6 +342,7 @@ fn definitions_that_make_no_machine_say_why() {
         ram_bytes: 0,
         macs: vec![[0; 6]],
         disks: vec![],
+        added: vec![],
         seed: [0; 32],
         start: AgreedTime(0),
         options: machine::BoardOptions::default(),

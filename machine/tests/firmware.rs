@@ -22,6 +22,7 @@ fn definition(firmware: Vec<u8>) -> Definition {
         ram_bytes: 128 << 20,
         macs: vec![],
         disks: vec![],
+        added: vec![],
         seed: [4; 32],
         start: AgreedTime(1_700_000_000_000_000_000),
         options: machine::BoardOptions::default(),

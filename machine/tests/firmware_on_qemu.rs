@@ -123,6 +123,7 @@ impl Ours {
             boot: machine::Boot::Firmware(std::fs::read(firmware).unwrap()),
             ram_bytes: 0,
             disks: vec![],
+            added: vec![],
             seed: [0; 32],
             macs: vec![STATION],
             start: AgreedTime(0),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 
 use super::{AdminError, Authority, DigestAt, Readmitted, Reply, Request, Status};
-use crate::log::{Button, Order, Size, Step};
+use crate::log::{Button, EncodedOutline, Order, Size, Step};
 
 /// A status of the largest cluster has some KB.
 const REPLY_BYTES_MAX: u64 = 1 << 20;
@@ -82,6 +82,14 @@ impl Client {
     /// See [`Client::status`].
     pub fn operators(mut self) -> Result<Authority, AdminError> {
         self.ask(&Request::Operators {})
+    }
+
+    /// The guest's disks and cards, if the log names them.
+    ///
+    /// # Errors
+    /// See [`Client::status`].
+    pub fn outline(mut self) -> Result<Option<EncodedOutline>, AdminError> {
+        self.ask(&Request::Outline {})
     }
 
     /// Presses a button of the board. `order`: the same, signed by an operator, if there are any.

@@ -49,6 +49,10 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn digest(&self, at: Option<Index>) -> impl Future<Output = Result<DigestAt, Refusal>> + Send;
     /// Who may type at the console, reset the board and readmit nodes.
     fn operators(&self) -> impl Future<Output = Result<Authority, Refusal>> + Send;
+    /// The guest's disks and cards, if the log names them.
+    fn outline(&self) -> Option<crate::log::EncodedOutline> {
+        None
+    }
     /// Offer something to the log: console input, a button, or an order. A trial order is only checked.
     fn offer(&self, payload: Payload) -> impl Future<Output = Result<(), Refusal>> + Send;
     /// Take this node out of service, for a while or until it is put back.

@@ -24,6 +24,8 @@ pub enum Request {
     },
     /// Who may type at the console, reset the board and readmit nodes: answered by [`Authority`].
     Operators {},
+    /// The guest's disks and cards: answered by an [`EncodedOutline`](crate::log::EncodedOutline), or `null` if the log has none.
+    Outline {},
     /// The guest's serial port: answered by `null`, then bytes in both directions.
     Console {
         /// A trial order (see [`Session::trial`](crate::log::order::Session::trial)). After it, the client sends an order on each

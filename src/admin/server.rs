@@ -19,8 +19,8 @@ use super::{AdminBackend, AdminError, CONSOLE_PORT, Feed, Received, Refusal, Rep
 use crate::log::{Index, Order, Payload};
 use crate::screen::{self, Access};
 
-/// A request is one short line.
-const REQUEST_BYTES_MAX: u64 = 4096;
+/// A request is one line. The longest has an outline twice, with four characters for each byte.
+const REQUEST_BYTES_MAX: u64 = 400 << 10;
 /// A client that connects has something to ask.
 const REQUEST_MAX: Duration = Duration::from_secs(5);
 /// Clients at the same time: operators, their scripts, and a monitoring system.
@@ -159,6 +159,7 @@ async fn answer<B: AdminBackend>(stream: UnixStream, backend: &B) -> io::Result<
             reply(stream.get_mut(), backend.offer(payload).await).await
         }
         Request::Operators {} => reply(stream.get_mut(), backend.operators().await).await,
+        Request::Outline {} => reply(stream.get_mut(), Ok(backend.outline())).await,
         Request::Drain { for_s, force } => {
             let drained = backend.drain(for_s.map(Duration::from_secs), force).await;
             reply(stream.get_mut(), drained).await

@@ -301,7 +301,7 @@ fn a_capture_begins_with_the_header() {
 #[test]
 fn what_is_no_request_is_refused() {
     with_server(|path, _| {
-        let long = vec![b' '; 10_000];
+        let long = vec![b' '; 500_000];
         for line in [
             &b"\n"[..],
             b"{}\n",

@@ -77,7 +77,7 @@ pub async fn newest<S: Store + Log>(
         match at(store, definition, networks, index).await {
             Ok(loaded) => return Ok(Some(loaded)),
             Err(LoadError::Log(error)) => return Err(error.into()),
-            Err(LoadError::Guest { error, .. }) if error.lacks_memory() => {
+            Err(LoadError::Guest { error, .. }) if error.lacks_memory() || matches!(error, GuestError::Outline(_)) => {
                 return Err(LoadError::Guest { index, error });
             }
             Err(error) => {
@@ -129,8 +129,8 @@ pub async fn of_any_version<S: Store + Log>(
     let Some(index) = newest_vouched(store, trust).await? else {
         return Ok(None);
     };
-    let assembly = GuestAssembly::of_any_version(definition).map_err(|error| LoadError::Guest { index, error })?;
-    let (mut guest, header, _) = assemble(store, assembly, networks, index).await?;
+    let begin = |description: &[u8]| GuestAssembly::of_any_version(definition, networks, description);
+    let (mut guest, header, _) = assemble(store, begin, index).await?;
     if store.header(index).await?.is_none() {
         let what = "it was removed while it was loaded".into();
         return Err(LoadError::Damaged { index, what });
@@ -220,8 +220,8 @@ pub async fn guest(
 ) -> Result<Guest, LoadError> {
     let damaged = |what: String| LoadError::Damaged { index, what };
     let begun = Instant::now();
-    let assembly = GuestAssembly::new(definition).map_err(|error| LoadError::Guest { index, error })?;
-    let (mut guest, header, count) = assemble(store, assembly, networks, index).await?;
+    let begin = |description: &[u8]| GuestAssembly::new(definition, networks, description);
+    let (mut guest, header, count) = assemble(store, begin, index).await?;
     let digest = guest.current_digest();
     if (digest.index, digest.digest) != (index, header.digest) {
         let (found, expected) = (hex::encode(digest.digest), hex::encode(header.digest));
@@ -232,14 +232,15 @@ pub async fn guest(
     Ok(guest)
 }
 
-/// Reads the checkpoint at `index` into `assembly`. Returns the guest, the checkpoint's header and the number of its blocks.
+/// Reads the checkpoint at `index` into what `begin` makes of its description. Returns the guest, the checkpoint's
+/// header and the number of its blocks.
 async fn assemble(
     store: &impl Store,
-    mut assembly: GuestAssembly,
-    networks: &[NetworkConfig],
+    begin: impl FnOnce(&[u8]) -> Result<GuestAssembly, GuestError>,
     index: Index,
 ) -> Result<(Guest, Header, u64), LoadError> {
     let (header, description) = described(store, index).await?;
+    let mut assembly = begin(&description).map_err(|error| LoadError::Guest { index, error })?;
     let (mut after, mut count) = (None, 0_u64);
     loop {
         let blocks = store.blocks(index, after, BLOCKS_AT_ONCE).await?;
@@ -253,7 +254,7 @@ async fn assemble(
             }
         }
     }
-    let guest = assembly.finish(networks, &description);
+    let guest = assembly.finish();
     Ok((guest.map_err(|error| LoadError::Guest { index, error })?, header, count))
 }
 

@@ -310,6 +310,7 @@ fn written_mib(disks: &[Disk]) -> u64 {
     let most = |disk: &Disk| {
         let length =
             disks::contents(&disk.image, &disk.backing).map_or(0, |contents| contents.bytes().div_ceil(1 << 20));
+        let length = disk.size_mb.unwrap_or(length);
         disk.written_max_mb.map_or(length, |max| max.min(length))
     };
     writable.map(most).sum()
@@ -349,7 +350,6 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>) -> Finding {
         Ok(files) => files,
         Err(error) => return Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix()),
     };
-    let digest = config.cluster.digest(files.hashes());
     let genesis = match genesis {
         Ok(genesis) => genesis,
         Err(LogError::Machine(_)) => None,
@@ -362,12 +362,22 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>) -> Finding {
             return Finding::new("guest", found, verdict, Failure::from(error).fix());
         }
     };
-    match genesis.and_then(|entry| entry.config) {
-        None => Finding::good("guest", "its files are readable; no node has started it yet"),
-        Some(there) => match digest.check(there) {
-            Ok(()) => Finding::good("guest", "its files and settings match the log"),
-            Err(error) => Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix()),
-        },
+    let Some(genesis) = genesis else {
+        return Finding::good("guest", "its files are readable; no node has started it yet");
+    };
+    if let Err(error) = files.check(&config.cluster, &genesis) {
+        return Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix());
+    }
+    // Without a node, only the log's first entry is compared.
+    let present = super::apply::outline(config).ok().flatten();
+    match present.map(|present| present.changes_to(&files.outline(&config.cluster, Some(&present)))) {
+        Some(Err(error)) => Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix()),
+        Some(Ok(changes)) if !changes.is_empty() => {
+            let found = format!("the settings differ from the log: {}", changes.join("; "));
+            let remedy = "run `quorate guest apply`, or restore the settings";
+            Finding::new("guest", found, Verdict::Look, remedy)
+        }
+        _ => Finding::good("guest", "its files and settings match the log"),
     }
 }
 

@@ -5,6 +5,7 @@
 //! the others to the admin socket or the log.
 
 mod admin;
+mod apply;
 mod boot;
 mod check;
 mod check_config;
@@ -153,6 +154,8 @@ enum GuestCommand {
     Shutdown(admin::ButtonArgs),
     /// Change the size of the running guest
     Set(resize::SetArgs),
+    /// Give the running machine the disks, network cards and limits that its settings name now
+    Apply(apply::ApplyArgs),
 }
 
 #[derive(Debug, Subcommand)]
@@ -231,6 +234,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Reset(arguments) => admin::reset(&arguments, config),
         Command::Guest(GuestCommand::Shutdown(arguments)) => admin::shutdown(&arguments, config),
         Command::Guest(GuestCommand::Set(arguments)) => resize::set(&arguments, config),
+        Command::Guest(GuestCommand::Apply(arguments)) => apply::apply(&arguments, &config()?),
         Command::Upgrade(arguments) => upgrade::upgrade(&arguments, config),
         Command::Replay(arguments) => replay::replay(&arguments, config),
         Command::Log(command) => log::log(&command, config),

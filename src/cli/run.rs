@@ -82,24 +82,12 @@ impl From<NodeError> for Failure {
             NodeError::Config(error) => error.into(),
             NodeError::Log(error) => error.into(),
             NodeError::Admin(error) => error.into(),
-            NodeError::Guest(GuestError::Network(_)) => {
-                Failure::new(Exit::Config, what, "correct [network] in the cluster's file")
-            }
-            NodeError::Guest(GuestError::Machine(DefinitionError::Translation)) => Failure::new(
-                Exit::Permission,
-                what,
-                "allow such memory: MemoryDenyWriteExecute=no in the service's unit, execmem in the SELinux policy",
-            ),
-            NodeError::Guest(GuestError::MachineState(_)) => Failure::new(
-                Exit::Data,
-                what,
-                "set guest.saved to a machine that this version saved with the same board, files and memory size",
-            ),
-            NodeError::Guest(_) => Failure::new(
-                Exit::Data,
-                what,
-                "use files that were built for this board in [guest] of the cluster's file",
-            ),
+            NodeError::Guest(error)
+            | NodeError::Checkpoint(LoadError::Guest {
+                error: error @ GuestError::Outline(_),
+                ..
+            }) => of_guest(&error, what),
+            NodeError::Outgrown(error) => Failure::new(Exit::Temporary, what, error.fix()),
             NodeError::Checkpoint(LoadError::Log(error)) => error.into(),
             NodeError::Checkpoint(_) => Failure::new(
                 Exit::Data,
@@ -108,7 +96,7 @@ impl From<NodeError> for Failure {
             ),
             NodeError::NotInstalled(_) => Failure::new(Exit::Config, what, "install its package: the log names it"),
             NodeError::StartAgain(_) => Failure::new(Exit::Temporary, what, "start the node again"),
-            NodeError::SettingsChanged => Failure::new(Exit::Config, what, "run `quorate upgrade --try` again"),
+            NodeError::SettingsChanged => Failure::new(Exit::Config, what, "begin the trial again"),
             NodeError::Genesis(_) => Failure::new(Exit::Data, what, ""),
             NodeError::Order { .. } => Failure::new(
                 Exit::Config,
@@ -138,4 +126,28 @@ impl From<NodeError> for Failure {
             ),
         }
     }
+}
+
+/// `what`: the error in words.
+fn of_guest(error: &GuestError, what: String) -> Failure {
+    let (exit, fix) = match error {
+        GuestError::Outline(error) => (Exit::Config, error.fix()),
+        GuestError::Network(_) => (Exit::Config, "correct [network] in the cluster's file"),
+        GuestError::Machine(DefinitionError::Translation) => (
+            Exit::Permission,
+            "allow such memory: MemoryDenyWriteExecute=no in the service's unit, execmem in the SELinux policy",
+        ),
+        GuestError::Machine(DefinitionError::NotBuilt { .. }) => {
+            (Exit::Config, "build the whole program: cargo build --release")
+        }
+        GuestError::MachineState(_) => (
+            Exit::Data,
+            "set guest.saved to a machine that this version saved with the same board, files and memory size",
+        ),
+        _ => (
+            Exit::Data,
+            "use files that were built for this board in [guest] of the cluster's file",
+        ),
+    };
+    Failure::new(exit, what, fix)
 }

@@ -43,31 +43,37 @@ pub(super) struct UpgradeArgs {
     operator: OperatorArgs,
 }
 
-/// One run of the command.
-struct Upgrade<'a> {
-    arguments: &'a UpgradeArgs,
-    socket: PathBuf,
-    version: Version,
+/// One run of a command that gives such orders.
+pub(super) struct Upgrade<'a> {
+    pub socket: PathBuf,
+    pub version: Version,
+    pub operator: &'a OperatorArgs,
+    /// For each step.
+    pub wait: Duration,
 }
 
 pub(super) fn upgrade(
     arguments: &UpgradeArgs,
     config: impl FnOnce() -> Result<Config, Failure>,
 ) -> Result<(), Failure> {
+    let version = arguments.version.as_ref().unwrap_or(build::version());
     let upgrade = Upgrade {
-        arguments,
         socket: arguments.socket.path(config)?,
-        version: arguments.version.as_ref().unwrap_or(build::version()).clone(),
+        version: version.clone(),
+        operator: &arguments.operator,
+        wait: arguments.wait,
     };
-    if arguments.cancel {
-        upgrade.order(Step::Cancel)?;
-        upgrade.wait_until("the trial has not ended", |status| status.trial.is_none())?;
-        print(b"no version is on trial\n")
+    let said = if arguments.cancel {
+        upgrade.cancel()?;
+        "no version is on trial\n".to_owned()
     } else if arguments.try_it {
-        upgrade.try_it()
+        upgrade.try_it(Step::Try(version.clone()))?;
+        format!("`quorate upgrade {version}` switches to it\n")
     } else {
-        upgrade.switch()
-    }
+        upgrade.switch(arguments.may_differ)?;
+        format!("the machine runs version {version}\n")
+    };
+    print(said.as_bytes())
 }
 
 fn status(socket: &Path) -> Result<UpgradeStatus, AdminError> {
@@ -76,7 +82,7 @@ fn status(socket: &Path) -> Result<UpgradeStatus, AdminError> {
 
 impl Upgrade<'_> {
     fn order(&self, step: Step) -> Result<(), Failure> {
-        let signer = self.arguments.operator.signer(&self.socket)?;
+        let signer = self.operator.signer(&self.socket)?;
         let order = signer.map(|mut signer| signer.sign(Act::Upgrade(step.clone())));
         let is_switch = matches!(step, Step::Switch { .. });
         match Client::connect(&self.socket)?.upgrade(step, order) {
@@ -95,16 +101,23 @@ impl Upgrade<'_> {
         loop {
             match status(&self.socket) {
                 Ok(status) if is_done(&status) => return Ok(status),
-                _ if start.elapsed() < self.arguments.wait => std::thread::sleep(LOOK_EVERY),
+                _ if start.elapsed() < self.wait => std::thread::sleep(LOOK_EVERY),
                 Ok(_) => return Err(Failure::new(Exit::Temporary, otherwise, "see `quorate status`")),
                 Err(error) => return Err(error.into()),
             }
         }
     }
 
-    fn try_it(&self) -> Result<(), Failure> {
+    pub(super) fn cancel(&self) -> Result<(), Failure> {
+        self.order(Step::Cancel)?;
+        self.wait_until("the trial has not ended", |status| status.trial.is_none())
+            .map(drop)
+    }
+
+    /// Begins a trial with `step`, and prints what the nodes find.
+    pub(super) fn try_it(&self, step: Step) -> Result<(), Failure> {
         let before = status(&self.socket)?.trial.map(|trial| trial.since);
-        self.order(Step::Try(self.version.clone()))?;
+        self.order(step)?;
         let is_decided = |trial: &TrialStatus| {
             let mut ready = trial.nodes.iter().filter(|node| node.is_ready).peekable();
             let all_know =
@@ -124,15 +137,17 @@ impl Upgrade<'_> {
         let mut failures: Vec<Failure> = findings.filter_map(|finding| self.failure(finding)).collect();
         // A difference is the only thing that the operator may accept.
         failures.sort_by_key(|failure| failure.exit == Exit::Divergence);
-        match failures.into_iter().next() {
-            Some(failure) => Err(failure),
-            None => print(format!("`quorate upgrade {}` switches to it\n", self.version).as_bytes()),
-        }
+        failures.into_iter().next().map_or(Ok(()), Err)
     }
 
     fn failure(&self, finding: Finding) -> Option<Failure> {
         let (exit, what, fix) = match finding {
             Finding::Same(_) | Finding::Behind => return None,
+            Finding::OtherSettings => {
+                let what = "not all ready nodes have these settings";
+                let fix = "copy cluster.toml and new images to every host, and try again";
+                return Some(Failure::new(Exit::Config, what, fix));
+            }
             Finding::Missing => (
                 Exit::Config,
                 "is not installed on every ready node",
@@ -146,7 +161,7 @@ impl Upgrade<'_> {
             Finding::Failed => (
                 Exit::Data,
                 "does not run on every ready node",
-                "that node's log says why; `quorate upgrade --cancel` ends the trial",
+                "that node's log says why; `quorate upgrade --cancel` ends a trial",
             ),
             Finding::Differs { .. } => (
                 Exit::Divergence,
@@ -157,8 +172,8 @@ impl Upgrade<'_> {
         Some(Failure::new(exit, format!("version {} {what}", self.version), fix))
     }
 
-    fn switch(&self) -> Result<(), Failure> {
-        let (version, may_differ) = (self.version.clone(), self.arguments.may_differ);
+    pub(super) fn switch(&self, may_differ: bool) -> Result<(), Failure> {
+        let version = self.version.clone();
         self.order(Step::Switch { version, may_differ })?;
         let is_over = |status: &UpgradeStatus| {
             status.trial.is_none() && matches!(status.process, Process::Running | Process::StandsIn)
@@ -176,7 +191,7 @@ impl Upgrade<'_> {
                 format!("version {version} failed to take over on this node, so the old program goes on"),
                 "the node's log says why; roll back before a node is restarted",
             )),
-            _ => print(format!("the machine runs version {version}\n").as_bytes()),
+            _ => Ok(()),
         }
     }
 }

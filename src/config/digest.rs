@@ -1,6 +1,7 @@
 //! The digest over all settings that must be equal on all nodes, so that all nodes compute the same state.
 //!
-//! It is part of the genesis entry and of the Hello on peer links. Settings that may differ or change safely are left out:
+//! It is part of the genesis entry. Disks and networks can change later, so a node compares only the rest with it
+//! ([`Cluster::fixed_digest`], and [`crate::guest::Outline`]). Settings that may differ or change safely are left out:
 //! the list of nodes, peer addresses, the store, timing, failure detection, and the egress policy. So is the CPU engine: it
 //! changes with the version that the log names.
 
@@ -67,6 +68,10 @@ impl Cluster {
         if options != BoardOptions::default() {
             bytes = postcard::to_extend(&options, bytes).expect(PLAIN);
         }
+        let sizes: Vec<_> = self.guest.disks.iter().map(|disk| disk.size_mb).collect();
+        if sizes.iter().any(Option::is_some) {
+            bytes = postcard::to_extend(&sizes, bytes).expect(PLAIN);
+        }
         let mut parts = vec![("machine", self.machine.clone()), ("board", self.guest.board.clone())];
         if let Some(ram_mb) = self.guest.ram_mb {
             parts.push(("ram", format!("{ram_mb} MiB")));
@@ -94,6 +99,7 @@ impl Cluster {
                 .filter(|read_only| **read_only)
                 .map(|_| ("disk", "read only".to_owned())),
         );
+        parts.extend(sizes.iter().flatten().map(|size| ("disk", format!("{size} MiB long"))));
         let quotas = digested.written_max_mb.iter().flatten();
         parts.extend(quotas.map(|quota| ("disk", format!("{quota} MiB written at most"))));
         for (mac, network) in self.guest.macs.iter().zip(&networks) {
@@ -104,6 +110,14 @@ impl Cluster {
             digest: blake3::derive_key(CONTEXT, &bytes),
             parts,
         }
+    }
+
+    /// The digest without disks and networks: of what cannot change while the guest runs. `files`: those that are no disks.
+    #[must_use]
+    pub fn fixed_digest(&self, files: &[(&'static str, [u8; 32])]) -> [u8; 32] {
+        let mut bare = self.clone();
+        (bare.guest.disks, bare.guest.macs, bare.networks) = Default::default();
+        bare.digest(files).digest
     }
 }
 

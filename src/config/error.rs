@@ -68,6 +68,14 @@ pub enum ConfigError {
         /// What to do.
         fix: &'static str,
     },
+    /// The settings do not have what the guest in the log needs.
+    #[error("{what}")]
+    Misfit {
+        /// What is wrong.
+        what: String,
+        /// What to do.
+        fix: &'static str,
+    },
     /// The log was begun with other settings than these.
     #[error("the log was begun with other settings: digest {genesis} in the log, {here} on this host")]
     Differs {
@@ -86,9 +94,10 @@ impl ConfigError {
             ConfigError::Read { fix, .. } | ConfigError::Key { fix, .. } | ConfigError::Unusable { fix, .. } => fix,
             ConfigError::OtherFile { .. } => "copy the right file to this host, or correct the hash on all of them",
             ConfigError::At { fix, .. } => fix,
+            ConfigError::Misfit { fix, .. } => fix,
             ConfigError::Differs { .. } => {
-                "restore the old settings and files: a machine's guest and network cannot change after its \
-                 first start. `quorate check-config` on a running node shows them"
+                "restore the old settings and files: they cannot change after the machine's first start. \
+                 `quorate check-config` on a running node shows them"
             }
         }
     }

@@ -28,6 +28,7 @@
 //! image = "root.qcow2"              # qcow2, raw (also an ISO), VMDK or VDI; never modified: the guest's writes are agreed state
 //! backing = "base.img"              # if it holds only what differs from another image: that one, or a list     default: none
 //! read_only = false                 #                                                               default: false
+//! size_mb = 20480                   # a disk that is longer than its image: zeroes follow           default: the image's
 //! written_max_mb = 4096             # the guest can write so much; more is an I/O error             default: the whole disk
 //! blake3 = "8f3c..."                # refuse other contents (`b3sum` of the raw image); takes time for empty space, too  default: any
 //! ```
@@ -150,6 +151,9 @@ pub struct Disk {
     pub backing: Vec<PathBuf>,
     /// The guest cannot write it.
     pub read_only: bool,
+    /// Its length in MiB; `None`: that of its image.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub size_mb: Option<u64>,
     /// The most that it may hold of what the guest wrote, in MiB; `None`: everything. That is the default, because a guest that
     /// writes to a disk with free space expects no error, and the host's disk has more room than its memory.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -191,6 +195,7 @@ struct DiskTable {
     backing: Option<Spanned<OneOrMore<PathBuf>>>,
     #[serde(default)]
     read_only: bool,
+    size_mb: Option<Bounded<1, DISK_MB_MAX>>,
     written_max_mb: Option<Bounded<1, DISK_MB_MAX>>,
     blake3: Option<Blake3>,
 }
@@ -223,6 +228,7 @@ pub(super) fn resolve(
             image: source.relative(&disk.image),
             backing: backing.map(|path| source.relative(path.get_ref())).collect(),
             read_only: disk.read_only,
+            size_mb: disk.size_mb.map(Bounded::get),
             written_max_mb: disk.written_max_mb.map(Bounded::get),
             blake3: disk.blake3,
         }

@@ -37,6 +37,7 @@ pub use key::{check_secret, create_key_file, read_key_file, read_node_key, read_
 pub use network::{Mode, Network};
 pub use node::{Config, Hooks, Limits, LogFormat, LogSettings, Metrics, NeedLinks, Tap, Uplink};
 pub use screen::Vnc;
+pub(crate) use values::show_forward;
 pub use values::{Blake3, Bounded, Egress, Mac, Release, Store};
 pub use web::Web;
 

@@ -205,7 +205,7 @@ impl TryFrom<String> for ForwardRule {
 }
 
 /// A rule as the file writes it.
-pub(super) fn show_forward(rule: &Forward) -> String {
+pub(crate) fn show_forward(rule: &Forward) -> String {
     let protocol = match rule.protocol {
         Protocol::Icmp => return "icmp".to_owned(),
         Protocol::Tcp => "tcp",

@@ -20,8 +20,8 @@ const NOTHING: &str = "#cloud-config\n{}\n";
 /// What to do about user data that does not fit.
 const TOO_LONG: &str = "let the guest get long files from elsewhere";
 
-/// The disk for `cluster`'s guest, if it has one.
-pub(super) fn disk(cluster: &Cluster) -> Result<Option<Disk>, ConfigError> {
+/// The disk for `cluster`'s guest, if it has one. It names the first `cards` network cards: those that the guest began with.
+pub(super) fn disk(cluster: &Cluster, cards: usize) -> Result<Option<Disk>, ConfigError> {
     let Some(told) = &cluster.guest.cloud_init else {
         return Ok(None);
     };
@@ -36,7 +36,7 @@ pub(super) fn disk(cluster: &Cluster) -> Result<Option<Disk>, ConfigError> {
             text
         }
     };
-    let (meta_data, network) = (meta_data(told, &user_data), network(cluster));
+    let (meta_data, network) = (meta_data(told, &user_data), network(cluster, cards));
     let files = [
         ("meta-data", meta_data.as_bytes()),
         ("user-data", user_data.as_bytes()),
@@ -89,9 +89,9 @@ fn meta_data(told: &CloudInit, user_data: &str) -> String {
 }
 
 /// Every card gets its address by DHCP, as from the virtual gateway. On a segment as it is, there may be nobody who gives one.
-fn network(cluster: &Cluster) -> String {
+fn network(cluster: &Cluster, cards: usize) -> String {
     let mut text = "version: 2\nethernets:\n".to_owned();
-    for (number, (mac, network)) in cluster.guest.macs.iter().zip(&cluster.networks).enumerate() {
+    for (number, (mac, network)) in cluster.guest.macs.iter().zip(&cluster.networks).take(cards).enumerate() {
         let _ = write!(
             text,
             "  eth{number}:\n    match: {{macaddress: {}}}\n    set-name: eth{number}\n    dhcp4: true\n",
@@ -133,23 +133,23 @@ mod tests {
                         eth0:\n    match: {macaddress: \"02:00:00:00:00:01\"}\n    set-name: eth0\n    dhcp4: true\n  \
                         eth1:\n    match: {macaddress: \"02:00:00:00:00:02\"}\n    set-name: eth1\n    dhcp4: true\n    \
                         optional: true\n";
-        assert_eq!(network(&here), expected);
+        assert_eq!(network(&here, 2), expected);
         let told = here.guest.cloud_init.as_ref().unwrap();
         let meta = meta_data(told, NOTHING);
         assert!(meta.ends_with("\"\nlocal-hostname: \"web\"\n"), "{meta}");
 
-        let digest = |cluster: &Cluster| disk(cluster).unwrap().expect("it has one").digest;
+        let digest = |cluster: &Cluster| disk(cluster, 2).unwrap().expect("it has one").digest;
         // A fork has another name, and must find the same disk.
         assert_eq!(digest(&here), digest(&cluster("fork", "host_name = \"web\"")));
         assert_ne!(digest(&here), digest(&cluster("door", "")));
 
         let user = folder.path().join("user-data");
         std::fs::write(&user, "#cloud-config\npackages: [").unwrap();
-        let refused = disk(&cluster("door", "user_data_file = \"user-data\"")).expect_err("no YAML");
+        let refused = disk(&cluster("door", "user_data_file = \"user-data\""), 2).expect_err("no YAML");
         assert!(refused.to_string().contains("user-data: line "), "{refused}");
         std::fs::write(&user, format!("#!{}", " ".repeat(VOLUME_BYTES_MAX))).unwrap();
-        assert!(disk(&cluster("door", "user_data_file = \"user-data\"")).is_err());
-        let endless = disk(&cluster("door", "user_data_file = \"/dev/zero\""));
+        assert!(disk(&cluster("door", "user_data_file = \"user-data\""), 2).is_err());
+        let endless = disk(&cluster("door", "user_data_file = \"/dev/zero\""), 2);
         assert!(endless.is_err_and(|error| error.to_string().contains("too long")));
     }
 }

@@ -146,6 +146,16 @@ pub(super) fn open(disk: &config::Disk, folder: &Path) -> Result<Disk, ConfigErr
         written_bytes_max: disk.written_max_mb.map_or(u64::MAX, |mb| mb << 20),
         slots,
     };
+    let image_bytes = opened.image.bytes();
+    let bytes = disk.size_mb.map_or(image_bytes, |mb| mb << 20);
+    if bytes < image_bytes {
+        let what = format!(
+            "a disk of {} MiB is longer than its size_mb",
+            image_bytes.div_ceil(1 << 20)
+        );
+        return Err(unusable(&disk.image, what, "raise guest.disk.size_mb, or remove it"));
+    }
+    let opened = opened.with_length(bytes);
     let checked = opened.check();
     checked.map_err(|error| unusable(&disk.image, error.to_string(), "name a disk image as guest.disk.image"))?;
     Ok(opened)
@@ -192,6 +202,7 @@ mod tests {
             image: image.to_owned(),
             backing: backing.iter().map(|path| (*path).to_owned()).collect(),
             read_only: true,
+            size_mb: None,
             written_max_mb: None,
             blake3: None,
         }

@@ -6,11 +6,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use machine::disk::Disk;
-use machine::{Boot, Definition, State};
+use machine::{Added, Boot, Definition, Machine, State};
 
-use super::{NetworkConfig, cloud_init, disks};
+use super::{NetworkConfig, Outline, OutlineError, cloud_init, disks};
 use crate::config::{self, Cluster, ConfigError, Mode, Network};
-use crate::log::{Entry, Index};
+use crate::log::{AgreedTime, Entry, Index, Version};
 
 /// What seeds of guests are derived in.
 const SEED_CONTEXT: &str = "quorate guest seed 1";
@@ -19,6 +19,8 @@ const SEED_CONTEXT: &str = "quorate guest seed 1";
 pub struct GuestFiles {
     boot: Boot,
     disks: Vec<Disk>,
+    /// The disk for cloud-init of a guest that began with no card, with one, and so on; or none at all.
+    cloud_init: Vec<Disk>,
     saved: Option<State>,
     hashes: Vec<(&'static str, [u8; 32])>,
 }
@@ -68,12 +70,11 @@ impl GuestFiles {
             }
         };
         let disks = guest.disks.iter().map(|disk| disks::open(disk, folder));
-        let mut disks = disks.collect::<Result<Vec<_>, _>>()?;
+        let disks = disks.collect::<Result<Vec<_>, _>>()?;
         hashes.extend(disks.iter().map(|disk| ("disk", disk.digest)));
-        if let Some(disk) = cloud_init::disk(cluster)? {
-            hashes.push(("cloud-init", disk.digest));
-            disks.push(disk);
-        }
+        let cloud_init = (0..=guest.macs.len()).filter_map(|cards| cloud_init::disk(cluster, cards).transpose());
+        let cloud_init = cloud_init.collect::<Result<Vec<_>, _>>()?;
+        hashes.extend(cloud_init.last().map(|disk| ("cloud-init", disk.digest)));
         let saved = match &guest.saved {
             Some(path) => Some(read(path, "name a readable saved machine as guest.saved")?),
             None => None,
@@ -82,6 +83,7 @@ impl GuestFiles {
         Ok(GuestFiles {
             boot,
             disks,
+            cloud_init,
             saved: saved.map(State),
             hashes,
         })
@@ -99,19 +101,105 @@ impl GuestFiles {
         self.saved.as_ref()
     }
 
-    /// The machine before the first entry after `genesis`.
+    /// The first entry of a new log, which `version` executes. See [`Entry::begin`] for the rest.
+    #[must_use]
+    pub fn genesis(&self, cluster: &Cluster, version: Version, start: AgreedTime, id: u128) -> Entry {
+        let first = Entry::begin(cluster.digest(&self.hashes).digest, start, id);
+        first.outlining(version, self.outline(cluster, None).encode())
+    }
+
+    /// Checks that these files and `cluster` are of the machine that `genesis` begins. Its disks and cards may have changed since.
+    ///
+    /// # Errors
+    /// They are of another one.
+    pub fn check(&self, cluster: &Cluster, genesis: &Entry) -> Result<(), ConfigError> {
+        let misfit = |error: OutlineError| ConfigError::Misfit {
+            what: error.to_string(),
+            fix: error.fix(),
+        };
+        match Outline::first(genesis).map_err(misfit)? {
+            Some(first) => first.check_supply(&self.outline(cluster, Some(&first))).map_err(misfit),
+            None => cluster.digest(&self.hashes).check(genesis.config.unwrap_or_default()),
+        }
+    }
+
+    /// What the settings say of disks and cards. `known`: any outline that the guest has had; `None`: its log has not begun.
+    #[must_use]
+    pub fn outline(&self, cluster: &Cluster, known: Option<&Outline>) -> Outline {
+        let mut fixed = self.hashes.clone();
+        fixed.retain(|(name, _)| !["disk", "cloud-init"].contains(name));
+        fixed.extend(self.cloud_init.first().map(|disk| ("cloud-init", disk.digest)));
+        let (disks, added) = self.disks(cluster, known);
+        let fixed = cluster.fixed_digest(&fixed);
+        Outline::new(fixed, (&disks, &added), &macs(cluster), &networks(cluster))
+    }
+
+    /// The machine that the settings describe, in the log that `genesis` begins. What it has at a moment of this log, the log says.
     #[must_use]
     pub fn definition(&self, cluster: &Cluster, genesis: &Entry) -> Definition {
         assert_eq!(genesis.index, Index(0), "the caller read the first entry");
+        let first = Outline::first(genesis).unwrap_or_default(); // `check` says that it cannot be read
+        let (disks, added) = self.disks(cluster, first.as_ref());
         Definition {
             board: cluster.guest.board.clone(),
             boot: self.boot.clone(),
             ram_bytes: cluster.ram_bytes(),
-            macs: cluster.guest.macs.iter().map(|mac| mac.0).collect(),
-            disks: self.disks.clone(),
+            macs: macs(cluster),
+            disks,
+            added,
             seed: blake3::derive_key(SEED_CONTEXT, &genesis.chain.0),
             start: machine::AgreedTime(genesis.grant.until.0),
             options: cluster.guest.board_options(),
+        }
+    }
+
+    /// The disks in the machine's order, and the devices that it did not begin with. The disk for cloud-init stays behind the first ones.
+    fn disks(&self, cluster: &Cluster, known: Option<&Outline>) -> (Vec<Disk>, Vec<Added>) {
+        let all = (cluster.guest.macs.len(), cluster.guest.disk_count());
+        let ((cards, disks), mut added) = match known {
+            Some(known) => ((known.cards.len(), known.disks.len()), known.added.clone()),
+            None => (all, self.saved.as_ref().map(Machine::added_in).unwrap_or_default()),
+        };
+        let (first_cards, first_disks) = (
+            cards.saturating_sub(Added::Card.count(&added)),
+            disks.saturating_sub(Added::Disk.count(&added)),
+        );
+        added.extend((cards..all.0).map(|_| Added::Card));
+        added.extend((disks..all.1).map(|_| Added::Disk));
+        let mut disks = self.disks.clone();
+        if let Some(cloud_init) = self.cloud_init.get(first_cards).or(self.cloud_init.last()) {
+            disks.insert(first_disks.saturating_sub(1).min(disks.len()), cloud_init.clone());
+        }
+        (disks, added)
+    }
+}
+
+fn macs(cluster: &Cluster) -> Vec<[u8; 6]> {
+    cluster.guest.macs.iter().map(|mac| mac.0).collect()
+}
+
+/// Makes `cluster`, which supplies a guest with this `outline`, describe just this guest.
+pub fn narrow(cluster: &mut Cluster, outline: &Outline) {
+    let (guest, mut disks) = (&mut cluster.guest, outline.disks.clone());
+    let first_disks = disks.len() - Added::Disk.count(&outline.added);
+    if guest.cloud_init.is_some() && first_disks > 0 {
+        disks.remove(first_disks - 1);
+    }
+    guest.disks.truncate(disks.len());
+    for (disk, own) in guest.disks.iter_mut().zip(disks) {
+        disk.size_mb = own.bytes.is_multiple_of(1 << 20).then_some(own.bytes >> 20);
+        disk.written_max_mb = (own.written_bytes_max != u64::MAX).then_some(own.written_bytes_max >> 20);
+    }
+    guest.macs.truncate(outline.cards.len());
+    cluster.networks.truncate(outline.cards.len());
+    follow_networks(cluster, outline);
+}
+
+/// Gives the cards that the guest has the networks of its `outline`, whatever `cluster` says.
+pub fn follow_networks(cluster: &mut Cluster, outline: &Outline) {
+    for (network, own) in cluster.networks.iter_mut().zip(outline.networks()) {
+        if let NetworkConfig::Nat(nat) = own {
+            network.mode = Mode::Nat(nat.clone());
         }
     }
 }

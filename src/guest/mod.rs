@@ -10,12 +10,15 @@
 //!
 //! Invariant: `applied` and `chain` belong to the last applied entry.
 
+mod change;
 mod cloud_init;
 pub mod disks;
+mod error;
 pub mod helpers;
 pub mod images;
 mod inputs;
 mod network;
+mod outline;
 mod people;
 mod saved;
 mod scratch;
@@ -27,6 +30,7 @@ pub(crate) mod test;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use change::{Changes, Fitted, Outlines};
 use inputs::{pressed, resized, told};
 use machine::state::parts::{Block, Mark};
 use machine::strict::{Accesses, HalError};
@@ -34,12 +38,13 @@ use machine::{Definition, Machine, State};
 use nat::Nat;
 use network::Networks;
 use people::People;
-use saved::FORMATS;
 
 use crate::log::{Act, AgreedTime, Entry, Index, NodeId, Payload, StateDigest};
 use crate::replica::Activity;
 use crate::replica::roll::{Roll, Turn};
 
+pub use error::GuestError;
+pub use outline::{Outline, OutlineError};
 pub use saved::{GuestAssembly, Saved};
 pub use stopped::Stopped;
 
@@ -47,7 +52,7 @@ pub use stopped::Stopped;
 pub const VOTE_EVERY_NS: u64 = 1_000_000_000;
 
 /// Which network one of the guest's cards is in: settings, without state.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum NetworkConfig {
     /// Routed, with these settings.
     Nat(nat::Config),
@@ -173,49 +178,6 @@ impl Outcome {
     }
 }
 
-/// Why a guest cannot be made or restored.
-#[derive(Debug, thiserror::Error)]
-pub enum GuestError {
-    /// The board, or what it boots.
-    #[error(transparent)]
-    Machine(#[from] machine::DefinitionError),
-    /// Translation settings that contradict themselves.
-    #[error("[network] cannot be used: {0}")]
-    Network(#[from] nat::ConfigError),
-    /// A saved machine that is none.
-    #[error("the saved machine cannot be restored: {0}")]
-    MachineState(#[from] machine::StateError),
-    /// A saved translation that is none.
-    #[error("the saved translation cannot be restored: {0}")]
-    NetworkState(#[from] nat::RestoreError),
-    /// It had other network cards.
-    #[error("the saved guest has {saved} network cards, the settings have {configured}")]
-    Cards {
-        /// How many it had.
-        saved: usize,
-        /// How many the settings name.
-        configured: usize,
-    },
-    /// Another version described it.
-    #[error("the saved guest is not in a format that this program reads ({FORMATS:?})")]
-    Format,
-    /// The rest of it.
-    #[error("the saved guest cannot be read: {0}")]
-    Malformed(#[from] postcard::Error),
-}
-
-impl GuestError {
-    /// Whether the cause is that the host currently lacks memory.
-    #[must_use]
-    pub fn lacks_memory(&self) -> bool {
-        let definition = match self {
-            GuestError::Machine(error) | GuestError::MachineState(machine::StateError::Definition(error)) => error,
-            _ => return false,
-        };
-        matches!(definition, machine::DefinitionError::Memory { .. })
-    }
-}
-
 /// The machine, the translation, and the data in transit between them.
 pub struct Guest {
     machine: Machine,
@@ -224,6 +186,7 @@ pub struct Guest {
     /// BLAKE3 over the last value and the next output: packets, frames and serial bytes, in order.
     outputs: [u8; 32],
     roll: Roll,
+    changes: Option<Changes>,
     stopped: Option<Stopped>,
     applied: Index,
     chain: [u8; 32],
@@ -231,7 +194,7 @@ pub struct Guest {
 
 impl Guest {
     /// The guest before the first entry after `genesis`: switched on, or going on from the machine `saved`. `networks`: of its
-    /// cards, in their order.
+    /// cards, in their order. If `genesis` has an [`Outline`], the guest has the disks and cards that this names.
     ///
     /// # Errors
     /// The definition, the settings or the saved machine cannot be used.
@@ -241,16 +204,18 @@ impl Guest {
         saved: Option<&State>,
         genesis: &Entry,
     ) -> Result<Guest, GuestError> {
+        let fitted = Fitted::new(definition, networks, Outline::first(genesis)?.map(Outlines::first))?;
         let machine = match saved {
-            Some(state) => Machine::resume(definition, state)?,
-            None => Machine::new(definition)?,
+            Some(state) => Machine::resume(&fitted.definition, state)?,
+            None => Machine::new(&fitted.definition)?,
         };
         Ok(Guest {
             machine,
-            networks: Networks::new(networks)?,
+            networks: Networks::new(&fitted.networks)?,
             people: People::default(),
             outputs: [0; 32],
             roll: Roll::at(genesis),
+            changes: fitted.changes,
             stopped: None,
             applied: genesis.index,
             chain: genesis.chain.0,
@@ -274,22 +239,22 @@ impl Guest {
     /// # Errors
     /// Those of [`Guest::new`], except errors that devices find in their parts of a saved machine.
     pub fn check(definition: &Definition, networks: &[NetworkConfig], saved: Option<&State>) -> Result<(), GuestError> {
-        match saved {
-            Some(state) => Machine::check(definition, state)?,
-            None => definition.check()?,
-        }
         for network in networks {
             if let NetworkConfig::Nat(config) = network {
                 Nat::new(config.clone())?;
             }
         }
-        Ok(())
+        match saved {
+            Some(state) => Ok(Machine::check(definition, state)?),
+            None => Ok(definition.check()?),
+        }
     }
 
     /// Apply the next entry: the only way replicated state changes.
     ///
     /// # Panics
-    /// `entry` is not the next one: the replica hands them out in order and checked.
+    /// `entry` is not the next one: the replica hands them out in order and checked. Or it comes after a switch, and
+    /// [`Guest::check_supply`] fails.
     pub fn apply(&mut self, entry: &Entry) -> Outcome {
         self.apply_with(entry, &mut |_| {})
     }
@@ -319,10 +284,14 @@ impl Guest {
     pub fn begin(&mut self, entry: &Entry) -> Begun {
         assert_eq!(entry.index, self.applied.next(), "entries are applied in order");
         assert_eq!(entry.previous.0, self.chain, "the entry belongs to this history");
+        self.change();
         let begin = nat::AgreedTime(self.machine.time().0);
         let mut outcome = Outcome::new();
         let turns = self.roll.take_in(entry);
         outcome.turns = turns.expect("the replica hands out entries whose inputs are next");
+        if let Some(changes) = &mut self.changes {
+            changes.outlines.take_in(&outcome.turns);
+        }
         outcome.effects.extend(outcome.turns.iter().filter_map(membership));
         let mut inputs = self.networks.advance(begin, self.roll.ahead_ns(), &mut outcome);
         self.people.begin(entry.index, &self.machine, &mut inputs);
@@ -483,7 +452,11 @@ impl Guest {
         hash.update(&machine);
         self.networks.digest(&mut hash);
         let rest = (self.networks.waiting(), &self.roll, &self.people);
-        let rest = postcard::to_stdvec(&rest).expect("plain data: postcard cannot refuse it");
+        let rest = match &self.changes {
+            Some(changes) => postcard::to_stdvec(&(rest, &changes.outlines)),
+            None => postcard::to_stdvec(&rest),
+        };
+        let rest = rest.expect("plain data: postcard cannot refuse it");
         hash.update(&self.outputs);
         hash.update(&(rest.len() as u64).to_le_bytes()).update(&rest);
         hash.update(&self.chain);

@@ -18,7 +18,7 @@ use crate::log::NodeId;
 #[derive(Debug)]
 pub(super) struct Networks(Vec<Attached>);
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Attached {
     network: Network,
     /// Of the gateway; they enter with the next entry.
@@ -26,7 +26,7 @@ struct Attached {
 }
 
 /// What lies between the log's frames and one network card.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 enum Network {
     /// Routed: external addresses are translated to the guest's canonical one.
     Nat(Box<Nat>),
@@ -61,6 +61,23 @@ impl Networks {
             Ok(Attached { network, answers })
         });
         attached.collect::<Result<_, _>>().map(Networks)
+    }
+
+    /// Those that go on with the settings `after`, which has the cards of `before` first.
+    pub(super) fn changed<'a>(
+        &self,
+        before: impl Iterator<Item = &'a NetworkConfig>,
+        after: impl Iterator<Item = &'a NetworkConfig>,
+    ) -> Result<Networks, GuestError> {
+        let after: Vec<_> = after.cloned().collect();
+        let mut networks = Networks::new(&after)?;
+        for (((old, before), after), new) in self.0.iter().zip(before).zip(&after).zip(&mut networks.0) {
+            *new = old.clone();
+            if let (Network::Nat(nat), NetworkConfig::Nat(config), true) = (&mut new.network, after, before != after) {
+                **nat = nat.changed(config.clone())?;
+            }
+        }
+        Ok(networks)
     }
 
     pub(super) fn save(&self) -> Vec<SavedNetwork> {

@@ -6,6 +6,7 @@
 //!  4  1  format
 //!  5  1  length of the name of the version that executes the next entry; 0: the log names none
 //!  6  .  that name
+//!     .  in format 2: postcard of `Outlines`
 //!     .  postcard of `Description`, and of `Stopped` if the machine failed
 //! ```
 //! All formats begin like this up to the name, so that every version can tell which one has to read the rest.
@@ -14,9 +15,10 @@ use std::ops::RangeInclusive;
 
 use machine::state::parts::{Assembly, Space};
 use machine::strict::Hal;
-use machine::{Definition, Machine, State};
+use machine::{Definition, Machine, State, StateError};
 use serde::{Deserialize, Serialize};
 
+use super::change::{Fitted, Outlines};
 use super::network::{Networks, SavedNetwork};
 use super::people::People;
 use super::{Guest, GuestError, NetworkConfig, Stopped};
@@ -24,9 +26,10 @@ use crate::log::{Index, Version};
 use crate::replica::roll::Roll;
 
 const MAGIC: [u8; 4] = *b"QGST";
-/// The format of descriptions that is written, and those that are read.
-const FORMAT: u8 = 1;
-pub(super) const FORMATS: RangeInclusive<u8> = 1..=FORMAT;
+/// The format of descriptions that is written, that of a guest without an outline, and those that are read.
+const FORMAT: u8 = 2;
+const FORMAT_PLAIN: u8 = 1;
+pub(super) const FORMATS: RangeInclusive<u8> = FORMAT_PLAIN..=FORMAT;
 
 /// A saved guest: the data to restore it, given the same definition and settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +39,7 @@ pub struct Saved {
     machine: Vec<u8>,
     rest: Rest,
     stopped: Option<Stopped>,
+    outlines: Option<Outlines>,
 }
 
 /// Everything replicated but the machine, and why it is off.
@@ -66,6 +70,7 @@ impl Guest {
             machine: self.machine.save().0,
             rest: self.rest(),
             stopped: self.stopped.clone(),
+            outlines: self.changes.as_ref().map(|changes| changes.outlines.clone()),
         }
     }
 
@@ -83,9 +88,10 @@ impl Guest {
     /// # Errors
     /// The definition or the settings differ.
     pub fn restore(definition: &Definition, networks: &[NetworkConfig], saved: &Saved) -> Result<Guest, GuestError> {
-        let machine = Machine::restore(definition, &State(saved.machine.clone()))?;
+        let fitted = Fitted::new(definition, networks, saved.outlines.clone())?;
+        let machine = Machine::restore(&fitted.definition, &State(saved.machine.clone()))?;
         let (at, stopped) = ((saved.applied, saved.chain), saved.stopped.clone());
-        Guest::with(machine, networks, at, saved.rest.clone(), stopped)
+        Guest::with(machine, fitted, at, saved.rest.clone(), stopped)
     }
 
     /// A guest in strict mode that continues from another guest's saved state, with its machine's registers and memory in
@@ -99,24 +105,26 @@ impl Guest {
         saved: &Saved,
         hal: Box<dyn Hal>,
     ) -> Result<Guest, GuestError> {
-        let machine = Machine::strict_from(definition, &State(saved.machine.clone()), hal)?;
+        let fitted = Fitted::new(definition, networks, saved.outlines.clone())?;
+        let machine = Machine::strict_from(&fitted.definition, &State(saved.machine.clone()), hal)?;
         let (at, stopped) = ((saved.applied, saved.chain), saved.stopped.clone());
-        Guest::with(machine, networks, at, saved.rest.clone(), stopped)
+        Guest::with(machine, fitted, at, saved.rest.clone(), stopped)
     }
 
     fn with(
         machine: Machine,
-        networks: &[NetworkConfig],
+        fitted: Fitted,
         (applied, chain): (Index, [u8; 32]),
         rest: Rest,
         stopped: Option<Stopped>,
     ) -> Result<Guest, GuestError> {
         Ok(Guest {
             machine,
-            networks: Networks::restore(networks, rest.networks)?,
+            networks: Networks::restore(&fitted.networks, rest.networks)?,
             outputs: rest.outputs,
             roll: rest.roll,
             people: rest.people,
+            changes: fitted.changes,
             stopped,
             applied,
             chain,
@@ -128,7 +136,7 @@ impl Guest {
     /// # Errors
     /// `description` is malformed.
     pub fn roll_in(description: &[u8]) -> Result<Roll, GuestError> {
-        Ok(read(description)?.0.rest.roll)
+        Ok(read(description)?.description.rest.roll)
     }
 
     /// The version that goes on from a description, whatever its format is.
@@ -151,7 +159,11 @@ impl Guest {
         const PLAIN: &str = "plain data: postcard cannot refuse it";
         let name = self.roll.version().map_or("", Version::as_str).as_bytes();
         let length = u8::try_from(name.len()).expect("names of versions are short");
-        let head = [&MAGIC[..], &[FORMAT, length], name].concat();
+        let head = |format| [&MAGIC[..], &[format, length], name].concat();
+        let head = match &self.changes {
+            Some(changes) => postcard::to_extend(&changes.outlines, head(FORMAT)).expect(PLAIN),
+            None => head(FORMAT_PLAIN),
+        };
         let bytes = postcard::to_extend(&description, head).expect(PLAIN);
         match &self.stopped {
             Some(stopped) => postcard::to_extend(stopped, bytes).expect(PLAIN),
@@ -171,36 +183,80 @@ fn read_head(description: &[u8]) -> Option<(u8, Option<Version>, &[u8])> {
     Some((*format, version, rest))
 }
 
-fn read(description: &[u8]) -> Result<(Description, Option<Stopped>), GuestError> {
+/// All that [`Guest::describe`] writes.
+struct Described {
+    outlines: Option<Outlines>,
+    description: Description,
+    stopped: Option<Stopped>,
+}
+
+fn read(description: &[u8]) -> Result<Described, GuestError> {
     let head = read_head(description).filter(|(format, ..)| FORMATS.contains(format));
-    let (_, version, rest) = head.ok_or(GuestError::Format)?;
+    let (format, version, rest) = head.ok_or(GuestError::Format)?;
+    let (outlines, rest) = match format {
+        FORMAT_PLAIN => (None, rest),
+        _ => postcard::take_from_bytes(rest).map(|(outlines, rest)| (Some(outlines), rest))?,
+    };
     let (description, rest) = postcard::take_from_bytes::<Description>(rest)?;
     // No digest covers the head.
     if description.rest.roll.version() != version.as_ref() {
         return Err(GuestError::Format);
     }
     let stopped = (!rest.is_empty()).then(|| postcard::from_bytes(rest)).transpose()?;
-    Ok((description, stopped))
+    Ok(Described {
+        outlines,
+        description,
+        stopped,
+    })
 }
 
 /// A guest on its way from its description and blocks.
-pub struct GuestAssembly(Assembly);
+pub struct GuestAssembly {
+    machine: Assembly,
+    fitted: Fitted,
+    description: Description,
+    stopped: Option<Stopped>,
+}
 
 impl GuestAssembly {
-    /// An empty guest, without any blocks.
+    /// The guest that `description` describes, without any blocks. `definition` and `networks` are those of the settings.
     ///
     /// # Errors
-    /// `definition` is invalid.
-    pub fn new(definition: &Definition) -> Result<GuestAssembly, GuestError> {
-        Ok(GuestAssembly(Assembly::new(definition)?))
+    /// `definition` is invalid, or `description` does not fit it.
+    pub fn new(definition: &Definition, networks: &[NetworkConfig], description: &[u8]) -> Result<Self, GuestError> {
+        Self::by(Assembly::new, definition, networks, description)
     }
 
     /// The same for a state that another version may have computed: see [`Assembly::of_any_engine`].
     ///
     /// # Errors
-    /// `definition` is invalid.
-    pub fn of_any_version(definition: &Definition) -> Result<GuestAssembly, GuestError> {
-        Ok(GuestAssembly(Assembly::of_any_engine(definition)?))
+    /// Those of [`GuestAssembly::new`].
+    pub fn of_any_version(
+        definition: &Definition,
+        networks: &[NetworkConfig],
+        description: &[u8],
+    ) -> Result<Self, GuestError> {
+        Self::by(Assembly::of_any_engine, definition, networks, description)
+    }
+
+    fn by(
+        begin: fn(&Definition) -> Result<Assembly, StateError>,
+        definition: &Definition,
+        networks: &[NetworkConfig],
+        description: &[u8],
+    ) -> Result<Self, GuestError> {
+        let Described {
+            outlines,
+            description,
+            stopped,
+        } = read(description)?;
+        let fitted = Fitted::new(definition, networks, outlines)?;
+        Ok(GuestAssembly {
+            machine: begin(&fitted.definition)?,
+            fitted,
+            description,
+            stopped,
+        })
     }
 
     /// Stores a block at its place.
@@ -208,17 +264,17 @@ impl GuestAssembly {
     /// # Errors
     /// There is no such block.
     pub fn put(&mut self, space: Space, number: u64, contents: Option<&[u8; 4096]>) -> Result<(), GuestError> {
-        Ok(self.0.put(space, number, contents)?)
+        Ok(self.machine.put(space, number, contents)?)
     }
 
     /// Returns the guest after all blocks were stored. Its digest shows whether it is correct.
     ///
     /// # Errors
-    /// `description` does not fit this guest.
-    pub fn finish(self, networks: &[NetworkConfig], description: &[u8]) -> Result<Guest, GuestError> {
-        let (description, stopped) = read(description)?;
-        let machine = self.0.finish(&description.machine)?;
+    /// The description does not fit the machine or the blocks.
+    pub fn finish(self) -> Result<Guest, GuestError> {
+        let description = self.description;
+        let machine = self.machine.finish(&description.machine)?;
         let at = (description.applied, description.chain);
-        Guest::with(machine, networks, at, description.rest, stopped)
+        Guest::with(machine, self.fitted, at, description.rest, self.stopped)
     }
 }

@@ -1,6 +1,7 @@
 //! A guest whose machine fails. The machine makes no mistake that could be used, so the trace of its device accesses panics, where
 //! a device would.
 
+mod change;
 mod linux;
 mod seats;
 mod time;
@@ -48,6 +49,7 @@ pub(crate) fn definition() -> Definition {
         ram_bytes: 32 << 20,
         macs: vec![],
         disks: vec![],
+        added: vec![],
         seed: [0; 32],
         start: machine::AgreedTime(0),
         options: machine::BoardOptions::default(),
@@ -206,12 +208,12 @@ fn a_checkpoint_holds_the_failure() {
     guest.apply(&story.entry(vec![(0, typed("oh!"))]));
     guest.apply(&story.entry(vec![(0, Payload::Snapshot { uploader: NodeId(0) })]));
     let digest = guest.current_digest();
-    let mut assembly = GuestAssembly::new(&definition()).unwrap();
+    let mut assembly = GuestAssembly::new(&definition(), &[NetworkConfig::L2], &guest.describe()).unwrap();
     for block in guest.changed_since(None) {
         let contents = block.contents.map(|held| held.bytes());
         assembly.put(block.space, block.number, contents.as_deref()).unwrap();
     }
-    let mut again = assembly.finish(&[NetworkConfig::L2], &guest.describe()).unwrap();
+    let mut again = assembly.finish().unwrap();
     assert_eq!((again.current_digest(), again.stopped()), (digest, guest.stopped()));
     assert!(again.stopped().is_some());
 }

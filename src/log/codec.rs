@@ -3,7 +3,7 @@
 //! ```text
 //!  offset  bytes
 //!       0      4  magic "QLOG"
-//!       4      2  version, 9
+//!       4      2  version, 10; or 9 if that can hold the entry
 //!       6      2  flags: bit 0 genesis; the others are 0
 //!       8      4  length of the payload
 //!      12      4  CRC-32 (IEEE) over the row's index, term and id, then offsets 0..12 and all from 16 on
@@ -21,13 +21,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::order::{Act, OPERATOR_BYTES_MAX, OPERATORS_MAX, Operator};
-use super::upgrade::UPGRADE_BYTES_MAX;
 use super::{
-    AgreedTime, Chain, Entry, Grant, Index, Input, InputId, NodeId, Offer, Payload, Row, SeatInput, Signatures, Step,
-    Term, Version,
+    AgreedTime, Chain, EncodedOutline, Entry, Finding, Grant, Index, Input, InputId, NodeId, Payload, Row, Signatures,
+    Step, Term, Version,
 };
 
+use bounds::OFFER_SIGNATURE_BYTES_MAX;
+
+mod bounds;
 #[cfg(test)]
 mod test;
 
@@ -44,35 +45,16 @@ pub const INPUT_BYTES_MAX: usize = netbridge::tso::FRAME_BYTES_MAX;
 /// Most nodes a membership input names: far beyond any cluster, and small enough to check cheaply.
 pub const READY_MAX: usize = 1024;
 
-/// Most bytes an input takes beyond those it carries: kind, port and length, and its name as varints.
-const INPUT_OVERHEAD_BYTES_MAX: usize = 32;
-
-/// Most bytes of a number as a varint.
-const VARINT_BYTES_MAX: usize = 10;
-
-/// The same of an index, and of a digest.
-const INDEX_AND_DIGEST_BYTES_MAX: usize = VARINT_BYTES_MAX + 32;
-
-/// Most bytes of an order beyond those typed and the input's: name, session, count, anchor, port and length, signature, no pass.
-const ORDER_BYTES_MAX: usize = 1 + OPERATOR_BYTES_MAX + 3 * VARINT_BYTES_MAX + 32 + 8 + 64 + 1;
-
-/// Most bytes of a pass: issuer and machine, name and key, log, two ends, rights, signature.
-const PASS_BYTES_MAX: usize =
-    2 * (1 + OPERATOR_BYTES_MAX) + NAME_AND_KEY_BYTES_MAX + 32 + 2 * VARINT_BYTES_MAX + 1 + 64;
-
-/// Most bytes of an operator's name and key.
-const NAME_AND_KEY_BYTES_MAX: usize = 1 + OPERATOR_BYTES_MAX + 1 + 64;
-
 const MAGIC: [u8; 4] = *b"QLOG";
-const VERSION: u16 = 9;
+const VERSION: u16 = 10;
+/// Entries that say nothing of an outline are written in this format, so that the program before this one reads them.
+const VERSION_PLAIN: u16 = 9;
 /// The oldest format that is read. 8 has no inputs about upgrades.
 const VERSION_MIN: u16 = 8;
 const FLAG_GENESIS: u16 = 1;
 const HEADER_BYTES: usize = 48;
 /// The checksum's own place in the header.
 const CRC_AT: std::ops::Range<usize> = 12..16;
-/// Most bytes of an offer's signature in an entry: 64, and a count.
-const OFFER_SIGNATURE_BYTES_MAX: usize = 70;
 /// Domain separation: no other hash of the project starts like this.
 const CHAIN_CONTEXT: &str = "quorate log 1 entry chain";
 
@@ -187,10 +169,20 @@ impl Entry {
 
     /// This first entry, naming the `version` that executes the log.
     #[must_use]
-    pub fn naming(mut self, version: Version) -> Entry {
-        let (id, may_differ) = (InputId::default(), false);
-        let payload = Payload::Upgrade(Step::Switch { version, may_differ });
-        self.inputs = vec![Input { id, payload }];
+    pub fn naming(self, version: Version) -> Entry {
+        let may_differ = false;
+        self.saying(Step::Switch { version, may_differ })
+    }
+
+    /// The same, also naming the guest's first `outline`.
+    #[must_use]
+    pub fn outlining(self, version: Version, outline: EncodedOutline) -> Entry {
+        self.naming(version.clone()).saying(Step::Change { version, outline })
+    }
+
+    fn saying(mut self, step: Step) -> Entry {
+        let (id, payload) = (InputId::default(), Payload::Upgrade(step));
+        self.inputs.push(Input { id, payload });
         self.chain = chain(self.previous, self.index, self.term, self.id, &self.payload());
         self
     }
@@ -248,7 +240,7 @@ impl Entry {
         let flags = if self.config.is_some() { FLAG_GENESIS } else { 0 };
         let mut bytes = Vec::with_capacity(HEADER_BYTES + self.payload_bytes_max());
         bytes.extend_from_slice(&MAGIC);
-        bytes.extend_from_slice(&VERSION.to_le_bytes());
+        bytes.extend_from_slice(&self.version().to_le_bytes());
         bytes.extend_from_slice(&flags.to_le_bytes());
         bytes.extend_from_slice(&[0; 8]); // length and checksum, known below
         bytes.extend_from_slice(&self.previous.0);
@@ -370,6 +362,17 @@ impl Entry {
         })
     }
 
+    fn version(&self) -> u16 {
+        let is_of_outline = |payload: &Payload| match payload {
+            Payload::Tried { finding, .. } => *finding == Finding::OtherSettings,
+            _ => payload.step().and_then(Step::outline).is_some(),
+        };
+        match self.inputs.iter().any(|input| is_of_outline(&input.payload)) {
+            true => VERSION,
+            false => VERSION_PLAIN,
+        }
+    }
+
     fn payload(&self) -> Vec<u8> {
         self.payload_onto(Vec::with_capacity(self.payload_bytes_max()))
     }
@@ -394,123 +397,6 @@ impl Entry {
             .fold(fixed + offers * OFFER_SIGNATURE_BYTES_MAX, |sum, input| {
                 sum + input.encoded_bytes_max()
             })
-    }
-}
-
-impl Payload {
-    /// Checks whether an input may contain this payload. For payloads from a peer or an edge, before they are accepted.
-    ///
-    /// # Errors
-    /// [`CodecError::Limit`] if it is too large.
-    pub fn check(&self) -> Result<(), CodecError> {
-        match self {
-            Payload::Frame { bytes, .. } => limit("bytes of a frame", bytes.len(), INPUT_BYTES_MAX),
-            Payload::Seat(input) => limit("events of a seat", input.events.len(), SeatInput::EVENTS_MAX),
-            Payload::Serial { bytes, .. } => limit("bytes of serial input", bytes.len(), INPUT_BYTES_MAX),
-            Payload::Membership { ready, witnesses, .. } => {
-                limit("listed nodes", ready.len() + witnesses.len(), READY_MAX)
-            }
-            Payload::Order(order) => {
-                limit("bytes of a name", order.operator.len(), OPERATOR_BYTES_MAX)?;
-                for name in order
-                    .pass
-                    .iter()
-                    .flat_map(|pass| [&pass.terms.issuer, &pass.terms.name, &pass.terms.machine])
-                {
-                    limit("bytes of a name", name.len(), OPERATOR_BYTES_MAX)?;
-                }
-                match &order.act {
-                    Act::Seat(input) => limit("events of a seat", input.events.len(), SeatInput::EVENTS_MAX),
-                    Act::Type { bytes, .. } => limit("bytes of serial input", bytes.len(), INPUT_BYTES_MAX),
-                    Act::Press(_) | Act::Readmit { .. } | Act::Resize(_) | Act::Upgrade(_) => Ok(()),
-                }
-            }
-            Payload::Operators(operators) => {
-                limit("operators", operators.len(), OPERATORS_MAX)?;
-                let name = |operator: &Operator| limit("bytes of a name", operator.name.len(), OPERATOR_BYTES_MAX);
-                operators.iter().try_for_each(name)
-            }
-            Payload::Button(_)
-            | Payload::Resize(_)
-            | Payload::Upgrade(_)
-            | Payload::Tried { .. }
-            | Payload::Snapshot { .. }
-            | Payload::Digest { .. }
-            | Payload::Stored { .. }
-            | Payload::Readmit { .. }
-            | Payload::RealTime { .. } => Ok(()),
-        }
-    }
-
-    /// An upper bound for the size of an input with this payload in an entry. A sequencer adds these up to keep an entry
-    /// within its limit.
-    #[must_use]
-    pub fn encoded_bytes_max(&self) -> usize {
-        let carried = match self {
-            Payload::Frame { bytes, .. } | Payload::Serial { bytes, .. } => bytes.len(),
-            Payload::Membership { ready, witnesses, .. } => 3 * (ready.len() + witnesses.len() + 2),
-            Payload::Digest { .. } => INDEX_AND_DIGEST_BYTES_MAX + 3,
-            Payload::Seat(input) => input.encoded_bytes_max(),
-            Payload::Upgrade(_) | Payload::Tried { .. } => UPGRADE_BYTES_MAX,
-            Payload::Stored { .. } => INDEX_AND_DIGEST_BYTES_MAX,
-            Payload::RealTime { .. } | Payload::Resize(_) => VARINT_BYTES_MAX,
-            Payload::Order(order) => {
-                let typed = match &order.act {
-                    Act::Seat(input) => input.encoded_bytes_max(),
-                    Act::Type { bytes, .. } => bytes.len(),
-                    Act::Upgrade(_) => UPGRADE_BYTES_MAX,
-                    Act::Press(_) | Act::Readmit { .. } | Act::Resize(_) => 0,
-                };
-                ORDER_BYTES_MAX + typed + order.pass.as_ref().map_or(0, |_| PASS_BYTES_MAX)
-            }
-            Payload::Operators(operators) => 1 + operators.len() * NAME_AND_KEY_BYTES_MAX,
-            Payload::Button(_) | Payload::Snapshot { .. } | Payload::Readmit { .. } => 0,
-        };
-        INPUT_OVERHEAD_BYTES_MAX + carried
-    }
-}
-
-impl Input {
-    /// [`Payload::check`].
-    ///
-    /// # Errors
-    /// [`CodecError::Limit`] if it is too large.
-    pub fn check(&self) -> Result<(), CodecError> {
-        self.payload.check()
-    }
-
-    /// [`Payload::encoded_bytes_max`].
-    #[must_use]
-    pub fn encoded_bytes_max(&self) -> usize {
-        self.payload.encoded_bytes_max()
-    }
-}
-
-impl Offer {
-    /// Most bytes of inputs that are offered together, unless it is a single one.
-    pub const BYTES_MAX: usize = 64 << 10;
-
-    /// Whether all inputs are of `origin`, in order, and within the limits: whoever offers more wants an entry that cannot be.
-    #[must_use]
-    pub fn is_sound(&self, origin: NodeId) -> bool {
-        let follows = |pair: &[Input]| {
-            let (before, next) = (pair[0].id, pair[1].id);
-            (before.incarnation, before.sequence.checked_add(1)) == (next.incarnation, Some(next.sequence))
-        };
-        let bytes: usize = self.inputs.iter().map(Input::encoded_bytes_max).sum();
-        (self.inputs.len() == 1 || bytes <= Offer::BYTES_MAX)
-            && self.inputs.windows(2).all(follows)
-            && self
-                .inputs
-                .iter()
-                .all(|input| input.id.origin == origin && input.check().is_ok())
-    }
-
-    /// At least the bytes that it takes in an entry.
-    #[must_use]
-    pub fn encoded_bytes_max(&self) -> usize {
-        let inputs = self.inputs.iter().map(Input::encoded_bytes_max);
-        OFFER_SIGNATURE_BYTES_MAX + inputs.sum::<usize>()
     }
 }
 

@@ -34,7 +34,7 @@ pub use order::{Act, Anchor, Button, Operator, Order, Size};
 pub use pass::Pass;
 pub use seat::{SeatEvent, SeatInput};
 pub use signing::{Keys, Offer, OfferSignature, Signature, SignatureError, Signatures};
-pub use upgrade::{Finding, Step, Version};
+pub use upgrade::{EncodedOutline, Finding, Step, Version};
 
 use serde::{Deserialize, Serialize};
 

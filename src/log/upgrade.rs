@@ -1,6 +1,7 @@
 //! What the log says about versions of the program: which one runs, which one is tried, and what each node found.
 //!
-//! The first entry names the version that begins. The roll decides what counts later (`replica/roll/versions.rs`).
+//! The first entry names the version that begins, and the guest's first outline. The roll decides what counts later
+//! (`replica/roll/versions.rs`).
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,8 +12,11 @@ use super::Index;
 
 /// Most bytes of a version's name.
 pub const VERSION_BYTES_MAX: usize = 48;
-/// Most bytes of a [`Step`] or a [`Finding`] in an entry.
+/// Most bytes of a [`Step`] or a [`Finding`] in an entry, without an outline.
 pub(super) const UPGRADE_BYTES_MAX: usize = VERSION_BYTES_MAX + 4;
+
+/// Most bytes of an [`EncodedOutline`]: eight cards with as many addresses and rules as a translation takes have 33 KiB.
+const OUTLINE_BYTES_MAX: usize = 48 << 10;
 
 /// The name of a version, as Debian writes it: `0.2.0`, `1.0~rc1-2`.
 ///
@@ -62,6 +66,35 @@ impl fmt::Display for Version {
     }
 }
 
+/// A guest's disks and cards. The log only carries them; [`Outline`](crate::guest::Outline) says what they mean.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "Vec<u8>")]
+pub struct EncodedOutline(Vec<u8>);
+
+/// So many bytes are no outline.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("an outline has at most {OUTLINE_BYTES_MAX} bytes")]
+pub struct OutlineTooLong;
+
+impl TryFrom<Vec<u8>> for EncodedOutline {
+    type Error = OutlineTooLong;
+
+    fn try_from(bytes: Vec<u8>) -> Result<EncodedOutline, OutlineTooLong> {
+        match bytes.len() <= OUTLINE_BYTES_MAX {
+            true => Ok(EncodedOutline(bytes)),
+            false => Err(OutlineTooLong),
+        }
+    }
+}
+
+impl EncodedOutline {
+    /// The bytes.
+    #[must_use]
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
 /// A step of an upgrade.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -77,12 +110,35 @@ pub enum Step {
         /// Also if it computes other states.
         may_differ: bool,
     },
+    /// Begins a trial as [`Step::Try`] does. After its switch the guest has other disks and cards.
+    Change {
+        /// The version on trial; usually the one that runs.
+        version: Version,
+        /// What the guest gets.
+        outline: EncodedOutline,
+    },
+}
+
+impl Step {
+    /// The outline that it proposes.
+    #[must_use]
+    pub fn outline(&self) -> Option<&EncodedOutline> {
+        match self {
+            Step::Change { outline, .. } => Some(outline),
+            Step::Try(_) | Step::Cancel | Step::Switch { .. } => None,
+        }
+    }
+
+    pub(super) fn encoded_bytes_max(&self) -> usize {
+        UPGRADE_BYTES_MAX + self.outline().map_or(0, |outline| 3 + outline.0.len())
+    }
 }
 
 impl fmt::Display for Step {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Step::Try(version) => write!(to, "tries version {version}"),
+            Step::Change { .. } => to.write_str("is given an outline of the guest's disks and cards"),
             Step::Cancel => to.write_str("ends the trial of a version"),
             Step::Switch { version, .. } => write!(to, "switches to version {version}"),
         }
@@ -110,6 +166,8 @@ pub enum Finding {
         /// The first entry after which they were not.
         at: Index,
     },
+    /// The host's settings describe other disks or cards than the trial, or the guest cannot change to these.
+    OtherSettings,
 }
 
 impl fmt::Display for Finding {
@@ -118,6 +176,7 @@ impl fmt::Display for Finding {
             Finding::Missing => to.write_str("not installed"),
             Finding::NoRoom => to.write_str("no memory for a second copy of the guest"),
             Finding::Failed => to.write_str("failed"),
+            Finding::OtherSettings => to.write_str("its settings describe other disks or cards"),
             Finding::Behind => to.write_str("catching up"),
             Finding::Same(since) => write!(to, "equal digests since entry {}", since.0),
             Finding::Differs { after, at } if after == at => {

@@ -23,7 +23,7 @@ use crate::admin::{
 use crate::clock;
 use crate::config::Config;
 use crate::guest::Stopped;
-use crate::log::{Act, Button, Index, Log, NodeId, Order, Payload, StateDigest};
+use crate::log::{Act, Button, EncodedOutline, Index, Log, NodeId, Order, Payload, StateDigest};
 use crate::metrics::{self, Durations};
 use crate::node::capture::Capture;
 use crate::node::executor::{Command, DigestError};
@@ -86,6 +86,8 @@ pub(super) struct Backend {
     console: Arc<Feed>,
     capture: Capture,
     seats: Option<Seats>,
+    /// The guest's. It stays the same as long as one process is the node.
+    outline: Option<EncodedOutline>,
 }
 
 impl Backend {
@@ -160,6 +162,10 @@ impl AdminBackend for Backend {
         }
     }
 
+    fn outline(&self) -> Option<EncodedOutline> {
+        self.outline.clone()
+    }
+
     fn console(&self) -> &Feed {
         &self.console
     }
@@ -193,6 +199,7 @@ impl Admin {
         config: &Config,
         capture: Capture,
         seats: Option<Seats>,
+        outline: Option<EncodedOutline>,
         metrics: Option<(TcpListener, Durations)>,
         mut stopped: watch::Receiver<()>,
     ) -> Result<Admin, NodeError> {
@@ -204,6 +211,7 @@ impl Admin {
             console: Arc::clone(&console),
             capture,
             seats,
+            outline,
         });
         let web = web::start(config, &backend)?;
         if let Some((listener, durations)) = metrics {

@@ -51,7 +51,12 @@ pub fn version() -> &'static Version {
 /// There is none, or somebody else than root and the owner of this program may have put it there.
 pub fn installed(version: &Version) -> Result<PathBuf, NotInstalled> {
     let owner = std::fs::metadata("/proc/self/exe").map_or(0, |own| own.uid());
-    installed_in(&place().0, version, owner)
+    let installed = installed_in(&place().0, version, owner);
+    // A program that was not installed from a package can still succeed itself.
+    match std::env::current_exe() {
+        Ok(own) if version == self::version() && !own.starts_with(&place().0) && own.exists() => Ok(own),
+        _ => installed,
+    }
 }
 
 fn installed_in(versions: &Path, version: &Version, owner: u32) -> Result<PathBuf, NotInstalled> {

@@ -9,7 +9,7 @@ use super::build::NotInstalled;
 use crate::admin::AdminError;
 use crate::checkpoint::LoadError;
 use crate::config::ConfigError;
-use crate::guest::GuestError;
+use crate::guest::{GuestError, OutlineError};
 use crate::log::{CodecError, Index, LogError, Version};
 
 /// Why a node could not start, or stopped by itself. Each has an [`Exit`](crate::cli::Exit) code.
@@ -52,6 +52,9 @@ pub enum NodeError {
     /// Only a node's first process can become another version.
     #[error("the last agreed checkpoint is from before the last upgrade, and needs version {0}")]
     StartAgain(Version),
+    /// A process cannot stand in for a successor if the switch brings a disk or a card.
+    #[error("this process cannot go on after the switch: {0}")]
+    Outgrown(OutlineError),
     /// A shadow has read its settings when it started.
     #[error("the settings have changed since the trial began")]
     SettingsChanged,

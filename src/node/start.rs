@@ -1,6 +1,7 @@
 //! Starts a node from a [`Config`]: opens everything, in the order in which a failure costs least; waits for the database
 //! if it is unreachable; then runs until told to stop.
 
+mod beginning;
 mod cards;
 mod parts;
 mod succession;
@@ -19,22 +20,21 @@ use super::statistics::Statistics;
 use super::upgrade::{Inherited, Launch, Line, Predecessor, Upgrade};
 use super::viewers::Viewers;
 use super::watched::{self, Watched};
-use super::{Node, NodeError, Shutdown, Stop, backend, build as program, check_hooks, drain, health, log_id};
+use super::{Node, NodeError, Shutdown, Stop, backend, build as program, check_hooks, drain, health};
 use crate::checkpoint::{LoadError, Loaded, Trust, evidence, load};
-use crate::clock;
-use crate::config::{ClusterDigest, Config};
-use crate::guest::Guest;
-use crate::guest::images::{GuestFiles, networks};
-use crate::log::{AgreedTime, Entry, Index, Keys, Log, LogError};
+use crate::config::Config;
+use crate::guest::images::{follow_networks, networks};
+use crate::guest::{Guest, GuestError, Outline};
+use crate::log::{Entry, Index, Keys, Log, LogError};
 use crate::node::egress::Sent;
 use crate::node::executor::{Command, Warm};
 use crate::node::refused;
-use crate::peers::Peers;
 use crate::replica::{Readiness, ReloadCause, Replica, Start, Votes};
+use crate::store::AnyLog;
 use crate::store::heartbeats::Heartbeats;
-use crate::store::{self, AnyLog, Missing};
+use beginning::Makings;
 use cards::{hosts, open_edges};
-use parts::{executor, gate, listen_for_metrics, uploader, way_out};
+use parts::{executor, gate, listen_for_metrics, peers, uploader, way_out};
 use succession::Handed;
 
 /// How long a call to the store keeps trying by itself. The replica repeats what failed, so this only bounds how late it
@@ -48,6 +48,8 @@ const DATABASE_RETRY: Duration = Duration::from_millis(500);
 /// died needs some milliseconds to notice.
 const TAP_RETRY: Duration = Duration::from_millis(100);
 const TAP_HELD_MAX: Duration = Duration::from_secs(1);
+/// A node that is told to stop during a handover leaves that to its successor, unless it takes longer: the database may be away.
+const HANDOVER_MAX: Duration = Duration::from_secs(2);
 /// systemd's watchdog waits this long for a node that loads its state again, or leaves it behind.
 const LOADING_MAX: Duration = Duration::from_secs(600);
 
@@ -72,20 +74,12 @@ async fn serve(
     predecessor: Option<Predecessor>,
     shutdown: &mut mpsc::Receiver<Shutdown>,
 ) -> Result<Option<u32>, NodeError> {
-    let files = GuestFiles::open_with(&config.cluster, &config.state_dir)?;
-    let digest = config.cluster.digest(files.hashes());
     check_hooks(&config.hooks)?;
     config.cluster.web.as_ref().map(crate::web::acceptor).transpose()?;
-    // Before anything else is touched: a wrong file is found at once.
-    let first = Entry::genesis(digest.digest, AgreedTime::default());
-    Guest::check(
-        &files.definition(&config.cluster, &first),
-        &networks(&config.cluster),
-        files.saved(),
-    )?;
+    let makings = Makings::open(config)?;
     let (mut before, mut again, mut drain) = (None, false, drain::Drain::new());
     let mut next = match predecessor {
-        Some(predecessor) => Some(succession::succeed(&config, &files, &digest, predecessor).await?),
+        Some(predecessor) => Some(succession::succeed(&makings, predecessor).await?),
         None => None,
     };
     loop {
@@ -93,10 +87,10 @@ async fn serve(
             Some(prepared) => prepared,
             None => tokio::select! {
                 Some(_) = shutdown.recv() => return Ok(None),
-                prepared = prepare(&config, &files, &digest, line, again) => prepared?,
+                prepared = prepare(&makings, line, again) => prepared?,
             },
         };
-        let (ended, drained) = run_once(&config, digest.digest, prepared, line, drain, shutdown).await?;
+        let (ended, drained) = run_once(&makings, prepared, line, drain, shutdown).await?;
         let Some(drained) = drained else {
             return Ok(None);
         };
@@ -121,18 +115,10 @@ async fn serve(
 }
 
 /// Opens the TAPs, and gets the guest from the database. `again`: this process has been the node before.
-async fn prepare(
-    config: &Config,
-    files: &GuestFiles,
-    digest: &ClusterDigest,
-    line: &Line,
-    again: bool,
-) -> Result<Prepared, NodeError> {
-    let board = Board::find(&config.cluster.guest.board);
-    let large_segments = board.is_some_and(Board::takes_large_segments);
-    let taps = open_taps(&config.taps, large_segments, again).await?;
-    let begun = patiently(async || begin(config, digest.digest).await).await?;
-    let built = patiently(async || build(config, files, (&begun, digest), line).await).await?;
+async fn prepare(makings: &Makings, line: &Line, again: bool) -> Result<Prepared, NodeError> {
+    let taps = open_taps(&makings.config, &makings.config.taps, again).await?;
+    let begun = patiently(async || begin(makings).await).await?;
+    let built = patiently(async || build(makings, &begun, line).await).await?;
     let inherited = None;
     Ok(Prepared {
         begun,
@@ -148,12 +134,12 @@ struct Taps {
     announcing: Option<Tap>,
 }
 
-/// Open the TAPs of all network cards. One that is not there is waited for if it was (`again`); otherwise whoever started the
+/// Open the TAPs of these network cards. One that is not there is waited for if it was (`again`); otherwise whoever started the
 /// node is told what to do.
-async fn open_taps(settings: &[crate::config::Tap], large_segments: bool, again: bool) -> Result<Vec<Taps>, TapError> {
-    let started = Instant::now();
+async fn open_taps(config: &Config, settings: &[crate::config::Tap], again: bool) -> Result<Vec<Taps>, TapError> {
+    let (started, board) = (Instant::now(), Board::find(&config.cluster.guest.board));
     let options = Options {
-        large_segments,
+        large_segments: board.is_some_and(Board::takes_large_segments),
         ..Options::default()
     };
     let open = |name: &str| Tap::open(name, options);
@@ -197,8 +183,7 @@ struct Prepared {
 
 /// From opening everything to the end of the main loop. All that was opened is closed then. Without a drain, the process ends.
 async fn run_once(
-    config: &Config,
-    digest: [u8; 32],
+    makings: &Makings,
     prepared: Prepared,
     line: &mut Line,
     drain: drain::Drain,
@@ -210,8 +195,9 @@ async fn run_once(
         taps,
         inherited,
     } = prepared;
+    let config = &agreed_settings(&makings.config, &built.0.guest)?;
     let (stop, stopped) = watch::channel(());
-    let mut node = open(config, begun, built, taps, digest, stopped, Upgrade::new(line.clone())).await?;
+    let mut node = open(config, begun, built, taps, stopped, Upgrade::new(line.clone())).await?;
     node.drain = inherited
         .as_ref()
         .map_or(drain, |inherited| drain::Drain::inherited(inherited.duties));
@@ -235,8 +221,11 @@ async fn run_once(
     let drain = std::mem::replace(&mut node.drain, drain::Drain::new()).resumed();
     match leaving {
         Some(Ok(leaving)) if drain.is_some() => {
-            let handed = succession::hand_over(config, (node, stop), leaving, line, digest).await?;
-            return Ok((Ended::Handed(handed), drain));
+            let ended = tokio::select! {
+                handed = succession::hand_over(makings, (node, stop), leaving, line) => Ended::Handed(handed?),
+                Some(_) = async { tokio::time::sleep(HANDOVER_MAX).await; shutdown.recv().await } => Ended::Told,
+            };
+            return Ok((ended, drain));
         }
         Some(Err(stop)) => result = Err(stop),
         _ => {}
@@ -256,6 +245,19 @@ async fn run_once(
         Err(Stop::Trimmed(error)) => Err(NodeError::Log(error)),
         Err(Stop::Executor(gone)) => Err(NodeError::Stopped(gone.to_string())),
     }
+}
+
+/// `config` with the networks that the log names: what the operator has edited counts only after `quorate guest apply`.
+fn agreed_settings(config: &Config, guest: &Guest) -> Result<Config, GuestError> {
+    guest.check_supply()?;
+    let mut config = config.clone();
+    if let (Some(outline), Some(_)) = (guest.outline(), guest.other_settings()) {
+        warn!(
+            "cluster.toml describes other disks or networks than the log, which counts: `quorate guest apply --dry-run` compares them"
+        );
+        follow_networks(&mut config.cluster, outline);
+    }
+    Ok(config)
 }
 
 /// An evicted node's state, for `quorate digest diff`. Whatever goes wrong here, the node ends as it would have.
@@ -308,8 +310,8 @@ async fn patiently<T>(attempt: impl AsyncFn() -> Result<T, NodeError>) -> Result
 }
 
 /// Reach the database, and count this start.
-async fn begin(config: &Config, digest: [u8; 32]) -> Result<Begun, NodeError> {
-    let (log, genesis, keys) = reach(config, digest).await?;
+async fn begin(makings: &Makings) -> Result<Begun, NodeError> {
+    let (config, (log, genesis, keys)) = (&makings.config, makings.reach().await?);
     check_order(config, &log).await?;
     wait_for_one_build(config, &log).await?;
     let incarnation = log.incarnate(config.me).await?;
@@ -319,46 +321,6 @@ async fn begin(config: &Config, digest: [u8; 32]) -> Result<Begun, NodeError> {
         keys,
         incarnation,
     })
-}
-
-/// Reach the database, and read the first entry. Only a node that never followed a log may write it.
-async fn reach(config: &Config, digest: [u8; 32]) -> Result<(AnyLog, Entry, Keys), NodeError> {
-    let _ = program::name(); // reads the whole program: not in the main loop
-    let machine = &config.cluster.machine;
-    let file = log_id::file(&config.state_dir, machine);
-    let known = log_id::read(&file).map_err(io_error(format!("read {}", file.display())))?;
-    let other = |what: String| NodeError::OtherLog {
-        what,
-        file: file.clone(),
-    };
-    let missing = if known.is_some() {
-        Missing::Refuse
-    } else {
-        Missing::Create
-    };
-    let log = match store::open(&config.cluster.store.url(), machine, PATIENCE, missing).await {
-        Err(LogError::Machine(what)) if known.is_some() => return Err(other(what)),
-        opened => opened?,
-    };
-    let first = match known {
-        Some(_) => log.tail(Index(0), 1).await?.pop(),
-        None => {
-            let first = Entry::begin(digest, AgreedTime(clock::wall_ns()), random_id()?);
-            Some(log.genesis(first.naming(program::version().clone()).to_row()).await?)
-        }
-    };
-    let genesis = Entry::decode(&first.ok_or_else(|| other("the machine's log is empty".into()))?)?;
-    match known {
-        Some(id) if id == genesis.chain.0 => {}
-        Some(_) => return Err(other("the machine's log has another first entry".into())),
-        None => {
-            if let Err(error) = log_id::write(&file, &genesis.chain.0) {
-                warn!(%error, file = %file.display(), "cannot remember the log: a wrong `store` would go unnoticed");
-            }
-        }
-    }
-    let keys = config.keys(genesis.chain.0)?;
-    Ok((log, genesis, keys))
 }
 
 /// A node's number is its place in the list of nodes. If two hosts have different lists, two nodes may run under the same
@@ -430,16 +392,15 @@ fn trust<'a>(config: &Config, keys: &'a Keys) -> Trust<'a> {
 /// Build the guest as it is at the newest checkpoint, or after `genesis`. If the log names another version there, this process
 /// becomes that version's program instead.
 async fn build(
-    config: &Config,
-    files: &GuestFiles,
-    (Begun { log, genesis, keys, .. }, digest): (&Begun, &ClusterDigest),
+    Makings { config, files, .. }: &Makings,
+    Begun { log, genesis, keys, .. }: &Begun,
     line: &Line,
 ) -> Result<(Warm, Start), NodeError> {
     let (cluster, trust) = (&config.cluster, trust(config, keys));
     if line.chooses() {
         line.run_as(load::version(log, trust).await?.as_ref())?;
     }
-    digest.check(genesis.config.unwrap_or_default())?;
+    files.check(cluster, genesis)?;
     let (definition, networks) = (files.definition(cluster, genesis), networks(cluster));
     if let Some(Loaded { guest, start }) = load::newest(log, &definition, &networks, None, Some(trust)).await? {
         line.run_as(start.roll.version())?;
@@ -461,34 +422,26 @@ async fn open(
     begun: Begun,
     (warm, start): (Warm, Start),
     taps: Vec<Taps>,
-    digest: [u8; 32],
     stopped: watch::Receiver<()>,
     upgrade: Upgrade,
 ) -> Result<Node<AnyLog>, NodeError> {
     let Begun {
-        log, incarnation, keys, ..
+        log,
+        genesis,
+        keys,
+        incarnation,
     } = begun;
     let known = refused::watch(hosts(config)).map_err(io_error("start the thread that looks for addresses".into()))?;
     let (capture, edges) = open_edges(config, taps, &known, &warm.guest)?;
     let (gate, sent) = (gate(config), Arc::new(Sent::default()));
     let egress = way_out(config, &edges, &gate, &sent);
     let viewers = Viewers::start(config, warm.guest.roll()).await?;
+    let outline = warm.guest.outline().map(Outline::encode);
     let (executor, reports) = executor(config, warm, egress, &viewers)?;
-    let mut peers_config = config.peers(incarnation, digest, keys.clone(), machine::ENGINE_ID)?;
-    peers_config.addresses = refused::told().collect();
-    let listen = peers_config.listen;
-    let until_stopped = {
-        let mut stopped = stopped.clone();
-        async move { drop(stopped.changed().await) } // an error: the sender is gone, which is the signal
-    };
-    let (peers, peer_events) = Peers::start(peers_config, until_stopped)
-        .await
-        .map_err(io_error(format!(
-            "listen for peers on {listen} (another node may be running, or this host may not have the address)"
-        )))?;
+    let (peers, peer_events) = peers(config, incarnation, &genesis, &keys, stopped.clone()).await?;
     let statistics = Statistics::default();
     let metrics = listen_for_metrics(config, &statistics).await?;
-    let admin = backend::Admin::start(config, capture, viewers.seats(), metrics, stopped)?;
+    let admin = backend::Admin::start(config, capture, viewers.seats(), outline, metrics, stopped)?;
     let replica = Replica::new(config.replica(incarnation, random_seed()?, keys), &start);
     let (uploader, uploads) = uploader(config)?;
     let watched = Watched::new(edges.announcing());

@@ -24,7 +24,7 @@ use ipnetwork::Ipv6Network;
 
 use super::{Rebuilt, ReplayError};
 use crate::config::{Cluster, ClusterNode, Config, Mode, Network, create_key_file};
-use crate::guest::images::GuestFiles;
+use crate::guest::images::{GuestFiles, narrow};
 use crate::log::{Entry, Log, LogError};
 use crate::store;
 use crate::store::Missing;
@@ -134,6 +134,10 @@ fn make(
     write(&saved, &state.0)?;
     let key_file = plan.folder.join("cluster.key");
     create_key_file(&key_file).map_err(file_error(&key_file))?;
+    let mut cluster = cluster.clone();
+    if let Some(outline) = rebuilt.guest().present_outline() {
+        narrow(&mut cluster, outline);
+    }
     let settings = settings(cluster, plan, saved, key_file)?;
     write(
         &plan.folder.join("cluster.toml"),
@@ -146,11 +150,10 @@ fn make(
 
     let config = Config::load(&config_file).map_err(ReplayError::from)?;
     let files = GuestFiles::open(&config.cluster).map_err(ReplayError::from)?;
-    let digest = config.cluster.digest(files.hashes()).digest;
     let mut id = [0; 16];
     getrandom::fill(&mut id).map_err(|error| ReplayError::io("read random bytes")(io::Error::other(error)))?;
-    let genesis = Entry::begin(digest, rebuilt.guest().time(), u128::from_le_bytes(id));
-    let genesis = genesis.naming(crate::node::build::version().clone());
+    let (version, start) = (crate::node::build::version().clone(), rebuilt.guest().time());
+    let genesis = files.genesis(&config.cluster, version, start, u128::from_le_bytes(id));
     runtime.block_on(async {
         let log = store::open(&plan.store, &plan.name, plan.patience, Missing::Create).await?;
         match log.genesis(genesis.to_row()).await? {
@@ -166,8 +169,7 @@ fn make(
 }
 
 /// The original's settings with another name, log and network. What the guest sees of the network stays: it remembers.
-fn settings(cluster: &Cluster, plan: &Plan, saved: PathBuf, key_file: PathBuf) -> Result<Cluster, ForkError> {
-    let mut settings = cluster.clone();
+fn settings(mut settings: Cluster, plan: &Plan, saved: PathBuf, key_file: PathBuf) -> Result<Cluster, ForkError> {
     settings.machine.clone_from(&plan.name);
     settings.key_file = key_file;
     let peer = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());

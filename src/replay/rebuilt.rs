@@ -5,7 +5,7 @@
 use machine::Pieces;
 
 use super::{ReplayError, Source};
-use crate::guest::{Begun, Guest, Outcome, helpers};
+use crate::guest::{Begun, Guest, GuestError, Outcome, helpers};
 use crate::log::{AgreedTime, Entry, Index};
 use crate::node::confine;
 
@@ -161,6 +161,7 @@ impl Rebuilt {
     }
 
     fn check(&self, entry: &Entry) -> Result<(), ReplayError> {
+        self.guest.check_supply().map_err(GuestError::from)?;
         entry.follows(&self.last).map_err(|error| ReplayError::Damaged {
             index: entry.index,
             what: error.to_string(),

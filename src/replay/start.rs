@@ -87,8 +87,7 @@ pub fn begin(
     wanted: Wanted,
 ) -> Result<Rebuilt, ReplayError> {
     let genesis = source.first()?;
-    let digest = cluster.digest(files.hashes());
-    digest.check(genesis.config.unwrap_or_default())?;
+    files.check(cluster, &genesis)?;
     let start = Start::choose(source, index, wanted)?;
     let rebuilt = start.build(source, genesis, cluster, files)?;
     let own = crate::node::build::version();

@@ -65,8 +65,7 @@ impl<'a> Traveller<'a> {
         if genesis.chain.0 != trust.keys.log() {
             return Err(damaged(genesis.index, "it begins another log than this node follows"));
         }
-        let digest = cluster.digest(files.hashes());
-        digest.check(genesis.config.unwrap_or_default())?;
+        files.check(cluster, &genesis)?;
         let (definition, networks) = (files.definition(cluster, &genesis), networks(cluster));
         Ok(match self.source.load_vouched(&definition, &networks, until, *trust)? {
             Some(loaded) => Rebuilt::new(loaded.guest, loaded.start.end),

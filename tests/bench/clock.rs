@@ -98,6 +98,7 @@ fn local_ticks_per_s(time: Duration) -> f64 {
         ram_bytes: 0,
         macs: vec![[2, 0, 0, 0, 0, 1]],
         disks: vec![],
+        added: vec![],
         seed: [0; 32],
         start: AgreedTime(0),
         options: machine::BoardOptions::default(),

@@ -46,6 +46,8 @@ pub struct Setup {
     pub guest: GuestKind,
     /// Further lines of `[guest]`.
     pub guest_extra: &'static str,
+    /// Further lines of `[network]`.
+    pub network_extra: &'static str,
     /// Where the log is.
     pub store: StoreKind,
     /// How many nodes.
@@ -76,6 +78,7 @@ impl Setup {
         Setup {
             guest: GuestKind::Freertos,
             guest_extra: "",
+            network_extra: "",
             store,
             nodes: 3,
             mode: "nat",
@@ -175,7 +178,7 @@ impl Lab {
             },
             stores,
             guest: format!("{}{guest}", setup.guest_extra),
-            network_extra,
+            network_extra: network_extra + setup.network_extra,
             mode: setup.mode,
             egress: setup.egress,
             cluster_extra: setup.cluster_extra.into(),

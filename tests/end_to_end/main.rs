@@ -9,6 +9,7 @@ mod common;
 mod browser;
 mod bulk;
 mod cards;
+mod change;
 mod checkpoints;
 mod cities;
 mod database;

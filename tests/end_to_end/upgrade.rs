@@ -350,16 +350,24 @@ fn settings_that_change_during_the_trial_end_it() {
 
 /// The lock stands for an outage right after the switch's commit. `node` is where starts are counted.
 #[test]
-#[ignore = "waits for a quarter of a minute: make soak"]
+#[ignore = "waits for twenty seconds: make soak"]
 fn an_outage_of_the_database_is_no_failure_of_the_new_version() {
-    let Some(lab) = start(StoreKind::Postgres, EVERY_SECOND) else {
+    let Some(mut lab) = start(StoreKind::Postgres, EVERY_SECOND) else {
         return;
     };
     lab.prints(0, &["upgrade", "--try", "2.0"]);
     std::thread::scope(|scope| {
-        scope.spawn(|| lab.sql("BEGIN; LOCK TABLE node; SELECT pg_sleep(15); COMMIT"));
+        let outage = scope.spawn(|| lab.sql("BEGIN; LOCK TABLE node; SELECT pg_sleep(20); COMMIT"));
         std::thread::sleep(Duration::from_millis(300));
-        lab.prints(0, &["upgrade", "2.0"]);
+        scope.spawn(|| lab.prints(0, &["upgrade", "2.0"]));
+        // A node can be stopped meanwhile.
+        let (pid, switches) = (lab.cluster.pid(2).unwrap(), || lab.log(2).contains("switching"));
+        lab.cluster.wait_for("the switch", PATIENCE, switches).unwrap();
+        kill(Pid::from_raw(pid.cast_signed()), Signal::SIGTERM).unwrap();
+        lab.cluster.wait_for("its end", PATIENCE, || has_ended(pid)).unwrap();
+        assert!(!outage.is_finished());
     });
+    assert_eq!(lab.cluster.ended(2).unwrap().code(), Some(0));
+    lab.cluster.kill(2);
     all_run(&lab, "2.0", "2.0", Process::Running);
 }

@@ -35,7 +35,8 @@ mod pc_x86_64;
 mod slots;
 mod virt_arm64;
 
-use slots::{build_virtio, functions};
+use slots::build_virtio;
+pub(crate) use slots::{Occupant, functions};
 
 /// Every board.
 pub const BOARDS: [&Board; 3] = [&mps2_an385::BOARD, &virt_arm64::BOARD, &pc_x86_64::BOARD];
@@ -155,7 +156,7 @@ pub enum Kind {
     /// A PL061 with the power button.
     Pl061,
     /// A virtio-mmio transport, with the device number `slot` of the definition behind it: network cards come first, then
-    /// disks, then the source of randomness, then what only some machines have.
+    /// disks, then the source of randomness, then what only some machines have, then what was added.
     VirtioSlot {
         /// From 0.
         slot: u8,
@@ -400,24 +401,10 @@ impl Kind {
         matches!(self, Kind::PciHost | Kind::PciEcam)
     }
 
-    /// The number by which its outputs name it.
-    pub fn port(self) -> u8 {
-        self.serial_port().or(self.nic()).unwrap_or(0)
-    }
-
     /// Its number among the serial ports, if it is one.
     pub fn serial_port(self) -> Option<u8> {
         match self {
             Kind::Uart { port } | Kind::Pl011 { port } | Kind::Ns16550 { port } => Some(port),
-            _ => None,
-        }
-    }
-
-    /// Its number among the network cards, if it is one. Of a virtio slot: if there is a network card in it.
-    pub fn nic(self) -> Option<u8> {
-        match self {
-            Kind::Lan9118 { nic } => Some(nic),
-            Kind::VirtioSlot { slot } | Kind::VirtioPci { slot } => Some(slot),
             _ => None,
         }
     }
@@ -494,6 +481,7 @@ mod test {
                 ram_bytes: *board.ram_bytes.end(),
                 macs: vec![],
                 disks: vec![],
+                added: vec![],
                 seed: [0; 32],
                 start: crate::AgreedTime(0),
                 options: BoardOptions {

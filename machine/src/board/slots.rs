@@ -1,5 +1,5 @@
 //! What stands in the virtio slots of a machine: network cards, disks, the source of randomness, then the devices that only some
-//! machines have.
+//! machines have, then the cards and disks that were added later.
 
 use super::{Board, Kind};
 use crate::devices::Device;
@@ -13,7 +13,7 @@ use crate::devices::virtio::mem::Mem;
 use crate::devices::virtio::net::Net;
 use crate::devices::virtio::rng::Rng;
 use crate::devices::virtio::{Legacy, Mmio, Pci, VirtioDevice};
-use crate::{Definition, ScreenDevice, Screens, Transport};
+use crate::{Added, Definition, ScreenDevice, Screens, Transport};
 
 /// The device in a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,8 +36,11 @@ pub(crate) enum Occupant {
 
 /// The virtio devices of `definition`, in the order of their slots.
 pub(crate) fn occupants(definition: &Definition) -> Vec<Occupant> {
-    let mut occupants: Vec<_> = (0..definition.macs.len()).map(Occupant::Net).collect();
-    occupants.extend((0..definition.disks.len()).map(Occupant::Disk));
+    let (mut cards, mut disks) = (0..definition.macs.len(), 0..definition.disks.len());
+    let first_cards = cards.len().saturating_sub(Added::Card.count(&definition.added));
+    let first_disks = disks.len().saturating_sub(Added::Disk.count(&definition.added));
+    let mut occupants: Vec<_> = cards.by_ref().take(first_cards).map(Occupant::Net).collect();
+    occupants.extend(disks.by_ref().take(first_disks).map(Occupant::Disk));
     occupants.push(Occupant::Rng);
     occupants.extend(definition.options.ram_max_bytes.map(|_| Occupant::Mem));
     occupants.extend(definition.options.aware.then_some(Occupant::Cluster));
@@ -47,6 +50,10 @@ pub(crate) fn occupants(definition: &Definition) -> Vec<Occupant> {
             occupants.extend([Shape::Keyboard, Shape::Tablet].map(|shape| Occupant::Input(shape, seat)));
         }
     }
+    occupants.extend(definition.added.iter().filter_map(|kind| match kind {
+        Added::Card => cards.next().map(Occupant::Net),
+        Added::Disk => disks.next().map(Occupant::Disk),
+    }));
     occupants
 }
 
@@ -65,7 +72,36 @@ impl Board {
 impl Kind {
     /// Whether it is a virtio slot, behind whichever transport.
     pub fn is_virtio(self) -> bool {
-        matches!(self, Kind::VirtioSlot { .. } | Kind::VirtioPci { .. })
+        self.slot().is_some()
+    }
+
+    /// Its number among the virtio slots, if it is one.
+    pub(crate) fn slot(self) -> Option<usize> {
+        match self {
+            Kind::VirtioSlot { slot } | Kind::VirtioPci { slot } => Some(slot.into()),
+            _ => None,
+        }
+    }
+
+    /// Its number among the network cards of `definition`, if it is one.
+    pub(crate) fn nic(self, definition: &Definition) -> Option<u8> {
+        match (self, self.occupant(definition)) {
+            (Kind::Lan9118 { nic }, _) => Some(nic),
+            (_, Some(Occupant::Net(nic))) => Some(nic as u8),
+            _ => None,
+        }
+    }
+
+    /// What `definition` puts into it, if it is a virtio slot.
+    pub(crate) fn occupant(self, definition: &Definition) -> Option<Occupant> {
+        occupants(definition).get(self.slot()?).copied()
+    }
+
+    /// Whether it holds a device that was added to the running machine.
+    pub(crate) fn is_added(self, definition: &Definition) -> bool {
+        let count = occupants(definition).len();
+        let added = count - definition.added.len()..count;
+        self.slot().is_some_and(|slot| added.contains(&slot))
     }
 }
 
@@ -93,7 +129,7 @@ pub(super) fn build_virtio(slot: u8, definition: &Definition, transport: Transpo
 }
 
 /// The same slots as a PCI bus shows them.
-pub(super) fn functions(definition: &Definition) -> Vec<Function> {
+pub(crate) fn functions(definition: &Definition) -> Vec<Function> {
     let function = |occupant| {
         let (id, class) = match occupant {
             Occupant::Net(_) => (Net::ID, 0x02_0000),    // an Ethernet controller

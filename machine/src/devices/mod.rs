@@ -34,7 +34,7 @@ pub mod zero;
 
 pub use context::{Context, Emitted};
 
-use crate::disk::Overlay;
+use crate::disk::{Disk, Overlay};
 use crate::{AgreedTime, ClusterView, RamSize, Scanout, SeatAction};
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -98,6 +98,9 @@ pub trait Device: Send {
         lines
     }
 
+    /// Of a bridge: another device is behind it from now on, after the others.
+    fn plug(&mut self, _function: &pci::config::Function) {}
+
     /// An input arrives. False: this device takes no such input (the machine counts it as dropped). A device that
     /// takes the kind but has no room counts the drop itself and returns true.
     fn accept(&mut self, _input: DeviceInput<'_>, _cx: &mut Context<'_>) -> bool {
@@ -131,6 +134,9 @@ pub trait Device: Send {
     fn disk_mut(&mut self) -> Option<&mut Overlay> {
         None
     }
+
+    /// The disk behind the device is `disk` from now on: see [`Disk::can_become`].
+    fn enlarge(&mut self, _disk: &Disk) {}
 
     /// All of the state that [`Device::restore`] needs, by [`encode_state`]. It goes into digests as it is: no floats,
     /// no `usize`, no hash-map order, and equal states give equal bytes.

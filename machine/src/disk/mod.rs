@@ -55,6 +55,27 @@ impl Image for Vec<u8> {
     }
 }
 
+/// An image with another length: zeroes follow its end.
+struct Padded {
+    image: Arc<dyn Image>,
+    bytes: u64,
+}
+
+impl Image for Padded {
+    fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    fn read(&self, offset: u64, buffer: &mut [u8]) {
+        let inside = self.image.bytes().saturating_sub(offset).min(buffer.len() as u64);
+        let (read, beyond) = buffer.split_at_mut(inside as usize);
+        if !read.is_empty() {
+            self.image.read(offset, read);
+        }
+        beyond.fill(0);
+    }
+}
+
 /// A disk in a definition. Two are equal if a guest cannot tell them apart, whatever holds the bytes.
 #[derive(Clone)]
 pub struct Disk {
@@ -80,6 +101,23 @@ impl Disk {
             written_bytes_max: u64::MAX,
             slots: Slots::in_memory(),
         }
+    }
+
+    /// The same disk with a length of `bytes`. Beyond the end of its image it holds zeroes.
+    #[must_use]
+    pub fn with_length(mut self, bytes: u64) -> Self {
+        if bytes != self.image.bytes() {
+            let image = self.image;
+            self.image = Arc::new(Padded { image, bytes });
+        }
+        self
+    }
+
+    /// Whether `other` can take its place in a running machine: it has the same contents, and neither less room nor a lower quota.
+    pub fn can_become(&self, other: &Disk) -> bool {
+        (self.digest, self.read_only) == (other.digest, other.read_only)
+            && self.image.bytes() <= other.image.bytes()
+            && self.written_bytes_max <= other.written_bytes_max
     }
 
     /// Whether a guest can have such a disk.

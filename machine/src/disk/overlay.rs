@@ -87,6 +87,17 @@ impl Overlay {
         })
     }
 
+    /// Goes on over `disk`, with all that was written.
+    ///
+    /// # Panics
+    /// Its own disk cannot [become](Disk::can_become) that one.
+    pub fn enlarge(&mut self, disk: &Disk) {
+        assert!(self.disk.can_become(disk), "the caller compares");
+        // What was written lies in the slots that it has.
+        let slots = std::sync::Arc::clone(&self.disk.slots);
+        (self.disk, self.bytes) = (Disk { slots, ..disk.clone() }, disk.image.bytes());
+    }
+
     /// Length of the disk.
     pub fn bytes(&self) -> u64 {
         self.bytes

@@ -8,7 +8,7 @@
 //! 52  8  length of the disks
 //! 60 32  BLAKE3 of the body
 //! 92  .  body:  4  length of the description
-//!               .  description: postcard of `Description`
+//!               .  description: postcard of `Description`; in version 5 also of the added devices
 //!               .  pages, ascending, none all zero:  8 address, 4096 contents
 //!     .  disks, of each device that has one:  8 length   what `Overlay::save` writes
 //! ```
@@ -29,12 +29,14 @@ use crate::processor::Processor;
 use crate::ram::{PAGE_BYTES, is_zero};
 use crate::strict::Hal;
 use crate::time::{Span, TIME_MAX};
-use crate::{AgreedTime, Definition, Digest, Grant, State};
+use crate::{Added, AgreedTime, Definition, Digest, Grant, State};
 use serde::{Deserialize, Serialize};
 
 const MAGIC: [u8; 8] = *b"QUORATEM";
 /// Version of this layout, of everything in the description, and of the engine's registers and known code.
-pub const STATE_VERSION: u32 = 4;
+pub const STATE_VERSION: u32 = 5;
+/// A machine without added devices is saved as before, so that the program before this one can go on with it.
+const STATE_VERSION_PLAIN: u32 = 4;
 /// The versions that are read.
 const STATE_VERSIONS: std::ops::RangeInclusive<u32> = 4..=STATE_VERSION;
 const HEADER_BYTES: usize = 92;
@@ -55,6 +57,9 @@ struct Description {
     registers: Vec<u64>,
     core: Core,
     devices: Vec<Vec<u8>>,
+    /// They follow the rest, if there are any. The digests of the definition cover them.
+    #[serde(skip)]
+    added: Vec<Added>,
 }
 
 /// Why a saved machine was refused.
@@ -142,7 +147,7 @@ impl Machine {
         }
         let disks = (bytes.len() - HEADER_BYTES) as u64 - length;
         bytes[..8].copy_from_slice(&MAGIC);
-        bytes[8..12].copy_from_slice(&STATE_VERSION.to_le_bytes());
+        bytes[8..12].copy_from_slice(&self.state_version().to_le_bytes());
         bytes[12..44].copy_from_slice(&engine_identity());
         bytes[44..52].copy_from_slice(&length.to_le_bytes());
         bytes[52..60].copy_from_slice(&disks.to_le_bytes());
@@ -154,7 +159,7 @@ impl Machine {
     pub fn restore(definition: &Definition, state: &State) -> Result<Self, StateError> {
         let (machine, saved_from) = Machine::load(definition, state)?;
         check_engine(state)?;
-        if saved_from == machine.definition_digest {
+        if saved_from == machine.defined.digest {
             Ok(machine)
         } else {
             Err(StateError::OtherDefinition)
@@ -165,7 +170,7 @@ impl Machine {
     pub fn strict_from(definition: &Definition, state: &State, hal: Box<dyn Hal>) -> Result<Self, StateError> {
         let (machine, saved_from) = Machine::load_into(Machine::strict(definition, hal)?, state)?;
         check_engine(state)?;
-        if saved_from == machine.definition_digest {
+        if saved_from == machine.defined.digest {
             Ok(machine)
         } else {
             Err(StateError::OtherDefinition)
@@ -203,6 +208,17 @@ impl Machine {
         }
     }
 
+    /// The devices that were added to the saved machine: a definition must name them to [resume](Machine::resume) it. There are none
+    /// in a `state` that cannot be read, which [`Machine::check`] finds.
+    pub fn added_in(state: &State) -> Vec<Added> {
+        let read = |body: &[u8]| {
+            let (length, rest) = body.split_first_chunk::<4>()?;
+            read_description(rest.get(..u32::from_le_bytes(*length) as usize)?).ok()
+        };
+        let description = state.0.get(HEADER_BYTES..).and_then(read);
+        description.map(|description| description.added).unwrap_or_default()
+    }
+
     /// The machine that `state` describes, and the digest of the definition it was saved from; both have the same hardware.
     fn load(definition: &Definition, state: &State) -> Result<(Self, [u8; 32]), StateError> {
         Self::load_into(Machine::new(definition)?, state)
@@ -222,7 +238,7 @@ impl Machine {
 
     /// Whether `description` can be of this machine's hardware; the digest of the definition it was saved from.
     fn check_description(&self, description: &Description) -> Result<[u8; 32], StateError> {
-        if description.hardware != self.hardware_digest {
+        if description.hardware != self.defined.hardware {
             return Err(StateError::OtherDefinition);
         }
         if description.now > TIME_MAX {
@@ -258,15 +274,27 @@ impl Machine {
     /// Everything but memory and disks, as bytes.
     fn description(&self) -> Vec<u8> {
         let description = Description {
-            definition: self.definition_digest,
-            hardware: self.hardware_digest,
+            definition: self.defined.digest,
+            hardware: self.defined.hardware,
             now: self.now,
             counters: self.counters,
             registers: self.cpu.save_registers(),
             core: self.system.core.clone(),
             devices: self.system.bus.save(),
+            added: Vec::new(),
         };
-        postcard::to_stdvec(&description).expect("plain data: postcard cannot refuse it")
+        let bytes = match self.added() {
+            [] => postcard::to_stdvec(&description),
+            added => postcard::to_stdvec(&(description, added)),
+        };
+        bytes.expect("plain data: postcard cannot refuse it")
+    }
+
+    fn state_version(&self) -> u32 {
+        match self.added() {
+            [] => STATE_VERSION_PLAIN,
+            _ => STATE_VERSION,
+        }
     }
 
     fn write_body(&self, write: &mut dyn FnMut(&[u8])) {
@@ -428,10 +456,12 @@ fn split_body(body: &[u8]) -> Result<(Description, &[u8]), StateError> {
 }
 
 fn read_description(bytes: &[u8]) -> Result<Description, StateError> {
-    match postcard::take_from_bytes::<Description>(bytes) {
-        Ok((description, [])) => Ok(description),
-        Ok(_) => Err(StateError::Malformed("bytes after the description".into())),
-        Err(error) => Err(StateError::Malformed(error.to_string())),
+    let malformed = |error: postcard::Error| StateError::Malformed(error.to_string());
+    let (description, rest) = postcard::take_from_bytes::<Description>(bytes).map_err(malformed)?;
+    match postcard::take_from_bytes::<Vec<Added>>(rest) {
+        _ if rest.is_empty() => Ok(description),
+        Ok((added, [])) if !added.is_empty() => Ok(Description { added, ..description }),
+        _ => Err(StateError::Malformed("bytes after the description".into())),
     }
 }
 

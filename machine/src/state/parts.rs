@@ -28,7 +28,7 @@ pub const ZERO_BLOCK: Digest = [0; 32];
 pub enum Space {
     /// Memory: a block's number is its physical address in units of [`BLOCK_BYTES`].
     Memory,
-    /// The disk of this number, from 0, in the order of the board's devices: what was written to it.
+    /// The disk of this number, from 0, in the order of the board's devices, and then of those that were added: what was written to it.
     Disk(u8),
 }
 
@@ -95,7 +95,8 @@ impl Machine {
                 })
             });
         let disks = (0..).zip(self.system.bus.disks()).flat_map(move |(number, disk)| {
-            let since = mark.map_or(disk::Mark::START, |mark| mark.disks[usize::from(number)]);
+            let marked = mark.and_then(|mark| mark.disks.get(usize::from(number))); // not one that was added since
+            let since = marked.copied().unwrap_or(disk::Mark::START);
             disk.written_since(since).map(move |(block, contents)| Block {
                 space: Space::Disk(number),
                 number: u64::from(block),
@@ -109,7 +110,7 @@ impl Machine {
     /// Registers, core and devices, with the engine's identity; the blocks are apart.
     pub fn describe(&self) -> Vec<u8> {
         let mut bytes = engine_identity().to_vec();
-        bytes.extend_from_slice(&super::STATE_VERSION.to_le_bytes());
+        bytes.extend_from_slice(&self.state_version().to_le_bytes());
         bytes.extend_from_slice(&self.description());
         bytes
     }
@@ -193,7 +194,7 @@ impl Assembly {
             return Err(StateError::Engine { found });
         }
         let description = read_description(rest)?;
-        if self.machine.check_description(&description)? != self.machine.definition_digest {
+        if self.machine.check_description(&description)? != self.machine.defined.digest {
             return Err(StateError::OtherDefinition);
         }
         self.machine.load_description(description)?;

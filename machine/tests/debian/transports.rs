@@ -1,7 +1,7 @@
 //! The same disk and network card behind each transport of the board.
 
 use super::*;
-use machine::{BoardOptions, FrameOut, Transport};
+use machine::{Added, BoardOptions, FrameOut, Transport};
 
 /// The guest's address and the one that it asks for, as in ARP.
 const GUEST: [u8; 10] = [2, 0, 0, 0, 0, 1, 10, 0, 0, 2];
@@ -75,6 +75,26 @@ fn linux_finds_its_devices(virtio: Transport, place: &str, version_1: &str) {
     assert_eq!(text.matches(place).count(), 2, "{place}:\n{text}");
     for part in [version_1, "5a 5a 5a 5a", "1 packets received"] {
         assert!(text.contains(part), "{part}:\n{text}");
+    }
+    assert!(session(&definition, &mut copy, line, true) == whole, "cut and restored");
+    linux_finds_what_is_added(definition, [machine, copy]);
+}
+
+/// Both machines get a longer disk, another disk and another card, whose slot is not its number.
+fn linux_finds_what_is_added(mut definition: Definition, [mut machine, mut copy]: [Machine; 2]) {
+    definition.disks[0] = definition.disks[0].clone().with_length(2 * DISK_BYTES as u64);
+    definition.disks.push(Disk::from_bytes(vec![0x6b; 1 << 20], false));
+    definition.macs.push([2, 0, 0, 0, 0, 2]);
+    definition.added = vec![Added::Card, Added::Disk];
+    for machine in [&mut machine, &mut copy] {
+        machine.change(&definition.macs, &definition.disks).unwrap();
+    }
+    let line = "echo 1 > /sys/bus/pci/rescan; cd /sys/bus/platform; for d in devices/*virtio*; do echo ${d#*/} > drivers_probe; done; \
+                echo sectors=$(cat /sys/block/vda/size); head -c 4 /dev/vdb | od -An -tx1; tail -c 2 /dev/vda | od -An -tx1; \
+                ifconfig eth0 0.0.0.0 down; ifconfig eth1 hw ether 02:00:00:00:00:01 10.0.0.2; ping -c 1 10.0.0.1";
+    let whole = session(&definition, &mut machine, line, false);
+    for part in ["sectors=32768", "6b 6b 6b 6b", " 00 00\r", "1 packets received"] {
+        assert!(whole.0.contains(part), "{part}:\n{}", whole.0);
     }
     assert!(session(&definition, &mut copy, line, true) == whole, "cut and restored");
 }

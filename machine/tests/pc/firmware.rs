@@ -57,6 +57,7 @@ fn definition(firmware: &Path, disks: Vec<Disk>) -> Definition {
         ram_bytes: 4 << 30, // half of it is above 4 GiB
         macs: vec![],
         disks,
+        added: vec![],
         seed: [9; 32],
         start: AgreedTime(1_000),
         options: Default::default(),

@@ -32,6 +32,7 @@ fn debian() -> Option<Definition> {
         ram_bytes: 256 << 20,
         macs: vec![],
         disks: vec![Disk::from_bytes(disk, false)],
+        added: vec![],
         seed: [9; 32],
         start: AgreedTime(1_700_000_000_000_000_000),
         options: machine::BoardOptions::default(),

@@ -33,6 +33,7 @@ fn definition() -> Definition {
         ram_bytes: 0,
         macs: vec![GUEST_MAC],
         disks: vec![],
+        added: vec![],
         seed: [0; 32],
         start: machine::AgreedTime(START.0),
         options: machine::BoardOptions::default(),

@@ -4,19 +4,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpListener;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::cards::policy;
 use super::io_error;
 use crate::config::Config;
+use crate::log::{Entry, Keys};
 use crate::metrics::Durations;
-use crate::node::NodeError;
 use crate::node::edges::Edges;
 use crate::node::egress::{Egress, Gate, Sent};
 use crate::node::executor::{Executor, Report, Warm};
 use crate::node::statistics::Statistics;
 use crate::node::uploader::{Target, Uploaded, Uploader};
 use crate::node::viewers::Viewers;
+use crate::node::{NodeError, refused};
+use crate::peers::{PeerEvent, Peers, PeersHandle};
 
 /// What stores this node's checkpoints, if the settings want any.
 pub(super) fn uploader(config: &Config) -> Result<(Option<Uploader>, mpsc::UnboundedReceiver<Uploaded>), NodeError> {
@@ -50,6 +52,24 @@ pub(super) fn executor(
     let executor = Executor::start(config.me, warm, egress, release, viewers.camera(), report);
     let executor = executor.map_err(io_error("start the executor's thread".into()))?;
     Ok((executor, reports))
+}
+
+/// The links to the other nodes, until `stopped` changes or its sender is gone.
+pub(super) async fn peers(
+    config: &Config,
+    incarnation: u64,
+    genesis: &Entry,
+    keys: &Keys,
+    mut stopped: watch::Receiver<()>,
+) -> Result<(PeersHandle, mpsc::Receiver<PeerEvent>), NodeError> {
+    let digest = genesis.config.unwrap_or_default();
+    let mut settings = config.peers(incarnation, digest, keys.clone(), machine::ENGINE_ID)?;
+    settings.addresses = refused::told().collect();
+    let listen = settings.listen;
+    let started = Peers::start(settings, async move { drop(stopped.changed().await) }).await;
+    started.map_err(io_error(format!(
+        "listen for peers on {listen} (another node may be running, or this host may not have the address)"
+    )))
 }
 
 pub(super) fn gate(config: &Config) -> Arc<Gate> {

@@ -6,10 +6,9 @@ use netbridge::Tap;
 use tokio::sync::watch;
 use tracing::{error, info};
 
-use super::{Begun, DATABASE_RETRY, Prepared, Taps, begin, io_error, patiently, reach, trust};
+use super::{Begun, DATABASE_RETRY, Makings, Prepared, Taps, begin, io_error, open_taps, patiently, trust};
 use crate::clock;
-use crate::config::{ClusterDigest, Config};
-use crate::guest::images::{GuestFiles, networks};
+use crate::guest::images::networks;
 use crate::log::{Log, LogError};
 use crate::node::upgrade::{Inherited, Leaving, Line, Origin, Predecessor, Successor};
 use crate::node::{Node, NodeError, build};
@@ -28,14 +27,13 @@ pub(super) enum Handed {
 }
 
 /// As a successor: from the shadow to the moment at which the predecessor has closed its sockets.
-pub(super) async fn succeed(
-    config: &Config,
-    files: &GuestFiles,
-    digest: &ClusterDigest,
-    predecessor: Predecessor,
-) -> Result<Prepared, NodeError> {
-    let (log, genesis, keys) = quietly(async || reach(config, digest.digest).await).await?;
-    digest.check(genesis.config.unwrap_or_default())?;
+pub(super) async fn succeed(makings: &Makings, predecessor: Predecessor) -> Result<Prepared, NodeError> {
+    let Makings { config, files, .. } = makings;
+    let (log, genesis, keys) = quietly(async || makings.reach().await).await?;
+    files.check(&config.cluster, &genesis)?;
+    // Now, so that the trial fails if they are missing. They have no carrier until the switch.
+    let (kept, new) = config.taps.split_at(predecessor.cards(config)?);
+    let new_taps = open_taps(config, new, false).await?;
     let origin = Origin {
         config,
         log: &log,
@@ -51,12 +49,9 @@ pub(super) async fn succeed(
         Ok((clock::mono_ns(), log.incarnate(config.me).await?))
     };
     let (asked_at, incarnation) = quietly(incarnate).await?;
-    let count = config
-        .taps
-        .iter()
-        .map(|tap| 1 + usize::from(tap.announce.is_some()))
-        .sum();
-    let mut inherited = predecessor.take_over(count, asked_at)?;
+    let mut inherited = predecessor.take_over(kept, asked_at)?;
+    let mut taps = adopt(kept, &mut inherited)?;
+    taps.extend(new_taps);
     Ok(Prepared {
         begun: Begun {
             log,
@@ -65,7 +60,7 @@ pub(super) async fn succeed(
             incarnation,
         },
         built: (warm, start),
-        taps: adopt(config, &mut inherited)?,
+        taps,
         inherited: Some(inherited),
     })
 }
@@ -80,7 +75,7 @@ async fn quietly<T>(attempt: impl AsyncFn() -> Result<T, NodeError>) -> Result<T
     }
 }
 
-fn adopt(config: &Config, inherited: &mut Inherited) -> Result<Vec<Taps>, NodeError> {
+fn adopt(cards: &[crate::config::Tap], inherited: &mut Inherited) -> Result<Vec<Taps>, NodeError> {
     let mut descriptors = inherited.taps.drain(..);
     let mut next = |name: &str| Tap::adopt(name, descriptors.next().expect("one was taken for each name"));
     let both = |of_card: &crate::config::Tap| {
@@ -88,16 +83,15 @@ fn adopt(config: &Config, inherited: &mut Inherited) -> Result<Vec<Taps>, NodeEr
         let announcing = of_card.announce.as_deref().map(&mut next).transpose()?;
         Ok(Taps { guest, announcing })
     };
-    config.taps.iter().map(both).collect()
+    cards.iter().map(both).collect()
 }
 
 /// As the old process: closes `node`, whose sockets end with `stop`, and lets the version that the log names take over.
 pub(super) async fn hand_over(
-    config: &Config,
+    makings: &Makings,
     (mut node, stop): (Node<AnyLog>, watch::Sender<()>),
     mut leaving: Leaving,
     line: &mut Line,
-    settings: [u8; 32],
 ) -> Result<Handed, NodeError> {
     let version = leaving.warm.guest.roll().version().cloned();
     let version = version.expect("a switch names a version");
@@ -110,7 +104,7 @@ pub(super) async fn hand_over(
     let program = build::installed(&version)?;
     let successor = match node.upgrade.successor(&program) {
         Some(shadow) => Ok(shadow),
-        None => Successor::start(&program, line, None),
+        None => Successor::start(&program, line, &makings.config, None),
     };
     let digest = leaving.warm.guest.current_digest().digest;
     let successor = successor.and_then(|successor| successor.go(&leaving.end, digest).map(|()| successor));
@@ -124,14 +118,14 @@ pub(super) async fn hand_over(
     stop.send_replace(());
     stop.closed().await;
     turn().await;
-    let taken = successor.and_then(|successor| successor.take_over(&mut leaving, line));
+    let taken = async { successor?.take_over(&mut leaving, line).await }.await;
     drop(slow);
     match taken {
         Ok(process) => Ok(Handed::To(process)),
         Err(error) => {
             error!(%version, %error, "the new version has failed to take over: this program goes on in its place; roll back");
             line.stands_in_for = Some(version);
-            Ok(Handed::Back(Box::new(stand_in(config, leaving, settings).await?)))
+            Ok(Handed::Back(Box::new(stand_in(makings, leaving).await?)))
         }
     }
 }
@@ -142,9 +136,10 @@ async fn turn() {
     }
 }
 
-async fn stand_in(config: &Config, leaving: Leaving, settings: [u8; 32]) -> Result<Prepared, NodeError> {
+async fn stand_in(makings: &Makings, leaving: Leaving) -> Result<Prepared, NodeError> {
+    leaving.warm.guest.check_supply().map_err(NodeError::Outgrown)?;
     let confirmed_at = clock::mono_ns();
-    let begun = patiently(async || begin(config, settings).await).await?;
+    let begun = patiently(async || begin(makings).await).await?;
     let taps = leaving.taps.iter().map(|tap| tap.as_fd().try_clone_to_owned());
     let taps = taps
         .collect::<Result<_, _>>()
@@ -160,7 +155,7 @@ async fn stand_in(config: &Config, leaving: Leaving, settings: [u8; 32]) -> Resu
     Ok(Prepared {
         begun,
         built: (leaving.warm, Start { end, roll }),
-        taps: adopt(config, &mut inherited)?,
+        taps: adopt(&makings.config.taps, &mut inherited)?,
         inherited: Some(inherited),
     })
 }

@@ -17,6 +17,7 @@ use tracing::{info, warn};
 use super::keeper::Line;
 use super::link::{Duties, Link, Word, unexpected};
 use super::shadow::LATELY;
+use crate::config::Config;
 use crate::guest::Guest;
 use crate::log::{Entry, Finding, Index, Payload};
 use crate::node::executor::Warm;
@@ -58,8 +59,14 @@ pub(in crate::node) struct Leaving {
 }
 
 impl Successor {
-    /// Starts `program` for the trial that began at this entry, or (`None`) for a switch without a shadow.
-    pub(in crate::node) fn start(program: &Path, line: &Line, trial: Option<Index>) -> io::Result<Successor> {
+    /// Starts `program` for the trial that began at this entry, or (`None`) for a switch without a shadow. `config`: of
+    /// this process.
+    pub(in crate::node) fn start(
+        program: &Path,
+        line: &Line,
+        config: &Config,
+        trial: Option<Index>,
+    ) -> io::Result<Successor> {
         let (ours, theirs) = UnixStream::pair()?;
         let mut command = line.launch.command(program);
         command.arg("--successor");
@@ -73,7 +80,8 @@ impl Successor {
             heard_at: Instant::now(),
         };
         successor.link.wait_at_most(WORD_MAX)?;
-        successor.link.say(&Word::Begin { trial })?;
+        let taps = Some(super::names_of(&config.taps));
+        successor.link.say(&Word::Begin { trial, taps })?;
         successor.link.give(line.lifeline.as_fd())?;
         Ok(successor)
     }
@@ -125,8 +133,9 @@ impl Successor {
     ///
     /// # Errors
     /// It has failed, and is gone: its sockets can be opened again.
-    pub(in crate::node) fn take_over(mut self, leaving: &mut Leaving, line: &Line) -> io::Result<u32> {
-        let result = line.prepare().and_then(|()| self.hand(leaving));
+    pub(in crate::node) async fn take_over(mut self, leaving: &mut Leaving, line: &Line) -> io::Result<u32> {
+        line.prepare()?;
+        let result = self.hand(leaving).await;
         let process = self.process.as_mut().expect("only this and drop take it");
         if result.is_err() {
             let _ = process.kill(); // gone already: as wanted
@@ -137,11 +146,12 @@ impl Successor {
         result.map(|()| id)
     }
 
-    fn hand(&self, leaving: &mut Leaving) -> io::Result<()> {
+    /// Gives way to other tasks only while the successor waits, before it has got anything.
+    async fn hand(&self, leaving: &mut Leaving) -> io::Result<()> {
         loop {
             watched::busy_for(START_MAX);
             match self.link.hear()? {
-                Word::Found(_) => {}
+                Word::Found(_) => tokio::task::yield_now().await,
                 Word::Wants => {
                     self.link.wait_at_most(START_MAX)?;
                     send_state(&self.link, &leaving.warm.guest)?;

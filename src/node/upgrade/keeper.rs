@@ -64,6 +64,7 @@ pub(in crate::node) struct Line {
 pub(in crate::node) struct Predecessor {
     pub(super) link: Link,
     pub(super) trial: Option<Index>,
+    pub(super) taps: Option<Vec<String>>,
     pub(super) settings_file: PathBuf,
 }
 
@@ -74,8 +75,8 @@ impl Line {
             let link = Link(io::stdin().as_fd().try_clone_to_owned()?.into());
             // Or hooks would inherit the link.
             nix::unistd::dup2_stdin(std::fs::File::open("/dev/null")?)?;
-            let trial = match link.hear()? {
-                Word::Begin { trial } => trial,
+            let (trial, taps) = match link.hear()? {
+                Word::Begin { trial, taps } => (trial, taps),
                 word => return Err(unexpected(&word)),
             };
             let lifeline = Arc::new(UnixStream::from(link.take()?));
@@ -87,6 +88,7 @@ impl Line {
                 Some(Predecessor {
                     link,
                     trial,
+                    taps,
                     settings_file,
                 }),
             )

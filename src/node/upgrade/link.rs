@@ -37,7 +37,12 @@ const FRAME_BYTES_MAX: usize = 256 << 20;
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Word {
     /// Run in the shadow for the trial that began at this entry; `None`: the switch is here already.
-    Begin { trial: Option<Index> },
+    Begin {
+        trial: Option<Index>,
+        /// The names of the TAPs that it will give, in their order. `None`: those of the successor's settings.
+        #[serde(default)]
+        taps: Option<Vec<String>>,
+    },
     /// What the shadow has found.
     Found(Finding),
     /// The node has executed the switch, whose row follows, and has this digest.

@@ -102,6 +102,12 @@ impl Upgrade {
     }
 }
 
+/// The names of the TAPs of `cards`, in the order in which they are handed over.
+fn names_of(cards: &[crate::config::Tap]) -> Vec<String> {
+    let both = cards.iter().flat_map(|card| [Some(&card.name), card.announce.as_ref()]);
+    both.flatten().cloned().collect()
+}
+
 impl<L: Log + Store + Heartbeats> Node<L> {
     /// Goes on where another process was the node a moment ago.
     pub(super) fn inherit(&mut self, inherited: Inherited) -> Result<(), Stop> {
@@ -163,7 +169,8 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             return Err(refuse(Finding::NoRoom, &Finding::NoRoom));
         }
         info!(%version, "trying a version in the shadow");
-        Successor::start(&program, &self.upgrade.line, Some(since)).map_err(|error| refuse(Finding::Failed, &error))
+        Successor::start(&program, &self.upgrade.line, self.admin.config(), Some(since))
+            .map_err(|error| refuse(Finding::Failed, &error))
     }
 
     /// After the executor has reported the switch: takes all that the next process needs.

@@ -14,12 +14,12 @@ use machine::state::parts::BLOCK_BYTES;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{info, warn};
 
-use super::Inherited;
 use super::keeper::Predecessor;
 use super::link::{Link, Word, unexpected};
+use super::{Inherited, names_of};
 use crate::checkpoint::{LoadError, Loaded, Trust, load};
-use crate::config::Config;
-use crate::guest::{Guest, GuestAssembly, NetworkConfig};
+use crate::config::{Config, Tap};
+use crate::guest::{Guest, GuestAssembly, GuestError, NetworkConfig};
 use crate::log::{Entry, Finding, Index, Keys, Log, LogError, NodeId, Payload, Row, Term};
 use crate::node::courtesy::yield_to_others;
 use crate::node::executor::{Warm, confine_this_thread};
@@ -124,6 +124,8 @@ struct Compared {
     /// How many were equal since the trial began.
     equal: u32,
     differs_at: Option<Index>,
+    /// The host's settings have what the guest needs, and say what the trial says.
+    agrees: bool,
 }
 
 impl Predecessor {
@@ -151,6 +153,7 @@ impl Predecessor {
             Some(warm) => warm,
             None => self.receive_state(origin, &end)?,
         };
+        warm.guest.check_supply().map_err(GuestError::from)?;
         let roll = warm.guest.roll().clone();
         Ok((warm, Start { end, roll }))
     }
@@ -160,8 +163,26 @@ impl Predecessor {
         self.link.say(&Word::Found(Finding::Behind)).map_err(of_link)
     }
 
-    /// Says that this process has all it needs, and takes the node's work. `confirmed_at`: when it last asked the database.
-    pub(in crate::node) fn take_over(self, taps: usize, confirmed_at: u64) -> Result<Inherited, NodeError> {
+    /// For how many of the first cards of `config` the node has the TAPs.
+    pub(in crate::node) fn cards(&self, config: &Config) -> Result<usize, NodeError> {
+        let Some(given) = &self.taps else {
+            return Ok(config.taps.len());
+        };
+        // It may have more: of a card that the guest has not got, and that was taken out of the settings again.
+        let is_given = |cards: &usize| given.starts_with(&names_of(&config.taps[..*cards]));
+        let cards = (0..=config.taps.len()).rfind(is_given).unwrap_or_default();
+        match cards == config.taps.len() || names_of(&config.taps[..cards]) == *given {
+            true => Ok(cards),
+            false => Err(of_link(io::Error::other(format!(
+                "node.toml must name the TAPs {given:?} first: only a restart of the node changes them"
+            )))),
+        }
+    }
+
+    /// Says that this process has all it needs, and takes the node's work with the TAPs of these `cards`. `confirmed_at`: when it last
+    /// asked the database.
+    pub(in crate::node) fn take_over(self, cards: &[Tap], confirmed_at: u64) -> Result<Inherited, NodeError> {
+        let taps = self.taps.unwrap_or_else(|| names_of(cards)).len();
         let link = self.link;
         link.say(&Word::Has).map_err(of_link)?;
         let duties = match link.hear().map_err(of_link)? {
@@ -240,6 +261,9 @@ impl Predecessor {
             if let (after, Some(at)) = (compared.after, compared.differs_at) {
                 return self.found(Finding::Differs { after, at }).map(|()| None);
             }
+            if !compared.agrees {
+                return self.found(Finding::OtherSettings).map(|()| None);
+            }
             let is_at_end = rows.len() < PAGE as usize;
             pause = if is_at_end { READ_EVERY } else { Duration::ZERO };
             if is_at_end && !rows.is_empty() && began.elapsed() < KEEPS_UP {
@@ -277,7 +301,7 @@ impl Predecessor {
         let broken = |what: &str| of_link(io::Error::other(what));
         self.link.say(&Word::Wants).map_err(of_link)?;
         let description = self.link.receive().map_err(of_link)?;
-        let mut assembly = GuestAssembly::of_any_version(&origin.definition)?;
+        let mut assembly = GuestAssembly::of_any_version(&origin.definition, &origin.networks, &description)?;
         while let mut rest @ [_, ..] = &self.link.receive().map_err(of_link)?[..] {
             while !rest.is_empty() {
                 let (space, number, contents) = next_block(&mut rest).ok_or_else(|| broken("a block is cut off"))?;
@@ -285,7 +309,7 @@ impl Predecessor {
                 assembly.put(space, number, contents)?;
             }
         }
-        let guest = assembly.finish(&origin.networks, &description)?;
+        let guest = assembly.finish()?;
         if (guest.applied(), guest.chain()) != (end.index, end.chain.0) {
             return Err(broken("the state is not that of the switch"));
         }
@@ -352,6 +376,7 @@ impl Shadow {
             after: end.index,
             equal: 0,
             differs_at: None,
+            agrees: true,
         };
         let thread = std::thread::Builder::new().name("shadow".into()).spawn(move || {
             confine_this_thread();
@@ -424,7 +449,12 @@ impl Shadow {
 impl Compared {
     /// `own`: the shadow's digests on which the nodes have not agreed yet.
     fn apply(&mut self, warm: &mut Warm, entry: &Entry, own: &mut BTreeMap<Index, [u8; 32]>, trial: Index) {
+        self.agrees &= warm.guest.check_supply().is_ok();
+        if !self.agrees {
+            return;
+        }
         let outcome = warm.guest.apply(entry);
+        self.agrees = entry.index < trial || warm.guest.agrees_to_trial();
         if outcome.vote {
             own.insert(entry.index, warm.guest.current_digest().digest);
         }

@@ -138,6 +138,8 @@ pub enum Turn {
     Split(Index),
     /// This node may come back.
     Readmitted(NodeId),
+    /// A trial has begun, or was ended. It changes the guest's outline to this one, or not at all.
+    Trial(Option<crate::log::EncodedOutline>),
     /// Another process executes the entries after this one: that of [`Roll::version`].
     Switched,
     /// The operator of this name did something.

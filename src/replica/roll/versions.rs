@@ -104,14 +104,18 @@ impl Roll {
     /// A step in the entry at `index`, of somebody who may take it.
     pub(super) fn step(&mut self, step: &Step, index: Index, turns: &mut Vec<Turn>) {
         match step {
-            Step::Try(version) => {
+            Step::Try(version) | Step::Change { version, .. } => {
+                turns.push(Turn::Trial(step.outline().cloned()));
                 self.versions.trial = Some(Trial {
                     version: version.clone(),
                     since: index,
                     findings: BTreeMap::new(),
                 });
             }
-            Step::Cancel => self.versions.trial = None,
+            Step::Cancel => {
+                turns.push(Turn::Trial(None));
+                self.versions.trial = None;
+            }
             Step::Switch { version, may_differ } if self.may_switch(version, *may_differ).is_ok() => {
                 (self.versions.running, self.versions.trial) = (Some(version.clone()), None);
                 // No process that sees later entries could compute an earlier state again, so a split about one would never end.

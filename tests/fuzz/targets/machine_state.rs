@@ -10,6 +10,7 @@ libfuzzer_sys::fuzz_target!(|data: Vec<u8>| {
         ram_bytes: 0,
         macs: vec![[2, 0, 0, 0, 0, 1]],
         disks: Vec::new(),
+        added: vec![],
         seed: [0; 32],
         start: AgreedTime(0),
         options: machine::BoardOptions::default(),

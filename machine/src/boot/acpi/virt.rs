@@ -253,6 +253,7 @@ mod test {
             ram_bytes: 0,
             macs: vec![],
             disks: vec![],
+            added: vec![],
             seed: [0; 32],
             start: AgreedTime(0),
             options: BoardOptions {

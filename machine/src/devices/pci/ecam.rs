@@ -103,6 +103,10 @@ impl Device for EcamHost {
         routed
     }
 
+    fn plug(&mut self, function: &Function) {
+        self.configs.push(Config::virtio(function));
+    }
+
     fn reset(&mut self) {
         self.configs.iter_mut().for_each(Config::reset);
     }

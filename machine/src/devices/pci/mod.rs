@@ -146,6 +146,10 @@ impl Device for PciHost {
         routed
     }
 
+    fn plug(&mut self, function: &Function) {
+        self.configs.push(Config::virtio(function));
+    }
+
     fn reset(&mut self) {
         self.address = 0;
         self.configs.iter_mut().for_each(Config::reset);

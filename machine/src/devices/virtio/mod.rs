@@ -42,7 +42,7 @@ pub use mmio::Mmio;
 pub use pci::Pci;
 
 use super::{Context, DeviceInput, DeviceStateError};
-use crate::disk::Overlay;
+use crate::disk::{Disk, Overlay};
 use crate::{AgreedTime, RamSize, Scanout};
 use chain::Chain;
 use error::QueueError;
@@ -150,6 +150,9 @@ pub trait VirtioDevice: Send {
     fn disk_mut(&mut self) -> Option<&mut Overlay> {
         None
     }
+
+    /// As in [`crate::devices::Device::enlarge`].
+    fn enlarge(&mut self, _disk: &Disk) {}
 
     /// State besides that of the transport, as in [`crate::devices::Device::save`].
     fn save(&self) -> Vec<u8>;

@@ -52,6 +52,8 @@ const ID_BYTES: usize = 20;
 pub struct Block {
     overlay: Overlay,
     config: [u8; CONFIG_BYTES],
+    /// How often the disk has grown.
+    generation: u32,
     id: [u8; ID_BYTES],
     counters: Counters,
     /// Not state: a piece on its way.
@@ -81,6 +83,7 @@ impl Block {
         Ok(Block {
             config: config(overlay.bytes() / SECTOR_BYTES),
             overlay,
+            generation: 0,
             id,
             counters: Counters::default(),
             buffer: vec![0; PIECE_BYTES].into(),
@@ -264,6 +267,10 @@ impl VirtioDevice for Block {
         &self.config
     }
 
+    fn generation(&self) -> u32 {
+        self.generation
+    }
+
     fn serve(
         &mut self,
         _queue: usize,
@@ -298,8 +305,15 @@ impl VirtioDevice for Block {
         Some(&mut self.overlay)
     }
 
+    fn enlarge(&mut self, disk: &Disk) {
+        let has_grown = disk.image.bytes() != self.overlay.bytes();
+        self.overlay.enlarge(disk);
+        self.config = config(self.overlay.bytes() / SECTOR_BYTES);
+        self.generation = self.generation.wrapping_add(has_grown.into());
+    }
+
     fn save(&self) -> Vec<u8> {
-        state::save(self.counters, self.overlay.digest())
+        state::save(self.counters, self.generation, self.overlay.digest())
     }
 
     fn describe(&self) -> serde_json::Value {
@@ -307,7 +321,7 @@ impl VirtioDevice for Block {
     }
 
     fn restore(&mut self, saved: &[u8]) -> Result<(), DeviceStateError> {
-        self.counters = state::restore(saved, self.overlay.digest())?;
+        (self.counters, self.generation) = state::restore(saved, self.overlay.digest())?;
         Ok(())
     }
 }

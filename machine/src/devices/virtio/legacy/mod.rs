@@ -12,7 +12,7 @@ use super::VirtioDevice;
 use super::mmio::Mmio;
 use super::mmio::registers::{self, *};
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, decode_state, encode_state, name_state};
-use crate::disk::Overlay;
+use crate::disk::{Disk, Overlay};
 use crate::{AgreedTime, RamSize, Scanout};
 use serde::{Deserialize, Serialize};
 
@@ -184,6 +184,10 @@ impl<D: VirtioDevice> Device for Legacy<D> {
 
     fn disk_mut(&mut self) -> Option<&mut Overlay> {
         self.mmio.disk_mut()
+    }
+
+    fn enlarge(&mut self, disk: &Disk) {
+        self.mmio.enlarge(disk);
     }
 
     fn save(&self) -> Vec<u8> {

@@ -7,7 +7,7 @@ use crate::devices::virtio::error::QueueError;
 use crate::devices::virtio::pace::REQUEST_BYTES_MAX;
 use crate::devices::virtio::{FEATURE_ANY_LAYOUT, FEATURE_EVENT_IDX, FEATURE_VERSION_1, VirtioDevice};
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, name_state};
-use crate::disk::Overlay;
+use crate::disk::{Disk, Overlay};
 use crate::{AgreedTime, RamSize, Scanout};
 
 /// A virtio device on the bus: a region of 0x200 bytes (anything larger reads as configuration space that is not there)
@@ -228,6 +228,14 @@ impl<D: VirtioDevice> Device for Mmio<D> {
 
     fn disk_mut(&mut self) -> Option<&mut Overlay> {
         self.device.disk_mut()
+    }
+
+    fn enlarge(&mut self, disk: &Disk) {
+        let generation = self.device.generation();
+        self.device.enlarge(disk);
+        if self.registers.is_running() && self.device.generation() != generation {
+            self.registers.interrupts |= interrupt::CONFIG;
+        }
     }
 
     fn save(&self) -> Vec<u8> {

@@ -15,7 +15,7 @@ mod test;
 use super::VirtioDevice;
 use super::mmio::{Mmio, registers};
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError};
-use crate::disk::Overlay;
+use crate::disk::{Disk, Overlay};
 use crate::{AgreedTime, RamSize, Scanout};
 
 /// Length of the region.
@@ -113,6 +113,10 @@ impl<D: VirtioDevice> Device for Pci<D> {
 
     fn disk_mut(&mut self) -> Option<&mut Overlay> {
         self.mmio.disk_mut()
+    }
+
+    fn enlarge(&mut self, disk: &Disk) {
+        self.mmio.enlarge(disk);
     }
 
     fn save(&self) -> Vec<u8> {

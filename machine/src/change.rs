@@ -1,0 +1,84 @@
+//! Changes the definition of a machine between two entries: more network cards, more disks, longer disks, higher quotas.
+//!
+//! A device that is added takes the first free slot, so no other device moves. [`Definition::added`] records the order, and a machine
+//! that is made from the changed definition has the same slots. The guest gets no interrupt for a new device: it finds the device when
+//! it scans its bus again, or when it boots.
+
+use crate::board::Board;
+use crate::definition::{self, BootDigest, DefinitionError};
+use crate::disk::Disk;
+use crate::{Added, Boot, Definition, Digest, Machine};
+
+/// What a machine keeps of its definition.
+pub(crate) struct Defined {
+    board: &'static Board,
+    /// Without the files that it boots: they have many megabytes, and devices that are added do not need them.
+    definition: Definition,
+    boot: BootDigest,
+    /// [`Definition::hardware_digest`].
+    pub hardware: Digest,
+    /// [`Definition::digest`].
+    pub digest: Digest,
+}
+
+impl Defined {
+    pub fn new(board: &'static Board, definition: &Definition) -> Defined {
+        let kept = Definition {
+            board: definition.board.clone(),
+            boot: Boot::Firmware(Vec::new()),
+            macs: definition.macs.clone(),
+            disks: definition.disks.clone(),
+            added: definition.added.clone(),
+            ..*definition
+        };
+        Defined::of(board, kept, BootDigest::of(&definition.boot))
+    }
+
+    fn of(board: &'static Board, definition: Definition, boot: BootDigest) -> Defined {
+        let hardware = definition.hardware_digest_with(&boot);
+        Defined {
+            board,
+            digest: definition.digest_on(&hardware),
+            definition,
+            boot,
+            hardware,
+        }
+    }
+}
+
+impl Machine {
+    /// The machine has these network cards and disks from now on. Those that it had must come first. A disk may be longer than before,
+    /// which its driver is told, and may have a higher quota.
+    ///
+    /// # Errors
+    /// Something else would change, or the board has no room. Then nothing has changed.
+    pub fn change(&mut self, macs: &[[u8; 6]], disks: &[Disk]) -> Result<(), DefinitionError> {
+        let Defined { board, boot, .. } = &self.defined;
+        let before = &self.defined.definition;
+        let are_kept = before.disks.iter().zip(disks).all(|(old, new)| old.can_become(new));
+        if !macs.starts_with(&before.macs) || disks.len() < before.disks.len() || !are_kept {
+            return Err(DefinitionError::Change);
+        }
+        let mut after = Definition {
+            macs: macs.to_vec(),
+            disks: disks.to_vec(),
+            ..before.clone()
+        };
+        after
+            .added
+            .extend(macs[before.macs.len()..].iter().map(|_| Added::Card));
+        after
+            .added
+            .extend(disks[before.disks.len()..].iter().map(|_| Added::Disk));
+        definition::check_devices(board, &after)?;
+        self.system.bus.change(before, &after);
+        self.system.core.set_lines(self.system.bus.lines());
+        self.defined = Defined::of(board, after, boot.clone());
+        Ok(())
+    }
+
+    /// The devices that were added after it was first switched on.
+    pub fn added(&self) -> &[Added] {
+        &self.defined.definition.added
+    }
+}

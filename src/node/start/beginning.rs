@@ -1,0 +1,84 @@
+//! Finds the log that a node follows, or begins it.
+
+use machine::StateError;
+use tracing::warn;
+
+use super::{PATIENCE, io_error, random_id};
+use crate::clock;
+use crate::config::Config;
+use crate::guest::images::{GuestFiles, networks};
+use crate::guest::{Guest, GuestError};
+use crate::log::{AgreedTime, Entry, Index, Keys, Log, LogError};
+use crate::node::{NodeError, build, log_id};
+use crate::store::{self, AnyLog, Missing};
+
+/// A node's settings, with the guest's files.
+pub(super) struct Makings {
+    pub config: Config,
+    pub files: GuestFiles,
+    /// The saved machine that they name has other disks or cards. They may be those of a guest that has changed since its log began.
+    is_saved_other: bool,
+}
+
+/// A saved machine that does not fit the settings.
+const SAVED_OTHER: GuestError = GuestError::MachineState(StateError::OtherDefinition);
+
+impl Makings {
+    /// Before anything else is touched: a wrong file is found at once.
+    pub(super) fn open(config: Config) -> Result<Makings, NodeError> {
+        let cluster = &config.cluster;
+        let files = GuestFiles::open_with(cluster, &config.state_dir)?;
+        let definition = files.definition(cluster, &Entry::genesis([0; 32], AgreedTime::default()));
+        let is_saved_other = match Guest::check(&definition, &networks(cluster), files.saved()) {
+            Err(GuestError::MachineState(StateError::OtherDefinition)) => true,
+            checked => checked.map(|()| false)?,
+        };
+        Ok(Makings {
+            config,
+            files,
+            is_saved_other,
+        })
+    }
+
+    /// Reaches the database, and reads the first entry. Only a node that never followed a log may write it.
+    pub(super) async fn reach(&self) -> Result<(AnyLog, Entry, Keys), NodeError> {
+        let _ = build::name(); // reads the whole program: not in the main loop
+        let config = &self.config;
+        let machine = &config.cluster.machine;
+        let file = log_id::file(&config.state_dir, machine);
+        let known = log_id::read(&file).map_err(io_error(format!("read {}", file.display())))?;
+        let other = |what: String| match known {
+            Some(_) => NodeError::OtherLog {
+                what,
+                file: file.clone(),
+            },
+            None => SAVED_OTHER.into(),
+        };
+        let may_begin = known.is_none() && !self.is_saved_other;
+        let missing = if may_begin { Missing::Create } else { Missing::Refuse };
+        let log = match store::open(&config.cluster.store.url(), machine, PATIENCE, missing).await {
+            Err(LogError::Machine(what)) if !may_begin => return Err(other(what)),
+            opened => opened?,
+        };
+        let first = match may_begin {
+            true => {
+                let (start, version) = (AgreedTime(clock::wall_ns()), build::version().clone());
+                let first = self.files.genesis(&config.cluster, version, start, random_id()?);
+                Some(log.genesis(first.to_row()).await?)
+            }
+            false => log.tail(Index(0), 1).await?.pop(),
+        };
+        let genesis = Entry::decode(&first.ok_or_else(|| other("the machine's log is empty".into()))?)?;
+        match known {
+            Some(id) if id == genesis.chain.0 => {}
+            Some(_) => return Err(other("the machine's log has another first entry".into())),
+            None => {
+                if let Err(error) = log_id::write(&file, &genesis.chain.0) {
+                    warn!(%error, file = %file.display(), "cannot remember the log: a wrong `store` would go unnoticed");
+                }
+            }
+        }
+        let keys = config.keys(genesis.chain.0)?;
+        Ok((log, genesis, keys))
+    }
+}

@@ -1,0 +1,165 @@
+//! `quorate guest apply`: a running guest gets other disks, cards and rules.
+
+use std::fs;
+
+use quorate::admin::Process;
+use quorate::config::Config;
+use quorate::demo::client::get;
+use quorate::demo::topology::{SECOND_TAP, node, output};
+
+use crate::checkpoints::{OFTEN, wait_for_checkpoints};
+use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, guest};
+use crate::terminal::Terminal;
+
+fn edit(lab: &Lab, index: usize, file: &str, change: impl Fn(String) -> String) {
+    let file = lab.cluster.node_directory(index).join(file);
+    fs::write(&file, change(fs::read_to_string(&file).unwrap())).unwrap();
+}
+
+/// `quorate ...` at node 0 ends with `code`, and says `what`.
+fn fails(lab: &Lab, arguments: &[&str], code: i32, what: &str) {
+    let done = output(&node(0), &mut lab.quorate(0, arguments)).unwrap();
+    let said = String::from_utf8_lossy(&done.stdout) + String::from_utf8_lossy(&done.stderr);
+    assert!(done.status.code() == Some(code) && said.contains(what), "{done:?}");
+}
+
+/// Returns what the command prints, when all nodes have switched.
+fn apply(lab: &Lab) -> String {
+    let said = lab.prints(0, &["guest", "apply", "--wait", "120"]);
+    let has_switched = |index| {
+        let status = lab.cluster.status(index).map(|status| status.upgrade);
+        status.is_some_and(|status| status.trial.is_none() && status.process == Process::Running)
+    };
+    let all = || lab.cluster.running().into_iter().all(has_switched);
+    lab.cluster.wait_for("all to switch", PATIENCE, all).unwrap();
+    lab.cluster.wait_ready(PATIENCE).unwrap();
+    said
+}
+
+fn restart(lab: &mut Lab, index: usize) {
+    lab.cluster.kill(index);
+    lab.cluster.start_node(index).unwrap();
+    lab.cluster.wait_ready(PATIENCE).unwrap();
+}
+
+#[test]
+fn a_port_is_closed_under_a_connection_to_another_one() {
+    let setup = Setup {
+        network_extra: "release = \"vote\"\n",
+        cluster_extra: OFTEN,
+        ..Setup::on(StoreKind::Postgres)
+    };
+    let Some(mut lab) = Lab::start(&setup) else { return };
+    let conversation = lab.converse();
+    let only_echo = |text: String| text.replace("[\"all\"]", "[\"tcp/7\"]");
+    edit(&lab, 0, "cluster.toml", only_echo);
+    let line = "to [tcp/7]\n";
+    assert!(lab.prints(0, &["guest", "apply", "--dry-run"]).ends_with(line));
+    fails(&lab, &["guest", "apply"], 78, "node1: its settings describe other");
+    assert_eq!(lab.cluster.status(0).unwrap().upgrade.trial, None);
+
+    // The log counts, not the file.
+    restart(&mut lab, 0);
+    lab.prefer(0);
+    get(guest(80), "/status.json").unwrap();
+    assert!(lab.log(0).contains("other disks or networks than the log"));
+
+    edit(&lab, 1, "cluster.toml", only_echo);
+    lab.cluster.kill(2);
+    let is_unlisted = || lab.prints(0, &["status"]).contains("lost");
+    lab.cluster.wait_for("its loss", PATIENCE, is_unlisted).unwrap();
+    assert!(apply(&lab).contains(line));
+    // Also for a node that has missed the change, and has the old file.
+    lab.cluster.start_node(2).unwrap();
+    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.prefer(2);
+    assert!(get(guest(80), "/status.json").is_err());
+
+    edit(&lab, 0, "cluster.toml", |text| text.replace("10.77.0.1", "10.77.0.9"));
+    fails(&lab, &["guest", "apply"], 78, "card 0 of the guest differs");
+    let transcript = conversation.finish();
+    assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
+    lab.assert_digests_equal();
+}
+
+fn linux_gets_a_disk_and_a_card(kind: GuestKind, guest_extra: &'static str) {
+    let setup = Setup {
+        guest: kind,
+        guest_extra,
+        cluster_extra: OFTEN,
+        ..Setup::on(StoreKind::Postgres)
+    };
+    let Some(mut lab) = Lab::start(&setup) else { return };
+    Terminal::open(&lab, 0).wait_for("quorate# ", 5 * PATIENCE);
+    let before = lab.cluster.status(0).unwrap().committed.to_string();
+    let image = lab.cluster.node_directory(0).join("../data.img");
+    fs::write(&image, "new disk".repeat(128)).unwrap();
+    let disk = format!("[[guest.disk]]\nimage = {image:?}\nsize_mb = 1\n");
+    lab.cluster.topology.add_second_taps().unwrap();
+    lab.cluster.topology.join_segment(SECOND_TAP).unwrap();
+    for index in 0..3 {
+        let more = |text: String| text.replace("[network]", "[[network]]") + "[[network]]\nmode = \"l2\"\n" + &disk;
+        edit(&lab, index, "cluster.toml", more);
+        let tap = |text: String| text.replace("[tap]", "[[tap]]") + &format!("[[tap]]\nname = \"{SECOND_TAP}\"\n");
+        edit(&lab, index, "node.toml", tap);
+    }
+    let said = apply(&lab);
+    assert!(said.contains(": new, 1 MiB\ncard 1: new, "), "{said}");
+
+    // The commands that it prints are the ones that work.
+    let mut shell = Terminal::open(&lab, 1);
+    let commands = said
+        .lines()
+        .filter_map(|line| line.strip_prefix("  ")?.split("   #").next());
+    commands.for_each(|command| shell.type_in(&format!("{command}\r")));
+    shell.type_in("d=$(ls /sys/block | grep vd | tail -n 1); head -c 8 /dev/$d; echo; ifconfig eth1 10.77.0.2\r");
+    shell.wait("new disk");
+    let ping = |lab: &Lab| lab.client("ping", &["-c", "1", "-w", "30", "10.77.0.2"]);
+    ping(&lab);
+
+    for index in 0..3 {
+        edit(&lab, index, "cluster.toml", |text| {
+            text.replace("size_mb = 1\n", "size_mb = 2\n")
+        });
+    }
+    assert!(apply(&lab).contains("size_mb from 1 MiB to 2 MiB"));
+    let mut shell = Terminal::open(&lab, 2);
+    shell.type_in("echo grown | dd of=/dev/$d bs=512 seek=4095 conv=fsync; echo $(cat /sys/block/$d/size) sectors\r");
+    shell.wait("4096 sectors");
+
+    // From checkpoints that build on those before the changes.
+    wait_for_checkpoints(&lab, 2);
+    restart(&mut lab, 1);
+    ping(&lab);
+    lab.assert_digests_equal();
+    let out = image.with_extension("out");
+    let last = (Config::load(&lab.cluster.node_directory(0).join("node.toml"))
+        .unwrap()
+        .cluster
+        .guest
+        .disk_count()
+        - 1)
+    .to_string();
+    lab.prints(0, &["replay", "--disk", &last, "--out", out.to_str().unwrap()]);
+    assert!(fs::read(out).unwrap()[4095 * 512..].starts_with(b"grown\n"));
+    let done = output(&node(0), &mut lab.quorate(0, &["replay", "--to", &before])).unwrap();
+    assert!(done.status.success(), "{done:?}");
+
+    // A host without the image says so.
+    lab.cluster.kill(0);
+    edit(&lab, 0, "cluster.toml", |text| {
+        text[..text.rfind("[[guest.disk]]").unwrap()].into()
+    });
+    fails(&lab, &["run"], 78, "disks, the settings only");
+}
+
+#[test]
+fn linux_with_two_processors_gets_a_disk_and_a_card() {
+    linux_gets_a_disk_and_a_card(GuestKind::Shell, "cpus = 2\n");
+}
+
+#[test]
+#[ignore = "make soak"]
+fn a_pc_gets_a_disk_and_a_card() {
+    linux_gets_a_disk_and_a_card(GuestKind::PcShell, "");
+}

@@ -5,19 +5,21 @@ use std::cmp::Reverse;
 use super::Nat;
 use crate::config::{ConfigError, Settings};
 use crate::flow::{Class, Flow, Side, Transport};
-use crate::{Config, Protocol};
+use crate::{Config, DropReason, Protocol};
 
 impl Nat {
-    /// The translation that goes on with `config`. It keeps the flows that these settings would let begin: a port that is closed is
-    /// also closed for those who have a connection. If too many are left, established connections and recent flows stay. The gateway
-    /// announces a prefix at once.
+    /// The translation that goes on with `config`. It keeps the flows whose addresses are still the guest's. If these are too many,
+    /// established connections and recent flows stay. The gateway announces a prefix at once.
+    ///
+    /// A port that is closed is also closed for those who have a connection. Their flows stay until they expire, and carry nothing:
+    /// without one, the guest's next packet would open the way again.
     ///
     /// # Errors
     /// Those of [`Nat::new`].
     pub fn changed(&self, config: Config) -> Result<Self, ConfigError> {
         let mut nat = Self::new(config)?;
-        let allowed = self.flows().filter(|flow| allows(&nat.settings, flow));
-        let mut flows: Vec<&Flow> = allowed.collect();
+        let fitting = self.flows().filter(|flow| fits(&nat.settings, flow));
+        let mut flows: Vec<&Flow> = fitting.collect();
         flows.sort_by_key(|flow| Reverse((Class::of(flow), flow.last, flow.id)));
         flows.truncate(nat.settings.config().flows_max as usize);
         nat.table.inherit(&self.table, flows);
@@ -26,17 +28,22 @@ impl Nat {
     }
 }
 
-fn allows(settings: &Settings, flow: &Flow) -> bool {
-    let (local, peer) = (flow.world.local, flow.world.peer);
+fn fits(settings: &Settings, flow: &Flow) -> bool {
+    let (local, peer) = (flow.world.local.address, flow.world.peer.address);
+    settings.is_external(local) && flow.guest.local.address == settings.guest_for(local) && !settings.is_inside(peer)
+}
+
+/// `flow`, unless a client began it at a port that is not forwarded any more.
+pub(super) fn unless_closed<'a>(settings: &Settings, flow: &'a Flow) -> Result<&'a Flow, DropReason> {
     let protocol = match flow.world.transport {
         Transport::Tcp => Protocol::Tcp,
         Transport::Udp => Protocol::Udp,
         Transport::EchoToGuest | Transport::EchoToWorld => Protocol::Icmp,
     };
-    settings.is_external(local.address)
-        && flow.guest.local.address == settings.guest_for(local.address)
-        && !settings.is_inside(peer.address)
-        && (flow.started == Side::Guest || settings.forwards(protocol, local.port))
+    match flow.started == Side::Guest || settings.forwards(protocol, flow.world.local.port) {
+        true => Ok(flow),
+        false => Err(DropReason::NotForwarded),
+    }
 }
 
 #[cfg(test)]
@@ -61,13 +68,11 @@ mod test {
     }
 
     #[test]
-    fn flows_stay_that_the_new_settings_allow() {
+    fn flows_stay_whose_addresses_and_room_stay() {
         type Change = fn(&mut Config);
-        let cases: [(Change, &[u64]); 7] = [
+        let cases: [(Change, &[u64]); 5] = [
             (|config| config.flows_max = 99, &[0, 1, 2, 3, 4]),
             (|config| config.flows_max = 2, &[3, 4]),
-            (|config| _ = config.forward.remove(0), &[0, 2, 3, 4]),
-            (|config| config.forward.clear(), &[4]),
             (|config| config.external.truncate(1), &[0, 1, 3, 4]),
             (|config| config.external.push(ipv4(CLIENT)), &[3]),
             (|config| config.prefix = "2001:db8:78::/64".parse().ok(), &[0, 1, 2, 4]),
@@ -80,6 +85,36 @@ mod test {
             assert_eq!(after.flows().map(|flow| flow.id).collect::<Vec<_>>(), expected);
             assert!(after.view_generation() > before.view_generation());
             assert_eq!(Nat::restore(config, &after.save()).unwrap().digest(), after.digest());
+        }
+    }
+
+    #[test]
+    fn the_guest_does_not_open_a_closed_port_for_its_client() {
+        let closed = Config {
+            forward: vec![],
+            ..config()
+        };
+        let mut nat = busy().changed(closed).unwrap();
+        for (answer, next, passes) in [
+            (
+                tcp((GUEST, 80), (CLIENT, 5), "SA", 9, 2, &[]),
+                tcp((CLIENT, 5), (SHARED, 80), "A", 2, 10, &[]),
+                0,
+            ),
+            (
+                udp((GUEST, 53), (CLIENT, 7), &[]),
+                udp((CLIENT, 7), (SECOND, 53), &[]),
+                0,
+            ),
+            (
+                udp((GUEST, 4000), (CLIENT, 53), &[]),
+                udp((CLIENT, 53), (SHARED, 4000), &[]),
+                1,
+            ),
+        ] {
+            assert_eq!(nat.outbound(&from_guest(&answer), AgreedTime(6)).world.len(), passes);
+            assert_eq!(usize::from(nat.view().admits(&next).is_ok()), passes);
+            assert_eq!(nat.inbound(&next, NodeId(0), AgreedTime(6)).guest.len(), passes);
         }
     }
 

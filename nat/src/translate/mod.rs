@@ -202,7 +202,7 @@ impl Nat {
             }
             None => return Err(DropReason::NotForwarded),
         };
-        Ok(self.table.get(id).expect("found or opened above"))
+        change::unless_closed(&self.settings, self.table.get(id).expect("found or opened above"))
     }
 
     /// An error about a packet that the guest sent. It neither keeps a flow alive nor ends it (RFC 4787 REQ-12,
@@ -354,7 +354,7 @@ impl Nat {
                 opened.id
             }
         };
-        Ok(self.table.get(id).expect("found or opened above"))
+        change::unless_closed(&self.settings, self.table.get(id).expect("found or opened above"))
     }
 
     /// An error about a packet that the guest got. It must go to the peer that sent the packet (RFC 5508 REQ-5).

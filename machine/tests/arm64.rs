@@ -69,7 +69,7 @@ crc32=80ee7b9c002df93a
 ";
 /// Programs that switch the machine off at their end, what they print until then, and entries in which to cut them: of odd
 /// lengths, so that cuts fall everywhere, also between a load-exclusive and its store.
-const PROGRAMS: [(&str, &str, u64); 11] = [
+const PROGRAMS: [(&str, &str, u64); 12] = [
     ("traps", TRAPS, 997),
     ("firmware", FIRMWARE, 997),
     ("timers", TIMERS, 997),
@@ -79,6 +79,7 @@ const PROGRAMS: [(&str, &str, u64); 11] = [
     ("crypto", CRYPTO, 9_973),
     ("step", STEP, 97),
     ("simd", "hash=b7e46076d018b0ad\nsome were none=1\n", 9_973),
+    ("halves", "hash=5a87a7e195ca943f\nfaults=c8b\n", 99_991),
     ("integers", "hash=ccc7063626e2ee6f\nexceptions=0\n", 99_991),
     ("floats", "hash=82f48eb5c034e0d5\n", 99_991),
 ];

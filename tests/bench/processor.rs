@@ -20,7 +20,7 @@ use crate::{Bound, Figures, apart};
 const WORKS: [&str; 5] = ["boot", "loop", "fork", "sha256", "syscall"];
 /// Processor seconds for each work.
 type Spent = [f64; WORKS.len()];
-/// Each but the boot is done so often, and the median counts. All are printed.
+/// Each is done so often, and the median counts. All are printed.
 const ROUNDS: usize = 5;
 const PROMPT: &str = "quorate# ";
 /// A server's disk on three machines that share two cores.
@@ -29,7 +29,7 @@ const BOOT_PATIENCE: Duration = Duration::from_secs(600);
 pub fn measure(figures: &mut Figures) {
     let parts = debian().parts(Boot::Shell);
     let longest = OnceLock::new();
-    let [ours, qemu, icount] = in_turns([
+    let [mut ours, mut qemu, icount] = in_turns([
         &|turn| {
             let (spent, longest_ms) = replicated(GuestKind::Shell, works(turn));
             longest.get_or_init(|| longest_ms);
@@ -38,6 +38,7 @@ pub fn measure(figures: &mut Figures) {
         &|turn| plain(ARM64, &parts, false, works(turn)),
         &|turn| plain(ARM64, &parts, true, works(turn)),
     ]);
+    [ours[0], qemu[0]] = boots(&parts);
     let longest_ms = *longest.wait();
     figures.add("longest_entry_ms", longest_ms, Bound::AtMost(100.0)); // of Debian's boot and these works
     for (name, of) in [("a node", ours), ("QEMU", qemu), ("QEMU -icount", icount)] {
@@ -55,6 +56,21 @@ pub fn measure(figures: &mut Figures) {
         figures.add(&format!("icount_ratio_{work}"), ratio, note);
     }
     figures.add("icount_ahead", ahead as f64, Bound::AtLeast(3.0)); // of five
+}
+
+/// The median boot of a node and of QEMU. Each round needs new machines.
+fn boots(parts: &Parts) -> [f64; 2] {
+    let shell = |terminals: &mut [&mut Terminal], pids: &[u32]| boot(pids, terminals, PROMPT);
+    let rounds = [(); ROUNDS].map(|()| {
+        let ours = apart(|| replicated(GuestKind::Shell, shell).0);
+        [ours, apart(|| plain(ARM64, parts, false, shell))]
+    });
+    println!("  boot, a node and QEMU: {rounds:.2?}");
+    [0, 1].map(|side| {
+        let mut rounds = rounds.map(|both| both[side]);
+        rounds.sort_unstable_by(f64::total_cmp);
+        rounds[ROUNDS / 2]
+    })
 }
 
 /// The same on the board `pc-x86-64`, and the way through UEFI on `virt-arm64`.

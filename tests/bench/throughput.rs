@@ -3,7 +3,7 @@
 //!
 //! In the guest, `dd` is given the socket: netcat moves a kilobyte a system call and would measure itself.
 
-use std::io::{Read, Write};
+use std::io::{Read, Seek, Write};
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr};
 use std::time::{Duration, Instant};
 
@@ -60,7 +60,12 @@ pub fn measure(figures: &mut Figures) {
         cluster_extra: NO_CHECKPOINTS,
         ..Setup::debian_on(StoreKind::Postgres)
     };
-    let qemu = apart(|| beside_qemu(|| transfers(GUEST)));
+    let (beside, qemu) = apart(|| beside_qemu(|| (beside_bulk(GUEST), transfers(GUEST))));
+    figures.add(
+        "echo_beside_bulk_qemu_p99_ms",
+        beside.p99_ms,
+        Bound::Note("on plain QEMU"),
+    );
     figures.add(
         "tcp_in_qemu_mb_s",
         qemu.into,
@@ -91,10 +96,46 @@ pub fn measure(figures: &mut Figures) {
         transfers(EXTERNAL)
     });
     figures.add("tcp_in_one_node_mb_s", one.into, Bound::AtLeast(120.0));
+    let note = Bound::Note("this host's disk alone, if it writes everything twice, as SQLite does");
+    figures.add("disk_twice_mb_s", disk_mb_s() / 2.0, note);
     figures.add("tcp_out_one_node_mb_s", one.out, Bound::AtLeast(200.0));
     apart(|| costs(&setup, figures));
     apart(|| echo_beside_bulk(&setup, figures));
+    apart(|| with_two_appends(&setup, figures));
     apart(|| long_mail(figures));
+}
+
+/// Pieces as long as a full entry, each synchronized, over a file that exists.
+fn disk_mb_s() -> f64 {
+    let (mut file, mut piece) = (tempfile::tempfile().unwrap(), vec![0; 768 << 10]);
+    rand::rng().fill_bytes(&mut piece);
+    let pieces = BYTES / piece.len();
+    let round = |_| {
+        let start = Instant::now();
+        file.rewind().unwrap();
+        for _ in 0..pieces {
+            file.write_all(&piece).and_then(|()| file.sync_data()).unwrap();
+        }
+        (pieces * piece.len()) as f64 / 1e6 / start.elapsed().as_secs_f64()
+    };
+    median((0..=ROUNDS).map(round).skip(1).collect())
+}
+
+/// Whether a second append under way pays in one room.
+fn with_two_appends(setup: &Setup, figures: &mut Figures) {
+    let setup = Setup {
+        cluster_extra: format!("{NO_CHECKPOINTS}[apart]\nappends_min = 2\n").leak(),
+        ..setup.clone()
+    };
+    let lab = Lab::start(&setup).expect("the benchmarks need root and PostgreSQL");
+    put_into_use(&lab);
+    let note = || Bound::Note("with appends_min = 2");
+    figures.add(
+        "echo_beside_bulk_two_appends_p99_ms",
+        beside_bulk(EXTERNAL).p99_ms,
+        note(),
+    );
+    figures.add("tcp_in_two_appends_mb_s", transfers(EXTERNAL).into, note());
 }
 
 /// Makes the database one that has been in use: it has files for its write-ahead log. A new one makes each when it is needed,
@@ -223,31 +264,46 @@ fn costs(setup: &Setup, figures: &mut Figures) {
     );
 }
 
-/// One client sends as much as it can; another one waits for an answer to each small message.
 fn echo_beside_bulk(setup: &Setup, figures: &mut Figures) {
-    const MESSAGE_BYTES: usize = 64;
     let lab = Lab::start(setup).expect("the benchmarks need root and PostgreSQL");
     put_into_use(&lab);
-    listen(EXTERNAL, 1, 0);
+    let beside = beside_bulk(EXTERNAL);
+    figures.add(
+        "tcp_in_beside_echo_mb_s",
+        beside.mb_s,
+        Bound::Note("the upload gives way"),
+    );
+    let note = Bound::Note("beside an upload that sends all it can");
+    figures.add("echo_beside_bulk_p50_ms", beside.p50_ms, note);
+    figures.add("echo_beside_bulk_p99_ms", beside.p99_ms, Bound::AtMost(5.0));
+}
+
+/// The speed of an upload, and the round trips of small messages beside it.
+struct Beside {
+    mb_s: f64,
+    p50_ms: f64,
+    p99_ms: f64,
+}
+
+/// One client sends as much as it can; another one waits for an answer to each small message.
+fn beside_bulk(guest: Ipv4Addr) -> Beside {
+    const MESSAGE_BYTES: usize = 64;
+    listen(guest, 1, 0);
     let start = Instant::now();
     let ((median, worst), end) = std::thread::scope(|scope| {
-        let bulk = scope.spawn(|| apart_push(at(EXTERNAL, SINKS), 4 * BYTES));
+        let bulk = scope.spawn(|| apart_push(at(guest, SINKS), 4 * BYTES));
         std::thread::sleep(Duration::from_millis(300)); // past the connection's slow start
-        let conversation = Conversation::start(at(EXTERNAL, ECHO), MESSAGE_BYTES, Pace::WhenBack);
+        let conversation = Conversation::start(at(guest, ECHO), MESSAGE_BYTES, Pace::WhenBack);
         let conversation = conversation.expect("the guest answers");
         let end = bulk.join().expect("the transfer ends");
         let trips = conversation.finish().round_trips(Some(end));
         (trips.expect("messages came back"), end)
     });
-    let speed = 4.0 * MB / (end - start).as_secs_f64();
-    figures.add("tcp_in_beside_echo_mb_s", speed, Bound::Note("the upload gives way"));
-    let ms = |time: Duration| time.as_secs_f64() * 1e3;
-    figures.add(
-        "echo_beside_bulk_p50_ms",
-        ms(median),
-        Bound::Note("beside an upload that sends all it can"),
-    );
-    figures.add("echo_beside_bulk_p99_ms", ms(worst), Bound::AtMost(5.0));
+    Beside {
+        mb_s: 4.0 * MB / (end - start).as_secs_f64(),
+        p50_ms: median.as_secs_f64() * 1e3,
+        p99_ms: worst.as_secs_f64() * 1e3,
+    }
 }
 
 /// When it ended.

@@ -77,7 +77,7 @@ pub async fn newest<S: Store + Log>(
         match at(store, definition, networks, index).await {
             Ok(loaded) => return Ok(Some(loaded)),
             Err(LoadError::Log(error)) => return Err(error.into()),
-            Err(LoadError::Guest { error, .. }) if error.lacks_memory() || matches!(error, GuestError::Outline(_)) => {
+            Err(LoadError::Guest { error, .. }) if error.lacks_memory() || is_of_settings(&error, &damaged) => {
                 return Err(LoadError::Guest { index, error });
             }
             Err(error) => {
@@ -93,6 +93,13 @@ pub async fn newest<S: Store + Log>(
             }
         }
     }
+}
+
+/// Whether the settings are at fault, and no damage: a newer checkpoint has already asked for something that they lack.
+fn is_of_settings(error: &GuestError, newer: &BTreeMap<Index, LoadError>) -> bool {
+    let lacks = |error: &GuestError| matches!(error, GuestError::Outline(_));
+    let mut newer = newer.values();
+    lacks(error) && newer.any(|other| matches!(other, LoadError::Guest { error, .. } if lacks(error)))
 }
 
 /// The newest checkpoint that the nodes vouch for.

@@ -8,9 +8,9 @@ use std::time::Duration;
 use clap::Args;
 
 use super::operator::OperatorArgs;
-use super::upgrade::Upgrade;
+use super::upgrade::{Purpose, Upgrade};
 use super::{Exit, Failure, print, seconds};
-use crate::admin::Client;
+use crate::admin::{AdminError, Client};
 use crate::config::Config;
 use crate::guest::images::{GuestFiles, networks};
 use crate::guest::{Guest, Outline, OutlineError};
@@ -55,17 +55,18 @@ pub(super) fn apply(arguments: &ApplyArgs, config: &Config) -> Result<(), Failur
     }
     let status = Client::connect(socket)?.status()?.upgrade;
     if let Some(trial) = status.trial {
-        let what = format!("version {} is on trial", trial.version);
-        return Err(Failure::new(
-            Exit::Temporary,
-            what,
-            "end the trial first: `quorate upgrade --cancel`",
-        ));
+        let what = format!(
+            "a trial of version {} is under way: an upgrade, or another `guest apply`",
+            trial.version
+        );
+        let fix = "wait for its end; if it was interrupted, end it with `quorate upgrade --cancel`";
+        return Err(Failure::new(Exit::Temporary, what, fix));
     }
     let version = status.version.unwrap_or_else(|| build::version().clone());
     let upgrade = Upgrade {
         socket: socket.clone(),
         version: version.clone(),
+        purpose: Purpose::Settings,
         operator: &arguments.operator,
         wait: arguments.wait,
     };
@@ -91,7 +92,10 @@ pub(super) fn apply(arguments: &ApplyArgs, config: &Config) -> Result<(), Failur
 
 /// What the guest has, as this host's node says.
 pub(super) fn outline(config: &Config) -> Result<Option<Outline>, Failure> {
-    let encoded = Client::connect(&config.admin.socket)?.outline()?;
+    let encoded = match Client::connect(&config.admin.socket)?.outline() {
+        Err(AdminError::Refused(why)) if why.starts_with("not a request") => None, // a program from before outlines
+        answer => answer?,
+    };
     Ok(encoded.as_ref().map(Outline::decode).transpose()?)
 }
 

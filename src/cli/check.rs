@@ -138,7 +138,7 @@ fn interfaces(config: &Config) -> Vec<Finding> {
         "this host",
         found,
         verdict,
-        "`systemctl restart quorate-tap@MACHINE`, or sysctl net.ipv4.ip_forward=1",
+        "`systemctl reload quorate-tap@MACHINE`, or sysctl net.ipv4.ip_forward=1",
     ));
     findings
 }
@@ -156,7 +156,7 @@ fn tap(name: &str) -> Finding {
             &about,
             found,
             Verdict::Wrong,
-            "`systemctl restart quorate-tap@MACHINE` creates it",
+            "`systemctl reload quorate-tap@MACHINE` creates it",
         );
     };
     let owner = owner.trim().parse().ok().map(Uid::from_raw);
@@ -195,7 +195,7 @@ fn route(address: IpAddr, tap: &str) -> Finding {
             &about,
             route,
             Verdict::Wrong,
-            "`systemctl restart quorate-tap@MACHINE` sets it",
+            "`systemctl reload quorate-tap@MACHINE` sets it",
         ),
         Err(error) => Finding::new(&about, format!("ip: {error}"), Verdict::Unknown, "install iproute2"),
     }
@@ -368,7 +368,6 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>) -> Finding {
     if let Err(error) = files.check(&config.cluster, &genesis) {
         return Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix());
     }
-    // Without a node, only the log's first entry is compared.
     let present = super::apply::outline(config).ok().flatten();
     match present.map(|present| present.changes_to(&files.outline(&config.cluster, Some(&present)))) {
         Some(Err(error)) => Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix()),
@@ -377,7 +376,11 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>) -> Finding {
             let remedy = "run `quorate guest apply`, or restore the settings";
             Finding::new("guest", found, Verdict::Look, remedy)
         }
-        _ => Finding::good("guest", "its files and settings match the log"),
+        Some(Ok(_)) => Finding::good("guest", "its files and settings match the log"),
+        None => Finding::good(
+            "guest",
+            "its files fit the log's first entry; only a running node knows of later changes",
+        ),
     }
 }
 

@@ -87,7 +87,9 @@ impl From<NodeError> for Failure {
                 error: error @ GuestError::Outline(_),
                 ..
             }) => of_guest(&error, what),
-            NodeError::Outgrown(error) => Failure::new(Exit::Temporary, what, error.fix()),
+            NodeError::Outgrown(_) => {
+                Failure::new(Exit::Temporary, what, "start the node again: it reads its new settings")
+            }
             NodeError::Checkpoint(LoadError::Log(error)) => error.into(),
             NodeError::Checkpoint(_) => Failure::new(
                 Exit::Data,

@@ -29,7 +29,7 @@ pub(super) fn tap(config: &Config, remove: bool) -> Result<(), Failure> {
     for name in names.flatten() {
         let is_there = Path::new("/sys/class/net").join(name).exists();
         match (is_there, remove) {
-            (true, true) => ip(&format!("link del {name}"))?,
+            (true, true) => ip(&format!("link del dev {name}"))?,
             (false, true) => {}
             (false, false) => {
                 ip(&format!("tuntap add dev {name} mode tap user {USER} group {USER}"))?;
@@ -81,7 +81,7 @@ fn start(tap: &str) -> Result<(), Failure> {
     for (key, value) in [("disable_ipv6", "0"), ("accept_dad", "0")] {
         let _ = write(&format!("/proc/sys/net/ipv6/conf/{tap}/{key}"), value); // a host without IPv6
     }
-    ip(&format!("link set {tap} up"))
+    ip(&format!("link set dev {tap} up"))
 }
 
 /// `quorate uplinks`: packets from a provider's addresses leave through it, as long as this runs. Ends where there is none.

@@ -43,10 +43,18 @@ pub(super) struct UpgradeArgs {
     operator: OperatorArgs,
 }
 
+/// What the operator wants: it decides the advice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Version,
+    Settings,
+}
+
 /// One run of a command that gives such orders.
 pub(super) struct Upgrade<'a> {
     pub socket: PathBuf,
     pub version: Version,
+    pub purpose: Purpose,
     pub operator: &'a OperatorArgs,
     /// For each step.
     pub wait: Duration,
@@ -60,12 +68,13 @@ pub(super) fn upgrade(
     let upgrade = Upgrade {
         socket: arguments.socket.path(config)?,
         version: version.clone(),
+        purpose: Purpose::Version,
         operator: &arguments.operator,
         wait: arguments.wait,
     };
     let said = if arguments.cancel {
         upgrade.cancel()?;
-        "no version is on trial\n".to_owned()
+        "no trial is under way now\n".to_owned()
     } else if arguments.try_it {
         upgrade.try_it(Step::Try(version.clone()))?;
         format!("`quorate upgrade {version}` switches to it\n")
@@ -86,6 +95,11 @@ impl Upgrade<'_> {
         let order = signer.map(|mut signer| signer.sign(Act::Upgrade(step.clone())));
         let is_switch = matches!(step, Step::Switch { .. });
         match Client::connect(&self.socket)?.upgrade(step, order) {
+            Err(AdminError::Refused(why)) if is_switch && self.purpose == Purpose::Settings => Err(Failure::new(
+                Exit::Temporary,
+                format!("nothing has changed: {why}"),
+                "see `quorate status`: more than half of all nodes must run; then run this command again",
+            )),
             Err(AdminError::Refused(why)) if is_switch => Err(Failure::new(
                 Exit::Temporary,
                 format!("no switch to version {}: {why}", self.version),
@@ -147,6 +161,14 @@ impl Upgrade<'_> {
                 let what = "not all ready nodes have these settings";
                 let fix = "copy cluster.toml and new images to every host, and try again";
                 return Some(Failure::new(Exit::Config, what, fix));
+            }
+            Finding::Failed if self.purpose == Purpose::Settings => {
+                let what = "a node cannot run with the settings on its host";
+                return Some(Failure::new(
+                    Exit::Config,
+                    what,
+                    "run `quorate check` there, or read its log",
+                ));
             }
             Finding::Missing => (
                 Exit::Config,

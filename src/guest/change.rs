@@ -51,7 +51,11 @@ impl Outlines {
                 Turn::Switched => {
                     let tried = self.tried.take().and_then(|tried| Outline::decode(&tried).ok());
                     let last = self.due.as_ref().unwrap_or(&self.present);
-                    self.due = tried.filter(|next| last.changes_to(next).is_ok()).or(self.due.take());
+                    if let Some(mut next) = tried.filter(|next| last.changes_to(next).is_ok()) {
+                        // No shadow has compared what the order says of this.
+                        next.added = self.present.added_for(next.cards.len(), next.disks.len());
+                        self.due = Some(next);
+                    }
                 }
                 _ => {}
             }
@@ -141,12 +145,11 @@ impl Guest {
         let Some(Changes { outlines, supply }) = &mut self.changes else {
             return;
         };
-        let Some(mut due) = outlines.due.take() else { return };
+        let Some(due) = outlines.due.take() else { return };
         let Ok(networks) = self.networks.changed(outlines.present.networks(), due.networks()) else {
             return;
         };
         if self.machine.change(&due.macs(), &due.disks_over(&supply.disks)).is_ok() {
-            due.added = self.machine.added().to_vec();
             (self.networks, outlines.present) = (networks, due);
         }
     }

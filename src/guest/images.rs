@@ -155,20 +155,16 @@ impl GuestFiles {
 
     /// The disks in the machine's order, and the devices that it did not begin with. The disk for cloud-init stays behind the first ones.
     fn disks(&self, cluster: &Cluster, known: Option<&Outline>) -> (Vec<Disk>, Vec<Added>) {
-        let all = (cluster.guest.macs.len(), cluster.guest.disk_count());
-        let ((cards, disks), mut added) = match known {
-            Some(known) => ((known.cards.len(), known.disks.len()), known.added.clone()),
-            None => (all, self.saved.as_ref().map(Machine::added_in).unwrap_or_default()),
+        let (cards, disks) = (cluster.guest.macs.len(), cluster.guest.disk_count());
+        let added = match known {
+            Some(known) => known.added_for(cards, disks),
+            None => self.saved.as_ref().map(Machine::added_in).unwrap_or_default(),
         };
-        let (first_cards, first_disks) = (
-            cards.saturating_sub(Added::Card.count(&added)),
-            disks.saturating_sub(Added::Disk.count(&added)),
-        );
-        added.extend((cards..all.0).map(|_| Added::Card));
-        added.extend((disks..all.1).map(|_| Added::Disk));
+        let first_cards = cards.saturating_sub(Added::Card.count(&added));
+        let first_disks = disks.saturating_sub(Added::Disk.count(&added));
         let mut disks = self.disks.clone();
-        if let Some(cloud_init) = self.cloud_init.get(first_cards).or(self.cloud_init.last()) {
-            disks.insert(first_disks.saturating_sub(1).min(disks.len()), cloud_init.clone());
+        if let Some(cloud_init) = self.cloud_init.get(first_cards) {
+            disks.insert(first_disks.saturating_sub(1), cloud_init.clone());
         }
         (disks, added)
     }

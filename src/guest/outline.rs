@@ -58,9 +58,7 @@ pub enum Part {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OutlineError {
     /// Something that is not in an outline.
-    #[error(
-        "the settings differ from the log in what cannot change: name, board, firmware, kernel, memory, processors or screens"
-    )]
+    #[error("the settings differ from the log in the machine's name, or in a part of [guest] that cannot change")]
     Fixed,
     /// The settings have too few.
     #[error("the guest has {guest} {what}, the settings only {settings}")]
@@ -76,8 +74,8 @@ pub enum OutlineError {
     #[error("{0} of the guest differs from the settings in {1}")]
     Other(Part, &'static str),
     /// What the guest has used may not fit.
-    #[error("{0} cannot get a lower {1}")]
-    Lower(Part, &'static str),
+    #[error("{0} cannot get a lower {1}: it has {2}")]
+    Lower(Part, &'static str, String),
     /// Another version wrote it, or nobody who knows how.
     #[error("the log describes the guest's disks and cards in a format that this program does not read")]
     Format,
@@ -89,7 +87,8 @@ impl OutlineError {
     pub fn fix(&self) -> &'static str {
         match self {
             OutlineError::Fixed => {
-                "restore the old settings and files; `quorate check-config` on a running node shows them"
+                "restore the old settings and files: of [guest] only disks and cards can change, and `quorate guest set` changes \
+                 memory and processors"
             }
             OutlineError::Lacks { .. } | OutlineError::Other(..) => {
                 "use the cluster.toml and the images of a running node. Disks and cards can be added after the others, but not \
@@ -176,6 +175,13 @@ impl Outline {
         self.disks.len() + self.cards.len()
     }
 
+    /// The added devices of this guest when it has grown to so many `cards` and `disks`, as [`machine::Machine::change`] orders them.
+    pub(super) fn added_for(&self, cards: usize, disks: usize) -> Vec<Added> {
+        let cards = (self.cards.len()..cards).map(|_| Added::Card);
+        let disks = (self.disks.len()..disks).map(|_| Added::Disk);
+        self.added.iter().copied().chain(cards).chain(disks).collect()
+    }
+
     pub(super) fn macs(&self) -> Vec<[u8; 6]> {
         self.cards.iter().map(|card| card.mac).collect()
     }
@@ -239,7 +245,7 @@ impl Outline {
             let quotas = (old.written_bytes_max, new.written_bytes_max);
             for (key, (old, new)) in [("size_mb", (old.bytes, new.bytes)), ("written_max_mb", quotas)] {
                 if new < old {
-                    return Err(OutlineError::Lower(part, key));
+                    return Err(OutlineError::Lower(part, key, mib(old)));
                 }
                 lines.extend((new > old).then(|| format!("{part}: {key} from {} to {}", mib(old), mib(new))));
             }

@@ -107,7 +107,7 @@ pub enum Step {
     Switch {
         /// It must be the one on trial.
         version: Version,
-        /// Also if it computes other states.
+        /// Also if it computes other states. The guest then keeps its outline.
         may_differ: bool,
     },
     /// Begins a trial as [`Step::Try`] does. After its switch the guest has other disks and cards.
@@ -176,7 +176,7 @@ impl fmt::Display for Finding {
             Finding::Missing => to.write_str("not installed"),
             Finding::NoRoom => to.write_str("no memory for a second copy of the guest"),
             Finding::Failed => to.write_str("failed"),
-            Finding::OtherSettings => to.write_str("its settings describe other disks or cards"),
+            Finding::OtherSettings => to.write_str("its settings describe other disks or networks"),
             Finding::Behind => to.write_str("catching up"),
             Finding::Same(since) => write!(to, "equal digests since entry {}", since.0),
             Finding::Differs { after, at } if after == at => {

@@ -60,7 +60,10 @@ const LOADING_MAX: Duration = Duration::from_secs(600);
 /// waits for it.
 pub async fn run(config: Config, launch: Launch, mut shutdown: mpsc::Receiver<Shutdown>) -> Result<(), NodeError> {
     let (mut line, predecessor) = Line::new(launch).map_err(io_error("reach the node's other processes".into()))?;
-    let Some(successor) = serve(config, &mut line, predecessor, &mut shutdown).await? else {
+    let link = predecessor.as_ref().map(Predecessor::hold);
+    // A node kills a successor whose link has closed. This one has yet to say why it fails.
+    let served = serve(config, &mut line, predecessor, &mut shutdown).await;
+    let Some(successor) = served.inspect_err(|_| std::mem::forget(link))? else {
         return Ok(());
     };
     let left = line.leave_to(successor, &mut shutdown).await;
@@ -119,6 +122,7 @@ async fn prepare(makings: &Makings, line: &Line, again: bool) -> Result<Prepared
     let taps = open_taps(&makings.config, &makings.config.taps, again).await?;
     let begun = patiently(async || begin(makings).await).await?;
     let built = patiently(async || build(makings, &begun, line).await).await?;
+    patiently(async || makings.follow(&begun.log, &begun.genesis, &built.0.guest).await).await?;
     let inherited = None;
     Ok(Prepared {
         begun,

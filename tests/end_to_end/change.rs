@@ -1,10 +1,12 @@
 //! `quorate guest apply`: a running guest gets other disks, cards and rules.
 
 use std::fs;
+use std::io::{Read, Write};
+use std::time::Duration;
 
 use quorate::admin::Process;
 use quorate::config::Config;
-use quorate::demo::client::get;
+use quorate::demo::client::{connect, get};
 use quorate::demo::topology::{SECOND_TAP, node, output};
 
 use crate::checkpoints::{OFTEN, wait_for_checkpoints};
@@ -16,9 +18,13 @@ fn edit(lab: &Lab, index: usize, file: &str, change: impl Fn(String) -> String) 
     fs::write(&file, change(fs::read_to_string(&file).unwrap())).unwrap();
 }
 
-/// `quorate ...` at node 0 ends with `code`, and says `what`.
 fn fails(lab: &Lab, arguments: &[&str], code: i32, what: &str) {
-    let done = output(&node(0), &mut lab.quorate(0, arguments)).unwrap();
+    fails_at(lab, 0, arguments, code, what);
+}
+
+/// `quorate ...` at node `index` ends with `code`, and says `what`.
+fn fails_at(lab: &Lab, index: usize, arguments: &[&str], code: i32, what: &str) {
+    let done = output(&node(index), &mut lab.quorate(index, arguments)).unwrap();
     let said = String::from_utf8_lossy(&done.stdout) + String::from_utf8_lossy(&done.stderr);
     assert!(done.status.code() == Some(code) && said.contains(what), "{done:?}");
 }
@@ -58,7 +64,13 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     fails(&lab, &["guest", "apply"], 78, "node1: its settings describe other");
     assert_eq!(lab.cluster.status(0).unwrap().upgrade.trial, None);
 
-    // The log counts, not the file.
+    // The log counts, not the file; but only for a node that has agreed to this log before.
+    lab.cluster.kill(1);
+    fs::remove_file(lab.cluster.node_directory(1).join("test.log-id")).unwrap();
+    edit(&lab, 1, "cluster.toml", |text| text.replace("\"all\"", "\"udp/9\""));
+    fails_at(&lab, 1, &["run"], 78, "a new node must have the settings of the log");
+    edit(&lab, 1, "cluster.toml", |text| text.replace("\"udp/9\"", "\"all\""));
+    restart(&mut lab, 1);
     restart(&mut lab, 0);
     lab.prefer(0);
     get(guest(80), "/status.json").unwrap();
@@ -68,7 +80,11 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     lab.cluster.kill(2);
     let is_unlisted = || lab.prints(0, &["status"]).contains("lost");
     lab.cluster.wait_for("its loss", PATIENCE, is_unlisted).unwrap();
+    let mut web = connect(guest(80)).unwrap();
     assert!(apply(&lab).contains(line));
+    web.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
+    web.write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
+    assert!(web.read(&mut [0]).is_err(), "also for who is connected");
     // Also for a node that has missed the change, and has the old file.
     lab.cluster.start_node(2).unwrap();
     lab.cluster.wait_ready(PATIENCE).unwrap();

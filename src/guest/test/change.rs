@@ -211,8 +211,8 @@ fn what_a_running_guest_cannot_do_is_refused_by_name() {
         ("size_mb = 3", "size_mb = 3\nwritten_max_mb = 9", "lower written_max_mb"),
         ("10.77.0.1", "10.77.0.9", "card 0 of the guest differs"),
         ("ram_mb = 32", "ram_mb = 32\nmac = \"02:00:00:00:00:09\"", "in mac"),
-        ("ram_mb = 32", "ram_mb = 64", "what cannot change"),
-        ("cloud_init]", "cloud_init]\nhost_name = \"gate\"", "what cannot change"),
+        ("ram_mb = 32", "ram_mb = 64", "that cannot change"),
+        ("cloud_init]", "cloud_init]\nhost_name = \"gate\"", "that cannot change"),
     ] {
         let wanted = Host::new(&second().replace(from, to)).wants(&guest);
         let refused = guest.outline().unwrap().changes_to(&wanted).unwrap_err().to_string();
@@ -252,6 +252,34 @@ fn a_switch_to_what_cannot_be_changes_nothing() {
         guest.apply(&story.entry(vec![]));
         assert_eq!((guest.outline(), lengths(&guest).len()), (first.as_ref(), 2));
     }
+}
+
+/// A node that damages a checkpoint makes all shadows differ, before they have compared the outline with their settings.
+#[test]
+fn a_switch_that_may_differ_keeps_the_outline() {
+    let (old, new) = (Host::new(FIRST), Host::new(&second()));
+    let mut story = old.begin();
+    let mut guest = old.guest(&story.last);
+    let [trial, found, _] = switch(&mut story, new.wants(&guest).encode(), None);
+    story.last = found.clone();
+    let (version, may_differ) = (version(), true);
+    let forced = story.entry(vec![(2, Payload::Upgrade(Step::Switch { version, may_differ }))]);
+    let turns = [trial, found, forced].map(|entry| guest.apply(&entry).turns).concat();
+    assert!(turns.contains(&Turn::Switched));
+    assert_eq!((guest.other_settings(), guest.check_supply()), (None, Ok(())));
+}
+
+#[test]
+fn the_order_does_not_say_which_devices_are_added() {
+    let (old, new) = (Host::new(FIRST), Host::new(&second()));
+    let mut story = old.begin();
+    let mut guest = new.guest(&story.last);
+    let (wanted, mut padded) = (new.wants(&guest), new.wants(&guest));
+    padded.added = vec![machine::Added::Disk; 40_000];
+    for entry in switch(&mut story, padded.encode(), None) {
+        guest.apply(&entry);
+    }
+    assert_eq!(guest.outline(), Some(&wanted));
 }
 
 #[test]

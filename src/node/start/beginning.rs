@@ -5,10 +5,10 @@ use tracing::warn;
 
 use super::{PATIENCE, io_error, random_id};
 use crate::clock;
-use crate::config::Config;
+use crate::config::{Config, ConfigError};
 use crate::guest::images::{GuestFiles, networks};
-use crate::guest::{Guest, GuestError};
-use crate::log::{AgreedTime, Entry, Index, Keys, Log, LogError};
+use crate::guest::{Guest, GuestError, Outline};
+use crate::log::{AgreedTime, Entry, Index, Input, Keys, Log, LogError};
 use crate::node::{NodeError, build, log_id};
 use crate::store::{self, AnyLog, Missing};
 
@@ -20,6 +20,8 @@ pub(super) struct Makings {
     is_saved_other: bool,
 }
 
+/// Rows in one read.
+const PAGE: u32 = 256;
 /// A saved machine that does not fit the settings.
 const SAVED_OTHER: GuestError = GuestError::MachineState(StateError::OtherDefinition);
 
@@ -69,16 +71,54 @@ impl Makings {
             false => log.tail(Index(0), 1).await?.pop(),
         };
         let genesis = Entry::decode(&first.ok_or_else(|| other("the machine's log is empty".into()))?)?;
-        match known {
-            Some(id) if id == genesis.chain.0 => {}
-            Some(_) => return Err(other("the machine's log has another first entry".into())),
-            None => {
-                if let Err(error) = log_id::write(&file, &genesis.chain.0) {
-                    warn!(%error, file = %file.display(), "cannot remember the log: a wrong `store` would go unnoticed");
-                }
-            }
+        if known.is_some_and(|id| id != genesis.chain.0) {
+            return Err(other("the machine's log has another first entry".into()));
         }
         let keys = config.keys(genesis.chain.0)?;
         Ok((log, genesis, keys))
+    }
+
+    /// Remembers the log of `genesis`, in which this node has loaded `guest`.
+    ///
+    /// # Errors
+    /// It is the node's first start, and nobody has asked for the disks and networks of its settings. Otherwise whoever began the log
+    /// would decide alone what the guest has.
+    pub(super) async fn follow(&self, log: &AnyLog, genesis: &Entry, guest: &Guest) -> Result<(), NodeError> {
+        let file = log_id::file(&self.config.state_dir, &self.config.cluster.machine);
+        if log_id::read(&file).is_ok_and(|known| known.is_some()) {
+            return Ok(());
+        }
+        if let (Some(outline), Some(own)) = (guest.outline(), guest.other_settings())
+            && !is_proposed(log, guest.applied(), own).await?
+        {
+            let changes = outline
+                .changes_to(own)
+                .map_or_else(|error| error.to_string(), |lines| lines.join("; "));
+            let what = format!("a new node must have the settings of the log, but these would change {changes}");
+            let fix = "use the cluster.toml of a running node; `quorate guest apply` changes it later";
+            return Err(ConfigError::Misfit { what, fix }.into());
+        }
+        if let Err(error) = log_id::write(&file, &genesis.chain.0) {
+            warn!(%error, file = %file.display(), "cannot remember the log: a wrong `store` would go unnoticed");
+        }
+        Ok(())
+    }
+}
+
+/// Whether an entry after `last` begins a trial of `wanted`.
+async fn is_proposed(log: &AnyLog, mut last: Index, wanted: &Outline) -> Result<bool, LogError> {
+    let end = log.head().await?.index;
+    loop {
+        let rows = log.tail(last.next(), PAGE).await?;
+        let entries = rows.iter().filter_map(|row| Entry::decode(row).ok());
+        let mut inputs = entries.flat_map(|entry| entry.inputs);
+        let outline = |input: Input| Outline::decode(input.payload.step()?.outline()?).ok();
+        if inputs.any(|input| outline(input).is_some_and(|proposed| proposed.says_the_same(wanted))) {
+            return Ok(true);
+        }
+        match rows.last() {
+            Some(row) if row.index < end => last = row.index,
+            _ => return Ok(false),
+        }
     }
 }

@@ -8,6 +8,7 @@ use tracing::{error, info};
 
 use super::{Begun, DATABASE_RETRY, Makings, Prepared, Taps, begin, io_error, open_taps, patiently, trust};
 use crate::clock;
+use crate::guest::GuestError;
 use crate::guest::images::networks;
 use crate::log::{Log, LogError};
 use crate::node::upgrade::{Inherited, Leaving, Line, Origin, Predecessor, Successor};
@@ -123,6 +124,13 @@ pub(super) async fn hand_over(
     match taken {
         Ok(process) => Ok(Handed::To(process)),
         Err(error) => {
+            if let Err(lack) = leaving.warm.guest.check_supply() {
+                // Settings that were edited since this process started may have it.
+                return Err(match line.has_settings(&makings.config) {
+                    true => GuestError::from(lack).into(),
+                    false => NodeError::Outgrown(lack),
+                });
+            }
             error!(%version, %error, "the new version has failed to take over: this program goes on in its place; roll back");
             line.stands_in_for = Some(version);
             Ok(Handed::Back(Box::new(stand_in(makings, leaving).await?)))
@@ -137,7 +145,6 @@ async fn turn() {
 }
 
 async fn stand_in(makings: &Makings, leaving: Leaving) -> Result<Prepared, NodeError> {
-    leaving.warm.guest.check_supply().map_err(NodeError::Outgrown)?;
     let confirmed_at = clock::mono_ns();
     let begun = patiently(async || begin(makings).await).await?;
     let taps = leaving.taps.iter().map(|tap| tap.as_fd().try_clone_to_owned());

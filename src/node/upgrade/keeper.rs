@@ -20,6 +20,7 @@ use tokio::sync::mpsc;
 use tracing::info;
 
 use super::link::{Link, Word, unexpected};
+use crate::config::Config;
 use crate::log::{Index, Version};
 use crate::node::{NodeError, Shutdown, build};
 
@@ -68,6 +69,13 @@ pub(in crate::node) struct Predecessor {
     pub(super) settings_file: PathBuf,
 }
 
+impl Predecessor {
+    /// Keeps the link open for as long as the result lives.
+    pub(in crate::node) fn hold(&self) -> io::Result<UnixStream> {
+        self.link.0.try_clone()
+    }
+}
+
 impl Line {
     /// Begins a line, or joins that of the predecessor.
     pub(in crate::node) fn new(launch: Launch) -> io::Result<(Line, Option<Predecessor>)> {
@@ -110,6 +118,11 @@ impl Line {
     /// Whether a node that starts must look which version the newest checkpoint names: otherwise another version did.
     pub(in crate::node) fn chooses(&self) -> bool {
         self.launch.hops == 0
+    }
+
+    /// Whether the files still say what `config` does.
+    pub(in crate::node) fn has_settings(&self, config: &Config) -> bool {
+        Config::load(&self.launch.settings_file).is_ok_and(|now| now == *config)
     }
 
     /// Returns if this program may execute entries of `named`. Otherwise this process becomes the program that may.

@@ -120,6 +120,8 @@ impl Roll {
                 (self.versions.running, self.versions.trial) = (Some(version.clone()), None);
                 // No process that sees later entries could compute an earlier state again, so a split about one would never end.
                 self.settled = self.settled.max(Some(index));
+                // A shadow that differs has not compared the outline with its host's settings.
+                turns.extend(may_differ.then_some(Turn::Trial(None)));
                 turns.push(Turn::Switched);
             }
             Step::Switch { .. } => {}

@@ -44,9 +44,9 @@
 //! pending_max = 4096                # packets of this node that wait for their commit, and as many other inputs; default: 4096
 //! ingress_per_s = 25000             # packets a second that may enter the log here                  default: 25000
 //! ingress_burst = 2500              # size of a burst above that rate, in packets                   default: 2500
-//! ingress_bytes_per_s = 150000000   # bytes a second, likewise                                      default: 150 MB
+//! ingress_bytes_per_s = 250000000   # bytes a second, likewise                                      default: 250 MB
 //! source_per_s = 20000              # packets a second from one address (mode l2: from one station)  default: 20000
-//! source_bytes_per_s = 125000000    # bytes a second, likewise                                      default: 125 MB
+//! source_bytes_per_s = 200000000    # bytes a second, likewise                                      default: 200 MB
 //! ```
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -257,9 +257,9 @@ impl Default for Limits {
             pending_max: Bounded::new(4_096),
             ingress_per_s: Bounded::new(25_000),
             ingress_burst: Bounded::new(2_500),
-            ingress_bytes_per_s: Bounded::new(150_000_000),
+            ingress_bytes_per_s: Bounded::new(250_000_000),
             source_per_s: Bounded::new(20_000),
-            source_bytes_per_s: Bounded::new(125_000_000),
+            source_bytes_per_s: Bounded::new(200_000_000),
         }
     }
 }

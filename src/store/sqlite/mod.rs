@@ -15,6 +15,7 @@ mod machines;
 mod removal;
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use rusqlite::ffi::{ErrorCode, SQLITE_CONSTRAINT_NOTNULL};
@@ -58,6 +59,8 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// Of a new file. SQLite makes four system calls for each page of an entry. With its own 4 KiB an upload is a third slower, and a short
 /// append a tenth of a millisecond faster.
 const PAGE_BYTES: u32 = 16 << 10;
+/// A quarter of the write-ahead log at which a commit copies it.
+const COPY_AHEAD_BYTES: usize = 4 << 20;
 
 type Job = Box<dyn FnOnce(&Connection) + Send>;
 
@@ -70,6 +73,7 @@ pub struct Sqlite {
     read: mpsc::Sender<Job>,
     checkpoint: mpsc::Sender<Job>,
     heartbeat: mpsc::Sender<Job>,
+    appended_bytes: AtomicUsize,
 }
 
 impl Sqlite {
@@ -95,6 +99,7 @@ impl Sqlite {
             read,
             checkpoint,
             heartbeat,
+            appended_bytes: AtomicUsize::new(0),
         })
     }
 
@@ -166,11 +171,22 @@ impl Sqlite {
         .await
     }
 
+    /// SQLite copies its write-ahead log to the file within a commit. While much is appended, another thread does most of that before.
+    fn copy_ahead(&self, bytes: usize) {
+        let before = self.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
+        if before % COPY_AHEAD_BYTES + bytes >= COPY_AHEAD_BYTES {
+            // What fails here, a commit does later.
+            let copy = |to: &Connection| drop(to.execute_batch("PRAGMA wal_checkpoint(PASSIVE)"));
+            let _ = self.checkpoint.try_send(Box::new(copy));
+        }
+    }
+
     async fn insert(&self, statement: &'static str, new: NewRow) -> Result<Appended, LogError> {
         crate::store::check_size(&new)?;
         let machine = self.machine;
         let (index, term) = (column::put("position", new.index.0)?, column::put("term", new.term.0)?);
         let id = new.id.to_be_bytes();
+        self.copy_ahead(new.entry.len());
         call(&self.write, self.patience, move |to| {
             match to
                 .prepare_cached(statement)?

@@ -12,7 +12,8 @@ const PHASE_MAX: u64 = 400_000;
 const CALM: u64 = 1_000;
 /// but so many times at most.
 const CALMS_MAX: u8 = 16;
-/// The turn of the only processor that is awake. One that it wakes waits for the rest of it.
+/// The turn of the only processor that is awake. One that it wakes waits for the rest of it. While all share one engine, nothing
+/// is gained by letting that one run soon, so this is a whole turn then.
 const LONE_TURN: u64 = 50_000;
 /// A turn while phases do not pay. The pages that processors share change hands once in each.
 const TURN: u64 = 1_000_000;
@@ -108,7 +109,7 @@ impl Schedule {
         }
         let (among, length, calms) = if self.blocked != 0 {
             (self.blocked, CALM, CALMS_MAX)
-        } else if awake.is_power_of_two() {
+        } else if awake.is_power_of_two() && !(self.shares_engine && self.pause_left != 0) {
             (awake, LONE_TURN, 0)
         } else if self.pause_left != 0 {
             (awake, TURN, 0)

@@ -3,13 +3,13 @@
 //! `cargo run --release -p machine --example boot -- linux KERNEL [INITRAMFS] [OPTION...]`
 //!
 //! Options: `--seconds N` of guest time (default 5), `--ticks N` instructions for each of them, `--append COMMAND_LINE`,
-//! `--ram MIB`, `--disk IMAGE` (may be repeated), `--no-nic`, `--type TEXT` (may be repeated: typed one after the other,
+//! `--ram MIB`, `--cpus N`, `--disk IMAGE` (may be repeated), `--no-nic`, `--type TEXT` (may be repeated: typed one after the other,
 //! each at a prompt), `--until TEXT` (stop when it was printed), `--quiet`.
 //! What the guest does not use of its instructions it waits for.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // measures: the host's clock is the point
 
 use machine::disk::Disk;
-use machine::{Activity, AgreedTime, Boot, Definition, Entry, Grant, Input, Machine, Ticks};
+use machine::{Activity, AgreedTime, Boot, Cpus, Definition, Entry, Grant, Input, Machine, Ticks};
 use std::io::Write;
 use std::time::{Duration, Instant};
 
@@ -39,6 +39,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         quiet,
     } = options()?;
     let mut machine = Machine::new(&definition)?;
+    for helper in machine.helpers(std::thread::available_parallelism()?.get()) {
+        std::thread::spawn(move || while helper.help() {});
+    }
     let (mut executed, mut frames, mut longest) = (0, 0, Duration::ZERO);
     let (mut printed, mut typed) = (Vec::new(), typed.into_iter());
     let (mut seen, mut idle) = (0, false);
@@ -150,6 +153,7 @@ fn options() -> Result<Options, Box<dyn std::error::Error>> {
             "--seconds" => options.seconds = value.parse()?,
             "--ticks" => options.ticks_per_second = value.parse()?,
             "--ram" => options.definition.ram_bytes = value.parse::<u64>()? << 20,
+            "--cpus" => options.definition.options.cpus = Some(value.parse().map(|max| Cpus { boot: max, max })?),
             "--type" => options.typed.push(value),
             "--disk" => options.definition.disks.push(Disk::from_bytes(read(value)?, false)),
             "--until" => options.until = Some(value),

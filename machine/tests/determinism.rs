@@ -248,7 +248,7 @@ fn states_of_other_machines_are_refused() {
         Some(StateError::OtherDefinition)
     );
     let mut version = state.clone();
-    version.0[8] ^= 1;
+    version.0[8] ^= 8;
     assert!(matches!(
         Machine::restore(&definition, &version),
         Err(StateError::Version { .. })

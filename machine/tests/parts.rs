@@ -124,7 +124,7 @@ fn parts_of_another_machine_are_refused() {
     }
     for (at, expected) in [(0, "engine"), (32, "format")] {
         let mut damaged = description.clone();
-        damaged[at] ^= 1;
+        damaged[at] ^= 8;
         let error = store.assemble(&definition, &damaged).err().unwrap().to_string();
         assert!(error.contains(expected), "{error}");
     }

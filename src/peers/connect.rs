@@ -110,6 +110,11 @@ impl Shared {
         }
     }
 
+    pub(super) fn flush(&self) {
+        let links = self.peers.values().filter_map(|peer| peer.slot().link.clone());
+        links.for_each(|link| link.seal_all());
+    }
+
     pub(super) fn traffic(&self, node: NodeId) -> Traffic {
         let peer = self.peers.get(&node);
         peer.map(|peer| *peer.meter.traffic()).unwrap_or_default()
@@ -220,6 +225,7 @@ pub(super) async fn run(
         () = events.closed() => {}
         () = listen(&shared, &listener, &events) => {}
     }
+    shared.flush();
     // The dialers first, or they would dial again what is closed next. Tasks of accepted links went with `listen`.
     tasks.shutdown().await;
     for peer in shared.peers.values() {

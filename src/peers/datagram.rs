@@ -132,7 +132,7 @@ impl Datagrams {
         self.pings.iter().filter_map(|(_, round_trip_ns)| *round_trip_ns).min()
     }
 
-    /// The next `bytes` of the stream are one message. Returns its copy, if it gets one.
+    /// The next `bytes` of the stream are one message, or one record of a long one. Returns their copy, if they get one.
     pub(super) fn copy(&mut self, bytes: &[u8], now: Mono) -> Vec<Vec<u8>> {
         let first = self.offset;
         self.offset += bytes.len() as u64;

@@ -2,7 +2,12 @@
 //!
 //! [`Link::send`] encrypts and writes to the socket in the caller's thread. Only data that the kernel does not accept at
 //! once is left to the link's task. This saves a task switch (10 to 50 us on a busy host) for every committed entry.
+//!
+//! A long message is left to that task as a whole, and so is everything behind it. The task encrypts one record at a time, and lets
+//! other tasks run in between. An entry of 768 KiB would otherwise hold the thread for 2 ms a link, while the database waits for
+//! the rest of the next append.
 
+use std::collections::VecDeque;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -12,6 +17,7 @@ use bytes::BytesMut;
 use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, mpsc};
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::PeerEvent;
@@ -26,6 +32,10 @@ use crate::replica::Mono;
 /// Most bytes that wait for a peer that does not read: some of the largest messages, or 100 ms at 1 Gbit/s. A peer so
 /// far behind is better off reading the log itself.
 const QUEUE_BYTES_MAX: usize = 16 << 20;
+/// Longest frame that is encrypted in the caller's thread.
+const AT_ONCE_BYTES_MAX: usize = 32 << 10;
+/// Most bytes that wait to be encrypted: one long entry. The caller encrypts the excess, so a busy thread does not starve its links.
+const UNSEALED_BYTES_MAX: usize = 1 << 20;
 /// A send buffer larger than this is given back when it is empty.
 const BUFFER_BYTES_KEPT: usize = 1 << 20;
 /// Copies that wait for the link's task; further ones are dropped.
@@ -53,6 +63,8 @@ pub(super) struct Link {
     outbox: Mutex<Outbox>,
     /// Signalled when the kernel did not take everything.
     unsent: Notify,
+    /// Signalled when a frame waits to be encrypted.
+    unsealed: Notify,
     ends: Ends,
     copies: mpsc::Sender<Piece>,
 }
@@ -79,6 +91,9 @@ struct Outbox {
     /// Sealed bytes; those before `sent` are gone.
     bytes: Vec<u8>,
     sent: usize,
+    /// The frames that come after `bytes`, and their length in all.
+    frames: VecDeque<Frame>,
+    frame_bytes: usize,
 }
 
 /// The link's queue is full.
@@ -96,6 +111,8 @@ impl Link {
             sealer,
             bytes: Vec::new(),
             sent: 0,
+            frames: VecDeque::new(),
+            frame_bytes: 0,
         });
         let (to, copies) = mpsc::channel(COPIES_MAX);
         let link = Link {
@@ -103,6 +120,7 @@ impl Link {
             stream,
             outbox,
             unsent: Notify::new(),
+            unsealed: Notify::new(),
             ends,
             copies: to,
         };
@@ -117,17 +135,30 @@ impl Link {
     /// Sends or queues a frame; never waits. On a link that has ended it does nothing.
     pub(super) fn send(&self, frame: &Frame) -> Result<(), Overflow> {
         let mut outbox = self.outbox();
-        let waiting = outbox.bytes.len() - outbox.sent;
-        if waiting + frame.len() > QUEUE_BYTES_MAX {
+        if outbox.bytes.len() - outbox.sent + outbox.frame_bytes + frame.len() > QUEUE_BYTES_MAX {
             self.close();
             return Err(Overflow);
         }
+        if outbox.frames.is_empty() && frame.len() <= AT_ONCE_BYTES_MAX {
+            self.seal(&mut outbox, frame);
+        } else {
+            outbox.frame_bytes += frame.len();
+            outbox.frames.push_back(frame.clone());
+            self.seal_down_to(&mut outbox, UNSEALED_BYTES_MAX);
+            self.unsealed.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Encrypts the next bytes of the stream, and writes what the kernel takes.
+    fn seal(&self, outbox: &mut Outbox, frame: &Frame) {
+        let waiting = outbox.bytes.len() - outbox.sent;
         let Outbox {
             sealer,
             datagrams,
             bytes,
             ..
-        } = &mut *outbox;
+        } = outbox;
         let start = bytes.len();
         sealer.seal(frame, bytes);
         self.ends.meter.traffic().bytes_out += (bytes.len() - start) as u64;
@@ -141,7 +172,40 @@ impl Link {
             }
         }
         copy.iter().for_each(|datagram| self.send_datagram(datagram));
-        Ok(())
+    }
+
+    /// Encrypts records until at most `bytes_left` wait for that.
+    fn seal_down_to(&self, outbox: &mut Outbox, bytes_left: usize) {
+        while outbox.frame_bytes > bytes_left
+            && let Some(frame) = outbox.frames.front_mut()
+        {
+            let record = frame.take_record();
+            outbox.frames.pop_front_if(|rest| rest.len() == 0);
+            outbox.frame_bytes -= record.len();
+            self.seal(outbox, &record);
+        }
+    }
+
+    /// Encrypts all that waits, and writes what the kernel takes.
+    pub(super) fn seal_all(&self) {
+        self.seal_down_to(&mut self.outbox(), 0);
+    }
+
+    /// Encrypts one long record, or some short ones. Returns whether more wait.
+    fn seal_some(&self) -> bool {
+        let mut outbox = self.outbox();
+        let bytes_left = outbox.frame_bytes.saturating_sub(AT_ONCE_BYTES_MAX);
+        self.seal_down_to(&mut outbox, bytes_left);
+        !outbox.frames.is_empty()
+    }
+
+    async fn seal_in_turns(&self) -> Ended {
+        loop {
+            self.unsealed.notified().await;
+            while self.seal_some() {
+                yield_now().await;
+            }
+        }
     }
 
     /// Nothing depends on its arrival.
@@ -203,6 +267,7 @@ impl Link {
         let ended = tokio::select! {
             ended = self.receive(peer, inbox, events, silence_max, count) => ended,
             ended = self.flush_when_writable() => ended,
+            ended = self.seal_in_turns() => ended,
             ended = self.measure() => ended,
         };
         self.close();

@@ -158,6 +158,11 @@ impl PeersHandle {
         }
     }
 
+    /// Hands all that was sent to the kernel, as far as it takes it: for a caller that will not let the links' tasks run soon.
+    pub fn flush(&self) {
+        self.shared.flush();
+    }
+
     /// Which peers have a link; this node itself is not among them.
     #[must_use]
     pub fn links(&self) -> BTreeMap<NodeId, bool> {

@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::wire::{FRAME_BYTES_MAX, Opener, Sealer};
+use super::wire::FRAME_BYTES_MAX;
 use super::*;
 use crate::log::signing::{NodeKey, PublicKeys};
 use crate::log::{Index, Input, InputId, Offer, Payload, Term};
@@ -132,7 +132,7 @@ async fn pair() -> (Node, Node, Vec<PeersConfig>) {
     (a, b, configs)
 }
 
-fn committed(index: u64, bytes: usize) -> PeerMessage {
+pub(super) fn committed(index: u64, bytes: usize) -> PeerMessage {
     let fill = u8::try_from(index % 251).expect("below 251");
     PeerMessage::Committed {
         index: Index(index),
@@ -183,6 +183,54 @@ async fn large_messages_are_split_and_joined() {
     assert_eq!(a.handle.counters().messages_too_long, 1);
     a.handle.send(NodeId(1), &committed(10, 1));
     assert_eq!(b.message().await, committed(10, 1));
+}
+
+#[tokio::test]
+async fn a_long_message_lets_other_tasks_run_and_is_not_overtaken() {
+    let (a, mut b, _) = pair().await;
+    let sealed = || a.handle.traffic(NodeId(1)).bytes_out;
+    let short = (2..20).map(|index| committed(index, 30_000));
+    let messages: Vec<_> = [committed(1, 500_000)].into_iter().chain(short).collect();
+    let mut seen = vec![sealed()];
+    messages.iter().for_each(|message| a.handle.send(NodeId(1), message));
+    let watch = async {
+        while seen[seen.len() - 1] < seen[0] + 1_000_000 {
+            tokio::task::yield_now().await;
+            seen.push(sealed());
+        }
+    };
+    within("the records", watch).await;
+    let longest = seen.windows(2).map(|pair| pair[1] - pair[0]).max();
+    assert!(longest < Some(1 << 18), "{longest:?} bytes were encrypted at once");
+    for message in messages {
+        assert_eq!(b.message().await, message);
+    }
+}
+
+#[tokio::test]
+async fn what_was_sent_before_the_end_arrives() {
+    let (a, mut b, _) = pair().await;
+    let messages = [committed(1, 200_000), committed(2, 100)];
+    messages.iter().for_each(|message| a.handle.send(NodeId(1), message));
+    a.kill().await;
+    for message in messages {
+        match b.next().await {
+            PeerEvent::Message(_, got) => assert!(got == message, "another message"),
+            other => panic!("{other:?} before the last doorbell"),
+        }
+    }
+}
+
+/// A busy main loop rings once in each turn of the runtime. The peer reads all that comes, as fast as it is encrypted.
+#[tokio::test]
+async fn a_peer_that_reads_keeps_its_link_to_a_busy_node() {
+    let (a, mut b, _) = pair().await;
+    for index in 0..200 {
+        a.handle.send(NodeId(1), &committed(index, 256 << 10));
+        tokio::task::yield_now().await;
+        while b.events.try_recv().is_ok() {}
+    }
+    assert_eq!(a.handle.counters().links_overflowed, 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -453,112 +501,4 @@ pub(super) fn session() -> (Arc<StatelessTransportState>, Arc<StatelessTransport
         Arc::new(a.into_stateless_transport_mode().unwrap()),
         Arc::new(b.into_stateless_transport_mode().unwrap()),
     )
-}
-
-/// Seals `plain` as one record, as only an authenticated peer can.
-fn record(noise: &StatelessTransportState, nonce: u64, plain: &[u8]) -> Vec<u8> {
-    let mut sealed = vec![0; 2 + plain.len() + 16];
-    noise.write_message(nonce, plain, &mut sealed[2..]).unwrap();
-    let length = u16::try_from(plain.len() + 16).unwrap();
-    sealed[..2].copy_from_slice(&length.to_be_bytes());
-    sealed
-}
-
-#[test]
-fn an_authenticated_peer_cannot_claim_an_oversized_message() {
-    let (a, b) = session();
-    let mut opener = Opener::new(b);
-    opener.sealed.extend_from_slice(&record(&a, 0, &u32::MAX.to_be_bytes()));
-    let error = opener.next::<PeerMessage>(FRAME_BYTES_MAX).expect_err("4 GiB");
-    assert!(
-        matches!(
-            error,
-            WireError::TooLong {
-                length: 0xffff_ffff,
-                ..
-            }
-        ),
-        "{error}"
-    );
-}
-
-#[test]
-fn random_authenticated_bytes_are_errors_or_messages_and_never_panic() {
-    let mut rng = StdRng::seed_from_u64(2);
-    for _ in 0..5_000 {
-        let (a, b) = session_cached();
-        let mut opener = Opener::new(b);
-        let mut body = vec![0; rng.random_range(0..200)];
-        rng.fill_bytes(&mut body);
-        if let Some(tag) = body.first_mut() {
-            *tag %= 3;
-        }
-        let plain = [&u32::try_from(body.len()).unwrap().to_be_bytes()[..], &body].concat();
-        opener.sealed.extend_from_slice(&record(&a, 0, &plain));
-        let _ = opener.next::<PeerMessage>(FRAME_BYTES_MAX);
-    }
-}
-
-#[test]
-fn altered_lost_repeated_and_trailing_bytes_are_noticed() {
-    let (a, b) = session();
-    let mut sealed = Vec::new();
-    Sealer::new(Arc::clone(&a)).seal(&Frame::new(&committed(1, 300)).unwrap(), &mut sealed);
-    for position in 2..sealed.len() {
-        let mut altered = sealed.clone();
-        altered[position] ^= 1;
-        let mut opener = Opener::new(Arc::clone(&b));
-        opener.sealed.extend_from_slice(&altered);
-        assert!(matches!(
-            opener.next::<PeerMessage>(1_000),
-            Err(WireError::Forged { record: 0 })
-        ));
-    }
-    let mut opener = Opener::new(Arc::clone(&b));
-    opener.sealed.extend_from_slice(&sealed);
-    assert_eq!(opener.next::<PeerMessage>(1_000).unwrap(), Some(committed(1, 300)));
-    opener.sealed.extend_from_slice(&sealed);
-    assert!(matches!(
-        opener.next::<PeerMessage>(1_000),
-        Err(WireError::Forged { record: 1 })
-    ));
-
-    let mut body = postcard::to_stdvec(&committed(1, 3)).unwrap();
-    body.push(0);
-    let plain = [&u32::try_from(body.len()).unwrap().to_be_bytes()[..], &body].concat();
-    let mut opener = Opener::new(b);
-    opener.sealed.extend_from_slice(&record(&a, 0, &plain));
-    assert!(matches!(opener.next::<PeerMessage>(1_000), Err(WireError::Trailing(1))));
-}
-
-#[test]
-fn messages_survive_any_cut_of_the_byte_stream() {
-    let (a, b) = session();
-    let messages: Vec<_> = (0..40)
-        .map(|index| committed(index, usize::try_from(index).unwrap() * 5_000))
-        .collect();
-    let mut sealed = Vec::new();
-    let mut sealer = Sealer::new(a);
-    for message in &messages {
-        sealer.seal(&Frame::new(message).unwrap(), &mut sealed);
-    }
-    let mut rng = StdRng::seed_from_u64(3);
-    let mut opener = Opener::new(b);
-    let (mut rest, mut received) = (&sealed[..], Vec::new());
-    while !rest.is_empty() {
-        let (piece, after) = rest.split_at(rng.random_range(1..=rest.len().min(90_000)));
-        opener.sealed.extend_from_slice(piece);
-        rest = after;
-        while let Some(message) = opener.next::<PeerMessage>(FRAME_BYTES_MAX).unwrap() {
-            received.push(message);
-        }
-    }
-    assert_eq!(received, messages);
-}
-
-/// A session made once: key agreement is what costs time.
-fn session_cached() -> (Arc<StatelessTransportState>, Arc<StatelessTransportState>) {
-    static SESSION: std::sync::OnceLock<(Arc<StatelessTransportState>, Arc<StatelessTransportState>)> =
-        std::sync::OnceLock::new();
-    SESSION.get_or_init(session).clone()
 }

@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use snow::StatelessTransportState;
@@ -19,6 +19,8 @@ use snow::StatelessTransportState;
 const RECORD_BYTES_MAX: usize = 65_535;
 /// Poly1305 tag at the end of every record.
 pub(super) const TAG_BYTES: usize = 16;
+/// Most bytes of a frame in one record.
+const PIECE_BYTES_MAX: usize = RECORD_BYTES_MAX - TAG_BYTES;
 /// Longest message: an entry of 4 MiB, or as many offered inputs, with room for what surrounds them.
 pub(super) const FRAME_BYTES_MAX: usize = 6 << 20;
 /// Length field in front of a message.
@@ -49,9 +51,9 @@ pub enum WireError {
     Trailing(usize),
 }
 
-/// A message as a frame: made once, sealed once for each link it goes to.
-#[derive(Debug)]
-pub(super) struct Frame(Vec<u8>);
+/// A message as a frame, or a part of one: made once, sealed once for each link it goes to. Clones share the bytes.
+#[derive(Debug, Clone)]
+pub(super) struct Frame(Bytes);
 
 impl Frame {
     /// Encodes `message`.
@@ -66,12 +68,17 @@ impl Frame {
         }
         let prefix = u32::try_from(length).expect("FRAME_BYTES_MAX fits 32 bits");
         bytes[..PREFIX_BYTES].copy_from_slice(&prefix.to_be_bytes());
-        Ok(Frame(bytes))
+        Ok(Frame(bytes.into()))
     }
 
     /// Length with its prefix.
     pub(super) fn len(&self) -> usize {
         self.0.len()
+    }
+
+    /// Takes what the first record holds.
+    pub(super) fn take_record(&mut self) -> Frame {
+        Frame(self.0.split_to(self.len().min(PIECE_BYTES_MAX)))
     }
 }
 
@@ -93,7 +100,7 @@ impl Sealer {
 
     /// Appends `frame` as records to `out`.
     pub(super) fn seal(&mut self, frame: &Frame, out: &mut Vec<u8>) {
-        for piece in frame.0.chunks(RECORD_BYTES_MAX - TAG_BYTES) {
+        for piece in frame.0.chunks(PIECE_BYTES_MAX) {
             let sealed = piece.len() + TAG_BYTES;
             out.extend_from_slice(&u16::try_from(sealed).expect("a piece fits a record").to_be_bytes());
             let start = out.len();
@@ -173,3 +180,6 @@ impl Opener {
         Ok(true)
     }
 }
+
+#[cfg(test)]
+mod test;

@@ -101,6 +101,7 @@ pub(super) async fn hand_over(
     node.doorbells
         .drain(..)
         .for_each(|(to, message)| node.peers.send(to, &message));
+    node.peers.flush();
     turn().await;
     let program = build::installed(&version)?;
     let successor = match node.upgrade.successor(&program) {

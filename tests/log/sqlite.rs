@@ -88,6 +88,20 @@ async fn a_busy_file_is_waited_for() {
     assert_eq!(tokio::join!(append, release).0, Ok(Appended::Committed), "waited");
 }
 
+/// Another thread copies it to the file meanwhile, and must not keep it from beginning anew.
+#[tokio::test]
+async fn the_write_ahead_log_stays_short_in_a_long_upload() {
+    let (folder, url) = fresh().await;
+    let log = Place::new(&url).begun("upload").await;
+    for index in 2..200 {
+        let mut long = row(index, 1, index.into());
+        long.entry.resize(768 << 10, 1);
+        assert_eq!(log.append(long).await, Ok(Appended::Committed));
+    }
+    let bytes = folder.path().join("log.sqlite-wal").metadata().unwrap().len();
+    assert!(bytes < 64 << 20, "{bytes} bytes");
+}
+
 #[tokio::test]
 async fn damage_on_disk_is_found() {
     let (_folder, url) = fresh().await;

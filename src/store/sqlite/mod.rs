@@ -15,6 +15,7 @@ mod machines;
 mod removal;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -59,8 +60,9 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// Of a new file. SQLite makes four system calls for each page of an entry. With its own 4 KiB an upload is a third slower, and a short
 /// append a tenth of a millisecond faster.
 const PAGE_BYTES: u32 = 16 << 10;
-/// A quarter of the write-ahead log at which a commit copies it.
-const COPY_AHEAD_BYTES: usize = 4 << 20;
+/// About one long entry. SQLite synchronizes the file only after a copy that no commit has overtaken. After longer copies, one commit
+/// would have to do that for the whole write-ahead log, which takes 30 ms.
+const COPY_AHEAD_BYTES: usize = 512 << 10;
 
 type Job = Box<dyn FnOnce(&Connection) + Send>;
 
@@ -73,7 +75,8 @@ pub struct Sqlite {
     read: mpsc::Sender<Job>,
     checkpoint: mpsc::Sender<Job>,
     heartbeat: mpsc::Sender<Job>,
-    appended_bytes: AtomicUsize,
+    /// Since the last copy ahead ended. A copy under way holds a clone.
+    appended_bytes: Arc<AtomicUsize>,
 }
 
 impl Sqlite {
@@ -99,7 +102,7 @@ impl Sqlite {
             read,
             checkpoint,
             heartbeat,
-            appended_bytes: AtomicUsize::new(0),
+            appended_bytes: Arc::default(),
         })
     }
 
@@ -172,11 +175,17 @@ impl Sqlite {
     }
 
     /// SQLite copies its write-ahead log to the file within a commit. While much is appended, another thread does most of that before.
+    ///
+    /// Only a commit's own copy lets that log begin anew for certain, and it is left out while the other thread copies. So one commit
+    /// at least lies between two copies.
     fn copy_ahead(&self, bytes: usize) {
         let before = self.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
-        if before % COPY_AHEAD_BYTES + bytes >= COPY_AHEAD_BYTES {
-            // What fails here, a commit does later.
-            let copy = |to: &Connection| drop(to.execute_batch("PRAGMA wal_checkpoint(PASSIVE)"));
+        if before >= COPY_AHEAD_BYTES && Arc::strong_count(&self.appended_bytes) == 1 {
+            let appended_bytes = Arc::clone(&self.appended_bytes);
+            let copy = move |to: &Connection| {
+                let _ = to.execute_batch("PRAGMA wal_checkpoint(PASSIVE)"); // what fails here, a commit does later
+                appended_bytes.store(0, Ordering::Relaxed);
+            };
             let _ = self.checkpoint.try_send(Box::new(copy));
         }
     }

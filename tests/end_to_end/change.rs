@@ -18,17 +18,6 @@ fn edit(lab: &Lab, index: usize, file: &str, change: impl Fn(String) -> String) 
     fs::write(&file, change(fs::read_to_string(&file).unwrap())).unwrap();
 }
 
-fn fails(lab: &Lab, arguments: &[&str], code: i32, what: &str) {
-    fails_at(lab, 0, arguments, code, what);
-}
-
-/// `quorate ...` at node `index` ends with `code`, and says `what`.
-fn fails_at(lab: &Lab, index: usize, arguments: &[&str], code: i32, what: &str) {
-    let done = output(&node(index), &mut lab.quorate(index, arguments)).unwrap();
-    let said = String::from_utf8_lossy(&done.stdout) + String::from_utf8_lossy(&done.stderr);
-    assert!(done.status.code() == Some(code) && said.contains(what), "{done:?}");
-}
-
 /// Returns what the command prints, when all nodes have switched.
 fn apply(lab: &Lab) -> String {
     let said = lab.prints(0, &["guest", "apply", "--wait", "120"]);
@@ -61,14 +50,14 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     edit(&lab, 0, "cluster.toml", only_echo);
     let line = "to [tcp/7]\n";
     assert!(lab.prints(0, &["guest", "apply", "--dry-run"]).ends_with(line));
-    fails(&lab, &["guest", "apply"], 78, "node1: its settings describe other");
+    lab.fails(0, &["guest", "apply"], 78, "node1: its settings describe other");
     assert_eq!(lab.cluster.status(0).unwrap().upgrade.trial, None);
 
     // The log counts, not the file; but only for a node that has agreed to this log before.
     lab.cluster.kill(1);
     fs::remove_file(lab.cluster.node_directory(1).join("test.log-id")).unwrap();
     edit(&lab, 1, "cluster.toml", |text| text.replace("\"all\"", "\"udp/9\""));
-    fails_at(&lab, 1, &["run"], 78, "a new node must have the settings of the log");
+    lab.fails(1, &["run"], 78, "a new node must have the settings of the log");
     edit(&lab, 1, "cluster.toml", |text| text.replace("\"udp/9\"", "\"all\""));
     restart(&mut lab, 1);
     restart(&mut lab, 0);
@@ -92,7 +81,7 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     assert!(get(guest(80), "/status.json").is_err());
 
     edit(&lab, 0, "cluster.toml", |text| text.replace("10.77.0.1", "10.77.0.9"));
-    fails(&lab, &["guest", "apply"], 78, "card 0 of the guest differs");
+    lab.fails(0, &["guest", "apply"], 78, "card 0 of the guest differs");
     let transcript = conversation.finish();
     assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
     lab.assert_digests_equal();
@@ -166,7 +155,7 @@ fn linux_gets_a_disk_and_a_card(kind: GuestKind, guest_extra: &'static str) {
     edit(&lab, 0, "cluster.toml", |text| {
         text[..text.rfind("[[guest.disk]]").unwrap()].into()
     });
-    fails(&lab, &["run"], 78, "disks, the settings only");
+    lab.fails(0, &["run"], 78, "disks, the settings only");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate::demo::cities::Distances;
 use quorate::demo::client::{Conversation, Pace, connect, get};
 use quorate::demo::cluster::{Cluster, Spec};
-use quorate::demo::topology::{self, EXTERNAL, Topology, isolate, node};
+use quorate::demo::topology::{self, EXTERNAL, Topology, isolate, node, output};
 use quorate::replica::Readiness;
 
 use crate::common::gateway::Gateway;
@@ -66,6 +66,8 @@ pub struct Setup {
     pub own_addresses: bool,
     /// Start with every node's wire to the database cut (PostgreSQL only).
     pub database_down: bool,
+    /// The nodes reach PostgreSQL without gateways, which read each statement whole before they pass it on.
+    pub direct: bool,
     /// The nodes are in different cities (PostgreSQL only, and without gateways).
     pub distances: Option<Distances>,
     /// The nodes are started as this version, beside which [`Lab::install`] puts others.
@@ -88,6 +90,7 @@ impl Setup {
             second_card: false,
             own_addresses: false,
             database_down: false,
+            direct: false,
             version: None,
             distances: None,
         }
@@ -145,10 +148,10 @@ impl Lab {
         isolate().unwrap();
         let topology = Topology::build(setup.nodes).unwrap();
         let quorum = (setup.store == StoreKind::Quorum).then(|| Patroni::start(&topology));
-        let count = if setup.store == StoreKind::Hosts {
-            HOSTS
-        } else {
-            setup.nodes
+        let count = match setup.store {
+            StoreKind::Hosts => HOSTS,
+            _ if setup.direct => 0,
+            _ => setup.nodes,
         };
         let gateway = |postgres: &Postgres, index| {
             let gateway = Gateway::start(&directory.path().join(format!("db{index}")), &postgres.socket());
@@ -331,6 +334,15 @@ impl Lab {
             .unwrap_or_else(|error| panic!("{error}\n{}", self.cluster.describe()));
         let same = digests.windows(2).all(|pair| pair[0] == pair[1]);
         assert!(same, "digests differ: {digests:?}\n{}", self.cluster.describe());
+    }
+
+    /// `quorate ...` at node `index` ends with `code`, and says `what`.
+    pub fn fails(&self, index: usize, arguments: &[&str], code: i32, what: &str) {
+        let done = output(&node(index), &mut self.quorate(index, arguments)).unwrap();
+        let said = String::from_utf8_lossy(&done.stdout) + String::from_utf8_lossy(&done.stderr);
+        let is_right = done.status.code() == Some(code) && said.contains(what);
+        let status = done.status;
+        assert!(is_right, "{arguments:?}: {status}\n{said}\n{}", self.cluster.describe());
     }
 
     /// A conversation with the guest's echo service that goes on while a test does something.

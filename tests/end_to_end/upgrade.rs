@@ -9,7 +9,7 @@ use nix::unistd::Pid;
 use quorate::admin::{Process, Service, UpgradeStatus};
 use quorate::config::{create_key_file, read_operator_key};
 use quorate::demo::client::Conversation;
-use quorate::demo::topology::{inside, node, output};
+use quorate::demo::topology::{inside, node};
 use quorate::log::Finding;
 
 use crate::flip::flip_bits;
@@ -52,15 +52,7 @@ fn all_run(lab: &Lab, version: &str, named: &str, process: Process) {
 
 /// `quorate upgrade ...` at node 0 ends with `code`, and says `what`.
 fn fails(lab: &Lab, arguments: &[&str], code: i32, what: &str) {
-    let done = output(&node(0), lab.quorate(0, &["upgrade"]).args(arguments)).unwrap();
-    let said = String::from_utf8_lossy(&done.stdout) + String::from_utf8_lossy(&done.stderr);
-    let is_right = done.status.code() == Some(code) && said.contains(what);
-    assert!(
-        is_right,
-        "{arguments:?}: {}\n{said}\n{}",
-        done.status,
-        lab.cluster.describe()
-    );
+    lab.fails(0, &[&["upgrade"], arguments].concat(), code, what);
 }
 
 fn survived(lab: &Lab, conversation: Conversation) {

@@ -13,6 +13,7 @@ use crate::lab::{GuestKind, Lab, Setup, StoreKind, built, debian};
 use crate::noise::process_times;
 use crate::qemu::{ARM64, Model, PC, Qemu};
 use crate::terminal::Terminal;
+use crate::throughput::median;
 use crate::turns::{Turn, in_turns};
 use crate::{Bound, Figures, apart};
 
@@ -66,11 +67,7 @@ fn boots(parts: &Parts) -> [f64; 2] {
         [ours, apart(|| plain(ARM64, parts, false, shell))]
     });
     println!("  boot, a node and QEMU: {rounds:.2?}");
-    [0, 1].map(|side| {
-        let mut rounds = rounds.map(|both| both[side]);
-        rounds.sort_unstable_by(f64::total_cmp);
-        rounds[ROUNDS / 2]
-    })
+    [0, 1].map(|side| median(rounds.map(|both| both[side]).into()))
 }
 
 /// The same on the board `pc-x86-64`, and the way through UEFI on `virt-arm64`.

@@ -15,7 +15,7 @@ use quorate::demo::transactions::{Client, MAIL};
 use rand::Rng;
 
 use crate::lab::{Lab, Setup, StoreKind, debian, python};
-use crate::services::{GUEST, beside_qemu, serve};
+use crate::services::{GUEST, beside_qemu};
 use crate::{Bound, Figures, apart};
 
 /// Bytes of a transfer, and in MB.
@@ -34,6 +34,13 @@ pub const NO_CHECKPOINTS: &str = "\n[checkpoint]\nevery_s = 0\n";
 const HEADERS: usize = 14 + 20 + 32;
 /// Payload of a full frame.
 const SEGMENT: usize = 1448;
+
+/// The first so many long mails find the guest's programs not yet translated, and the first checkpoint under way.
+const MAILS_COLD: usize = 3;
+/// Those after them; the median counts.
+const MAILS_WARM: usize = 9;
+const MAILS_PATIENCE: Duration = Duration::from_secs(180);
+const ONE_NODE: Bound = Bound::Note("one node and PostgreSQL, which have the host to themselves");
 
 /// Congestion controls of the client (Linux' names).
 pub const CUBIC: &str = "cubic";
@@ -58,6 +65,7 @@ struct Speed {
 pub fn measure(figures: &mut Figures) {
     let setup = Setup {
         cluster_extra: NO_CHECKPOINTS,
+        direct: true,
         ..Setup::debian_on(StoreKind::Postgres)
     };
     let (beside, qemu) = apart(|| beside_qemu(|| (beside_bulk(GUEST), transfers(GUEST))));
@@ -100,9 +108,9 @@ pub fn measure(figures: &mut Figures) {
     figures.add("disk_twice_mb_s", disk_mb_s() / 2.0, note);
     figures.add("tcp_out_one_node_mb_s", one.out, Bound::AtLeast(200.0));
     apart(|| costs(&setup, figures));
-    apart(|| echo_beside_bulk(&setup, figures));
+    echo_beside_bulk(&setup, figures);
     apart(|| with_two_appends(&setup, figures));
-    apart(|| long_mail(figures));
+    long_mail(figures);
 }
 
 /// Pieces as long as a full entry, each synchronized, over a file that exists.
@@ -265,9 +273,13 @@ fn costs(setup: &Setup, figures: &mut Figures) {
 }
 
 fn echo_beside_bulk(setup: &Setup, figures: &mut Figures) {
-    let lab = Lab::start(setup).expect("the benchmarks need root and PostgreSQL");
-    put_into_use(&lab);
-    let beside = beside_bulk(EXTERNAL);
+    let [beside, alone] = [setup.nodes, 1].map(|nodes| {
+        apart(|| {
+            let lab = Lab::start(&Setup { nodes, ..setup.clone() }).expect("the benchmarks need root and PostgreSQL");
+            put_into_use(&lab);
+            beside_bulk(EXTERNAL)
+        })
+    });
     figures.add(
         "tcp_in_beside_echo_mb_s",
         beside.mb_s,
@@ -276,6 +288,8 @@ fn echo_beside_bulk(setup: &Setup, figures: &mut Figures) {
     let note = Bound::Note("beside an upload that sends all it can");
     figures.add("echo_beside_bulk_p50_ms", beside.p50_ms, note);
     figures.add("echo_beside_bulk_p99_ms", beside.p99_ms, Bound::AtMost(5.0));
+    figures.add("echo_beside_bulk_one_node_p99_ms", alone.p99_ms, ONE_NODE);
+    figures.add("tcp_in_beside_echo_one_node_mb_s", alone.mb_s, ONE_NODE);
 }
 
 /// The speed of an upload, and the round trips of small messages beside it.
@@ -312,17 +326,36 @@ fn apart_push(to: SocketAddr, bytes: usize) -> Instant {
     Instant::now()
 }
 
-/// Messages of 5 MB, one after the other, as fast as the guest takes them.
 fn long_mail(figures: &mut Figures) {
+    let [mails, alone] = [3, 1].map(|nodes| apart(|| mails_ms(nodes)));
+    println!("  mails, ms with three nodes and with one: {mails:.0?} {alone:.0?}");
+    let warm = |all: &[f64]| median(all[MAILS_COLD..].to_vec());
+    figures.add("mail_5mb_ms", warm(&mails), Bound::AtMost(1200.0));
+    figures.add("mail_5mb_first_ms", mails[0], Bound::Note("the first after the boot"));
+    figures.add("mail_5mb_one_node_ms", warm(&alone), ONE_NODE);
+}
+
+/// The times of messages of 5 MB, one after the other, as fast as the guest takes them.
+fn mails_ms(nodes: usize) -> Vec<f64> {
     let client = MAIL.replace("CHUNK_PAUSE_S = 0.005", "CHUNK_PAUSE_S = 0");
     assert_ne!(client, MAIL, "the client pauses, for the demo");
     const MESSAGE_BYTES: &str = "5000000";
-    let _lab = Lab::start(&Setup::debian_on(StoreKind::Postgres)).expect("the benchmarks need root and PostgreSQL");
+    let setup = Setup {
+        nodes,
+        direct: true,
+        ..Setup::debian_on(StoreKind::Postgres)
+    };
+    let lab = Lab::start(&setup).expect("the benchmarks need root and PostgreSQL");
+    put_into_use(&lab);
     let _server = S3::start(&python()).expect("the S3 server starts");
     let host = EXTERNAL.to_string();
     let arguments = [&host, "25", "a@client.example", "b@example.org", MESSAGE_BYTES];
-    let served = serve(Client::start(&python(), &client, &arguments).expect("the client starts"));
-    figures.add("mail_5mb_ms", served.p50_ms, Bound::AtMost(1200.0));
+    let client = Client::start(&python(), &client, &arguments).expect("the client starts");
+    let is_over = || client.done() >= MAILS_COLD + MAILS_WARM || !client.alive();
+    lab.cluster.wait_for("the mails", MAILS_PATIENCE, is_over).unwrap();
+    let transcript = client.finish();
+    assert!(transcript.broken().is_none(), "the client broke: {transcript:?}");
+    transcript.done().map(|(_, ms)| ms).collect()
 }
 
 fn written(lab: &Lab) -> Written {

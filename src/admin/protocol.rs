@@ -220,6 +220,10 @@ pub struct Status {
     pub upgrade: UpgradeStatus,
     /// Time since its start.
     pub uptime_ms: u64,
+    /// The entry after which it began to run the guest: the log's first one, or that of a checkpoint. Its console has only what
+    /// the guest said after it.
+    #[serde(default)]
+    pub started_after: u64,
     /// What it does for the log.
     pub role: NodeRole,
     /// Name of the sequencer, if it knows.

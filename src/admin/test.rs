@@ -31,6 +31,7 @@ pub(crate) fn status() -> Status {
         version: "1".to_owned(),
         upgrade: Default::default(),
         uptime_ms: 1,
+        started_after: 1,
         role: NodeRole::Sequencer,
         sequencer: Some("a".to_owned()),
         term: 2,

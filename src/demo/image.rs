@@ -54,9 +54,7 @@ pub(super) fn run(options: &Options, image: &Image, story: &Story) -> Result<End
     image.about.lines().for_each(|line| story.say(line));
     let mut cluster = start(options, image.guest.clone(), Default::default(), story)?;
     let victim = victim(options.kill, &cluster);
-    // Listen where nobody dies.
-    let witness = cluster.running().into_iter().find(|&index| Some(index) != victim);
-    let witness = witness.unwrap_or_default();
+    let witness = cluster.witness(victim).unwrap_or_default();
     let console = Console::listen(&cluster.admin_socket(witness));
     let console = console.map_err(|error| io_error("listen to the guest's console")(std::io::Error::other(error)))?;
     let (began, mut screen) = (Instant::now(), Screen::default());

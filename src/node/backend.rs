@@ -413,6 +413,7 @@ fn status<L: Log>(node: &Node<L>) -> Status {
         version: build::name().into(),
         upgrade: node.upgrade_status(),
         uptime_ms: u64::try_from(node.admin.started.elapsed().as_millis()).unwrap_or(u64::MAX),
+        started_after: node.started_after.0,
         role: role.into(),
         sequencer: sequencer.map(name),
         term: statistics.term.0,

@@ -96,6 +96,8 @@ type Answer = (u64, u64, Result<LogReply, LogError>);
 struct Node<L> {
     me: NodeId,
     incarnation: u64,
+    /// The entry of the state that it loaded.
+    started_after: Index,
     log: Arc<L>,
     /// For how many appends at once it has sessions, as the replica was told.
     sessions: u8,

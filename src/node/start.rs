@@ -452,6 +452,7 @@ async fn open(
     Ok(Node {
         me: config.me,
         incarnation,
+        started_after: start.end.index,
         log: Arc::new(log),
         sessions: 1,
         answers: Default::default(),

@@ -8,7 +8,7 @@ use quorate::demo::ssh;
 use crate::common::skip;
 use crate::demo::start;
 use crate::lab::guests::built_with;
-use crate::lab::{GuestKind, Lab, Setup, StoreKind, built, debian};
+use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, built, debian};
 
 /// `quorate demo --guest FILE` with further arguments; what it says of the guest, and the last line of the guest, which then waits.
 fn boots(file: &Path, arguments: &[&str]) -> Option<(String, String)> {
@@ -39,6 +39,24 @@ fn micropython_boots_while_a_node_dies() {
         assert!(guest.ends_with("a firmware for 32-bit ARM"), "{guest}");
         assert_eq!(line, ">>>");
     }
+}
+
+/// A slow host does this to a node of the demo.
+#[test]
+fn a_node_that_missed_the_boot_is_no_witness_of_it() {
+    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+        return;
+    };
+    let has_checkpoint = || lab.cluster.status(0).is_some_and(|status| status.checkpoint.is_some());
+    lab.cluster.wait_for("a checkpoint", PATIENCE, has_checkpoint).unwrap();
+    let (late, early) = (0, lab.cluster.witness(Some(0)).unwrap());
+    lab.cluster.kill(late);
+    lab.cluster.start_node(late).unwrap();
+    lab.cluster.wait_ready(PATIENCE).unwrap();
+    let started_after = |index| lab.cluster.status(index).unwrap().started_after;
+    assert!(started_after(late) > started_after(early));
+    let third = 3 - early - late;
+    assert_eq!(lab.cluster.witness(Some(third)), Some(early));
 }
 
 #[test]

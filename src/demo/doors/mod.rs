@@ -57,7 +57,7 @@ pub(super) fn run(
         cluster.topology.plug_door(number, number)?;
     }
     let victim = victim(options.kill, &cluster).zip(intruder);
-    let witness = (0..options.nodes).find(|index| Some(*index) != victim.map(|(index, _)| index));
+    let witness = cluster.witness(victim.map(|(index, _)| index));
     let console = Console::listen(&cluster.admin_socket(witness.unwrap_or_default()));
     let console = console.map_err(|error| io_error("listen at the guest's console")(io::Error::other(error)))?;
     let points: Vec<ControlPoint> = (0..doors.len())

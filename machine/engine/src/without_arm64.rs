@@ -10,4 +10,4 @@ macro_rules! absent {
     )*};
 }
 
-absent!(uc_smp_join, uc_smp_leave, uc_smp_begin, uc_smp_end, uc_smp_swap);
+absent!(uc_smp_join, uc_smp_leave, uc_smp_begin, uc_smp_end, uc_smp_untrack, uc_smp_swap);

@@ -16,10 +16,12 @@ const EXCP_SMC: u32 = 13;
 
 /// PSTATE: exception level and stack pointer, with the bit that stands for AArch32.
 const PSTATE_MODE: u64 = 0x1f;
+/// EL0, where programs run.
+const EL0T: u64 = 0x0;
 /// EL1 with a stack pointer of its own.
 const EL1H: u64 = 0x5;
 /// EL0t, EL1t and EL1h: all that the guest can be in.
-const MODES: [u64; 3] = [0x0, 0x4, EL1H];
+const MODES: [u64; 3] = [EL0T, 0x4, EL1H];
 /// PSTATE at the start: EL1h, with debug exceptions, SError, IRQ and FIQ masked.
 const PSTATE_RESET: u64 = 0x3c5;
 
@@ -210,6 +212,11 @@ impl CortexA53 {
     /// Writes it.
     pub fn set_program_counter(&mut self, value: u64) {
         self.engine.set_register(c_int::from(Id::PC), value);
+    }
+
+    /// Whether it runs a program (EL0), not the kernel.
+    pub fn is_in_user_mode(&self) -> bool {
+        self.engine.register(c_int::from(Id::PSTATE)) & PSTATE_MODE == EL0T
     }
 
     /// `NAMED`, general registers, vectors, `SYSTEM`, in this order.

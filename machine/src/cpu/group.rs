@@ -107,6 +107,13 @@ impl Group {
         }
     }
 
+    /// Says that only the engine of processor `number` will run for long. Its TLBs then fill faster, but it empties them when it
+    /// next loses a page.
+    pub fn untrack(&mut self, number: usize) {
+        // SAFETY: the engine is open, has joined, and does not run.
+        unsafe { sys::uc_smp_untrack(self.get(number).engine().handle.pointer()) };
+    }
+
     /// The number of each processor's engine, then the registers of one after the other.
     pub fn save_registers(&self) -> Vec<u64> {
         let engines = self.all().map(|cpu| cpu.engine().number.into());

@@ -137,6 +137,7 @@ impl Processors {
         let Some(length) = cores.schedule.choose(awake) else {
             if cores.schedule.shares_engine() {
                 self.group.swap(self.current, cores.schedule.turn());
+                self.group.untrack(cores.schedule.turn());
             }
             return self.select(cores.schedule.turn(), start);
         };
@@ -157,10 +158,20 @@ impl Processors {
         self.last_run = ran.position - start;
         let (cores, ends) = (system.core.several(), ends_early(&ran));
         cores.schedule.ran_alone(self.last_run, ran.taken, ends);
+        let was_whole = !ends && cores.schedule.left() == 0;
+        if was_whole && cores.schedule.is_in_slow_pause() && self.in_user_mode(cores.awake()) >= 2 {
+            cores.schedule.hasten();
+        }
         let started = cores.handle(&mut self.group, self.current, ran.stop);
         let position = ran.position + u64::from(ends) * SWITCH_COST + u64::from(started) * START_COST;
         self.select(self.current, position);
         position - start
+    }
+
+    /// How many of these processors run a program.
+    fn in_user_mode(&self, among: Set) -> usize {
+        let cpus = members(among).map(|number| self.group.get(number));
+        cpus.filter(|cpu| cpu.is_in_user_mode()).count()
     }
 
     fn run_phase(&mut self, system: &mut System, mut phase: Phase) -> u64 {

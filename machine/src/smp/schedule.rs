@@ -30,6 +30,9 @@ const PAUSE_MIN: u64 = 2_000_000;
 const PAUSE_MAX: u64 = 128_000_000;
 /// In a pause of this length or more, all turns use one engine. The others then lose their pages, so a short pause does without.
 const PAUSE_SHARED: u64 = 8_000_000;
+/// Each trial costs a busy server some milliseconds. So the longest pauses pass this much slower, unless a turn ends with two
+/// processors in user mode, where phases may pay.
+const SLOW_PAUSE: u64 = 4;
 
 /// A set of processors: bit n is processor n.
 pub(super) type Set = u8;
@@ -99,6 +102,16 @@ impl Schedule {
         self.shares_engine
     }
 
+    /// Whether phases have failed so often that [`SLOW_PAUSE`] applies.
+    pub(super) fn is_in_slow_pause(&self) -> bool {
+        self.pause_left != 0 && self.pause == PAUSE_MAX
+    }
+
+    /// In a slow pause: lets a whole turn that has just ended count in full.
+    pub(super) fn hasten(&mut self) {
+        self.pause_left = self.pause_left.saturating_sub(TURN - TURN / SLOW_PAUSE);
+    }
+
     /// Begins a turn of one of the processors that are `awake`, or returns the length of a phase for all of them.
     pub(super) fn choose(&mut self, awake: Set) -> Option<u64> {
         self.blocked &= awake;
@@ -127,8 +140,13 @@ impl Schedule {
     /// The processor ran so many `ticks` of its turn, took so many pages, and `ends` the turn or not. To report a run in parts
     /// gives the same.
     pub(super) fn ran_alone(&mut self, ticks: u64, taken: u32, ends: bool) {
-        self.pause_left = self.pause_left.saturating_sub(ticks);
-        self.left = self.left.saturating_sub(ticks);
+        let left = self.left.saturating_sub(ticks);
+        let passed = if self.is_in_slow_pause() {
+            self.left.div_ceil(SLOW_PAUSE) - left.div_ceil(SLOW_PAUSE)
+        } else {
+            ticks
+        };
+        (self.left, self.pause_left) = (left, self.pause_left.saturating_sub(passed));
         if self.calms != 0 {
             self.credit = self.credit.saturating_sub(u64::from(taken) * PAGE_PRICE);
             self.took |= taken != 0;
@@ -163,5 +181,47 @@ impl Schedule {
             && self.credit <= CREDIT_MAX
             && (PHASE_MIN..=PHASE_MAX).contains(&self.phase)
             && self.pause.max(self.pause_left) <= PAUSE_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// At the start of the longest pause.
+    fn contended() -> Schedule {
+        Schedule {
+            credit: 0,
+            pause: PAUSE_MAX,
+            ..Schedule::new()
+        }
+    }
+
+    #[test]
+    fn a_long_pause_is_longer_unless_programs_run() {
+        let turns = |programs: bool| {
+            let (mut schedule, mut turns) = (contended(), 0);
+            while schedule.choose(0b11).is_none() {
+                schedule.ran_alone(TURN, 0, false);
+                turns += 1;
+                if programs && schedule.is_in_slow_pause() {
+                    schedule.hasten();
+                }
+            }
+            turns
+        };
+        assert_eq!((turns(true), turns(false)), (128, 512));
+    }
+
+    #[test]
+    fn a_turn_counts_the_same_in_parts() {
+        let after = |parts: &[u64]| {
+            let mut schedule = contended();
+            assert_eq!(schedule.choose(0b11), None);
+            parts.iter().for_each(|&ticks| schedule.ran_alone(ticks, 0, false));
+            schedule
+        };
+        assert_eq!(after(&[1, 2, 3, 5, 7]), after(&[18]));
+        assert_eq!(after(&[TURN - 1, 9]), after(&[TURN + 8]));
     }
 }

@@ -9,7 +9,7 @@ use crate::log::{AgreedTime, Entry, Grant, Input, InputId, NodeId, Payload, Term
 
 /// Agreed time of a step, in nanoseconds.
 pub const STEP_NS: u64 = 10_000_000;
-/// Instructions granted for a step: a guest of 1,000 million instructions a second.
+/// Instructions granted for a step, at first: a guest of 1,000 million instructions a second.
 pub const STEP_TICKS: u64 = 10_000_000;
 
 /// Why the guest could not be started.
@@ -28,6 +28,7 @@ pub struct Solo {
     guest: Guest,
     last: Entry,
     typed: u64,
+    step_ticks: u64,
 }
 
 impl Solo {
@@ -45,7 +46,13 @@ impl Solo {
             guest,
             last: genesis,
             typed: 0,
+            step_ticks: STEP_TICKS,
         })
+    }
+
+    /// Grants so many instructions for each further step.
+    pub fn set_pace(&mut self, step_ticks: u64) {
+        self.step_ticks = step_ticks;
     }
 
     /// Lets [`STEP_NS`] of agreed time pass, after `typing` (may be empty) arrived at serial port 0.
@@ -65,7 +72,7 @@ impl Solo {
             });
         }
         let grant = Grant {
-            ticks: STEP_TICKS,
+            ticks: self.step_ticks,
             until: AgreedTime(self.last.grant.until.0 + STEP_NS),
         };
         let id = u128::from(self.last.index.0) + 1;

@@ -43,6 +43,7 @@ mod processor;
 mod qemu;
 mod screen;
 mod services;
+mod shell;
 mod smp;
 mod strict;
 mod throughput;

@@ -4,11 +4,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use quorate::guest::solo::Solo;
-
 use crate::lab::debian;
 use crate::lab::guests::built_with;
-use crate::noise::process_times;
+use crate::shell::Shell;
 use crate::{Bound, Figures};
 
 /// Each of them long enough for a clock that ticks a hundred times a second.
@@ -57,8 +55,6 @@ const WORKS: [(&str, &str); 16] = [
 pub const PREPARE: &str = "LD_LIBRARY_PATH=. ./slapd -T add -q -f slapd.conf -l people.ldif";
 /// The middle of so many rounds.
 const ROUNDS: usize = 5;
-/// Ten minutes of the guest's time.
-const STEPS_MAX: usize = 60_000;
 
 pub fn measure(figures: &mut Figures) {
     let workbench = |architecture| built_with("tests/guests/debian/workbench", &[architecture]);
@@ -99,48 +95,4 @@ fn native(folder: &Path, command: &str) -> f64 {
     text.split_whitespace()
         .map(|seconds| seconds.parse::<f64>().expect("a time"))
         .sum()
-}
-
-/// Debian's shell on the serial line of a machine that this process runs.
-pub struct Shell {
-    machine: Solo,
-    /// What it printed since something was typed.
-    shown: String,
-}
-
-impl Shell {
-    pub fn log_in(machine: Solo) -> Shell {
-        let shown = String::new();
-        let mut shell = Shell { machine, shown };
-        for (text, answer) in [("", "login:"), ("root", "Password:"), ("quorate", "~# ")] {
-            shell.type_in(text, answer);
-        }
-        shell
-    }
-
-    /// Types a line, and waits for `answer`.
-    fn type_in(&mut self, line: &str, answer: &str) {
-        self.shown.clear();
-        let mut typed = format!("{line}\r").into_bytes();
-        for _ in 0..STEPS_MAX {
-            let outcome = self.machine.step(&std::mem::take(&mut typed));
-            for output in &outcome.serial {
-                self.shown.push_str(&String::from_utf8_lossy(&output.bytes));
-            }
-            if self.shown.contains(answer) {
-                return;
-            }
-        }
-        panic!("{line}: no {answer:?} in\n{}", self.shown);
-    }
-
-    /// Processor seconds of this process while the guest runs `command`.
-    pub fn run(&mut self, command: &str) -> f64 {
-        let seconds = || process_times("self")[..2].iter().sum::<f64>();
-        let before = seconds();
-        // A shell that nobody types at, as on this host. The echo of what is typed must not be taken for the end.
-        let line = format!("bash <<'END' >/dev/null 2>&1; echo status=$?\r{command}\rEND");
-        self.type_in(&line, "status=0\r\n");
-        seconds() - before
-    }
 }

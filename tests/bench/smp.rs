@@ -1,67 +1,87 @@
 //! How much sooner a guest with two processors has done its work than a guest with one. Each runs alone on this host, without a log.
+//!
+//! On a shared host a core has less than half its speed for seconds at a time. A work that uses one core is therefore run by both
+//! guests in alternation, so that they meet the same host. That does not help a work that uses two: a phase waits for the slower core.
+//! There the fastest of many rounds counts. It is too low unless the host had two fast cores for a whole round.
 
 use std::path::Path;
-use std::sync::mpsc::channel;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::lab::debian;
 use crate::lab::guests::built_with;
-use crate::native::{PREPARE, Shell};
+use crate::native::PREPARE;
+use crate::shell::Shell;
 use crate::throughput::median;
 use crate::{Bound, Figures};
 
-/// Name, how many of them run side by side, the command, and the bound. Each takes a second or so: while the shell starts them, the
-/// processors take turns.
-const WORKS: [(&str, usize, &str, f64); 4] = [
-    ("sha256", 2, "quorate-bench sha256 64", 1.8),
-    (
-        "gcc",
-        2,
-        "LD_LIBRARY_PATH=. ./cc1 -quiet -O2 program.i -o /dev/null",
-        1.4,
-    ),
-    (
-        "slapd",
-        4,
-        "seq 400 | ldapsearch -x -H ldapi://socket -b dc=example,dc=org -f - employeeNumber=%s",
-        1.0,
-    ),
-    ("fork", 2, "for i in $(seq 300); do (:); done", 0.85),
+struct Work {
+    name: &'static str,
+    command: &'static str,
+    /// How many of them run side by side.
+    count: usize,
+    /// About what a host executes of it in 10 ms. A node grants that, so the guest has as many timer interrupts as on a node.
+    step_ticks: u64,
+    /// Whether the processors run it in phases, not in turns.
+    is_parallel: bool,
+    bound: f64,
+}
+
+/// Each takes a second or so.
+const WORKS: [Work; 4] = [
+    Work {
+        name: "sha256",
+        command: "quorate-bench sha256 64",
+        count: 2,
+        step_ticks: 35_000_000,
+        is_parallel: true,
+        bound: 1.8,
+    },
+    Work {
+        name: "gcc",
+        command: "LD_LIBRARY_PATH=. ./cc1 -quiet -O2 program.i -o /dev/null",
+        count: 2,
+        step_ticks: 7_000_000,
+        is_parallel: true,
+        bound: 1.4,
+    },
+    Work {
+        name: "slapd",
+        command: "seq 400 | ldapsearch -x -H ldapi://socket -b dc=example,dc=org -f - employeeNumber=%s",
+        count: 4,
+        step_ticks: 5_000_000,
+        is_parallel: false,
+        bound: 1.0,
+    },
+    Work {
+        name: "fork",
+        command: "for i in $(seq 300); do (:); done",
+        count: 2,
+        step_ticks: 9_000_000,
+        is_parallel: false,
+        bound: 0.85,
+    },
 ];
 const SERVER: &str =
     "LD_LIBRARY_PATH=. ./slapd -d 0 -f slapd.conf -h ldapi://socket & until [ -S socket ]; do sleep 1; done";
-/// The guests take turns so often, and the fastest round of each counts. On a shared host a core has half its speed for seconds at a
-/// time, and a phase waits for the slower core: the median shows that, not the machine.
-const ROUNDS: usize = 15;
+const ROUNDS: usize = 31;
+/// Alternation needs fewer.
+const ALTERNATING_ROUNDS: usize = 15;
+/// A guest runs so long before the other one does. Refilling the host's caches takes a small part of it.
+const SLICE: Duration = Duration::from_millis(50);
 
 pub fn measure(figures: &mut Figures) {
     let workbench = built_with("tests/guests/debian/workbench", &["arm64"]);
-    let ((ask_twin, asked), (tell, twin_is_done)) = (channel::<String>(), channel());
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            let (mut twin, tell) = (prepared(&workbench, 1), tell);
-            for command in asked {
-                twin.run(&command);
-                tell.send(()).unwrap();
-            }
-        });
-        let ([mut one, mut two], ask_twin) = ([1, 2].map(|cpus| prepared(&workbench, cpus)), ask_twin);
-        for (name, count, work, bound) in WORKS {
-            let (whole, half) = (side_by_side(count, work), side_by_side(count / 2, work));
-            let rounds = [(); ROUNDS].map(|()| {
-                let with_one = seconds(|| one.run(&whole));
-                let with_two = seconds(|| two.run(&whole));
-                let with_twins = seconds(|| {
-                    ask_twin.send(half.clone()).unwrap();
-                    one.run(&half);
-                    twin_is_done.recv().unwrap();
-                });
-                [with_one, with_two, with_twins]
-            });
-            println!("  {name}, seconds with one processor, with two, and with two guests: {rounds:.2?}");
-            add(figures, name, bound, &rounds);
+    let mut guests = [1, 2, 1].map(|cpus| prepared(&workbench, cpus));
+    for work in &WORKS {
+        guests
+            .iter_mut()
+            .for_each(|guest| guest.machine.set_pace(work.step_ticks));
+        if work.is_parallel {
+            one_after_the_other(figures, work, &mut guests);
+        } else {
+            alternating(figures, work, &mut guests);
         }
-    });
+    }
 }
 
 fn prepared(workbench: &Path, cpus: u8) -> Shell {
@@ -71,24 +91,66 @@ fn prepared(workbench: &Path, cpus: u8) -> Shell {
     guest
 }
 
-fn side_by_side(count: usize, work: &str) -> String {
-    format!("for i in $(seq {count}); do ({work}) & all+=\" $!\"; done; for job in $all; do wait $job || exit; done")
+fn side_by_side(count: usize, work: &Work) -> String {
+    let jobs = format!("({}) & all+=\" $!\"; ", work.command).repeat(count);
+    jobs + "for job in $all; do wait $job || exit; done"
 }
 
-fn seconds<T>(work: impl FnOnce() -> T) -> f64 {
-    let start = Instant::now();
-    work();
-    start.elapsed().as_secs_f64()
-}
-
-/// Two guests that share nothing, each with half the work, show what this host's second core is worth.
-fn add(figures: &mut Figures, name: &str, bound: f64, rounds: &[[f64; 3]]) {
+fn one_after_the_other(figures: &mut Figures, work: &Work, [one, two, twin]: &mut [Shell; 3]) {
+    let (whole, half) = (side_by_side(work.count, work), side_by_side(work.count / 2, work));
+    let rounds = [(); ROUNDS].map(|()| {
+        let (with_one, with_two) = (at_once(one, None, &whole), at_once(two, None, &whole));
+        [with_one, with_two, at_once(one, Some(twin), &half)]
+    });
+    let name = work.name;
+    println!("  {name}, seconds with one processor, with two, and with two guests: {rounds:.2?}");
     let fastest = |side: usize| rounds.iter().map(|round| round[side]).fold(f64::MAX, f64::min);
     let usual = |side: usize| median(rounds.iter().map(|round| round[0] / round[side]).collect());
     let usually = Bound::Note("the same, with what others take of the host's cores");
     let twins = Bound::Note("two separate guests: what this host allows");
-    for (key, side, bound) in [("speedup", 1, Bound::AtLeast(bound)), ("twins", 2, twins)] {
+    for (key, side, bound) in [("speedup", 1, Bound::AtLeast(work.bound)), ("twins", 2, twins)] {
         figures.add(&format!("smp_{key}_{name}"), fastest(0) / fastest(side), bound);
         figures.add(&format!("smp_{key}_{name}_median"), usual(side), usually);
     }
+}
+
+/// Seconds until `guest` has run `command`, and its `twin`, too, on another thread.
+fn at_once(guest: &mut Shell, mut twin: Option<&mut Shell>, command: &str) -> f64 {
+    guest.prepare(command);
+    if let Some(twin) = &mut twin {
+        twin.prepare(command);
+    }
+    let start = Instant::now();
+    std::thread::scope(|scope| {
+        if let Some(twin) = twin {
+            scope.spawn(|| twin.finish());
+        }
+        guest.finish();
+    });
+    start.elapsed().as_secs_f64()
+}
+
+fn alternating(figures: &mut Figures, work: &Work, [one, two, _]: &mut [Shell; 3]) {
+    let command = side_by_side(work.count, work);
+    let rounds = [(); ALTERNATING_ROUNDS].map(|()| in_alternation([one, two], &command));
+    let name = work.name;
+    println!("  {name}, seconds with one processor and with two: {rounds:.2?}");
+    let speedup = median(rounds.iter().map(|[one, two]| one / two).collect());
+    figures.add(&format!("smp_speedup_{name}"), speedup, Bound::AtLeast(work.bound));
+}
+
+/// Seconds that each guest takes for `command`.
+fn in_alternation(mut guests: [&mut Shell; 2], command: &str) -> [f64; 2] {
+    guests.iter_mut().for_each(|guest| guest.prepare(command));
+    let (mut seconds, mut ended) = ([0.0; 2], [false; 2]);
+    while ended != [true; 2] {
+        for (side, guest) in guests.iter_mut().enumerate() {
+            let start = Instant::now();
+            while !ended[side] && start.elapsed() < SLICE {
+                ended[side] = guest.step();
+            }
+            seconds[side] += start.elapsed().as_secs_f64();
+        }
+    }
+    seconds
 }

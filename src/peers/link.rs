@@ -1,7 +1,7 @@
 //! One established link: it sends directly from the caller's thread, and receives into the event queue.
 //!
-//! [`Link::send`] encrypts and writes to the socket in the caller's thread. Only data that the kernel does not accept at
-//! once is left to the link's task. This saves a task switch (10 to 50 us on a busy host) for every committed entry.
+//! [`Link::send`] encrypts a short message and writes it to the socket in the caller's thread. What the kernel does not accept
+//! at once is left to the link's task. This saves a task switch (10 to 50 us on a busy host) for every committed entry.
 //!
 //! A long message is left to that task as a whole, and so is everything behind it. The task encrypts one record at a time, and lets
 //! other tasks run in between. An entry of 768 KiB would otherwise hold the thread for 2 ms a link, while the database waits for
@@ -135,7 +135,7 @@ impl Link {
     /// Sends or queues a frame; never waits. On a link that has ended it does nothing.
     pub(super) fn send(&self, frame: &Frame) -> Result<(), Overflow> {
         let mut outbox = self.outbox();
-        if outbox.bytes.len() - outbox.sent + outbox.frame_bytes + frame.len() > QUEUE_BYTES_MAX {
+        if outbox.unsent_bytes() + outbox.frame_bytes + frame.len() > QUEUE_BYTES_MAX {
             self.close();
             return Err(Overflow);
         }
@@ -152,7 +152,7 @@ impl Link {
 
     /// Encrypts the next bytes of the stream, and writes what the kernel takes.
     fn seal(&self, outbox: &mut Outbox, frame: &Frame) {
-        let waiting = outbox.bytes.len() - outbox.sent;
+        let waiting = outbox.unsent_bytes();
         let Outbox {
             sealer,
             datagrams,
@@ -364,6 +364,11 @@ fn now() -> Mono {
 }
 
 impl Outbox {
+    /// Of those that are sealed.
+    fn unsent_bytes(&self) -> usize {
+        self.bytes.len() - self.sent
+    }
+
     /// Writes until everything is sent (`Ok`) or the socket takes no more (`WouldBlock`).
     fn flush(&mut self, stream: &TcpStream) -> io::Result<()> {
         while self.sent < self.bytes.len() {

@@ -81,8 +81,7 @@ pub fn measure(figures: &mut Figures) {
     );
     figures.add("tcp_out_qemu_mb_s", qemu.out, Bound::Note("out of it, on plain QEMU"));
     let nodes = apart(|| {
-        let lab = Lab::start(&setup).expect("the benchmarks need root and PostgreSQL");
-        put_into_use(&lab);
+        let lab = lab_in_use(&setup);
         let speed = transfers(EXTERNAL);
         lab.assert_digests_equal();
         speed
@@ -135,8 +134,7 @@ fn with_two_appends(setup: &Setup, figures: &mut Figures) {
         cluster_extra: format!("{NO_CHECKPOINTS}[apart]\nappends_min = 2\n").leak(),
         ..setup.clone()
     };
-    let lab = Lab::start(&setup).expect("the benchmarks need root and PostgreSQL");
-    put_into_use(&lab);
+    let _lab = lab_in_use(&setup);
     let note = || Bound::Note("with appends_min = 2");
     figures.add(
         "echo_beside_bulk_two_appends_p99_ms",
@@ -144,6 +142,12 @@ fn with_two_appends(setup: &Setup, figures: &mut Figures) {
         note(),
     );
     figures.add("tcp_in_two_appends_mb_s", transfers(EXTERNAL).into, note());
+}
+
+fn lab_in_use(setup: &Setup) -> Lab {
+    let lab = Lab::start(setup).expect("the benchmarks need root and PostgreSQL");
+    put_into_use(&lab);
+    lab
 }
 
 /// Makes the database one that has been in use: it has files for its write-ahead log. A new one makes each when it is needed,
@@ -275,8 +279,7 @@ fn costs(setup: &Setup, figures: &mut Figures) {
 fn echo_beside_bulk(setup: &Setup, figures: &mut Figures) {
     let [beside, alone] = [setup.nodes, 1].map(|nodes| {
         apart(|| {
-            let lab = Lab::start(&Setup { nodes, ..setup.clone() }).expect("the benchmarks need root and PostgreSQL");
-            put_into_use(&lab);
+            let _lab = lab_in_use(&Setup { nodes, ..setup.clone() });
             beside_bulk(EXTERNAL)
         })
     });
@@ -345,8 +348,7 @@ fn mails_ms(nodes: usize) -> Vec<f64> {
         direct: true,
         ..Setup::debian_on(StoreKind::Postgres)
     };
-    let lab = Lab::start(&setup).expect("the benchmarks need root and PostgreSQL");
-    put_into_use(&lab);
+    let lab = lab_in_use(&setup);
     let _server = S3::start(&python()).expect("the S3 server starts");
     let host = EXTERNAL.to_string();
     let arguments = [&host, "25", "a@client.example", "b@example.org", MESSAGE_BYTES];

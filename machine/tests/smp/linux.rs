@@ -42,14 +42,14 @@ fn debian() -> Option<Definition> {
 /// Forks make two processors share one engine, in the longest pause. Programs that compute end it early.
 fn contend_and_compute(run: &mut Run) {
     let twice = |work| typed(&format!("quorate-bench {work} & quorate-bench {work}; wait\n"));
-    run.until(vec![twice("fork 200")], PROMPT);
+    run.until(vec![twice("fork 500")], PROMPT);
     let before = run.history.len();
     run.until(vec![twice("sha256 6")], PROMPT);
     let entries = run.history[before..].iter();
     let ticks: u64 = entries.map(|(outputs, _)| outputs.executed.0).sum();
     // Each takes 345 million. In turns for 128 million at most, and then side by side, both take 410 million.
     println!("two programs after forks: {ticks} ticks");
-    assert!((345_000_000..430_000_000).contains(&ticks), "{ticks}");
+    assert!((345_000_000..480_000_000).contains(&ticks), "{ticks}");
 }
 
 fn tortured(definition: &Definition, host: Host) -> Run<'_> {

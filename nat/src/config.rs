@@ -4,15 +4,19 @@
 //! there is only the gateway. Packets that claim to come from that network are dropped. The same holds for the IPv6 prefix:
 //! all its addresses belong to the guest.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::Ipv6Network;
 
-use crate::packet::{Datagram, Payload, Ports};
-use crate::{Config, DropReason, Protocol};
+use crate::flow::{Ends, Transport};
+use crate::packet::{Datagram, Payload};
+use crate::{Config, Discard, DropReason, Options, Protocol, Revision, Rule};
 
-/// The guest's link carries packets up to this size, in bytes; DHCP and router advertisements tell the guest.
+/// The guest's link carries packets up to this size, in bytes. It is also the default MTU.
 pub const MTU_BYTES: usize = 1500;
+
+/// The lowest MTU: what every IPv4 host must take (RFC 791), and every IPv6 link (RFC 8200 section 5).
+const MTU_BYTES_MIN: [u16; 2] = [576, 1280];
 
 /// Most flows a configuration may ask for: some 550 MiB of tables.
 pub const FLOWS_MAX: u32 = 1 << 20;
@@ -78,23 +82,48 @@ pub enum ConfigError {
     /// No flow at all, or more than memory allows.
     #[error("flows_max: {0}; use 1 to {FLOWS_MAX}")]
     FlowsMax(u32),
+    /// A rule that cannot work, and why.
+    #[error("forward: \"{0}\" {1}")]
+    Rule(Rule, &'static str),
+    /// Two rules for the same packets.
+    #[error("forward: \"{0}\" and \"{1}\" lead the same port to different ports of the guest")]
+    Contradiction(Rule, Rule),
+    /// An MTU out of range, and the lowest one.
+    #[error("mtu: {0}; use {1} to {MTU_BYTES}")]
+    Mtu(u16, u16),
+    /// An external IPv6 address that cannot be one.
+    #[error("external: {0} is not a unicast address outside the guest's prefix")]
+    ExternalIpv6(Ipv6Addr),
+    /// The first revision has no options.
+    #[error("the first revision of the translation has no mtu, no external IPv6 address, and only plain rules")]
+    Revision,
 }
 
 /// A checked configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
     config: Config,
+    options: Options,
+    /// All rules, by rank.
+    rules: Vec<Rule>,
     digest: [u8; 32],
 }
 
 impl Settings {
-    /// Checks `config`.
+    /// Checks `config`, which has the default options.
     pub fn new(config: Config) -> Result<Self, ConfigError> {
+        Self::with(config, Options::default())
+    }
+
+    /// Checks both.
+    pub fn with(config: Config, options: Options) -> Result<Self, ConfigError> {
         check_link(&config)?;
         check_external(&config)?;
         check_prefix(&config)?;
-        if config.forward.len() > RULES_MAX {
-            return Err(ConfigError::ForwardCount(config.forward.len()));
+        check_options(&config, &options)?;
+        let count = config.forward.len() + options.rules.len();
+        if count > RULES_MAX {
+            return Err(ConfigError::ForwardCount(count));
         }
         for rule in config.forward.iter().filter(|rule| rule.protocol != Protocol::Icmp) {
             let (first, last) = rule.ports;
@@ -108,11 +137,50 @@ impl Settings {
         if config.flows_max == 0 || config.flows_max > FLOWS_MAX {
             return Err(ConfigError::FlowsMax(config.flows_max));
         }
-        let bytes = postcard::to_stdvec(&config).expect("plain data in memory always serializes");
-        Ok(Self {
+        let bytes = match options.revision {
+            Revision::First => postcard::to_stdvec(&config),
+            Revision::Second => postcard::to_stdvec(&(&config, &options)),
+        };
+        let mut settings = Self {
             config,
-            digest: *blake3::hash(&bytes).as_bytes(),
-        })
+            options,
+            rules: Vec::new(),
+            digest: *blake3::hash(&bytes.expect("plain data in memory always serializes")).as_bytes(),
+        };
+        settings.rules = settings.ranked_rules()?;
+        Ok(settings)
+    }
+
+    fn ranked_rules(&self) -> Result<Vec<Rule>, ConfigError> {
+        let mut rules: Vec<Rule> = self.config.forward.iter().map(Rule::from).collect();
+        rules.extend(Rule::implied_by(&self.config.forward));
+        for rule in &self.options.rules {
+            let wrong = |why| Err(ConfigError::Rule(rule.clone(), why));
+            if !rule.is_valid() {
+                return wrong("has ports that its protocol cannot have");
+            }
+            if rule.to.is_some_and(|address| !self.is_external(address)) {
+                return wrong("names an address that is neither external nor in the routed prefix");
+            }
+            if rule
+                .to
+                .zip(rule.from)
+                .is_some_and(|(to, from)| to.is_ipv6() != from.is_ipv6())
+            {
+                return wrong("mixes IPv4 and IPv6");
+            }
+            if let Some(other) = rules.iter().find(|other| rule.contradicts(other)) {
+                return Err(ConfigError::Contradiction(other.clone(), rule.clone()));
+            }
+            rules.push(rule.clone());
+        }
+        rules.sort_by_key(Rule::rank);
+        Ok(rules)
+    }
+
+    /// The options as given.
+    pub fn options(&self) -> &Options {
+        &self.options
     }
 
     /// The settings as given.
@@ -130,11 +198,13 @@ impl Settings {
         u64::from_le_bytes(*self.digest.first_chunk().expect("it has 32 bytes"))
     }
 
-    /// The guest's own address for the external address `external`: its canonical address; over IPv6, the same address.
+    /// The guest's own address for the external address `external`: its canonical address. In a routed prefix it is the same
+    /// address; in a private one, that which a guest makes of its MAC address (RFC 4291 appendix A).
     pub fn guest_for(&self, external: IpAddr) -> IpAddr {
-        match external {
-            IpAddr::V4(_) => self.config.guest.ip().into(),
-            IpAddr::V6(_) => external,
+        match (external, self.options.external_ipv6.and(self.config.prefix)) {
+            (IpAddr::V4(_), _) => self.config.guest.ip().into(),
+            (IpAddr::V6(_), Some(private)) => address_in(private, self.config.guest_mac).into(),
+            (IpAddr::V6(_), None) => external,
         }
     }
 
@@ -143,7 +213,7 @@ impl Settings {
         let first = self.config.external.first();
         match guest {
             IpAddr::V4(_) => IpAddr::V4(*first.expect("checked by Settings::new: at least one external address")),
-            IpAddr::V6(_) => guest,
+            IpAddr::V6(_) => self.options.external_ipv6.map_or(guest, IpAddr::V6),
         }
     }
 
@@ -151,39 +221,108 @@ impl Settings {
     pub fn is_guest(&self, address: IpAddr) -> bool {
         match address {
             IpAddr::V4(address) => address == self.config.guest.ip(),
-            IpAddr::V6(_) => self.is_external(address),
+            IpAddr::V6(address) => self.config.prefix.is_some_and(|prefix| prefix.contains(address)),
         }
     }
 
     /// The world knows the guest under `address`.
     pub fn is_external(&self, address: IpAddr) -> bool {
-        match address {
-            IpAddr::V4(address) => self.config.external.contains(&address),
-            IpAddr::V6(address) => self.config.prefix.is_some_and(|prefix| prefix.contains(address)),
+        match (address, self.options.external_ipv6) {
+            (IpAddr::V4(address), _) => self.config.external.contains(&address),
+            (IpAddr::V6(address), Some(external)) => address == external,
+            (IpAddr::V6(_), None) => self.is_guest(address),
         }
     }
 
-    /// A rule lets the world start this: `port` counts for TCP and UDP only.
+    /// `address` is external, and the guest does not know it as its own.
+    pub fn is_translated(&self, address: IpAddr) -> bool {
+        self.is_external(address) && !self.is_guest(address)
+    }
+
+    /// Whether a flow can have these names in the world and at the guest.
+    pub fn pairs(&self, world: &Ends, guest: &Ends) -> bool {
+        let (external, own) = (world.local.address, guest.local.address);
+        self.is_external(external)
+            && self.is_guest(own)
+            && (self.is_translated(external) || own == external)
+            && world.peer.address == guest.peer.address
+            && [own, world.peer.address].map(|address| address.is_ipv6()) == [external.is_ipv6(); 2]
+    }
+
+    /// A rule lets somebody start this, at some address: `port` counts for TCP and UDP only.
     pub fn forwards(&self, protocol: Protocol, port: u16) -> bool {
-        self.config.forward.iter().any(|rule| {
-            rule.protocol == protocol && (protocol == Protocol::Icmp || (rule.ports.0..=rule.ports.1).contains(&port))
-        })
+        let wanted = Rule::from(&crate::Forward {
+            protocol,
+            ports: (port, port),
+        });
+        let covers = |rule: &Rule| (rule.ports.0..=rule.ports.1).contains(&wanted.ports.0);
+        self.rules
+            .iter()
+            .any(|rule| rule.protocol == wanted.protocol && covers(rule))
+    }
+
+    /// The guest's port for a flow that the world starts under the name `world`. The guest itself may use every rule.
+    ///
+    /// # Errors
+    /// No rule lets the world start it.
+    pub fn guest_port(&self, world: &Ends) -> Result<u16, Discard> {
+        let mut refusal = DropReason::NotForwarded.into();
+        let rules = self.rules.iter().filter(|_| world.transport != Transport::EchoToWorld);
+        for rule in rules {
+            match rule.inside(world.transport.protocol(), world.local.address, world.local.port) {
+                Some(port) if self.allows(rule, world.peer.address) => return Ok(port),
+                Some(_) => refusal = Discard::SourceNotAllowed,
+                None => {}
+            }
+        }
+        Err(refusal)
+    }
+
+    fn allows(&self, rule: &Rule, client: IpAddr) -> bool {
+        rule.allows(client) || self.is_translated(client)
+    }
+
+    /// The external address and port for a flow that the guest starts under the name `guest`: those at which its peer would reach
+    /// this port of the guest, or else the usual address and the same port. `None`: a rule leads that port elsewhere.
+    pub fn outside(&self, guest: &Ends) -> (IpAddr, Option<u16>) {
+        let (usual, own) = (self.external_for(guest.local.address), guest.local.port);
+        let leads_to = |address, port| {
+            let local = crate::flow::Endpoint { address, port };
+            self.guest_port(&Ends { local, ..*guest }).ok()
+        };
+        let of_rule = |rule: &Rule| {
+            let port = rule.outside(guest.transport.protocol(), own)?;
+            let address = rule.to.filter(|to| to.is_ipv4() && usual.is_ipv4()).unwrap_or(usual);
+            (leads_to(address, port) == Some(own)).then_some((address, Some(port)))
+        };
+        match leads_to(usual, own) {
+            Some(port) if port == own => (usual, Some(own)),
+            taken => {
+                let ruled = self.options.rules.iter().find_map(of_rule);
+                ruled.unwrap_or((usual, taken.is_none().then_some(own)))
+            }
+        }
     }
 
     /// The checks that every packet from the world must pass before rules and flows are considered.
     pub fn check_arrival(&self, datagram: &Datagram) -> Result<(), DropReason> {
+        self.judge_arrival(datagram).map_err(Discard::reason)
+    }
+
+    /// The same, with the exact reason.
+    pub(crate) fn judge_arrival(&self, datagram: &Datagram) -> Result<(), Discard> {
         if !self.is_external(datagram.destination) {
-            return Err(DropReason::NotOurs);
+            return Err(DropReason::NotOurs.into());
         }
         if !is_unicast(datagram.source) || self.is_inside(datagram.source) {
-            return Err(DropReason::NotForwarded);
+            return Err(Discard::Martian);
         }
         if datagram.ttl <= 1 {
-            return Err(DropReason::TimeToLive);
+            return Err(DropReason::TimeToLive.into());
         }
-        // The guest's link cannot carry it whole; for why it is not cut, see the rule for fragments in `packet`.
+        // The host cuts what does not fit the TAP, so this one has another MTU than the guest's link.
         if datagram.len > MTU_BYTES && !datagram.is_large_segment() {
-            return Err(DropReason::Fragment);
+            return Err(Discard::TooBig);
         }
         Ok(())
     }
@@ -191,27 +330,25 @@ impl Settings {
     /// Whether a rule forwards this packet from the world, or this error about a packet that a forwarded service sent.
     /// Flows are not considered.
     pub fn forwards_datagram(&self, datagram: &Datagram) -> bool {
-        match &datagram.payload {
-            Payload::Tcp(segment) => self.forwards(Protocol::Tcp, segment.destination),
-            Payload::Udp { destination, .. } => self.forwards(Protocol::Udp, *destination),
-            Payload::Echo { request, .. } => *request && self.forwards(Protocol::Icmp, 0),
-            Payload::Error(quoted) => {
-                self.is_external(quoted.tuple.source)
-                    && match quoted.tuple.ports {
-                        Ports::Tcp { source, .. } => self.forwards(Protocol::Tcp, source),
-                        Ports::Udp { source, .. } => self.forwards(Protocol::Udp, source),
-                        Ports::EchoReply { .. } => self.forwards(Protocol::Icmp, 0),
-                        Ports::EchoRequest { .. } => false,
-                    }
-            }
-        }
+        let name = match (&datagram.payload, datagram.tuple()) {
+            (Payload::Error(quoted), _) if self.is_external(quoted.tuple.source) => Ends::toward_world(&quoted.tuple),
+            (_, Some(tuple)) => Ends::toward_guest(&tuple),
+            (_, None) => return false,
+        };
+        self.guest_port(&name).is_ok()
     }
 
-    /// `address` belongs to the guest's side: its network, or an external address (a packet that would turn back).
+    /// `address` belongs to the guest's side: its networks, or an external address (a packet that would turn back).
     pub fn is_inside(&self, address: IpAddr) -> bool {
         let is_near = matches!(address, IpAddr::V4(address) if self.config.guest.contains(address));
-        is_near || self.is_external(address)
+        is_near || self.is_guest(address) || self.is_external(address)
     }
+}
+
+/// The address that a host with this MAC address usually chooses in `prefix` (modified EUI-64, RFC 4291 appendix A).
+pub fn address_in(prefix: Ipv6Network, [a, b, c, d, e, f]: [u8; 6]) -> Ipv6Addr {
+    let own = u64::from_be_bytes([a ^ 2, b, c, 0xff, 0xfe, d, e, f]);
+    Ipv6Addr::from_bits(prefix.network().to_bits() | u128::from(own))
 }
 
 /// One host can have this address and routers forward to it (RFC 6890: not "this network", loopback, multicast, of one
@@ -286,89 +423,20 @@ fn check_prefix(config: &Config) -> Result<(), ConfigError> {
     }
 }
 
-#[cfg(test)]
-mod test {
-    use super::*;
-    use crate::Forward;
-    use crate::testing::config;
-
-    #[test]
-    fn wrong_settings_are_named() {
-        type Change = fn(&mut Config);
-        let cases: [(Change, &str); 22] = [
-            (
-                |config| config.guest = "10.0.2.15/31".parse().unwrap(),
-                "prefix length 31",
-            ),
-            (
-                |config| config.guest = "10.0.2.0/24".parse().unwrap(),
-                "guest: 10.0.2.0",
-            ),
-            (
-                |config| config.guest = "10.0.2.255/24".parse().unwrap(),
-                "guest: 10.0.2.255",
-            ),
-            (|config| config.gateway = [10, 0, 3, 2].into(), "gateway: 10.0.3.2"),
-            (|config| config.gateway = config.guest.ip(), "different addresses"),
-            (|config| config.gateway_mac = config.guest_mac, "different addresses"),
-            (|config| config.guest_mac[0] = 1, "guest_mac"),
-            (|config| config.gateway_mac = [0; 6], "gateway_mac"),
-            (|config| config.external.clear(), "external: 0 addresses"),
-            (
-                |config| config.external.push(config.external[0]),
-                "external: 203.0.113.1",
-            ),
-            (|config| config.external[0] = [10, 0, 2, 9].into(), "external: 10.0.2.9"),
-            (
-                |config| config.external[0] = [224, 0, 0, 1].into(),
-                "external: 224.0.0.1",
-            ),
-            (
-                |config| config.prefix = "2001:db8::/48".parse().ok(),
-                "prefix: 2001:db8::/48",
-            ),
-            (
-                |config| config.prefix = "2001:db8::1/64".parse().ok(),
-                "prefix: 2001:db8::1/64",
-            ),
-            (|config| config.prefix = "fe80::/64".parse().ok(), "prefix: fe80::/64"),
-            (|config| config.prefix = "ff0e::/64".parse().ok(), "prefix: ff0e::/64"),
-            (|config| config.prefix = "::/64".parse().ok(), "prefix: ::/64"),
-            (|config| config.prefix = None, "without prefix"),
-            (|config| config.forward[0].ports = (9, 8), "ports 9 to 8"),
-            (
-                |config| {
-                    config.forward = vec![
-                        Forward {
-                            protocol: Protocol::Tcp,
-                            ports: (1, 2)
-                        };
-                        257
-                    ]
-                },
-                "257 rules",
-            ),
-            (|config| config.dns = vec![[192, 0, 2, 1].into(); 64], "64 servers"),
-            (|config| config.flows_max = 0, "flows_max: 0"),
-        ];
-        assert!(Settings::new(config()).is_ok());
-        for (change, message) in cases {
-            let mut config = config();
-            change(&mut config);
-            let error = Settings::new(config).unwrap_err().to_string();
-            assert!(error.contains(message), "{error} lacks {message}");
-        }
+fn check_options(config: &Config, options: &Options) -> Result<(), ConfigError> {
+    if options.revision == Revision::First && *options != Options::FIRST {
+        return Err(ConfigError::Revision);
     }
-
-    #[test]
-    fn every_setting_is_in_the_digest() {
-        let digest = Settings::new(config()).unwrap().digest();
-        let other = Settings::new(Config {
-            flows_max: 17,
-            ..config()
-        })
-        .unwrap()
-        .digest();
-        assert_ne!(digest, other);
+    let least = MTU_BYTES_MIN[usize::from(config.prefix.is_some())];
+    if options.mtu_bytes < least || usize::from(options.mtu_bytes) > MTU_BYTES {
+        return Err(ConfigError::Mtu(options.mtu_bytes, least));
+    }
+    let is_outside = |address| config.prefix.is_some_and(|prefix| !prefix.contains(address));
+    match options.external_ipv6 {
+        Some(address) if !is_unicast(address.into()) || !is_outside(address) => Err(ConfigError::ExternalIpv6(address)),
+        _ => Ok(()),
     }
 }
+
+#[cfg(test)]
+mod test;

@@ -1,11 +1,13 @@
 //! Inputs and outputs of the translation: plain data, no behaviour.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::{Ipv4Network, Ipv6Network};
 use serde::{Deserialize, Serialize};
 
+use crate::config::MTU_BYTES;
 use crate::gateway::TimeRequest;
+use crate::{Discard, Rule};
 
 /// Agreed time in nanoseconds (the log's; see the machine crate's type of the same name).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -56,8 +58,52 @@ pub struct Config {
     pub forward: Vec<Forward>,
     /// Name servers. DHCP hands those of IPv4 to the guest, router advertisements those of IPv6.
     pub dns: Vec<IpAddr>,
-    /// Most flows kept at once; the one idle for longest makes room.
+    /// Most flows kept at once; finished and old ones make room first.
     pub flows_max: u32,
+}
+
+/// Which behaviour a translation has. A log must give the same states whichever program executes it, so a change of behaviour is
+/// a new revision, and the log says from where on it holds.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Revision {
+    /// It drops fragments, protocols without ports, and packets of the guest to its own external address. A full table gives up
+    /// unanswered flows first, a handshake that was reset stays half-open, and a forgotten flow leaves no trace.
+    First,
+    /// What the documents describe.
+    #[default]
+    Second,
+}
+
+/// Further settings. They are apart from [`Config`], whose encoding is part of the first revision's digests.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Options {
+    /// The first one has no other options than [`Options::FIRST`].
+    pub revision: Revision,
+    /// The longest packet between the guest and the world, in bytes.
+    pub mtu_bytes: u16,
+    /// More traffic that the world may start.
+    pub rules: Vec<Rule>,
+    /// The world knows the guest under this IPv6 address, which is translated. [`Config::prefix`] is private then.
+    pub external_ipv6: Option<Ipv6Addr>,
+}
+
+impl Options {
+    /// Those of the first revision.
+    pub const FIRST: Options = Options {
+        revision: Revision::First,
+        mtu_bytes: MTU_BYTES as u16,
+        rules: Vec::new(),
+        external_ipv6: None,
+    };
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options {
+            revision: Revision::default(),
+            ..Options::FIRST
+        }
+    }
 }
 
 /// A packet for the world, as every node computed it; the egress policy says who puts it on the wire.
@@ -95,6 +141,20 @@ pub struct Translated {
     pub acknowledged: Option<(u64, u32)>,
     /// Why nothing, or not everything, went on.
     pub dropped: Option<DropReason>,
+    /// The same, exactly.
+    pub discarded: Option<Discard>,
+    /// From `outbound`: the guest uses this IP address, which is not its own.
+    pub wrong_source: Option<IpAddr>,
+}
+
+impl From<Discard> for Translated {
+    fn from(discard: Discard) -> Translated {
+        Translated {
+            dropped: Some(discard.reason()),
+            discarded: Some(discard),
+            ..Translated::default()
+        }
+    }
 }
 
 /// Why a packet was dropped. Each reason has a counter.
@@ -109,7 +169,7 @@ pub enum DropReason {
     NotOurs,
     /// No rule forwards it and no flow expects it.
     NotForwarded,
-    /// A fragment; see the module's rule for fragments.
+    /// A fragment that cannot pass, or a packet that is too long.
     Fragment,
     /// Transport protocol that is not translated.
     Protocol,

@@ -12,7 +12,7 @@ use crate::packet::dhcp::Request;
 use crate::packet::ethernet::{self, Frame};
 use crate::packet::{Datagram, checksum, icmpv6, ipv6, ndp, ntp};
 use crate::testing::{self, CLIENT, CLIENT6, GATEWAY, GUEST, GUEST6, SHARED};
-use crate::{AgreedTime, DropReason, Nat, NodeId, gateway};
+use crate::{AgreedTime, Discard, DropReason, Nat, NodeId, Revision, gateway};
 
 const NODE: NodeId = NodeId(1);
 
@@ -50,6 +50,10 @@ pub fn solicitation() -> Vec<u8> {
     ipv6::emit(from, to, ipv6::ICMP, &message)
 }
 
+fn read(packet: &[u8]) -> Result<Datagram, DropReason> {
+    Datagram::read(packet, Revision::Second).map(|(datagram, _)| datagram)
+}
+
 fn repaired(data: &[u8]) -> Vec<u8> {
     let mut copy = data.to_vec();
     testing::repair_header(&mut copy);
@@ -63,13 +67,14 @@ pub fn fuzz_inbound(data: &[u8]) {
         let view = nat.view();
         let translated = nat.inbound(packet, NODE, AgreedTime(1));
         match translated.dropped {
+            None if view.judge(packet) == Err(Discard::FragmentAlone) => assert!(translated.guest.is_empty()),
             None => {
                 assert!(view.admits(packet).is_ok(), "what is translated was admitted");
                 let [frame] = &translated.guest[..] else {
                     panic!("one packet, one frame")
                 };
                 let frame = Frame::parse(frame).expect("our own frame");
-                let datagram = Datagram::parse(frame.payload).expect("a translated packet is a packet");
+                let datagram = read(frame.payload).expect("a translated packet is a packet");
                 let to_guest = datagram.destination == GUEST || nat.settings.is_external(datagram.destination);
                 assert!(to_guest, "{datagram:?}");
             }
@@ -90,7 +95,7 @@ pub fn fuzz_outbound(data: &[u8]) {
         let mut nat = nat();
         let translated = nat.outbound(frame, AgreedTime(1));
         for packet in &translated.world {
-            let datagram = Datagram::parse(&packet.bytes).expect("a translated packet is a packet");
+            let datagram = read(&packet.bytes).expect("a translated packet is a packet");
             assert!(nat.settings.is_external(datagram.source));
         }
         for answer in &translated.guest {
@@ -107,7 +112,7 @@ pub fn fuzz_outbound(data: &[u8]) {
 /// The reader of translatable packets: names and tuples are each other's inverse.
 pub fn fuzz_packet(data: &[u8]) {
     for packet in [data, &repaired(data)] {
-        if let Some(tuple) = Datagram::parse(packet).ok().and_then(|datagram| datagram.tuple()) {
+        if let Some(tuple) = read(packet).ok().and_then(|datagram| datagram.tuple()) {
             assert_eq!(Ends::toward_guest(&tuple).tuple_toward_guest(), tuple);
             assert_eq!(Ends::toward_world(&tuple).tuple_toward_world(), tuple);
         }

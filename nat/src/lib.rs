@@ -12,9 +12,12 @@
 //!
 //! - `contract`: inputs and outputs;
 //! - [`config`]: settings, checked;
-//! - [`packet`]: parsing and writing packets, and the rule for fragments;
+//! - [`rule`]: what the world may start, and how that is written;
+//! - [`packet`]: parsing and writing packets;
 //! - [`flow`]: names, timeouts and the bounded table;
+//! - `fragments`: datagrams that pass in parts;
 //! - `translate`: [`Nat`] itself;
+//! - [`refusal`]: ICMP errors for what is refused;
 //! - [`gateway`]: ARP, DHCP, neighbour discovery, ping and NTP, as the guest sees them;
 //! - [`view`]: the data for the ingress filter;
 //! - [`cookies`]: proofs that the filter asks for while somebody floods the guest with half connections;
@@ -52,12 +55,17 @@ pub mod config;
 mod contract;
 pub mod cookies;
 pub mod counters;
+mod discard;
 pub mod flow;
+mod fragments;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
 pub mod gateway;
 pub mod l2;
+mod ledger;
 pub mod packet;
+pub mod refusal;
+pub mod rule;
 pub mod state;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod testing;
@@ -68,7 +76,9 @@ pub use config::ConfigError;
 pub use contract::*;
 pub use cookies::{Cookies, Judgement};
 pub use counters::Counters;
+pub use discard::Discard;
 pub use gateway::TimeRequest;
+pub use rule::Rule;
 pub use state::RestoreError;
 pub use translate::Nat;
 pub use view::{Sender, View};

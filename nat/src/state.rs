@@ -6,6 +6,7 @@
 //!  | 4      | u16 LE  | 32       | u32 LE       | 32        | ...
 //! ```
 //!
+//! In version 3, which the first revision writes, the payload is `State`. In version 4, `Further` follows it.
 //! `settings` is the digest of the configuration; the hash covers the payload. Data from a database or a peer is checked
 //! like any other input: a wrong byte causes an error, never a panic.
 
@@ -14,13 +15,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::ConfigError;
 use crate::counters::Counters;
+use crate::flow::forgotten::{self, Forgotten};
 use crate::flow::{Flow, Table, Transport};
-use crate::{AgreedTime, Config, Nat};
+use crate::translate::chosen::Chosen;
+use crate::{AgreedTime, Config, Nat, Options, Revision, fragments};
 
 /// "quorate NAT".
 const MAGIC: [u8; 4] = *b"QNAT";
 /// Raised with every change of what is saved.
-pub(crate) const VERSION: u16 = 3;
+pub(crate) const VERSION: u16 = 4;
+/// That of [`Revision::First`].
+const VERSION_FIRST: u16 = 3;
 const HEADER_BYTES: usize = 74;
 /// No count of packets gets here in practice, and counting on from here cannot overflow.
 pub(crate) const COUNT_MAX: u64 = u64::MAX / 2;
@@ -74,16 +79,43 @@ struct State {
     flows: Vec<Flow>,
 }
 
+/// What the second revision has besides.
+#[derive(Default, Serialize, Deserialize)]
+struct Further {
+    forgotten: forgotten::Saved,
+    fragments: fragments::Saved,
+    chosen: Chosen,
+}
+
 impl Nat {
     /// The state as bytes; its layout is in the source of this module.
     pub fn save(&self) -> Vec<u8> {
-        seal(MAGIC, VERSION, self.settings.digest(), &self.state())
+        match self.settings.options().revision {
+            Revision::First => seal(MAGIC, VERSION_FIRST, self.settings.digest(), &self.state()),
+            Revision::Second => seal(MAGIC, VERSION, self.settings.digest(), &(self.state(), self.further())),
+        }
     }
 
-    /// The value that was saved under the same settings. Views must be made anew.
+    /// The value that was saved under the same settings, without further options, by any revision. Views must be made anew.
     pub fn restore(config: Config, bytes: &[u8]) -> Result<Self, RestoreError> {
-        let mut nat = Self::new(config)?;
-        let state: State = open(MAGIC, VERSION, nat.settings.digest(), bytes)?;
+        let is_first = bytes.get(4..6) == Some(&VERSION_FIRST.to_le_bytes());
+        Self::restore_with(
+            config,
+            if is_first { Options::FIRST } else { Options::default() },
+            bytes,
+        )
+    }
+
+    /// The value that was saved under the same settings and options. Views must be made anew.
+    pub fn restore_with(config: Config, options: Options, bytes: &[u8]) -> Result<Self, RestoreError> {
+        let mut nat = Self::with(config, options)?;
+        let (state, further): (State, Further) = match nat.settings.options().revision {
+            Revision::First => (
+                open(MAGIC, VERSION_FIRST, nat.settings.digest(), bytes)?,
+                Further::default(),
+            ),
+            Revision::Second => open(MAGIC, VERSION, nat.settings.digest(), bytes)?,
+        };
         if state.next_id > COUNT_MAX || state.counters.largest() > COUNT_MAX {
             return Err(RestoreError::Invariant("a count is impossible"));
         }
@@ -93,19 +125,59 @@ impl Nat {
         nat.now = state.now;
         nat.advertise_at = state.advertise_at;
         nat.counters = state.counters;
-        nat.table = Table::from_flows(
-            nat.settings.config().flows_max,
-            nat.settings.seed(),
-            state.next_id,
-            state.flows,
-        )
-        .ok_or(RestoreError::Invariant("flows are too many or share a name"))?;
+        let table = Table::of(&nat.settings).filled(state.next_id, state.flows);
+        nat.table = table.ok_or(RestoreError::Invariant("flows are too many or share a name"))?;
+        let wrong = RestoreError::Invariant("former flows, fragments or the guest's IPv6 address do not fit");
+        nat.take_further(further).ok_or(wrong)?;
         Ok(nat)
     }
 
-    /// A hash over settings and state: equal on nodes that applied the same entries. It reads all flows.
+    fn take_further(&mut self, further: Further) -> Option<()> {
+        let forgotten = Forgotten::restore(further.forgotten)?;
+        let fit = forgotten.names().all(|(world, guest)| {
+            world.transport == guest.transport
+                && self.settings.pairs(world, guest)
+                && self.table.by_guest(guest).is_none()
+        });
+        (fit && further.chosen.within(&self.settings) == further.chosen).then_some(())?;
+        (self.table.forgotten, self.chosen) = (forgotten, further.chosen);
+        self.fragments.restore(further.fragments)
+    }
+
+    /// A hash over settings and state: equal on nodes that applied the same entries. It reads the flows that have changed since
+    /// [`Nat::settle`]; in the first revision, all.
     pub fn digest(&self) -> [u8; 32] {
-        *blake3::hash(&self.save()).as_bytes()
+        let bytes = match self.settings.options().revision {
+            Revision::First => self.save(),
+            Revision::Second => {
+                let small = (
+                    self.now,
+                    self.advertise_at,
+                    self.table.next_id(),
+                    &self.counters,
+                    self.chosen,
+                );
+                let digested = (small, self.table.digested(), self.fragments.digested());
+                seal(MAGIC, VERSION, self.settings.digest(), &digested)
+            }
+        };
+        *blake3::hash(&bytes).as_bytes()
+    }
+
+    /// Hashes what has changed, so that the next digests cost less. The state stays the same.
+    pub fn settle(&mut self) {
+        if self.settings.options().revision > Revision::First {
+            self.table.settle();
+            self.fragments.settle();
+        }
+    }
+
+    fn further(&self) -> Further {
+        Further {
+            forgotten: self.table.forgotten.save(),
+            fragments: self.fragments.save(),
+            chosen: self.chosen,
+        }
     }
 
     fn state(&self) -> State {
@@ -125,22 +197,17 @@ fn check_flow(nat: &Nat, flow: &Flow, now: AgreedTime) -> Result<(), RestoreErro
     let fits = matches!(
         (world.transport, flow.progress),
         (Transport::Tcp, Progress::Tcp(_))
-            | (Transport::Udp, Progress::Udp { .. })
+            | (
+                Transport::Udp | Transport::Other(_),
+                Progress::Udp { .. } | Progress::Stream
+            )
             | (Transport::EchoToGuest | Transport::EchoToWorld, Progress::Echo)
     );
     if !fits || world.transport != guest.transport {
         return Err(RestoreError::Invariant("a flow has two transports"));
     }
-    let (peer, local) = (world.peer.address, world.local.address);
-    if peer != guest.peer.address
-        || peer.is_ipv6() != local.is_ipv6()
-        || guest.local.address != nat.settings.guest_for(local)
-        || !nat.settings.is_external(local)
-    {
+    if !nat.settings.pairs(world, guest) {
         return Err(RestoreError::Invariant("a flow has foreign addresses"));
-    }
-    if local.is_ipv6() && world != guest {
-        return Err(RestoreError::Invariant("a flow over IPv6 has two names"));
     }
     if flow.last > now {
         return Err(RestoreError::Invariant("a flow is from the future"));
@@ -275,7 +342,11 @@ mod test {
         for (change, message) in cases {
             let mut state = nat.state();
             change(&mut state);
-            let error = Nat::restore(config(), &seal(MAGIC, VERSION, nat.settings.digest(), &state)).unwrap_err();
+            let error = Nat::restore(
+                config(),
+                &seal(MAGIC, VERSION, nat.settings.digest(), &(state, nat.further())),
+            )
+            .unwrap_err();
             assert!(error.to_string().contains(message), "{error} lacks {message}");
         }
     }

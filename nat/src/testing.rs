@@ -190,3 +190,37 @@ pub fn assert_checksums(packet: &[u8]) {
     };
     assert_eq!(found, expected.expect("short"), "transport");
 }
+
+/// A packet of an IP protocol without ports.
+pub fn other(from: IpAddr, to: IpAddr, protocol: u8, data: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let written = builder(from, to).write(&mut bytes, etherparse::IpNumber(protocol), data);
+    written.expect("writes to memory");
+    bytes
+}
+
+/// The fragments of a packet without options or extensions, with `part_bytes` of its payload in each.
+pub fn fragments(packet: &[u8], part_bytes: usize, id: u16) -> Vec<Vec<u8>> {
+    let is_ipv6 = packet[0] >> 4 == 6;
+    let (header, payload) = packet.split_at(if is_ipv6 { 40 } else { 20 });
+    let fragment = |(number, part): (usize, &[u8])| {
+        let (offset, length) = ((number * part_bytes) as u16, part.len() as u16);
+        let more = u16::from(usize::from(offset + length) < payload.len());
+        let mut header = header.to_vec();
+        if is_ipv6 {
+            header.extend([header[6], 0]);
+            header.extend([offset | more, 0, id].map(u16::to_be_bytes).as_flattened());
+            header[4..6].copy_from_slice(&(8 + length).to_be_bytes());
+            header[6] = 44;
+        } else {
+            header[2..8].copy_from_slice(
+                [20 + length, id, more << 13 | offset >> 3]
+                    .map(u16::to_be_bytes)
+                    .as_flattened(),
+            );
+            repair_header(&mut header);
+        }
+        [&header, part].concat()
+    };
+    payload.chunks(part_bytes).enumerate().map(fragment).collect()
+}

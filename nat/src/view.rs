@@ -1,8 +1,9 @@
 //! The data for a node's ingress filter, which decides which packets are worth a log entry.
 //!
 //! A [`View`] is a copy of the current state, cheap to make and to share. It may be slightly older than the flows. Then it
-//! may admit a packet that is dropped later, or drop a packet that its sender repeats; the final decision is made when the
-//! entry is applied. Flows that the world starts are not in it: the rules admit them without state.
+//! may admit a packet that is dropped later: the final decision is made when the entry is applied. Or it does not know the
+//! question yet that a packet answers: the edge keeps such a packet, and asks again when its [part](View::part_of) has changed.
+//! Flows that the world starts are not in it: the rules admit them without state.
 //!
 //! Replies to the guest are only admitted from the address and port that it talks to (RFC 4787 REQ-8, RFC 5382 REQ-3 allow
 //! less strict filtering). Otherwise every packet from a stranger to an open port would cost every node a log entry.
@@ -11,10 +12,11 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::DropReason;
 use crate::config::Settings;
-use crate::flow::{Endpoint, Ends, Phase, Table, Transport};
-use crate::packet::{Datagram, Payload};
+use crate::flow::{Endpoint, Ends, Phase, Transport};
+use crate::packet::fragment::Fragment;
+use crate::packet::{Datagram, Payload, tcp};
+use crate::{Discard, DropReason, Nat, Revision, fragments};
 
 /// Names in the world, each with something that is known of it.
 ///
@@ -73,6 +75,14 @@ impl<T: Clone + PartialEq> Names<T> {
         self.generation += before.generation + 1;
     }
 
+    /// Whether this part may differ from that of `before`.
+    fn has_changed(&self, before: &Self, part: usize) -> bool {
+        before
+            .parts
+            .get(part)
+            .is_none_or(|old| !Arc::ptr_eq(old, &self.parts[part]))
+    }
+
     /// FNV-1a, from a start that strangers do not know.
     fn part(&self, name: &Ends) -> usize {
         const PRIME: u64 = 0x0100_0000_01b3;
@@ -114,20 +124,22 @@ pub struct View {
     settings: Arc<Settings>,
     expected: Arc<Names<()>>,
     answered: Arc<Names<Answer>>,
+    /// The flows of datagrams whose first fragment has passed.
+    passages: Arc<Names<Ends>>,
     /// Clients must prove their addresses.
     flooded: bool,
     generation: u64,
 }
 
 impl View {
-    pub(crate) fn new(settings: Arc<Settings>, table: &Table) -> Self {
-        let flows_max = settings.config().flows_max;
+    pub(crate) fn of(nat: &Nat) -> Self {
         Self {
-            expected: Arc::new(table.visitors().clone()),
-            answered: Arc::new(table.answered().clone()),
-            flooded: is_flooded(table, flows_max),
-            generation: generation(table, flows_max),
-            settings,
+            expected: Arc::new(nat.table.visitors().clone()),
+            answered: Arc::new(nat.table.answered().clone()),
+            passages: Arc::new(nat.fragments.inbound().clone()),
+            flooded: is_flooded(nat),
+            generation: generation(nat),
+            settings: Arc::clone(&nat.settings),
         }
     }
 
@@ -136,16 +148,27 @@ impl View {
     /// # Errors
     /// It would not: why.
     pub fn admits(&self, packet: &[u8]) -> Result<Sender, DropReason> {
-        let datagram = Datagram::parse(packet)?;
-        self.settings.check_arrival(&datagram)?;
-        let name = match (&datagram.payload, datagram.tuple()) {
-            (Payload::Error(quoted), _) => Ends::toward_world(&quoted.tuple),
-            (_, Some(tuple)) => Ends::toward_guest(&tuple),
-            (_, None) => return Err(DropReason::Protocol),
-        };
+        self.judge(packet).map_err(Discard::reason)
+    }
+
+    /// The same, with the exact reason.
+    ///
+    /// # Errors
+    /// It would not reach the guest.
+    pub fn judge(&self, packet: &[u8]) -> Result<Sender, Discard> {
+        let (datagram, fragment) = Datagram::read(packet, self.settings.options().revision)?;
+        self.settings.judge_arrival(&datagram)?;
+        let mut name = name_of(&datagram, fragment);
+        if datagram.payload == Payload::Rest {
+            name = *self.passages.get(&name).ok_or(Discard::FragmentAlone)?;
+        }
         let is_expected = self.expected.get(&name).is_some();
-        if !is_expected && !self.settings.forwards_datagram(&datagram) {
-            return Err(DropReason::NotForwarded);
+        match datagram.payload {
+            _ if is_expected => {}
+            Payload::Error(_) | Payload::Echo { request: false, .. } if !self.settings.forwards_datagram(&datagram) => {
+                return Err(Discard::NoFlow);
+            }
+            _ => drop(self.settings.guest_port(&name)?),
         }
         let completes = |expected: u32| match &datagram.payload {
             Payload::Tcp(segment) => {
@@ -165,6 +188,28 @@ impl View {
         })
     }
 
+    /// The part of the view that decides about `packet`, if that can be read. Packets are spread over the parts by a hash.
+    pub fn part_of(&self, packet: &[u8]) -> Option<usize> {
+        let (datagram, fragment) = Datagram::read(packet, self.settings.options().revision).ok()?;
+        Some(self.expected.part(&name_of(&datagram, fragment)))
+    }
+
+    /// The parts in which this view may know other flows than `before`.
+    pub fn changes_since(&self, before: &View) -> impl Iterator<Item = usize> {
+        (0..self.expected.parts.len()).filter(|&part| {
+            self.expected.has_changed(&before.expected, part)
+                || self.answered.has_changed(&before.answered, part)
+                || self.passages.has_changed(&before.passages, part)
+        })
+    }
+
+    /// Makes a SYN that a node sends in the guest's name keep to the MTU.
+    pub fn clamp(&self, packet: &mut [u8]) {
+        if let Ok(datagram) = Datagram::parse(packet) {
+            tcp::clamp_mss(packet, &datagram, self.settings.options().mtu_bytes);
+        }
+    }
+
     /// The generation this view was made from; see [`crate::Nat::view_generation`].
     pub fn generation(&self) -> u64 {
         self.generation
@@ -176,15 +221,32 @@ impl View {
     }
 }
 
-/// Half connections may have this part of all flows before their clients must prove their addresses.
-const HALF_OPEN_PART: u32 = 8;
+/// The name in the world of a packet's flow, or that of a later fragment's datagram.
+fn name_of(datagram: &Datagram, fragment: Option<Fragment>) -> Ends {
+    match (&datagram.payload, datagram.tuple()) {
+        (Payload::Error(quoted), _) => Ends::toward_world(&quoted.tuple),
+        (_, Some(tuple)) => Ends::toward_guest(&tuple),
+        (_, None) => fragments::name_of(&fragment.expect("all but errors and later fragments have a tuple").of),
+    }
+}
 
-fn is_flooded(table: &Table, flows_max: u32) -> bool {
-    table.half_open() > flows_max / HALF_OPEN_PART
+/// Half-open connections may have this part of all flows before their clients must prove their addresses.
+const HALF_OPEN_PART: u32 = 8;
+/// But each costs the log, and a guest's listen queue is short. So a large table gives them so many, or else this part.
+const HALF_OPEN_USUAL: u32 = 512;
+const HALF_OPEN_PART_OF_LARGE: u32 = 128;
+
+fn is_flooded(nat: &Nat) -> bool {
+    let flows_max = nat.settings.config().flows_max;
+    let most = match nat.settings.options().revision {
+        Revision::First => u32::MAX,
+        Revision::Second => HALF_OPEN_USUAL.max(flows_max / HALF_OPEN_PART_OF_LARGE),
+    };
+    nat.table.half_open() > most.min(flows_max / HALF_OPEN_PART)
 }
 
 /// Another number whenever a view would say something else. The last bit tells whether clients must prove their addresses.
-pub(crate) fn generation(table: &Table, flows_max: u32) -> u64 {
-    let names = table.visitors().generation() + table.answered().generation();
-    2 * names + u64::from(is_flooded(table, flows_max))
+pub(crate) fn generation(nat: &Nat) -> u64 {
+    let flows = nat.table.visitors().generation() + nat.table.answered().generation();
+    2 * (flows + nat.fragments.inbound().generation()) + u64::from(is_flooded(nat))
 }

@@ -1,4 +1,4 @@
-//! Decides how long an idle flow is kept, and which flow is removed first when the table is full.
+//! Decides how long an idle flow is kept.
 
 use serde::{Deserialize, Serialize};
 
@@ -33,8 +33,8 @@ impl Class {
         Self::TcpEstablished,
     ];
 
-    /// Classes that make room for a new flow: of the first group that has flows, the one idle for longest. If there are none,
-    /// an established connection does (see `Table::displace`).
+    /// Classes that make room for a new flow in [the first revision](crate::Revision::First): of the first group that has flows,
+    /// the one idle for longest. If there are none, an established connection does.
     pub const DISPLACED: [&[Self]; 2] = [
         &[Self::Echo, Self::TcpTransitory, Self::UdpUnanswered],
         &[Self::UdpAnswered],
@@ -45,7 +45,7 @@ impl Class {
         match flow.progress {
             Progress::Echo => Self::Echo,
             Progress::Udp { answered: false } => Self::UdpUnanswered,
-            Progress::Udp { answered: true } => Self::UdpAnswered,
+            Progress::Udp { answered: true } | Progress::Stream => Self::UdpAnswered,
             Progress::Tcp(Phase::Established { .. }) => Self::TcpEstablished,
             // Without the flow its numbers are lost: a forged reset must not end it.
             Progress::Tcp(Phase::Reset | Phase::Resumed) if flow.proxied.is_some() => Self::TcpEstablished,

@@ -5,33 +5,40 @@
 //!
 //! # Which name is chosen
 //!
-//! There is one guest, so nearly everything keeps its number: a forwarded port is the guest's port, and a flow that the
-//! guest starts leaves from the first external address with the guest's own port. Hence the mapping is independent of
-//! the endpoint (RFC 4787 REQ-1, RFC 5382 REQ-1), keeps parity (RFC 4787 REQ-4) and never overlaps a forwarded port of
-//! another socket (REQ-3). Two cases collide, and then the port at the far side of the collision changes:
-//! a client that talks from one port to the same service under two external addresses (the guest sees another client
-//! port), and a guest that starts a flow under a name such a client has in the world (it gets another external port).
+//! There is one guest, so nearly everything keeps its number: a forwarded port is the guest's port unless a rule maps it, and a
+//! flow that the guest starts leaves from the first external address with the guest's own port, or from where a rule has this
+//! port. Hence the mapping is independent of the endpoint (RFC 4787 REQ-1, RFC 5382 REQ-1), keeps parity (RFC 4787 REQ-4) and
+//! never overlaps a forwarded port of another socket (REQ-3). Two cases collide, and then the port at the far side of the
+//! collision changes: a client that talks from one port to the same service under two external addresses or ports (the guest
+//! sees another client port), and a guest that starts a flow under a name such a client has in the world (it gets another
+//! external port). A protocol without ports has one flow for each peer, which follows the peer's last packet.
 //!
-//! Over IPv6 the world knows the guest by the addresses it has chosen itself, so both names of a flow are the same.
+//! With a routed IPv6 prefix the world knows the guest by the addresses it has chosen itself, so both names have the same ones.
 
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::packet::{Ports, Tuple};
+use crate::packet::{Payload, Ports, Tuple, ipv4};
 use crate::view::Answer;
-use crate::{AgreedTime, NodeId};
+use crate::{AgreedTime, NodeId, Revision};
 
 mod class;
+pub(crate) mod forgotten;
+mod idle;
 mod proxied;
 mod sources;
 mod table;
 mod tcp;
+mod worth;
 
 pub use class::Class;
 pub use proxied::{Proxied, Syn};
 pub use table::{Opened, Table};
 pub use tcp::Phase;
+
+/// A further answer after this pause makes an exchange of datagrams a stream, in nanoseconds. Linux waits as long.
+const STREAM_NS: u64 = 2_000_000_000;
 
 /// Where a packet comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -54,6 +61,20 @@ pub enum Transport {
     EchoToGuest,
     /// The guest asks, the world replies; the local port is the identifier, the peer's port is 0.
     EchoToWorld,
+    /// The IP protocol of this number; both ports are 0.
+    Other(u8),
+}
+
+impl Transport {
+    /// Its IP protocol number; for echo that of IPv4, as in a [`Rule`](crate::Rule).
+    pub fn protocol(self) -> u8 {
+        match self {
+            Transport::Tcp => ipv4::TCP,
+            Transport::Udp => ipv4::UDP,
+            Transport::EchoToGuest | Transport::EchoToWorld => ipv4::ICMP,
+            Transport::Other(protocol) => protocol,
+        }
+    }
 }
 
 /// An address and a port.
@@ -84,6 +105,7 @@ impl Ends {
             Ports::Udp { source, destination } => (Transport::Udp, source, destination),
             Ports::EchoRequest { id } => (Transport::EchoToGuest, id, 0),
             Ports::EchoReply { id } => (Transport::EchoToWorld, 0, id),
+            Ports::Other { protocol } => (Transport::Other(protocol), 0, 0),
         };
         Self {
             transport,
@@ -105,6 +127,7 @@ impl Ends {
             Ports::Udp { source, destination } => (Transport::Udp, source, destination),
             Ports::EchoRequest { id } => (Transport::EchoToWorld, id, 0),
             Ports::EchoReply { id } => (Transport::EchoToGuest, 0, id),
+            Ports::Other { protocol } => (Transport::Other(protocol), 0, 0),
         };
         Self {
             transport,
@@ -127,6 +150,7 @@ impl Ends {
             Transport::Udp => Ports::Udp { source, destination },
             Transport::EchoToGuest => Ports::EchoRequest { id: source },
             Transport::EchoToWorld => Ports::EchoReply { id: destination },
+            Transport::Other(protocol) => Ports::Other { protocol },
         };
         Tuple {
             source: self.peer.address,
@@ -143,6 +167,7 @@ impl Ends {
             Transport::Udp => Ports::Udp { source, destination },
             Transport::EchoToGuest => Ports::EchoReply { id: destination },
             Transport::EchoToWorld => Ports::EchoRequest { id: source },
+            Transport::Other(protocol) => Ports::Other { protocol },
         };
         Tuple {
             source: self.local.address,
@@ -157,13 +182,15 @@ impl Ends {
 pub enum Progress {
     /// TCP.
     Tcp(Phase),
-    /// UDP.
+    /// UDP, or a protocol without ports.
     Udp {
         /// Both sides have sent.
         answered: bool,
     },
     /// ICMP echo.
     Echo,
+    /// Like `Udp`, but it went on after the first answer.
+    Stream,
 }
 
 /// One entry of the table.
@@ -188,6 +215,27 @@ pub struct Flow {
 }
 
 impl Flow {
+    /// When it expires, unless a packet comes.
+    pub fn deadline(&self) -> AgreedTime {
+        Class::of(self).deadline(self.last)
+    }
+
+    /// How far the conversation has got after a packet of `side` at `now`.
+    pub(crate) fn after(&self, side: Side, payload: &Payload, now: AgreedTime, revision: Revision) -> Progress {
+        let goes_on = side == self.started || now.0.saturating_sub(self.last.0) >= STREAM_NS;
+        match (self.progress, payload, revision) {
+            (Progress::Tcp(phase), Payload::Tcp(segment), Revision::First) => Progress::Tcp(phase.after(side, segment)),
+            (Progress::Tcp(phase), Payload::Tcp(segment), _) => {
+                Progress::Tcp(phase.refused_by(side, segment).unwrap_or(phase.after(side, segment)))
+            }
+            (Progress::Udp { answered: true }, _, Revision::Second) if goes_on => Progress::Stream,
+            (Progress::Udp { answered }, ..) => Progress::Udp {
+                answered: answered || self.started != side,
+            },
+            (progress, ..) => progress,
+        }
+    }
+
     /// A connection that a client has begun, and not completed.
     pub fn is_half_open(&self) -> bool {
         self.started == Side::World && matches!(self.progress, Progress::Tcp(Phase::Opening | Phase::Answered { .. }))
@@ -200,7 +248,7 @@ impl Flow {
         };
         match (&self.proxied, phase) {
             (Some(Proxied::Waiting { expected, .. }), _) => Some(Some(*expected)),
-            (_, Phase::Opening) => None,
+            (_, Phase::Opening | Phase::Refused { .. }) => None,
             (proxied, Phase::Answered { expected }) => {
                 let shift = proxied.as_ref().map_or(0, Proxied::shift);
                 Some(Some(expected.wrapping_add(shift)))

@@ -3,20 +3,24 @@
 //! Invariants, checked again when a saved table is restored:
 //! 1. At most `flows_max` flows.
 //! 2. Every flow is found by its id, by its name in the world and by its name at the guest, and nothing else is.
-//! 3. Every flow is in `idle` once, under its class and the time of its last packet.
+//! 3. Every flow is in `idle` once, at its present place.
 //! 4. `visitors` holds the names in the world of exactly the flows that the guest started.
-//! 5. `established` holds exactly the flows of class `TcpEstablished`, under their address in the world.
+//! 5. `forgotten` has no name at the guest that a flow has.
 //! 6. `answered` holds exactly what [`Flow::answer`] says of each, `waiting` the times of [`Proxied::again_at`], and `half_open`
 //!    counts those for which [`Flow::is_half_open`] holds.
 //! 7. `due` is no later than the first deadline. (It may be earlier; it only saves looking.)
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
-use super::sources::Sources;
+use super::forgotten::Forgotten;
+use super::idle::{Idle, Place};
+use super::worth::Worth;
 use super::{Class, Endpoint, Ends, Flow, Progress, Proxied, Side, Transport};
+use crate::config::Settings;
+use crate::ledger::Ledger;
 use crate::view::{Answer, Names};
-use crate::{AgreedTime, DropReason, NodeId};
+use crate::{AgreedTime, DropReason, NodeId, Revision};
 
 /// Ports given out when the wanted one is taken: the dynamic ones (RFC 6335 section 6).
 const DYNAMIC_PORT_FIRST: u16 = 49152;
@@ -26,18 +30,15 @@ const DYNAMIC_PORTS: u16 = u16::MAX - DYNAMIC_PORT_FIRST + 1;
 /// must not make every packet search 16,384 ports.
 const PORT_TRIES_MAX: u16 = 128;
 
-/// Where there is no room, an address with more than this part of all flows as established connections gives one up.
-const FAIR_PART: u32 = 16;
-
 /// See the module's documentation.
 #[derive(Debug, Clone)]
 pub struct Table {
-    flows: BTreeMap<u64, Flow>,
+    flows: Ledger<Flow>,
     by_world: BTreeMap<Ends, u64>,
     by_guest: BTreeMap<Ends, u64>,
-    idle: BTreeSet<(Class, AgreedTime, u64)>,
+    idle: Idle,
     visitors: Names<()>,
-    established: Sources,
+    pub(crate) forgotten: Forgotten,
     answered: Names<Answer>,
     waiting: BTreeSet<(AgreedTime, u64)>,
     half_open: u32,
@@ -45,6 +46,9 @@ pub struct Table {
     next_id: u64,
     flows_max: u32,
     seed: u64,
+    revision: Revision,
+    /// The guest's own flows leave from this address.
+    usual: Ipv4Addr,
 }
 
 /// A flow was opened.
@@ -60,12 +64,12 @@ impl Table {
     /// An empty table. `seed`: of the settings; see [`Names`].
     pub fn new(flows_max: u32, seed: u64) -> Self {
         Self {
-            flows: BTreeMap::new(),
+            flows: Ledger::default(),
             by_world: BTreeMap::new(),
             by_guest: BTreeMap::new(),
-            idle: BTreeSet::new(),
+            idle: Idle::default(),
             visitors: Names::new(flows_max, seed),
-            established: Sources::default(),
+            forgotten: Forgotten::default(),
             answered: Names::new(flows_max, seed),
             waiting: BTreeSet::new(),
             half_open: 0,
@@ -73,26 +77,41 @@ impl Table {
             next_id: 0,
             flows_max,
             seed,
+            revision: Revision::default(),
+            usual: Ipv4Addr::UNSPECIFIED,
+        }
+    }
+
+    /// The empty table of a translation.
+    pub(crate) fn of(settings: &Settings) -> Self {
+        Self {
+            revision: settings.options().revision,
+            usual: settings.config().external[0],
+            ..Self::new(settings.config().flows_max, settings.seed())
         }
     }
 
     /// The table that held `flows`; `None` if they break an invariant.
     pub fn from_flows(flows_max: u32, seed: u64, next_id: u64, flows: Vec<Flow>) -> Option<Self> {
-        if flows.len() > flows_max as usize {
+        Self::new(flows_max, seed).filled(next_id, flows)
+    }
+
+    /// The same, made from this empty one.
+    pub(crate) fn filled(mut self, next_id: u64, flows: Vec<Flow>) -> Option<Self> {
+        if flows.len() > self.flows_max as usize {
             return None;
         }
-        let mut table = Self::new(flows_max, seed);
-        table.next_id = next_id;
+        self.next_id = next_id;
         for flow in flows {
-            let taken = table.flows.contains_key(&flow.id)
-                || table.by_world.contains_key(&flow.world)
-                || table.by_guest.contains_key(&flow.guest);
+            let taken = self.flows.get(flow.id).is_some()
+                || self.by_world.contains_key(&flow.world)
+                || self.by_guest.contains_key(&flow.guest);
             if taken || flow.id >= next_id {
                 return None;
             }
-            table.insert(flow);
+            self.insert(flow);
         }
-        Some(table)
+        Some(self)
     }
 
     /// This empty table takes the place of `before`, and these of its `flows`, for which it has room. No id is given out twice.
@@ -112,13 +131,29 @@ impl Table {
         std::mem::swap(&mut empty.answered, &mut self.answered);
         empty.visitors.clear();
         empty.answered.clear();
-        empty.next_id = self.next_id;
+        (empty.next_id, empty.revision, empty.usual) = (self.next_id, self.revision, self.usual);
         *self = empty;
     }
 
     /// All flows, by id.
     pub fn flows(&self) -> impl Iterator<Item = &Flow> {
-        self.flows.values()
+        self.flows_from(0)
+    }
+
+    /// The flows with this id or a higher one.
+    pub fn flows_from(&self, id: u64) -> impl Iterator<Item = &Flow> {
+        self.flows.from(id).map(|(_, flow)| flow)
+    }
+
+    /// Hashes what has changed, so that [`Table::digested`] need not.
+    pub(crate) fn settle(&mut self) {
+        self.flows.settle();
+        self.forgotten.settle();
+    }
+
+    /// What stands for its flows in a digest.
+    pub(crate) fn digested(&self) -> impl serde::Serialize {
+        (self.flows.digest(), self.forgotten.digests())
     }
 
     /// How many flows there are.
@@ -148,21 +183,21 @@ impl Table {
 
     /// The flow of this id.
     pub fn get(&self, id: u64) -> Option<&Flow> {
-        self.flows.get(&id)
+        self.flows.get(id)
     }
 
     /// The flow that the world knows by `name`.
     pub fn by_world(&self, name: &Ends) -> Option<&Flow> {
         self.by_world
             .get(name)
-            .map(|id| self.flows.get(id).expect("invariant 2: an index names a flow"))
+            .map(|id| self.flows.get(*id).expect("invariant 2: an index names a flow"))
     }
 
     /// The flow that the guest knows by `name`.
     pub fn by_guest(&self, name: &Ends) -> Option<&Flow> {
         self.by_guest
             .get(name)
-            .map(|id| self.flows.get(id).expect("invariant 2: an index names a flow"))
+            .map(|id| self.flows.get(*id).expect("invariant 2: an index names a flow"))
     }
 
     /// Opens a flow that the world starts under the name `world` (not in the table) with the guest at `guest`.
@@ -173,8 +208,27 @@ impl Table {
         owner: NodeId,
         now: AgreedTime,
     ) -> Result<Opened, DropReason> {
-        let mut name = world;
-        name.local.address = guest;
+        let port = world.local.port;
+        self.open_to(world, Endpoint { address: guest, port }, Some(owner), now)
+    }
+
+    /// The same, where the guest may have another port.
+    pub(crate) fn open_to(
+        &mut self,
+        world: Ends,
+        local: Endpoint,
+        owner: Option<NodeId>,
+        now: AgreedTime,
+    ) -> Result<Opened, DropReason> {
+        let mut name = Ends { local, ..world };
+        // The guest has sent to this client from an address that the client does not use, or there is no port to change.
+        let gives_way = |flow: &&Flow| {
+            let is_guess = flow.started == Side::Guest && flow.progress == Progress::Udp { answered: false };
+            self.revision > Revision::First && (is_guess || matches!(world.transport, Transport::Other(_)))
+        };
+        if let Some(id) = self.by_guest(&name).filter(gives_way).map(|flow| flow.id) {
+            self.remove(id);
+        }
         if self.by_guest.contains_key(&name) {
             name = dynamic_ports(&world)
                 .map(|port| Ends {
@@ -184,7 +238,7 @@ impl Table {
                 .find(|name| !self.by_guest.contains_key(name))
                 .ok_or(DropReason::TableFull)?;
         }
-        self.open(world, name, Side::World, Some(owner), now)
+        self.open(world, name, Side::World, owner, now)
     }
 
     /// Opens a flow that the guest starts under the name `guest` (not in the table); it leaves from the address
@@ -196,19 +250,36 @@ impl Table {
         is_forwarded: impl Fn(u16) -> bool,
         now: AgreedTime,
     ) -> Result<Opened, DropReason> {
-        let mut name = guest;
-        name.local.address = external;
-        if self.by_world.contains_key(&name) {
-            name = dynamic_ports(&guest)
-                .filter(|&port| !is_forwarded(port))
-                .map(|port| Ends {
-                    local: Endpoint { port, ..name.local },
-                    ..name
-                })
-                .find(|name| !self.by_world.contains_key(name))
-                .ok_or(DropReason::TableFull)?;
+        self.open_at(guest, (external, Some(guest.local.port)), is_forwarded, now)
+    }
+
+    /// The same, where it leaves from `port` if that is free.
+    pub(crate) fn open_at(
+        &mut self,
+        guest: Ends,
+        (address, port): (IpAddr, Option<u16>),
+        is_forwarded: impl Fn(u16) -> bool,
+        now: AgreedTime,
+    ) -> Result<Opened, DropReason> {
+        let at = |port| Ends {
+            local: Endpoint { address, port },
+            ..guest
+        };
+        if let (Transport::Other(_), Some(&id)) = (guest.transport, self.by_world.get(&at(0))) {
+            self.remove(id); // of another IPv6 address of the guest
         }
-        self.open(name, guest, Side::Guest, None, now)
+        let others = dynamic_ports(&guest).filter(|&port| !is_forwarded(port));
+        let mut names = port.into_iter().chain(others).map(at);
+        let name = names.find(|name| !self.by_world.contains_key(name));
+        self.open(name.ok_or(DropReason::TableFull)?, guest, Side::Guest, None, now)
+    }
+
+    /// Opens the flow again that the guest knew by the name `guest` (not in the table), if its name in the world is remembered
+    /// and free.
+    pub(crate) fn reopen(&mut self, guest: Ends, now: AgreedTime) -> Option<Opened> {
+        let former = self.forgotten.take(&guest);
+        let (world, started) = former.filter(|(world, _)| !self.by_world.contains_key(world))?;
+        self.open(world, guest, started, None, now).ok()
     }
 
     fn open(
@@ -221,11 +292,12 @@ impl Table {
     ) -> Result<Opened, DropReason> {
         let displaced = self.flows.len() >= self.flows_max as usize;
         if displaced {
-            self.displace();
+            let victim = self.idle.victim(self.revision, self.flows_max, now);
+            self.forget(victim.expect("a full table has flows, and one of them can go"));
         }
         let progress = match world.transport {
             Transport::Tcp => Progress::Tcp(super::Phase::Opening),
-            Transport::Udp => Progress::Udp { answered: false },
+            Transport::Udp | Transport::Other(_) => Progress::Udp { answered: false },
             Transport::EchoToGuest | Transport::EchoToWorld => Progress::Echo,
         };
         let id = self.next_id;
@@ -270,12 +342,12 @@ impl Table {
 
     /// Changes a flow, and what follows from it.
     fn change(&mut self, id: u64, change: impl FnOnce(&mut Flow)) {
-        let flow = self.flows.get_mut(&id).expect("the caller has just found this flow");
-        let before = (Class::of(flow), flow.last, id);
+        let flow = self.flows.get_mut(id).expect("the caller has just found this flow");
+        let before = Place::of(flow);
         let (was_half_open, said, was_due) = (flow.is_half_open(), flow.answer(), again_at(flow));
         change(flow);
-        let after = (Class::of(flow), flow.last, id);
-        let (name, last, says, is_due) = (flow.world, flow.last, flow.answer(), again_at(flow));
+        let after = Place::of(flow);
+        let (name, deadline, says, is_due) = (flow.world, flow.deadline(), flow.answer(), again_at(flow));
         self.half_open = self.half_open + u32::from(flow.is_half_open()) - u32::from(was_half_open);
         match says {
             _ if says == said => {}
@@ -287,9 +359,9 @@ impl Table {
             is_due.map(|at| self.waiting.insert((at, id)));
         }
         if before != after {
-            self.forget_idle(name.peer.address, before);
-            self.note_idle(name.peer.address, after);
-            self.due = self.due.min(after.0.deadline(last));
+            self.idle.remove(name.peer.address, before);
+            self.idle.insert(name.peer.address, after);
+            self.due = self.due.min(deadline);
         }
     }
 
@@ -301,60 +373,31 @@ impl Table {
         let mut expired = 0;
         self.due = AgreedTime(u64::MAX);
         for class in Class::ALL {
-            while let Some((last, id)) = self.oldest(class) {
+            while let Some((last, id)) = self.idle.oldest(&[class], &Worth::ALL) {
                 let deadline = class.deadline(last);
                 if now < deadline {
                     self.due = self.due.min(deadline);
                     break;
                 }
-                self.remove(id);
+                self.forget(id);
                 expired += 1;
             }
         }
         expired
     }
 
-    /// Removes the flow that may go first, of a table that is full.
-    ///
-    /// Established connections are last. One that has to go loses little: as long as nobody takes its name, its next packet
-    /// opens it again. Whoever has very many of them, and be it that he opened them and fell silent, gives way before the
-    /// others do; else he would shut everybody out for two hours.
-    fn displace(&mut self) {
-        let waiting = Class::DISPLACED
-            .iter()
-            .find_map(|group| group.iter().filter_map(|&class| self.oldest(class)).min());
-        let fair = (self.flows_max / FAIR_PART).max(1) as usize;
-        let (_, id) = waiting
-            .or_else(|| self.established.oldest_of_greediest(fair))
-            .or_else(|| self.oldest(Class::TcpEstablished))
-            .expect("a full table has flows, each of one of these classes");
-        self.remove(id);
-    }
-
-    fn note_idle(&mut self, address: IpAddr, (class, last, id): (Class, AgreedTime, u64)) {
-        self.idle.insert((class, last, id));
-        if class == Class::TcpEstablished {
-            self.established.insert(address, last, id);
+    /// Removes a flow whose conversation may go on.
+    fn forget(&mut self, id: u64) {
+        let flow = self.remove(id);
+        if self.revision > Revision::First {
+            self.forgotten.note(&flow, self.usual);
         }
-    }
-
-    fn forget_idle(&mut self, address: IpAddr, (class, last, id): (Class, AgreedTime, u64)) {
-        self.idle.remove(&(class, last, id));
-        if class == Class::TcpEstablished {
-            self.established.remove(address, last, id);
-        }
-    }
-
-    /// Of a class, the flow that is idle for longest, and since when.
-    fn oldest(&self, class: Class) -> Option<(AgreedTime, u64)> {
-        let all = (class, AgreedTime(0), 0)..=(class, AgreedTime(u64::MAX), u64::MAX);
-        self.idle.range(all).next().map(|&(_, last, id)| (last, id))
     }
 
     fn insert(&mut self, flow: Flow) {
-        let class = Class::of(&flow);
-        self.due = self.due.min(class.deadline(flow.last));
-        self.note_idle(flow.world.peer.address, (class, flow.last, flow.id));
+        self.due = self.due.min(flow.deadline());
+        self.idle.insert(flow.world.peer.address, Place::of(&flow));
+        self.forgotten.take(&flow.guest);
         self.by_world.insert(flow.world, flow.id);
         self.by_guest.insert(flow.guest, flow.id);
         if flow.started == Side::Guest {
@@ -368,9 +411,12 @@ impl Table {
         self.flows.insert(flow.id, flow);
     }
 
-    fn remove(&mut self, id: u64) {
-        let flow = self.flows.remove(&id).expect("invariant 3: idle names flows");
-        self.forget_idle(flow.world.peer.address, (Class::of(&flow), flow.last, id));
+    fn remove(&mut self, id: u64) -> Flow {
+        let flow = self
+            .flows
+            .remove(id)
+            .expect("invariants 2 and 3: the indexes name flows");
+        self.idle.remove(flow.world.peer.address, Place::of(&flow));
         self.by_world.remove(&flow.world);
         self.by_guest.remove(&flow.guest);
         if flow.started == Side::Guest {
@@ -381,6 +427,7 @@ impl Table {
         }
         again_at(&flow).map(|at| self.waiting.remove(&(at, id)));
         self.half_open -= u32::from(flow.is_half_open());
+        flow
     }
 }
 
@@ -391,10 +438,10 @@ fn again_at(flow: &Flow) -> Option<AgreedTime> {
 
 /// Ports to try for a flow, in an order that depends on its name alone.
 fn dynamic_ports(name: &Ends) -> impl Iterator<Item = u16> {
-    let IpAddr::V4(address) = name.local.address else {
-        unreachable!("over IPv6 a name that is free on one side is free on the other: it is the same")
+    let [a, b, c, d] = match name.local.address {
+        IpAddr::V4(address) => address.octets(),
+        IpAddr::V6(address) => (address.to_bits() as u32).to_be_bytes(),
     };
-    let [a, b, c, d] = address.octets();
     let seed =
         name.peer.port ^ name.local.port ^ u16::from_be_bytes([a, b]) ^ u16::from_be_bytes([c, d]).rotate_left(5);
     let first = seed % DYNAMIC_PORTS;

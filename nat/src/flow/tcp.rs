@@ -15,8 +15,8 @@
 //! a flood does not displace. So there are two ways to get there. Either the world acknowledges the guest's sequence
 //! number, or the guest itself continues and has not just answered a SYN: then the guest has the connection (a forged
 //! segment had reset the flow, or the flow had expired). In `Answered`, packets from the guest do not count, because in
-//! that state it acknowledges or resets any stray segment (RFC 9293 section 3.10.7.4). For the same reason, a reset only
-//! affects an established connection.
+//! that state it acknowledges or resets any stray segment (RFC 9293 section 3.10.7.4). For the same reason, a handshake
+//! that was reset is `Refused`, which is not half-open, but has the same two ways to `Established`.
 
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +49,11 @@ pub enum Phase {
     Reset,
     /// The world went on after that. If the guest does so too, it was a forger.
     Resumed,
+    /// Reset during the handshake: by a closed port, or by a load balancer that only checks the port.
+    Refused {
+        /// As in `Answered`, if the guest had answered.
+        expected: Option<u32>,
+    },
 }
 
 const ESTABLISHED: Phase = Phase::Established {
@@ -69,17 +74,32 @@ impl Phase {
             return self.after_syn(side, segment);
         }
         let next = match (self, side) {
-            (Self::Opening | Self::Resumed, Side::Guest) => ESTABLISHED,
-            (Self::Answered { expected }, Side::World) if segment.ack => {
-                match Self::acknowledges(segment.acknowledgment, expected) {
-                    true => ESTABLISHED,
-                    false => self,
-                }
-            }
+            (Self::Opening | Self::Resumed | Self::Refused { expected: None }, Side::Guest) => ESTABLISHED,
+            (
+                Self::Answered { expected }
+                | Self::Refused {
+                    expected: Some(expected),
+                },
+                Side::World,
+            ) if segment.ack => match Self::acknowledges(segment.acknowledgment, expected) {
+                true => ESTABLISHED,
+                false => self,
+            },
             (Self::Reset, Side::World) => Self::Resumed,
             _ => self,
         };
         if segment.fin { next.after_fin(side) } else { next }
+    }
+
+    /// The state after `segment` from `side`, if that ends a handshake. A reset of the guest that only answers a stray segment has
+    /// that segment's number, and ends nothing.
+    pub fn refused_by(self, side: Side, segment: &Segment) -> Option<Self> {
+        let expected = match self {
+            Self::Opening => None,
+            Self::Answered { expected } if side == Side::World || segment.sequence == expected => Some(expected),
+            _ => return None,
+        };
+        segment.rst.then_some(Self::Refused { expected })
     }
 
     /// Whether somebody who acknowledges `number` has seen the answer that makes him expect `expected`.
@@ -95,7 +115,7 @@ impl Phase {
                 expected: segment.sequence.wrapping_add(1),
             },
             (_, Side::Guest) => Self::Opening,
-            (Self::Closing, Side::World) => Self::Opening,
+            (Self::Closing | Self::Refused { .. }, Side::World) => Self::Opening,
             (Self::Reset, Side::World) => Self::Resumed,
             (other, Side::World) => other,
         }

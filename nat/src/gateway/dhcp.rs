@@ -8,7 +8,6 @@ use super::{Answer, Gateway};
 use etherparse::EtherType;
 
 use crate::DropReason;
-use crate::config::MTU_BYTES;
 use crate::packet::bytes::word;
 use crate::packet::dhcp::{self, CLIENT_PORT, Kind, Request, SERVER_PORT, option};
 use crate::packet::{ethernet, ipv4, udp};
@@ -86,13 +85,12 @@ fn refuse(gateway: &Gateway, request: &Request<'_>) -> Vec<u8> {
 }
 
 fn parameters(gateway: &Gateway, answer: dhcp::Answer) -> dhcp::Answer {
-    let mtu = u16::try_from(MTU_BYTES).expect("a constant below 65536");
     let answer = answer
         .option(option::SERVER_ID, &gateway.address.octets())
         .option(option::MASK, &gateway.guest.mask().octets())
         .option(option::ROUTER, &gateway.address.octets())
         .option(option::BROADCAST, &gateway.guest.broadcast().octets())
-        .option(option::MTU, &mtu.to_be_bytes())
+        .option(option::MTU, &gateway.mtu_bytes.to_be_bytes())
         .option(option::NTP, &gateway.address.octets());
     let ipv4 = |server: &IpAddr| match server {
         IpAddr::V4(server) => Some(server.octets()),

@@ -9,7 +9,6 @@ use std::net::{IpAddr, Ipv6Addr};
 use super::{Answer, Gateway, LINK_LOCAL};
 use etherparse::EtherType;
 
-use crate::config::MTU_BYTES;
 use crate::packet::ipv6;
 use crate::packet::ndp::{Message, RouterAdvertisement, neighbour_advertisement};
 
@@ -53,7 +52,7 @@ pub(super) fn advertisement(gateway: &Gateway, to: Ipv6Addr) -> Option<Vec<u8>> 
         lifetime_s: LIFETIME_S,
         preferred_s: PREFERRED_S,
         station: gateway.mac,
-        mtu: u32::try_from(MTU_BYTES).expect("a constant below 65536"),
+        mtu: gateway.mtu_bytes.into(),
         prefix: gateway.prefix?.ip(),
         dns: &dns,
     };

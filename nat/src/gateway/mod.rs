@@ -8,6 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use etherparse::EtherType;
 
+use crate::config::MTU_BYTES;
 use crate::packet::ethernet::Frame;
 use crate::packet::{Datagram, Payload, checksum, icmp, icmpv6, ipv4, ipv6};
 use crate::{AgreedTime, Config, DropReason};
@@ -19,10 +20,8 @@ mod ntp;
 
 pub use ntp::TimeRequest;
 
-/// An ICMP error quotes so much of the packet that the whole fits 576 bytes (RFC 1812 section 4.3.2.3).
-const QUOTED_BYTES_MAX: usize = 576 - ipv4::HEADER_BYTES - icmp::HEADER_BYTES;
-/// And one of ICMPv6 so much that it fits the smallest link (RFC 4443 section 3.3).
-const QUOTED_BYTES_MAX_IPV6: usize = 1280 - ipv6::HEADER_BYTES - icmp::HEADER_BYTES;
+/// The code of "destination unreachable" for a packet that may not be cut (RFC 1191).
+const FRAGMENTATION_NEEDED: u8 = 4;
 
 /// The gateway's IPv6 address. A link-local address is enough: hosts identify their router by it (RFC 4861 section 6.3.4),
 /// so the whole prefix belongs to the guest.
@@ -40,6 +39,7 @@ pub struct Gateway {
     guest_mac: [u8; 6],
     prefix: Option<ipnetwork::Ipv6Network>,
     dns: Vec<IpAddr>,
+    mtu_bytes: u16,
 }
 
 impl Gateway {
@@ -52,7 +52,14 @@ impl Gateway {
             guest_mac: config.guest_mac,
             prefix: config.prefix,
             dns: config.dns.clone(),
+            mtu_bytes: MTU_BYTES as u16,
         }
+    }
+
+    /// The same, but it tells the guest of this MTU.
+    #[must_use]
+    pub fn with_mtu(self, mtu_bytes: u16) -> Self {
+        Self { mtu_bytes, ..self }
     }
 
     /// This address is its own.
@@ -121,16 +128,26 @@ impl Gateway {
     /// Tells the guest that the hop limit of its packet is used up. No error is sent about an ICMP error (RFC 1122 section
     /// 3.2.2).
     pub fn time_exceeded(&self, datagram: &Datagram, packet: &[u8]) -> Option<Vec<u8>> {
-        if matches!(datagram.payload, Payload::Error(_)) {
+        let kinds = [(icmp::TIME_EXCEEDED, 0), (icmpv6::TIME_EXCEEDED, 0)];
+        self.error(datagram, packet, kinds, [0; 4])
+    }
+
+    /// Tells the guest that its packet is longer than the MTU (RFC 1191, RFC 8201).
+    pub fn too_big(&self, datagram: &Datagram, packet: &[u8]) -> Option<Vec<u8>> {
+        let kinds = [(icmp::UNREACHABLE, FRAGMENTATION_NEEDED), (icmpv6::PACKET_TOO_BIG, 0)];
+        self.error(datagram, packet, kinds, u32::from(self.mtu_bytes).to_be_bytes())
+    }
+
+    /// `kinds`: type and code in ICMP, and in ICMPv6.
+    fn error(&self, datagram: &Datagram, packet: &[u8], kinds: [(u8, u8); 2], rest: [u8; 4]) -> Option<Vec<u8>> {
+        if matches!(datagram.payload, Payload::Error(_) | Payload::Rest) {
             return None;
         }
-        let quoted_bytes_max = match datagram.source {
-            IpAddr::V4(_) => QUOTED_BYTES_MAX,
-            IpAddr::V6(_) => QUOTED_BYTES_MAX_IPV6,
+        let (from, kind) = match datagram.source {
+            IpAddr::V4(_) => (self.address.into(), kinds[0]),
+            IpAddr::V6(_) => (LINK_LOCAL.into(), kinds[1]),
         };
-        let quoted = &packet[..datagram.len.min(quoted_bytes_max)];
-        let kinds = (icmp::TIME_EXCEEDED, icmpv6::TIME_EXCEEDED);
-        Some(self.icmp(datagram.source, kinds, [0; 4], quoted))
+        Some(self.frame(&icmp::error_about(datagram, packet, from, kind, rest)))
     }
 
     /// A message of code 0 to the guest's address `to`; its type is the first of `kinds` in ICMP, the second in ICMPv6.

@@ -50,6 +50,11 @@ impl Change {
             .word(u16::from_be_bytes([c, d]), u16::from_be_bytes([g, h]))
     }
 
+    /// Bytes at an even offset changed, whose checksum (see [`of`]) was `old`, and is `new`.
+    pub fn checksum(self, old: u16, new: u16) -> Self {
+        self.word(!old, !new)
+    }
+
     /// Both changes.
     pub fn and(self, other: Self) -> Self {
         Self(self.0 + other.0)

@@ -5,7 +5,7 @@ use std::net::Ipv6Addr;
 use super::bytes::{set_word, word};
 use super::icmp::{CHECKSUM_AT, HEADER_BYTES, ID_AT, quoted};
 use super::{Payload, checksum, ipv6};
-use crate::DropReason;
+use crate::{DropReason, Revision};
 
 /// Message types (RFC 4443).
 pub const UNREACHABLE: u8 = 1;
@@ -22,8 +22,13 @@ pub const ECHO_REPLY: u8 = 129;
 
 /// Reads the message of an IPv6 packet whose header is `message_at` bytes long. What belongs to one link is not passed on.
 ///
-/// An error's checksum is its receiver's business: nothing in it is changed on the way.
+/// An error's checksum is its receiver's business: one that is wrong stays wrong.
 pub fn parse(message: &[u8], message_at: usize) -> Result<Payload, DropReason> {
+    read(message, message_at, Revision::First)
+}
+
+/// The same, with all errors that `revision` translates.
+pub(super) fn read(message: &[u8], message_at: usize, revision: Revision) -> Result<Payload, DropReason> {
     if message.len() < HEADER_BYTES {
         return Err(DropReason::Malformed);
     }
@@ -39,7 +44,7 @@ pub fn parse(message: &[u8], message_at: usize) -> Result<Payload, DropReason> {
         UNREACHABLE | PACKET_TOO_BIG | TIME_EXCEEDED | PARAMETER_PROBLEM => {
             let quotation = &message[HEADER_BYTES..];
             let header = ipv6::Header::parse_quoted(quotation)?;
-            quoted(&header.into(), quotation, message_at + HEADER_BYTES).map(Payload::Error)
+            quoted(&header.into(), quotation, message_at + HEADER_BYTES, revision).map(Payload::Error)
         }
         _ => Err(DropReason::Protocol),
     }

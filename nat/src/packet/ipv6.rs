@@ -2,9 +2,8 @@
 //!
 //! # Extension headers
 //!
-//! Hop-by-hop and destination options are skipped, and so is the header of an atomic fragment (RFC 6946). Packets with
-//! other extension headers are not forwarded: a routing header sends the packet on to another host, and packets protected
-//! by ESP or AH have no readable ports to identify a flow.
+//! Hop-by-hop and destination options are skipped, and so is the header of an atomic fragment (RFC 6946). A packet with a
+//! routing header is not forwarded: it would send the packet on to another host.
 
 use std::net::Ipv6Addr;
 
@@ -17,6 +16,8 @@ use crate::DropReason;
 pub const HEADER_BYTES: usize = 40;
 /// Offset of the hop limit.
 pub const HOP_LIMIT_AT: usize = 7;
+/// Offset of the source address. The destination follows it.
+pub const SOURCE_AT: usize = 8;
 
 /// Next header: ICMPv6 (IANA). TCP and UDP have the numbers of IPv4.
 pub const ICMP: u8 = 58;

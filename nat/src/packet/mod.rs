@@ -1,16 +1,7 @@
 //! Parses and writes packets. Nothing here knows about flows.
 //!
-//! [`Datagram::parse`] finds the fields that can be translated, and their values. Rewriting works on the bytes in place
+//! [`Datagram::read`] finds the fields that can be translated, and their values. Rewriting works on the bytes in place
 //! (`translate/rewrite.rs`); options, payload and all other fields stay unchanged.
-//!
-//! # The rule for fragments
-//!
-//! A fragment (more fragments follow, or its offset is not 0) is counted and dropped, in both directions. Only the first
-//! fragment contains ports. To translate the others, we would have to keep them until the first one arrives, in memory that
-//! strangers could fill, or reassemble the packet and fragment it again for the guest's link of 1500 bytes. TCP avoids
-//! fragments by path MTU discovery (the errors it needs are translated, see [`Payload::Error`]), so only UDP packets larger
-//! than the path's MTU are lost. A packet with "don't fragment", or an atomic fragment (RFC 6864, RFC 6946), does not count
-//! as a fragment and passes. All of this holds for both versions of IP.
 //!
 //! # Large segments
 //!
@@ -22,14 +13,16 @@ use std::net::IpAddr;
 
 use etherparse::{TcpHeaderSlice, UdpHeaderSlice};
 
-use crate::DropReason;
 use crate::config::MTU_BYTES;
+use crate::{DropReason, Revision};
+use fragment::Fragment;
 
 pub mod arp;
 pub mod bytes;
 pub mod checksum;
 pub mod dhcp;
 pub mod ethernet;
+pub mod fragment;
 pub mod icmp;
 pub mod icmpv6;
 pub mod ip;
@@ -40,7 +33,7 @@ pub mod ntp;
 pub mod tcp;
 pub mod udp;
 
-/// A whole packet that can be translated.
+/// A packet that can be translated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Datagram {
     /// Header with options or extensions, in bytes.
@@ -78,6 +71,13 @@ pub enum Payload {
     },
     /// An ICMP error about a packet sent earlier.
     Error(Quoted),
+    /// A protocol whose contents are not looked at: ESP, GRE, SCTP.
+    Other {
+        /// Its number.
+        protocol: u8,
+    },
+    /// A fragment that is not the first.
+    Rest,
 }
 
 /// A TCP segment's header.
@@ -152,31 +152,51 @@ pub enum Ports {
         /// Identifier.
         id: u16,
     },
+    /// A protocol whose contents are not looked at.
+    Other {
+        /// Its number.
+        protocol: u8,
+    },
 }
 
 impl Datagram {
-    /// Reads a packet of either version of IP; bytes beyond its length are ignored.
+    /// Reads a whole packet of TCP, UDP or ICMP, in either version of IP; bytes beyond its length are ignored.
     pub fn parse(bytes: &[u8]) -> Result<Self, DropReason> {
+        Self::read(bytes, Revision::First).map(|(datagram, _)| datagram)
+    }
+
+    /// Reads all that `revision` translates, and says whether it is a fragment. A first fragment must hold the whole transport
+    /// header (RFC 1858, RFC 7112).
+    pub fn read(bytes: &[u8], revision: Revision) -> Result<(Self, Option<Fragment>), DropReason> {
         let header = ip::Header::parse(bytes)?;
-        if header.fragment {
+        let fragment = Fragment::of(&header, bytes);
+        if fragment.is_some() && (revision == Revision::First || header.len > MTU_BYTES) {
             return Err(DropReason::Fragment);
         }
-        let message = &bytes[header.header_len..header.len];
-        let payload = match (header.protocol, header.source) {
-            (ipv4::TCP, _) => parse_tcp(message)?,
-            (ipv4::UDP, _) => parse_udp(message)?,
-            (ipv4::ICMP, IpAddr::V4(_)) => icmp::parse(message, header.header_len)?,
-            (ipv6::ICMP, IpAddr::V6(_)) => icmpv6::parse(message, header.header_len)?,
+        let (message, at) = (&bytes[header.header_len..header.len], header.header_len);
+        let payload = match (header.protocol, header.source, fragment.map(|part| part.offset)) {
+            // It would overwrite the flags that the first fragment has shown (RFC 1858 section 3.2).
+            (ipv4::TCP, _, Some(8)) => return Err(DropReason::Fragment),
+            (_, _, Some(1..)) => Payload::Rest,
+            (ipv4::TCP, ..) => parse_tcp(message)?,
+            (ipv4::UDP, ..) => parse_udp(message, fragment.is_none())?,
+            (ipv4::ICMP, IpAddr::V4(_), _) => icmp::read(message, at, revision)?,
+            (ipv6::ICMP, IpAddr::V6(_), _) => icmpv6::read(message, at, revision)?,
+            (protocol, ..) if revision > Revision::First && is_portless(protocol) => Payload::Other { protocol },
             _ => return Err(DropReason::Protocol),
         };
-        Ok(Self {
+        if fragment.is_some() && matches!(payload, Payload::Error(_)) {
+            return Err(DropReason::Fragment); // its checksum is computed anew, over all of it
+        }
+        let datagram = Self {
             header_len: header.header_len,
             len: header.len,
             ttl: header.ttl,
             source: header.source,
             destination: header.destination,
             payload,
-        })
+        };
+        Ok((datagram, fragment))
     }
 
     /// It stands for many TCP segments, and has no checksum.
@@ -184,7 +204,7 @@ impl Datagram {
         self.len > MTU_BYTES && matches!(self.payload, Payload::Tcp(_))
     }
 
-    /// Addresses and ports; none for an ICMP error, which belongs to the flow of the packet it quotes.
+    /// Addresses and ports; none for an ICMP error, which belongs to the flow of the packet it quotes, and for a later fragment.
     pub fn tuple(&self) -> Option<Tuple> {
         let ports = match self.payload {
             Payload::Tcp(Segment {
@@ -193,7 +213,8 @@ impl Datagram {
             Payload::Udp { source, destination } => Ports::Udp { source, destination },
             Payload::Echo { request: true, id } => Ports::EchoRequest { id },
             Payload::Echo { request: false, id } => Ports::EchoReply { id },
-            Payload::Error(_) => return None,
+            Payload::Other { protocol } => Ports::Other { protocol },
+            Payload::Error(_) | Payload::Rest => return None,
         };
         Some(Tuple {
             source: self.source,
@@ -201,6 +222,12 @@ impl Datagram {
             ports,
         })
     }
+}
+
+/// Whether packets of this IP protocol are translated by their addresses alone. That holds for all but TCP, UDP, ICMP, and the
+/// extension headers of IPv6 that stand in front of these (hop-by-hop, routing, fragment, none, destination options).
+pub fn is_portless(protocol: u8) -> bool {
+    ![ipv4::TCP, ipv4::UDP, ipv4::ICMP, ipv6::ICMP, 0, 43, 44, 59, 60].contains(&protocol)
 }
 
 fn parse_tcp(message: &[u8]) -> Result<Payload, DropReason> {
@@ -217,10 +244,10 @@ fn parse_tcp(message: &[u8]) -> Result<Payload, DropReason> {
     }))
 }
 
-fn parse_udp(message: &[u8]) -> Result<Payload, DropReason> {
+fn parse_udp(message: &[u8], is_whole: bool) -> Result<Payload, DropReason> {
     let header = UdpHeaderSlice::from_slice(message).map_err(|_| DropReason::Malformed)?;
     let len = usize::from(header.length());
-    if len < header.slice().len() || len > message.len() {
+    if len < header.slice().len() || is_whole && len > message.len() {
         return Err(DropReason::Malformed);
     }
     Ok(Payload::Udp {

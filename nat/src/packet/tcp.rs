@@ -5,8 +5,10 @@ use std::net::IpAddr;
 use etherparse::{TcpHeaderSlice, TcpOptionElement};
 
 use super::checksum::{self, Change};
-use super::{Datagram, bytes, ip, ipv4};
+use super::{Datagram, Payload, Segment, bytes, ip, ipv4, ipv6};
 
+/// A header without options.
+const HEADER_BYTES: usize = 20;
 /// Offsets in the header.
 pub const SEQUENCE_AT: usize = 4;
 /// See [`SEQUENCE_AT`].
@@ -87,6 +89,57 @@ pub fn mss_of(packet: &[u8], datagram: &Datagram) -> Option<u16> {
         Ok(TcpOptionElement::MaximumSegmentSize(mss)) => Some(mss),
         _ => None,
     })
+}
+
+/// Lowers the maximum segment size of a SYN to what fits into packets of `mtu_bytes` (RFC 6691). Other packets stay as they are.
+pub fn clamp_mss(packet: &mut [u8], datagram: &Datagram, mtu_bytes: u16) {
+    if !matches!(datagram.payload, Payload::Tcp(Segment { syn: true, .. })) || datagram.is_large_segment() {
+        return;
+    }
+    let mss_max = mss_for(datagram.source, mtu_bytes);
+    let header_bytes = header_bytes(packet, datagram);
+    let header = &mut packet[datagram.header_len..][..header_bytes];
+    let mut at = HEADER_BYTES;
+    loop {
+        match header.get(at..) {
+            Some([2, 4, _, _, ..]) => break,
+            Some([1, ..]) => at += 1,
+            Some([2..=255, length @ 2..=255, ..]) => at += usize::from(*length),
+            _ => return,
+        }
+    }
+    if bytes::word(header, at + 2) > mss_max {
+        let before = checksum::of(header); // the option may stand at an odd offset
+        bytes::set_word(header, at + 2, mss_max);
+        let change = Change::default().checksum(before, checksum::of(header));
+        bytes::set_word(header, CHECKSUM_AT, change.repair(bytes::word(header, CHECKSUM_AT)));
+    }
+}
+
+/// The payload that fits into a packet of `mtu_bytes` in the IP version of `address`.
+pub fn mss_for(address: IpAddr, mtu_bytes: u16) -> u16 {
+    let ip = if address.is_ipv6() {
+        ipv6::HEADER_BYTES
+    } else {
+        ipv4::HEADER_BYTES
+    };
+    mtu_bytes.saturating_sub((ip + HEADER_BYTES) as u16)
+}
+
+/// The length of a packet on the wire: for a large segment that of its parts.
+pub fn wire_bytes(packet: &[u8], datagram: &Datagram) -> usize {
+    match datagram.is_large_segment() {
+        true => {
+            let part_bytes = bytes::word(packet, datagram.header_len + CHECKSUM_AT);
+            datagram.header_len + header_bytes(packet, datagram) + usize::from(part_bytes)
+        }
+        false => datagram.len,
+    }
+}
+
+/// The length of the TCP header with its options.
+fn header_bytes(packet: &[u8], datagram: &Datagram) -> usize {
+    usize::from(packet[datagram.header_len + 12] >> 4) * 4
 }
 
 /// The window field of a TCP packet.

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 
 use super::Nat;
 use crate::config::{ConfigError, Settings};
-use crate::flow::{Class, Flow, Side, Transport};
-use crate::{Config, DropReason, Protocol};
+use crate::flow::{Class, Ends, Flow, Side};
+use crate::{Config, Discard, DropReason, Options};
 
 impl Nat {
     /// The translation that goes on with `config`. It keeps the flows whose addresses are still the guest's. If these are too many,
@@ -17,9 +17,28 @@ impl Nat {
     /// # Errors
     /// Those of [`Nat::new`].
     pub fn changed(&self, config: Config) -> Result<Self, ConfigError> {
-        let mut nat = Self::new(config)?;
-        let fitting = self.flows().filter(|flow| fits(&nat.settings, flow));
-        let mut flows: Vec<&Flow> = fitting.collect();
+        self.changed_with(config, self.settings.options().clone())
+    }
+
+    /// The same with other options, too. Datagrams of which only some fragments have passed are lost.
+    ///
+    /// # Errors
+    /// Those of [`Nat::with`].
+    pub fn changed_with(&self, config: Config, options: Options) -> Result<Self, ConfigError> {
+        let mut nat = Self::with(config, options)?;
+        let settings = std::sync::Arc::clone(&nat.settings);
+        let fits = |world: &Ends, guest: &Ends| {
+            let peer = world.peer.address;
+            let is_hairpin = self.settings.is_translated(peer) && settings.is_translated(peer);
+            settings.pairs(world, guest) && settings.is_inside(peer) == is_hairpin
+        };
+        if nat.revision() > crate::Revision::First {
+            nat.table.forgotten.clone_from(&self.table.forgotten);
+            nat.table.forgotten.retain(fits);
+            nat.chosen = self.chosen.within(&settings);
+        }
+        nat.fragments.follow(&self.fragments);
+        let mut flows: Vec<&Flow> = self.flows().filter(|flow| fits(&flow.world, &flow.guest)).collect();
         flows.sort_by_key(|flow| Reverse((Class::of(flow), flow.last, flow.id)));
         flows.truncate(nat.settings.config().flows_max as usize);
         nat.table.inherit(&self.table, flows);
@@ -28,21 +47,11 @@ impl Nat {
     }
 }
 
-fn fits(settings: &Settings, flow: &Flow) -> bool {
-    let (local, peer) = (flow.world.local.address, flow.world.peer.address);
-    settings.is_external(local) && flow.guest.local.address == settings.guest_for(local) && !settings.is_inside(peer)
-}
-
-/// `flow`, unless a client began it at a port that is not forwarded any more.
-pub(super) fn unless_closed<'a>(settings: &Settings, flow: &'a Flow) -> Result<&'a Flow, DropReason> {
-    let protocol = match flow.world.transport {
-        Transport::Tcp => Protocol::Tcp,
-        Transport::Udp => Protocol::Udp,
-        Transport::EchoToGuest | Transport::EchoToWorld => Protocol::Icmp,
-    };
-    match flow.started == Side::Guest || settings.forwards(protocol, flow.world.local.port) {
+/// `flow`, unless a client began it at a port that is not forwarded there for this client any more.
+pub(super) fn unless_closed<'a>(settings: &Settings, flow: &'a Flow) -> Result<&'a Flow, Discard> {
+    match flow.started == Side::Guest || settings.guest_port(&flow.world)? == flow.guest.local.port {
         true => Ok(flow),
-        false => Err(DropReason::NotForwarded),
+        false => Err(DropReason::NotForwarded.into()),
     }
 }
 
@@ -50,7 +59,7 @@ pub(super) fn unless_closed<'a>(settings: &Settings, flow: &'a Flow) -> Result<&
 mod test {
     use super::*;
     use crate::testing::*;
-    use crate::{AgreedTime, Forward, NodeId};
+    use crate::{AgreedTime, Forward, NodeId, Protocol};
 
     /// Flows 0 to 4.
     fn busy() -> Nat {

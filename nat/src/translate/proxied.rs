@@ -1,12 +1,13 @@
 //! Connections that a node's edge accepted for the guest (see [`Proxied`]).
 
-use super::{DropReason, Ends, Flow, Nat, NodeId, Payload, Phase, Progress, Side, Translated, progress_after};
-use crate::AgreedTime;
-use crate::flow::{Proxied, Syn};
+use super::Nat;
+use crate::config::MTU_BYTES;
+use crate::flow::{Ends, Flow, Phase, Progress, Proxied, Side, Syn};
 use crate::packet::bytes::{set_word, word};
 use crate::packet::checksum::Change;
-use crate::packet::tcp::{ACKNOWLEDGMENT_AT, CHECKSUM_AT, Kind, Made, SEQUENCE_AT, shift, window_of};
-use crate::packet::{Datagram, Quoted, Segment, icmp};
+use crate::packet::tcp::{ACKNOWLEDGMENT_AT, CHECKSUM_AT, Kind, Made, SEQUENCE_AT, mss_for, shift, window_of};
+use crate::packet::{Datagram, Payload, Quoted, Segment, icmp};
+use crate::{AgreedTime, Discard, DropReason, NodeId, Translated};
 
 /// A question of two segments is kept, as TLS clients with post-quantum keys send one; what is longer is sent again.
 const HELD_BYTES_MAX: usize = 4096;
@@ -25,21 +26,25 @@ impl Nat {
         self.counted(translated)
     }
 
-    fn begin_proxied(&mut self, packet: &[u8], mss: u16, origin: NodeId) -> Result<Translated, DropReason> {
+    fn begin_proxied(&mut self, packet: &[u8], mss: u16, origin: NodeId) -> Result<Translated, Discard> {
         let datagram = Datagram::parse(packet)?;
-        self.settings.check_arrival(&datagram)?;
+        self.settings.judge_arrival(&datagram)?;
         let (Payload::Tcp(segment), Some(tuple)) = (&datagram.payload, datagram.tuple()) else {
-            return Err(DropReason::Protocol);
+            return Err(DropReason::Protocol.into());
         };
         let name = Ends::toward_guest(&tuple);
         let goes_on = |flow: &Flow| match &flow.proxied {
             Some(Proxied::Waiting { expected, .. }) => *expected == segment.acknowledgment,
-            _ => !flow.is_half_open(),
+            _ => !flow.is_half_open() && !matches!(flow.progress, Progress::Tcp(Phase::Refused { .. })),
         };
         if self.table.by_world(&name).is_some_and(goes_on) {
             return self.translate_inbound(packet, origin); // a later packet of a connection that was accepted
         }
-        let id = self.flow_from_world(&datagram, &name, origin)?.id;
+        let id = self.flow_from_world(&name, Some(origin))?.id;
+        let mss = match self.settings.options().mtu_bytes {
+            mtu_bytes if usize::from(mtu_bytes) < MTU_BYTES => mss.min(mss_for(datagram.source, mtu_bytes)),
+            _ => mss,
+        };
         self.table
             .touch(id, Progress::Tcp(Phase::Opening), Some(origin), self.now);
         let syn = Syn {
@@ -127,7 +132,7 @@ impl Nat {
     /// What the guest says to a client that has an answer already. Its answer to our SYN gets what the client has sent since;
     /// what belongs to another connection of the same name is refused, as the client itself would do (RFC 9293 section
     /// 3.10.7.3). `None`: this is for the client.
-    pub(super) fn answer_proxied(&mut self, datagram: &Datagram) -> Option<Result<Translated, DropReason>> {
+    pub(super) fn answer_proxied(&mut self, datagram: &Datagram) -> Option<Result<Translated, Discard>> {
         let Payload::Tcp(segment) = &datagram.payload else {
             return None;
         };
@@ -151,7 +156,7 @@ impl Nat {
         }
         let (held, owner) = (held.clone(), flow.owner);
         let by = expected.wrapping_sub(segment.sequence.wrapping_add(1));
-        let progress = progress_after(flow, Side::Guest, &datagram.payload);
+        let progress = flow.after(Side::Guest, &datagram.payload, self.now, self.revision());
         self.table.touch(id, progress, None, self.now);
         self.table.set_proxied(id, Some(Proxied::Shifted(by)));
         if held.is_empty() {

@@ -94,7 +94,7 @@ fn what_no_rule_forwards_is_dropped_and_counted() {
         (tcp((CLIENT, 1), (GUEST, 80), "S", 0, 0, &[]), DropReason::NotOurs),
         (vec![0x50; 40], DropReason::NotIp),
         (
-            with_header(udp((CLIENT, 1), (SHARED, 53), &[]), |header| header[9] = 47),
+            with_header(udp((CLIENT, 1), (SHARED, 53), &[]), |header| header[9] = 43),
             DropReason::Protocol,
         ),
         (
@@ -140,23 +140,8 @@ fn sources_that_cannot_be_clients_are_dropped() {
 }
 
 #[test]
-fn fragments_are_dropped_but_not_packets_that_could_be() {
+fn a_packet_that_is_longer_than_the_link_is_dropped() {
     let mut nat = nat();
-    let whole = udp((CLIENT, 1), (SHARED, 53), &[0; 64]);
-    for (flags, passes) in [
-        (0x0000u16, true),
-        (0x4000, true),
-        (0x2000, false),
-        (0x0001, false),
-        (0x2001, false),
-    ] {
-        let packet = with_header(whole.clone(), |header| {
-            header[6..8].copy_from_slice(&flags.to_be_bytes())
-        });
-        assert_eq!(inbound(&mut nat, &packet, seconds(1)).is_ok(), passes, "{flags:04x}");
-        assert_eq!(nat.view().admits(&packet).is_ok(), passes);
-    }
-    assert_eq!(nat.counters().dropped_inbound.of(DropReason::Fragment), 3);
     let long = udp((CLIENT, 1), (SHARED, 53), &[0; 1473]);
     assert_eq!(inbound(&mut nat, &long, seconds(1)), Err(DropReason::Fragment));
 }

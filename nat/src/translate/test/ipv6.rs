@@ -112,7 +112,7 @@ fn without_a_prefix_there_is_no_ipv6() {
 }
 
 #[test]
-fn rfc_8200_4_options_and_atomic_fragments_pass_and_other_extensions_do_not() {
+fn rfc_8200_4_options_and_fragments_pass_and_other_extensions_do_not() {
     let mut nat = nat();
     let plain = udp((CLIENT6, 1), (GUEST6, 53), b"data");
     let options = |next| [next, 0, 1, 4, 0, 0, 0, 0];
@@ -124,8 +124,8 @@ fn rfc_8200_4_options_and_atomic_fragments_pass_and_other_extensions_do_not() {
         (extended(&plain, 0, &options(17)), Ok(())),
         (extended(&plain, 0, &[options(60), options(17)].concat()), Ok(())),
         (extended(&plain, 44, &fragment(17, 0)), Ok(())),
-        (extended(&plain, 44, &fragment(17, 1)), Err(DropReason::Fragment)),
-        (extended(&plain, 44, &fragment(17, 8)), Err(DropReason::Fragment)),
+        (extended(&plain, 44, &fragment(17, 1)), Ok(())),
+        (extended(&plain, 44, &fragment(17, 8)), Ok(())),
         (extended(&plain, 43, &options(17)), Err(DropReason::Protocol)),
         (extended(&plain, 60, &options(59)), Err(DropReason::Protocol)),
         (

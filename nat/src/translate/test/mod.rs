@@ -6,12 +6,15 @@ use crate::packet::ethernet::Frame;
 use crate::testing::{assert_checksums, config, from_guest};
 use crate::{AgreedTime, DropReason, NodeId, PacketOut, Sender};
 
+mod conversation;
 mod forwarded;
+mod fragments;
 mod guest_started;
 mod icmp_errors;
 mod ipv6;
 mod properties;
 mod proxied;
+mod rules;
 mod table;
 
 const NODE: NodeId = NodeId(0);

@@ -210,3 +210,146 @@ fn a_client_that_takes_every_name_is_refused_not_searched_for() {
     let packet = udp((CLIENT, 5), (SECOND, 53), &[]);
     assert_eq!(inbound(&mut nat, &packet, seconds(1)), Err(DropReason::TableFull));
 }
+
+fn with_room(flows_max: u32) -> Nat {
+    Nat::new(crate::Config { flows_max, ..config() }).unwrap()
+}
+
+/// Whatever fills the table, 20 questions that overlap get their answers.
+#[test]
+fn flows_that_wait_for_an_answer_stay() {
+    type Filler = fn(&mut Nat, u16);
+    let exchange: Filler = |nat, port| {
+        inbound(nat, &udp((CLIENT, port), (SHARED, 53), &[]), seconds(1)).unwrap();
+        outbound(nat, &udp((GUEST, 53), (CLIENT, port), &[]), seconds(1)).unwrap();
+    };
+    let flood: Filler = |nat, port| drop(inbound(nat, &udp((CLIENT, port), (SHARED, 53), &[]), seconds(1)));
+    let connection: Filler = |nat, port| establish(nat, port, seconds(1));
+    let stream: Filler = |nat, port| {
+        outbound(nat, &udp((GUEST, 53), (CLIENT, port), &[]), seconds(1)).unwrap();
+        inbound(nat, &udp((CLIENT, port), (SHARED, 53), &[]), seconds(1)).unwrap();
+        outbound(nat, &udp((GUEST, 53), (CLIENT, port), &[]), seconds(1)).unwrap();
+    };
+    for fill in [exchange, flood, connection, stream] {
+        let mut nat = with_room(64);
+        (1000..1100).for_each(|port| fill(&mut nat, port));
+        for port in 4000..4020 {
+            outbound(&mut nat, &udp((GUEST, port), (CLIENT, 53), &[]), seconds(1)).unwrap();
+        }
+        (2000..2100).for_each(|port| fill(&mut nat, port));
+        for port in 4000..4020 {
+            inbound(&mut nat, &udp((CLIENT, 53), (SHARED, port), &[]), seconds(2)).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_busy_resolver_does_not_displace_a_quiet_tunnel() {
+    let mut nat = with_room(64);
+    let (out, back) = (
+        udp((GUEST, 500), (CLIENT, 500), &[]),
+        udp((CLIENT, 500), (SHARED, 500), &[]),
+    );
+    outbound(&mut nat, &out, seconds(1)).unwrap();
+    inbound(&mut nat, &back, seconds(1)).unwrap();
+    outbound(&mut nat, &out, seconds(1)).unwrap();
+    for port in 4000..5000 {
+        outbound(&mut nat, &udp((GUEST, port), (CLIENT, 53), &[]), seconds(100)).unwrap();
+        if port % 4 > 0 {
+            inbound(&mut nat, &udp((CLIENT, 53), (SHARED, port), &[]), seconds(100)).unwrap();
+        }
+    }
+    inbound(&mut nat, &back, seconds(101)).unwrap();
+}
+
+#[test]
+fn handshakes_that_have_ended_are_not_half_open() {
+    type Ending = fn(&mut Nat, End, &[u8]);
+    fn answer(nat: &mut Nat, client: End, flags: &str, sequence: u32) {
+        outbound(nat, &tcp((GUEST, 80), client, flags, sequence, 2, &[]), seconds(1)).unwrap();
+    }
+    let endings: [(Ending, bool); 6] = [
+        (|nat, client, _| answer(nat, client, "RA", 0), false),
+        (
+            |nat, client, syn| drop(outbound(nat, &error(GUEST, client.0, 3, 3, syn, 40), seconds(1))),
+            false,
+        ),
+        (
+            |nat, client, _| {
+                answer(nat, client, "SA", 100);
+                inbound(nat, &tcp(client, (SHARED, 80), "R", 2, 0, &[]), seconds(1)).unwrap();
+            },
+            false,
+        ),
+        (
+            |nat, client, _| {
+                [("SA", 100), ("R", 101)]
+                    .into_iter()
+                    .for_each(|(flags, at)| answer(nat, client, flags, at))
+            },
+            false,
+        ),
+        // The guest's reset of a stray acknowledgment leaves its socket as it is.
+        (
+            |nat, client, _| {
+                [("SA", 100), ("R", 7)]
+                    .into_iter()
+                    .for_each(|(flags, at)| answer(nat, client, flags, at))
+            },
+            true,
+        ),
+        (|nat, client, _| answer(nat, client, "SA", 100), true),
+    ];
+    for (number, (end, is_flood)) in endings.into_iter().enumerate() {
+        let mut nat = with_room(65_536);
+        for port in 1000..1600 {
+            let syn = inbound(&mut nat, &tcp((CLIENT, port), (SHARED, 80), "S", 1, 0, &[]), seconds(1)).unwrap();
+            end(&mut nat, (CLIENT, port), &syn);
+        }
+        assert_eq!(nat.view().is_flooded(), is_flood, "ending {number}");
+    }
+}
+
+#[test]
+fn a_forged_reset_does_not_end_a_handshake_for_good() {
+    let mut nat = nat();
+    inbound(&mut nat, &tcp((CLIENT, 1), (SHARED, 80), "S", 1, 0, &[]), seconds(1)).unwrap();
+    outbound(&mut nat, &tcp((GUEST, 80), (CLIENT, 1), "SA", 100, 2, &[]), seconds(1)).unwrap();
+    let mut class_after = |flags, acknowledgment| {
+        inbound(
+            &mut nat,
+            &tcp((CLIENT, 1), (SHARED, 80), flags, 2, acknowledgment, &[]),
+            seconds(1),
+        )
+        .unwrap();
+        outbound(&mut nat, &tcp((GUEST, 80), (CLIENT, 1), "A", 101, 2, &[]), seconds(1)).unwrap();
+        Class::of(nat.flows().next().unwrap())
+    };
+    assert_eq!(class_after("R", 0), Class::TcpTransitory);
+    assert_eq!(class_after("A", 4_000_000_000), Class::TcpTransitory, "a blind guess");
+    assert_eq!(class_after("A", 101), Class::TcpEstablished);
+}
+
+#[test]
+fn a_forgotten_flow_comes_back_on_its_external_address() {
+    let expires = |nat: &mut Nat| drop(nat.advance(seconds(8000)));
+    let makes_room = |nat: &mut Nat| (100..200).for_each(|port| establish(nat, port, seconds(2)));
+    for forget in [expires, makes_room] as [fn(&mut Nat); 2] {
+        let mut nat = nat();
+        inbound(&mut nat, &udp((CLIENT, 1), (SECOND, 53), &[]), seconds(1)).unwrap();
+        inbound(&mut nat, &tcp((CLIENT, 1), (SECOND, 80), "A", 2, 101, &[]), seconds(1)).unwrap();
+        let later = [
+            udp((GUEST, 53), (CLIENT, 1), &[]),
+            tcp((GUEST, 80), (CLIENT, 1), "A", 101, 2, &[]),
+        ];
+        later
+            .iter()
+            .for_each(|packet| drop(outbound(&mut nat, packet, seconds(1))));
+        forget(&mut nat);
+        assert!(nat.flows().all(|flow| flow.world.local.address == SHARED));
+        for packet in later {
+            let out = outbound(&mut nat, &packet, seconds(8000)).unwrap();
+            assert_eq!((ends(&out.bytes).source, out.by_guest), (SECOND, false));
+        }
+    }
+}

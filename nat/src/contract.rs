@@ -100,7 +100,7 @@ impl Options {
 impl Default for Options {
     fn default() -> Options {
         Options {
-            revision: Revision::default(),
+            revision: Revision::Second,
             ..Options::FIRST
         }
     }

@@ -103,6 +103,11 @@ impl Cookies {
     }
 }
 
+/// Whether `packet` is a SYN that begins a connection.
+pub fn is_connect(packet: &[u8]) -> bool {
+    Datagram::parse(packet).is_ok_and(|datagram| datagram.payload.is_connect())
+}
+
 /// Without the secret.
 impl std::fmt::Debug for Cookies {
     fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

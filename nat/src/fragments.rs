@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::flow::{Endpoint, Ends, Flow, Side, Transport};
 use crate::ledger::{self, Recent};
 use crate::packet::Tuple;
-use crate::packet::fragment::Identity;
+use crate::packet::fragment::{Fragment, Identity};
 use crate::view::Names;
 use crate::{AgreedTime, NodeId};
 
@@ -44,6 +44,9 @@ pub(crate) struct Passage {
     pub(crate) flow: u64,
     pub(crate) owner: Option<NodeId>,
     pub(crate) by_guest: bool,
+    /// Of a datagram of the guest: the payload that has passed, and all of it, once its last fragment has.
+    passed_bytes: u32,
+    total_bytes: Option<u32>,
 }
 
 impl Passage {
@@ -57,6 +60,8 @@ impl Passage {
             flow: flow.id,
             owner: flow.owner,
             by_guest,
+            passed_bytes: 0,
+            total_bytes: None,
         }
     }
 }
@@ -113,6 +118,22 @@ impl Fragments {
         let (waited, others) = self.early.drain(..).partition(|early| early.key == key);
         self.early = others;
         waited.into_iter().map(|early| early.packet).collect()
+    }
+
+    /// A fragment has passed. The passage of the guest's datagram closes when all have: its next datagram with this id may leave from
+    /// another address. The world's fragments may come twice, so counting says nothing there; but they all go to one address.
+    pub(crate) fn count(&mut self, side: Side, fragment: &Fragment) {
+        let key = (side, fragment.of);
+        let Some(passage) = (side == Side::Guest).then(|| self.passages.get_mut(&key)).flatten() else {
+            return;
+        };
+        passage.passed_bytes = passage.passed_bytes.saturating_add(fragment.bytes as u32);
+        if fragment.is_last {
+            passage.total_bytes = Some((fragment.offset + fragment.bytes) as u32);
+        }
+        if passage.total_bytes.is_some_and(|total| passage.passed_bytes >= total) {
+            self.passages.remove(&key);
+        }
     }
 
     /// Keeps a fragment until its passage opens. Returns whether there was room.

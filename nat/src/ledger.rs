@@ -107,6 +107,10 @@ impl<K: Copy + Ord + Serialize, V: Clone + Serialize> Recent<K, V> {
         self.entries.get(*self.numbers.get(key)?).map(|(_, value)| value)
     }
 
+    pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        self.entries.get_mut(*self.numbers.get(key)?).map(|(_, value)| value)
+    }
+
     /// The entries, oldest first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &(K, V)> {
         self.entries.from(0).map(|(_, entry)| entry)

@@ -28,7 +28,7 @@ pub fn answer(packet: &[u8], refusal: Refusal) -> Option<Vec<u8>> {
         (Payload::Error(_) | Payload::Rest | Payload::Echo { request: false, .. }, _) => return None,
         (_, Refusal::Prohibited) => PROHIBITED,
         (Payload::Echo { .. }, Refusal::Closed) => return None,
-        (Payload::Other { .. }, Refusal::Closed) => NO_PROTOCOL,
+        (Payload::Other(_), Refusal::Closed) => NO_PROTOCOL,
         (Payload::Tcp(_) | Payload::Udp { .. }, Refusal::Closed) => NO_PORT,
     };
     let kind = match datagram.source {

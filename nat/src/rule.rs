@@ -16,7 +16,7 @@ use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
 
 use crate::packet::ipv4::{ICMP, TCP, UDP};
-use crate::packet::is_portless;
+use crate::packet::is_opaque;
 use crate::{Forward, Protocol};
 
 /// Protocols that have a name in rules (IANA).
@@ -29,7 +29,7 @@ const NAMES: [(&str, u8); 7] = [
     ("ah", 51),
     ("sctp", 132),
 ];
-/// Stands for every protocol without ports in `all`. The number is reserved (IANA), so no packet needs it.
+/// Stands for every other protocol in `all`. The number is reserved (IANA), so no packet needs it.
 pub const OTHERS: u8 = 255;
 const EVERY_PORT: (u16, u16) = (1, u16::MAX);
 
@@ -83,7 +83,7 @@ impl Rule {
         (self.guest_port == ports.0 && self.to.is_none() && self.from.is_none()).then_some(Forward { protocol, ports })
     }
 
-    /// The rule that `all` has for protocols without ports, if `forward` has the rest of it.
+    /// The rule that `all` has for the other protocols, if `forward` has the rest of it.
     pub fn implied_by(forward: &[Forward]) -> Option<Rule> {
         let has = |rule: &Rule| forward.iter().any(|other| Rule::from(other) == *rule);
         let [tcp, udp, icmp, others] = everything();
@@ -97,20 +97,28 @@ impl Rule {
             TCP | UDP => {
                 0 < first && first <= last && 0 < self.guest_port && self.guest_port.checked_add(last - first).is_some()
             }
-            protocol => (protocol == ICMP || is_portless(protocol)) && (first, last, self.guest_port) == (0, 0, 0),
+            protocol => (protocol == ICMP || is_opaque(protocol)) && (first, last, self.guest_port) == (0, 0, 0),
         }
     }
 
     /// The guest's port for packets of `protocol` to `port` of the external `address`, whoever sends them.
     pub fn inside(&self, protocol: u8, address: IpAddr, port: u16) -> Option<u16> {
-        let offset = port.checked_sub(self.ports.0).filter(|_| port <= self.ports.1)?;
-        (self.carries(protocol) && self.to.is_none_or(|to| to == address)).then(|| self.guest_port + offset)
+        (self.carries(protocol) && self.to.is_none_or(|to| to == address)).then_some(())?;
+        self.shifted(port, self.ports.0, self.guest_port)
     }
 
     /// The external port that leads to the guest's `port`.
     pub fn outside(&self, protocol: u8, port: u16) -> Option<u16> {
-        let offset = port.checked_sub(self.guest_port)?;
-        (self.carries(protocol) && offset <= self.ports.1 - self.ports.0).then(|| self.ports.0 + offset)
+        self.carries(protocol).then_some(())?;
+        self.shifted(port, self.guest_port, self.ports.0)
+    }
+
+    /// `port`, which is in the range that begins at `from`, in the one that begins at `to`. A rule without ports changes none.
+    fn shifted(&self, port: u16, from: u16, to: u16) -> Option<u16> {
+        match self.ports {
+            (0, 0) => Some(port),
+            (first, last) => Some(to + port.checked_sub(from).filter(|offset| *offset <= last - first)?),
+        }
     }
 
     /// Whether it holds for `client`.
@@ -134,7 +142,7 @@ impl Rule {
     }
 
     fn carries(&self, protocol: u8) -> bool {
-        self.protocol == protocol || self.protocol == OTHERS && is_portless(protocol)
+        self.protocol == protocol || self.protocol == OTHERS && is_opaque(protocol)
     }
 
     fn of(protocol: u8, ports: (u16, u16)) -> Rule {
@@ -201,7 +209,7 @@ fn parse_traffic(word: &str) -> Result<Vec<Rule>, String> {
     let rule = match (name, protocol, rest) {
         ("all", _, None) => return Ok(everything().into()),
         ("ip", _, Some(number)) => {
-            let protocol = number.parse().ok().filter(|protocol| is_portless(*protocol));
+            let protocol = number.parse().ok().filter(|protocol| is_opaque(*protocol));
             let wrong = "is not the number of an IP protocol besides TCP, UDP, ICMP and the extension headers of IPv6";
             Rule::of(protocol.ok_or(wrong)?, (0, 0))
         }

@@ -11,7 +11,7 @@
 //! never overlaps a forwarded port of another socket (REQ-3). Two cases collide, and then the port at the far side of the
 //! collision changes: a client that talks from one port to the same service under two external addresses or ports (the guest
 //! sees another client port), and a guest that starts a flow under a name such a client has in the world (it gets another
-//! external port). A protocol without ports has one flow for each peer, which follows the peer's last packet.
+//! external port). In other protocols no port changes, and the newer of two flows that collide replaces the older one.
 //!
 //! With a routed IPv6 prefix the world knows the guest by the addresses it has chosen itself, so both names have the same ones.
 
@@ -19,7 +19,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::packet::{Payload, Ports, Tuple, ipv4};
+use crate::packet::{Opaque, Payload, Ports, Tuple, ipv4};
 use crate::view::Answer;
 use crate::{AgreedTime, NodeId, Revision};
 
@@ -61,7 +61,7 @@ pub enum Transport {
     EchoToGuest,
     /// The guest asks, the world replies; the local port is the identifier, the peer's port is 0.
     EchoToWorld,
-    /// The IP protocol of this number; both ports are 0.
+    /// The IP protocol of this number. If it has ports, they are the same in both names; otherwise they are 0.
     Other(u8),
 }
 
@@ -105,7 +105,7 @@ impl Ends {
             Ports::Udp { source, destination } => (Transport::Udp, source, destination),
             Ports::EchoRequest { id } => (Transport::EchoToGuest, id, 0),
             Ports::EchoReply { id } => (Transport::EchoToWorld, 0, id),
-            Ports::Other { protocol } => (Transport::Other(protocol), 0, 0),
+            Ports::Other(other) => (Transport::Other(other.protocol), other.source, other.destination),
         };
         Self {
             transport,
@@ -127,7 +127,7 @@ impl Ends {
             Ports::Udp { source, destination } => (Transport::Udp, source, destination),
             Ports::EchoRequest { id } => (Transport::EchoToWorld, id, 0),
             Ports::EchoReply { id } => (Transport::EchoToGuest, 0, id),
-            Ports::Other { protocol } => (Transport::Other(protocol), 0, 0),
+            Ports::Other(other) => (Transport::Other(other.protocol), other.source, other.destination),
         };
         Self {
             transport,
@@ -150,7 +150,11 @@ impl Ends {
             Transport::Udp => Ports::Udp { source, destination },
             Transport::EchoToGuest => Ports::EchoRequest { id: source },
             Transport::EchoToWorld => Ports::EchoReply { id: destination },
-            Transport::Other(protocol) => Ports::Other { protocol },
+            Transport::Other(protocol) => Ports::Other(Opaque {
+                protocol,
+                source,
+                destination,
+            }),
         };
         Tuple {
             source: self.peer.address,
@@ -167,7 +171,11 @@ impl Ends {
             Transport::Udp => Ports::Udp { source, destination },
             Transport::EchoToGuest => Ports::EchoReply { id: destination },
             Transport::EchoToWorld => Ports::EchoRequest { id: source },
-            Transport::Other(protocol) => Ports::Other { protocol },
+            Transport::Other(protocol) => Ports::Other(Opaque {
+                protocol,
+                source,
+                destination,
+            }),
         };
         Tuple {
             source: self.local.address,

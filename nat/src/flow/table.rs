@@ -265,7 +265,7 @@ impl Table {
             local: Endpoint { address, port },
             ..guest
         };
-        if let (Transport::Other(_), Some(&id)) = (guest.transport, self.by_world.get(&at(0))) {
+        if let (Transport::Other(_), Some(&id)) = (guest.transport, self.by_world.get(&at(guest.local.port))) {
             self.remove(id); // of another IPv6 address of the guest
         }
         let others = dynamic_ports(&guest).filter(|&port| !is_forwarded(port));

@@ -11,6 +11,7 @@ use super::ip;
 /// In the word with IPv4's flags and offset.
 const IPV4_FLAGS_AT: usize = 6;
 const DO_NOT_FRAGMENT: u16 = 0x4000;
+const MORE_FRAGMENTS: u16 = 0x2000;
 const IPV4_OFFSET: u16 = 0x1fff;
 const IPV4_ID_AT: usize = 4;
 /// The header of an IPv6 fragment. It is the last one that the parser steps over.
@@ -36,23 +37,29 @@ pub struct Fragment {
     pub of: Identity,
     /// Where its payload belongs, in bytes.
     pub offset: usize,
+    /// The length of its payload.
+    pub bytes: usize,
+    /// No fragment comes behind it.
+    pub is_last: bool,
 }
 
 impl Fragment {
     /// Reads it from the `packet` that has this `header`; `None`: the packet is whole.
     pub fn of(header: &ip::Header, packet: &[u8]) -> Option<Fragment> {
-        let (id, offset) = match header.source {
+        let (id, offset, more) = match header.source {
             _ if !header.fragment => return None,
-            IpAddr::V4(_) => (
-                u32::from(word(packet, IPV4_ID_AT)),
-                (word(packet, IPV4_FLAGS_AT) & IPV4_OFFSET) << 3,
-            ),
+            IpAddr::V4(_) => {
+                let flags = word(packet, IPV4_FLAGS_AT);
+                (
+                    u32::from(word(packet, IPV4_ID_AT)),
+                    (flags & IPV4_OFFSET) << 3,
+                    flags & MORE_FRAGMENTS,
+                )
+            }
             IpAddr::V6(_) => {
                 let own = &packet[header.header_len - IPV6_HEADER_BYTES..];
-                (
-                    u32::from(word(own, 4)) << 16 | u32::from(word(own, 6)),
-                    word(own, 2) & !7,
-                )
+                let id = u32::from(word(own, 4)) << 16 | u32::from(word(own, 6));
+                (id, word(own, 2) & !7, word(own, 2) & 1)
             }
         };
         let of = Identity {
@@ -61,8 +68,12 @@ impl Fragment {
             protocol: header.protocol,
             id,
         };
-        let offset = usize::from(offset);
-        Some(Fragment { of, offset })
+        Some(Fragment {
+            of,
+            offset: usize::from(offset),
+            bytes: header.len - header.header_len,
+            is_last: more == 0,
+        })
     }
 }
 

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::bytes::word;
 use super::fragment::Fragment;
-use super::{Datagram, Payload, Ports, Quoted, Tuple, checksum, icmpv6, ip, ipv4, ipv6, is_portless};
+use super::{Datagram, Opaque, Payload, Ports, Quoted, Tuple, checksum, icmpv6, ip, ipv4, ipv6, is_opaque};
 use crate::{DropReason, Revision};
 
 /// Type, code, checksum, and four bytes by type; for both versions of IP.
@@ -97,7 +97,9 @@ pub(super) fn quoted(
         (ipv4::ICMP, IpAddr::V4(_), ECHO_REPLY) | (ipv6::ICMP, IpAddr::V6(_), icmpv6::ECHO_REPLY) => {
             Ports::EchoReply { id }
         }
-        (protocol, ..) if revision > Revision::First && is_portless(protocol) => Ports::Other { protocol },
+        (protocol, ..) if revision > Revision::First && is_opaque(protocol) => {
+            Ports::Other(Opaque::read(protocol, transport)?)
+        }
         _ => return Err(DropReason::Protocol),
     };
     Ok(Quoted {

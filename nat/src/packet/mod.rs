@@ -71,13 +71,17 @@ pub enum Payload {
     },
     /// An ICMP error about a packet sent earlier.
     Error(Quoted),
-    /// A protocol whose contents are not looked at: ESP, GRE, SCTP.
-    Other {
-        /// Its number.
-        protocol: u8,
-    },
+    /// A protocol whose contents stay as they are: ESP, GRE, SCTP.
+    Other(Opaque),
     /// A fragment that is not the first.
     Rest,
+}
+
+impl Payload {
+    /// Whether it is a SYN that begins a connection.
+    pub fn is_connect(&self) -> bool {
+        matches!(self, Payload::Tcp(segment) if segment.syn && !segment.ack)
+    }
 }
 
 /// A TCP segment's header.
@@ -152,11 +156,33 @@ pub enum Ports {
         /// Identifier.
         id: u16,
     },
-    /// A protocol whose contents are not looked at.
-    Other {
-        /// Its number.
-        protocol: u8,
-    },
+    /// A protocol whose contents stay as they are.
+    Other(Opaque),
+}
+
+/// What tells the flows of another protocol apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Opaque {
+    /// Its number.
+    pub protocol: u8,
+    /// Source port of SCTP, DCCP and UDP-Lite; otherwise 0.
+    pub source: u16,
+    /// Destination port, likewise.
+    pub destination: u16,
+}
+
+impl Opaque {
+    fn read(protocol: u8, message: &[u8]) -> Result<Opaque, DropReason> {
+        let port = |at| match protocol {
+            33 | 132 | 136 => bytes::try_word(message, at).ok_or(DropReason::Malformed),
+            _ => Ok(0),
+        };
+        Ok(Opaque {
+            protocol,
+            source: port(0)?,
+            destination: port(2)?,
+        })
+    }
 }
 
 impl Datagram {
@@ -182,7 +208,9 @@ impl Datagram {
             (ipv4::UDP, ..) => parse_udp(message, fragment.is_none())?,
             (ipv4::ICMP, IpAddr::V4(_), _) => icmp::read(message, at, revision)?,
             (ipv6::ICMP, IpAddr::V6(_), _) => icmpv6::read(message, at, revision)?,
-            (protocol, ..) if revision > Revision::First && is_portless(protocol) => Payload::Other { protocol },
+            (protocol, ..) if revision > Revision::First && is_opaque(protocol) => {
+                Payload::Other(Opaque::read(protocol, message)?)
+            }
             _ => return Err(DropReason::Protocol),
         };
         if fragment.is_some() && matches!(payload, Payload::Error(_)) {
@@ -213,7 +241,7 @@ impl Datagram {
             Payload::Udp { source, destination } => Ports::Udp { source, destination },
             Payload::Echo { request: true, id } => Ports::EchoRequest { id },
             Payload::Echo { request: false, id } => Ports::EchoReply { id },
-            Payload::Other { protocol } => Ports::Other { protocol },
+            Payload::Other(opaque) => Ports::Other(opaque),
             Payload::Error(_) | Payload::Rest => return None,
         };
         Some(Tuple {
@@ -224,9 +252,9 @@ impl Datagram {
     }
 }
 
-/// Whether packets of this IP protocol are translated by their addresses alone. That holds for all but TCP, UDP, ICMP, and the
+/// Whether only the addresses of this IP protocol are translated. That holds for all but TCP, UDP, ICMP, and the
 /// extension headers of IPv6 that stand in front of these (hop-by-hop, routing, fragment, none, destination options).
-pub fn is_portless(protocol: u8) -> bool {
+pub fn is_opaque(protocol: u8) -> bool {
     ![ipv4::TCP, ipv4::UDP, ipv4::ICMP, ipv6::ICMP, 0, 43, 44, 59, 60].contains(&protocol)
 }
 

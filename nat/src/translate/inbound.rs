@@ -66,13 +66,12 @@ impl Nat {
         packet: &mut [u8],
         fragment: Option<Fragment>,
     ) -> Result<Option<Passage>, Discard> {
-        let key = (
-            side,
-            fragment.expect("all but errors and later fragments have a tuple").of,
-        );
+        let fragment = fragment.expect("all but errors and later fragments have a tuple");
+        let key = (side, fragment.of);
         match self.fragments.passage(&key).copied() {
             Some(passage) => {
                 rewrite::replace_addresses(packet, (passage.source, passage.destination));
+                self.fragments.count(side, &fragment);
                 Ok(Some(passage))
             }
             None if self.fragments.keep(key, packet, self.now) => Ok(None),
@@ -82,13 +81,15 @@ impl Nat {
 
     /// If a packet is a first `fragment`, the others may follow it. Returns those that have waited for it, translated.
     pub(super) fn lead_others(&mut self, side: Side, fragment: Option<Fragment>, passage: Passage) -> Vec<Vec<u8>> {
-        let Some(Fragment { of, .. }) = fragment else {
+        let Some(first @ Fragment { of, .. }) = fragment else {
             return Vec::new();
         };
         let (revision, waited) = (self.revision(), self.fragments.open((side, of), passage));
+        self.fragments.count(side, &first);
         let translate = |mut packet: Vec<u8>| {
             // Saved state may hold anything.
-            let (datagram, _) = Datagram::read(&packet, revision).ok()?;
+            let (datagram, fragment) = Datagram::read(&packet, revision).ok()?;
+            self.fragments.count(side, &fragment?);
             (datagram.source == of.source && datagram.ttl > 1).then_some(())?;
             rewrite::replace_addresses(&mut packet, (passage.source, passage.destination));
             rewrite::decrement_ttl(&mut packet, &datagram);

@@ -191,7 +191,7 @@ impl Nat {
                     Transport::Udp => settings.forwards(Protocol::Udp, port),
                     Transport::EchoToGuest | Transport::EchoToWorld | Transport::Other(_) => false,
                 };
-                let former = (!is_connect(payload)).then(|| self.table.reopen(*name, self.now));
+                let former = (!payload.is_connect()).then(|| self.table.reopen(*name, self.now));
                 let opened = match former.flatten() {
                     Some(opened) => opened,
                     None => self
@@ -257,13 +257,9 @@ fn is_link_local(address: IpAddr) -> bool {
     }
 }
 
-fn is_connect(payload: &Payload) -> bool {
-    matches!(payload, Payload::Tcp(segment) if segment.syn && !segment.ack)
-}
-
 /// Whether the guest begins to talk with this packet, or has begun and got no answer. A port that a peer talked to is also open for
 /// connections of the guest to that peer; those are not answers.
 fn is_begun_by_guest(flow: &Flow, payload: &Payload) -> bool {
     let is_answered = matches!(flow.progress, Progress::Udp { answered: true } | Progress::Stream);
-    is_connect(payload) || flow.started == Side::Guest && !is_answered
+    payload.is_connect() || flow.started == Side::Guest && !is_answered
 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use crate::packet::bytes::{set_word, try_word, word};
 use crate::packet::checksum::Change;
-use crate::packet::{Datagram, Ports, Quoted, Tuple, checksum, icmp, ipv4, ipv6};
+use crate::packet::{Datagram, Opaque, Ports, Quoted, Tuple, checksum, icmp, ipv4, ipv6};
 
 /// Offset of the checksum in a TCP header (RFC 9293 section 3.1).
 const TCP_CHECKSUM_AT: usize = 16;
@@ -161,7 +161,7 @@ fn replace_ports(message: &mut [u8], addresses: Change, old: &Tuple, new: &Tuple
             let checksum = of_echo.word(old, new).repair(word(message, icmp::CHECKSUM_AT));
             set_word(message, icmp::CHECKSUM_AT, checksum);
         }
-        (Ports::Other { protocol }, Ports::Other { .. }) => {
+        (Ports::Other(Opaque { protocol, .. }), Ports::Other(_)) => {
             if let (true, Some(checksum)) = (LIKE_UDP.contains(&protocol), try_word(message, UDP_CHECKSUM_AT)) {
                 set_word(message, UDP_CHECKSUM_AT, addresses.repair_udp(checksum));
             }

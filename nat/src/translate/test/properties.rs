@@ -127,7 +127,7 @@ fn turned_round(packet: &[u8], data: &[u8]) -> Vec<u8> {
         Ports::Udp { source, destination } => udp((tuple.destination, destination), (tuple.source, source), data),
         Ports::EchoRequest { id } => echo(tuple.destination, tuple.source, false, id, data),
         Ports::EchoReply { id } => echo(tuple.destination, tuple.source, true, id, data),
-        Ports::Other { protocol } => other(tuple.destination, tuple.source, protocol, data),
+        Ports::Other(opaque) => other(tuple.destination, tuple.source, opaque.protocol, data),
     }
 }
 

@@ -80,6 +80,18 @@ pub fn announcement(address: Ipv4Addr, mac: Mac) -> Vec<u8> {
     )
 }
 
+/// Asks whether anybody has `address` (RFC 5227 2.1.1). It changes nobody's neighbour table.
+pub fn probe(address: Ipv4Addr, mac: Mac) -> Vec<u8> {
+    let sender = (Ipv4Addr::UNSPECIFIED, mac);
+    frame(
+        Mac::BROADCAST,
+        mac,
+        ArpOperation::REQUEST,
+        sender,
+        (address, Mac([0; 6])),
+    )
+}
+
 /// Tells the segment's bridges behind which port the station `mac` is now: a reverse ARP request that nobody answers (RFC
 /// 903), as hypervisors send it after a migration. It contains no IP address, because only the station knows its own.
 pub fn station_announcement(mac: Mac) -> Vec<u8> {

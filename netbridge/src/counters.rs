@@ -47,11 +47,13 @@ pub enum Reason {
     NetworkLimit,
     /// The same of all strangers together.
     StrangerLimit,
+    /// A broadcast or multicast that the speaker lets in.
+    NotSpeaker,
 }
 
 impl Reason {
     /// Names of the counters, in the order of [`Reason::position`].
-    const NAMES: [&'static str; 21] = [
+    const NAMES: [&'static str; 22] = [
         "malformed",
         "oversized",
         "not_ip",
@@ -73,6 +75,7 @@ impl Reason {
         "share_limit",
         "network_limit",
         "stranger_limit",
+        "not_speaker",
     ];
 
     fn position(self) -> usize {
@@ -98,6 +101,15 @@ impl Reason {
             Reason::ShareLimit => 18,
             Reason::NetworkLimit => 19,
             Reason::StrangerLimit => 20,
+            Reason::NotSpeaker => 21,
+        }
+    }
+
+    /// The exact reason, with hyphens: for [`Reason::NotAdmitted`] its text.
+    pub fn exact(self) -> String {
+        match self {
+            Reason::NotAdmitted(text) => text.to_owned(),
+            other => other.name().replace('_', "-"),
         }
     }
 
@@ -159,6 +171,15 @@ impl Counters {
         Reason::NAMES.into_iter().zip(self.dropped)
     }
 
+    /// The drops by their [exact](Reason::exact) reasons, without zeroes.
+    pub fn exact_drops(&self) -> impl Iterator<Item = (String, u64)> + '_ {
+        let own = self
+            .drops()
+            .filter(|(name, count)| *count > 0 && *name != Reason::NotAdmitted("").name());
+        own.chain(self.not_admitted())
+            .map(|(name, count)| (name.replace('_', "-"), count))
+    }
+
     /// The texts behind `not_admitted` and their counts, in the order they first occurred.
     pub fn not_admitted(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
         self.not_admitted.iter().copied()
@@ -191,7 +212,7 @@ mod tests {
         assert_eq!(Reason::Malformed.name(), "malformed");
         assert_eq!(Reason::NotAdmitted("x").name(), "not_admitted");
         assert_eq!(Reason::StrangerLimit.name(), "stranger_limit");
-        assert_eq!(Reason::StrangerLimit.position(), Reason::NAMES.len() - 1);
+        assert_eq!(Reason::NotSpeaker.position(), Reason::NAMES.len() - 1);
     }
 
     #[test]

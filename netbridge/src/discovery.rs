@@ -23,6 +23,7 @@ const NEIGHBOUR_ADVERTISEMENT: u8 = 136;
 const TARGET: std::ops::Range<usize> = 8..24;
 /// Flags of an advertisement: from a router, and to replace what was known.
 const ROUTER_OVERRIDE: u8 = 0xa0;
+const OVERRIDE: u8 = 0x20;
 /// And this one, when somebody asked.
 const SOLICITED: u8 = 0x40;
 /// What came through a router did not come from this segment.
@@ -55,6 +56,42 @@ impl Prefix {
     }
 }
 
+/// The addresses for which we answer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Owned {
+    pub(crate) prefix: Option<Prefix>,
+    pub(crate) address: Option<Ipv6Addr>,
+    /// Also [`LINK_LOCAL`]: we are the router behind a TAP.
+    is_router: bool,
+}
+
+impl Owned {
+    /// Behind a TAP.
+    pub(crate) fn on_tap(prefix: Option<Prefix>, address: Option<Ipv6Addr>) -> Option<Owned> {
+        let is_router = true;
+        (prefix.is_some() || address.is_some()).then_some(Owned {
+            prefix,
+            address,
+            is_router,
+        })
+    }
+
+    /// On the host's own network.
+    pub(crate) fn on_lan(prefix: Option<Prefix>) -> Owned {
+        let (address, is_router) = (None, false);
+        Owned {
+            prefix,
+            address,
+            is_router,
+        }
+    }
+
+    /// Whether `address` is the guest's.
+    pub(crate) fn contains(self, address: Ipv6Addr) -> bool {
+        self.address == Some(address) || self.prefix.is_some_and(|prefix| prefix.contains(address))
+    }
+}
+
 /// What a message means to us. `sender` is a station worth remembering, if it told its address.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Heard {
@@ -64,7 +101,7 @@ pub(crate) struct Heard {
 
 /// Reads the IPv6 packet of a frame from station `source`, and answers if it asks for an address of `ours`; `None` if it is
 /// no neighbour discovery.
-pub(crate) fn hear(packet: &[u8], source: Mac, mac: Mac, ours: Prefix) -> Option<Result<Heard, Reason>> {
+pub(crate) fn hear(packet: &[u8], source: Mac, mac: Mac, ours: Owned) -> Option<Result<Heard, Reason>> {
     let ip = Ipv6HeaderSlice::from_slice(packet).ok()?;
     let end = ip.slice().len() + usize::from(ip.payload_length());
     let message = packet.get(ip.slice().len()..end)?;
@@ -74,13 +111,7 @@ pub(crate) fn hear(packet: &[u8], source: Mac, mac: Mac, ours: Prefix) -> Option
     Some(hear_message(&ip, message, source, mac, ours))
 }
 
-fn hear_message(
-    ip: &Ipv6HeaderSlice<'_>,
-    message: &[u8],
-    source: Mac,
-    mac: Mac,
-    ours: Prefix,
-) -> Result<Heard, Reason> {
+fn hear_message(ip: &Ipv6HeaderSlice<'_>, message: &[u8], source: Mac, mac: Mac, ours: Owned) -> Result<Heard, Reason> {
     let icmp = Icmpv6Slice::from_slice(message).map_err(|_| Reason::Malformed)?;
     if ip.hop_limit() != HOP_LIMIT || !icmp.is_checksum_valid(ip.source(), ip.destination()) {
         return Err(Reason::Malformed);
@@ -91,7 +122,7 @@ fn hear_message(
             answer: Err(reason),
         })
     };
-    let is_ours = |address| ours.contains(address) || address == LINK_LOCAL;
+    let is_ours = |address| ours.contains(address) || ours.is_router && address == LINK_LOCAL;
     let kind = icmp.type_u8();
     if kind != NEIGHBOUR_SOLICITATION && kind != NEIGHBOUR_ADVERTISEMENT {
         return silent(Reason::DiscoveryIgnored);
@@ -109,9 +140,10 @@ fn hear_message(
         return silent(Reason::DiscoveryIgnored);
     }
     // A probe (RFC 4862) has no sender address yet; everybody is told, so that nobody takes ours.
+    let flags = if ours.is_router { ROUTER_OVERRIDE } else { OVERRIDE };
     let answer = match sender.is_unspecified() {
-        true => advertisement(target, mac, (ALL_NODES, ALL_NODES_STATION), ROUTER_OVERRIDE),
-        false => advertisement(target, mac, (sender, source), ROUTER_OVERRIDE | SOLICITED),
+        true => advertisement(target, mac, (ALL_NODES, ALL_NODES_STATION), flags),
+        false => advertisement(target, mac, (sender, source), flags | SOLICITED),
     };
     Ok(Heard {
         sender: is_host(sender).then_some((sender, source)),
@@ -130,16 +162,38 @@ pub fn announcement(mac: Mac) -> Vec<u8> {
     advertisement(LINK_LOCAL, mac, (ALL_NODES, ALL_NODES_STATION), ROUTER_OVERRIDE)
 }
 
+/// The same for an `address` of the guest.
+pub fn announcement_of(address: Ipv6Addr, mac: Mac) -> Vec<u8> {
+    advertisement(address, mac, (ALL_NODES, ALL_NODES_STATION), OVERRIDE)
+}
+
+/// Asks whether anybody has `address` (RFC 4862 section 5.4.2).
+pub fn probe(address: Ipv6Addr, mac: Mac) -> Vec<u8> {
+    let [.., a, b, c] = address.octets();
+    let group = [0xff, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0xff, a, b, c];
+    let to = (group.into(), Mac([0x33, 0x33, 0xff, a, b, c]));
+    frame(
+        (Ipv6Addr::UNSPECIFIED, mac),
+        to,
+        (NEIGHBOUR_SOLICITATION, 0),
+        &address.octets(),
+    )
+}
+
 fn advertisement(target: Ipv6Addr, mac: Mac, to: (Ipv6Addr, Mac), flags: u8) -> Vec<u8> {
     let mut body = target.octets().to_vec();
     body.extend([2, 1]); // option: the target's station address, 8 bytes in all
     body.extend(mac.0);
-    let builder = PacketBuilder::ethernet2(mac.0, to.1.0)
-        .ipv6(target.octets(), to.0.octets(), HOP_LIMIT)
-        .icmpv6_raw(NEIGHBOUR_ADVERTISEMENT, 0, [flags, 0, 0, 0]);
+    frame((target, mac), to, (NEIGHBOUR_ADVERTISEMENT, flags), &body)
+}
+
+fn frame(from: (Ipv6Addr, Mac), to: (Ipv6Addr, Mac), (kind, flags): (u8, u8), body: &[u8]) -> Vec<u8> {
+    let builder = PacketBuilder::ethernet2(from.1.0, to.1.0)
+        .ipv6(from.0.octets(), to.0.octets(), HOP_LIMIT)
+        .icmpv6_raw(kind, 0, [flags, 0, 0, 0]);
     let mut frame = Vec::with_capacity(builder.size(body.len()));
     builder
-        .write(&mut frame, &body)
+        .write(&mut frame, body)
         .expect("a few bytes fit a packet, and memory takes them");
     frame
 }
@@ -155,6 +209,10 @@ mod tests {
     const THEIRS: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x78, 0, 0, 0, 0, 1);
     const HOST_ON_LINK: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 2);
 
+    fn ours() -> Owned {
+        Owned::on_tap(Some(Prefix::of(OURS)), None).unwrap()
+    }
+
     fn solicitation(from: Ipv6Addr, target: Ipv6Addr) -> Vec<u8> {
         let group = [0xff, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0xff, 3, 0, 4];
         let mut packet = Vec::new();
@@ -166,7 +224,7 @@ mod tests {
     }
 
     fn heard(packet: &[u8], source: Mac) -> Heard {
-        hear(packet, source, EDGE, Prefix::of(OURS)).unwrap().unwrap()
+        hear(packet, source, EDGE, ours()).unwrap().unwrap()
     }
 
     #[test]
@@ -225,7 +283,7 @@ mod tests {
             let mut packet = solicitation(HOST_ON_LINK, OURS);
             packet[at] ^= 1;
             assert_eq!(
-                hear(&packet, HOST, EDGE, Prefix::of(OURS)),
+                hear(&packet, HOST, EDGE, ours()),
                 Some(Err(Reason::Malformed)),
                 "byte {at}"
             );
@@ -243,7 +301,7 @@ mod tests {
                 packet[at] = value;
             }
             packet.truncate(cut);
-            if let Some(Ok(Heard { answer: Ok(answer), .. })) = hear(&packet, HOST, EDGE, Prefix::of(OURS)) {
+            if let Some(Ok(Heard { answer: Ok(answer), .. })) = hear(&packet, HOST, EDGE, ours()) {
                 prop_assert_eq!(&answer[62..70], &OURS.octets()[..8]);
             }
         }

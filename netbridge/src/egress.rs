@@ -13,6 +13,9 @@
 //! | `flow-hash` | one ready node chosen by hash | the choice moves to another |
 //! | `leader` | the leader | every ready node, until there is a new one |
 //!
+//! A node names the [speaker](crate::speaker) as the leader, and as the owner of what must not leave twice: so only TCP segments
+//! ever leave from every node, and no flow is left to the hash.
+//!
 //! Each node keeps the outputs that it did not send for a moment in [`Recent`]. From there it can repeat TCP segments that
 //! the former emitter may have failed to send:
 //! * a node left the ready ones: each survivor repeats [`Recent::inherit_emitter`];

@@ -9,20 +9,24 @@
 //! Order of the checks, cheapest first: shape, addresses, the node's rules, redundant ACKs, rate limits. A frame that fails
 //! only at a rate limit is counted as refused by that limit.
 //!
-//! Invariant: every frame is in exactly one of the counters `offered`, `replied` and a drop.
+//! Invariant: every frame that is counted is in exactly one of the counters `offered`, `replied` and a drop.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use etherparse::{EtherType, Ethernet2Slice, IpNumber, Ipv4HeaderSlice, Ipv6HeaderSlice};
 
 use crate::arp;
 use crate::counters::{Counters, Reason};
-use crate::discovery::{self, Prefix};
+use crate::discovery::{self, Owned, Prefix};
 use crate::duplicate_ack::{Ack, DuplicateAcks};
-use crate::limits::{Gate, Limits, Standing};
+use crate::limits::{Allowance, Gate, Limits, Standing};
 use crate::mac::Mac;
 use crate::neighbours::Neighbours;
+use crate::speaker::Segment;
 use crate::{tso, vlan};
+
+/// The node's rules say this of a frame that it will present again. It is not counted yet.
+pub const LATER: &str = "later";
 
 /// What the edge is to the host's segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -103,6 +107,11 @@ pub struct Ingress {
     neighbours: Option<Neighbours>,
     /// Routed mode with `drop_duplicate_acks` only.
     duplicate_acks: Option<DuplicateAcks>,
+    /// Routed mode only: the guest's external IPv6 address.
+    ipv6_address: Option<Ipv6Addr>,
+    /// IP multicast has a limit of its own, so that a stream cannot shut out ARP.
+    multicasts: Option<Allowance>,
+    segment: Segment,
     counters: Counters,
 }
 
@@ -145,9 +154,13 @@ impl Ingress {
             ),
             Mode::L2 { .. } => (None, None),
         };
+        let gate = Gate::new(limits);
         Ingress {
             mode,
-            gate: Gate::new(limits),
+            multicasts: gate.like_broadcasts(),
+            gate,
+            ipv6_address: None,
+            segment: Segment::default(),
             neighbours,
             duplicate_acks,
             counters: Counters::default(),
@@ -161,6 +174,31 @@ impl Ingress {
         self
     }
 
+    /// The same, but it also owns this external IPv6 address.
+    #[must_use]
+    pub fn with_ipv6_address(self, ipv6_address: Option<Ipv6Addr>) -> Ingress {
+        Ingress { ipv6_address, ..self }
+    }
+
+    /// What it knows of other nodes on its segment.
+    pub fn segment(&mut self) -> &mut Segment {
+        &mut self.segment
+    }
+
+    /// The guest sends this packet, through whichever node: notes its source if that is in the prefix.
+    pub fn note_source(&mut self, packet: &[u8]) {
+        if let (
+            Mode::Routed {
+                prefix: Some(prefix), ..
+            },
+            Ok(ip),
+        ) = (&self.mode, Ipv6HeaderSlice::from_slice(packet))
+            && prefix.contains(ip.source_addr())
+        {
+            self.segment.note_in_use(ip.source_addr());
+        }
+    }
+
     /// Decides about one frame received at `now_ns`.
     ///
     /// `admit` checks frames that would be offered; only the rate limits come after it. It applies the node's rules, which
@@ -172,13 +210,16 @@ impl Ingress {
         now_ns: u64,
         admit: impl FnOnce(&[u8]) -> Result<Standing, &'static str>,
     ) -> Decision<'a> {
-        self.counters.frames += 1;
-        self.counters.bytes += frame.len() as u64;
         let decision = match self.mode {
             _ if frame.len() > self.gate.frame_bytes_max() && !tso::is_large_segment(frame) => Err(Reason::Oversized),
             Mode::Routed { .. } => self.routed(frame, now_ns, admit),
             Mode::L2 { .. } => self.transparent(frame, now_ns, admit),
         };
+        if decision == Err(Reason::NotAdmitted(LATER)) {
+            return Decision::Drop(Reason::NotAdmitted(LATER));
+        }
+        self.counters.frames += 1;
+        self.counters.bytes += frame.len() as u64;
         match &decision {
             Ok(Decision::Reply(_)) => self.counters.replied += 1,
             Ok(Decision::Offer(bytes)) => {
@@ -205,21 +246,29 @@ impl Ingress {
     }
 
     /// Announcements of the external addresses and of the way to the prefix (none in transparent mode): to be sent when the node
-    /// becomes ready.
+    /// becomes ready, and by the speaker. An edge that holds back tells only its own host.
     pub fn announcements(&self) -> Vec<Vec<u8>> {
-        match &self.mode {
-            Mode::Routed {
-                addresses, prefix, mac, ..
-            } => {
-                let ipv6 = prefix.map(|_| discovery::announcement(*mac));
-                addresses
-                    .iter()
-                    .map(|a| arp::announcement(*a, *mac))
-                    .chain(ipv6)
-                    .collect()
-            }
-            Mode::L2 { .. } => Vec::new(),
+        let Mode::Routed {
+            addresses,
+            prefix,
+            mac,
+            kernel,
+            ..
+        } = &self.mode
+        else {
+            return Vec::new();
+        };
+        let router = Owned::on_tap(*prefix, self.ipv6_address).map(|_| discovery::announcement(*mac));
+        let ipv6 = self.ipv6_address.into_iter().chain(self.segment.in_use());
+        let ipv6 = ipv6.map(|address| discovery::announcement_of(address, *mac));
+        let ipv4 = addresses.iter().map(|address| arp::announcement(*address, *mac));
+        let mut frames: Vec<Vec<u8>> = ipv4.chain(router).chain(ipv6).collect();
+        if self.segment.holds_back() {
+            frames
+                .iter_mut()
+                .for_each(|frame| frame[..6].copy_from_slice(&kernel.0));
         }
+        frames
     }
 
     /// Announcement of the guest's station (transparent mode only): to be sent by the node that lets its frames out from
@@ -248,36 +297,29 @@ impl Ingress {
         now_ns: u64,
         admit: impl FnOnce(&[u8]) -> Result<Standing, &'static str>,
     ) -> Result<Decision<'a>, Reason> {
-        let (
-            Mode::Routed {
-                addresses, prefix, mac, ..
-            },
-            Some(neighbours),
-        ) = (&self.mode, &mut self.neighbours)
+        let Mode::Routed {
+            addresses, prefix, mac, ..
+        } = &self.mode
         else {
-            unreachable!("only routed mode comes here, and new() gave it neighbours")
+            unreachable!("only routed mode comes here")
         };
         let ethernet = Ethernet::parse(frame)?;
-        let packet = match (ethernet.ethertype, prefix) {
+        let packet = match (ethernet.ethertype, Owned::on_tap(*prefix, self.ipv6_address)) {
             (EtherType::ARP, _) if ethernet.to == *mac || ethernet.to == Mac::BROADCAST => {
                 let heard = arp::hear(ethernet.payload, ethernet.from, *mac, addresses)?;
-                if let Some((address, station)) = heard.sender {
-                    neighbours.learn(address.into(), station);
-                }
-                return heard.answer.map(Decision::Reply);
+                let sender = heard.sender.map(|(address, station)| (address.into(), station));
+                return self.answer(ethernet.from, sender, heard.answer);
             }
-            (EtherType::IPV6, Some(prefix)) if ethernet.to == *mac || ethernet.to.is_ipv6_group() => {
-                if let Some(heard) = discovery::hear(ethernet.payload, ethernet.from, *mac, *prefix) {
+            (EtherType::IPV6, Some(ours)) if ethernet.to == *mac || ethernet.to.is_ipv6_group() => {
+                if let Some(heard) = discovery::hear(ethernet.payload, ethernet.from, *mac, ours) {
                     let heard = heard?;
-                    if let Some((address, station)) = heard.sender {
-                        neighbours.learn(address.into(), station);
-                    }
-                    return heard.answer.map(Decision::Reply);
+                    let sender = heard.sender.map(|(address, station)| (address.into(), station));
+                    return self.answer(ethernet.from, sender, heard.answer);
                 }
                 if ethernet.to != *mac {
                     return Err(Reason::OtherStation);
                 }
-                Packet::of_ipv6(ethernet.payload, *prefix)?
+                Packet::of_ipv6(ethernet.payload, ours)?
             }
             (EtherType::IPV4, _) if ethernet.to == *mac => Packet::of_ipv4(ethernet.payload, addresses)?,
             (EtherType::ARP | EtherType::IPV4, _) | (EtherType::IPV6, Some(_)) => return Err(Reason::OtherStation),
@@ -294,11 +336,32 @@ impl Ingress {
         let source = Source::of(packet.source, ethernet.from);
         self.gate
             .pass((source, source.network()), (standing, false), frame.len(), now_ns)?;
-        neighbours.learn(packet.source, ethernet.from);
+        if let Some(neighbours) = &mut self.neighbours {
+            neighbours.learn(packet.source, ethernet.from);
+        }
         if let (Some(acks), Some(ack)) = (&mut self.duplicate_acks, &ack) {
             acks.let_in(ack, now_ns);
         }
         Ok(Decision::Offer(packet.bytes))
+    }
+
+    /// What ARP or neighbour discovery of the station `from` comes to. The host's own kernel always gets its answer.
+    fn answer<'a>(
+        &mut self,
+        from: Mac,
+        sender: Option<(IpAddr, Mac)>,
+        answer: Result<Vec<u8>, Reason>,
+    ) -> Result<Decision<'a>, Reason> {
+        if let (Some(neighbours), Some((address, station))) = (&mut self.neighbours, sender) {
+            neighbours.learn(address, station);
+        }
+        let is_kernel = matches!(self.mode, Mode::Routed { kernel, .. } if kernel == from);
+        self.segment.is_shared |= answer == Err(Reason::AddressConflict) && !is_kernel;
+        match answer {
+            Ok(_) if self.segment.holds_back() && !is_kernel => Err(Reason::NotSpeaker),
+            Err(Reason::AddressConflict) if self.segment.peers.contains(&from) => Err(Reason::OwnFrame),
+            answer => answer.map(Decision::Reply),
+        }
     }
 
     fn transparent<'a>(
@@ -317,6 +380,7 @@ impl Ingress {
         };
         let ethernet = Ethernet::parse(frame)?;
         if ethernet.from == guest {
+            self.segment.is_shared = true;
             return Err(Reason::OwnFrame);
         }
         if ethernet.to.is_bridge_local() {
@@ -327,6 +391,9 @@ impl Ingress {
         }
         if !ethernet.to.is_group() && ethernet.to != guest && !promiscuous {
             return Err(Reason::ForeignUnicast);
+        }
+        if ethernet.to.is_group() && self.segment.holds_back() {
+            return Err(Reason::NotSpeaker);
         }
         let standing = admit(frame).map_err(Reason::NotAdmitted)?;
         // Behind a router all have its station address.
@@ -343,7 +410,16 @@ impl Ingress {
         let source = address.map_or(Source::Station(ethernet.from), |address| {
             Source::of(address, ethernet.from)
         });
-        let is_group = ethernet.to.is_group();
+        let is_multicast = ethernet.to.is_ip_group() && !ethernet.to.is_discovery_group();
+        if is_multicast
+            && self
+                .multicasts
+                .as_mut()
+                .is_some_and(|allowance| !allowance.take(now_ns))
+        {
+            return Err(Reason::BroadcastLimit);
+        }
+        let is_group = ethernet.to.is_group() && !is_multicast;
         self.gate
             .pass((source, source.network()), (standing, is_group), frame.len(), now_ns)?;
         Ok(Decision::Offer(frame))
@@ -385,7 +461,7 @@ impl<'a> Packet<'a> {
         })
     }
 
-    fn of_ipv6(payload: &'a [u8], ours: Prefix) -> Result<Self, Reason> {
+    fn of_ipv6(payload: &'a [u8], ours: Owned) -> Result<Self, Reason> {
         let ip = Ipv6HeaderSlice::from_slice(payload).map_err(|_| Reason::Malformed)?;
         let header_bytes = ip.slice().len();
         let total_bytes = header_bytes + usize::from(ip.payload_length());

@@ -7,11 +7,14 @@
 //! |------|--------------|
 //! | [`tap`] | attaches to a TAP device; its carrier is this node's readiness. The only unsafe code is in `tap/sys.rs` |
 //! | [`guard`] | a second process that drops the carrier when the first one hangs |
-//! | [`link`] | tells whether another interface (the uplink) has a link |
+//! | [`link`] | tells whether another interface (the uplink) has a link, and whether a TAP is in a bridge |
 //! | [`port`] | what frames are received from and sent to; [`devices`] are the ones without a kernel |
 //! | [`ingress`] | decides for every frame from the host: answer it, offer it to the log, or drop it |
 //! | [`arp`] | answers for the external addresses |
 //! | [`discovery`] | answers for the IPv6 prefix |
+//! | [`speaker`] | which node answers on a segment that several share |
+//! | [`lan`] | answers on the host's own interface, for floating addresses |
+//! | [`waiting`] | keeps frames until the node has executed the question that they may answer |
 //! | [`neighbours`] | frames packets for the world: which station is the next hop |
 //! | [`vlan`] | frames of several networks on one segment |
 //! | [`limits`] | what the world may cost the log: rates, and who gives way first |
@@ -21,7 +24,7 @@
 //! | [`counters`] | what was offered, answered and dropped, and why |
 //! | [`namespace`] | runs a closure inside another network namespace (tests, demo) |
 //!
-//! Everything but `tap`, `guard`, `link` and `namespace` is plain computation: time is an argument, in nanoseconds of any clock
+//! Everything but `tap`, `guard`, `link`, `lan` and `namespace` is plain computation: time is an argument, in nanoseconds of any clock
 //! that does not go backwards. The crate knows neither `nat` nor `machine`: what the rules forward is asked of a
 //! closure which the node passes to [`Ingress::frame`].
 //!
@@ -40,6 +43,7 @@ pub mod duplicate_ack;
 pub mod egress;
 pub mod guard;
 pub mod ingress;
+pub mod lan;
 pub mod limits;
 pub mod link;
 pub mod mac;
@@ -48,9 +52,11 @@ pub mod neighbours;
 pub mod pcapng;
 pub mod port;
 mod sources;
+pub mod speaker;
 pub mod tap;
 pub mod tso;
 pub mod vlan;
+pub mod waiting;
 
 pub use counters::{Counters, Reason};
 pub use egress::{Emitter, Policy, Recent};

@@ -1,12 +1,22 @@
-//! Whether another interface, usually the uplink, has a link.
+//! Whether another interface, usually the uplink, has a link; and whether one is in a bridge.
 
-use std::io;
+use std::fs::File;
+use std::io::{self, Read, Write};
 
-use crate::tap::Control;
+use crate::tap::{Control, route_socket};
+
+/// `struct nlmsghdr` and `struct ifinfomsg` (rtnetlink(7)), and where the fields that matter here are.
+const HEADERS_BYTES: usize = 32;
+const TYPE_AT: usize = 4;
+const FLAGS_AT: usize = 6;
+const INDEX_AT: usize = 20;
+const LINK_FLAGS_AT: usize = 24;
+/// An answer has some 1,500 bytes. The attributes that matter come first.
+const ANSWER_BYTES_MAX: usize = 4096;
 
 /// Asks the kernel about interfaces of the network namespace in which it was made.
 #[derive(Debug)]
-pub struct LinkWatch(Control);
+pub struct LinkWatch(Control, File);
 
 impl LinkWatch {
     /// Binds to the calling thread's network namespace.
@@ -14,7 +24,7 @@ impl LinkWatch {
     /// # Errors
     /// No socket could be opened.
     pub fn new() -> io::Result<Self> {
-        Control::new().map(LinkWatch)
+        Ok(LinkWatch(Control::new()?, route_socket()?))
     }
 
     /// The interface is administratively up and has a carrier, at this moment.
@@ -33,5 +43,71 @@ impl LinkWatch {
             Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(flags & libc::IFF_RUNNING as u16 != 0),
             result => result,
         }
+    }
+
+    /// The index of the bridge whose port the interface is, if that bridge is up.
+    ///
+    /// # Errors
+    /// ENODEV if there is no such interface.
+    pub fn bridge_of(&self, name: &str) -> io::Result<Option<u32>> {
+        let Some(bridge) = self.describe(self.0.index(name)?)?.master else {
+            return Ok(None);
+        };
+        Ok(self.describe(bridge)?.is_up.then_some(bridge))
+    }
+
+    /// Whether the host has an IPv4 address on the interface.
+    pub fn has_address(&self, name: &str) -> bool {
+        self.0.has_address(name)
+    }
+
+    /// The name of the interface's driver, such as `bridge`.
+    ///
+    /// # Errors
+    /// There is no such interface, or it does not tell.
+    pub fn driver(&self, name: &str) -> io::Result<String> {
+        self.0.driver(name).map(|(driver, _)| driver)
+    }
+
+    /// The interface's MTU.
+    ///
+    /// # Errors
+    /// ENODEV if there is no such interface.
+    pub fn mtu_bytes(&self, name: &str) -> io::Result<u32> {
+        self.0.mtu_bytes(name)
+    }
+
+    fn describe(&self, index: u32) -> io::Result<Described> {
+        let mut request = [0; HEADERS_BYTES];
+        request[..4].copy_from_slice(&(HEADERS_BYTES as u32).to_ne_bytes());
+        request[TYPE_AT..][..2].copy_from_slice(&libc::RTM_GETLINK.to_ne_bytes());
+        request[FLAGS_AT..][..2].copy_from_slice(&(libc::NLM_F_REQUEST as u16).to_ne_bytes());
+        request[INDEX_AT..][..4].copy_from_slice(&index.to_ne_bytes());
+        (&self.1).write_all(&request)?;
+        let mut answer = [0; ANSWER_BYTES_MAX];
+        let length = (&self.1).read(&mut answer)?;
+        Described::read(&answer[..length]).ok_or_else(|| io::Error::from_raw_os_error(libc::ENODEV))
+    }
+}
+
+struct Described {
+    is_up: bool,
+    master: Option<u32>,
+}
+
+impl Described {
+    /// `None`: the kernel answers with an error.
+    fn read(answer: &[u8]) -> Option<Described> {
+        let half = |at: usize| answer.get(at..)?.first_chunk().copied().map(u16::from_ne_bytes);
+        let word = |at: usize| answer.get(at..)?.first_chunk().copied().map(u32::from_ne_bytes);
+        (half(TYPE_AT)? == libc::RTM_NEWLINK).then_some(())?;
+        // Each attribute has its length, its type, and a value that is padded to four bytes.
+        let next = |at: &usize| Some(at + usize::from(half(*at)?).max(4).next_multiple_of(4));
+        let mut attributes = std::iter::successors(Some(HEADERS_BYTES), next);
+        let master = attributes.find(|at| half(at + 2) == Some(libc::IFLA_MASTER));
+        Some(Described {
+            is_up: word(LINK_FLAGS_AT)? & libc::IFF_UP as u32 != 0,
+            master: master.and_then(|at| word(at + 4)),
+        })
     }
 }

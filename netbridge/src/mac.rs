@@ -31,6 +31,11 @@ impl Mac {
         self.0[..2] == [0x33, 0x33]
     }
 
+    /// A multicast group of either version of IP (RFC 1112 section 6.4).
+    pub fn is_ip_group(self) -> bool {
+        self.is_ipv6_group() || self.0[..3] == [0x01, 0x00, 0x5e]
+    }
+
     /// One of the groups by which hosts find their routers and each other: all nodes, and those who may have the address
     /// that is asked for (RFC 4291 section 2.7.1).
     pub fn is_discovery_group(self) -> bool {

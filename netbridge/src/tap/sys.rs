@@ -86,6 +86,14 @@ fn request(fd: BorrowedFd<'_>, code: libc::Ioctl, request: &mut Request) -> io::
     check(unsafe { libc::ioctl(fd.as_raw_fd(), code, request as *mut Request) })
 }
 
+fn socket(family: libc::c_int, kind: libc::c_int, protocol: libc::c_int) -> io::Result<OwnedFd> {
+    // SAFETY: no pointers; a result that is not negative is a descriptor nobody else owns.
+    let fd = unsafe { libc::socket(family, kind | libc::SOCK_CLOEXEC, protocol) };
+    check(fd)?;
+    // SAFETY: see above.
+    Ok(unsafe { OwnedFd::from_raw_fd(fd) })
+}
+
 /// The socket through which interfaces are asked by name; bound to the namespace of the thread that made it.
 #[derive(Debug)]
 pub struct Control(OwnedFd);
@@ -93,11 +101,7 @@ pub struct Control(OwnedFd);
 impl Control {
     /// Opens the socket.
     pub fn new() -> io::Result<Self> {
-        // SAFETY: no pointers; a result that is not negative is a descriptor nobody else owns.
-        let fd = unsafe { libc::socket(libc::AF_INET, libc::SOCK_DGRAM | libc::SOCK_CLOEXEC, 0) };
-        check(fd)?;
-        // SAFETY: see above.
-        Ok(Control(unsafe { OwnedFd::from_raw_fd(fd) }))
+        socket(libc::AF_INET, libc::SOCK_DGRAM, 0).map(Control)
     }
 
     fn get(&self, name: &str, code: libc::Ioctl) -> io::Result<Request> {
@@ -125,6 +129,11 @@ impl Control {
     /// The interface's index.
     pub fn index(&self, name: &str) -> io::Result<u32> {
         Ok(self.get(name, libc::SIOCGIFINDEX as libc::Ioctl)?.u32())
+    }
+
+    /// Whether the interface has an IPv4 address.
+    pub fn has_address(&self, name: &str) -> bool {
+        self.get(name, libc::SIOCGIFADDR as libc::Ioctl).is_ok()
     }
 
     /// Largest packet in bytes.
@@ -261,4 +270,92 @@ pub fn set_carrier(tap: BorrowedFd<'_>, up: bool) -> io::Result<()> {
 pub fn enter_network_namespace(namespace: BorrowedFd<'_>) -> io::Result<()> {
     // SAFETY: no pointers; changes only which namespace this thread's new sockets belong to.
     check(unsafe { libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNET) })
+}
+
+/// A socket for rtnetlink(7). The kernel answers a request before the write returns, so a read never waits.
+pub fn route_socket() -> io::Result<File> {
+    socket(
+        libc::AF_NETLINK,
+        libc::SOCK_RAW | libc::SOCK_NONBLOCK,
+        libc::NETLINK_ROUTE,
+    )
+    .map(File::from)
+}
+
+/// A packet socket (packet(7)) for the ARP frames of the interface with this index.
+pub fn arp_socket(index: u32) -> io::Result<File> {
+    bind_packets(
+        socket(libc::AF_PACKET, libc::SOCK_RAW | libc::SOCK_NONBLOCK, 0)?,
+        index,
+        libc::ETH_P_ARP,
+    )
+}
+
+/// The same for neighbour solicitations and advertisements, whichever group they go to.
+pub fn discovery_socket(index: u32) -> io::Result<File> {
+    let socket = socket(libc::AF_PACKET, libc::SOCK_RAW | libc::SOCK_NONBLOCK, 0)?;
+    let step = |code: u32, k, jt, jf| libc::sock_filter {
+        code: code as u16,
+        jt,
+        jf,
+        k,
+    };
+    let (byte, equals) = (
+        libc::BPF_LD | libc::BPF_B | libc::BPF_ABS,
+        libc::BPF_JMP | libc::BPF_JEQ,
+    );
+    let mut steps = [
+        step(byte, 14 + 6, 0, 0), // the next header
+        step(equals, 58, 0, 4),
+        step(byte, 14 + 40, 0, 0), // the type of the ICMPv6 message
+        step(equals, 135, 1, 0),
+        step(equals, 136, 0, 1),
+        step(libc::BPF_RET, u32::MAX, 0, 0),
+        step(libc::BPF_RET, 0, 0, 0),
+    ];
+    let filter = libc::sock_fprog {
+        len: steps.len() as u16,
+        filter: steps.as_mut_ptr(),
+    };
+    let groups = libc::packet_mreq {
+        mr_ifindex: index.cast_signed(),
+        mr_type: libc::PACKET_MR_ALLMULTI as u16,
+        mr_alen: 0,
+        mr_address: [0; 8],
+    };
+    // SAFETY: each option gets its own struct; `steps`, to which the filter points, lives through the call.
+    unsafe {
+        set_option(socket.as_fd(), (libc::SOL_SOCKET, libc::SO_ATTACH_FILTER), &filter)?;
+        set_option(socket.as_fd(), (libc::SOL_PACKET, libc::PACKET_ADD_MEMBERSHIP), &groups)?;
+    }
+    bind_packets(socket, index, libc::ETH_P_IPV6)
+}
+
+/// # Safety
+/// `value` must be the struct that the option takes, and pointers in it must be valid.
+unsafe fn set_option<T>(
+    socket: BorrowedFd<'_>,
+    (level, name): (libc::c_int, libc::c_int),
+    value: &T,
+) -> io::Result<()> {
+    let (value, bytes) = (std::ptr::from_ref(value).cast(), size_of::<T>() as libc::socklen_t);
+    // SAFETY: the kernel reads `bytes` bytes at `value`; the rest is this function's contract.
+    check(unsafe { libc::setsockopt(socket.as_raw_fd(), level, name, value, bytes) })
+}
+
+/// The socket gets no frame before this, and afterwards only those of this type at this interface.
+fn bind_packets(socket: OwnedFd, index: u32, ethertype: libc::c_int) -> io::Result<File> {
+    let address = libc::sockaddr_ll {
+        sll_family: libc::AF_PACKET as u16,
+        sll_protocol: (ethertype as u16).to_be(),
+        sll_ifindex: index.cast_signed(),
+        sll_hatype: 0,
+        sll_pkttype: 0,
+        sll_halen: 0,
+        sll_addr: [0; 8],
+    };
+    let bytes = size_of_val(&address) as libc::socklen_t;
+    // SAFETY: the kernel reads one struct sockaddr_ll, which lives through the call.
+    check(unsafe { libc::bind(socket.as_raw_fd(), std::ptr::from_ref(&address).cast(), bytes) })?;
+    Ok(socket.into())
 }

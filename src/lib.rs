@@ -10,6 +10,7 @@ pub mod explain;
 pub mod guest;
 pub mod import;
 pub mod install;
+pub mod lan;
 pub mod log;
 pub mod metrics;
 pub mod node;

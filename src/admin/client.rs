@@ -2,6 +2,7 @@
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::Shutdown;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -190,6 +191,22 @@ impl Client {
         Ok(Stream(self.stream))
     }
 
+    /// The flows that come `after` this NIC and id: a full page, unless it is the last.
+    ///
+    /// # Errors
+    /// See [`Client::status`].
+    pub fn flows(mut self, after: Option<(u8, u64)>) -> Result<Vec<super::FlowStatus>, AdminError> {
+        self.ask(&Request::Flows { after })
+    }
+
+    /// Lines that say whether the node is the speaker.
+    ///
+    /// # Errors
+    /// See [`Client::status`].
+    pub fn speaking(self) -> Result<Stream, AdminError> {
+        self.stream(&Request::Speaking {})
+    }
+
     fn ask<T: DeserializeOwned>(&mut self, request: &Request) -> Result<T, AdminError> {
         let mut line = serde_json::to_vec(request).expect("requests have string keys and no custom code");
         line.push(b'\n');
@@ -268,5 +285,12 @@ impl io::Write for Input {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(()) // nothing is kept back
+    }
+}
+
+/// To wait for more than one stream. Bytes that came with the node's first answer wake nobody; the next ones do.
+impl AsFd for Stream {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.get_ref().as_fd()
     }
 }

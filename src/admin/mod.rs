@@ -11,6 +11,7 @@
 pub mod client;
 mod feed;
 mod memory;
+mod network;
 mod nodes;
 mod protocol;
 mod server;
@@ -27,6 +28,7 @@ use std::time::Duration;
 pub use client::{Client, Input, Stream};
 pub use feed::{Feed, Listener, Received};
 pub use memory::{HostStatus, MemoryStatus};
+pub use network::{Direction, FLOWS_PAGE, FlowStatus, Speaking};
 pub use nodes::{CheckpointStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeState, NodeStatus};
 pub use protocol::{
     Authority, DigestAt, DiskStatus, EdgeStatus, NodeRole, PeerStatus, Readmitted, Reply, Request, Service,
@@ -51,6 +53,14 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn operators(&self) -> impl Future<Output = Result<Authority, Refusal>> + Send;
     /// The guest's disks and cards, if the log names them.
     fn outline(&self) -> Option<crate::log::EncodedOutline> {
+        None
+    }
+    /// A page of the flows that come `after` this NIC and id.
+    fn flows(&self, _after: Option<(u8, u64)>) -> impl Future<Output = Result<Vec<FlowStatus>, Refusal>> + Send {
+        async { Ok(Vec::new()) }
+    }
+    /// Whether the node is the speaker, now and later.
+    fn speaking(&self) -> Option<tokio::sync::watch::Receiver<Speaking>> {
         None
     }
     /// Offer something to the log: console input, a button, or an order. A trial order is only checked.

@@ -26,6 +26,15 @@ pub enum Request {
     Operators {},
     /// The guest's disks and cards: answered by an [`EncodedOutline`](crate::log::EncodedOutline), or `null` if the log has none.
     Outline {},
+    /// The translation's flows: answered by a list of at most [`FLOWS_PAGE`](super::FLOWS_PAGE) [`FlowStatus`](super::FlowStatus).
+    Flows {
+        /// The NIC and id of the last flow of the page before.
+        #[serde(default)]
+        after: Option<(u8, u64)>,
+    },
+    /// Whether this node is the speaker: answered by `null`, then a line with [`Speaking`](super::Speaking) when that changes, and
+    /// four times a second.
+    Speaking {},
     /// The guest's serial port: answered by `null`, then bytes in both directions.
     Console {
         /// A trial order (see [`Session::trial`](crate::log::order::Session::trial)). After it, the client sends an order on each
@@ -288,6 +297,9 @@ pub struct Status {
     pub log_bytes: u64,
     /// Guest instructions executed since the start.
     pub executed: u64,
+    /// The node that answers for the guest on a segment, and sends what the guest begins; `None`: no node is ready.
+    #[serde(default)]
+    pub speaker: Option<String>,
     /// Packets at the edge.
     pub edge: EdgeStatus,
     /// The other nodes.
@@ -333,8 +345,14 @@ pub struct EdgeStatus {
     pub left_to_others: u64,
     /// Computed while this node must not emit: not ready, or late.
     pub withheld: u64,
-    /// Dropped, by reason.
+    /// Dropped, by coarse reasons: `not_admitted` and `translation` stand for several.
     pub dropped: BTreeMap<String, u64>,
+    /// The same drops, each by its exact reason.
+    #[serde(default)]
+    pub drops: BTreeMap<String, u64>,
+    /// A responder on this host is ready to answer for floating addresses.
+    #[serde(default)]
+    pub responder: bool,
 }
 
 /// Another node, as this one sees it.

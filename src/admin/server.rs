@@ -29,6 +29,8 @@ const CLIENTS_MAX: usize = 32;
 const TYPED_BYTES_MAX: usize = 1024;
 /// An order as JSON, with as many bytes.
 const ORDER_BYTES_MAX: u64 = 8192;
+/// A responder is told so often that the node is alive.
+const SPEAKING_EVERY: Duration = Duration::from_millis(250);
 /// Pause after a failed `accept` (out of file descriptors).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -160,6 +162,8 @@ async fn answer<B: AdminBackend>(stream: UnixStream, backend: &B) -> io::Result<
         }
         Request::Operators {} => reply(stream.get_mut(), backend.operators().await).await,
         Request::Outline {} => reply(stream.get_mut(), Ok(backend.outline())).await,
+        Request::Flows { after } => reply(stream.get_mut(), backend.flows(after).await).await,
+        Request::Speaking {} => tell_speaking(stream.into_inner(), backend).await,
         Request::Drain { for_s, force } => {
             let drained = backend.drain(for_s.map(Duration::from_secs), force).await;
             reply(stream.get_mut(), drained).await
@@ -188,6 +192,22 @@ async fn reply<T: Serialize>(stream: &mut UnixStream, result: Result<T, Refusal>
     let mut line = serde_json::to_vec(&reply).expect("answers have string keys and no custom code");
     line.push(b'\n');
     stream.write_all(&line).await
+}
+
+/// The lines come from the node's main thread, so they stop when that hangs.
+async fn tell_speaking<B: AdminBackend>(mut stream: UnixStream, backend: &B) -> io::Result<()> {
+    let Some(mut speaking) = backend.speaking() else {
+        return reply::<()>(&mut stream, Err(Refusal("this node has no network".into()))).await;
+    };
+    reply(&mut stream, Ok(())).await?;
+    loop {
+        let mut line = serde_json::to_vec(&*speaking.borrow_and_update())?;
+        line.push(b'\n');
+        stream.write_all(&line).await?;
+        if let Ok(Err(_)) = timeout(SPEAKING_EVERY, speaking.changed()).await {
+            return Ok(());
+        }
+    }
 }
 
 /// Writes everything a feed brings, `lost` where something is missing.

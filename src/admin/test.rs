@@ -61,7 +61,10 @@ pub(crate) fn status() -> Status {
         inputs: 3,
         log_bytes: 70,
         executed: 1_000_000,
+        speaker: None,
         edge: EdgeStatus {
+            drops: Default::default(),
+            responder: false,
             repeated: 0,
             left_to_others: 0,
             withheld: 0,

@@ -44,7 +44,12 @@ pub(super) fn apply(arguments: &ApplyArgs, config: &Config) -> Result<(), Failur
             "`quorate upgrade --try` and `quorate upgrade` apply all settings but [guest] and [network]",
         ));
     };
-    let wanted = wanted(config, &present)?;
+    let status = Client::connect(socket)?.status()?;
+    let mut wanted = wanted(config, &present)?;
+    // A node that names no speaker runs a version with only the first revision of the translation.
+    if status.speaker.is_none() && present == present.clone().in_first_revision() {
+        wanted = wanted.in_first_revision();
+    }
     let changes = present.changes_to(&wanted)?;
     match &changes[..] {
         [] => print(b"disks and networks stay as they are\n")?,
@@ -53,7 +58,7 @@ pub(super) fn apply(arguments: &ApplyArgs, config: &Config) -> Result<(), Failur
     if arguments.dry_run {
         return Ok(());
     }
-    let status = Client::connect(socket)?.status()?.upgrade;
+    let status = status.upgrade;
     if let Some(trial) = status.trial {
         let what = format!(
             "a trial of version {} is under way: an upgrade, or another `guest apply`",

@@ -1,6 +1,8 @@
 //! `quorate check`: everything a node needs of its host, its database and the other nodes, in a table; each line that fails says what
 //! to do.
 
+mod segment;
+
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
@@ -16,10 +18,11 @@ use super::seconds;
 use super::status::print_json;
 use super::{Exit, Failure, print, runtime};
 use crate::admin::{self, Status};
-use crate::config::{Config, Disk};
+use crate::config::{Config, Disk, Mode, all_external, routed_prefix};
 use crate::guest::disks;
 use crate::guest::images::GuestFiles;
 use crate::install::USER;
+use crate::lan;
 use crate::log::{Entry, Index, LogError};
 use crate::metrics::kibibytes;
 use crate::store::{self, Finding, Missing, Verdict};
@@ -47,6 +50,7 @@ pub(super) fn check(arguments: &CheckArgs, config: &Config) -> Result<(), Failur
     let status = status.as_ref();
     let mut findings = vec![node(status)];
     findings.extend(interfaces(config));
+    findings.extend(ways_to_guest(config, status.ok()));
     findings.extend(room(config, status.is_ok()));
     findings.extend(database(config, arguments.patience));
     findings.extend(peers(config, status.ok()));
@@ -90,7 +94,7 @@ fn node(status: Result<&Status, &admin::AdminError>) -> Finding {
     }
 }
 
-/// The TAPs, the uplinks, and the way to the guest.
+/// The TAPs, their bridges, and the uplinks.
 fn interfaces(config: &Config) -> Vec<Finding> {
     let mut findings = Vec::new();
     let names = config
@@ -99,6 +103,9 @@ fn interfaces(config: &Config) -> Vec<Finding> {
         .flat_map(|tap| [Some(&tap.name), tap.announce.as_ref()]);
     findings.extend(names.flatten().map(|name| tap(name)));
     if let Ok(watch) = LinkWatch::new() {
+        let cards = config.taps.iter().zip(&config.cluster.networks);
+        let transparent = cards.filter(|(_, network)| network.mode == Mode::L2);
+        findings.extend(transparent.map(|(tap, _)| segment::bridge(tap, &watch)));
         for link in config.taps.iter().flat_map(|tap| &tap.watch_links) {
             let about = format!("uplink {link}");
             findings.push(match watch.is_up(link) {
@@ -118,11 +125,44 @@ fn interfaces(config: &Config) -> Vec<Finding> {
             });
         }
     }
+    findings
+}
+
+/// How clients find this host, and how their packets get from there to the guest.
+fn ways_to_guest(config: &Config, status: Option<&Status>) -> Vec<Finding> {
+    let (mut findings, floating) = (Vec::new(), lan::floating(config));
     for (nic, nat) in config.cluster.translated() {
-        let tap = &config.taps[nic].name;
-        let addresses = nat.external.iter();
-        findings.extend(addresses.map(|address| route(IpAddr::V4(*address), tap)));
-        findings.extend(nat.external.iter().filter_map(|address| announcement(*address)));
+        let (tap, options) = (&config.taps[nic].name, &config.cluster.networks[nic].options);
+        if lan::is_bridged(tap) {
+            findings.push(Finding::good(
+                &format!("bridge of {tap}"),
+                "the nodes answer ARP there themselves",
+            ));
+            continue;
+        }
+        let has_carrier = LinkWatch::new().and_then(|watch| watch.is_up(tap)).unwrap_or(false);
+        for address in all_external(nat, options) {
+            let floats = floating
+                .iter()
+                .find(|floating| floating.claim.addresses.contains(&address));
+            // Without a carrier, the host takes a floating address for a neighbour's.
+            findings.extend((floats.is_none() || has_carrier).then(|| route(address, tap)));
+            findings.extend(match (floats, address) {
+                (Some(floating), _) => Some(segment::floating(config, floating, address, status)),
+                (None, IpAddr::V4(address)) => Some(announcement(address)),
+                (None, IpAddr::V6(_)) => None,
+            });
+        }
+        let is_near = |address: IpAddr| {
+            lan::interfaces()
+                .iter()
+                .any(|own| own.name != *tap && own.is_near(address))
+        };
+        if let Some(prefix) = routed_prefix(nat, options).filter(|prefix| is_near(prefix.ip().into())) {
+            let found = "is this host's own network, but every address of a prefix is the guest's";
+            let remedy = "remove `prefix`, and add one free address of this network to `external`";
+            findings.push(Finding::new(&format!("prefix {prefix}"), found, Verdict::Wrong, remedy));
+        }
     }
     if config.cluster.translated().next().is_none() {
         return findings;
@@ -201,14 +241,16 @@ fn route(address: IpAddr, tap: &str) -> Finding {
     }
 }
 
-/// Whether the routing daemon of this host tells routers of `address`; `None`: there is none that can be asked.
-fn announcement(address: Ipv4Addr) -> Option<Finding> {
+/// Whether the routing daemon of this host tells routers of `address`.
+fn announcement(address: Ipv4Addr) -> Finding {
     let about = format!("announcement of {address}");
-    let (daemon, told) = match told_by_bird(address) {
-        Some(told) => ("BIRD", told),
-        None => ("FRR", told_by_frr(address)?),
+    let told = told_by_bird(address).map(|told| ("BIRD", told));
+    let Some((daemon, told)) = told.or_else(|| Some(("FRR", told_by_frr(address)?))) else {
+        let found = "it is in no network of this host, and neither BIRD nor FRR runs here";
+        let remedy = "your routers must send it to the hosts; or choose a free address of the hosts' own network";
+        return Finding::new(&about, found, Verdict::Look, remedy);
     };
-    Some(match told.as_slice() {
+    match told.as_slice() {
         [] => Finding::new(
             &about,
             format!("{daemon} does not announce {address}/32"),
@@ -216,7 +258,7 @@ fn announcement(address: Ipv4Addr) -> Option<Finding> {
             "normal while this node is out of service; otherwise compare your settings with /usr/share/doc/quorate/examples",
         ),
         told => Finding::good(&about, format!("{daemon} announces it to {}", told.join(", "))),
-    })
+    }
 }
 
 /// Its protocols that export a route to `address`.

@@ -1,15 +1,16 @@
 //! `quorate init` and `quorate join`: from nothing to a node of a new machine.
 
+mod network;
+
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Read};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use ipnetwork::Ipv6Network;
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 use toml::{Table, Value};
 
@@ -44,15 +45,8 @@ pub(super) struct InitArgs {
     /// The database, as in postgresql://quorate@db1,db2,db3/quorate?sslrootcert=ca.crt
     #[arg(long, value_name = "URL")]
     store: String,
-    /// An external IPv4 address of the guest, to which clients connect; may be repeated
-    #[arg(long, value_name = "ADDRESS", required = true)]
-    external: Vec<Ipv4Addr>,
-    /// The guest's IPv6 network: a /64 that your routers send to the nodes
-    #[arg(long, value_name = "NETWORK")]
-    prefix: Option<Ipv6Network>,
-    /// Traffic that clients may send to the guest: tcp/PORT, tcp/FIRST-LAST, udp/..., icmp or all
-    #[arg(long, value_name = "RULE", value_delimiter = ',', default_value = "icmp")]
-    forward: Vec<String>,
+    #[command(flatten)]
+    network: network::NetworkArgs,
     /// A file with the keys of [guest]: board, kernel, disks, ...
     #[arg(long, value_name = "FILE", required_unless_present = "firmware")]
     guest: Option<PathBuf>,
@@ -110,12 +104,13 @@ pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
         nodes,
         operators: arguments.operators.clone(),
         store,
-        external: arguments.external.clone(),
-        prefix: arguments.prefix,
-        forward: arguments.forward.clone(),
+        external: arguments.network.external_ipv4(),
+        prefix: arguments.network.prefix(),
+        forward: arguments.network.forward(),
         guest: guest(arguments)?,
     };
-    let (cluster, files) = wish.cluster_toml();
+    let hosts: Vec<IpAddr> = arguments.nodes.iter().map(|(_, peer)| peer.ip()).collect();
+    let (cluster, files) = wish.cluster_toml_with(&arguments.network.wish(&hosts)?);
     let invitation = |node: &str| Invitation {
         machine: wish.machine.clone(),
         node: node.to_owned(),
@@ -125,37 +120,7 @@ pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
     };
     let prepared = Prepared::new(&invitation(&here))?;
     let copied = install::copy_guest(&prepared, &files)?;
-    let url = prepared.config.cluster.store.url();
-    let bytes = copied.iter().map(|file| file.bytes).sum();
-    let progress = progress("copying the guest's files to the database", bytes);
-    runtime()?.block_on(async {
-        store::migrate(&url, arguments.start.patience).await?;
-        if store::open(&url, &wish.machine, arguments.start.patience, Missing::Refuse)
-            .await
-            .is_ok()
-        {
-            let what = format!(
-                "the database already has a machine {} with its own settings",
-                wish.machine
-            );
-            return Err(Failure::new(
-                Exit::Config,
-                what,
-                "choose another name; to join the existing machine, use an invitation from `quorate invite`",
-            ));
-        }
-        let store = store::open(
-            &url,
-            &files::name(&wish.machine),
-            arguments.start.patience,
-            Missing::Create,
-        )
-        .await?;
-        files::send(&store, &copied, |bytes| progress.inc(bytes))
-            .await
-            .map_err(Failure::from)
-    })?;
-    progress.finish_and_clear();
+    store_files(&prepared, &copied, arguments.start.patience)?;
     // First: the lines are needed even if the service does not start.
     let others = arguments.nodes.iter().filter(|(name, _)| *name != here);
     let mut lines: String = others
@@ -166,6 +131,30 @@ pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
     }
     print(lines.as_bytes())?;
     begin(prepared, &arguments.start)
+}
+
+/// Makes the tables, and puts the guest's files into the database for the other hosts.
+fn store_files(prepared: &Prepared, copied: &[files::GuestFile], patience: Duration) -> Result<(), Failure> {
+    let (url, machine) = (prepared.config.cluster.store.url(), &prepared.config.cluster.machine);
+    let bytes = copied.iter().map(|file| file.bytes).sum();
+    let progress = progress("copying the guest's files to the database", bytes);
+    runtime()?.block_on(async {
+        store::migrate(&url, patience).await?;
+        if store::open(&url, machine, patience, Missing::Refuse).await.is_ok() {
+            let what = format!("the database already has a machine {machine} with its own settings");
+            return Err(Failure::new(
+                Exit::Config,
+                what,
+                "choose another name; to join the existing machine, use an invitation from `quorate invite`",
+            ));
+        }
+        let store = store::open(&url, &files::name(machine), patience, Missing::Create).await?;
+        files::send(&store, copied, |bytes| progress.inc(bytes))
+            .await
+            .map_err(Failure::from)
+    })?;
+    progress.finish_and_clear();
+    Ok(())
 }
 
 /// The nodes with new keys, and the secret halves of these, by name.

@@ -13,6 +13,7 @@ mod console;
 pub mod demo;
 mod diff;
 mod exit;
+mod flows;
 mod import;
 mod init;
 mod log;
@@ -95,6 +96,8 @@ enum Command {
     Digest(admin::DigestArgs),
     /// Record this node's network frames in pcapng format
     Capture(admin::CaptureArgs),
+    /// List the flows of the address translation, as conntrack -L does
+    Flows(flows::FlowsArgs),
     /// Reset the guest's board
     Reset(admin::ResetArgs),
     /// The guest
@@ -136,6 +139,9 @@ enum Command {
     /// Route packets from a provider's addresses to that provider; quorate-uplinks@.service runs this
     #[command(hide = true)]
     Uplinks,
+    /// Answer ARP for floating addresses, and keep TAPs in their bridges; quorate-lan@.service runs this
+    #[command(hide = true)]
+    Lan,
     /// Write the manual's pages into a folder
     #[command(hide = true)]
     Man {
@@ -222,6 +228,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         }
         Command::Check(arguments) => check::check(&arguments, &config()?),
         Command::Uplinks => tap::uplinks(&config()?),
+        Command::Lan => tap::lan(config),
         Command::Tap { remove } => tap::tap(&config()?, remove),
         Command::Demo(arguments) => demo::run(&arguments),
         Command::Status(arguments) => status::status(&arguments, config),
@@ -231,6 +238,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Web(command) => web::web(&command, cli.machine.as_deref(), config),
         Command::Digest(arguments) => admin::digest(&arguments, config),
         Command::Capture(arguments) => admin::capture(&arguments, config),
+        Command::Flows(arguments) => flows::flows(&arguments, config),
         Command::Reset(arguments) => admin::reset(&arguments, config),
         Command::Guest(GuestCommand::Shutdown(arguments)) => admin::shutdown(&arguments, config),
         Command::Guest(GuestCommand::Set(arguments)) => resize::set(&arguments, config),

@@ -1,4 +1,4 @@
-//! `quorate tap` and `quorate uplinks`: the TAPs of a node, the host's way to the guest, and from it to its providers. Services run them as
+//! `quorate tap`, `quorate lan` and `quorate uplinks`: the TAPs of a node, the host's way to the guest, and from it to its providers. Services run them as
 //! root, so that the node needs no privilege.
 //!
 //! The way has routing tables of its own, which rules lead to. So it does not matter what routing daemons do with the main one: they may
@@ -10,11 +10,13 @@ use std::process::Command;
 use std::time::Duration;
 
 use ipnetwork::Ipv6Network;
+use netbridge::LinkWatch;
 use netbridge::discovery::LINK_LOCAL;
 
 use super::{Exit, Failure};
-use crate::config::{Config, Uplink};
+use crate::config::{Config, Tap, Uplink, routed_prefix};
 use crate::install::USER;
+use crate::lan::{self, Floating, Responder};
 
 /// Place of the providers' rules: before the main table's, which is 32766, and after those that lead to a guest of this host.
 const PROVIDERS: &str = "pref 7100";
@@ -39,13 +41,86 @@ pub(super) fn tap(config: &Config, remove: bool) -> Result<(), Failure> {
         }
     }
     for (nic, nat) in config.cluster.translated() {
-        lead_to_guest(&config.taps[nic].name, nat, remove)?;
+        lead_to_guest(
+            &config.taps[nic].name,
+            nat,
+            &config.cluster.networks[nic].options,
+            remove,
+        )?;
+    }
+    if !remove {
+        // The bridge may come later than the network: `quorate lan` tries again.
+        config
+            .taps
+            .iter()
+            .filter_map(|tap| join_bridge(tap).err())
+            .for_each(|failure| warn(&failure));
+        lan::floating(config)
+            .iter()
+            .for_each(|floating| step_aside(config, floating));
     }
     Ok(())
 }
 
+/// `quorate lan`: is the node's responder, and keeps the TAPs in their bridges. It follows the settings as they are edited.
+pub(super) fn lan(settings: impl Fn() -> Result<Config, Failure>) -> Result<(), Failure> {
+    let mut config = settings()?;
+    let (mut responder, mut known, mut well) = (Responder::new(&config), Vec::new(), true);
+    loop {
+        let joined = config.taps.iter().try_for_each(join_bridge);
+        if let (Err(failure), true) = (&joined, std::mem::replace(&mut well, joined.is_ok())) {
+            warn(failure);
+        }
+        let floating = lan::floating(&config);
+        if floating != known {
+            floating.iter().for_each(|floating| step_aside(&config, floating));
+            known.clone_from(&floating);
+        }
+        let fix = "run it as root: it needs CAP_NET_RAW";
+        let failed = |error: io::Error| Failure::io(&error, format!("a packet socket cannot be opened: {error}"), fix);
+        responder.serve(floating).map_err(failed)?;
+        config = settings().unwrap_or(config); // somebody is editing them
+    }
+}
+
+/// Puts a TAP into its bridge, if it has one and is not there.
+fn join_bridge(tap: &Tap) -> Result<(), Failure> {
+    let (name, Some(bridge)) = (&tap.name, &tap.bridge) else {
+        return Ok(());
+    };
+    let Ok(index) = nix::net::if_::if_nametoindex(bridge.as_str()) else {
+        let what = format!("the bridge {bridge} does not exist, so the TAP {name} cannot join it");
+        let fix = "create it in the host's network settings, or name another one as `bridge` in [tap] of node.toml";
+        return Err(Failure::new(Exit::Config, what, fix));
+    };
+    if LinkWatch::new().and_then(|watch| watch.bridge_of(name)).ok() == Some(Some(index)) {
+        return Ok(());
+    }
+    // A bridge without an address of its own takes the lowest one of its ports: the host must not get the TAP's.
+    let [_, a, b, c, d, e] = tap.mac.0;
+    ip(&format!(
+        "link set dev {name} address {} master {bridge}",
+        netbridge::Mac([0xfe, a, b, c, d, e])
+    ))?;
+    // The guest's multicast memberships were reported through the node that was the speaker then.
+    ip(&format!("link set dev {name} type bridge_slave mcast_router 2")).unwrap_or_else(|failure| warn(&failure));
+    Ok(())
+}
+
+/// While the TAP has no carrier, the host finds a floating address on its network, like every neighbour.
+fn step_aside(config: &Config, floating: &Floating) {
+    let tap = &config.taps[floating.nic].name;
+    for family in ["ipv4", "ipv6"] {
+        // The host may have no IPv6, or no TAP yet.
+        let _ = write(
+            &format!("/proc/sys/net/{family}/conf/{tap}/ignore_routes_with_linkdown"),
+            "1",
+        );
+    }
+}
+
 /// The host's way to one of the guest's network cards.
-fn lead_to_guest(tap: &str, nat: &nat::Config, remove: bool) -> Result<(), Failure> {
+fn lead_to_guest(tap: &str, nat: &nat::Config, options: &nat::Options, remove: bool) -> Result<(), Failure> {
     let table = table(tap);
     for address in &nat.external {
         let to = format!("{address}/32");
@@ -54,7 +129,7 @@ fn lead_to_guest(tap: &str, nat: &nat::Config, remove: bool) -> Result<(), Failu
         }
         lead("-4", &format!("to {to}"), (!remove).then_some(table), "")?;
     }
-    if let Some(prefix) = &nat.prefix {
+    if let Some(prefix) = &routed_prefix(nat, options).or(options.external_ipv6.map(Ipv6Network::from)) {
         lead_ipv6(tap, prefix, (!remove).then_some(table)).unwrap_or_else(|failure| warn(&failure));
     }
     match remove {

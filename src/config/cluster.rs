@@ -21,17 +21,21 @@
 //! mac = "02:00:00:00:00:01"         # station address of its network card                           default: derived
 //!
 //! [network]                         # or [[network]] for each of several network cards, in their order
-//! mode = "nat"                      # or "l2": frames as they are; then no key below but egress      default: "nat"
+//! mode = "nat"                      # or "l2": frames as they are; then only bridge, egress, release  default: "nat"
 //! guest = "10.77.0.2/24"            # the guest's own address                                       required (nat)
 //! gateway = "10.77.0.1"             # the virtual gateway                                           required (nat)
 //! gateway_mac = "02:00:00:00:00:02" #                                                               default: derived
-//! external = ["203.0.113.10"]       # anycast addresses, routed to every node; at least one here or in [[node]]
+//! bridge = "br0"                    # mode l2: the TAP joins this bridge on every host              default: none
+//! external = ["192.0.2.50"]         # free addresses of the hosts' network, or addresses that are routed to every node; at least one
+//!                                   # of IPv4 here or in [[node]], and at most one of IPv6
 //! prefix = "2001:db8:77::/64"       # the guest's IPv6 network, routed to every node; it chooses addresses there   default: none
-//! forward = ["tcp/80", "icmp"]      # inbound traffic to allow: tcp/PORT, tcp/FIRST-LAST, udp/..., icmp, all; default: none
+//! forward = ["tcp/80", "icmp"]      # inbound traffic to allow: tcp/PORT, tcp/FIRST-LAST, tcp/2222:22, udp/..., icmp, esp, gre, sctp,
+//!                                   # ip/NUMBER, all; each may go on with "to ADDRESS" and "from NETWORK"    default: none
 //! dns = ["192.0.2.53"]              # handed to the guest by DHCP, those of IPv6 by the gateway       default: none
 //! egress = "ingress-owner"          # or all, flow-hash, leader                  default: ingress-owner, in l2 leader
 //! release = "commit"                # or vote: outputs wait until most nodes agree on the state behind them; default: commit
-//! flows_max = 4096                  # translated flows at once                                      default: 4096
+//! flows_max = 65536                 # translated flows at once                                      default: 65536
+//! mtu = 1500                        # longest packet, 576 (with IPv6 1280) to 1500                  default: 1500
 //!
 //! [web]                             # the browser console, see [`super::web`]                       default: none
 //!

@@ -10,8 +10,7 @@ use std::fmt::Write as _;
 use machine::BoardOptions;
 use serde::Serialize;
 
-use super::values::show_forward;
-use super::{Boot, Cluster, ConfigError, Mac, Network};
+use super::{Boot, Cluster, ConfigError, Mac, Network, all_external, first_defaults, shown_rules};
 
 /// Version of what is digested, and of how.
 const CONTEXT: &str = "quorate cluster settings 6";
@@ -37,7 +36,7 @@ struct Digested<'a> {
     written_max_mb: Vec<Option<u64>>,
     macs: &'a [Mac],
     /// Without settings: transparent.
-    networks: &'a [Option<&'a nat::Config>],
+    networks: Vec<Option<nat::Config>>,
 }
 
 impl Cluster {
@@ -45,7 +44,10 @@ impl Cluster {
     /// [`GuestFiles`](crate::guest::images::GuestFiles)).
     #[must_use]
     pub fn digest(&self, files: &[(&'static str, [u8; 32])]) -> ClusterDigest {
-        let networks: Vec<Option<&nat::Config>> = self.networks.iter().map(Network::translation).collect();
+        let networks = self
+            .networks
+            .iter()
+            .map(|network| network.translation().map(first_defaults));
         let command_line = match &self.guest.boot {
             Boot::Firmware { .. } => "",
             Boot::Linux { command_line, .. } => command_line,
@@ -59,7 +61,7 @@ impl Cluster {
             read_only: self.guest.disks.iter().map(|disk| disk.read_only).collect(),
             written_max_mb: self.guest.disks.iter().map(|disk| disk.written_max_mb).collect(),
             macs: &self.guest.macs,
-            networks: &networks,
+            networks: networks.collect(),
         };
         const PLAIN: &str = "strings, arrays and integers can be encoded";
         let mut bytes = postcard::to_stdvec(&digested).expect(PLAIN);
@@ -72,6 +74,19 @@ impl Cluster {
         if sizes.iter().any(Option::is_some) {
             bytes = postcard::to_extend(&sizes, bytes).expect(PLAIN);
         }
+        let further: Vec<_> = self.networks.iter().map(|network| &network.options).collect();
+        if further.iter().any(|options| **options != nat::Options::default()) {
+            bytes = postcard::to_extend(&further, bytes).expect(PLAIN);
+        }
+        ClusterDigest {
+            digest: blake3::derive_key(CONTEXT, &bytes),
+            parts: self.parts(files, &digested),
+        }
+    }
+
+    /// What is digested, for people.
+    fn parts(&self, files: &[(&'static str, [u8; 32])], digested: &Digested<'_>) -> Vec<(&'static str, String)> {
+        let (options, command_line) = (self.guest.board_options(), digested.command_line);
         let mut parts = vec![("machine", self.machine.clone()), ("board", self.guest.board.clone())];
         if let Some(ram_mb) = self.guest.ram_mb {
             parts.push(("ram", format!("{ram_mb} MiB")));
@@ -99,17 +114,20 @@ impl Cluster {
                 .filter(|read_only| **read_only)
                 .map(|_| ("disk", "read only".to_owned())),
         );
-        parts.extend(sizes.iter().flatten().map(|size| ("disk", format!("{size} MiB long"))));
+        parts.extend(
+            self.guest
+                .disks
+                .iter()
+                .filter_map(|disk| disk.size_mb)
+                .map(|size| ("disk", format!("{size} MiB long"))),
+        );
         let quotas = digested.written_max_mb.iter().flatten();
         parts.extend(quotas.map(|quota| ("disk", format!("{quota} MiB written at most"))));
-        for (mac, network) in self.guest.macs.iter().zip(&networks) {
+        for (mac, network) in self.guest.macs.iter().zip(&self.networks) {
             parts.push(("mac", mac.to_string()));
-            parts.push(("network", network.map_or("l2".to_owned(), describe)));
+            parts.push(("network", describe(network)));
         }
-        ClusterDigest {
-            digest: blake3::derive_key(CONTEXT, &bytes),
-            parts,
-        }
+        parts
     }
 
     /// The digest without disks and networks: of what cannot change while the guest runs. `files`: those that are no disks.
@@ -137,18 +155,22 @@ impl ClusterDigest {
     }
 }
 
-fn describe(nat: &nat::Config) -> String {
+fn describe(network: &Network) -> String {
+    let Some(nat) = network.translation() else {
+        return "l2".to_owned();
+    };
     let mut text = format!("nat {} via {} ({})", nat.guest, nat.gateway, Mac(nat.gateway_mac));
     let _ = write!(
         text,
-        ", external {:?}, prefix {}, dns {:?}, {} flows, forward",
-        nat.external,
+        ", external {:?}, prefix {}, dns {:?}, {} flows, mtu {}, forward",
+        all_external(nat, &network.options),
         nat.prefix.map_or("none".to_owned(), |prefix| prefix.to_string()),
         nat.dns,
-        nat.flows_max
+        nat.flows_max,
+        network.options.mtu_bytes
     );
-    for rule in &nat.forward {
-        let _ = write!(text, " {}", show_forward(rule));
+    for rule in shown_rules(nat, &network.options) {
+        let _ = write!(text, " {rule}");
     }
     text
 }

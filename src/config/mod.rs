@@ -34,10 +34,12 @@ pub use digest::ClusterDigest;
 pub use error::ConfigError;
 pub use guest::{Boot, Disk, Execution, Guest};
 pub use key::{check_secret, create_key_file, read_key_file, read_node_key, read_operator_key};
-pub use network::{Mode, Network};
+#[cfg(test)]
+pub(crate) use network::QUALIFIED_RULES_MAX;
+pub use network::{Mode, Network, all_external, routed_prefix};
+pub(crate) use network::{first_defaults, shown_rules};
 pub use node::{Config, Hooks, Limits, LogFormat, LogSettings, Metrics, NeedLinks, Tap, Uplink};
 pub use screen::Vnc;
-pub(crate) use values::show_forward;
 pub use values::{Blake3, Bounded, Egress, Mac, Release, Store};
 pub use web::Web;
 

@@ -1,10 +1,10 @@
 //! `[network]` of `cluster.toml`: how the guest meets the network with each of its cards. Keys: see [`cluster`](super::cluster).
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::{Ipv4Network, Ipv6Network};
-use nat::Forward;
+use nat::{Forward, Options, Rule};
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 use toml::Spanned;
@@ -12,7 +12,15 @@ use toml::Spanned;
 use super::ConfigError;
 use super::cluster::NodeTable;
 use super::error::Source;
-use super::values::{Bounded, Egress, ForwardRule, Mac, Release, show_forward};
+use super::node::check_interface;
+use super::values::{Bounded, Egress, ForwardRule, Mac, Release};
+
+/// Flows by default: a resolver with 2,000 exchanges a second keeps each for half a minute. They take some 35 MiB.
+const FLOWS_DEFAULT: u32 = 65_536;
+/// That of programs with the first revision of the translation.
+const FLOWS_DEFAULT_FIRST: u32 = 4096;
+/// Rules of all NICs that map a port, or name an address, a client or another protocol: all must fit into one entry of the log.
+pub(crate) const QUALIFIED_RULES_MAX: usize = 192;
 
 /// How the guest meets the network with one of its network cards.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +31,10 @@ pub struct Network {
     pub release: Release,
     /// Translated or not.
     pub mode: Mode,
+    /// Further settings of mode `nat`.
+    pub options: Options,
+    /// Mode `l2`: the bridge that the TAP joins, unless `node.toml` names another one.
+    pub bridge: Option<String>,
 }
 
 /// Translated or not.
@@ -45,10 +57,41 @@ impl Network {
     }
 }
 
+/// The external addresses of both IP versions.
+#[must_use]
+pub fn all_external(nat: &nat::Config, options: &Options) -> Vec<IpAddr> {
+    let ipv4 = nat.external.iter().copied().map(IpAddr::V4);
+    ipv4.chain(options.external_ipv6.map(IpAddr::V6)).collect()
+}
+
+/// The guest's IPv6 network, if the world knows its addresses as they are.
+#[must_use]
+pub fn routed_prefix(nat: &nat::Config, options: &Options) -> Option<Ipv6Network> {
+    nat.prefix.filter(|_| options.external_ipv6.is_none())
+}
+
+/// All rules, as the file writes them.
+pub(crate) fn shown_rules(nat: &nat::Config, options: &Options) -> Vec<String> {
+    let rules = nat.forward.iter().map(Rule::from).chain(options.rules.iter().cloned());
+    rules.map(|rule| rule.to_string()).collect()
+}
+
+/// `nat` with the defaults of programs that have only the first revision of the translation.
+pub(crate) fn first_defaults(nat: &nat::Config) -> nat::Config {
+    let flows_max = match nat.flows_max {
+        FLOWS_DEFAULT => FLOWS_DEFAULT_FIRST,
+        other => other,
+    };
+    nat::Config {
+        flows_max,
+        ..nat.clone()
+    }
+}
+
 /// With the keys of the file, for `quorate check-config`.
 impl Serialize for Network {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut table = serializer.serialize_struct("Network", 11)?;
+        let mut table = serializer.serialize_struct("Network", 12)?;
         table.serialize_field("mode", if self.mode == Mode::L2 { "l2" } else { "nat" })?;
         table.serialize_field("egress", &self.egress)?;
         table.serialize_field("release", &self.release)?;
@@ -56,13 +99,17 @@ impl Serialize for Network {
             table.serialize_field("guest", &nat.guest)?;
             table.serialize_field("gateway", &nat.gateway)?;
             table.serialize_field("gateway_mac", &Mac(nat.gateway_mac))?;
-            table.serialize_field("external", &nat.external)?;
+            table.serialize_field("external", &all_external(nat, &self.options))?;
             if let Some(prefix) = &nat.prefix {
                 table.serialize_field("prefix", prefix)?;
             }
-            table.serialize_field("forward", &nat.forward.iter().map(show_forward).collect::<Vec<_>>())?;
+            table.serialize_field("forward", &shown_rules(nat, &self.options))?;
             table.serialize_field("dns", &nat.dns)?;
             table.serialize_field("flows_max", &nat.flows_max)?;
+            table.serialize_field("mtu", &self.options.mtu_bytes)?;
+        }
+        if let Some(bridge) = &self.bridge {
+            table.serialize_field("bridge", bridge)?;
         }
         table.end()
     }
@@ -84,7 +131,7 @@ pub(super) struct NetworkTable {
     guest: Option<Spanned<Ipv4Network>>,
     gateway: Option<Spanned<Ipv4Addr>>,
     gateway_mac: Option<Spanned<Mac>>,
-    external: Option<Spanned<Vec<Spanned<Ipv4Addr>>>>,
+    external: Option<Spanned<Vec<Spanned<IpAddr>>>>,
     prefix: Option<Spanned<Ipv6Network>>,
     forward: Option<Spanned<Vec<ForwardRule>>>,
     dns: Option<Spanned<Vec<Spanned<IpAddr>>>>,
@@ -92,6 +139,8 @@ pub(super) struct NetworkTable {
     #[serde(default)]
     release: Release,
     flows_max: Option<Spanned<Bounded<16, 1_000_000>>>,
+    mtu: Option<Spanned<Bounded<576, 1500>>>,
+    bridge: Option<Spanned<String>>,
 }
 
 /// The nodes' own addresses are of the first translated network.
@@ -111,25 +160,36 @@ pub(super) fn resolve(
             &[]
         };
         let gateway_mac = Mac::derived_for(nic, "gateway", machine, "");
-        let network = resolve_network(source, table, nodes, (*mac, gateway_mac))?;
+        let network = resolve_network(source, table, nodes, nic, (*mac, gateway_mac))?;
         if let Some(what) = networks.iter().find_map(|other| clash(&network, other)) {
             let fix = "give each of the guest's network cards a network of its own";
             return Err(source.wrong(table, "network", what, fix));
         }
         networks.push(network);
+        let qualified: usize = networks.iter().map(|network| network.options.rules.len()).sum();
+        if qualified > QUALIFIED_RULES_MAX {
+            let what =
+                format!("{qualified} rules map ports or name addresses; a machine has at most {QUALIFIED_RULES_MAX}");
+            return Err(source.wrong(
+                table,
+                "network.forward",
+                what,
+                "join ports to ranges, and clients to networks",
+            ));
+        }
     }
     Ok(networks)
 }
 
 /// What two translated networks of one guest share, and must not.
 fn clash(one: &Network, other: &Network) -> Option<String> {
-    let (Mode::Nat(one), Mode::Nat(other)) = (&one.mode, &other.mode) else {
-        return None;
-    };
+    let external = |network: &Network| Some(all_external(network.translation()?, &network.options));
+    let (own, others) = (external(one)?, external(other)?);
+    let (one, other) = (one.translation()?, other.translation()?);
     if one.guest.contains(other.guest.network()) || other.guest.contains(one.guest.network()) {
         return Some(format!("{} overlaps {}", one.guest, other.guest));
     }
-    if let Some(address) = one.external.iter().find(|address| other.external.contains(address)) {
+    if let Some(address) = own.iter().find(|address| others.contains(address)) {
         return Some(format!("{address} is external in two networks"));
     }
     let prefix = one.prefix.filter(|prefix| other.prefix == Some(*prefix))?;
@@ -141,6 +201,7 @@ fn resolve_network(
     source: &Source,
     table: &Spanned<NetworkTable>,
     nodes: &[NodeTable],
+    nic: usize,
     (guest_mac, derived_gateway_mac): (Mac, Mac),
 ) -> Result<Network, ConfigError> {
     let network = table.get_ref();
@@ -150,39 +211,123 @@ fn resolve_network(
             egress: network.egress.unwrap_or(Egress::Leader),
             release: network.release,
             mode: Mode::L2,
+            options: Options::default(),
+            bridge: network.bridge.as_ref().map(|bridge| bridge.get_ref().clone()),
         });
+    }
+    if let Some(bridge) = &network.bridge {
+        let fix = "remove it, or use mode = \"l2\"";
+        return Err(source.wrong(bridge, "network.bridge", "has no meaning in mode \"nat\"", fix));
     }
     let (segment, gateway) = addresses(source, table)?;
     let external = external(source, network, nodes, segment)?;
     if external.is_empty() {
-        let fix = "add the address by which the world knows the guest";
+        let fix = "add the IPv4 address by which the world knows the guest";
         return Err(missing(source, table, "network.external", fix));
     }
-    let rules = network
-        .forward
-        .iter()
-        .flat_map(|rules| rules.get_ref())
-        .flat_map(|rule| rule.0.iter().cloned());
-    let forward: BTreeSet<Forward> = rules.collect();
-    let prefix = prefix(source, network)?;
+    let (forward, rules) = rules(network);
+    let external_ipv6 = external_ipv6(source, network)?;
     let dns = network.dns.iter().flat_map(|dns| dns.get_ref());
     let gateway_mac = network.gateway_mac.as_ref().map(|mac| *mac.get_ref());
-    let flows_max = network.flows_max.as_ref().map_or(4096, |max| max.get_ref().get());
+    let flows_max = network.flows_max.as_ref().map(|max| max.get_ref().get());
+    let nat = nat::Config {
+        guest: segment,
+        guest_mac: guest_mac.0,
+        gateway,
+        gateway_mac: gateway_mac.unwrap_or(derived_gateway_mac).0,
+        external,
+        prefix: prefix(source, network, external_ipv6.map(|_| private_prefix(nic)))?,
+        forward,
+        dns: dns.map(|server| *server.get_ref()).collect(),
+        flows_max: flows_max.map_or(FLOWS_DEFAULT, |max| u32::try_from(max).expect("bounded by a million")),
+    };
+    let mut options = Options {
+        rules,
+        external_ipv6,
+        ..Options::default()
+    };
+    if let Some(mtu) = &network.mtu {
+        options.mtu_bytes = u16::try_from(mtu.get_ref().get()).expect("bounded by 1500");
+    }
+    check_together(source, network, &nat, &options)?;
     Ok(Network {
         egress: network.egress.unwrap_or(Egress::IngressOwner),
         release: network.release,
-        mode: Mode::Nat(nat::Config {
-            guest: segment,
-            guest_mac: guest_mac.0,
-            gateway,
-            gateway_mac: gateway_mac.unwrap_or(derived_gateway_mac).0,
-            external,
-            prefix,
-            forward: forward.into_iter().collect(),
-            dns: dns.map(|server| *server.get_ref()).collect(),
-            flows_max: u32::try_from(flows_max).expect("bounded by a million"),
-        }),
+        mode: Mode::Nat(nat),
+        options,
+        bridge: None,
     })
+}
+
+/// The plain rules and the others, each sorted: their order in the file means nothing.
+fn rules(network: &NetworkTable) -> (Vec<Forward>, Vec<Rule>) {
+    let written = network.forward.iter().flat_map(|rules| rules.get_ref());
+    let mut rules: BTreeSet<Rule> = written.flat_map(|rule| rule.0.iter().cloned()).collect();
+    let plain: BTreeSet<Forward> = rules.iter().filter_map(Rule::plain).collect();
+    let plain: Vec<Forward> = plain.into_iter().collect();
+    let implied = Rule::implied_by(&plain);
+    rules.retain(|rule| rule.plain().is_none() && Some(rule) != implied.as_ref());
+    (plain, rules.into_iter().collect())
+}
+
+/// What the translation finds wrong with values that are right by themselves, with the line.
+fn check_together(
+    source: &Source,
+    network: &NetworkTable,
+    nat: &nat::Config,
+    options: &Options,
+) -> Result<(), ConfigError> {
+    use nat::ConfigError::{Contradiction, ExternalIpv6, ForwardCount, Mtu};
+    let Err(error) = nat::config::Settings::with(nat.clone(), options.clone()) else {
+        return Ok(());
+    };
+    let (span, key, fix) = match error {
+        nat::ConfigError::Rule(..) | Contradiction(..) | ForwardCount(_) => (
+            network.forward.as_ref().map(Spanned::span),
+            "network.forward",
+            "correct or remove a rule",
+        ),
+        Mtu(..) => (
+            network.mtu.as_ref().map(Spanned::span),
+            "network.mtu",
+            "raise it: IPv6 needs 1280",
+        ),
+        ExternalIpv6(_) => {
+            let fix = "use a global address; beside it, `prefix` is the guest's private network and may be left out";
+            (network.external.as_ref().map(Spanned::span), "network.external", fix)
+        }
+        _ => return Ok(()), // the guest is checked before it starts
+    };
+    let text = error.to_string();
+    let what = text.split_once(": ").map_or(&*text, |(_, what)| what);
+    Err(source.wrong(&Spanned::new(span.unwrap_or_default(), ()), key, what, fix))
+}
+
+/// The IPv6 address among the external ones.
+fn external_ipv6(source: &Source, network: &NetworkTable) -> Result<Option<Ipv6Addr>, ConfigError> {
+    let all = network.external.iter().flat_map(|list| list.get_ref());
+    let mut ipv6 = all.filter_map(|address| match address.get_ref() {
+        IpAddr::V4(_) => None,
+        IpAddr::V6(ip) => Some((address, *ip)),
+    });
+    match (ipv6.next(), ipv6.next()) {
+        (_, Some((address, ip))) => {
+            let fix = "list one, or give the guest a routed `prefix` instead";
+            Err(source.wrong(
+                address,
+                "network.external",
+                format!("{ip} is a second IPv6 address"),
+                fix,
+            ))
+        }
+        (first, None) => Ok(first.map(|(_, ip)| ip)),
+    }
+}
+
+/// The guest's IPv6 network behind an external IPv6 address: unique local addresses (RFC 4193).
+fn private_prefix(nic: usize) -> Ipv6Network {
+    let nic = u16::try_from(nic).expect("a board has a few NICs");
+    Ipv6Network::new(Ipv6Addr::new(0xfd71, 0x756f, 0x7261, nic, 0, 0, 0, 0), 64).expect("64 bits are not too many")
 }
 
 /// The guest's address with its network, and its gateway.
@@ -233,36 +378,51 @@ fn external(
         .external
         .iter()
         .flat_map(|list| list.get_ref())
-        .map(|address| (address, "network.external"));
+        .filter_map(|address| match address.get_ref() {
+            IpAddr::V4(ip) => Some((Spanned::new(address.span(), *ip), "network.external")),
+            IpAddr::V6(_) => None,
+        });
     let own = nodes
         .iter()
         .flat_map(|node| &node.external)
-        .map(|address| (address, "node.external"));
+        .map(|address| (address.clone(), "node.external"));
     let mut external = Vec::new();
     for (address, key) in shared.chain(own) {
         let ip = *address.get_ref();
         if external.contains(&ip) {
-            return Err(source.wrong(address, key, format!("{ip} is listed twice"), "list every address once"));
+            return Err(source.wrong(
+                &address,
+                key,
+                format!("{ip} is listed twice"),
+                "list every address once",
+            ));
         }
         if segment.contains(ip) || ip.is_unspecified() || ip.is_multicast() || ip.is_broadcast() {
             let what = format!("{ip} cannot be an external address (the guest's network is {segment})");
-            return Err(source.wrong(address, key, what, "use an address that routers send to the nodes"));
+            return Err(source.wrong(&address, key, what, "use an address that routers send to the nodes"));
         }
         external.push(ip);
     }
     Ok(external)
 }
 
-/// The guest's IPv6 network. An IPv6 name server is of no use without it.
-fn prefix(source: &Source, network: &NetworkTable) -> Result<Option<Ipv6Network>, ConfigError> {
+/// The guest's IPv6 network, or else `private`. An IPv6 name server is of no use without one.
+fn prefix(
+    source: &Source,
+    network: &NetworkTable,
+    private: Option<Ipv6Network>,
+) -> Result<Option<Ipv6Network>, ConfigError> {
     let Some(prefix) = &network.prefix else {
         let servers = network.dns.iter().flat_map(|dns| dns.get_ref());
-        return match servers.into_iter().find(|server| server.get_ref().is_ipv6()) {
+        return match servers
+            .into_iter()
+            .find(|server| server.get_ref().is_ipv6() && private.is_none())
+        {
             Some(server) => {
                 let what = format!("{} is of no use to a guest without IPv6", server.get_ref());
                 Err(source.wrong(server, "network.dns", what, "remove it, or give the guest a prefix"))
             }
-            None => Ok(None),
+            None => Ok(private),
         };
     };
     let network = *prefix.get_ref();
@@ -290,7 +450,10 @@ fn check_transparent(source: &Source, network: &NetworkTable, nodes: &[NodeTable
             }
         )*};
     }
-    refuse!(guest gateway gateway_mac external prefix forward dns flows_max);
+    refuse!(guest gateway gateway_mac external prefix forward dns flows_max mtu);
+    if let Some(bridge) = &network.bridge {
+        check_interface(source, bridge, "network.bridge")?;
+    }
     match nodes.iter().find_map(|node| node.external.first()) {
         Some(value) => unused("node.external", &|key, what, fix| source.wrong(value, key, what, fix)),
         None => Ok(()),

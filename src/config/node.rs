@@ -15,6 +15,7 @@
 //! announce = "tap0a"                # a second TAP whose carrier announces the route to the guest, so that a node that ends
 //!                                   # can still serve traffic in transit                 default: none, `name` does both
 //! withdraw_ms = 1500                # time until the route is gone everywhere after that            default: 1500
+//! bridge = "br0"                    # mode l2: the bridge that the TAP joins         default: `bridge` in cluster.toml
 //! watch_links = ["eth0"]            # the uplinks                                                   default: none
 //! need_links = "all"                # all of them must have a carrier, or "any": at least one       default: "all"
 //! refuse = ["192.0.2.0/24"]         # where the guest may not begin to talk to, besides all hosts     default: none
@@ -128,6 +129,9 @@ pub struct Tap {
     pub announce: Option<String>,
     /// After the carrier is dropped, traffic from outside may still arrive here for this long.
     pub withdraw_ms: Bounded<0, 600_000>,
+    /// Mode `l2`: the bridge that `quorate tap` puts it into.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bridge: Option<String>,
     /// The uplinks.
     pub watch_links: Vec<String>,
     /// How many of them must have a carrier.
@@ -334,6 +338,7 @@ struct TapTable {
     mac: Option<Mac>,
     announce: Option<Spanned<String>>,
     withdraw_ms: Option<Bounded<0, 600_000>>,
+    bridge: Option<Spanned<String>>,
     #[serde(default)]
     watch_links: Vec<Spanned<String>>,
     #[serde(default)]
@@ -472,7 +477,8 @@ fn resolve_taps(
     let mut names: Vec<String> = Vec::new();
     let mut taps = Vec::new();
     for (nic, table) in tables.into_iter().enumerate() {
-        check_tap(source, table.get_ref())?;
+        let network = &cluster.networks[nic];
+        check_tap(source, table.get_ref(), &network.mode)?;
         let tap = table.into_inner();
         for name in std::iter::once(&tap.name).chain(&tap.announce) {
             if names.contains(name.get_ref()) {
@@ -481,7 +487,7 @@ fn resolve_taps(
             }
             names.push(name.get_ref().clone());
         }
-        let (refuse, reach) = resolve_reach(source, tap.refuse, tap.reach, &cluster.networks[nic].mode)?;
+        let (refuse, reach) = resolve_reach(source, tap.refuse, tap.reach, &network.mode)?;
         taps.push(Tap {
             name: tap.name.into_inner(),
             mac: tap
@@ -489,6 +495,7 @@ fn resolve_taps(
                 .unwrap_or_else(|| Mac::derived_for(nic, "edge", &cluster.machine, node)),
             announce: tap.announce.map(Spanned::into_inner),
             withdraw_ms: tap.withdraw_ms.unwrap_or(Bounded::new(WITHDRAW_MS)),
+            bridge: tap.bridge.map(Spanned::into_inner).or_else(|| network.bridge.clone()),
             watch_links: tap.watch_links.into_iter().map(Spanned::into_inner).collect(),
             need_links: tap.need_links,
             refuse,
@@ -498,28 +505,30 @@ fn resolve_taps(
     Ok(taps)
 }
 
-/// Where the guest may not begin to talk to, and exceptions. Its name servers are one, wherever they run: it was told to ask them.
+/// Where the guest may not begin to talk to, and exceptions.
 fn resolve_reach(
     source: &Source,
     refuse: Option<Spanned<Vec<IpNetwork>>>,
     reach: Option<Spanned<Vec<IpNetwork>>>,
     mode: &Mode,
 ) -> Result<(Vec<IpNetwork>, Vec<IpNetwork>), ConfigError> {
-    let nat = match (mode, refuse.as_ref().or(reach.as_ref())) {
-        (Mode::Nat(nat), _) => nat,
-        (Mode::L2, None) => return Ok((Vec::new(), Vec::new())),
-        (Mode::L2, Some(networks)) => {
-            let what = "in mode l2 quorate does not look at whom the guest talks to";
-            let fix = "remove `refuse` and `reach`, and filter on the bridge";
-            return Err(source.wrong(networks, "tap.refuse, tap.reach", what.to_owned(), fix));
-        }
-    };
+    if let (Mode::L2, Some(networks)) = (mode, refuse.as_ref().or(reach.as_ref())) {
+        let what = "in mode l2 quorate does not look at whom the guest talks to";
+        let fix = "remove `refuse` and `reach`, and filter on the bridge";
+        return Err(source.wrong(networks, "tap.refuse, tap.reach", what.to_owned(), fix));
+    }
     let listed = |networks: Option<Spanned<Vec<IpNetwork>>>| networks.map(Spanned::into_inner).unwrap_or_default();
-    let servers = nat.dns.iter().copied().map(IpNetwork::from);
-    Ok((listed(refuse), listed(reach).into_iter().chain(servers).collect()))
+    Ok((listed(refuse), listed(reach)))
 }
 
-fn check_tap(source: &Source, tap: &TapTable) -> Result<(), ConfigError> {
+fn check_tap(source: &Source, tap: &TapTable, mode: &Mode) -> Result<(), ConfigError> {
+    match (&tap.bridge, mode) {
+        (Some(bridge), Mode::L2) => check_interface(source, bridge, "tap.bridge")?,
+        (Some(bridge), _) => {
+            return Err(source.wrong(bridge, "tap.bridge", "has no meaning in mode \"nat\"", "remove it"));
+        }
+        (None, _) => {}
+    }
     check_interface(source, &tap.name, "tap.name")?;
     for link in &tap.watch_links {
         check_interface(source, link, "tap.watch_links")?;
@@ -569,7 +578,7 @@ fn resolve_admin(source: &Source, table: &AdminTable, state_dir: &std::path::Pat
     Ok(Admin { socket: path })
 }
 
-fn check_interface(source: &Source, name: &Spanned<String>, key: &str) -> Result<(), ConfigError> {
+pub(super) fn check_interface(source: &Source, name: &Spanned<String>, key: &str) -> Result<(), ConfigError> {
     let text = name.get_ref();
     let forbidden = |c: char| c == '/' || c == ':' || c.is_whitespace() || c.is_control();
     if text.is_empty() || text.len() > INTERFACE_BYTES_MAX || text == "." || text == ".." || text.contains(forbidden) {

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::cluster::ClusterFile;
 use super::node::NodeFile;
-use super::values::{ForwardRule, show_forward};
+use super::values::ForwardRule;
 use super::*;
 use crate::log::signing::{NodeKey, PublicKeys};
 use crate::log::{Keys, NodeId};
@@ -79,7 +79,7 @@ fn a_complete_cluster_with_its_defaults() {
         ["203.0.113.10", "203.0.113.11"].map(|text| text.parse::<std::net::Ipv4Addr>().expect("address"))
     );
     assert_eq!(nat.forward.len(), 3);
-    assert_eq!(nat.flows_max, 4096);
+    assert_eq!(nat.flows_max, 65_536);
     assert_eq!(nat.guest_mac, cluster.guest.macs[0].0);
     assert_ne!(nat.gateway_mac, nat.guest_mac);
     assert_eq!(nat.gateway_mac[0] & 3, 2, "locally administered, individual");
@@ -163,7 +163,9 @@ fn transparent_mode_needs_no_addresses() {
         [Network {
             egress: Egress::Leader,
             release: Release::Commit,
-            mode: Mode::L2
+            mode: Mode::L2,
+            options: nat::Options::default(),
+            bridge: None,
         }]
     );
     assert!(cluster.digest(&[]).parts.contains(&("network", "l2".to_owned())));
@@ -253,6 +255,8 @@ fn the_digest_holds_what_must_be_equal_and_nothing_else() {
         ("tcp/7", "tcp/8"),
         ("[network]", "[network]\ndns = [\"192.0.2.53\"]"),
         ("[network]", "[network]\nflows_max = 5000"),
+        ("[network]", "[network]\nmtu = 1400"),
+        ("tcp/7", "tcp/7:8"),
         ("[network]", "[network]\nprefix = \"2001:db8:77::/64\""),
         ("[guest]", "[guest]\nram_mb = 512"),
         (
@@ -512,6 +516,6 @@ proptest! {
     fn a_rule_is_read_as_it_is_shown(first in 1u16.., more in 0u16..100, tcp: bool) {
         let text = format!("{}/{first}-{}", if tcp { "tcp" } else { "udp" }, first.saturating_add(more));
         let ForwardRule(rules) = ForwardRule::try_from(text).expect("a rule");
-        prop_assert_eq!(ForwardRule::try_from(show_forward(&rules[0])), Ok(ForwardRule(rules)));
+        prop_assert_eq!(ForwardRule::try_from(rules[0].to_string()), Ok(ForwardRule(rules)));
     }
 }

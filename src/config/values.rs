@@ -6,7 +6,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use nat::{Forward, Protocol};
+use nat::Rule;
+use nat::rule::RuleError;
 
 use crate::store::postgres::url;
 
@@ -167,53 +168,16 @@ pub enum Release {
     Vote,
 }
 
-/// One element of `forward`: `tcp/7`, `tcp/1000-2000`, `udp/53`, `icmp`, or `all`.
+/// One element of `forward`; [`nat::rule`] has the forms.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
-pub(super) struct ForwardRule(pub(super) Vec<Forward>);
+pub(super) struct ForwardRule(pub(super) Vec<Rule>);
 
 impl TryFrom<String> for ForwardRule {
-    type Error = String;
+    type Error = RuleError;
 
-    fn try_from(text: String) -> Result<ForwardRule, String> {
-        const EVERY_PORT: (u16, u16) = (1, u16::MAX);
-        let rule = |protocol, ports| Forward { protocol, ports };
-        let icmp = || rule(Protocol::Icmp, (0, 0));
-        let wrong = |what: &str| {
-            format!("{text:?} {what}; write \"tcp/7\", \"tcp/1000-2000\", \"udp/53\", \"icmp\" or \"all\"")
-        };
-        let (protocol, ports) = match text.as_str() {
-            "all" => {
-                let rules = vec![rule(Protocol::Tcp, EVERY_PORT), rule(Protocol::Udp, EVERY_PORT), icmp()];
-                return Ok(ForwardRule(rules));
-            }
-            "icmp" => return Ok(ForwardRule(vec![icmp()])),
-            other => other.split_once('/').ok_or_else(|| wrong("has no port"))?,
-        };
-        let protocol = match protocol {
-            "tcp" => Protocol::Tcp,
-            "udp" => Protocol::Udp,
-            _ => return Err(wrong("does not name a supported protocol")),
-        };
-        let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
-        let port = |digits: &str| digits.parse::<u16>().ok().filter(|port| *port > 0);
-        match (port(first), port(last)) {
-            (Some(first), Some(last)) if first <= last => Ok(ForwardRule(vec![rule(protocol, (first, last))])),
-            _ => Err(wrong("is not a port or a range of ports (1 to 65535)")),
-        }
-    }
-}
-
-/// A rule as the file writes it.
-pub(crate) fn show_forward(rule: &Forward) -> String {
-    let protocol = match rule.protocol {
-        Protocol::Icmp => return "icmp".to_owned(),
-        Protocol::Tcp => "tcp",
-        Protocol::Udp => "udp",
-    };
-    match rule.ports {
-        (first, last) if first == last => format!("{protocol}/{first}"),
-        (first, last) => format!("{protocol}/{first}-{last}"),
+    fn try_from(text: String) -> Result<ForwardRule, RuleError> {
+        Rule::parse_all(&text).map(ForwardRule)
     }
 }
 

@@ -44,6 +44,11 @@ impl Outlines {
         Outlines { present, tried, due }
     }
 
+    /// Whether a program that knows only the first format of outlines reads these.
+    pub(super) fn have_first_format(&self) -> bool {
+        self.present.has_first_format() && self.due.as_ref().is_none_or(Outline::has_first_format)
+    }
+
     pub(super) fn take_in(&mut self, turns: &[Turn]) {
         for turn in turns {
             match turn {
@@ -76,6 +81,8 @@ impl Fitted {
             changes: None,
         };
         let Some(outlines) = outlines else {
+            // Only programs with the first revision of the translation have begun such logs.
+            fitted.networks = networks.iter().map(NetworkConfig::in_first_revision).collect();
             return Ok(fitted);
         };
         let present = &outlines.present;

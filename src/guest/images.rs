@@ -9,7 +9,7 @@ use machine::disk::Disk;
 use machine::{Added, Boot, Definition, Machine, State};
 
 use super::{NetworkConfig, Outline, OutlineError, cloud_init, disks};
-use crate::config::{self, Cluster, ConfigError, Mode, Network};
+use crate::config::{self, Cluster, ConfigError, Mode};
 use crate::log::{AgreedTime, Entry, Index, Version};
 
 /// What seeds of guests are derived in.
@@ -194,8 +194,8 @@ pub fn narrow(cluster: &mut Cluster, outline: &Outline) {
 /// Gives the cards that the guest has the networks of its `outline`, whatever `cluster` says.
 pub fn follow_networks(cluster: &mut Cluster, outline: &Outline) {
     for (network, own) in cluster.networks.iter_mut().zip(outline.networks()) {
-        if let NetworkConfig::Nat(nat) = own {
-            network.mode = Mode::Nat(nat.clone());
+        if let Some((nat, options)) = own.translation() {
+            (network.mode, network.options) = (Mode::Nat(nat.clone()), options.clone());
         }
     }
 }
@@ -203,11 +203,7 @@ pub fn follow_networks(cluster: &mut Cluster, outline: &Outline) {
 /// The networks a cluster's settings describe: of each network card.
 #[must_use]
 pub fn networks(cluster: &Cluster) -> Vec<NetworkConfig> {
-    let network = |network: &Network| match &network.mode {
-        Mode::Nat(config) => NetworkConfig::Nat(config.clone()),
-        Mode::L2 => NetworkConfig::L2,
-    };
-    cluster.networks.iter().map(network).collect()
+    cluster.networks.iter().map(NetworkConfig::from).collect()
 }
 
 pub(super) fn read(path: &Path, fix: &'static str) -> Result<Vec<u8>, ConfigError> {

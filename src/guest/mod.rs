@@ -18,6 +18,7 @@ pub mod helpers;
 pub mod images;
 mod inputs;
 mod network;
+mod network_config;
 mod outline;
 mod people;
 mod saved;
@@ -29,13 +30,13 @@ mod stopped;
 pub(crate) mod test;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use change::{Changes, Fitted, Outlines};
 use inputs::{pressed, resized, told};
 use machine::state::parts::{Block, Mark};
 use machine::strict::{Accesses, HalError};
 use machine::{Definition, Machine, State};
-use nat::Nat;
 use network::Networks;
 use people::People;
 
@@ -44,21 +45,14 @@ use crate::replica::Activity;
 use crate::replica::roll::{Roll, Turn};
 
 pub use error::GuestError;
+pub use network::{Dropped, Translation};
+pub use network_config::NetworkConfig;
 pub use outline::{Outline, OutlineError};
 pub use saved::{GuestAssembly, Saved};
 pub use stopped::Stopped;
 
 /// Every node votes on the digest of its state once in this much agreed time, in nanoseconds.
 pub const VOTE_EVERY_NS: u64 = 1_000_000_000;
-
-/// Which network one of the guest's cards is in: settings, without state.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub enum NetworkConfig {
-    /// Routed, with these settings.
-    Nat(nat::Config),
-    /// Transparent.
-    L2,
-}
 
 /// One frame or packet for the world, as every node computed it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -139,6 +133,10 @@ pub struct Outcome {
     pub executed: u64,
     /// Dropped packets and frames.
     pub dropped: u32,
+    /// What the translation has dropped, and why.
+    pub drops: Vec<Dropped>,
+    /// The guest has used an IP address on this NIC that is not its own.
+    pub wrong_source: Option<(u8, IpAddr)>,
     /// The changes to the roll in this entry.
     pub turns: Vec<Turn>,
     /// The digest of the state after this entry is voted on.
@@ -166,6 +164,8 @@ impl Outcome {
             activity: Activity::Busy,
             executed: 0,
             dropped: 0,
+            drops: Vec::new(),
+            wrong_source: None,
             turns: Vec::new(),
             vote: false,
             network_failure: None,
@@ -239,11 +239,7 @@ impl Guest {
     /// # Errors
     /// Those of [`Guest::new`], except errors that devices find in their parts of a saved machine.
     pub fn check(definition: &Definition, networks: &[NetworkConfig], saved: Option<&State>) -> Result<(), GuestError> {
-        for network in networks {
-            if let NetworkConfig::Nat(config) = network {
-                Nat::new(config.clone())?;
-            }
-        }
+        Networks::new(networks)?;
         match saved {
             Some(state) => Ok(Machine::check(definition, state)?),
             None => Ok(definition.check()?),
@@ -430,6 +426,11 @@ impl Guest {
         self.networks.views_since(seen)
     }
 
+    /// The translation of each NIC that has one.
+    pub fn translations(&self) -> impl Iterator<Item = Translation<'_>> {
+        self.networks.translations()
+    }
+
     /// The VLANs in which the guest has sent, of each transparent network card.
     pub fn vlans(&self) -> impl Iterator<Item = (u8, &BTreeSet<u16>)> {
         self.networks.vlans()
@@ -444,6 +445,7 @@ impl Guest {
     /// The digest of the whole guest. Only changes since the last call are hashed.
     pub fn current_digest(&mut self) -> StateDigest {
         let machine = self.machine.current_digest();
+        self.networks.settle();
         self.digest_with(machine)
     }
 

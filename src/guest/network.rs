@@ -7,12 +7,32 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use machine::caught;
-use nat::{AgreedTime, Nat, Translated, l2};
+use nat::flow::Side;
+use nat::{AgreedTime, Discard, DropReason, Nat, Translated, l2};
 use serde::{Deserialize, Serialize};
 
 use super::{Effect, GuestError, NetworkConfig, Outcome};
 use crate::guest::Output;
 use crate::log::NodeId;
+
+/// So much of a dropped packet is kept for captures: its headers.
+const DROPPED_BYTES_MAX: usize = 128;
+
+/// A NIC's number and its translation.
+pub type Translation<'a> = (u8, &'a Nat);
+
+/// A packet that the translation has dropped.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Dropped {
+    /// At which NIC.
+    pub nic: u8,
+    /// Who sent it.
+    pub side: Side,
+    /// Why.
+    pub why: Discard,
+    /// The beginning of the guest's frame, or of the world's IP packet. It is empty if the packet came in an earlier entry.
+    pub head: Vec<u8>,
+}
 
 /// The network of each of the guest's cards, in their order.
 #[derive(Debug)]
@@ -53,9 +73,9 @@ pub(super) struct SavedNetwork {
 impl Networks {
     pub(super) fn new(configs: &[NetworkConfig]) -> Result<Networks, GuestError> {
         let attached = configs.iter().map(|config| {
-            let network = match config {
-                NetworkConfig::Nat(config) => Network::Nat(Box::new(Nat::new(config.clone())?)),
-                NetworkConfig::L2 => Network::L2(Box::default()),
+            let network = match config.translation() {
+                Some((config, options)) => Network::Nat(Box::new(Nat::with(config.clone(), options.clone())?)),
+                None => Network::L2(Box::default()),
             };
             let answers = Vec::new();
             Ok(Attached { network, answers })
@@ -73,8 +93,10 @@ impl Networks {
         let mut networks = Networks::new(&after)?;
         for (((old, before), after), new) in self.0.iter().zip(before).zip(&after).zip(&mut networks.0) {
             *new = old.clone();
-            if let (Network::Nat(nat), NetworkConfig::Nat(config), true) = (&mut new.network, after, before != after) {
-                **nat = nat.changed(config.clone())?;
+            if let (Network::Nat(nat), Some((config, options)), true) =
+                (&mut new.network, after.translation(), before != after)
+            {
+                **nat = nat.changed_with(config.clone(), options.clone())?;
             }
         }
         Ok(networks)
@@ -103,9 +125,11 @@ impl Networks {
             .iter()
             .zip(saved)
             .map(|(config, SavedNetwork { state, answers })| {
-                let network = match config {
-                    NetworkConfig::Nat(config) => Network::Nat(Box::new(Nat::restore(config.clone(), &state)?)),
-                    NetworkConfig::L2 => Network::L2(Box::new(l2::Owners::restore(&state)?)),
+                let network = match config.translation() {
+                    Some((config, options)) => {
+                        Network::Nat(Box::new(Nat::restore_with(config.clone(), options.clone(), &state)?))
+                    }
+                    None => Network::L2(Box::new(l2::Owners::restore(&state)?)),
                 };
                 Ok(Attached { network, answers })
             });
@@ -122,6 +146,24 @@ impl Networks {
         }
     }
 
+    /// Makes the next digests cheap.
+    pub(super) fn settle(&mut self) {
+        for attached in &mut self.0 {
+            if let Network::Nat(nat) = &mut attached.network {
+                nat.settle();
+            }
+        }
+    }
+
+    pub(super) fn translations(&self) -> impl Iterator<Item = Translation<'_>> {
+        (0..)
+            .zip(&self.0)
+            .filter_map(|(nic, attached)| match &attached.network {
+                Network::Nat(nat) => Some((nic, &**nat)),
+                Network::L2(_) => None,
+            })
+    }
+
     /// What waits for the next entry, of each card.
     pub(super) fn waiting(&self) -> Vec<&impl Serialize> {
         self.0.iter().map(|attached| &attached.answers).collect()
@@ -134,13 +176,11 @@ impl Networks {
 
     /// What ingress must let in at each card, where that is another generation than `seen`. Transparent ones let everything in.
     pub(super) fn views_since(&self, seen: &BTreeMap<u8, u64>) -> Vec<(u8, nat::View)> {
-        let view = |(nic, attached): (u8, &Attached)| {
-            let Network::Nat(nat) = &attached.network else {
-                return None;
-            };
-            (Some(&nat.view_generation()) != seen.get(&nic)).then(|| (nic, nat.view()))
-        };
-        (0..).zip(&self.0).filter_map(view).collect()
+        let is_new = |(nic, nat): &Translation<'_>| Some(&nat.view_generation()) != seen.get(nic);
+        self.translations()
+            .filter(is_new)
+            .map(|(nic, nat)| (nic, nat.view()))
+            .collect()
     }
 
     /// The VLANs in which the guest has sent, of each transparent card.
@@ -159,7 +199,11 @@ impl Networks {
         let mut inputs = Vec::new();
         for (nic, Attached { network, answers }) in (0..).zip(&mut self.0) {
             let Network::Nat(nat) = network else { continue };
+            let before = dropped_fragments(nat);
             let advertisement = guarded(nat, outcome, |nat| nat.advance(at));
+            for ((side, before), (_, after)) in before.into_iter().zip(dropped_fragments(nat)) {
+                (before..after).for_each(|_| outcome.drop(nic, (side, &[]), Discard::FragmentAlone));
+            }
             let answers = answers.drain(..).map(|answer| match answer {
                 Answer::Frame(bytes) => bytes,
                 Answer::Time(request) => nat.answer_time(&request, at, ahead_ns),
@@ -197,7 +241,7 @@ impl Networks {
                     node: origin,
                 });
                 outcome.effects.extend(acknowledged.into_iter().chain(moved));
-                let frames = outcome.translated(nic, done, at).into_iter();
+                let frames = outcome.translated(nic, (Side::World, bytes), done, at).into_iter();
                 inputs.extend(frames.map(|bytes| frame_in(nic, bytes)));
             }
             Some(Attached {
@@ -221,7 +265,10 @@ impl Networks {
             }) => {
                 let done = guarded(nat, outcome, |nat| nat.outbound(&frame.bytes, at));
                 let time = done.time.map(Answer::Time);
-                let frames = outcome.translated(nic, done, at).into_iter().map(Answer::Frame);
+                let frames = outcome
+                    .translated(nic, (Side::Guest, &frame.bytes), done, at)
+                    .into_iter()
+                    .map(Answer::Frame);
                 answers.extend(frames.chain(time));
             }
             Some(Attached {
@@ -251,12 +298,29 @@ impl Networks {
 
 impl Outcome {
     /// What leaves for the world is emitted, what is dropped counted; what is for the guest is returned.
-    fn translated(&mut self, nic: u8, done: Translated, at: AgreedTime) -> Vec<Vec<u8>> {
+    fn translated(&mut self, nic: u8, sent: (Side, &[u8]), done: Translated, at: AgreedTime) -> Vec<Vec<u8>> {
         let world = done.world.into_iter();
         world.for_each(|packet| self.emit(Output::of(nic, packet), at));
-        self.dropped += u32::from(done.dropped.is_some());
+        done.discarded.into_iter().for_each(|why| self.drop(nic, sent, why));
+        self.wrong_source = self.wrong_source.or(done.wrong_source.map(|address| (nic, address)));
         done.guest
     }
+
+    fn drop(&mut self, nic: u8, (side, bytes): (Side, &[u8]), why: Discard) {
+        let head = bytes[..bytes.len().min(DROPPED_BYTES_MAX)].to_vec();
+        self.drops.push(Dropped { nic, side, why, head });
+        self.dropped += 1;
+    }
+}
+
+/// How many fragments of each side were dropped so far.
+fn dropped_fragments(nat: &Nat) -> [(Side, u64); 2] {
+    let counters = nat.counters();
+    let sides = [
+        (Side::World, &counters.dropped_inbound),
+        (Side::Guest, &counters.dropped_outbound),
+    ];
+    sides.map(|(side, drops)| (side, drops.of(DropReason::Fragment)))
 }
 
 fn frame_in(nic: u8, bytes: Vec<u8>) -> machine::Input {

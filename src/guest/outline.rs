@@ -13,11 +13,13 @@ use machine::{Added, Definition};
 use serde::{Deserialize, Serialize};
 
 use super::NetworkConfig;
-use crate::config::show_forward;
+use crate::config::{all_external, shown_rules};
 use crate::log::{EncodedOutline, Entry};
 
-/// The first byte of an encoded outline; postcard follows.
-const FORMAT: u8 = 1;
+/// The first byte of an encoded outline; postcard follows. Only the second format has [`NetworkConfig::Translated`]. The first one
+/// is written where that is enough, so that the program of the first release still reads it.
+const FORMAT: u8 = 2;
+const FORMAT_FIRST: u8 = 1;
 
 /// A guest's disks and cards, in the machine's order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -148,7 +150,8 @@ impl Outline {
     /// It has more cards, addresses or rules than a guest can have.
     #[must_use]
     pub fn encode(&self) -> EncodedOutline {
-        let bytes = postcard::to_extend(self, vec![FORMAT]).expect("plain data: postcard cannot refuse it");
+        let format = if self.has_first_format() { FORMAT_FIRST } else { FORMAT };
+        let bytes = postcard::to_extend(self, vec![format]).expect("plain data: postcard cannot refuse it");
         bytes.try_into().expect("the limit has room for the largest guest")
     }
 
@@ -157,11 +160,35 @@ impl Outline {
     /// # Errors
     /// These bytes are none.
     pub fn decode(encoded: &EncodedOutline) -> Result<Outline, OutlineError> {
-        let rest = encoded.as_bytes().strip_prefix(&[FORMAT]);
-        match rest.map(postcard::take_from_bytes) {
-            Some(Ok((outline, []))) => Ok(outline),
+        let (format, rest) = encoded.as_bytes().split_first().ok_or(OutlineError::Format)?;
+        match (*format, postcard::take_from_bytes::<Outline>(rest)) {
+            (FORMAT_FIRST, Ok((outline, []))) if outline.has_first_format() => Ok(outline),
+            (FORMAT, Ok((outline, []))) => Ok(outline),
             _ => Err(OutlineError::Format),
         }
+    }
+
+    pub(super) fn has_first_format(&self) -> bool {
+        !self
+            .networks()
+            .any(|network| matches!(network, NetworkConfig::Translated(..)))
+    }
+
+    /// What a program with only the first revision of the translation makes of the same settings.
+    #[must_use]
+    pub fn in_first_revision(mut self) -> Outline {
+        for card in &mut self.cards {
+            card.network = card.network.in_first_revision();
+        }
+        self
+    }
+
+    /// Whether the settings that say this are those that `old` was made from, also by a program with an older translation.
+    #[must_use]
+    pub fn continues(&self, old: &Outline) -> bool {
+        let mut cards = self.cards.iter().zip(&old.cards);
+        (self.fixed, &self.disks, self.cards.len()) == (old.fixed, &old.disks, old.cards.len())
+            && cards.all(|(own, old)| own.mac == old.mac && own.network.continues(&old.network))
     }
 
     /// The network of each card.
@@ -281,24 +308,24 @@ impl Outline {
 impl Card {
     /// What the guest knows of its link. It would not learn of a change.
     fn link(&self) -> Option<impl PartialEq> {
-        match &self.network {
-            NetworkConfig::Nat(nat) => Some((nat.guest, nat.guest_mac, nat.gateway, nat.gateway_mac)),
-            NetworkConfig::L2 => None,
-        }
+        let (nat, _) = self.network.translation()?;
+        Some((nat.guest, nat.guest_mac, nat.gateway, nat.gateway_mac))
     }
 
     /// The other keys of its `[network]`, with their values.
     fn keys(&self) -> Vec<(&'static str, String)> {
-        let NetworkConfig::Nat(nat) = &self.network else {
+        let Some((nat, options)) = self.network.translation() else {
             return Vec::new();
         };
-        let forward: Vec<_> = nat.forward.iter().map(show_forward).collect();
+        let forward = shown_rules(nat, options);
         vec![
-            ("external", format!("{:?}", nat.external)),
+            ("translation", format!("revision {}", options.revision as u8 + 1)),
+            ("external", format!("{:?}", all_external(nat, options))),
             ("prefix", nat.prefix.map_or("none".into(), |prefix| prefix.to_string())),
             ("forward", format!("[{}]", forward.join(", "))),
             ("dns", format!("{:?}", nat.dns)),
             ("flows_max", nat.flows_max.to_string()),
+            ("mtu", options.mtu_bytes.to_string()),
         ]
     }
 }

@@ -6,7 +6,7 @@
 //!  4  1  format
 //!  5  1  length of the name of the version that executes the next entry; 0: the log names none
 //!  6  .  that name
-//!     .  in format 2: postcard of `Outlines`
+//!     .  in formats 2 and 3: postcard of `Outlines`
 //!     .  postcard of `Description`, and of `Stopped` if the machine failed
 //! ```
 //! All formats begin like this up to the name, so that every version can tell which one has to read the rest.
@@ -18,7 +18,7 @@ use machine::strict::Hal;
 use machine::{Definition, Machine, State, StateError};
 use serde::{Deserialize, Serialize};
 
-use super::change::{Fitted, Outlines};
+use super::change::{Changes, Fitted, Outlines};
 use super::network::{Networks, SavedNetwork};
 use super::people::People;
 use super::{Guest, GuestError, NetworkConfig, Stopped};
@@ -26,8 +26,10 @@ use crate::log::{Index, Version};
 use crate::replica::roll::Roll;
 
 const MAGIC: [u8; 4] = *b"QGST";
-/// The format of descriptions that is written, that of a guest without an outline, and those that are read.
-const FORMAT: u8 = 2;
+/// The format of descriptions that is written, that of a guest with outlines of the first format, that of a guest without any, and
+/// those that are read.
+const FORMAT: u8 = 3;
+const FORMAT_FIRST_OUTLINES: u8 = 2;
 const FORMAT_PLAIN: u8 = 1;
 pub(super) const FORMATS: RangeInclusive<u8> = FORMAT_PLAIN..=FORMAT;
 
@@ -161,7 +163,14 @@ impl Guest {
         let length = u8::try_from(name.len()).expect("names of versions are short");
         let head = |format| [&MAGIC[..], &[format, length], name].concat();
         let head = match &self.changes {
-            Some(changes) => postcard::to_extend(&changes.outlines, head(FORMAT)).expect(PLAIN),
+            Some(Changes { outlines, .. }) => {
+                let format = if outlines.have_first_format() {
+                    FORMAT_FIRST_OUTLINES
+                } else {
+                    FORMAT
+                };
+                postcard::to_extend(outlines, head(format)).expect(PLAIN)
+            }
             None => head(FORMAT_PLAIN),
         };
         let bytes = postcard::to_extend(&description, head).expect(PLAIN);

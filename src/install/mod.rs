@@ -12,10 +12,12 @@
 
 pub mod files;
 mod invitation;
+mod resolvers;
 mod settings;
 
 pub use invitation::{Invitation, InvitationError, Secret};
-pub use settings::{NODE_KEY, NewNode, Wish, each_path, interfaces, node_toml};
+pub use resolvers::name_servers;
+pub use settings::{NODE_KEY, NetworkWish, NewNode, Wish, each_path, interfaces, node_toml};
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -126,7 +128,13 @@ impl Prepared {
         for (name, bytes) in &invitation.secrets {
             write(&secrets.join(name), bytes, 0o600)?;
         }
-        let config = Config::load(&root.join("node.toml"))?;
+        let file = root.join("node.toml");
+        let uplinks = crate::lan::uplinks(&Config::load(&file)?);
+        let watching = settings::node_toml_with(&machine, &invitation.node, &invitation.from, &uplinks);
+        fs::write(&file, watching)
+            .and_then(|()| File::open(&file)?.sync_all())
+            .map_err(at(&file))?;
+        let config = Config::load(&file)?;
         // Both became names of files, and lines of settings.
         if config.node != invitation.node || config.cluster.machine != machine {
             return Err(InvitationError::OTHER_NAMES.into());

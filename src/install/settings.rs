@@ -1,10 +1,10 @@
 //! The settings files of a new machine, as a person would write them.
 
 use std::fmt::Write as _;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use ipnetwork::Ipv6Network;
+use ipnetwork::{Ipv4Network, Ipv6Network};
 use toml::{Table, Value};
 
 use super::{STATE, guest_folder};
@@ -50,13 +50,53 @@ pub struct Wish {
     pub guest: Table,
 }
 
+/// More of a new machine's network than its [`Wish`] says.
+#[derive(Debug, Clone)]
+pub struct NetworkWish {
+    /// The guest's private address. The gateway has the first one of its network.
+    pub guest: Ipv4Network,
+    /// External addresses of IPv6.
+    pub external_ipv6: Vec<IpAddr>,
+    /// The guest's name servers.
+    pub dns: Vec<IpAddr>,
+    /// The MTU, if it is not the default.
+    pub mtu: Option<u16>,
+    /// The guest is on this bridge, without translation. Nothing else counts then.
+    pub bridge: Option<String>,
+}
+
+impl Default for NetworkWish {
+    fn default() -> NetworkWish {
+        NetworkWish {
+            guest: Ipv4Network::new([10, 77, 0, 2].into(), 24).expect("24 bits are not too many"),
+            external_ipv6: Vec::new(),
+            dns: Vec::new(),
+            mtu: None,
+            bridge: None,
+        }
+    }
+}
+
+fn quoted(text: &dyn ToString) -> String {
+    Value::String(text.to_string()).to_string()
+}
+
+fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
+    let items: Vec<String> = items.into_iter().map(|item| quoted(&item)).collect();
+    format!("[{}]", items.join(", "))
+}
+
 impl Wish {
     /// The text of `cluster.toml`, and the guest's files: where they are now, and what they are called on every node.
     #[must_use]
     pub fn cluster_toml(&self) -> (String, Vec<(PathBuf, String)>) {
+        self.cluster_toml_with(&NetworkWish::default())
+    }
+
+    /// The same with this `network`.
+    #[must_use]
+    pub fn cluster_toml_with(&self, network: &NetworkWish) -> (String, Vec<(PathBuf, String)>) {
         let (guest, files) = self.moved_guest();
-        let quoted = |text: &dyn ToString| Value::String(text.to_string()).to_string();
-        let list = |items: &mut dyn Iterator<Item = String>| items.collect::<Vec<_>>().join(", ");
         let mut text = format!(
             "# Machine {}: the same file on every host.\nmachine = {}\nstore = {}\nkey_file = \"secrets/cluster.key\"\n",
             self.machine,
@@ -70,19 +110,33 @@ impl Wish {
         for Operator { name, key } in &self.operators {
             let _ = write!(text, "\n[[operator]]\nname = {}\nkey = \"{key}\"\n", quoted(name));
         }
-        let external = list(&mut self.external.iter().map(|address| quoted(address)));
-        let prefix = self
-            .prefix
-            .map(|prefix| format!("prefix = {}\n", quoted(&prefix)))
-            .unwrap_or_default();
-        let forward = list(&mut self.forward.iter().map(|rule| quoted(rule)));
-        let _ = write!(
-            text,
-            "\n[network]\nguest = \"10.77.0.2/24\"\ngateway = \"10.77.0.1\"\nexternal = [{external}]\n{prefix}forward = [{forward}]\n\n"
-        );
+        let _ = writeln!(text, "\n[network]\n{}", self.network_keys(network));
         let guest = Table::from_iter([("guest".to_owned(), Value::Table(guest))]);
         text += &guest.to_string();
         (text, files)
+    }
+
+    fn network_keys(&self, network: &NetworkWish) -> String {
+        if let Some(bridge) = &network.bridge {
+            return format!("mode = \"l2\"\nbridge = {}\n", quoted(bridge));
+        }
+        let gateway = Ipv4Addr::from_bits(network.guest.network().to_bits() + 1);
+        let external = self.external.iter().copied().map(IpAddr::V4);
+        let keys = [
+            ("guest", Some(quoted(&network.guest))),
+            ("gateway", Some(quoted(&gateway))),
+            (
+                "external",
+                Some(list(external.chain(network.external_ipv6.iter().copied()))),
+            ),
+            ("prefix", self.prefix.map(|prefix| quoted(&prefix))),
+            ("forward", Some(list(&self.forward))),
+            ("dns", Some(list(&network.dns))),
+            ("mtu", network.mtu.map(|mtu| mtu.to_string())),
+        ];
+        keys.into_iter()
+            .filter_map(|(key, value)| Some(format!("{key} = {}\n", value?)))
+            .collect()
     }
 
     /// `[guest]` with the files where the nodes have them.
@@ -157,6 +211,15 @@ pub fn interfaces(machine: &str) -> (String, String) {
 /// The text of `node.toml`, for the node that `inviter` invited.
 #[must_use]
 pub fn node_toml(machine: &str, node: &str, inviter: &str) -> String {
+    node_toml_with(machine, node, inviter, &[])
+}
+
+/// The same for a node that is not ready while one of these `uplinks` has no carrier.
+pub(super) fn node_toml_with(machine: &str, node: &str, inviter: &str, uplinks: &[String]) -> String {
+    let watched = match uplinks {
+        [] => "# watch_links = [\"eth0\"]".to_owned(),
+        names => format!("watch_links = {}", list(names)),
+    };
     let (tap, announce) = interfaces(machine);
     let invited = match inviter {
         itself if itself == node => String::new(),
@@ -166,7 +229,7 @@ pub fn node_toml(machine: &str, node: &str, inviter: &str) -> String {
         "# This host's part in machine {machine}. All keys: /usr/share/doc/quorate/settings.md\n\
          node = \"{node}\"\nstate_dir = \"{STATE}/{machine}\"\nkey_file = \"secrets/{NODE_KEY}\"\n{invited}\n\
          [tap]\nname = \"{tap}\"\nannounce = \"{announce}\"   # its carrier: announce the guest's address\n\
-         # watch_links = [\"eth0\"]        # not ready while the uplink has no carrier\n\n\
+         {watched}        # not ready while the uplink has no carrier\n\n\
          # [metrics]\n# listen = \"127.0.0.1:9464\"\n"
     )
 }

@@ -15,7 +15,7 @@ pub const VERSION_BYTES_MAX: usize = 48;
 /// Most bytes of a [`Step`] or a [`Finding`] in an entry, without an outline.
 pub(super) const UPGRADE_BYTES_MAX: usize = VERSION_BYTES_MAX + 4;
 
-/// Most bytes of an [`EncodedOutline`]: eight cards with as many addresses and rules as a translation takes have 33 KiB.
+/// Most bytes of an [`EncodedOutline`]: eight cards with as many addresses and rules as a translation takes have 47 KiB.
 const OUTLINE_BYTES_MAX: usize = 48 << 10;
 
 /// The name of a version, as Debian writes it: `0.2.0`, `1.0~rc1-2`.

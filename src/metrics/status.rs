@@ -228,7 +228,10 @@ impl Collected {
         )?;
         let dropped = edge.dropped.iter();
         let dropped = dropped.map(|(reason, count)| ([("reason", reason.as_str())], *count));
-        counters(to, "frames_dropped", "Frames dropped, by reason", dropped)
+        counters(to, "frames_dropped", "Frames dropped, by reason", dropped)?;
+        let drops = edge.drops.iter();
+        let drops = drops.map(|(reason, count)| ([("reason", reason.as_str())], *count));
+        counters(to, "drops", "The same frames, each by its exact reason", drops)
     }
 }
 

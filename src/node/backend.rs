@@ -1,10 +1,8 @@
 //! The node's side of the admin socket: requests become calls to the main loop, which answers between two events.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use machine::board::Board;
@@ -15,10 +13,10 @@ use tracing::{error, info, warn};
 
 use super::crash::CrashWatch;
 use super::statistics::Statistics;
-use super::{Node, NodeError, Stop, build, overview, web};
+use super::{Node, NodeError, Stop, build, flows, overview, web};
 use crate::admin::{
-    AdminBackend, AdminServer, Authority, CONSOLE_PORT, DigestAt, EdgeStatus, Feed, PeerStatus, Readmitted, Refusal,
-    SnapshotStatus, Status, StoppedMachine,
+    AdminBackend, AdminServer, Authority, CONSOLE_PORT, DigestAt, Feed, FlowStatus, PeerStatus, Readmitted, Refusal,
+    SnapshotStatus, Speaking, Status, StoppedMachine,
 };
 use crate::clock;
 use crate::config::Config;
@@ -50,6 +48,7 @@ const OFFER_EVERY: Duration = Duration::from_millis(10);
 pub(super) enum Call {
     Status(oneshot::Sender<Status>),
     Digest(Option<Index>, oneshot::Sender<Result<StateDigest, DigestError>>),
+    Flows(Option<(u8, u64)>, oneshot::Sender<Vec<FlowStatus>>),
     Operators(oneshot::Sender<Authority>),
     Standing(String, oneshot::Sender<Standing>),
     TryOffer(Payload, oneshot::Sender<Result<bool, Refusal>>),
@@ -67,6 +66,7 @@ impl fmt::Debug for Call {
         match self {
             Call::Status(_) => to.write_str("status"),
             Call::Digest(at, _) => write!(to, "digest at {at:?}"),
+            Call::Flows(after, _) => write!(to, "flows after {after:?}"),
             Call::Operators(_) => to.write_str("operators"),
             Call::Standing(id, _) => write!(to, "the standing of token {id}"),
             Call::Offer(Payload::Serial { bytes, .. }, _) => write!(to, "{} bytes typed", bytes.len()),
@@ -88,6 +88,7 @@ pub(super) struct Backend {
     seats: Option<Seats>,
     /// The guest's. It stays the same as long as one process is the node.
     outline: Option<EncodedOutline>,
+    speaking: watch::Sender<Speaking>,
 }
 
 impl Backend {
@@ -118,6 +119,16 @@ impl AdminBackend for Backend {
             index: index.0,
             digest: hex::encode(digest),
         })
+    }
+
+    async fn flows(&self, after: Option<(u8, u64)>) -> Result<Vec<FlowStatus>, Refusal> {
+        let (reply, answer) = oneshot::channel();
+        self.call(Call::Flows(after, reply)).await?;
+        answer.await.map_err(|_| stopping())
+    }
+
+    fn speaking(&self) -> Option<watch::Receiver<Speaking>> {
+        Some(self.speaking.subscribe())
     }
 
     async fn operators(&self) -> Result<Authority, Refusal> {
@@ -191,6 +202,8 @@ pub(super) struct Admin {
     ignored_at: Option<Instant>,
     /// The browser console, if the settings want one.
     pub(super) web: Option<Server>,
+    /// What the responders are told.
+    pub(super) speaking: watch::Sender<Speaking>,
 }
 
 impl Admin {
@@ -206,12 +219,14 @@ impl Admin {
         let server = AdminServer::bind(&config.admin.socket)?;
         let (to, calls) = mpsc::channel(CALLS_MAX);
         let console = Arc::new(Feed::console());
+        let speaking = watch::Sender::default();
         let backend = Arc::new(Backend {
             calls: to,
             console: Arc::clone(&console),
             capture,
             seats,
             outline,
+            speaking: speaking.clone(),
         });
         let web = web::start(config, &backend)?;
         if let Some((listener, durations)) = metrics {
@@ -232,12 +247,18 @@ impl Admin {
             stopped: None,
             ignored_at: None,
             web,
+            speaking,
         })
     }
 
     /// The next call. Cancel safe.
     pub(super) async fn next(&mut self) -> Option<Call> {
         self.calls.recv().await
+    }
+
+    /// Whether a responder follows this node: then some of its addresses float.
+    pub(super) fn has_responder(&self) -> bool {
+        self.speaking.receiver_count() > 0
     }
 
     /// This node's settings.
@@ -304,6 +325,7 @@ pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call
     match call {
         Call::Status(reply) => drop(reply.send(status(node))), // the client hung up: nobody to tell
         Call::Digest(at, reply) => node.executor.command(Command::Digest { at, reply })?,
+        Call::Flows(after, reply) => flows::list(node, after, reply)?,
         Call::Operators(reply) => {
             let operators = node.replica.roll().operators();
             let (anchor, operators) = (operators.anchor(), operators.in_force().to_vec());
@@ -444,7 +466,8 @@ fn status<L: Log>(node: &Node<L>) -> Status {
         inputs: statistics.inputs,
         log_bytes: statistics.log_bytes,
         executed: statistics.executed,
-        edge: edge(node),
+        speaker: node.speaker().map(name),
+        edge: node.edge_status(),
         peers: peers(node),
         nodes: overview::nodes(node),
         checkpoint: overview::checkpoint(node),
@@ -476,35 +499,6 @@ fn activity(of: Option<Activity>) -> &'static str {
         Some(Activity::Busy) => "busy",
         Some(Activity::Idle { .. }) => "idle",
         Some(Activity::Stopped) => "stopped",
-    }
-}
-
-fn edge<L: Log>(node: &Node<L>) -> EdgeStatus {
-    let read = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
-    let counters = node.edges.counters();
-    let mut dropped: BTreeMap<String, u64> = counters
-        .drops()
-        .filter(|(_, count)| *count > 0)
-        .map(|(reason, count)| (reason.to_owned(), count))
-        .collect();
-    for (reason, count) in [
-        ("queue-full", node.statistics.refused),
-        ("tap-refused", read(&node.sent.failed)),
-        ("to-a-host", read(&node.sent.refused)),
-        ("translation", node.statistics.dropped),
-    ] {
-        if count > 0 {
-            dropped.insert(reason.to_owned(), count);
-        }
-    }
-    let repeated = read(&node.sent.repeated);
-    EdgeStatus {
-        frames_in: counters.offered,
-        frames_out: read(&node.sent.emitted) + repeated,
-        repeated,
-        left_to_others: read(&node.sent.left_to_others),
-        withheld: read(&node.sent.withheld),
-        dropped,
     }
 }
 

@@ -24,7 +24,7 @@ impl Capture {
     #[must_use]
     pub fn of(interfaces: &[&str]) -> Vec<Capture> {
         let interfaces: Arc<[String]> = interfaces.iter().map(ToString::to_string).collect();
-        let preamble = section(&interfaces, None);
+        let preamble = section(&interfaces, None, None);
         let preamble_bytes = preamble.len();
         let feed = Arc::new(Feed::new(preamble, 0));
         let capture = |place| Capture {
@@ -44,8 +44,22 @@ impl Capture {
 
     /// A frame passed the TAP.
     pub fn frame(&self, direction: Direction, frame: &[u8]) {
+        self.publish(direction, frame, None);
+    }
+
+    /// A frame was dropped. The reason is its comment.
+    pub fn dropped(&self, direction: Direction, frame: &[u8], reason: &str) {
+        self.publish(direction, frame, Some(reason));
+    }
+
+    fn publish(&self, direction: Direction, frame: &[u8], reason: Option<&str>) {
         if self.feed.has_listeners() {
-            let mut block = section(&self.interfaces, Some((self.place, direction, frame)));
+            let comment = reason.map(|reason| format!("dropped: {reason}"));
+            let mut block = section(
+                &self.interfaces,
+                Some((self.place, direction, frame)),
+                comment.as_deref(),
+            );
             block.drain(..self.preamble_bytes);
             self.feed.publish(block);
         }
@@ -53,7 +67,7 @@ impl Capture {
 }
 
 /// A whole section with these interfaces and at most one packet, at the interface of that place.
-fn section(interfaces: &[String], packet: Option<(usize, Direction, &[u8])>) -> Vec<u8> {
+fn section(interfaces: &[String], packet: Option<(usize, Direction, &[u8])>, comment: Option<&str>) -> Vec<u8> {
     const IN_MEMORY: &str = "writing to memory does not fail";
     let mut writer = Writer::new(Vec::new()).expect(IN_MEMORY);
     let ids: Vec<_> = interfaces
@@ -67,7 +81,7 @@ fn section(interfaces: &[String], packet: Option<(usize, Direction, &[u8])>) -> 
                 clock::wall_ns(),
                 direction,
                 &tso::with_checksum(frame),
-                None,
+                comment,
             )
             .expect(IN_MEMORY);
     }

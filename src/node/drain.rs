@@ -7,7 +7,8 @@
 //!                        is served           membership; no carrier
 //! ```
 //! Without a separate TAP for announcing the route, the first stage is skipped: route and guest then share one carrier, and
-//! packets that arrive after the carrier is dropped are lost.
+//! packets that arrive after the carrier is dropped are lost. On a segment the carrier stays until clients have heard the next
+//! speaker.
 
 use std::time::{Duration, Instant};
 
@@ -24,6 +25,9 @@ use crate::store::heartbeats::Heartbeats;
 
 /// The others take some 20 ms. With a fixed set of nodes this one is never taken off the membership.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
+
+/// The next speaker has announced itself four times within this.
+const ANNOUNCED_WITHIN: Duration = Duration::from_millis(250);
 
 /// Since when.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +50,8 @@ pub(super) struct Drain {
     force: bool,
     /// The process ends when it is drained.
     ends: bool,
+    /// When the others had taken over.
+    gone_at: Option<Instant>,
 }
 
 impl Drain {
@@ -57,6 +63,7 @@ impl Drain {
             back_at: None,
             force: false,
             ends: false,
+            gone_at: None,
         }
     }
 
@@ -183,6 +190,9 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             Stage::HandingOver(since) => {
                 let gone =
                     matches!(self.replica.role(), Role::Follower(_)) && !self.replica.ready_nodes().contains(&self.me);
+                self.drain.gone_at = gone.then(|| self.drain.gone_at.unwrap_or_else(Instant::now));
+                let is_heard = |at: Instant| !self.edges.are_on_segment() || at.elapsed() >= ANNOUNCED_WITHIN;
+                let gone = self.drain.gone_at.is_some_and(is_heard);
                 let late = since.elapsed() >= HAND_OVER_MAX;
                 if (gone || late) && !self.drain.force && !self.others_serve() {
                     warn!("no other node serves any more: back in service");

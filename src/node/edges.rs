@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use netbridge::counters::Counters;
+use netbridge::pcapng::Direction;
 use netbridge::{Tap, TapError};
 
 use crate::log::Payload;
@@ -65,6 +66,37 @@ impl Edges {
     pub(super) fn set_view(&mut self, nic: u8, view: nat::View) {
         if let Some(edge) = self.edges.get_mut(usize::from(nic)) {
             edge.set_view(view);
+        }
+    }
+
+    /// See [`Edge::expire`].
+    pub(super) fn expire(&mut self, horizon: u64) {
+        self.edges.iter_mut().for_each(|edge| edge.expire(horizon));
+    }
+
+    /// See [`Edge::set_speaker`].
+    pub(super) fn set_speaker(&mut self, is_speaker: bool, floats: bool) {
+        self.edges
+            .iter_mut()
+            .for_each(|edge| edge.set_speaker(is_speaker, floats));
+    }
+
+    /// See [`Edge::is_on_segment`].
+    pub(super) fn are_on_segment(&self) -> bool {
+        self.edges.iter().any(Edge::is_on_segment)
+    }
+
+    /// See [`Edge::in_use`].
+    pub(super) fn in_use(&self) -> Vec<std::net::Ipv6Addr> {
+        self.edges.iter().flat_map(Edge::in_use).collect()
+    }
+
+    /// Shows in captures that an input found no room in the queue for the log.
+    pub(super) fn note_refused(&self, input: &Payload) {
+        if let Payload::Frame { nic, bytes, .. } = input
+            && let Some(edge) = self.edges.get(usize::from(*nic))
+        {
+            edge.wire().note_drop(Direction::Inbound, bytes, "queue-full");
         }
     }
 

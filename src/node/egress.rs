@@ -9,6 +9,9 @@
 //! this node, this node sends the TCP segments among them, because the other node may have failed before it sent them. A
 //! duplicate segment is harmless, but a client would notice the wait for the guest's retransmission timer.
 //!
+//! A sequencer that falls silent is replaced sooner than it leaves the membership. Until the log shows an input of it again, its
+//! flows count as those of a node that is lost.
+//!
 //! Times are those of the node's monotonic clock, in ns, and come from the caller: the simulation has its own.
 
 use std::collections::BTreeSet;
@@ -18,10 +21,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use netbridge::egress::{Emitter, Policy, Recent, RecentLimits, emitter};
+use netbridge::lan::Announcements;
+use netbridge::speaker::speaker;
 use netbridge::vlan;
 
-use crate::guest::Output;
-use crate::log::NodeId;
+use crate::guest::{Dropped, Output};
+use crate::log::{Entry, NodeId};
 use crate::node::edge::Wire;
 
 /// VLANs in which the guest's station is announced, at most. The guest's next frame does it in others.
@@ -77,7 +82,16 @@ pub trait Outlet {
         false
     }
 
-    /// Tell the segment that the guest's station is here now, also in these VLANs (transparent mode; otherwise nothing).
+    /// Tell the guest that this output is [refused](Outlet::refuses). Only a node that would have sent it does.
+    fn refuse(&self, _output: &[u8]) {}
+
+    /// The guest sends this, through whichever node.
+    fn computed(&self, _output: &[u8]) {}
+
+    /// The translation has dropped a packet.
+    fn dropped(&self, _dropped: &Dropped) {}
+
+    /// Tell the segment that the guest is here now: its MAC address, also in these VLANs, or its external addresses.
     fn announce_station(&self, vlans: &BTreeSet<u16>);
 }
 
@@ -109,6 +123,9 @@ pub struct Egress<W = Wire> {
     /// Members that may emit, by the log, ascending; and who said so last (the sequencer).
     ready: Vec<u16>,
     leader: Option<u16>,
+    /// The leader before, of which the log has shown nothing since.
+    silent: Option<u16>,
+    announcements: Announcements,
     /// When this node learned of the present entry.
     received: u64,
 }
@@ -118,7 +135,7 @@ struct Way<W> {
     policy: Policy,
     wire: Arc<W>,
     recent: Recent,
-    /// In which the guest has sent: switches learn where its station is for each apart. Only for [`Policy::Leader`].
+    /// In which the guest has sent: switches learn where its station is for each apart.
     vlans: BTreeSet<u16>,
 }
 
@@ -147,6 +164,8 @@ impl<W: Outlet> Egress<W> {
             stale_max_ns,
             ready: Vec::new(),
             leader: None,
+            silent: None,
+            announcements: Announcements::begin(),
             received: 0,
         }
     }
@@ -163,29 +182,65 @@ impl<W: Outlet> Egress<W> {
         self.received = received;
     }
 
+    /// The present `entry` shows who is alive. The speaker also repeats its announcements now.
+    pub fn follow(&mut self, entry: &Entry, now: u64) {
+        let is_heard = |node: &mut u16| entry.inputs.iter().any(|input| input.id.origin.0 == *node);
+        self.silent.take_if(is_heard);
+        self.announce(now);
+    }
+
     /// One output of the present entry, at `now`.
     pub fn emit(&mut self, output: &Output, now: u64) {
-        let owner = output.owner.map(|node| node.0);
-        let may_emit = self.may_emit(now);
+        let (may_emit, speaker) = (self.may_emit(now), self.speaker());
         let Some(way) = self.ways.get_mut(usize::from(output.nic)) else {
             return; // a card without a network
         };
+        let emitter = match output.owner.map(|node| node.0) {
+            Some(owner) if self.ready.contains(&owner) && self.silent != Some(owner) => {
+                emitter(way.policy, &self.ready, Some(owner), output.flow, speaker)
+            }
+            // The client may be behind any node, and a second copy does no harm.
+            Some(_) if output.tcp && way.policy == Policy::IngressOwner => Emitter::Everybody,
+            _ => emitter(way.policy, &self.ready, speaker, output.flow, speaker),
+        };
+        let is_mine = may_emit && [Emitter::One(self.me.0), Emitter::Everybody].contains(&emitter);
         if output.by_guest && way.wire.refuses(&output.bytes) {
             self.sent.refused.fetch_add(1, Ordering::Relaxed);
+            if is_mine {
+                way.wire.refuse(&output.bytes);
+            }
             return;
         }
-        if way.policy == Policy::Leader && way.vlans.len() < VLANS_MAX {
+        way.wire.computed(&output.bytes);
+        if way.vlans.len() < VLANS_MAX {
             way.vlans.extend(vlan::id(&output.bytes));
         }
-        match emitter(way.policy, &self.ready, owner, output.flow, self.leader) {
+        match emitter {
+            _ if is_mine => way.put(&output.bytes, &self.sent, &self.sent.emitted),
             Emitter::One(node) if node != self.me.0 => {
                 self.sent.left_to_others.fetch_add(1, Ordering::Relaxed);
                 way.recent.push(output.flow, node, output.tcp, &output.bytes, now);
             }
-            Emitter::One(_) | Emitter::Everybody if may_emit => way.put(&output.bytes, &self.sent, &self.sent.emitted),
             Emitter::One(_) | Emitter::Everybody | Emitter::Nobody => {
                 self.sent.withheld.fetch_add(1, Ordering::Relaxed);
             }
+        }
+    }
+
+    /// The translation has dropped a packet in the present entry.
+    pub fn dropped(&self, dropped: &Dropped) {
+        if let Some(way) = self.ways.get(usize::from(dropped.nic)) {
+            way.wire.dropped(dropped);
+        }
+    }
+
+    fn speaker(&self) -> Option<u16> {
+        speaker(&self.ready, self.leader)
+    }
+
+    fn announce(&mut self, now: u64) {
+        if self.speaker() == Some(self.me.0) && self.may_emit(now) && self.announcements.take(now) {
+            self.ways.iter().for_each(|way| way.wire.announce_station(&way.vlans));
         }
     }
 
@@ -206,13 +261,14 @@ impl<W: Outlet> Egress<W> {
             .collect();
         self.ready = ready;
         let led = std::mem::replace(&mut self.leader, leader.map(|node| node.0));
-        let leads_anew = led != self.leader && leader == Some(self.me);
+        let replaced = led.filter(|_| led != self.leader);
+        self.silent = replaced.or(self.silent);
+        // Also for a node that has come back: it has announced itself, and must learn that it shares the segment.
+        self.announcements = Announcements::begin();
+        self.announce(now);
         let may_emit = self.may_emit(now);
         for way in &mut self.ways {
-            if leads_anew && way.policy == Policy::Leader && may_emit {
-                way.wire.announce_station(&way.vlans);
-            }
-            for &node in &lost {
+            for &node in lost.iter().chain(&replaced) {
                 let left = way.recent.inherit_emitter(node, now);
                 way.repeat(&left, may_emit, &self.sent);
             }

@@ -23,6 +23,7 @@ use crate::log::{AgreedTime, Entry, Index, NodeId, Payload, StateDigest};
 use crate::node::confine;
 use crate::node::courtesy::{Duty, Polite, Yields};
 use crate::node::egress::Egress;
+use crate::node::flows::Listed;
 use crate::replica::Applied;
 use crate::replica::roll::Turn;
 use crate::screen::Camera;
@@ -55,6 +56,13 @@ pub enum Command {
     Evidence {
         /// Where it goes.
         reply: oneshot::Sender<Box<Snapshot>>,
+    },
+    /// The flows that come after this one, by NIC and id; at most a page.
+    Flows {
+        /// `None`: from the first one.
+        after: Option<(u8, u64)>,
+        /// Where they go.
+        reply: oneshot::Sender<Listed>,
     },
     /// The last stored checkpoint is lost: snapshots contain everything until another one is stored.
     SnapshotAll,
@@ -96,6 +104,12 @@ pub struct Report {
     pub serial: Vec<machine::SerialOut>,
     /// Packets and frames dropped by translation, in and out.
     pub dropped: u32,
+    /// Their reasons.
+    pub drops: Vec<nat::Discard>,
+    /// See [`Outcome::wrong_source`].
+    pub wrong_source: Option<(u8, std::net::IpAddr)>,
+    /// When the node learned of the entry, in ns of its monotonic clock.
+    pub received: u64,
     /// The new ingress filters, for the network cards whose filter changed.
     pub views: Vec<(u8, nat::View)>,
     /// The digest of the state after this entry, if it is voted on.
@@ -187,7 +201,7 @@ impl Executor {
     pub fn command(&mut self, command: Command) -> Result<(), ExecutorGone> {
         match &command {
             Command::Apply { entry, received } => self.under_way.push_back((entry.index, *received)),
-            Command::Evidence { .. } | Command::Digest { .. } => self.hurry(),
+            Command::Evidence { .. } | Command::Digest { .. } | Command::Flows { .. } => self.hurry(),
             Command::SnapshotAll | Command::Pictures => {}
         }
         self.commands
@@ -333,6 +347,7 @@ impl Work {
                     let snapshot = Snapshot::take(&self.warm.guest, digest, None, &mut self.record);
                     let _ = reply.send(Box::new(snapshot)); // the node gave up waiting
                 }
+                Command::Flows { after, reply } => drop(reply.send(Listed::of(&self.warm.guest, after))),
                 Command::SnapshotAll => self.base_lost = true,
                 Command::Pictures => {}
                 Command::Digest { at, reply } => self.digest(at, reply),
@@ -355,6 +370,7 @@ impl Work {
         let (start, yielded) = (Instant::now(), yields.now());
         let Work { warm, egress, held, .. } = self;
         egress.begin(received);
+        egress.follow(entry, mono_ns());
         let outcome = warm.guest.apply_with(entry, &mut |effect| match (effect, &mut *held) {
             (Effect::Emit(output), Some(held)) => held.push(entry.index, received, output),
             (Effect::Emit(output), None) => egress.emit(output, mono_ns()),
@@ -365,6 +381,7 @@ impl Work {
         let ran_ns = u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let yielded = yielded || yields.now();
         self.record(entry, &outcome);
+        outcome.drops.iter().for_each(|dropped| self.egress.dropped(dropped));
         // What waits for a majority is voted on.
         let waits = self
             .held
@@ -393,6 +410,9 @@ impl Work {
             time: self.warm.guest.time(),
             serial: outcome.serial,
             dropped: outcome.dropped,
+            drops: outcome.drops.iter().map(|dropped| dropped.why).collect(),
+            wrong_source: outcome.wrong_source,
+            received,
             views,
             vote,
             snapshot_ns,

@@ -12,6 +12,7 @@
 //!   executor -------Applied------^
 //! ```
 
+mod admission;
 mod backend;
 pub mod build;
 pub mod capture;
@@ -24,20 +25,24 @@ mod edges;
 pub mod egress;
 mod error;
 pub mod executor;
+pub mod flows;
 mod health;
 mod hook;
 pub mod lifetime;
 pub mod log_id;
+mod network;
 mod overview;
 mod refused;
 mod room;
 mod start;
 mod statistics;
 mod upgrade;
+mod uplinks;
 pub mod uploader;
 mod viewers;
 mod watched;
 mod web;
+mod wire;
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -126,6 +131,7 @@ struct Node<L> {
     doorbells: Vec<(NodeId, PeerMessage)>,
     /// To whom the guest may not begin to talk.
     known: Arc<refused::Known>,
+    _responder: crate::lan::Beside,
     viewers: viewers::Viewers,
     upgrade: upgrade::Upgrade,
 }
@@ -241,6 +247,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             self.act(action)?;
         }
         self.actions = actions;
+        self.look_at_speaker();
         Ok(())
     }
 
@@ -269,7 +276,10 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                     received: clock::mono_ns(),
                 })?;
             }
-            Action::Refused(_) => self.statistics.refused += 1,
+            Action::Refused(input) => {
+                self.statistics.refused += 1;
+                self.edges.note_refused(&input);
+            }
             Action::Acknowledged(..) => self.statistics.acknowledged += 1,
             Action::Readiness(readiness) => self.readiness(readiness),
             Action::Stored(index) => {
@@ -329,7 +339,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         self.handle(Event::Log(tag, answer))
     }
 
-    fn applied(&mut self, report: Report) -> Result<(), Stop> {
+    fn applied(&mut self, mut report: Report) -> Result<(), Stop> {
         self.executor.reported(report.applied.index);
         self.look_at_executor();
         self.statistics.applied(&report);
@@ -338,16 +348,8 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         }
         self.admin.serial(&report.serial);
         web::applied(self.admin.web.as_ref(), &report);
+        self.follow_networks(&mut report);
         self.admin.stopped(report.stopped);
-        if let Some(why) = report.network_failure {
-            error!(
-                why,
-                "address translation failed: the guest's open connections are lost, new connections work"
-            );
-        }
-        for (nic, view) in report.views {
-            self.edges.set_view(nic, view);
-        }
         if let (Some(snapshot), Some(uploader)) = (report.snapshot, &self.uploader) {
             let index = snapshot.index;
             if !uploader.store(snapshot) {
@@ -444,6 +446,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             return Err(Stop::Tap);
         }
         self.look_at_log();
+        self.look_at_networks();
         self.look_at_room();
         self.look_at_upgrade()?;
         let sessions = self.log.keep_sessions(self.replica.sessions_wanted());

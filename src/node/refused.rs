@@ -11,11 +11,14 @@ use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use etherparse::IpSlice;
 use ipnetwork::IpNetwork;
+use nat::packet::{Datagram, Payload, Segment};
 use nix::ifaddrs::getifaddrs;
-use nix::sys::socket::SockaddrStorage;
 
+use crate::lan::ip;
+
+/// Where name servers listen.
+const DNS_PORT: u16 = 53;
 /// Hosts get and lose addresses; so often they are looked up again.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
@@ -52,6 +55,7 @@ pub struct Hosts {
 pub struct Refused {
     refuse: Vec<IpNetwork>,
     reach: Vec<IpNetwork>,
+    name_servers: Vec<IpAddr>,
     hosts: Arc<Known>,
 }
 
@@ -59,16 +63,35 @@ impl Refused {
     /// `refuse`: further networks; `reach`: exceptions from all. `hosts`: what [`watch`] finds.
     #[must_use]
     pub fn new(refuse: Vec<IpNetwork>, reach: Vec<IpNetwork>, hosts: Arc<Known>) -> Refused {
-        Refused { refuse, reach, hosts }
+        Refused {
+            refuse,
+            reach,
+            name_servers: Vec::new(),
+            hosts,
+        }
+    }
+
+    /// The same, but the guest may ask these name servers, wherever they run: it was told to.
+    #[must_use]
+    pub fn but_for(self, name_servers: Vec<IpAddr>) -> Refused {
+        Refused { name_servers, ..self }
     }
 
     /// Whether the guest may not begin to talk to where this IP packet goes.
     #[must_use]
     pub fn refuses(&self, packet: &[u8]) -> bool {
-        let Ok(ip) = IpSlice::from_slice(packet) else {
+        let Ok((datagram, _)) = Datagram::read(packet, nat::Revision::Second) else {
             return false; // nothing leaves that is none
         };
-        let to = ip.destination_addr();
+        let to = datagram.destination;
+        let may_be_a_query = match datagram.payload {
+            Payload::Udp { destination, .. } | Payload::Tcp(Segment { destination, .. }) => destination == DNS_PORT,
+            Payload::Rest => true, // it is of no use without its first fragment
+            _ => false,
+        };
+        if may_be_a_query && self.name_servers.contains(&to) {
+            return false;
+        }
         let is_in = |networks: &[IpNetwork]| networks.iter().any(|network| network.contains(to));
         !is_in(&self.reach) && (is_in(&self.refuse) || self.hosts.contains(&to))
     }
@@ -112,11 +135,6 @@ pub fn watch(hosts: Hosts) -> io::Result<Arc<Known>> {
 fn local() -> impl Iterator<Item = IpAddr> {
     let interfaces = getifaddrs().into_iter().flatten();
     interfaces.flat_map(|interface| {
-        let ip = |storage: Option<SockaddrStorage>| {
-            let storage = storage?;
-            let ipv4 = storage.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
-            ipv4.or_else(|| storage.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip())))
-        };
         let address = ip(interface.address);
         let shared = match (address, ip(interface.netmask)) {
             // On a link of two addresses, the other one is the neighbour's own.
@@ -145,8 +163,12 @@ mod tests {
     use super::*;
 
     fn packet(to: [u8; 4]) -> Vec<u8> {
+        packet_to(to, 2)
+    }
+
+    fn packet_to(to: [u8; 4], port: u16) -> Vec<u8> {
         let mut packet = Vec::new();
-        let datagram = etherparse::PacketBuilder::ipv4([203, 0, 113, 1], to, 64).udp(1, 2);
+        let datagram = etherparse::PacketBuilder::ipv4([203, 0, 113, 1], to, 64).udp(1, port);
         datagram.write(&mut packet, &[]).unwrap();
         packet
     }
@@ -181,5 +203,10 @@ mod tests {
             assert!(!refused.refuses(&packet(to)), "{to:?}");
         }
         assert!(!refused.refuses(&[]));
+        let refused = refused.but_for(vec![[192, 0, 2, 2].into()]);
+        assert_eq!(
+            [53, 22].map(|port| refused.refuses(&packet_to([192, 0, 2, 2], port))),
+            [false, true]
+        );
     }
 }

@@ -25,6 +25,7 @@ use crate::checkpoint::{LoadError, Loaded, Trust, evidence, load};
 use crate::config::Config;
 use crate::guest::images::{follow_networks, networks};
 use crate::guest::{Guest, GuestError, Outline};
+use crate::lan::Beside;
 use crate::log::{Entry, Index, Keys, Log, LogError};
 use crate::node::egress::Sent;
 use crate::node::executor::{Command, Warm};
@@ -255,10 +256,15 @@ async fn run_once(
 fn agreed_settings(config: &Config, guest: &Guest) -> Result<Config, GuestError> {
     guest.check_supply()?;
     let mut config = config.clone();
-    if let (Some(outline), Some(_)) = (guest.outline(), guest.other_settings()) {
-        warn!(
-            "cluster.toml describes other disks or networks than the log, which counts: `quorate guest apply --dry-run` compares them"
-        );
+    if let (Some(outline), Some(own)) = (guest.outline(), guest.other_settings()) {
+        match own.continues(outline) {
+            true => warn!(
+                "the machine has an older address translation, which drops IP fragments: `quorate guest apply` renews it"
+            ),
+            false => warn!(
+                "cluster.toml describes other disks or networks than the log, which counts: `quorate guest apply --dry-run` compares them"
+            ),
+        }
         follow_networks(&mut config.cluster, outline);
     }
     Ok(config)
@@ -448,6 +454,7 @@ async fn open(
     let admin = backend::Admin::start(config, capture, viewers.seats(), outline, metrics, stopped)?;
     let replica = Replica::new(config.replica(incarnation, random_seed()?, keys), &start);
     let (uploader, uploads) = uploader(config)?;
+    let responder = Beside::start(config.clone()).map_err(io_error("start the responder's thread".into()))?;
     let watched = Watched::new(edges.announcing());
     Ok(Node {
         me: config.me,
@@ -480,6 +487,7 @@ async fn open(
         actions: Vec::new(),
         doorbells: Vec::new(),
         known,
+        _responder: responder,
         viewers,
         upgrade,
     })

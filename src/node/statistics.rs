@@ -1,6 +1,7 @@
 //! Counters of the node for `quorate status`. No decision depends on them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::IpAddr;
 
 use crate::admin::{DiskStatus, MemoryStatus};
 use crate::log::{AgreedTime, Entry, Index, LogError, Term};
@@ -10,6 +11,9 @@ use crate::replica::LogRequest;
 
 /// Round trips kept for percentiles: a few seconds of a busy log.
 const SAMPLES_MAX: usize = 4096;
+
+/// So many wrong addresses of the guest are logged: one that forwards packets has any number.
+const WRONG_SOURCES_MAX: usize = 8;
 
 /// The last [`SAMPLES_MAX`] durations, in nanoseconds.
 #[derive(Debug, Default)]
@@ -69,6 +73,10 @@ pub(super) struct Statistics {
     pub longest_ns: u64,
     /// Packets dropped by translation.
     pub dropped: u64,
+    /// The same by reason.
+    pub drops: BTreeMap<&'static str, u64>,
+    /// Addresses that the guest has used though they are not its own.
+    wrong_sources: BTreeSet<IpAddr>,
     /// How long the guest stood still for snapshots, in nanoseconds.
     pub snapshot_ns: Samples,
     /// The last checkpoint this node stored: at which entry, how many blocks, in how many milliseconds.
@@ -118,6 +126,9 @@ impl Statistics {
         self.ran_ns += report.applied.ran_ns;
         self.longest_ns = self.longest_ns.max(report.applied.ran_ns);
         self.dropped += u64::from(report.dropped);
+        for why in &report.drops {
+            *self.drops.entry(why.name()).or_default() += 1;
+        }
         self.disks.clone_from(&report.disks);
         self.cpus = report.cpus;
         self.memory.clone_from(&report.memory);
@@ -126,6 +137,11 @@ impl Statistics {
             self.snapshot_ns.record(ns);
             observe(&self.durations.snapshot, ns);
         }
+    }
+
+    /// Whether this wrong address of the guest is news.
+    pub(super) fn note_wrong_source(&mut self, address: IpAddr) -> bool {
+        self.wrong_sources.len() < WRONG_SOURCES_MAX && self.wrong_sources.insert(address)
     }
 
     pub(super) fn stored(&mut self, index: Index, blocks: u64, ms: u64) {

@@ -23,7 +23,7 @@ use std::time::Duration;
 use ipnetwork::Ipv6Network;
 
 use super::{Rebuilt, ReplayError};
-use crate::config::{Cluster, ClusterNode, Config, Mode, Network, create_key_file};
+use crate::config::{Cluster, ClusterNode, Config, Mode, Network, all_external, create_key_file};
 use crate::guest::images::{GuestFiles, narrow};
 use crate::log::{Entry, Log, LogError};
 use crate::store;
@@ -205,11 +205,26 @@ fn move_nowhere(networks: &mut [Network]) {
     };
     let mut prefixes = (1..).map(nowhere_ipv6).filter(is_new);
     for network in networks {
-        if let Mode::Nat(nat) = &mut network.mode {
-            nat.external = hosts.by_ref().take(nat.external.len().min(share)).collect();
-            let prefix = nat.prefix.and_then(|_| prefixes.next());
-            nat.prefix = prefix.map(|prefix| Ipv6Network::new(prefix, 64).expect("64 bits are not too many"));
+        network.bridge = None;
+        let (Mode::Nat(nat), options) = (&mut network.mode, &mut network.options) else {
+            continue;
+        };
+        let before = all_external(nat, options);
+        nat.external = hosts.by_ref().take(nat.external.len().min(share)).collect();
+        match (nat.prefix.and_then(|_| prefixes.next()), &mut options.external_ipv6) {
+            (Some(prefix), Some(external)) => *external = Ipv6Addr::from_bits(prefix.to_bits() + 1),
+            (prefix, _) => {
+                nat.prefix = prefix.map(|prefix| Ipv6Network::new(prefix, 64).expect("64 bits are not too many"))
+            }
         }
+        // A rule for one address moves with it, or goes with it.
+        let after = all_external(nat, options);
+        options.rules.retain_mut(|rule| {
+            let Some(old) = rule.to else { return true };
+            let moved = before.iter().zip(&after).find(|(before, _)| **before == old);
+            rule.to = moved.map(|(_, new)| *new).filter(|new| new.is_ipv6() == old.is_ipv6());
+            rule.to.is_some()
+        });
     }
 }
 

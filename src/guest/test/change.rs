@@ -233,8 +233,8 @@ fn a_switch_to_what_cannot_be_changes_nothing() {
         (outline.encode(), None)
     };
     let no_flows = |outline: &mut Outline| match &mut outline.cards[0].network {
-        NetworkConfig::Nat(nat) => nat.flows_max = 0,
-        NetworkConfig::L2 => unreachable!(),
+        NetworkConfig::Translated(nat, _) => nat.flows_max = 0,
+        _ => unreachable!(),
     };
     for (outline, then) in [
         (vec![1, 2, 3].try_into().unwrap(), None),
@@ -286,13 +286,17 @@ fn the_order_does_not_say_which_devices_are_added() {
 fn the_largest_outline_fits_into_the_log() {
     let host = Host::new(FIRST);
     let mut outline = host.files.outline(&host.cluster, None);
-    let NetworkConfig::Nat(nat) = &mut outline.cards[0].network else {
+    let NetworkConfig::Translated(nat, options) = &mut outline.cards[0].network else {
         unreachable!()
     };
     let (protocol, ports) = (nat::Protocol::Udp, (u16::MAX, u16::MAX));
     nat.external = vec![[203, 0, 113, 255].into(); nat::config::RULES_MAX];
     nat.forward = vec![nat::Forward { protocol, ports }; nat::config::RULES_MAX];
     nat.dns = vec!["2001:db8::53".parse().unwrap(); nat::config::DNS_MAX];
+    let address = "fd77:7777:7777:7777:7777:7777:7777:7777";
+    let longest = format!("udp/65535:65534 to {address} from {address}").parse().unwrap();
+    options.rules = vec![longest; crate::config::QUALIFIED_RULES_MAX / 8];
+    options.external_ipv6 = address.parse().ok();
     (outline.cards, outline.disks) = (vec![outline.cards[0].clone(); 8], vec![outline.disks[0]; 7]);
     let first = Entry::genesis([0; 32], AgreedTime(0)).outlining(version(), outline.encode());
     assert_eq!(

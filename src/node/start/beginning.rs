@@ -89,6 +89,7 @@ impl Makings {
             return Ok(());
         }
         if let (Some(outline), Some(own)) = (guest.outline(), guest.other_settings())
+            && !own.continues(outline)
             && !is_proposed(log, guest.applied(), own).await?
         {
             let changes = outline

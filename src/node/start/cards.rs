@@ -7,10 +7,11 @@ use netbridge::discovery::Prefix;
 use netbridge::egress::Policy;
 use netbridge::ingress::{self, Ingress};
 use netbridge::limits::{Limits, Rate, SourceRate};
+use netbridge::speaker::Segment;
 use netbridge::{Mac, tso};
 
 use super::{NodeError, Taps, io_error};
-use crate::config::{Config, Mode};
+use crate::config::{self, ClusterNode, Config, Mode, routed_prefix};
 use crate::guest::Guest;
 use crate::node::capture::Capture;
 use crate::node::edge::{Edge, Uplinks};
@@ -40,6 +41,8 @@ pub(super) fn open_edges(
         let transparent = matches!(config.cluster.networks[nic].mode, Mode::L2);
         let mode = ingress_mode(config, nic, taps.guest.kernel_mac()?);
         let ingress = Ingress::new(mode, ingress_limits(&config.limits, transparent));
+        let mut ingress = ingress.with_ipv6_address(config.cluster.networks[nic].options.external_ipv6);
+        describe_segment(ingress.segment(), config, nic);
         ingresses.push(match ingresses.first() {
             Some(first) => ingress.beside(first),
             None => ingress,
@@ -49,6 +52,8 @@ pub(super) fn open_edges(
     let edges = cards.map(|(((nic, taps), ingress), capture)| {
         let tap = &config.taps[nic];
         let refused = Refused::new(tap.refuse.clone(), tap.reach.clone(), Arc::clone(known));
+        let name_servers = config.cluster.networks[nic].translation().map(|nat| nat.dns.clone());
+        let refused = refused.but_for(name_servers.unwrap_or_default());
         open_edge(config, nic, taps, ingress, (capture, Some(refused)))
     });
     let mut edges = Edges::new(edges.collect::<Result<_, _>>()?);
@@ -57,6 +62,20 @@ pub(super) fn open_edges(
         edges.set_view(nic, view);
     }
     Ok((capture, edges))
+}
+
+/// What the settings say of the segment of network card `nic`.
+fn describe_segment(segment: &mut Segment, config: &Config, nic: usize) {
+    let (cluster, network) = (&config.cluster, &config.cluster.networks[nic]);
+    // If one node sends everything, all are on its segment.
+    segment.is_shared = network.mode == Mode::L2 && policy(network.egress) == Policy::Leader;
+    let edge = |node: &ClusterNode| Mac(config::Mac::derived_for(nic, "edge", &cluster.machine, &node.name).0);
+    segment.peers = cluster.nodes.iter().map(edge).collect();
+    if let Some(nat) = network.translation()
+        && let Some(prefix) = routed_prefix(nat, &network.options)
+    {
+        segment.note_in_use(nat::config::address_in(prefix, nat.guest_mac));
+    }
 }
 
 /// Whom the guest may not attack from inside.
@@ -81,6 +100,7 @@ fn open_edge(
     let uplinks = Uplinks {
         names: settings.watch_links.clone(),
         need: settings.need_links,
+        port: transparent.then(|| settings.name.clone()),
     };
     let cookies = Cookies::new(config.cluster.key()?.derived(COOKIES));
     let edge = Edge::new(
@@ -123,14 +143,14 @@ fn ingress_mode(config: &Config, nic: usize, kernel: Mac) -> ingress::Mode {
     match &network.mode {
         Mode::Nat(nat) => ingress::Mode::Routed {
             addresses: nat.external.clone(),
-            prefix: nat.prefix.map(|prefix| Prefix::of(prefix.ip())),
+            prefix: routed_prefix(nat, &network.options).map(|prefix| Prefix::of(prefix.ip())),
             mac: Mac(config.taps[nic].mac.0),
             kernel,
             drop_duplicate_acks: policy(network.egress) == Policy::All,
         },
         Mode::L2 => ingress::Mode::L2 {
             guest: Mac(config.cluster.guest.macs[nic].0),
-            ipv6_multicast: false,
+            ipv6_multicast: true,
             promiscuous: false,
         },
     }

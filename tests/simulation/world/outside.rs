@@ -57,8 +57,9 @@ impl Edge {
     }
 
     /// An entry begins, which this node learned of at `received`.
-    pub fn begin(&mut self, received: u64) {
+    pub fn begin(&mut self, entry: &quorate::log::Entry, received: u64) {
         self.egress.begin(received);
+        self.egress.follow(entry, received);
     }
 
     /// What leaves because of `effect`.

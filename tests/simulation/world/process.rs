@@ -481,7 +481,7 @@ impl World {
             return;
         };
         process.running = true;
-        process.edge.begin(received);
+        process.edge.begin(&entry, received);
         let mut ran = process.guest.apply(&entry, u8::from(diverges && entry.index.0 > 20));
         let takes_ns = |ticks: u64| 2 * US + ticks * 1000 / (speed / 1_000_000);
         let ran_ns = takes_ns(ran.executed);

@@ -21,7 +21,14 @@ pub enum Difference {
     /// Two flows would have the same addresses and ports after translation. Both NATs give the second another source
     /// port: Linux a random one, we one that every node computes alike.
     PortAfterCollision,
-    /// Linux drops a TCP segment that is outside the window. We do not track windows, and leave that to the receiver.
+    /// The guest sends from port 2222, and a rule maps that external port to another one. Linux keeps the port if it is
+/// free. We always choose another, which leaves the external port to the rule.
+PortReservedByRule,
+/// A rule's source networks exclude the guest, so Linux drops its hairpinned packet. We always allow the guest.
+HairpinFromAnySource,
+/// Linux drops a hairpinned packet that no rule forwards. We answer it with an ICMP error.
+HairpinRefused,
+/// Linux drops a TCP segment that is outside the window. We do not track windows, and leave that to the receiver.
     SegmentOutsideWindow,
     /// Linux drops a SYN-ACK, FIN or RST of a connection that it does not know. We deliver it if a rule forwards the port.
     SegmentWithoutConnection,
@@ -35,8 +42,7 @@ pub enum Difference {
 }
 
 impl Difference {
-    pub const ALL: [Self; 6] = [
-        Self::PortAfterCollision,
+    pub const ALL: [Self; 9] = [Self::PortAfterCollision, Self::PortReservedByRule, Self::HairpinFromAnySource, Self::HairpinRefused,
         Self::SegmentOutsideWindow,
         Self::SegmentWithoutConnection,
         Self::WrongChecksum,
@@ -128,7 +134,17 @@ fn differs(difference: Difference, sent: &Datagram, linux: &[Delivery], ours: &[
             let is_changed = |delivery: &Delivery| delivery.datagram.ports().0 != sent.ports().0;
             is_changed(linux) && is_changed(ours) && linux.with_source_port(0) == ours.with_source_port(0)
         }
-        (SegmentOutsideWindow | SegmentWithoutConnection | WrongChecksum, [], [ours]) => ours.carries(sent),
+        (PortReservedByRule, [linux], [ours]) => {
+let port = sent.ports().0;
+ours.datagram.ports().0 != port && *linux == ours.with_source_port(port)
+}
+(HairpinFromAnySource, [], [ours]) => ours.side == Side::Guest && ours.carries(sent),
+(HairpinRefused, [], [ours]) => {
+let is_about_sent = |quoted: &Datagram| (quoted.source, quoted.destination) == (sent.source, sent.destination) && sent.payload.starts_with(&quoted.payload);
+let is_for_guest = ours.side == Side::Guest && ours.datagram.destination == sent.source;
+is_for_guest && ours.checksum == Checksum::Right && ours.quoted.as_ref().is_some_and(is_about_sent)
+}
+(SegmentOutsideWindow | SegmentWithoutConnection | WrongChecksum, [], [ours]) => ours.carries(sent),
         (EarlyPacket, [linux], [ours, early]) => {
             let is_from_peer = early.datagram.source == sent.destination && early.datagram.destination == sent.source;
             let (port, peer_port) = sent.ports();

@@ -54,7 +54,10 @@ const CASES: &[(&str, Dialogue)] = &[
     ("wrong source address", wrong_source),
     ("one client port, two destinations", inbound_collision),
     ("two guest ports, one external port", outbound_collision),
-    ("simultaneous open", simultaneous_open),
+    ("source port that a rule maps", reserved_port),
+("hairpin and the rules", hairpin_rules),
+("large datagrams", large_datagrams),
+("simultaneous open", simultaneous_open),
     ("hole punching", hole_punching),
     ("invalid segments", invalid_segments),
     ("checksums", checksums),
@@ -87,7 +90,8 @@ pub fn all(random: &mut StdRng, family: &Family) -> Vec<Conversation> {
     }
     for (name, case) in CASES {
         add((*name).to_owned(), case);
-    }
+}
+conversations.retain(|conversation| !conversation.steps.is_empty());
     conversations
 }
 
@@ -109,12 +113,12 @@ fn services(script: &mut Script, protocol: u8) -> Vec<(IpAddr, u16)> {
     }
 }
 
-/// Source ports of the guest: ephemeral, forwarded as they are, mapped, bound to an address, and a mapping's external one.
+/// Source ports of the guest: ephemeral, forwarded as they are, mapped, bound to an address, and restricted to a network.
 fn source_ports(script: &mut Script, protocol: u8) -> Vec<u16> {
     let (_, ephemeral) = peer(script);
     match protocol {
-        TCP => vec![ephemeral, 80, 22, 443, 25, 2222],
-        UDP => vec![ephemeral, 53, script.random.random_range(6000..=6009), 500, 161, 5000],
+        TCP => vec![ephemeral, 80, 22, 443, 25],
+        UDP => vec![ephemeral, 53, script.random.random_range(6000..=6009), 500, 161],
         _ => vec![ephemeral],
     }
 }
@@ -366,17 +370,20 @@ fn wrong_source(script: &mut Script) {
     script.data(Client, LARGE).fragmented(Order::Shuffled).dropped();
 }
 
-/// The second of two flows that collide, and then the first again.
-fn collide(script: &mut Script) {
+/// A flow whose server sees another source port in each NAT.
+fn connect_from_changed_port(script: &mut Script, difference: Difference) {
     let start = script.conversation.steps.len();
     connect(script);
     script.error(Server, 64);
-    for step in script.conversation.steps[start..]
-        .iter_mut()
-        .filter(|step| step.by == Client)
-    {
-        step.expect = Expect::Differs(Difference::PortAfterCollision);
+    let steps = script.conversation.steps[start..].iter_mut();
+    for step in steps.filter(|step| step.by == Client) {
+        step.expect = Expect::Differs(difference);
     }
+}
+
+/// The second of two flows that collide, and then the first again.
+fn collide(script: &mut Script) {
+    connect_from_changed_port(script, Difference::PortAfterCollision);
     script.flow -= 1;
     script.data(Server, SMALL).data(Client, SMALL);
 }
@@ -404,6 +411,32 @@ fn outbound_collision(script: &mut Script) {
     connect(script);
     script.open(Side::Guest, UDP, (guest, 5009), peer(script));
     collide(script);
+}
+
+fn reserved_port(script: &mut Script) {
+    for (protocol, port) in [(TCP, 2222), (UDP, 5000)] {
+        let guest = script.pick(&script.family.guest);
+        script.open(Side::Guest, protocol, (guest, port), peer(script));
+        connect_from_changed_port(script, Difference::PortReservedByRule);
+    }
+}
+
+fn hairpin_rules(script: &mut Script) {
+    let (family, (_, port)) = (script.family, peer(script));
+    if family.is_routed {
+        return;
+    }
+    for (service, difference) in [(161, Difference::HairpinFromAnySource), (162, Difference::HairpinRefused)] {
+        script.open(Side::Guest, UDP, (family.guest[0], port), (family.bound, service));
+        script.data(Client, SMALL).differs(difference);
+    }
+}
+
+fn large_datagrams(script: &mut Script) {
+    open_either_way(script, UDP);
+    for by in [Client, Server] {
+        script.data(by, 16_000..20_000).fragmented(Order::Shuffled);
+    }
 }
 
 /// RFC 5382 REQ-2.

@@ -22,13 +22,21 @@ pub enum Difference {
     /// port: Linux a random one, we one that every node computes alike.
     PortAfterCollision,
     /// The guest sends from port 2222, and a rule maps that external port to another one. Linux keeps the port if it is
-/// free. We always choose another, which leaves the external port to the rule.
-PortReservedByRule,
-/// A rule's source networks exclude the guest, so Linux drops its hairpinned packet. We always allow the guest.
-HairpinFromAnySource,
-/// Linux drops a hairpinned packet that no rule forwards. We answer it with an ICMP error.
-HairpinRefused,
-/// Linux drops a TCP segment that is outside the window. We do not track windows, and leave that to the receiver.
+    /// free. We always choose another, which leaves the external port to the rule.
+    PortReservedByRule,
+    /// A client's UDP flow collides with one that the guest began and that has no answer. Linux changes the client's port.
+    /// We keep it, and give up the guest's flow.
+    UnansweredFlowGivesWay,
+    /// A peer uses a protocol without ports with a second external address. Linux drops that; we move the peer's flow there.
+    PortlessFlowMoves,
+    /// Linux tells SCTP associations apart by their ports. We have one flow for a peer, so the guest's packets leave from
+    /// the external address that the peer used last.
+    SctpHasNoPorts,
+    /// A rule's source networks exclude the guest, so Linux drops its hairpinned packet. We always allow the guest.
+    HairpinFromAnySource,
+    /// Linux drops a hairpinned packet that no rule forwards. We answer it with an ICMP error.
+    HairpinRefused,
+    /// Linux drops a TCP segment that is outside the window. We do not track windows, and leave that to the receiver.
     SegmentOutsideWindow,
     /// Linux drops a SYN-ACK, FIN or RST of a connection that it does not know. We deliver it if a rule forwards the port.
     SegmentWithoutConnection,
@@ -42,7 +50,14 @@ HairpinRefused,
 }
 
 impl Difference {
-    pub const ALL: [Self; 9] = [Self::PortAfterCollision, Self::PortReservedByRule, Self::HairpinFromAnySource, Self::HairpinRefused,
+    pub const ALL: [Self; 12] = [
+        Self::PortAfterCollision,
+        Self::PortReservedByRule,
+        Self::UnansweredFlowGivesWay,
+        Self::PortlessFlowMoves,
+        Self::SctpHasNoPorts,
+        Self::HairpinFromAnySource,
+        Self::HairpinRefused,
         Self::SegmentOutsideWindow,
         Self::SegmentWithoutConnection,
         Self::WrongChecksum,
@@ -135,16 +150,28 @@ fn differs(difference: Difference, sent: &Datagram, linux: &[Delivery], ours: &[
             is_changed(linux) && is_changed(ours) && linux.with_source_port(0) == ours.with_source_port(0)
         }
         (PortReservedByRule, [linux], [ours]) => {
-let port = sent.ports().0;
-ours.datagram.ports().0 != port && *linux == ours.with_source_port(port)
-}
-(HairpinFromAnySource, [], [ours]) => ours.side == Side::Guest && ours.carries(sent),
-(HairpinRefused, [], [ours]) => {
-let is_about_sent = |quoted: &Datagram| (quoted.source, quoted.destination) == (sent.source, sent.destination) && sent.payload.starts_with(&quoted.payload);
-let is_for_guest = ours.side == Side::Guest && ours.datagram.destination == sent.source;
-is_for_guest && ours.checksum == Checksum::Right && ours.quoted.as_ref().is_some_and(is_about_sent)
-}
-(SegmentOutsideWindow | SegmentWithoutConnection | WrongChecksum, [], [ours]) => ours.carries(sent),
+            let port = sent.ports().0;
+            ours.datagram.ports().0 != port && *linux == ours.with_source_port(port)
+        }
+        (UnansweredFlowGivesWay, [linux], [ours]) => {
+            let port = sent.ports().0;
+            linux.datagram.ports().0 != port && linux.with_source_port(port) == *ours
+        }
+        (SctpHasNoPorts, [linux], [ours]) => {
+            let mut moved = linux.clone();
+            moved.datagram.source = ours.datagram.source;
+            moved != *linux && moved == *ours
+        }
+        (PortlessFlowMoves | HairpinFromAnySource, [], [ours]) => ours.side == Side::Guest && ours.carries(sent),
+        (HairpinRefused, [], [ours]) => {
+            let is_about_sent = |quoted: &Datagram| {
+                (quoted.source, quoted.destination) == (sent.source, sent.destination)
+                    && sent.payload.starts_with(&quoted.payload)
+            };
+            let is_for_guest = ours.side == Side::Guest && ours.datagram.destination == sent.source;
+            is_for_guest && ours.checksum == Checksum::Right && ours.quoted.as_ref().is_some_and(is_about_sent)
+        }
+        (SegmentOutsideWindow | SegmentWithoutConnection | WrongChecksum, [], [ours]) => ours.carries(sent),
         (EarlyPacket, [linux], [ours, early]) => {
             let is_from_peer = early.datagram.source == sent.destination && early.datagram.destination == sent.source;
             let (port, peer_port) = sent.ports();

@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use crate::compare::{Difference, Expect};
 use crate::network::{Family, Side};
 use crate::script::Role::{Client, Server};
-use crate::script::{ACK, Conversation, FIN, Order, RST, Role, SYN, Script};
+use crate::script::{ACK, Chunk, Conversation, FIN, Order, RST, SYN, Script};
 use crate::wire::{Checksum, ESP, GRE, ICMP, L2TP, SCTP, TCP, UDP};
 
 /// Data that fits into one packet, and data that needs several.
@@ -54,10 +54,11 @@ const CASES: &[(&str, Dialogue)] = &[
     ("wrong source address", wrong_source),
     ("one client port, two destinations", inbound_collision),
     ("two guest ports, one external port", outbound_collision),
+    ("one peer, two external addresses", second_address),
     ("source port that a rule maps", reserved_port),
-("hairpin and the rules", hairpin_rules),
-("large datagrams", large_datagrams),
-("simultaneous open", simultaneous_open),
+    ("hairpin and the rules", hairpin_rules),
+    ("large datagrams", large_datagrams),
+    ("simultaneous open", simultaneous_open),
     ("hole punching", hole_punching),
     ("invalid segments", invalid_segments),
     ("checksums", checksums),
@@ -90,8 +91,8 @@ pub fn all(random: &mut StdRng, family: &Family) -> Vec<Conversation> {
     }
     for (name, case) in CASES {
         add((*name).to_owned(), case);
-}
-conversations.retain(|conversation| !conversation.steps.is_empty());
+    }
+    conversations.retain(|conversation| !conversation.steps.is_empty());
     conversations
 }
 
@@ -233,32 +234,15 @@ fn reused_ports(script: &mut Script) {
 
 /// An SCTP association from INIT to SHUTDOWN COMPLETE (RFC 9260 sections 5.1 and 9.2).
 fn association(script: &mut Script) {
-    let tags: [u32; 2] = [(); 2].map(|()| script.random.random_range(1..=u32::MAX));
-    let init = |by: Role| {
-        [tags[by as usize], 0xffff, 0x0001_0001, 1]
-            .map(u32::to_be_bytes)
-            .concat()
-    };
-    let cookie = vec![0, 7, 0, 8, 1, 2, 3, 4];
-    let chunks = [
-        (Client, 1, init(Client)),
-        (Server, 2, [init(Server), cookie].concat()),
-        (Client, 10, vec![1, 2, 3, 4]),
-        (Server, 11, Vec::new()),
-        (Client, 0, script.bytes(200..201)),
-        (Server, 0, script.bytes(2000..2001)),
-        (Client, 7, vec![0, 0, 0, 1]),
-        (Server, 8, Vec::new()),
-        (Client, 14, Vec::new()),
-    ];
-    for (by, kind, value) in chunks {
-        let tag = if kind == 1 { 0 } else { tags[by.other() as usize] };
-        let mut packet = [0, tag, 0].map(u32::to_be_bytes).concat();
-        packet.extend([kind, 0]);
-        packet.extend((value.len() as u16 + 4).to_be_bytes());
-        packet.extend(value);
-        script.send(by, packet);
-    }
+    script.sctp_handshake();
+    let (small, large) = (script.bytes(200..201), script.bytes(2000..2001));
+    script
+        .chunk(Client, Chunk::Data, &small)
+        .chunk(Server, Chunk::Data, &large);
+    script
+        .chunk(Client, Chunk::Shutdown, &[0, 0, 0, 1])
+        .chunk(Server, Chunk::ShutdownAck, &[]);
+    script.chunk(Client, Chunk::ShutdownComplete, &[]);
 }
 
 /// Errors about the first packet and about later ones of both ends. The flow survives them (RFC 5508 REQ-6).
@@ -413,6 +397,34 @@ fn outbound_collision(script: &mut Script) {
     collide(script);
 }
 
+/// Collisions that we do not resolve by changing a port.
+fn second_address(script: &mut Script) {
+    let (family, (peer, port)) = (script.family, peer(script));
+    if !family.is_ipv4() {
+        return;
+    }
+    let (first, second) = (family.external[0], family.external[2]);
+    script.open(Side::Guest, UDP, (family.guest[0], 53), (peer, port));
+    begin(script);
+    script.open(Side::World, UDP, (peer, port), (second, 53));
+    script.data(Client, SMALL).differs(Difference::UnansweredFlowGivesWay);
+    script.data(Server, SMALL);
+
+    script.open(Side::World, ESP, (peer, 0), (first, 0));
+    connect(script);
+    script.open(Side::World, ESP, (peer, 0), (second, 0));
+    script.data(Client, SMALL).differs(Difference::PortlessFlowMoves);
+
+    for (port, external) in [(port, first), (port + 1, second)] {
+        script.open(Side::World, SCTP, (peer, port), (external, 2905));
+        script.sctp_handshake();
+    }
+    script.flow -= 1;
+    script
+        .chunk(Server, Chunk::Data, &[0; 16])
+        .differs(Difference::SctpHasNoPorts);
+}
+
 fn reserved_port(script: &mut Script) {
     for (protocol, port) in [(TCP, 2222), (UDP, 5000)] {
         let guest = script.pick(&script.family.guest);
@@ -426,7 +438,10 @@ fn hairpin_rules(script: &mut Script) {
     if family.is_routed {
         return;
     }
-    for (service, difference) in [(161, Difference::HairpinFromAnySource), (162, Difference::HairpinRefused)] {
+    for (service, difference) in [
+        (161, Difference::HairpinFromAnySource),
+        (162, Difference::HairpinRefused),
+    ] {
         script.open(Side::Guest, UDP, (family.guest[0], port), (family.bound, service));
         script.data(Client, SMALL).differs(difference);
     }

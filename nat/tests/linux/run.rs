@@ -20,6 +20,9 @@ use crate::wire::hex;
 /// source came between two of its own (`ipfrag_max_dist`).
 const ACTIVE_MAX: usize = 4;
 
+/// Conversations that share one table of ours. Restoring it after every packet takes time in proportion to its flows.
+const BATCH_MAX: usize = 12;
+
 /// What the runs covered.
 #[derive(Debug, Default)]
 pub struct Totals {
@@ -47,26 +50,13 @@ pub fn run(mode: Ipv6, seed: u64, totals: &mut Totals) -> Vec<String> {
         guest_id: random.random(),
         random,
     };
-    let mut upcoming = conversations.iter().enumerate();
-    let (mut active, mut failures) = (Vec::new(), Vec::new());
-    loop {
-        let starting = upcoming.by_ref().take(ACTIVE_MAX - active.len());
-        active.extend(starting.map(|(number, conversation)| run.begin(number, conversation, 0)));
-        if active.is_empty() {
-            break;
-        }
-        let mut flight = active.swap_remove(run.random.random_range(0..active.len()));
-        run.send_packet(&mut flight);
-        totals.packets += 1;
-        if flight.ingresses.len() < flight.ours.sent.packets.len() {
-            active.push(flight);
-        } else if let Err(report) = run.finish(&flight, totals) {
-            failures.push(report);
-        } else if flight.index + 1 < flight.conversation.steps.len() {
-            active.push(run.begin(flight.number, flight.conversation, flight.index + 1));
-        }
+    let numbered: Vec<_> = conversations.iter().enumerate().collect();
+    let mut failures = Vec::new();
+    for batch in numbered.chunks(BATCH_MAX) {
+        failures.extend(run.play(batch, totals));
+        totals.admitted_late += run.cluster.admitted_late;
+        run.cluster = Cluster::new(&network);
     }
-    totals.admitted_late += run.cluster.admitted_late;
     failures
 }
 
@@ -102,6 +92,28 @@ struct Trace {
 }
 
 impl Run {
+    fn play(&mut self, batch: &[(usize, &Conversation)], totals: &mut Totals) -> Vec<String> {
+        let mut upcoming = batch.iter();
+        let (mut active, mut failures) = (Vec::new(), Vec::new());
+        loop {
+            let starting = upcoming.by_ref().take(ACTIVE_MAX - active.len());
+            active.extend(starting.map(|&(number, conversation)| self.begin(number, conversation, 0)));
+            if active.is_empty() {
+                return failures;
+            }
+            let mut flight = active.swap_remove(self.random.random_range(0..active.len()));
+            self.send_packet(&mut flight);
+            totals.packets += 1;
+            if flight.ingresses.len() < flight.ours.sent.packets.len() {
+                active.push(flight);
+            } else if let Err(report) = self.finish(&flight, totals) {
+                failures.push(report);
+            } else if flight.index + 1 < flight.conversation.steps.len() {
+                active.push(self.begin(flight.number, flight.conversation, flight.index + 1));
+            }
+        }
+    }
+
     fn begin<'a>(&mut self, number: usize, conversation: &'a Conversation, index: usize) -> Flight<'a> {
         self.guest_id = self.guest_id.wrapping_add(1);
         let ids = [self.world_id.wrapping_add(index as u16), self.guest_id];

@@ -93,6 +93,19 @@ pub enum Order {
     Shuffled,
 }
 
+/// SCTP chunk types (RFC 9260 section 3.2).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Chunk {
+    Data = 0,
+    Init = 1,
+    InitAck = 2,
+    Shutdown = 7,
+    ShutdownAck = 8,
+    CookieEcho = 10,
+    CookieAck = 11,
+    ShutdownComplete = 14,
+}
+
 /// Writes a conversation.
 pub struct Script<'a> {
     pub random: &'a mut StdRng,
@@ -102,7 +115,7 @@ pub struct Script<'a> {
     pub conversation: Conversation,
     /// The flow of the following steps.
     pub flow: usize,
-    /// For each flow, the next TCP sequence numbers of client and server.
+    /// For each flow, the next TCP sequence numbers of client and server, or their SCTP verification tags.
     sequences: Vec<[u32; 2]>,
 }
 
@@ -212,6 +225,32 @@ impl<'a> Script<'a> {
     /// A TCP segment without data.
     pub fn control(&mut self, by: Role, flags: u8) -> &mut Self {
         self.segment(by, flags, 0..1)
+    }
+
+    /// An SCTP packet with one chunk.
+    pub fn chunk(&mut self, by: Role, chunk: Chunk, value: &[u8]) -> &mut Self {
+        let tag = if chunk == Chunk::Init {
+            0
+        } else {
+            *self.sequence(by.other())
+        };
+        let mut packet = [0, tag, 0].map(u32::to_be_bytes).concat();
+        packet.extend([chunk as u8, 0]);
+        packet.extend((value.len() as u16 + 4).to_be_bytes());
+        packet.extend(value);
+        self.send(by, packet)
+    }
+
+    /// The four packets that begin an SCTP association.
+    pub fn sctp_handshake(&mut self) {
+        // Tag, receive window, one stream each way, and the first TSN.
+        let init = |tag| [tag, 0xffff, 0x0001_0001, 1].map(u32::to_be_bytes).concat();
+        let [client, server] = self.sequences[self.flow].map(init);
+        let cookie = [0, 7, 0, 8, 1, 2, 3, 4];
+        self.chunk(Role::Client, Chunk::Init, &client);
+        self.chunk(Role::Server, Chunk::InitAck, &[&server[..], &cookie].concat());
+        self.chunk(Role::Client, Chunk::CookieEcho, &cookie[4..]);
+        self.chunk(Role::Server, Chunk::CookieAck, &[]);
     }
 
     /// Data in the flow's protocol. With ICMP the client sends echo requests, and the server replies.

@@ -147,21 +147,15 @@ impl Family {
         }
     }
 
-    /// An ordinary stateful firewall with NAT. It drops what conntrack calls invalid, which would otherwise be forwarded
-    /// untranslated. The mark stands for "a rule forwards this", because routed IPv6 has no DNAT status to test.
-    fn table(&self) -> String {
+    /// The rules of the DNAT and the SNAT chain. The mark stands for "a rule forwards this", because routed IPv6 has no
+    /// DNAT status to test.
+    fn translations(&self) -> (String, String) {
         let (ip, icmp) = if self.is_ipv4() {
             ("ip", "icmp")
         } else {
             ("ip6", "icmpv6")
         };
         let Self { bound, allowed, .. } = self;
-        let external = self
-            .external
-            .iter()
-            .map(IpAddr::to_string)
-            .collect::<Vec<_>>()
-            .join(", ");
         let translate = |verb: &str, address: IpAddr, port: Option<u16>| match (self.is_routed, port) {
             (true, None) => "accept".to_owned(),
             (true, Some(port)) => format!("{verb} to :{port}"),
@@ -172,7 +166,6 @@ impl Family {
         let snat = |address, port| translate("snat", address, port);
         let (first, same_port) = (self.external[0], dnat(None));
         let mut inbound = vec![
-            format!("{ip} daddr != {{ {external} }} accept"),
             format!("tcp dport 80 {same_port}"),
             format!("udp dport 53 {same_port}"),
             format!("tcp dport 2222 {}", dnat(Some(22))),
@@ -200,11 +193,25 @@ impl Family {
             outbound.push(format!("udp sport {inside} {}", snat(first, Some(outside))));
         }
         outbound.push(snat(first, None));
-        let (inbound, outbound) = (inbound.join("\n"), outbound.join("\n"));
+        (inbound.join("\n"), outbound.join("\n"))
+    }
+
+    /// An ordinary stateful firewall with NAT. It drops what conntrack calls invalid, which would otherwise be forwarded
+    /// untranslated, and what the router itself would send.
+    fn table(&self) -> String {
+        let ip = if self.is_ipv4() { "ip" } else { "ip6" };
+        let external = self
+            .external
+            .iter()
+            .map(IpAddr::to_string)
+            .collect::<Vec<_>>()
+            .join(", ");
+        let (inbound, outbound) = self.translations();
         format!(
             "table {ip} oracle {{
                 chain inbound {{
                     type nat hook prerouting priority dstnat
+                    {ip} daddr != {{ {external} }} accept
                     {inbound}
                 }}
                 chain outbound {{

@@ -63,6 +63,7 @@ const CASES: &[(&str, Dialogue)] = &[
     ("invalid segments", invalid_segments),
     ("checksums", checksums),
     ("lost fragment", lost_fragment),
+    ("identification reused", reused_identification),
     ("protocol without a rule", protocol_without_rule),
 ];
 
@@ -519,6 +520,16 @@ fn lost_fragment(script: &mut Script) {
         script.data(by, LARGE).last().fragments.remove(1);
         script.differs(Difference::IncompleteDatagram);
         script.data(by, LARGE);
+    }
+}
+
+/// A sender's counter wraps around, so a datagram has the identification of one that is complete.
+fn reused_identification(script: &mut Script) {
+    open_either_way(script, UDP);
+    for order in [Order::Ascending, Order::Reversed, Order::Shuffled] {
+        for by in [Client, Server] {
+            script.data(by, LARGE).fragmented(order).last().id = Some(7);
+        }
     }
 }
 

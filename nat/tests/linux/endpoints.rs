@@ -66,7 +66,7 @@ impl Endpoints {
                 datagram.seal();
             }
         }
-        let id = ids[socket.side as usize];
+        let id = step.id.unwrap_or(ids[socket.side as usize]);
         let packets = match step.fragments.is_empty() {
             true => vec![datagram.emit(id, 0..datagram.payload.len())],
             false => step

@@ -73,6 +73,8 @@ pub struct Step {
     pub message: Message,
     pub hop_limit: u8,
     pub traffic_class: u8,
+    /// The IP identification, if it is not the sender's next one.
+    pub id: Option<u16>,
     /// The parts of the payload in the order of sending. Empty: the datagram is not fragmented.
     pub fragments: Vec<Range<usize>>,
     pub expect: Expect,
@@ -193,6 +195,7 @@ impl<'a> Script<'a> {
             message,
             hop_limit: self.random.random_range(2..=255),
             traffic_class: self.random.random::<u8>() & 0xfc,
+            id: None,
             fragments: Vec::new(),
             expect: Expect::Delivered,
         });

@@ -64,6 +64,7 @@ const CASES: &[(&str, Dialogue)] = &[
     ("checksums", checksums),
     ("lost fragment", lost_fragment),
     ("identification reused", reused_identification),
+    ("identification reused by another flow", identification_of_another_flow),
     ("protocol without a rule", protocol_without_rule),
 ];
 
@@ -530,6 +531,15 @@ fn reused_identification(script: &mut Script) {
         for by in [Client, Server] {
             script.data(by, LARGE).fragmented(order).last().id = Some(7);
         }
+    }
+}
+
+/// The same, where the second datagram belongs to a flow that leaves from another external address.
+fn identification_of_another_flow(script: &mut Script) {
+    let (guest, peer) = (script.family.guest[0], peer(script));
+    for (port, order) in [(peer.1, Order::Ascending), (500, Order::Reversed)] {
+        script.open(Side::Guest, UDP, (guest, port), peer);
+        script.data(Client, LARGE).fragmented(order).last().id = Some(7);
     }
 }
 

@@ -29,9 +29,6 @@ pub enum Difference {
     UnansweredFlowGivesWay,
     /// A peer uses a protocol without ports with a second external address. Linux drops that; we move the peer's flow there.
     PortlessFlowMoves,
-    /// Linux tells SCTP associations apart by their ports. We have one flow for a peer, so the guest's packets leave from
-    /// the external address that the peer used last.
-    SctpHasNoPorts,
     /// A rule's source networks exclude the guest, so Linux drops its hairpinned packet. We always allow the guest.
     HairpinFromAnySource,
     /// Linux drops a hairpinned packet that no rule forwards. We answer it with an ICMP error.
@@ -50,12 +47,11 @@ pub enum Difference {
 }
 
 impl Difference {
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 11] = [
         Self::PortAfterCollision,
         Self::PortReservedByRule,
         Self::UnansweredFlowGivesWay,
         Self::PortlessFlowMoves,
-        Self::SctpHasNoPorts,
         Self::HairpinFromAnySource,
         Self::HairpinRefused,
         Self::SegmentOutsideWindow,
@@ -156,11 +152,6 @@ fn differs(difference: Difference, sent: &Datagram, linux: &[Delivery], ours: &[
         (UnansweredFlowGivesWay, [linux], [ours]) => {
             let port = sent.ports().0;
             linux.datagram.ports().0 != port && linux.with_source_port(port) == *ours
-        }
-        (SctpHasNoPorts, [linux], [ours]) => {
-            let mut moved = linux.clone();
-            moved.datagram.source = ours.datagram.source;
-            moved != *linux && moved == *ours
         }
         (PortlessFlowMoves | HairpinFromAnySource, [], [ours]) => ours.side == Side::Guest && ours.carries(sent),
         (HairpinRefused, [], [ours]) => {

@@ -422,9 +422,7 @@ fn second_address(script: &mut Script) {
         script.sctp_handshake();
     }
     script.flow -= 1;
-    script
-        .chunk(Server, Chunk::Data, &[0; 16])
-        .differs(Difference::SctpHasNoPorts);
+    script.chunk(Server, Chunk::Data, &[0; 16]);
 }
 
 fn reserved_port(script: &mut Script) {

@@ -125,7 +125,7 @@ fn each_revision_computes_what_it_was_released_with() {
     let first = hash_of(|| Nat::with(config(), crate::Options::FIRST).unwrap());
     assert_eq!(
         [first, hash_of(nat)],
-        ["662a3d8d07cb1118bece749186a24330", "fdb1dfe2fce875626f6d83a3a093fe7a"]
+        ["662a3d8d07cb1118bece749186a24330", "0af20279be5195764cd698fbfd20a7c0"]
     );
 }
 

@@ -38,7 +38,7 @@ fn definition() -> Option<Definition> {
 
 fn network() -> [NetworkConfig; 1] {
     let protocols = [nat::Protocol::Tcp, nat::Protocol::Udp, nat::Protocol::Icmp];
-    [NetworkConfig::Nat(nat::Config {
+    let config = nat::Config {
         guest: "10.77.0.2/24".parse().unwrap(),
         guest_mac: MAC,
         gateway: Ipv4Addr::new(10, 77, 0, 1),
@@ -53,7 +53,8 @@ fn network() -> [NetworkConfig; 1] {
             .into(),
         dns: Vec::new(),
         flows_max: 1000,
-    })]
+    };
+    [NetworkConfig::Translated(config, nat::Options::default())]
 }
 
 /// Effects and digests of entries `from..` of the log.

@@ -171,6 +171,42 @@ fn transparent_mode_needs_no_addresses() {
     assert!(cluster.digest(&[]).parts.contains(&("network", "l2".to_owned())));
 }
 
+#[test]
+fn rules_addresses_and_the_mtu_are_shown_as_they_are_written() {
+    let text = CLUSTER
+        .replace("\"icmp\"", "\"tcp/2222:22 from 192.0.2.0/24\", \"esp to 203.0.113.11\"")
+        .replace("\"203.0.113.10\"", "\"203.0.113.10\", \"2001:db8::10\"");
+    let network = &cluster(&format!("{text}mtu = 1420\n")).expect("valid").networks[0];
+    let shown = serde_json::to_value(network).unwrap();
+    let forward = [
+        "tcp/7",
+        "tcp/1000-2000",
+        "tcp/2222:22 from 192.0.2.0/24",
+        "esp to 203.0.113.11",
+    ];
+    assert_eq!(shown["forward"], serde_json::json!(forward));
+    let external = ["203.0.113.10", "203.0.113.11", "2001:db8::10"];
+    assert_eq!(shown["external"], serde_json::json!(external));
+    assert_eq!(
+        (&shown["mtu"], &shown["prefix"]),
+        (&1420.into(), &"fd71:756f:7261::/64".into())
+    );
+
+    for (text, key) in [
+        (format!("{text}mtu = 1000\n"), "network.mtu"),
+        (format!("{text}bridge = \"br0\"\n"), "network.bridge"),
+        (text.replace("to 203.0.113.11", "to 203.0.113.99"), "network.forward"),
+        (
+            text.replace("tcp/7", "tcp/2222:23 from 192.0.2.0/24"),
+            "network.forward",
+        ),
+        (text.replace("::10\"", "::10\", \"2001:db8::11\""), "network.external"),
+    ] {
+        let said = cluster(&text).expect_err(key).to_string();
+        assert!(said.contains(key), "{said}");
+    }
+}
+
 /// A second network card, in `cluster.toml` and `node.toml`.
 const PLANT: &str = "\n[[network]]\nmode = \"l2\"\n";
 const PLANT_TAP: &str = "\n[[tap]]\nname = \"tap1\"\n";

@@ -385,6 +385,24 @@ fn transparent_mode_passes_frames_as_they_are() {
 }
 
 #[test]
+fn on_a_shared_segment_only_the_speaker_lets_broadcasts_in() {
+    let group = Mac([0x33, 0x33, 0, 0, 0, 0xfb]);
+    let frames = [Mac::BROADCAST, group, EDGE].map(|to| udp(ROUTER, to, CLIENT, [255; 4], b""));
+    let mut cable = cable();
+    let passing = |cable: &mut Ingress| {
+        let passes = |frame: &Vec<u8>| matches!(cable.frame(frame, 0, any_rule), Decision::Offer(_));
+        frames.each_ref().map(passes)
+    };
+    cable.segment().defers = true;
+    assert_eq!(passing(&mut cable), [true; 3], "the speaker may be on another segment");
+    let announced = udp(EDGE, Mac::BROADCAST, CLIENT, [255; 4], b"");
+    assert_eq!(dropped(&mut cable, &announced), Reason::OwnFrame);
+    assert_eq!(passing(&mut cable), [false, false, true]);
+    cable.segment().defers = false;
+    assert_eq!(passing(&mut cable), [true; 3]);
+}
+
+#[test]
 fn transparent_mode_drops_what_a_host_must_not_replicate() {
     let group = |octets: [u8; 6]| udp(KERNEL, Mac(octets), CLIENT, [10, 0, 2, 15], b"");
     let mut cable = cable();

@@ -169,6 +169,53 @@ fn a_change_is_the_same_twice_and_after_every_cut() {
     assert_eq!(refused, "the guest has 2 cards, the settings only 1");
 }
 
+/// Commit d552e9f began machines with the first revision, and with a smaller table by default.
+#[test]
+fn a_machine_of_the_first_revision_takes_its_flows_into_the_second() {
+    let host = Host::new(FIRST);
+    let first = host.files.outline(&host.cluster, None).in_first_revision();
+    let digest = host.begin().last.config.unwrap();
+    let genesis = Entry::begin(digest, AgreedTime(0), 1).outlining(version(), first.encode());
+    let (mut whole, mut cut) = (host.guest(&genesis), host.guest(&genesis));
+    let (last, wanted) = (genesis.clone(), host.wants(&whole));
+    let mut story = Story { last, offered: 0 };
+    assert!(wanted.continues(&first));
+    assert_eq!(
+        first.changes_to(&wanted).unwrap(),
+        [
+            "card 0: translation from revision 1 to revision 2",
+            "card 0: flows_max from 4096 to 65536"
+        ]
+    );
+
+    let fragment = || {
+        let (_, Payload::Frame { bytes, .. }) = datagram(7) else {
+            unreachable!()
+        };
+        let (mut header, payload) = etherparse::Ipv4Header::from_slice(&bytes).unwrap();
+        (header.more_fragments, header.dont_fragment) = (true, false);
+        header.set_payload_len(8).unwrap();
+        header.header_checksum = header.calc_header_checksum();
+        (0, Payload::frame([&header.to_bytes()[..], &payload[..8]].concat()))
+    };
+    let mut log = vec![story.entry(vec![datagram(7), fragment()])];
+    log.extend(switch(&mut story, wanted.encode(), None));
+    log.extend([story.entry(vec![]), story.entry(vec![fragment()])]);
+    let mut seen = Vec::new();
+    for entry in &log {
+        let dropped = whole.apply(entry).dropped;
+        cut.apply(entry);
+        cut = host.load(&genesis, &mut cut).unwrap();
+        assert_eq!(cut.current_digest(), whole.current_digest());
+        let flows = whole.translations().flat_map(|(_, nat)| nat.flows_from(0));
+        assert_eq!(flows.map(|flow| flow.id).collect::<Vec<_>>(), [0]);
+        seen.push((dropped, whole.describe()[4]));
+    }
+    // The format of the description stays one that d552e9f reads until somebody proposes the change.
+    assert_eq!(seen, [(1, 2), (0, 3), (0, 3), (0, 3), (0, 3), (0, 3)]);
+    assert_eq!(whole.other_settings(), None);
+}
+
 /// Also a moment before the change, with the settings after it.
 #[test]
 fn a_saved_machine_begins_another_log_with_narrowed_settings() {

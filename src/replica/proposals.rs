@@ -81,7 +81,8 @@ impl Replica {
         }
     }
 
-    /// As a sequencer: put the ready nodes into the log when they are not those the log says.
+    /// As a sequencer: put the ready nodes into the log when they are not those the log says. A new sequencer does so anyway: that
+    /// makes it the speaker, long before a silent predecessor leaves the membership.
     pub(super) fn propose_membership(&mut self) {
         let now = self.now.mono;
         if self.follower.roll().split().is_none() {
@@ -98,8 +99,9 @@ impl Replica {
         if let Some(at) = self.peers.expires_at(now) {
             self.wake(at);
         }
-        let membership = self.membership();
-        if membership != self.follower.roll().listed() && !self.offers.membership_waits() {
+        let (membership, roll) = (self.membership(), self.follower.roll());
+        let is_new = roll.leader().is_some_and(|leader| leader != self.settings.me);
+        if (is_new || membership != roll.listed()) && !self.offers.membership_waits() {
             // Filled in when it is appended. If the queue is full, a later event tries again.
             let _ = self.offers.push(membership);
         }

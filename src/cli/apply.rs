@@ -3,17 +3,20 @@
 //! It is an upgrade to the version that runs. The order carries this host's outline, and the switch counts only if the other hosts'
 //! settings say the same.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use clap::Args;
 
+use super::init::network::check_free;
 use super::operator::OperatorArgs;
 use super::upgrade::{Purpose, Upgrade};
 use super::{Exit, Failure, print, seconds};
 use crate::admin::{AdminError, Client};
-use crate::config::Config;
+use crate::config::{Config, all_external};
 use crate::guest::images::{GuestFiles, networks};
-use crate::guest::{Guest, Outline, OutlineError};
+use crate::guest::{Guest, NetworkConfig, Outline, OutlineError};
+use crate::lan::{Floating, floating};
 use crate::log::{AgreedTime, Entry, Step};
 use crate::node::{NodeError, build};
 
@@ -51,6 +54,7 @@ pub(super) fn apply(arguments: &ApplyArgs, config: &Config) -> Result<(), Failur
         wanted = wanted.in_first_revision();
     }
     let changes = present.changes_to(&wanted)?;
+    check_new_addresses(config, &present)?;
     match &changes[..] {
         [] => print(b"disks and networks stay as they are\n")?,
         lines => print(format!("{}\n", lines.join("\n")).as_bytes())?,
@@ -93,6 +97,20 @@ pub(super) fn apply(arguments: &ApplyArgs, config: &Config) -> Result<(), Failur
         true => print(RESCAN.as_bytes()),
         false => Ok(()),
     }
+}
+
+/// A new floating address must be free, as for `quorate init`.
+fn check_new_addresses(config: &Config, present: &Outline) -> Result<(), Failure> {
+    let translations = present.networks().filter_map(NetworkConfig::translation);
+    let old: Vec<IpAddr> = translations
+        .flat_map(|(nat, options)| all_external(nat, options))
+        .collect();
+    let nodes: Vec<IpAddr> = config.cluster.nodes.iter().map(|node| node.peer.ip()).collect();
+    for Floating { interface, claim, .. } in floating(config) {
+        let mut new = claim.addresses.into_iter().filter(|address| !old.contains(address));
+        new.try_for_each(|address| check_free("network.external:", address, &interface, &nodes))?;
+    }
+    Ok(())
 }
 
 /// What the guest has, as this host's node says.

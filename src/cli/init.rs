@@ -1,6 +1,6 @@
 //! `quorate init` and `quorate join`: from nothing to a node of a new machine.
 
-mod network;
+pub(super) mod network;
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Read};
@@ -118,7 +118,7 @@ pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
         cluster: cluster.clone(),
         secrets: secrets.iter().chain(keys.get(node)).cloned().collect(),
     };
-    let prepared = Prepared::new(&invitation(&here))?;
+    let prepared = Prepared::new(&invitation(&here)).map_err(network::blame_option)?;
     let copied = install::copy_guest(&prepared, &files)?;
     store_files(&prepared, &copied, arguments.start.patience)?;
     // First: the lines are needed even if the service does not start.
@@ -130,6 +130,7 @@ pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
         lines += "\nKeep these lines secret: whoever has one can run this node. If one is lost, `quorate invite NODE` makes another one.\n\n";
     }
     print(lines.as_bytes())?;
+    arguments.network.tell_of_anycast();
     begin(prepared, &arguments.start)
 }
 

@@ -273,13 +273,13 @@ fn show_work(status: &Status, row: &mut impl FnMut(&str, String)) {
         "frames",
         format!("{} in, {} out", status.edge.frames_in, status.edge.frames_out),
     );
-    if let (Some(speaker), true) = (&status.speaker, status.edge.responder) {
-        row("speaker", format!("{speaker} answers ARP for the guest"));
-    }
     // A node of an older version knows only the coarse reasons.
     let exact = Some(&status.edge.drops).filter(|drops| !drops.is_empty());
     for (reason, count) in exact.unwrap_or(&status.edge.dropped) {
         row("  dropped", format!("{count} {reason}"));
+    }
+    if let (Some(speaker), true) = (&status.speaker, status.edge.responder) {
+        row("speaker", format!("{speaker} answers ARP for the guest"));
     }
     if let Some(digest) = &status.digest {
         row("digest", format!("{} {}", digest.index, digest.digest));

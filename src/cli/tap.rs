@@ -4,12 +4,14 @@
 //! The way has routing tables of its own, which rules lead to. So it does not matter what routing daemons do with the main one: they may
 //! have a route over the announcing TAP there, which carries no packets.
 
+use std::collections::BTreeMap;
 use std::io;
+use std::net::IpAddr;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use ipnetwork::Ipv6Network;
+use ipnetwork::IpNetwork;
 use netbridge::LinkWatch;
 use netbridge::discovery::LINK_LOCAL;
 
@@ -41,12 +43,12 @@ pub(super) fn tap(config: &Config, remove: bool) -> Result<(), Failure> {
         }
     }
     for (nic, nat) in config.cluster.translated() {
-        lead_to_guest(
-            &config.taps[nic].name,
-            nat,
-            &config.cluster.networks[nic].options,
-            remove,
-        )?;
+        let prefix = routed_prefix(nat, &config.cluster.networks[nic].options).map(IpNetwork::V6);
+        let mut all = lan::external(config, nic)
+            .into_iter()
+            .map(IpNetwork::from)
+            .chain(prefix);
+        all.try_for_each(|to| lead_to_guest(&config.taps[nic].name, to, remove))?;
     }
     if !remove {
         // The bridge may come later than the network: `quorate lan` tries again.
@@ -66,20 +68,45 @@ pub(super) fn tap(config: &Config, remove: bool) -> Result<(), Failure> {
 pub(super) fn lan(settings: impl Fn() -> Result<Config, Failure>) -> Result<(), Failure> {
     let mut config = settings()?;
     let (mut responder, mut known, mut well) = (Responder::new(&config), Vec::new(), true);
+    let (mut named, mut agreed) = (BTreeMap::<IpAddr, usize>::new(), Vec::new());
     loop {
         let joined = config.taps.iter().try_for_each(join_bridge);
         if let (Err(failure), true) = (&joined, std::mem::replace(&mut well, joined.is_ok())) {
             warn(failure);
         }
-        let floating = lan::floating(&config);
+        for nic in 0..config.taps.len() {
+            named.extend(lan::external(&config, nic).into_iter().map(|address| (address, nic)));
+        }
+        let of_nic = |nic| {
+            named
+                .iter()
+                .filter(move |(_, of)| **of == nic)
+                .map(|(address, _)| *address)
+        };
+        let floating = lan::floating_among(&config, |nic| of_nic(nic).collect());
         if floating != known {
             floating.iter().for_each(|floating| step_aside(&config, floating));
             known.clone_from(&floating);
+        }
+        let before = std::mem::replace(&mut agreed, responder.agreed().to_vec());
+        if !before.is_empty() && !agreed.is_empty() {
+            follow_change(&config, &floating, (&before, &agreed));
         }
         let fix = "run it as root: it needs CAP_NET_RAW";
         let failed = |error: io::Error| Failure::io(&error, format!("a packet socket cannot be opened: {error}"), fix);
         responder.serve(floating).map_err(failed)?;
         config = settings().unwrap_or(config); // somebody is editing them
+    }
+}
+
+/// Adds and removes the ways to the floating addresses that `quorate guest apply` has added and removed. A neighbour may get one next.
+fn follow_change(config: &Config, floating: &[Floating], (before, now): (&[IpAddr], &[IpAddr])) {
+    for Floating { nic, claim, .. } in floating {
+        let has_changed = |address: &&IpAddr| before.contains(address) != now.contains(address);
+        for address in claim.addresses.iter().filter(has_changed) {
+            let led = lead_to_guest(&config.taps[*nic].name, (*address).into(), !now.contains(address));
+            led.unwrap_or_else(|failure| warn(&failure));
+        }
     }
 }
 
@@ -119,36 +146,34 @@ fn step_aside(config: &Config, floating: &Floating) {
     }
 }
 
-/// The host's way to one of the guest's network cards.
-fn lead_to_guest(tap: &str, nat: &nat::Config, options: &nat::Options, remove: bool) -> Result<(), Failure> {
-    let table = table(tap);
-    for address in &nat.external {
-        let to = format!("{address}/32");
-        if !remove {
-            ip(&format!("route replace {to} dev {tap} table {table}"))?;
-        }
-        lead("-4", &format!("to {to}"), (!remove).then_some(table), "")?;
+/// The host's way `to` addresses of one of the guest's network cards.
+fn lead_to_guest(tap: &str, to: IpNetwork, remove: bool) -> Result<(), Failure> {
+    let (table, family) = (table(tap), if to.is_ipv4() { "-4" } else { "-6" });
+    let packets = format!("to {to}");
+    if remove {
+        return lead(family, &packets, None, ""); // somebody else may want the host to forward packets
     }
-    if let Some(prefix) = &routed_prefix(nat, options).or(options.external_ipv6.map(Ipv6Network::from)) {
-        lead_ipv6(tap, prefix, (!remove).then_some(table)).unwrap_or_else(|failure| warn(&failure));
+    // What comes from a port of a bridge is the bridge's, so a route through the port finds no neighbour.
+    let way = match lan::bridge_of(tap) {
+        Some(bridge) => format!("dev {bridge}"),
+        None if to.is_ipv4() => format!("dev {tap}"),
+        None => format!("via {LINK_LOCAL} dev {tap}"),
+    };
+    let led = ip(&format!("{family} route replace {to} {way} table {table}"))
+        .and_then(|()| lead(family, &packets, Some(table), ""));
+    if to.is_ipv4() {
+        return led.and_then(|()| write("/proc/sys/net/ipv4/ip_forward", "1"));
     }
-    match remove {
-        true => Ok(()), // somebody else may want the host to forward packets
-        false => write("/proc/sys/net/ipv4/ip_forward", "1"),
-    }
+    // A host without IPv6 serves the rest.
+    led.and_then(|()| forward_ipv6())
+        .unwrap_or_else(|failure| warn(&failure));
+    Ok(())
 }
 
-/// The same for the guest's IPv6 network. A host without IPv6 serves the rest.
-fn lead_ipv6(tap: &str, prefix: &Ipv6Network, table: Option<u32>) -> Result<(), Failure> {
-    if let Some(table) = table {
-        ip(&format!(
-            "-6 route replace {prefix} via {LINK_LOCAL} dev {tap} table {table}"
-        ))?;
-        keep_learning_routes();
-        make_room_for_neighbours();
-        write("/proc/sys/net/ipv6/conf/all/forwarding", "1")?;
-    }
-    lead("-6", &format!("to {prefix}"), table, "")
+fn forward_ipv6() -> Result<(), Failure> {
+    keep_learning_routes();
+    make_room_for_neighbours();
+    write("/proc/sys/net/ipv6/conf/all/forwarding", "1")
 }
 
 fn start(tap: &str) -> Result<(), Failure> {

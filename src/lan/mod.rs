@@ -2,8 +2,8 @@
 //!
 //! The host of one node, the **speaker**, answers ARP and neighbour solicitations for them, and forwards their packets to its TAP
 //! like any others. A node has no privileges, so a **responder** does this beside it: `quorate-lan@.service`, or a thread of a node
-//! that runs as root. It takes the addresses from the settings, and asks the node only whether it speaks. So a node that was taken
-//! over cannot claim other addresses.
+//! that runs as root. It answers only for addresses that both the log and the settings name, or have named while it ran. So an edit
+//! does nothing until it is applied, and a node that was taken over cannot claim other addresses.
 
 mod interfaces;
 mod responder;
@@ -13,7 +13,7 @@ use std::net::IpAddr;
 use netbridge::LinkWatch;
 use netbridge::discovery::Prefix;
 use netbridge::lan::Claim;
-use nix::net::if_::{if_nameindex, if_nametoindex};
+use nix::net::if_::{if_indextoname, if_nameindex, if_nametoindex};
 
 pub(crate) use interfaces::ip;
 pub use interfaces::{Interface, interfaces};
@@ -32,9 +32,23 @@ pub struct Floating {
     pub claim: Claim,
 }
 
+/// The external addresses of one of the guest's NICs.
+#[must_use]
+pub fn external(config: &Config, nic: usize) -> Vec<IpAddr> {
+    let network = &config.cluster.networks[nic];
+    let nat = network.translation();
+    nat.map_or_else(Vec::new, |nat| all_external(nat, &network.options))
+}
+
 /// What floats on this host's interfaces now. A TAP in a bridge answers for itself, and a node's own address does not float.
 #[must_use]
 pub fn floating(config: &Config) -> Vec<Floating> {
+    floating_among(config, |nic| external(config, nic))
+}
+
+/// The same, where each NIC has these `external` addresses.
+#[must_use]
+pub fn floating_among(config: &Config, external: impl Fn(usize) -> Vec<IpAddr>) -> Vec<Floating> {
     let mut interfaces = interfaces();
     let is_tap = |name: &String| {
         config
@@ -58,7 +72,7 @@ pub fn floating(config: &Config) -> Vec<Floating> {
         let options = &config.cluster.networks[nic].options;
         let prefix = routed_prefix(nat, options).map(|prefix| prefix.ip());
         let mut prefix = prefix.filter(|prefix| !interfaces.iter().any(|other| other.is_near((*prefix).into())));
-        let mut addresses = all_external(nat, options);
+        let mut addresses = external(nic);
         addresses.retain(|address| !own.contains(address) && !interfaces.iter().any(|other| other.has(*address)));
         for interface in &interfaces {
             let near: Vec<IpAddr> = addresses
@@ -104,6 +118,12 @@ pub fn uplinks(config: &Config) -> Vec<String> {
 /// Whether this interface is a port of a bridge that is up.
 #[must_use]
 pub fn is_bridged(name: &str) -> bool {
-    let bridge = LinkWatch::new().and_then(|watch| watch.bridge_of(name));
-    bridge.is_ok_and(|bridge| bridge.is_some())
+    bridge_of(name).is_some()
+}
+
+/// The name of that bridge.
+#[must_use]
+pub fn bridge_of(name: &str) -> Option<String> {
+    let index = LinkWatch::new().and_then(|watch| watch.bridge_of(name)).ok()??;
+    if_indextoname(index).ok()?.into_string().ok()
 }

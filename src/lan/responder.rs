@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use netbridge::lan::{Announcements, Heard, Lan};
+use netbridge::Mac;
+use netbridge::lan::{Announcements, Claim, Heard, Lan};
 use nix::poll::{PollFd, PollFlags, poll};
 use tracing::{info, warn};
 
@@ -36,9 +37,13 @@ pub struct Responder {
     /// What the node has sent of its next line.
     line: Vec<u8>,
     said: Speaking,
+    /// It follows the node from the first floating address on: the node takes its absence for a failure.
+    is_needed: bool,
     /// When the node said that, or could not be reached.
     heard_ns: u64,
     announcements: Announcements,
+    /// Who has claimed one of the addresses since the node's last line.
+    rival: Option<Mac>,
     defended_ns: u64,
     reported_ns: Option<u64>,
 }
@@ -74,8 +79,10 @@ impl Responder {
             node: None,
             line: Vec::new(),
             said: Speaking::default(),
+            is_needed: false,
             heard_ns: 0,
             announcements: Announcements::begin(),
+            rival: None,
             defended_ns: 0,
             reported_ns: None,
         }
@@ -87,8 +94,8 @@ impl Responder {
     /// This process may not open packet sockets.
     pub fn serve(&mut self, floating: Vec<Floating>) -> io::Result<()> {
         self.open(floating)?;
-        if self.lans.is_empty() {
-            self.node = None;
+        self.is_needed |= !self.lans.is_empty();
+        if !self.is_needed {
             std::thread::sleep(LOOK_EVERY);
             return Ok(());
         }
@@ -100,6 +107,19 @@ impl Responder {
             self.announce();
         }
         Ok(())
+    }
+
+    /// The external addresses that the log names; none until the node has said so.
+    #[must_use]
+    pub fn agreed(&self) -> &[IpAddr] {
+        &self.said.external
+    }
+
+    /// What it may answer for.
+    fn claim(&self, floating: &Floating) -> Claim {
+        let mut claim = floating.claim.clone();
+        claim.addresses.retain(|address| self.agreed().contains(address));
+        claim
     }
 
     fn open(&mut self, floating: Vec<Floating>) -> io::Result<()> {
@@ -156,7 +176,7 @@ impl Responder {
         let length = node.read(&mut bytes).unwrap_or(0);
         self.line.extend_from_slice(&bytes[..length]);
         if length == 0 || self.line.len() > LINE_BYTES_MAX {
-            (self.node, self.line, self.said) = (None, Vec::new(), Speaking::default());
+            (self.node, self.line, self.said.speaks) = (None, Vec::new(), false);
         }
         while let Some(end) = self.line.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = self.line.drain(..=end).collect();
@@ -165,35 +185,44 @@ impl Responder {
                 self.announcements = Announcements::begin();
             }
             (self.said, self.heard_ns) = (said, mono_ns());
+            self.defend();
         }
     }
 
     fn answer(&mut self) {
-        let (speaks, now_ns) = (self.speaks(), mono_ns());
+        let speaks = self.speaks();
         for (floating, lan) in &self.lans {
-            for heard in lan.hear(&floating.claim).into_iter().filter(|_| speaks) {
+            for heard in lan.hear(&self.claim(floating)).into_iter().filter(|_| speaks) {
                 match heard {
                     Heard::Question(answer) => lan.send(&answer),
-                    Heard::Rival(_) if now_ns - self.defended_ns < DEFEND_EVERY_NS => {}
-                    // The first claim is usually a late word of the former speaker, or the first one of the next.
-                    Heard::Rival(mac) => {
-                        let is_repeated = now_ns - std::mem::replace(&mut self.defended_ns, now_ns) < REPORT_EVERY_NS;
-                        if is_repeated && self.reported_ns.is_none_or(|at_ns| now_ns - at_ns >= REPORT_EVERY_NS) {
-                            self.reported_ns = Some(now_ns);
-                            warn!(%mac, addresses = ?floating.claim.addresses, "another host claims an external address of the guest");
-                        }
-                        self.announcements = Announcements::after(now_ns);
-                    }
+                    Heard::Rival(mac) => self.rival = Some(mac),
                 }
             }
         }
+    }
+
+    /// Answers a rival only when the node has said again that it speaks: if it hangs, the rival is its successor.
+    fn defend(&mut self) {
+        let now_ns = mono_ns();
+        let is_due = self.said.speaks && now_ns - self.defended_ns >= DEFEND_EVERY_NS;
+        let Some(mac) = self.rival.take().filter(|_| is_due) else {
+            return;
+        };
+        // The first claim is usually a late word of the former speaker, or the first one of the next.
+        let is_repeated = now_ns - std::mem::replace(&mut self.defended_ns, now_ns) < REPORT_EVERY_NS;
+        if is_repeated && self.reported_ns.is_none_or(|at_ns| now_ns - at_ns >= REPORT_EVERY_NS) {
+            self.reported_ns = Some(now_ns);
+            warn!(%mac, "another host claims an external address of the guest: `quorate check` says which");
+        }
+        self.announcements = Announcements::after(now_ns);
     }
 
     fn announce(&mut self) {
         if !self.speaks() || !self.announcements.take(mono_ns()) {
             return;
         }
-        for (Floating { claim, .. }, lan) in &self.lans {
+        for (floating, lan) in &self.lans {
+            let claim = self.claim(floating);
             let is_claimed = |address: &&_| claim.prefix.is_some_and(|prefix| prefix.contains(**address));
             let in_use = self.said.in_use.iter().filter(is_claimed).copied().map(IpAddr::V6);
             let addresses = claim.addresses.iter().copied().chain(in_use);

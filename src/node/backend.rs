@@ -204,6 +204,7 @@ pub(super) struct Admin {
     pub(super) web: Option<Server>,
     /// What the responders are told.
     pub(super) speaking: watch::Sender<Speaking>,
+    pub(super) responder: super::network::Presence,
 }
 
 impl Admin {
@@ -219,7 +220,11 @@ impl Admin {
         let server = AdminServer::bind(&config.admin.socket)?;
         let (to, calls) = mpsc::channel(CALLS_MAX);
         let console = Arc::new(Feed::console());
-        let speaking = watch::Sender::default();
+        let external = (0..config.taps.len()).flat_map(|nic| crate::lan::external(config, nic));
+        let speaking = watch::Sender::new(Speaking {
+            external: external.collect(),
+            ..Speaking::default()
+        });
         let backend = Arc::new(Backend {
             calls: to,
             console: Arc::clone(&console),
@@ -248,6 +253,7 @@ impl Admin {
             ignored_at: None,
             web,
             speaking,
+            responder: super::network::Presence::default(),
         })
     }
 

@@ -453,7 +453,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         if std::mem::replace(&mut self.sessions, sessions) != sessions {
             self.handle(Event::Sessions(sessions))?;
         }
-        let fit = self.edges.links_up();
+        let fit = self.can_be_found();
         self.set_edge_fit(fit)?;
         self.look_at_drain()
     }

@@ -10,7 +10,7 @@ use tracing::{error, info, warn};
 
 use super::Node;
 use super::executor::Report;
-use crate::admin::{EdgeStatus, Speaking};
+use crate::admin::EdgeStatus;
 use crate::clock;
 use crate::log::{Log, NodeId};
 
@@ -19,7 +19,38 @@ const HEARD_WITHIN_NS: u64 = 200_000_000;
 /// No frame waits longer, also while the log stands still, in nanoseconds.
 const WAIT_NS_MAX: u64 = 10_000_000_000;
 
+/// A responder that is restarted is back within this time, in nanoseconds.
+const RESPONDER_BACK_NS: u64 = 3_000_000_000;
+
+/// Whether the node's responder is there.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Presence {
+    /// There never was one: nothing floats, or something else answers for the addresses.
+    #[default]
+    Never,
+    SeenAt(u64),
+    Lost,
+}
+
 impl<L: Log> Node<L> {
+    /// Whether clients can find this node. One whose responder has ended must not be the speaker.
+    pub(super) fn can_be_found(&mut self) -> bool {
+        let now_ns = clock::mono_ns();
+        self.admin.responder = match self.admin.responder {
+            _ if self.admin.has_responder() => Presence::SeenAt(now_ns),
+            Presence::SeenAt(at_ns) if now_ns - at_ns > RESPONDER_BACK_NS => {
+                if crate::lan::floating(self.admin.config()).is_empty() {
+                    Presence::Never // it was that of the process before a change of the settings
+                } else {
+                    warn!("`quorate lan` has ended, so this node is not ready: start its service quorate-lan@ again");
+                    Presence::Lost
+                }
+            }
+            other => other,
+        };
+        self.edges.links_up() && self.admin.responder != Presence::Lost
+    }
+
     /// Takes what an applied entry says of the networks out of its `report`.
     pub(super) fn follow_networks(&mut self, report: &mut Report) {
         if let Some(why) = report.network_failure.take() {
@@ -104,7 +135,9 @@ impl<L: Log> Node<L> {
                 if speaks { "becomes" } else { "stops being" }
             );
             let in_use = self.edges.in_use();
-            self.admin.speaking.send_replace(Speaking { speaks, in_use });
+            self.admin
+                .speaking
+                .send_modify(|said| (said.speaks, said.in_use) = (speaks, in_use));
         }
     }
 }

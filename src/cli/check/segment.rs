@@ -7,7 +7,7 @@ use netbridge::lan::Lan;
 
 use crate::admin::Status;
 use crate::config::{Config, Tap};
-use crate::lan::Floating;
+use crate::lan::{Floating, bridge_of};
 use crate::store::{Finding, Verdict};
 
 /// Asks the network who has a floating `address`. A host does not hear its own answer.
@@ -70,9 +70,7 @@ pub(super) fn floating(config: &Config, floating: &Floating, address: IpAddr, st
 /// Whether a TAP of mode `l2` leads anywhere.
 pub(super) fn bridge(tap: &Tap, watch: &LinkWatch) -> Finding {
     let about = format!("bridge of {}", tap.name);
-    let bridge = watch.bridge_of(&tap.name).ok().flatten();
-    let bridge = bridge.and_then(|index| nix::net::if_::if_indextoname(index).ok());
-    let (found, remedy) = match (bridge.map(|name| name.to_string_lossy().into_owned()), &tap.bridge) {
+    let (found, remedy) = match (bridge_of(&tap.name), &tap.bridge) {
         (Some(bridge), Some(wanted)) if bridge != *wanted => (
             format!("the TAP is in {bridge}, not in {wanted}"),
             "`systemctl reload quorate-tap@MACHINE` moves it",

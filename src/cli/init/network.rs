@@ -7,7 +7,8 @@ use ipnetwork::{Ipv4Network, Ipv6Network};
 use netbridge::lan::Lan;
 
 use super::{Exit, Failure};
-use crate::install::{NetworkWish, name_servers};
+use crate::config::ConfigError;
+use crate::install::{InstallError, NetworkWish, name_servers};
 use crate::lan::{Interface, interfaces};
 
 /// How the guest meets the network.
@@ -19,6 +20,7 @@ pub(super) struct NetworkArgs {
         long,
         value_name = "ADDRESS",
         value_delimiter = ',',
+        value_parser = address,
         required_unless_present = "bridge"
     )]
     external: Vec<IpAddr>,
@@ -71,7 +73,7 @@ impl NetworkArgs {
         let (interfaces, mut mtu) = (interfaces(), self.mtu);
         for address in &self.external {
             if let Some(interface) = interfaces.iter().find(|interface| interface.is_near(*address)) {
-                check_free(*address, interface, nodes)?;
+                check_free("--external", *address, interface, nodes)?;
                 mtu = mtu.or_else(|| mtu_of(&interface.name).filter(|mtu| (576..1500).contains(mtu)));
             }
         }
@@ -100,6 +102,17 @@ impl NetworkArgs {
         })
     }
 
+    /// A mistyped floating address is a valid anycast address, so the user must hear which kind it is.
+    pub(super) fn tell_of_anycast(&self) {
+        let interfaces = interfaces();
+        let is_far = |address: &&IpAddr| !interfaces.iter().any(|interface| interface.is_near(**address));
+        for address in self.external.iter().filter(is_far) {
+            eprintln!(
+                "{address} is in no network of this host, so your routers must send it to the hosts: see network.md"
+            );
+        }
+    }
+
     /// What the settings would refuse, too, but in the words of a file that does not exist yet.
     fn check_usage(&self) -> Result<(), Failure> {
         let wrong = |what: String, fix| Err(Failure::new(Exit::Usage, what, fix));
@@ -119,6 +132,29 @@ impl NetworkArgs {
     }
 }
 
+fn address(text: &str) -> Result<IpAddr, &'static str> {
+    text.parse().map_err(|_| match text.contains('/') {
+        true => "write the address without the length of its network",
+        false => "this is not an IP address",
+    })
+}
+
+/// A mistake in the new `[network]` is one in the option with the key's name: the user has never seen the file.
+pub(super) fn blame_option(error: InstallError) -> Failure {
+    if let InstallError::Config(ConfigError::At {
+        key: Some(key),
+        what,
+        fix,
+        ..
+    }) = &error
+        && let Some(option @ ("external" | "prefix" | "forward" | "dns" | "mtu" | "bridge")) =
+            key.strip_prefix("network.")
+    {
+        return Failure::new(Exit::Config, format!("--{option}: {what}"), fix);
+    }
+    error.into()
+}
+
 fn check_bridge(name: &str) -> Result<(), Failure> {
     let what = match netbridge::LinkWatch::new().and_then(|watch| watch.driver(name)) {
         Ok(driver) if driver == "bridge" => return Ok(()),
@@ -129,8 +165,13 @@ fn check_bridge(name: &str) -> Result<(), Failure> {
     Err(Failure::new(Exit::Config, what, fix))
 }
 
-/// Refuses an address of the host's own network that somebody has.
-fn check_free(address: IpAddr, interface: &Interface, nodes: &[IpAddr]) -> Result<(), Failure> {
+/// Refuses an address of the host's own network that somebody has. `place`: where the user has written it.
+pub(in crate::cli) fn check_free(
+    place: &str,
+    address: IpAddr,
+    interface: &Interface,
+    nodes: &[IpAddr],
+) -> Result<(), Failure> {
     let is_reserved = |network: &ipnetwork::IpNetwork| {
         network.is_ipv4() && network.prefix() < 31 && [network.network(), network.broadcast()].contains(&address)
     };
@@ -147,7 +188,7 @@ fn check_free(address: IpAddr, interface: &Interface, nodes: &[IpAddr]) -> Resul
         }
     };
     let what = format!(
-        "--external {address} is not free on {}: it belongs to {owner}",
+        "{place} {address} is not free on {}: it belongs to {owner}",
         interface.name
     );
     Err(Failure::new(

@@ -86,7 +86,7 @@ fn a_datagram_leaves_once_also_when_its_owner_is_gone() {
         (vec![0], vec![1])
     );
     nodes.list(&[1, 2], 1);
-    assert_eq!(nodes.senders(), [], "a datagram is not repeated");
+    assert!(nodes.senders().is_empty(), "a datagram is not repeated");
     assert_eq!(nodes.emit(Some(0), false), [1]);
     assert_eq!(nodes.emit(Some(0), true), [1, 2]);
     nodes.list(&[2], 1);

@@ -29,9 +29,13 @@ const NEXT_ADDRESS: Duration = Duration::from_millis(200);
 /// standby, so is everything that this session can read. And a host that lets us in but cannot write is found out here.
 ///
 /// PostgreSQL compresses long entries. Its own method takes longer than all the rest of an append, so LZ4 is used where it is known.
+///
+/// By default PostgreSQL keeps the sessions of a host without power for two hours, and runs out of connections after some such losses.
 const BEGIN: &str = "SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL READ COMMITTED;
     SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') IN ('off', 'local');
     SELECT set_config(name, 'lz4', false) FROM pg_settings WHERE name = 'default_toast_compression' AND 'lz4' = ANY (enumvals);
+    SELECT set_config(name, value, false) FROM pg_settings JOIN (VALUES ('tcp_keepalives_idle', '10'), ('tcp_keepalives_interval', '5'),
+        ('tcp_keepalives_count', '3'), ('tcp_user_timeout', '25000')) AS wanted (name, value) USING (name) WHERE source = 'default';
     SELECT pg_logical_emit_message(true, 'quorate', '') WHERE NOT pg_is_in_recovery()";
 
 /// How many more connections PostgreSQL gives: by its own limit, that of the user, and that of the database.

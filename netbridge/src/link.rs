@@ -45,6 +45,11 @@ impl LinkWatch {
         }
     }
 
+    /// Whether the interface is there and administratively up, with or without a carrier.
+    pub fn is_enabled(&self, name: &str) -> bool {
+        self.0.flags(name).is_ok_and(|flags| flags & libc::IFF_UP as u16 != 0)
+    }
+
     /// The index of the bridge whose port the interface is, if that bridge is up.
     ///
     /// # Errors

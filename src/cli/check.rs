@@ -199,6 +199,10 @@ fn tap(name: &str) -> Finding {
             "`systemctl reload quorate-tap@MACHINE` creates it",
         );
     };
+    if LinkWatch::new().is_ok_and(|watch| !watch.is_enabled(name)) {
+        let remedy = "`systemctl reload quorate-tap@MACHINE` brings it up";
+        return Finding::new(&about, "is down", Verdict::Wrong, remedy);
+    }
     let owner = owner.trim().parse().ok().map(Uid::from_raw);
     let owner = owner
         .and_then(|owner| User::from_uid(owner).ok().flatten())

@@ -4,9 +4,9 @@
 //! The way has routing tables of its own, which rules lead to. So it does not matter what routing daemons do with the main one: they may
 //! have a route over the announcing TAP there, which carries no packets.
 
-use std::collections::BTreeMap;
+mod service;
+
 use std::io;
-use std::net::IpAddr;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -18,12 +18,16 @@ use netbridge::discovery::LINK_LOCAL;
 use super::{Exit, Failure};
 use crate::config::{Config, Tap, Uplink, routed_prefix};
 use crate::install::USER;
-use crate::lan::{self, Floating, Responder};
+use crate::lan::{self, Floating};
+
+pub(super) use service::lan;
 
 /// Place of the providers' rules: before the main table's, which is 32766, and after those that lead to a guest of this host.
 const PROVIDERS: &str = "pref 7100";
 /// How often the providers' routes are looked at: the kernel forgets them when a link goes down, or loses its address for a moment.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+const FORWARDS_IPV4: &str = "/proc/sys/net/ipv4/ip_forward";
+const FORWARDS_IPV6: &str = "/proc/sys/net/ipv6/conf/all/forwarding";
 
 pub(super) fn tap(config: &Config, remove: bool) -> Result<(), Failure> {
     let names = config
@@ -62,52 +66,6 @@ pub(super) fn tap(config: &Config, remove: bool) -> Result<(), Failure> {
             .for_each(|floating| step_aside(config, floating));
     }
     Ok(())
-}
-
-/// `quorate lan`: is the node's responder, and keeps the TAPs in their bridges. It follows the settings as they are edited.
-pub(super) fn lan(settings: impl Fn() -> Result<Config, Failure>) -> Result<(), Failure> {
-    let mut config = settings()?;
-    let (mut responder, mut known, mut well) = (Responder::new(&config), Vec::new(), true);
-    let (mut named, mut agreed) = (BTreeMap::<IpAddr, usize>::new(), Vec::new());
-    loop {
-        let joined = config.taps.iter().try_for_each(join_bridge);
-        if let (Err(failure), true) = (&joined, std::mem::replace(&mut well, joined.is_ok())) {
-            warn(failure);
-        }
-        for nic in 0..config.taps.len() {
-            named.extend(lan::external(&config, nic).into_iter().map(|address| (address, nic)));
-        }
-        let of_nic = |nic| {
-            named
-                .iter()
-                .filter(move |(_, of)| **of == nic)
-                .map(|(address, _)| *address)
-        };
-        let floating = lan::floating_among(&config, |nic| of_nic(nic).collect());
-        if floating != known {
-            floating.iter().for_each(|floating| step_aside(&config, floating));
-            known.clone_from(&floating);
-        }
-        let before = std::mem::replace(&mut agreed, responder.agreed().to_vec());
-        if !before.is_empty() && !agreed.is_empty() {
-            follow_change(&config, &floating, (&before, &agreed));
-        }
-        let fix = "run it as root: it needs CAP_NET_RAW";
-        let failed = |error: io::Error| Failure::io(&error, format!("a packet socket cannot be opened: {error}"), fix);
-        responder.serve(floating).map_err(failed)?;
-        config = settings().unwrap_or(config); // somebody is editing them
-    }
-}
-
-/// Adds and removes the ways to the floating addresses that `quorate guest apply` has added and removed. A neighbour may get one next.
-fn follow_change(config: &Config, floating: &[Floating], (before, now): (&[IpAddr], &[IpAddr])) {
-    for Floating { nic, claim, .. } in floating {
-        let has_changed = |address: &&IpAddr| before.contains(address) != now.contains(address);
-        for address in claim.addresses.iter().filter(has_changed) {
-            let led = lead_to_guest(&config.taps[*nic].name, (*address).into(), !now.contains(address));
-            led.unwrap_or_else(|failure| warn(&failure));
-        }
-    }
 }
 
 /// Puts a TAP into its bridge, if it has one and is not there.
@@ -162,7 +120,7 @@ fn lead_to_guest(tap: &str, to: IpNetwork, remove: bool) -> Result<(), Failure> 
     let led = ip(&format!("{family} route replace {to} {way} table {table}"))
         .and_then(|()| lead(family, &packets, Some(table), ""));
     if to.is_ipv4() {
-        return led.and_then(|()| write("/proc/sys/net/ipv4/ip_forward", "1"));
+        return led.and_then(|()| write(FORWARDS_IPV4, "1"));
     }
     // A host without IPv6 serves the rest.
     led.and_then(|()| forward_ipv6())
@@ -173,7 +131,7 @@ fn lead_to_guest(tap: &str, to: IpNetwork, remove: bool) -> Result<(), Failure> 
 fn forward_ipv6() -> Result<(), Failure> {
     keep_learning_routes();
     make_room_for_neighbours();
-    write("/proc/sys/net/ipv6/conf/all/forwarding", "1")
+    write(FORWARDS_IPV6, "1")
 }
 
 fn start(tap: &str) -> Result<(), Failure> {

@@ -73,6 +73,10 @@ impl Admission {
             Err(why @ (Discard::NoFlow | Discard::FragmentAlone)) => {
                 return wait().unwrap_or(Verdict::Drop(why.name(), None));
             }
+            Err(why @ Discard::Plain(DropReason::TimeToLive)) => {
+                let error = refusal::answer(packet, Refusal::Expired);
+                return Verdict::Drop(why.name(), error.filter(|_| self.refusals.take(now)));
+            }
             Err(why) => return Verdict::Drop(why.name(), None),
         };
         let is_connect = nat::cookies::is_connect(packet);

@@ -20,8 +20,10 @@ pub struct Uplinks {
     pub names: Vec<String>,
     /// How many of them must have a carrier.
     pub need: NeedLinks,
-    /// In mode `l2`: the guest's TAP. It leads nowhere unless it is in a bridge, or the host has an address on it.
-    pub port: Option<String>,
+    /// The guest's TAP, which must be up.
+    pub tap: Option<String>,
+    /// Mode `l2`: the TAP leads nowhere unless it is in a bridge, or the host has an address on it.
+    pub is_port: bool,
 }
 
 impl Uplinks {
@@ -33,7 +35,7 @@ impl Uplinks {
         let up = Arc::new(AtomicBool::new(
             self.is_joined(&watch, &mut was_joined) && self.are_up(&watch),
         ));
-        if self.names.is_empty() && self.port.is_none() {
+        if self.names.is_empty() && self.tap.is_none() {
             return Ok(up);
         }
         let told = Arc::downgrade(&up);
@@ -50,19 +52,23 @@ impl Uplinks {
         Ok(up)
     }
 
-    /// Whether the port leads anywhere. A change is logged.
+    /// Whether the TAP leads anywhere. A change is logged.
     fn is_joined(&self, watch: &LinkWatch, was_joined: &mut bool) -> bool {
-        let Some(tap) = &self.port else { return true };
-        let is_joined = watch.bridge_of(tap).is_ok_and(|bridge| bridge.is_some()) || watch.has_address(tap);
-        match (std::mem::replace(was_joined, is_joined), is_joined) {
-            (true, false) => warn!(
+        let Some(tap) = &self.tap else { return true };
+        let is_bridged = || watch.bridge_of(tap).is_ok_and(|bridge| bridge.is_some()) || watch.has_address(tap);
+        let fault = match watch.is_enabled(tap) {
+            false => Some("down"),
+            true => (self.is_port && !is_bridged()).then_some("in no bridge that is up"),
+        };
+        match (std::mem::replace(was_joined, fault.is_none()), fault) {
+            (true, Some(fault)) => warn!(
                 tap,
-                "the TAP is in no bridge that is up, so this node is not ready: `quorate check` says what to do"
+                "the TAP is {fault}, so this node is not ready: `quorate check` says what to do"
             ),
-            (false, true) => info!(tap, "the TAP is in a bridge"),
+            (false, None) => info!(tap, "the TAP works again"),
             _ => {}
         }
-        is_joined
+        fault.is_none()
     }
 
     /// Whether as many have a carrier as are needed. One that is gone has none.

@@ -100,7 +100,8 @@ fn open_edge(
     let uplinks = Uplinks {
         names: settings.watch_links.clone(),
         need: settings.need_links,
-        port: transparent.then(|| settings.name.clone()),
+        tap: Some(settings.name.clone()),
+        is_port: transparent,
     };
     let cookies = Cookies::new(config.cluster.key()?.derived(COOKIES));
     let edge = Edge::new(

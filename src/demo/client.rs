@@ -163,7 +163,10 @@ pub fn connect(to: SocketAddr) -> io::Result<TcpStream> {
 }
 
 /// The same from another namespace.
-pub(super) fn connect_from(namespace: &str, to: SocketAddr) -> io::Result<TcpStream> {
+///
+/// # Errors
+/// As [`connect`].
+pub fn connect_from(namespace: &str, to: SocketAddr) -> io::Result<TcpStream> {
     let stream = inside(namespace, || TcpStream::connect_timeout(&to, Duration::from_secs(5)))?;
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(PATIENCE))?;

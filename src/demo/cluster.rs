@@ -71,7 +71,7 @@ pub struct Spec {
     pub stores: Vec<String>,
     /// The lines of `[guest]`; see [`firmware`] and [`Debian::settings`](super::debian::Debian::settings).
     pub guest: String,
-    /// Further lines of `[network]`.
+    /// Further lines of `[network]`. They replace usual ones with the same key.
     pub network_extra: String,
     /// `nat` or `l2`.
     pub mode: &'static str,
@@ -100,8 +100,8 @@ pub fn firmware(firmware: &Path) -> String {
 pub const FIRMWARE_IPV6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x77, 0, 0x77, 0xff, 0xfe00, 2);
 
 impl Spec {
-    /// The cluster's settings, as a file in a node's directory.
-    fn cluster_toml(&self, store: &str, keys: &[PublicKey]) -> String {
+    /// The cluster's settings, as a file in a node's directory. `nat`: its addresses and rules in that mode.
+    fn cluster_toml(&self, store: &str, keys: &[PublicKey], nat: &str) -> String {
         let Spec { machine, guest, .. } = self;
         let mut text = format!("machine = \"{machine}\"\nstore = \"{store}\"\nkey_file = \"../cluster.key\"\n");
         for (index, key) in keys.iter().enumerate() {
@@ -115,7 +115,9 @@ impl Spec {
         let network = if self.second_card { "[[network]]" } else { "[network]" };
         text += &format!("{network}\nmode = \"{}\"\negress = \"{}\"\n", self.mode, self.egress);
         if self.mode == "nat" {
-            text += NAT;
+            let same_key = |line: &str, other: &str| line.split(' ').next() == other.split(' ').next();
+            let is_kept = |line: &&str| !self.network_extra.lines().any(|other| same_key(line, other));
+            text.extend(nat.split_inclusive('\n').filter(is_kept));
         }
         text += &self.network_extra;
         if self.second_card {
@@ -204,6 +206,25 @@ impl Cluster {
             (network, spec.stores) = (Some(wide), stores);
         }
         let router = Router::start((0..spec.nodes).collect()).map_err(io_error("start the router"))?;
+        let mut cluster = Cluster::new(topology, router, spec, directory);
+        cluster.network = network;
+        cluster.configure(NAT)?;
+        cluster.start_all()
+    }
+
+    /// The same on [one switch](super::topology::switch). `network_extra` has all addresses and rules, and `quorate tap` prepares each
+    /// host.
+    ///
+    /// # Errors
+    /// Something cannot be made or started.
+    pub fn start_on_switch(topology: Topology, spec: Spec, directory: &Path) -> Result<Cluster, ClusterError> {
+        let cluster = Cluster::new(topology, Router::absent(), spec, directory);
+        cluster.configure("")?;
+        (0..cluster.spec.nodes).try_for_each(|index| cluster.prepare_host(index))?;
+        cluster.start_all()
+    }
+
+    fn new(topology: Topology, router: Router, spec: Spec, directory: &Path) -> Cluster {
         let processes = (0..spec.nodes)
             .map(|_| Process {
                 child: None,
@@ -211,23 +232,25 @@ impl Cluster {
             })
             .collect();
         let directory = directory.to_owned();
-        let mut cluster = Cluster {
+        Cluster {
             topology,
             router,
-            network,
+            network: None,
             spec,
             directory,
             processes,
-        };
-        cluster.configure()?;
-        cluster.migrate()?;
-        for index in 0..cluster.spec.nodes {
-            cluster.start_node(index)?;
         }
-        Ok(cluster)
     }
 
-    fn configure(&self) -> Result<(), ClusterError> {
+    fn start_all(mut self) -> Result<Cluster, ClusterError> {
+        self.migrate()?;
+        for index in 0..self.spec.nodes {
+            self.start_node(index)?;
+        }
+        Ok(self)
+    }
+
+    fn configure(&self, nat: &str) -> Result<(), ClusterError> {
         create_key_file(&self.directory.join("cluster.key")).map_err(io_error("write the cluster key"))?;
         let mut keys = Vec::new();
         for index in 0..self.spec.nodes {
@@ -241,7 +264,10 @@ impl Cluster {
         for index in 0..self.spec.nodes {
             let directory = self.node_directory(index);
             let store = self.spec.stores.get(index).unwrap_or(&self.spec.store);
-            write(&directory.join("cluster.toml"), &self.spec.cluster_toml(store, &keys))?;
+            write(
+                &directory.join("cluster.toml"),
+                &self.spec.cluster_toml(store, &keys, nat),
+            )?;
             write(&directory.join("node.toml"), &self.spec.node_toml(index))?;
         }
         Ok(())
@@ -250,15 +276,20 @@ impl Cluster {
     /// Make the tables, as an operator would on a node.
     fn migrate(&self) -> Result<(), ClusterError> {
         let mut command = Command::new(&self.spec.program);
-        command
-            .args(["db", "migrate", "--store", &self.spec.store])
-            .stdin(Stdio::null());
-        let output = output(&node(0), &mut command).map_err(io_error("run `quorate db migrate`"))?;
-        if output.status.success() {
-            return Ok(());
-        }
-        let message = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        Err(io_error("make the tables in the store")(io::Error::other(message)))
+        command.args(["db", "migrate", "--store", &self.spec.store]);
+        run_on(0, &mut command).map_err(io_error("make the tables in the store"))
+    }
+
+    /// Run `quorate tap` on node `index`'s host, as its service does at every boot.
+    ///
+    /// # Errors
+    /// It fails.
+    pub fn prepare_host(&self, index: usize) -> Result<(), ClusterError> {
+        // `ip netns exec` mounts the namespace's own /sys.
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", &node(index)]).arg(&self.spec.program);
+        let config = self.node_directory(index).join("node.toml");
+        run_on(index, command.args(["tap", "--config"]).arg(config)).map_err(io_error("run `quorate tap`"))
     }
 
     /// Start node `index`, which must not run. It is killed when the calling thread ends.
@@ -469,6 +500,15 @@ impl Drop for Cluster {
             let _ = fs::remove_dir_all(self.node_directory(index));
         }
     }
+}
+
+/// Run a command on node `index`'s host; the error is what it complains of.
+fn run_on(index: usize, command: &mut Command) -> io::Result<()> {
+    let output = output(&node(index), command.stdin(Stdio::null()))?;
+    if output.status.success() {
+        return Ok(());
+    }
+    Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim()))
 }
 
 fn write(path: &Path, text: &str) -> Result<(), ClusterError> {

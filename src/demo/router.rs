@@ -59,6 +59,17 @@ impl Router {
                 .stdin(Stdio::piped())
                 .stderr(Stdio::null()),
         )?;
+        let mut router = Router::absent();
+        router.prefer(preference);
+        router.thread = Some(std::thread::Builder::new().name("router".into()).spawn({
+            let shared = Arc::clone(&router.shared);
+            move || run(&shared, &watches, ip)
+        })?);
+        Ok(router)
+    }
+
+    /// For a topology without a router: there never is a route.
+    pub(super) fn absent() -> Router {
         let route = Mutex::new(Route {
             node: None,
             since: Instant::now(),
@@ -66,16 +77,9 @@ impl Router {
         let shared = Arc::new(Shared {
             stop: AtomicBool::new(false),
             route,
-            preference: Mutex::new(preference),
+            preference: Mutex::default(),
         });
-        let thread = std::thread::Builder::new().name("router".into()).spawn({
-            let shared = Arc::clone(&shared);
-            move || run(&shared, &watches, ip)
-        })?;
-        Ok(Router {
-            shared,
-            thread: Some(thread),
-        })
+        Router { shared, thread: None }
     }
 
     /// Where the guest's address points now.

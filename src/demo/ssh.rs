@@ -1,9 +1,10 @@
 //! A command in the guest, from the client's host, by ssh: for looking at what the guest holds.
 
+use std::fs::File;
 use std::io;
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use super::topology::{EXTERNAL, output};
 
@@ -20,6 +21,18 @@ pub fn run(key: &Path, command: &str) -> io::Result<String> {
 /// # Errors
 /// As [`run`].
 pub fn run_at(guest: Ipv4Addr, key: &Path, command: &str) -> io::Result<String> {
+    run_with(guest, key, command, Stdio::null())
+}
+
+/// As [`run`], with `file` as the command's standard input.
+///
+/// # Errors
+/// As [`run`], or the file cannot be opened.
+pub fn feed(key: &Path, command: &str, file: &Path) -> io::Result<String> {
+    run_with(EXTERNAL, key, command, File::open(file)?.into())
+}
+
+fn run_with(guest: Ipv4Addr, key: &Path, command: &str, input: Stdio) -> io::Result<String> {
     // ssh refuses a key that others may read, and the build's folder may be anybody's.
     let copy = tempfile::NamedTempFile::new()?;
     std::fs::copy(key, copy.path())?;
@@ -35,7 +48,7 @@ pub fn run_at(guest: Ipv4Addr, key: &Path, command: &str) -> io::Result<String> 
     ] {
         ssh.args(["-o", option]);
     }
-    ssh.arg(format!("root@{guest}")).arg(command);
+    ssh.arg(format!("root@{guest}")).arg(command).stdin(input);
     let printed = output("client", &mut ssh)?;
     if !printed.status.success() {
         let why = String::from_utf8_lossy(&printed.stderr);

@@ -13,7 +13,9 @@
 //! prefix is behind every vm0.
 //!
 //! Everything lives in a mount and a network namespace of its own, so nothing collides with the host or with another
-//! topology, and the kernel removes all of it when the last process inside is gone.
+//! topology, and the kernel removes all of it when the last process inside is gone. [`switch`] builds a smaller one.
+
+pub mod switch;
 
 use std::fs::File;
 use std::io;
@@ -113,23 +115,17 @@ impl Topology {
     /// # Errors
     /// A command failed.
     pub fn build(nodes: usize) -> Result<Topology, TopologyError> {
-        File::options()
-            .read(true)
-            .write(true)
-            .open(TUN)
-            .map_err(TopologyError::Tun)?;
+        check_tun()?;
         let names: Vec<String> = (0..nodes)
             .map(node)
-            .chain(["client", "router", PEERS].map(String::from))
+            .chain(["client", "router"].map(String::from))
             .collect();
         names.iter().try_for_each(|name| add_namespace(name))?;
         forward_packets("router")?;
         join(("client", "c0", "10.1.0.2/24"), ("router", "rc", "10.1.0.1/24"))?;
         ip(&["-n", "client", "route", "add", "default", "via", "10.1.0.1"])?;
         join_ipv6("client", "c0", "rc", 0)?;
-        ip(&["-n", PEERS, "link", "add", "br0", "type", "bridge"])?;
-        ip(&["-n", PEERS, "addr", "add", "10.9.0.254/24", "dev", "br0"])?;
-        ip(&["-n", PEERS, "link", "set", "br0", "up"])?;
+        add_peers()?;
         for index in 0..nodes {
             build_node(index)?;
         }
@@ -290,6 +286,19 @@ impl Topology {
     pub fn set_host_link(&self, name: &str, up: bool) -> Result<(), TopologyError> {
         set_port(name, up)
     }
+}
+
+fn check_tun() -> Result<(), TopologyError> {
+    let opened = File::options().read(true).write(true).open(TUN);
+    opened.map(drop).map_err(TopologyError::Tun)
+}
+
+/// The bridge between the nodes, in a namespace of its own.
+fn add_peers() -> Result<(), TopologyError> {
+    add_namespace(PEERS)?;
+    ip(&["-n", PEERS, "link", "add", "br0", "type", "bridge"])?;
+    ip(&["-n", PEERS, "addr", "add", "10.9.0.254/24", "dev", "br0"])?;
+    ip(&["-n", PEERS, "link", "set", "br0", "up"])
 }
 
 fn add_namespace(name: &str) -> Result<(), TopologyError> {
@@ -515,11 +524,16 @@ fn write_settings(name: &str, family: &str, settings: &[(&str, &str)]) -> Result
 
 /// Run `ip`, in the calling thread's namespaces.
 fn ip(arguments: &[&str]) -> Result<(), TopologyError> {
+    run("ip", arguments)
+}
+
+/// Run a program of iproute2.
+fn run(program: &str, arguments: &[&str]) -> Result<(), TopologyError> {
     let failed = |message| TopologyError::Command {
-        command: format!("ip {}", arguments.join(" ")),
+        command: format!("{program} {}", arguments.join(" ")),
         message,
     };
-    let output = Command::new("ip").args(arguments).stdin(Stdio::null()).output();
+    let output = Command::new(program).args(arguments).stdin(Stdio::null()).output();
     let output = output.map_err(|error| failed(format!("{error}; install iproute2")))?;
     if output.status.success() {
         return Ok(());

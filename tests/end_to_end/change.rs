@@ -4,7 +4,6 @@ use std::fs;
 use std::io::{Read, Write};
 use std::time::Duration;
 
-use quorate::admin::Process;
 use quorate::config::Config;
 use quorate::demo::client::{connect, get};
 use quorate::demo::topology::{SECOND_TAP, node, output};
@@ -12,24 +11,6 @@ use quorate::demo::topology::{SECOND_TAP, node, output};
 use crate::checkpoints::{OFTEN, wait_for_checkpoints};
 use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, guest};
 use crate::terminal::Terminal;
-
-fn edit(lab: &Lab, index: usize, file: &str, change: impl Fn(String) -> String) {
-    let file = lab.cluster.node_directory(index).join(file);
-    fs::write(&file, change(fs::read_to_string(&file).unwrap())).unwrap();
-}
-
-/// Returns what the command prints, when all nodes have switched.
-fn apply(lab: &Lab) -> String {
-    let said = lab.prints(0, &["guest", "apply", "--wait", "120"]);
-    let has_switched = |index| {
-        let status = lab.cluster.status(index).map(|status| status.upgrade);
-        status.is_some_and(|status| status.trial.is_none() && status.process == Process::Running)
-    };
-    let all = || lab.cluster.running().into_iter().all(has_switched);
-    lab.cluster.wait_for("all to switch", PATIENCE, all).unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
-    said
-}
 
 fn restart(lab: &mut Lab, index: usize) {
     lab.cluster.kill(index);
@@ -47,7 +28,7 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     let Some(mut lab) = Lab::start(&setup) else { return };
     let conversation = lab.converse();
     let only_echo = |text: String| text.replace("[\"all\"]", "[\"tcp/7\"]");
-    edit(&lab, 0, "cluster.toml", only_echo);
+    lab.edit(0, "cluster.toml", only_echo);
     let line = "to [tcp/7]\n";
     assert!(lab.prints(0, &["guest", "apply", "--dry-run"]).ends_with(line));
     lab.fails(0, &["guest", "apply"], 78, "node1: its settings describe other");
@@ -56,21 +37,21 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     // The log counts, not the file; but only for a node that has agreed to this log before.
     lab.cluster.kill(1);
     fs::remove_file(lab.cluster.node_directory(1).join("test.log-id")).unwrap();
-    edit(&lab, 1, "cluster.toml", |text| text.replace("\"all\"", "\"udp/9\""));
+    lab.edit(1, "cluster.toml", |text| text.replace("\"all\"", "\"udp/9\""));
     lab.fails(1, &["run"], 78, "a new node must have the settings of the log");
-    edit(&lab, 1, "cluster.toml", |text| text.replace("\"udp/9\"", "\"all\""));
+    lab.edit(1, "cluster.toml", |text| text.replace("\"udp/9\"", "\"all\""));
     restart(&mut lab, 1);
     restart(&mut lab, 0);
     lab.prefer(0);
     get(guest(80), "/status.json").unwrap();
     assert!(lab.log(0).contains("other disks or networks than the log"));
 
-    edit(&lab, 1, "cluster.toml", only_echo);
+    lab.edit(1, "cluster.toml", only_echo);
     lab.cluster.kill(2);
     let is_unlisted = || lab.prints(0, &["status"]).contains("lost");
     lab.cluster.wait_for("its loss", PATIENCE, is_unlisted).unwrap();
     let mut web = connect(guest(80)).unwrap();
-    assert!(apply(&lab).contains(line));
+    assert!(lab.apply().contains(line));
     web.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
     web.write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
     assert!(web.read(&mut [0]).is_err(), "also for who is connected");
@@ -80,7 +61,7 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     lab.prefer(2);
     assert!(get(guest(80), "/status.json").is_err());
 
-    edit(&lab, 0, "cluster.toml", |text| text.replace("10.77.0.1", "10.77.0.9"));
+    lab.edit(0, "cluster.toml", |text| text.replace("10.77.0.1", "10.77.0.9"));
     lab.fails(0, &["guest", "apply"], 78, "card 0 of the guest differs");
     let transcript = conversation.finish();
     assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
@@ -104,11 +85,11 @@ fn linux_gets_a_disk_and_a_card(kind: GuestKind, guest_extra: &'static str) {
     lab.cluster.topology.join_segment(SECOND_TAP).unwrap();
     for index in 0..3 {
         let more = |text: String| text.replace("[network]", "[[network]]") + "[[network]]\nmode = \"l2\"\n" + &disk;
-        edit(&lab, index, "cluster.toml", more);
+        lab.edit(index, "cluster.toml", more);
         let tap = |text: String| text.replace("[tap]", "[[tap]]") + &format!("[[tap]]\nname = \"{SECOND_TAP}\"\n");
-        edit(&lab, index, "node.toml", tap);
+        lab.edit(index, "node.toml", tap);
     }
-    let said = apply(&lab);
+    let said = lab.apply();
     assert!(said.contains(": new, 1 MiB\ncard 1: new, "), "{said}");
 
     // The commands that it prints are the ones that work.
@@ -123,11 +104,11 @@ fn linux_gets_a_disk_and_a_card(kind: GuestKind, guest_extra: &'static str) {
     ping(&lab);
 
     for index in 0..3 {
-        edit(&lab, index, "cluster.toml", |text| {
+        lab.edit(index, "cluster.toml", |text| {
             text.replace("size_mb = 1\n", "size_mb = 2\n")
         });
     }
-    assert!(apply(&lab).contains("size_mb from 1 MiB to 2 MiB"));
+    assert!(lab.apply().contains("size_mb from 1 MiB to 2 MiB"));
     let mut shell = Terminal::open(&lab, 2);
     shell.type_in("echo grown | dd of=/dev/$d bs=512 seek=4095 conv=fsync; echo $(cat /sys/block/$d/size) sectors\r");
     shell.wait("4096 sectors");
@@ -152,7 +133,7 @@ fn linux_gets_a_disk_and_a_card(kind: GuestKind, guest_extra: &'static str) {
 
     // A host without the image says so.
     lab.cluster.kill(0);
-    edit(&lab, 0, "cluster.toml", |text| {
+    lab.edit(0, "cluster.toml", |text| {
         text[..text.rfind("[[guest.disk]]").unwrap()].into()
     });
     lab.fails(0, &["run"], 78, "disks, the settings only");

@@ -98,9 +98,12 @@ fn broken_frames(to: [u8; 6]) -> Vec<Vec<u8>> {
 
 #[test]
 fn broken_frames_are_counted_and_harm_nobody() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
-        return;
+    // Under `all`, any bytes are a valid packet of another IP protocol.
+    let setup = Setup {
+        network_extra: "forward = ['tcp/1-65535', 'udp/1-65535', 'icmp']\n",
+        ..Setup::on(StoreKind::Sqlite)
     };
+    let Some(lab) = Lab::start(&setup) else { return };
     let entry = lab.cluster.router.route().node.unwrap();
     let frames = broken_frames(station(&lab, entry));
     let conversation = lab.converse();

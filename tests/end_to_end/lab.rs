@@ -5,10 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use quorate::admin::Process;
 use quorate::demo::cities::Distances;
 use quorate::demo::client::{Conversation, Pace, connect, get};
 use quorate::demo::cluster::{Cluster, Spec};
-use quorate::demo::topology::{self, EXTERNAL, Topology, isolate, node, output};
+use quorate::demo::topology::switch::{self, Attachment, FLOATING};
+use quorate::demo::topology::{self, EXTERNAL, PEERS, Topology, isolate, node, output};
 use quorate::replica::Readiness;
 
 use crate::common::gateway::Gateway;
@@ -25,6 +27,8 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Hosts of the database with [`StoreKind::Hosts`].
 const HOSTS: usize = 3;
+/// The switch's own address, where its database listens.
+const DATABASE: &str = "10.9.0.254";
 
 /// Which store the log is in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,6 +76,10 @@ pub struct Setup {
     pub distances: Option<Distances>,
     /// The nodes are started as this version, beside which [`Lab::install`] puts others.
     pub version: Option<&'static str>,
+    /// The nodes run this program instead of the one under test.
+    pub program: Option<PathBuf>,
+    /// Hosts, client and database are on one switch, without a router. `network_extra` has all addresses and rules then.
+    pub switch: Option<Attachment>,
 }
 
 impl Setup {
@@ -93,6 +101,18 @@ impl Setup {
             direct: false,
             version: None,
             distances: None,
+            program: None,
+            switch: None,
+        }
+    }
+
+    /// Three nodes on one switch; the guest has the addresses [`FLOATING`] and [`switch::FLOATING_IPV6`].
+    pub fn floating(store: StoreKind) -> Setup {
+        Setup {
+            switch: Some(Attachment::Plain),
+            network_extra: "guest = '10.77.0.2/24'\ngateway = '10.77.0.1'\n\
+                 external = ['10.9.0.150', '2001:db8:a::150']\nforward = ['all']\n",
+            ..Setup::on(store)
         }
     }
 
@@ -121,6 +141,8 @@ pub struct Lab {
     /// Of each node ([`StoreKind::Postgres`]), or the database's hosts ([`StoreKind::Hosts`]).
     pub gateways: Vec<Gateway>,
     guest: GuestKind,
+    /// Where clients reach a translated guest.
+    external: IpAddr,
     postgres: Option<Postgres>,
     quorum: Option<Patroni>,
     directory: tempfile::TempDir,
@@ -141,16 +163,20 @@ impl Lab {
             return None;
         }
         let directory = tempfile::Builder::new().prefix("quorate-test-").tempdir().unwrap();
+        isolate().unwrap();
+        let (topology, options) = match setup.switch {
+            None => (Topology::build(setup.nodes), Options::default()),
+            Some(attachment) => (switch::build(setup.nodes, attachment), on_the_switch()),
+        };
+        let topology = topology.unwrap();
         let postgres = match setup.store {
             StoreKind::Sqlite | StoreKind::Quorum => None,
-            StoreKind::Postgres | StoreKind::Hosts => Some(Postgres::start_or_skip(Options::default())?),
+            StoreKind::Postgres | StoreKind::Hosts => Some(Postgres::start_or_skip(options)?),
         };
-        isolate().unwrap();
-        let topology = Topology::build(setup.nodes).unwrap();
         let quorum = (setup.store == StoreKind::Quorum).then(|| Patroni::start(&topology));
         let count = match setup.store {
             StoreKind::Hosts => HOSTS,
-            _ if setup.direct => 0,
+            _ if setup.direct || setup.switch.is_some() => 0,
             _ => setup.nodes,
         };
         let gateway = |postgres: &Postgres, index| {
@@ -168,20 +194,25 @@ impl Lab {
         };
         let (guest, network_extra) = setup.guest.settings();
         let spec = Spec {
-            program: match setup.version {
-                Some(version) => install(directory.path(), version),
-                None => env!("CARGO_BIN_EXE_quorate").into(),
+            program: match (setup.version, &setup.program) {
+                (Some(version), _) => install(directory.path(), version),
+                (None, Some(program)) => program.clone(),
+                (None, None) => env!("CARGO_BIN_EXE_quorate").into(),
             },
             nodes: setup.nodes,
             machine: "test".into(),
             store: match (&postgres, &quorum) {
+                (Some(postgres), _) if setup.switch.is_some() => postgres.tcp_url(DATABASE) + "?sslmode=disable",
                 (Some(postgres), _) => postgres.url(),
                 (None, Some(quorum)) => quorum.url(),
                 (None, None) => format!("sqlite:{}", directory.path().join("log.sqlite").display()),
             },
             stores,
             guest: format!("{}{guest}", setup.guest_extra),
-            network_extra: network_extra + setup.network_extra,
+            network_extra: match setup.mode {
+                "nat" => network_extra + setup.network_extra,
+                _ => setup.network_extra.into(),
+            },
             mode: setup.mode,
             egress: setup.egress,
             cluster_extra: setup.cluster_extra.into(),
@@ -190,9 +221,13 @@ impl Lab {
             own_addresses: setup.own_addresses,
             distances: setup.distances.clone(),
         };
-        let cluster = Cluster::start_on(topology, spec, directory.path()).unwrap();
+        let (cluster, external) = match setup.switch {
+            None => (Cluster::start_on(topology, spec, directory.path()), EXTERNAL),
+            Some(_) => (Cluster::start_on_switch(topology, spec, directory.path()), FLOATING),
+        };
         Some(Lab {
-            cluster,
+            cluster: cluster.unwrap(),
+            external: external.into(),
             gateways,
             guest: setup.guest,
             postgres,
@@ -201,13 +236,13 @@ impl Lab {
         })
     }
 
-    /// Wait until every running node is ready and the guest answers through the router.
+    /// Wait until every running node is ready and the guest answers the client.
     pub fn wait_answering(&self) {
         match self.guest {
-            GuestKind::Freertos => self.wait_answering_at(guest(80)),
+            GuestKind::Freertos => self.wait_answering_at(self.guest(80)),
             GuestKind::Debian => {
                 self.cluster.wait_ready(PATIENCE).unwrap();
-                let answers = || connect(guest(389)).is_ok();
+                let answers = || connect(self.guest(389)).is_ok();
                 self.cluster
                     .wait_for("the directory to answer", PATIENCE, answers)
                     .unwrap();
@@ -224,6 +259,80 @@ impl Lab {
         self.cluster
             .wait_for("the guest to answer", PATIENCE, || get(address, "/status.json").is_ok())
             .unwrap();
+    }
+
+    /// A port of the guest, as this lab's client knows it.
+    pub fn guest(&self, port: u16) -> SocketAddr {
+        SocketAddr::new(self.external, port)
+    }
+
+    /// Wait until `condition` holds.
+    pub fn wait(&self, what: &str, condition: impl FnMut() -> bool) {
+        if let Err(error) = self.cluster.wait_for(what, PATIENCE, condition) {
+            panic!("{error}");
+        }
+    }
+
+    /// Wait until `conversation` has had a hundred more echoes.
+    pub fn goes_on(&self, conversation: &Conversation) {
+        let heard = conversation.echoes();
+        self.wait("the conversation to go on", || conversation.echoes() > heard + 100);
+    }
+
+    /// What `quorate ... --json` prints about node `index`.
+    pub fn json(&self, index: usize, command: &str) -> serde_json::Value {
+        serde_json::from_str(&self.prints(index, &[command, "--json"])).unwrap()
+    }
+
+    /// The node that answers ARP for the guest; waits until all running nodes name the same one of them.
+    pub fn speaker(&self) -> usize {
+        let mut agreed = None;
+        self.wait("the nodes to name one speaker", || {
+            let running = self.cluster.running();
+            let named: Vec<_> = running.iter().map(|&index| self.json(index, "status")).collect();
+            let is_named = |index: &usize| named.iter().all(|status| status["speaker"] == node(*index));
+            agreed = running.into_iter().find(is_named);
+            agreed.is_some()
+        });
+        agreed.unwrap()
+    }
+
+    /// Packets that the running nodes have dropped for `reason`, together.
+    pub fn drops(&self, reason: &str) -> u64 {
+        let of = |index| self.json(index, "status")["edge"]["drops"][reason].as_u64();
+        self.cluster.running().into_iter().filter_map(of).sum()
+    }
+
+    /// Node `index`'s host on the switch loses its power: nobody gets a FIN, and no carrier changes.
+    pub fn power_off(&mut self, index: usize) {
+        switch::set_silent(index, true).unwrap();
+        self.cluster.kill(index);
+    }
+
+    /// And has it again.
+    pub fn power_on(&mut self, index: usize) {
+        switch::set_silent(index, false).unwrap();
+        self.cluster.prepare_host(index).unwrap();
+        self.cluster.start_node(index).unwrap();
+    }
+
+    /// Change one of node `index`'s settings files.
+    pub fn edit(&self, index: usize, file: &str, change: impl Fn(String) -> String) {
+        let file = self.cluster.node_directory(index).join(file);
+        std::fs::write(&file, change(std::fs::read_to_string(&file).unwrap())).unwrap();
+    }
+
+    /// What `quorate guest apply` prints, when all nodes have switched.
+    pub fn apply(&self) -> String {
+        let first = self.cluster.running()[0];
+        let said = self.prints(first, &["guest", "apply", "--wait", "120"]);
+        let has_switched = |index| {
+            let status = self.cluster.status(index).map(|status| status.upgrade);
+            status.is_some_and(|status| status.trial.is_none() && status.process == Process::Running)
+        };
+        self.wait("all to switch", || self.cluster.running().into_iter().all(has_switched));
+        self.cluster.wait_ready(PATIENCE).unwrap();
+        said
     }
 
     /// Send the client's traffic through `first` while it can take it.
@@ -289,7 +398,7 @@ impl Lab {
 
     /// A number in the guest's own status.
     pub fn guest_counter(&self, name: &str) -> u64 {
-        let (_, body) = get(guest(80), "/status.json").unwrap();
+        let (_, body) = get(self.guest(80), "/status.json").unwrap();
         let status: serde_json::Value = serde_json::from_slice(&body).unwrap();
         status[name]
             .as_u64()
@@ -347,7 +456,7 @@ impl Lab {
 
     /// A conversation with the guest's echo service that goes on while a test does something.
     pub fn converse(&self) -> Conversation {
-        Conversation::start(guest(7), 256, Pace::Every(Duration::from_millis(5))).unwrap()
+        Conversation::start(self.guest(7), 256, Pace::Every(Duration::from_millis(5))).unwrap()
     }
 
     /// The host of the database that most statements go through ([`StoreKind::Hosts`] only).
@@ -387,6 +496,15 @@ impl Lab {
             output.status
         );
         out.into_owned()
+    }
+}
+
+/// A database that the nodes reach through their switch ports, so that a silent port cuts it off, too.
+fn on_the_switch() -> Options {
+    Options {
+        listen: vec![DATABASE.into()],
+        prefix: ["ip", "netns", "exec", PEERS].map(String::from).to_vec(),
+        ..Options::default()
     }
 }
 

@@ -12,17 +12,22 @@ use crate::common::skip;
 use crate::lab::{Lab, PATIENCE, Setup, StoreKind, guest};
 
 /// Where the guest is on a segment without a DHCP server.
-const FALLBACK: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 2);
+pub const FALLBACK: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 2);
 
 /// Datagrams of all sizes that fit come back; lost ones are sent again, as UDP clients must.
-fn udp_echo(to: SocketAddr) {
+pub fn udp_echo(to: SocketAddr) {
+    let largest = if to.is_ipv6() { 1452 } else { 1472 };
+    udp_echo_of(to, &[0, 1, 64, 1000, largest]);
+}
+
+/// The same with datagrams of these sizes.
+pub fn udp_echo_of(to: SocketAddr, sizes: &[usize]) {
     let any = if to.is_ipv6() { "[::]:0" } else { "0.0.0.0:0" };
     let socket = inside("client", || UdpSocket::bind(any)).unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
-    let largest = if to.is_ipv6() { 1452 } else { 1472 };
-    for size in [0, 1, 64, 1000, largest] {
+    for &size in sizes {
         let message = bulk::payload(size);
-        let mut back = [0; 2048];
+        let mut back = [0; 8192];
         let answer = (0..5).find_map(|_| {
             socket.send_to(&message, to).unwrap();
             socket.recv_from(&mut back).ok()

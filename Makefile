@@ -13,6 +13,8 @@ CARGO ?= cargo
 FUZZ ?= 30
 SEEDS ?= 2000
 ROUNDS ?= 20
+# make lab: switch (a floating address on one switch), bridge (the guest on the hosts' segment) or anycast (two routers with BGP)
+LAB ?= switch
 # Other people's disks that only make soak boots
 IMAGES := alpine-arm64 alpine-x86-64 debian-arm64 installer-arm64 installer-x86-64
 # nextest where it is installed; plain cargo test otherwise, end-to-end tests one at a time
@@ -79,7 +81,7 @@ package: install-build web
 	@systemd/build-deb target/release/quorate target/package
 
 lab: guests install-test package
-	@$(CARGO) test --release --quiet --test lab -- --ignored --exact play --nocapture
+	@QUORATE_LAB=$(LAB) $(CARGO) test --release --quiet --test lab -- --ignored --exact play --nocapture
 
 soak: web guests guest-debian guest-pc guest-images clients install-soak
 	tests/guests/debian/build --board pc-x86-64
@@ -87,10 +89,10 @@ soak: web guests guest-debian guest-pc guest-images clients install-soak
 	tests/fuzz/run $(FUZZ)
 	$(CARGO) test --release -p machine --test debian --test firmware --test pc --test smp --test systems -- --ignored
 	$(CARGO) test --release --test firmware --test log -- --ignored
-	$(CARGO) test --release --test lab -- --ignored --test-threads=1 browser_console a_switch_under_systemd
+	$(CARGO) test --release --test lab -- --ignored --test-threads=1 browser_console a_switch_under_systemd one_switch::
 	QUORATE_SEEDS=$(SEEDS) $(CARGO) test --release --test simulation -- --nocapture
 	QUORATE_ROUNDS=$(ROUNDS) $(CARGO) test --release --test end_to_end -- --nocapture --test-threads=1 --include-ignored \
-		kills_in_a_row the_office every_fault every_primary screen images upgrade:: change::
+		kills_in_a_row the_office every_fault every_primary screen images upgrade:: change:: switch:: programs::
 
 install-build:
 	@tests/install build

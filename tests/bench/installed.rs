@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::hosts::Lab;
-use crate::network::{ANYCAST, HOSTS};
+use crate::network::{ANYCAST, HOSTS, Layout};
 use crate::{Bound, Figures};
 
 /// What happens, how often, and the longest wait that we allow ourselves.
@@ -27,7 +27,9 @@ const FAULTS: [Fault; 5] = [
 ];
 
 pub fn measure(figures: &mut Figures) {
-    let Some(mut lab) = Lab::start() else { return };
+    let Some(mut lab) = Lab::start(Layout::Anycast) else {
+        return;
+    };
     figures.add(
         "install_to_answer_s",
         lab.installed_after.as_secs_f64(),

@@ -14,7 +14,7 @@ use quorate::replica::Readiness;
 use crate::common::postgres::{Options, Postgres};
 use crate::common::shell::{output, sh};
 use crate::common::skip;
-use crate::network::{self, ANYCAST, HOSTS, OF_PROVIDER, PREFIX};
+use crate::network::{self, ANYCAST, FLOATING, HOSTS, Layout, OF_PROVIDER, PREFIX};
 
 /// Patience for what takes seconds at most on two busy cores.
 pub const PATIENCE: Duration = Duration::from_secs(90);
@@ -25,6 +25,7 @@ const CGROUPS: [&str; 2] = ["/sys/fs/cgroup/systemd", "/sys/fs/cgroup/unified"];
 /// The lab; dropped, nothing of it is left.
 pub struct Lab {
     pub folder: tempfile::TempDir,
+    layout: Layout,
     postgres: Postgres,
     hosts: Vec<Option<Child>>,
     routers: Vec<Child>,
@@ -37,7 +38,7 @@ pub struct Lab {
 
 impl Lab {
     /// Everything, from nothing; `None`: not possible here, and said so.
-    pub fn start() -> Option<Lab> {
+    pub fn start(layout: Layout) -> Option<Lab> {
         if !nix::unistd::Uid::effective().is_root() {
             skip("containers need root");
             return None;
@@ -53,8 +54,14 @@ impl Lab {
             .prefix("quorate-lab-")
             .tempdir_in("/var/tmp")
             .unwrap();
-        network::build(folder.path());
-        let routers = [1, 2].map(|n| network::start_router(folder.path(), n)).into();
+        let mut routers = Vec::new();
+        if layout == Layout::Anycast {
+            network::build(folder.path());
+            routers.extend([1, 2].map(|n| network::start_router(folder.path(), n)));
+            HOSTS.into_iter().for_each(network::add_host);
+        } else {
+            network::build_switch(layout);
+        }
         // As udev makes it on a host; here it may be root's alone.
         sh(&format!("mknod -m 666 {}/tun c 10 200", folder.path().display()));
         let options = Options {
@@ -66,6 +73,7 @@ impl Lab {
         let package = package(folder.path(), None);
         let mut lab = Lab {
             folder,
+            layout,
             postgres,
             hosts: HOSTS.map(|_| None).into(),
             routers,
@@ -74,12 +82,16 @@ impl Lab {
             installed_after: Duration::ZERO,
         };
         for host in HOSTS {
-            network::add_host(host);
             lab.boot(host);
         }
+        let unit = if layout == Layout::Anycast {
+            "bird"
+        } else {
+            "multi-user.target"
+        };
         HOSTS.iter().for_each(|host| {
             lab.wait(&format!("{host} to boot"), |lab| {
-                lab.try_on(host, "systemctl is-active -q bird").is_ok()
+                lab.try_on(host, &format!("systemctl is-active -q {unit}")).is_ok()
             })
         });
         lab.install();
@@ -109,13 +121,16 @@ impl Lab {
             .iter()
             .map(|host| format!(" --node {host}=10.9.0.{}", network::number(host)))
             .collect();
-        let said = self.on(
-            "a",
-            &format!("quorate init door{nodes} --store '{store}' --external {ANYCAST} --external {} --external {} --prefix {PREFIX} \
-                 --forward all --guest /root/guest.toml",
+        let network = match self.layout {
+            Layout::Floating => format!("--external {} --external {} --forward all", FLOATING[0], FLOATING[1]),
+            Layout::Bridged => "--bridge br0".to_owned(),
+            Layout::Anycast => format!(
+                "--external {ANYCAST} --external {} --external {} --prefix {PREFIX} --forward all",
                 OF_PROVIDER[0], OF_PROVIDER[1]
             ),
-        );
+        };
+        let init = format!("quorate init door{nodes} --store '{store}' {network} --guest /root/guest.toml");
+        let said = self.on("a", &init);
         let mut invitations = said
             .lines()
             .filter_map(|line| Some(line).filter(|line| line.starts_with("quorate1-")));
@@ -128,10 +143,23 @@ impl Lab {
                 &format!("dpkg -i /root/quorate.deb && echo {invitation} | quorate join"),
             );
         }
-        self.wait("the guest to answer", |_| {
-            output(Command::new("ip").args("netns exec client ping -c 1 -W 1 203.0.113.10".split(' '))).is_ok()
-        });
+        self.wait_answering(self.layout.address());
         self.installed_after = begun.elapsed();
+        if self.layout == Layout::Anycast {
+            self.name_providers();
+        }
+        self.settle();
+    }
+
+    /// Wait until the guest answers the client's ping at `address`.
+    pub fn wait_answering(&self, address: &str) {
+        let ping = "netns exec client ping -c 1 -W 1".split(' ').chain([address]);
+        self.wait("the guest to answer", |_| {
+            output(Command::new("ip").args(ping.clone())).is_ok()
+        });
+    }
+
+    fn name_providers(&self) {
         for host in HOSTS {
             let uplink = |n: usize| {
                 format!(
@@ -146,7 +174,6 @@ impl Lab {
             );
             self.on(host, &format!("{uplinks}systemctl restart quorate-uplinks@door"));
         }
-        self.settle();
     }
 
     fn root(&self, host: &str) -> PathBuf {
@@ -172,24 +199,25 @@ impl Lab {
                 "mkdir -p {folder}/up {folder}/work {folder}/root
                  mount -t overlay overlay -o lowerdir={image},upperdir={folder}/up,workdir={folder}/work {folder}/root"
             ));
-            let number = network::number(host);
-            let id = format!(
-                "router id 10.9.0.{number};\ndefine R1 = 10.1.1.1;\ndefine R2 = 10.1.2.1;\n\
-                 define R1V6 = 2001:db8:1:1::1;\ndefine R2V6 = 2001:db8:1:2::1;\n"
-            );
-            std::fs::write(root.join("etc/bird/id.conf"), id).unwrap();
-            // The example, and the addresses that only one provider routes.
-            let route = |address: &str| format!("route {address}/32 via \"door-up\";");
-            let routes = [ANYCAST, OF_PROVIDER[0], OF_PROVIDER[1]].map(route).join(" ");
-            let settings = include_str!("../../systemd/examples/bird.conf").replace(&route(ANYCAST), &routes);
-            std::fs::write(root.join("etc/bird/bird.conf"), settings).unwrap();
+            match self.layout {
+                Layout::Anycast => configure_bird(host, &root),
+                _ => sh(&format!(
+                    "cd {folder}/root; rm -r etc/bird; ln -s /dev/null etc/systemd/system/bird.service"
+                )),
+            }
         }
+        // The network namespace outlives a boot, which TAPs do not. BIRD's hosts keep theirs.
+        let forget_taps = match self.layout {
+            Layout::Anycast => String::new(),
+            _ => format!("for tap in door door-up; do ip -n {host} link del $tap 2>/dev/null; done"),
+        };
         // Without a systemd outside, all containers would share one control group: each gets a parent of its own. With
         // --keep-unit, nspawn ends with 133 when the host inside reboots, and wants to be started again.
         let script = format!(
             "for tree in {}; do [ ! -d $tree ] || {{ mkdir -p $tree/quorate-lab-{host}; echo $$ >$tree/quorate-lab-{host}/cgroup.procs; }}; done
              export SYSTEMD_NSPAWN_API_VFS_WRITABLE=network
              while
+               {forget_taps}
                systemd-nspawn --quiet --boot --machine={host} --directory={} --register=no --keep-unit --console=pipe \
                  --network-namespace-path=/run/netns/{host} --capability=CAP_NET_ADMIN --bind={}:/dev/net/tun
                [ $? = 133 ]
@@ -222,9 +250,18 @@ impl Lab {
         (0..3).try_fold(outer.to_string(), |process, _| child(process))
     }
 
+    /// Reboot a host, and wait until it has another PID 1. No command runs on it meanwhile: systemd-shutdown would wait in vain to be told
+    /// of the end of a process that is not its child.
+    pub fn reboot(&self, host: &str) {
+        let before = self.leader(host);
+        drop(self.try_on(host, "systemctl reboot"));
+        let is_new = |lab: &Lab| lab.leader(host).is_some_and(|leader| Some(leader) != before);
+        self.wait(&format!("{host} to reboot"), is_new);
+    }
+
     /// Pull a host's plug: nothing of it is heard any more, and no process of it ends in order.
     pub fn power_off(&mut self, host: &str) {
-        network::set_silent(host, true);
+        network::set_silent(self.layout, host, true);
         self.end(host);
     }
 
@@ -251,7 +288,7 @@ impl Lab {
 
     /// Plug it in again.
     pub fn power_on(&mut self, host: &str) {
-        network::set_silent(host, false);
+        network::set_silent(self.layout, host, false);
         self.boot(host);
     }
 
@@ -286,7 +323,7 @@ impl Lab {
         }
     }
 
-    /// Wait until all three nodes serve, and both routers send to all of them.
+    /// Wait until all three nodes serve, and the routers, if any, send to all of them.
     pub fn settle(&self) {
         let routes = |router: &str, to: &str| {
             let family = if to.contains(':') { "-6" } else { "-4" };
@@ -295,7 +332,9 @@ impl Lab {
         };
         let all = |router: &str, of_provider| [ANYCAST, of_provider, PREFIX].iter().all(|to| routes(router, to));
         let both = |_: &Lab| all("r1", OF_PROVIDER[0]) && all("r2", OF_PROVIDER[1]);
-        self.wait("both routers to send to all hosts", both);
+        if self.layout == Layout::Anycast {
+            self.wait("both routers to send to all hosts", both);
+        }
         for host in HOSTS {
             let ready = |lab: &Lab| {
                 lab.status(host)
@@ -315,7 +354,7 @@ impl Lab {
     ) -> Duration {
         let echo = SocketAddr::new(address.parse().unwrap(), 7);
         let conversation = Conversation::start(echo, 256, Pace::WhenBack).unwrap();
-        let (host, card) = network::path();
+        let (host, card) = self.path();
         let begun = Instant::now();
         strike(self, host, card);
         let (heard, until) = (conversation.echoes(), Instant::now() + PATIENCE);
@@ -331,6 +370,18 @@ impl Lab {
         gap
     }
 
+    /// The host, and its NIC, through which the client reaches the guest now.
+    fn path(&self) -> (&'static str, &'static str) {
+        let role = match self.layout {
+            Layout::Anycast => return network::path(),
+            Layout::Floating => "speaker",
+            Layout::Bridged => "sequencer",
+        };
+        let status: serde_json::Value = serde_json::from_str(&self.on("a", "quorate status --json")).unwrap();
+        let host = HOSTS.into_iter().find(|host| status[role] == *host);
+        (host.unwrap_or_else(|| panic!("no {role}: {status}")), "m0")
+    }
+
     /// Another version of the package.
     pub fn next_package(&self) -> PathBuf {
         package(self.folder.path(), Some("9.9"))
@@ -339,7 +390,8 @@ impl Lab {
     /// What the hosts say.
     fn describe(&self) -> String {
         let say = |host: &&str| {
-            let log = "systemctl --no-pager status 'quorate*' | tail -n 40; journalctl --no-pager -n 15 -u bird";
+            let log = "systemctl --no-pager status 'quorate*' | tail -n 40; journalctl --no-pager -n 15 -u bird
+                       systemctl --no-pager list-jobs; ps -e -o pid,stat,args";
             format!("--- {host}\n{}\n", self.try_on(host, log).unwrap_or_else(|why| why))
         };
         HOSTS.iter().map(say).collect()
@@ -364,6 +416,20 @@ impl Drop for Lab {
             let _ = router.wait();
         }
     }
+}
+
+/// The example's settings, and the addresses that only one provider routes.
+fn configure_bird(host: &str, root: &Path) {
+    let number = network::number(host);
+    let id = format!(
+        "router id 10.9.0.{number};\ndefine R1 = 10.1.1.1;\ndefine R2 = 10.1.2.1;\n\
+         define R1V6 = 2001:db8:1:1::1;\ndefine R2V6 = 2001:db8:1:2::1;\n"
+    );
+    std::fs::write(root.join("etc/bird/id.conf"), id).unwrap();
+    let route = |address: &str| format!("route {address}/32 via \"door-up\";");
+    let routes = [ANYCAST, OF_PROVIDER[0], OF_PROVIDER[1]].map(route).join(" ");
+    let settings = include_str!("../../systemd/examples/bird.conf").replace(&route(ANYCAST), &routes);
+    std::fs::write(root.join("etc/bird/bird.conf"), settings).unwrap();
 }
 
 fn package(folder: &Path, version: Option<&str>) -> PathBuf {

@@ -1,5 +1,5 @@
-//! The package on three hosts with systemd, behind two routers with BGP: what a client with one TCP connection notices of all that
-//! operators and bad days do. `make lab` leaves it running to play with.
+//! The package on three hosts with systemd, on one switch or behind two routers with BGP: what a client with one TCP connection
+//! notices of all that operators and bad days do. `make lab` leaves it running to play with.
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
@@ -7,19 +7,23 @@
 mod common;
 mod hosts;
 mod network;
+mod one_switch;
 
 use std::process::Command;
 
 use common::certificates::Certificates;
 use common::shell::sh;
 use hosts::Lab;
+use network::Layout;
 
 /// What the guest makes of its station address (RFC 4291 appendix A).
 const IPV6: &str = "2001:db8:77:0:77:ff:fe00:2";
 
 #[test]
 fn what_happens_to_hosts() {
-    let Some(mut lab) = Lab::start() else { return };
+    let Some(mut lab) = Lab::start(Layout::Anycast) else {
+        return;
+    };
     eprintln!("installed after {:?}", lab.installed_after);
     let checked = lab.on("b", "quorate check");
     assert!(
@@ -114,7 +118,7 @@ fn start_all(lab: &Lab) {
 /// A package ends no node: the operator says when to switch.
 #[test]
 fn an_upgrade_restarts_nothing() {
-    let Some(lab) = Lab::start() else { return };
+    let Some(lab) = Lab::start(Layout::Anycast) else { return };
     let process = || lab.on("a", "systemctl show -p MainPID --value quorate@door");
     let before = process();
     lab.copy("a", &lab.next_package(), "next.deb");
@@ -140,7 +144,9 @@ fn an_upgrade_restarts_nothing() {
 #[test]
 #[ignore = "make soak"]
 fn a_switch_under_systemd() {
-    let Some(mut lab) = Lab::start() else { return };
+    let Some(mut lab) = Lab::start(Layout::Anycast) else {
+        return;
+    };
     let process = |lab: &Lab| lab.on("a", "systemctl show -p MainPID --value quorate@door");
     let (before, next) = (process(&lab), lab.next_package());
     lab.copy("a", &next, "next.deb");
@@ -175,7 +181,7 @@ fn a_switch_under_systemd() {
 #[test]
 #[ignore = "make soak"]
 fn the_browser_console_works_in_the_sandbox() {
-    let Some(lab) = Lab::start() else { return };
+    let Some(lab) = Lab::start(Layout::Anycast) else { return };
     let certificates = Certificates::make(&lab.folder.path().join("web"), "IP:127.0.0.1", "nobody");
     for what in ["crt", "key"] {
         lab.copy("a", &certificates.file("server", what), &format!("web.{what}"));
@@ -204,7 +210,14 @@ fn the_browser_console_works_in_the_sandbox() {
 #[test]
 #[ignore = "for people"]
 fn play() {
-    let Some(lab) = Lab::start() else { return };
+    let layout = match std::env::var("QUORATE_LAB").as_deref().unwrap_or("switch") {
+        "switch" => Layout::Floating,
+        "bridge" => Layout::Bridged,
+        "anycast" => Layout::Anycast,
+        other => panic!("there is no lab {other:?}: choose switch, bridge or anycast"),
+    };
+    let address = layout.address();
+    let Some(lab) = Lab::start(layout) else { return };
     let bin = lab.folder.path().join("bin");
     std::fs::create_dir(&bin).unwrap();
     for host in network::HOSTS {
@@ -218,9 +231,9 @@ fn play() {
         sh(&format!("chmod +x {}", file.display()));
     }
     println!(
-        "\nThree hosts a, b and c run machine door; the world knows it as 203.0.113.10. Try:\n\
+        "\nThree hosts a, b and c run machine door; the world knows it as {address}. Try:\n\
          \u{20} a quorate status            a command on host a (`a` alone: a shell there)\n\
-         \u{20} ip netns exec client ping 203.0.113.10\n\
+         \u{20} ip netns exec client ping {address}\n\
          \u{20} a systemctl reboot          and what the ping says\n\
          Ctrl-D ends the lab, and nothing of it is left.\n"
     );

@@ -1,4 +1,5 @@
-//! The world around three hosts: two upstream routers with BIRD (BGP, BFD, ECMP), a client, and a segment for peers and database.
+//! The world around three hosts. On one switch there is only `brm`, and the client is plugged into it. For anycast there are
+//! two upstream routers with BIRD (BGP, BFD, ECMP), a client, and a segment for peers and database:
 //!
 //! ```text
 //!   client 198.51.100.2 --+-- r1 10.1.1.1 -- br1 --+-- up1  a 10.1.1.11  b .12  c .13
@@ -18,6 +19,32 @@ pub const HOSTS: [&str; 3] = ["a", "b", "c"];
 /// Their cards, and the bridges these are plugged into.
 const CARDS: [(&str, &str); 3] = [("up1", "br1"), ("up2", "br2"), ("m0", "brm")];
 
+/// How the hosts and the client are connected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Layout {
+    /// One switch, and the guest has addresses of the hosts' network: [`FLOATING`].
+    Floating,
+    /// One switch, the hosts' NICs are in bridges, and the guest is on the segment itself, at [`BRIDGED`].
+    Bridged,
+    /// Two routers with BGP.
+    Anycast,
+}
+
+impl Layout {
+    /// Where the client reaches the guest.
+    pub fn address(self) -> &'static str {
+        match self {
+            Layout::Floating => FLOATING[0],
+            Layout::Bridged => BRIDGED,
+            Layout::Anycast => ANYCAST,
+        }
+    }
+
+    fn cards(self) -> &'static [(&'static str, &'static str)] {
+        if self == Layout::Anycast { &CARDS } else { &CARDS[2..] }
+    }
+}
+
 /// The number of a host in its addresses.
 pub fn number(host: &str) -> usize {
     11 + HOSTS.iter().position(|name| *name == host).unwrap()
@@ -28,7 +55,40 @@ pub const ANYCAST: &str = "203.0.113.10";
 pub const OF_PROVIDER: [&str; 2] = ["192.0.2.101", "192.0.2.102"];
 pub const PREFIX: &str = "2001:db8:77::/64";
 
-/// Everything but the hosts. `folder` gets what BIRD writes.
+/// Free addresses of the hosts' network.
+pub const FLOATING: [&str; 2] = ["10.9.0.50", "2001:db8:a::50"];
+/// What the guest chooses when no DHCP server answers.
+pub const BRIDGED: &str = "10.77.0.2";
+
+/// One switch, with the client and the hosts. These have the kernel's default settings: they forward nothing.
+pub fn build_switch(layout: Layout) {
+    sh("ip netns add switch; ip -n switch link set lo up
+        ip -n switch link add brm type bridge; ip -n switch link set brm up; ip -n switch addr add 10.9.0.254/24 dev brm");
+    let hosts = HOSTS.map(|host| (host, number(host)));
+    for (name, number) in hosts.into_iter().chain([("client", 100)]) {
+        sh(&format!(
+            "ip netns add {name}; ip -n {name} link set lo up
+             ip -n {name} link add m0 type veth peer name {name}-m0 netns switch
+             ip -n {name} link set m0 up; ip -n switch link set {name}-m0 master brm up"
+        ));
+        let has_bridge = layout == Layout::Bridged && name != "client";
+        if has_bridge {
+            sh(&format!(
+                "ip -n {name} link add br0 address 02:00:00:00:09:{number} type bridge
+                 ip -n {name} link set m0 master br0; ip -n {name} link set br0 up"
+            ));
+        }
+        let device = if has_bridge { "br0" } else { "m0" };
+        sh(&format!(
+            "ip -n {name} addr add 10.9.0.{number}/24 dev {device}; ip -n {name} addr add 2001:db8:a::{number}/64 dev {device} nodad"
+        ));
+    }
+    if layout == Layout::Bridged {
+        sh("ip -n client addr add 10.77.0.9/24 dev m0");
+    }
+}
+
+/// Everything for anycast but the hosts. `folder` gets what BIRD writes.
 pub fn build(folder: &Path) {
     for name in ["switch", "r1", "r2", "client"] {
         add_namespace(name);
@@ -174,8 +234,8 @@ pub fn set_cables(host: &str, cards: &[&str], up: bool) {
 }
 
 /// Let nothing pass, or everything. Nobody's carrier changes.
-pub fn set_silent(host: &str, silent: bool) {
-    for (card, _) in CARDS {
+pub fn set_silent(layout: Layout, host: &str, silent: bool) {
+    for (card, _) in layout.cards() {
         let state = if silent { 0 } else { 3 };
         sh(&format!("bridge -n switch link set dev {host}-{card} state {state}"));
     }

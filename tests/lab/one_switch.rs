@@ -1,0 +1,102 @@
+//! Three hosts on one switch, set up with `quorate init` and `quorate join` and nothing else.
+
+use crate::hosts::Lab;
+use crate::network::{BRIDGED, FLOATING, HOSTS, Layout};
+
+/// `quorate check` finds nothing wrong on any host, and each of them reaches the guest at `addresses`.
+fn assert_hosts_well(lab: &Lab, addresses: &[&str]) {
+    for host in HOSTS {
+        let checked = lab.on(host, "quorate check");
+        assert!(!checked.contains("WRONG"), "{host}: {checked}");
+        for address in addresses {
+            lab.on(host, &format!("ping -c 1 -w 20 {address}"));
+        }
+    }
+}
+
+/// The host that the client uses reboots under a connection to `address`. Returns it when it serves again.
+fn reboot(lab: &mut Lab, address: &str) -> &'static str {
+    let mut rebooted = HOSTS[0];
+    lab.survives(address, "rebooted", |lab, host, _| {
+        lab.reboot(host);
+        rebooted = host;
+    });
+    lab.settle();
+    rebooted
+}
+
+fn lose_power(lab: &mut Lab, address: &str) {
+    let mut off = HOSTS[0];
+    lab.survives(address, "powered off", |lab, host, _| {
+        lab.power_off(host);
+        off = host;
+    });
+    lab.power_on(off);
+    lab.settle();
+}
+
+/// With the other nodes drained, the guest's traffic can only pass through `host`.
+fn assert_serves_alone(lab: &Lab, host: &str, address: &str) {
+    let others = || HOSTS.into_iter().filter(|other| *other != host);
+    others().for_each(|other| drop(lab.on(other, "quorate node drain")));
+    lab.wait_answering(address);
+    others().for_each(|other| drop(lab.on(other, "quorate node undrain")));
+    lab.settle();
+}
+
+#[test]
+fn a_floating_address_needs_no_setting_of_the_hosts() {
+    let Some(mut lab) = Lab::start(Layout::Floating) else {
+        return;
+    };
+    lab.wait_answering(FLOATING[1]);
+    assert_hosts_well(&lab, &FLOATING);
+    let mut stopped = HOSTS[0];
+    lab.survives(FLOATING[1], "stopped", |lab, host, _| {
+        lab.on(host, "systemctl stop quorate@door");
+        stopped = host;
+    });
+    for address in FLOATING {
+        lab.on(stopped, &format!("ping -c 1 -w 20 {address}"));
+    }
+    lab.on(stopped, "systemctl start quorate@door");
+    lab.settle();
+    lose_power(&mut lab, FLOATING[0]);
+}
+
+#[test]
+#[ignore = "make soak"]
+fn a_floating_address_outlives_nodes_and_hosts() {
+    let Some(mut lab) = Lab::start(Layout::Floating) else {
+        return;
+    };
+    for address in FLOATING {
+        lab.wait_answering(address);
+        for (what, command) in [
+            ("drained", "quorate node drain --for 3s"),
+            ("killed", "systemctl kill --kill-whom=main -s KILL quorate@door"),
+            ("hangs", "systemctl kill --kill-whom=main -s STOP quorate@door"),
+        ] {
+            lab.survives(address, what, |lab, host, _| drop(lab.on(host, command)));
+            lab.settle();
+        }
+        let rebooted = reboot(&mut lab, address);
+        assert_serves_alone(&lab, rebooted, address);
+        lose_power(&mut lab, address);
+    }
+    assert_hosts_well(&lab, &FLOATING);
+}
+
+#[test]
+#[ignore = "make soak"]
+fn a_tap_joins_its_bridge_at_every_boot() {
+    let Some(mut lab) = Lab::start(Layout::Bridged) else {
+        return;
+    };
+    assert_hosts_well(&lab, &[]);
+    let rebooted = reboot(&mut lab, BRIDGED);
+    assert!(lab.on(rebooted, "ip link show master br0").contains("door:"));
+    assert_serves_alone(&lab, rebooted, BRIDGED);
+    lose_power(&mut lab, BRIDGED);
+    assert_hosts_well(&lab, &[]);
+}

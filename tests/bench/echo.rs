@@ -13,12 +13,13 @@ const MESSAGES: u64 = 3000;
 
 pub fn measure(figures: &mut Figures) {
     for store in [StoreKind::Postgres, StoreKind::Sqlite] {
-        apart(|| on(store, figures));
+        apart(|| on(&Setup::on(store), figures));
     }
 }
 
-fn on(store: StoreKind, figures: &mut Figures) {
-    let lab = Lab::start(&Setup::on(store)).expect("the benchmarks need root and PostgreSQL");
+pub fn on(setup: &Setup, figures: &mut Figures) {
+    let store = setup.store;
+    let lab = Lab::start(setup).expect("the benchmarks need root and PostgreSQL");
     let sequencer = lab.sequencer();
     let conversation = Conversation::start(guest(7), MESSAGE_BYTES, Pace::WhenBack).expect("the guest answers");
     lab.cluster

@@ -2,10 +2,10 @@
 //! flat object. Ratios within one run are what to compare between hosts; `noise_*_percent` says how much of the host
 //! others used while a group ran.
 //!
-//! `QUORATE_BENCH=name,...` runs only some groups: naive, strict, clock, echo, frames, flood, gaps, installed, idle, processor,
-//! firmware, native, smp, worst, services, throughput, cities, idle_linux, screen, checkpoints, database, upgrade, busy. Keys of
-//! groups that did not run are left out of the file. `QUORATE_BENCH_RAN_S=600` lets the guest run for ten minutes before a node has to
-//! come back (`rejoin_s`), instead of one.
+//! `QUORATE_BENCH=name,...` runs only some groups: naive, strict, clock, echo, frames, flood, baseline, answers, gaps, switch,
+//! installed, idle, processor, firmware, native, smp, worst, services, throughput, cities, idle_linux, screen, checkpoints, database,
+//! upgrade, busy. Keys of groups that did not run are left out of the file. `QUORATE_BENCH_RAN_S=600` lets the guest run for ten minutes
+//! before a node has to come back (`rejoin_s`), instead of one. `QUORATE_BASELINE=PATH` names the build that `baseline` compares with.
 #![allow(clippy::unwrap_used)] // in the helpers it shares with the tests
 
 #[path = "../common/mod.rs"]
@@ -24,7 +24,12 @@ mod network;
 #[path = "../end_to_end/terminal.rs"]
 #[allow(dead_code)] // some of it only the tests need
 mod terminal;
+#[path = "../end_to_end/traffic.rs"]
+#[allow(dead_code)] // some of it only the tests need
+mod traffic;
 
+mod answers;
+mod baseline;
 mod busy;
 mod checkpoints;
 mod cities;
@@ -46,6 +51,7 @@ mod services;
 mod shell;
 mod smp;
 mod strict;
+mod switch;
 mod throughput;
 mod turns;
 mod upgrade;
@@ -145,7 +151,10 @@ fn main() {
         ("echo", echo::measure),
         ("frames", frames::measure),
         ("flood", flood::measure),
+        ("baseline", baseline::measure),
+        ("answers", answers::measure),
         ("gaps", gaps::measure),
+        ("switch", switch::measure),
         ("installed", installed::measure),
         ("idle", idle::measure),
         ("processor", processor::measure),

@@ -15,7 +15,11 @@ const SECONDS: u32 = 10;
 const BEGINS_S: u32 = 4;
 
 pub fn measure(figures: &mut Figures) {
-    let lab = Lab::start(&Setup::on(StoreKind::Postgres)).expect("the benchmarks need root and PostgreSQL");
+    on(&Setup::on(StoreKind::Postgres), figures);
+}
+
+pub fn on(setup: &Setup, figures: &mut Figures) {
+    let lab = Lab::start(setup).expect("the benchmarks need root and PostgreSQL");
     let entry = lab.cluster.router.route().node.expect("a route");
     let station = station(&node(entry), TAP, &guest(0).ip().to_string()).expect("a neighbour");
     let inputs = || lab.cluster.status(entry).expect("it answers").inputs;

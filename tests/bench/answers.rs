@@ -1,0 +1,19 @@
+//! Whether the answers of a server next door reach the guest, through whichever of three nodes they enter.
+
+use crate::lab::{Lab, Setup, StoreKind};
+use crate::traffic::Guest;
+use crate::{Bound, Figures};
+
+/// UDP exchanges, each from a new socket of the guest.
+const QUESTIONS: usize = 10_000;
+
+pub fn measure(figures: &mut Figures) {
+    let setup = Setup {
+        network_extra: "forward = ['tcp/22', 'tcp/389']\n",
+        ..Setup::debian_on(StoreKind::Postgres)
+    };
+    let lab = Lab::start(&setup).expect("the benchmarks need root and PostgreSQL");
+    let lost = Guest::log_in().lost_answers(&lab, QUESTIONS);
+    figures.add("answers_lost_of_10000", lost as f64, Bound::AtMost(0.0));
+    lab.assert_digests_equal();
+}

@@ -1,0 +1,115 @@
+//! How long a streaming client waits when the floating address moves, with three hosts on one switch and default settings.
+//!
+//! `switch_gap_*_ms` is the longest silence of a client that sends every 5 ms. `switch_gap_*_receiving_ms` is that of a client that
+//! downloads: it only acknowledges, so nothing but the guest's packets can end a silence. Each has rounds of its own, and nothing is
+//! taken off.
+
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::{Duration, Instant};
+
+use quorate::demo::topology::inside;
+use socket2::{Domain, Socket, Type};
+
+use crate::lab::{Lab, PATIENCE, Setup, StoreKind};
+use crate::{Bound, Figures};
+
+/// Each fault this often for each client; the longest gap counts.
+const ROUNDS: usize = 5;
+/// Traffic before each fault, and after it.
+const BEFORE: Duration = Duration::from_secs(1);
+const AFTER: Duration = Duration::from_secs(2);
+/// A small window paces the download, which would otherwise take all cores.
+const RECEIVE_BUFFER_BYTES: usize = 8192;
+
+/// What happens to the speaker, and how it is mended.
+struct Fault {
+    name: &'static str,
+    bound_ms: f64,
+    strike: fn(&mut Lab, usize),
+    mend: fn(&mut Lab, usize),
+}
+
+const FAULTS: [Fault; 2] = [
+    Fault {
+        name: "drained",
+        bound_ms: 60.0,
+        strike: |lab, speaker| drop(lab.prints(speaker, &["node", "drain"])),
+        mend: |lab, speaker| drop(lab.prints(speaker, &["node", "undrain"])),
+    },
+    Fault {
+        name: "powered_off",
+        bound_ms: 500.0,
+        strike: Lab::power_off,
+        mend: Lab::power_on,
+    },
+];
+
+/// Talks to the guest while a fault strikes a node, and returns its longest gap.
+type Client = fn(&mut Lab, &Fault, usize) -> Duration;
+
+pub fn measure(figures: &mut Figures) {
+    let mut lab = Lab::start(&Setup::floating(StoreKind::Postgres)).expect("the benchmarks need root and PostgreSQL");
+    for fault in &FAULTS {
+        for (suffix, client) in [("ms", sending as Client), ("receiving_ms", receiving)] {
+            let round = |_| {
+                let speaker = lab.speaker();
+                let gap = client(&mut lab, fault, speaker);
+                (fault.mend)(&mut lab, speaker);
+                lab.wait_answering();
+                gap
+            };
+            let gaps: Vec<Duration> = (0..ROUNDS).map(round).collect();
+            println!("  {}: {gaps:.0?}", fault.name);
+            let longest_ms = gaps.iter().max().expect("there are rounds").as_secs_f64() * 1000.0;
+            let key = format!("switch_gap_{}_{suffix}", fault.name);
+            figures.add(&key, longest_ms, Bound::AtMost(fault.bound_ms));
+        }
+    }
+    lab.assert_digests_equal();
+}
+
+fn sending(lab: &mut Lab, fault: &Fault, speaker: usize) -> Duration {
+    let conversation = lab.converse();
+    std::thread::sleep(BEFORE);
+    let struck = Instant::now();
+    (fault.strike)(lab, speaker);
+    std::thread::sleep(AFTER);
+    let transcript = conversation.finish();
+    let outcome = (transcript.broken.as_deref(), transcript.bytes_lost());
+    assert_eq!(outcome, (None, 0), "{}: {}", fault.name, lab.cluster.describe());
+    transcript.longest_gap(Some(struck))
+}
+
+fn receiving(lab: &mut Lab, fault: &Fault, speaker: usize) -> Duration {
+    let web = lab.guest(80);
+    let (struck, arrivals) = std::thread::scope(|scope| {
+        let download = scope.spawn(|| download(web, BEFORE + AFTER));
+        std::thread::sleep(BEFORE);
+        let struck = Instant::now();
+        (fault.strike)(lab, speaker);
+        (struck, download.join().expect("the download goes on"))
+    });
+    let gaps = arrivals.windows(2).filter(|pair| pair[1] >= struck);
+    gaps.map(|pair| pair[1] - pair[0])
+        .max()
+        .expect("data came after the fault")
+}
+
+/// When data arrived. The last arrival is after `time`, so a silence at the end counts in full.
+fn download(from: SocketAddr, time: Duration) -> Vec<Instant> {
+    let socket = inside("client", || Socket::new(Domain::IPV4, Type::STREAM, None)).unwrap();
+    socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES).unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.connect_timeout(&from.into(), PATIENCE).unwrap();
+    let mut stream = TcpStream::from(socket);
+    stream
+        .write_all(b"GET /stream?bytes=1000000000 HTTP/1.1\r\nHost: guest\r\n\r\n")
+        .unwrap();
+    let (until, mut arrivals, mut buffer) = (Instant::now() + time, Vec::new(), vec![0; 1 << 16]);
+    while arrivals.last().is_none_or(|last| *last < until) {
+        assert_ne!(stream.read(&mut buffer).unwrap(), 0, "the guest closed the connection");
+        arrivals.push(Instant::now());
+    }
+    arrivals
+}

@@ -103,6 +103,13 @@ fn neighbours_and_hosts_reach_a_floating_address() {
     for address in ADDRESSES {
         let pings = lab.client("ping", &["-c", "5", "-i", "0.02", "-W", "5", &address.to_string()]);
         assert!(pings.contains(" 0% packet loss") && !pings.contains("DUP!"), "{pings}");
+        // The host is the first hop, and the NAT the second.
+        let traced = output(
+            "client",
+            std::process::Command::new("ping").args(["-c1", "-t2", "-W5", &address.to_string()]),
+        );
+        let traced = String::from_utf8(traced.unwrap().stdout).unwrap();
+        assert!(traced.contains("xceeded"), "{traced}");
         // In fragments, both ways.
         udp_echo_of((address, 7).into(), &[1473, 4000]);
     }

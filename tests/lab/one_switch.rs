@@ -1,5 +1,6 @@
 //! Three hosts on one switch, set up with `quorate init` and `quorate join` and nothing else.
 
+use crate::common::shell::sh;
 use crate::hosts::Lab;
 use crate::network::{BRIDGED, FLOATING, HOSTS, Layout};
 
@@ -85,6 +86,60 @@ fn a_floating_address_outlives_nodes_and_hosts() {
         lose_power(&mut lab, address);
     }
     assert_hosts_well(&lab, &FLOATING);
+}
+
+/// The client finds `address` anew.
+fn wait_found(lab: &Lab, address: &str) {
+    sh("ip -n client neigh flush all");
+    lab.wait_answering(address);
+}
+
+#[test]
+#[ignore = "make soak"]
+fn a_floating_address_outlives_mistakes_on_its_host_and_changes_only_when_applied() {
+    let Some(lab) = Lab::start(Layout::Floating) else {
+        return;
+    };
+    let speaker = |lab: &Lab| lab.status("a").and_then(|status| status.speaker);
+    let (old, new) = (FLOATING[0], "10.9.0.51");
+    for (mistake, remedy) in [
+        ("systemctl stop quorate-lan@door", "systemctl start quorate-lan@door"),
+        ("ip link set door down", "ip link set door up"),
+    ] {
+        let host = speaker(&lab).unwrap();
+        lab.on(&host, mistake);
+        lab.wait("another speaker", |lab| speaker(lab).is_some_and(|other| other != host));
+        wait_found(&lab, old);
+        lab.on(&host, remedy);
+        lab.settle();
+        wait_found(&lab, old);
+    }
+    for mistake in [
+        &format!("ip rule del to {old}"),
+        "echo 0 >/proc/sys/net/ipv4/ip_forward",
+    ] {
+        lab.on(&speaker(&lab).unwrap(), mistake);
+        wait_found(&lab, old);
+    }
+
+    let edit = |from: &str, to: &str| {
+        let sed = format!("sed -i 's/{from}/{to}/' /etc/quorate/door/cluster.toml");
+        HOSTS.iter().for_each(|host| drop(lab.on(host, &sed)));
+    };
+    let database = "\"10.9.0.254\"";
+    edit(&format!("\"{old}\""), database);
+    let refused = lab.try_on("a", "quorate guest apply").unwrap_err();
+    assert!(refused.contains("is not free"), "{refused}");
+    edit(database, &format!("\"{new}\""));
+    // The services read the file every second.
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    wait_found(&lab, old);
+    lab.on("a", "quorate guest apply");
+    wait_found(&lab, new);
+    for host in HOSTS {
+        lab.wait("the old route to go", |lab| !lab.on(host, "ip rule").contains(old));
+    }
+    assert_hosts_well(&lab, &[new]);
 }
 
 #[test]

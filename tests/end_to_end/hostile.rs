@@ -112,7 +112,8 @@ fn broken_frames_are_counted_and_harm_nobody() {
     for _ in 0..3 {
         inject(&node(entry), TAP, &frames);
     }
-    let enough = before + 3 * frames.len() as u64 * 9 / 10;
+    // A fifth of them cannot be told from valid ones, and reach the guest: packets of GRE, and fragments.
+    let enough = before + 3 * frames.len() as u64 * 3 / 4;
     lab.cluster
         .wait_for("the broken frames to be counted", PATIENCE, || dropped(&lab) >= enough)
         .unwrap_or_else(|error| panic!("{} of {enough}: {error}", dropped(&lab)));

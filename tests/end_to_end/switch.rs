@@ -144,6 +144,7 @@ fn a_floating_address_survives_a_drain_and_a_loss_of_power() {
 }
 
 #[test]
+#[ignore = "make soak"]
 fn a_floating_address_with_taps_in_bridges() {
     let setup = Setup {
         switch: Some(Attachment::BridgeWithTap),

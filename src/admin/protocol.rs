@@ -298,7 +298,7 @@ pub struct Status {
     /// Guest instructions executed since the start.
     pub executed: u64,
     /// The node that answers for the guest on a segment, and sends what the guest begins; `None`: no node is ready.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub speaker: Option<String>,
     /// Packets at the edge.
     pub edge: EdgeStatus,
@@ -348,10 +348,10 @@ pub struct EdgeStatus {
     /// Dropped, by coarse reasons: `not_admitted` and `translation` stand for several.
     pub dropped: BTreeMap<String, u64>,
     /// The same drops, each by its exact reason.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub drops: BTreeMap<String, u64>,
     /// A responder on this host is ready to answer for floating addresses.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub responder: bool,
 }
 

@@ -63,7 +63,7 @@ pub(crate) fn status() -> Status {
         executed: 1_000_000,
         speaker: None,
         edge: EdgeStatus {
-            drops: Default::default(),
+            drops: BTreeMap::from([("malformed".to_owned(), 3)]),
             responder: false,
             repeated: 0,
             left_to_others: 0,

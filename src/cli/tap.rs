@@ -1,4 +1,4 @@
-//! `quorate tap`, `quorate lan` and `quorate uplinks`: the TAPs of a node, the host's way to the guest, and from it to its providers. Services run them as
+//! `quorate tap` and `quorate uplinks`: the TAPs of a node, the host's way to the guest, and from it to its providers. Services run them as
 //! root, so that the node needs no privilege.
 //!
 //! The way has routing tables of its own, which rules lead to. So it does not matter what routing daemons do with the main one: they may

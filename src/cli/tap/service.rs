@@ -15,7 +15,8 @@ use crate::lan::{self, Floating, Responder};
 /// How often the ways to floating addresses are looked at: a restart of the host's network may remove them.
 const MEND_EVERY: Duration = Duration::from_secs(3);
 
-/// Is the node's responder, and keeps the TAPs in their bridges and the floating addresses routed. It follows the settings as they are edited.
+/// Is the node's responder, and keeps the TAPs in their bridges and the floating addresses routed.
+/// It follows the settings as they are edited.
 pub(in crate::cli) fn lan(settings: impl Fn() -> Result<Config, Failure>) -> Result<(), Failure> {
     let mut config = settings()?;
     let (mut responder, mut known, mut well) = (Responder::new(&config), Vec::new(), true);

@@ -211,8 +211,8 @@ fn a_machine_of_the_first_revision_takes_its_flows_into_the_second() {
         assert_eq!(flows.map(|flow| flow.id).collect::<Vec<_>>(), [0]);
         seen.push((dropped, whole.describe()[4]));
     }
-    // The format of the description stays one that d552e9f reads until somebody proposes the change.
-    assert_eq!(seen, [(1, 2), (0, 3), (0, 3), (0, 3), (0, 3), (0, 3)]);
+    // The format of the description stays one that d552e9f reads until the switch.
+    assert_eq!(seen, [(1, 2), (0, 2), (0, 2), (0, 3), (0, 3), (0, 3)]);
     assert_eq!(whole.other_settings(), None);
 }
 

@@ -205,8 +205,12 @@ impl View {
 
     /// Makes a SYN that a node sends in the guest's name keep to the MTU.
     pub fn clamp(&self, packet: &mut [u8]) {
-        if let Ok(datagram) = Datagram::parse(packet) {
-            tcp::clamp_mss(packet, &datagram, self.settings.options().mtu_bytes);
+        let mtu_bytes = self.settings.options().mtu_bytes;
+        // A flood is answered packet by packet, so the usual MTU must cost nothing.
+        if usize::from(mtu_bytes) < crate::config::MTU_BYTES
+            && let Ok(datagram) = Datagram::parse(packet)
+        {
+            tcp::clamp_mss(packet, &datagram, mtu_bytes);
         }
     }
 

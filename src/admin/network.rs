@@ -13,6 +13,8 @@ pub const FLOWS_PAGE: usize = 500;
 pub struct Speaking {
     /// Its host must answer for the floating addresses.
     pub speaks: bool,
+    /// Another node is being drained, and may still have packets that are not in the log. Later ones must not overtake them.
+    pub relieves: bool,
     /// The external addresses that the log names. The settings may have been edited since.
     pub external: Vec<IpAddr>,
     /// The addresses that the guest has used in its IPv6 prefixes.

@@ -182,7 +182,10 @@ impl Responder {
             let line: Vec<u8> = self.line.drain(..=end).collect();
             let said: Speaking = serde_json::from_slice(&line).unwrap_or_default();
             if said.speaks && !self.speaks() {
-                self.announcements = Announcements::begin();
+                self.announcements = match said.relieves {
+                    true => Announcements::after(mono_ns()),
+                    false => Announcements::begin(),
+                };
             }
             (self.said, self.heard_ns) = (said, mono_ns());
             self.defend();

@@ -79,7 +79,7 @@ impl Admission {
             }
             Err(why) => return Verdict::Drop(why.name(), None),
         };
-        let is_connect = nat::cookies::is_connect(packet);
+        let is_connect = sender != Sender::Unproved && nat::cookies::is_connect(packet);
         if is_connect && !self.connects.take(now) {
             self.flooded_until = now + FLOOD_LASTS_NS;
         }

@@ -26,7 +26,7 @@ use crate::store::heartbeats::Heartbeats;
 /// The others take some 20 ms. With a fixed set of nodes this one is never taken off the membership.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 
-/// The next speaker has announced itself four times within this.
+/// The next speaker has announced itself three times within this.
 const ANNOUNCED_WITHIN: Duration = Duration::from_millis(250);
 
 /// Since when.

@@ -13,6 +13,7 @@ use super::executor::Report;
 use crate::admin::EdgeStatus;
 use crate::clock;
 use crate::log::{Log, NodeId};
+use crate::replica::{Mono, PeerView, Readiness};
 
 /// This node learns of an entry at most so much later than the one that sends the entry's packets, in nanoseconds.
 const HEARD_WITHIN_NS: u64 = 200_000_000;
@@ -134,10 +135,17 @@ impl<L: Log> Node<L> {
                 "this node {} the speaker",
                 if speaks { "becomes" } else { "stops being" }
             );
+            let drains = |peer: PeerView| {
+                peer.fresh
+                    && peer
+                        .status
+                        .is_some_and(|status| status.readiness == Readiness::Draining)
+            };
+            let relieves = self.replica.peers(Mono(clock::mono_ns())).any(drains);
             let in_use = self.edges.in_use();
             self.admin
                 .speaking
-                .send_modify(|said| (said.speaks, said.in_use) = (speaks, in_use));
+                .send_modify(|said| (said.speaks, said.relieves, said.in_use) = (speaks, relieves, in_use));
         }
     }
 }

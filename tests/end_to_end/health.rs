@@ -167,12 +167,13 @@ fn a_fixed_set_of_nodes() {
     let Some(mut lab) = Lab::start(&setup) else { return };
     let victim = lab.sequencer();
     let before = memberships(&lab, victim);
-    assert_eq!(before.len(), 1, "all from the start, and never again: {before:?}");
+    assert_eq!(before.len(), 1, "all from the start, and once: {before:?}");
     let conversation = lab.converse();
     let since = lab.cluster.kill(victim);
     let by = lab.sequencer();
     wait_lost(&lab, by, victim, NodeState::Lost, since);
-    assert_eq!(memberships(&lab, by), before);
+    // The successor states the same set again, which makes it the speaker.
+    assert_eq!(memberships(&lab, by), [before[0].as_str(); 2]);
     let transcript = conversation.finish();
     assert_eq!((transcript.broken.clone(), transcript.bytes_lost()), (None, 0));
     lab.cluster.start_node(victim).unwrap();

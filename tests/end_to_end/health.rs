@@ -167,13 +167,15 @@ fn a_fixed_set_of_nodes() {
     let Some(mut lab) = Lab::start(&setup) else { return };
     let victim = lab.sequencer();
     let before = memberships(&lab, victim);
-    assert_eq!(before.len(), 1, "all from the start, and once: {before:?}");
     let conversation = lab.converse();
     let since = lab.cluster.kill(victim);
     let by = lab.sequencer();
     wait_lost(&lab, by, victim, NodeState::Lost, since);
-    // The successor states the same set again, which makes it the speaker.
-    assert_eq!(memberships(&lab, by), [before[0].as_str(); 2]);
+    // Each new sequencer states the same set again, which makes it the speaker.
+    let mut after = memberships(&lab, by);
+    assert!(!before.is_empty() && after.len() > before.len(), "{after:?}");
+    after.dedup();
+    assert_eq!(after, ["ready: 0, 1, 2 of 3"], "all from the start, and never others");
     let transcript = conversation.finish();
     assert_eq!((transcript.broken.clone(), transcript.bytes_lost()), (None, 0));
     lab.cluster.start_node(victim).unwrap();

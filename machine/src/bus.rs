@@ -291,6 +291,28 @@ impl Bus {
         })
     }
 
+    /// The one of them with this number.
+    pub fn disk_mut(&mut self, number: usize) -> Option<(&'static str, &mut Overlay)> {
+        let with_disk = |is_added| {
+            let slots = self.slots.iter().enumerate();
+            slots.filter(move |(_, slot)| slot.is_added == is_added && slot.device.disk().is_some())
+        };
+        let (index, _) = with_disk(false).chain(with_disk(true)).nth(number)?;
+        let slot = &mut self.slots[index];
+        Some((slot.name, slot.device.disk_mut()?))
+    }
+
+    /// Gives `input` to every device with a disk. Whether one took it.
+    pub fn tell_disks(&mut self, input: DeviceInput<'_>, now: AgreedTime, memory: &mut dyn GuestMemory) -> bool {
+        let disks = self
+            .slots
+            .iter()
+            .filter(|slot| slot.kind.is_virtio() && slot.device.disk().is_some());
+        let kinds: Vec<Kind> = disks.map(|slot| slot.kind).collect();
+        let takes = |kind: &&Kind| self.accept(|other| other == **kind, input, now, memory);
+        kinds.iter().filter(takes).count() > 0
+    }
+
     fn look_at_all(&mut self) {
         for index in 0..self.slots.len() {
             self.look_at(index);

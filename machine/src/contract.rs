@@ -60,6 +60,8 @@ pub enum Input {
     Processors(u8),
     /// Tells an aware guest about its cluster; see [`BoardOptions::aware`].
     Cluster(ClusterView),
+    /// All disks are busy for so many milliseconds more, two seconds at most: requests wait, as with a slow disk.
+    DiskPause(u16),
 }
 
 /// What the log says about the cluster at the start of an entry. Nodes are numbered from 0.

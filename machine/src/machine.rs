@@ -309,6 +309,9 @@ impl Machine {
             Input::PowerButton => bus.accept(Kind::has_power_button, DeviceInput::PowerButton, self.now, memory),
             Input::Memory { bytes } => bus.offer(DeviceInput::Memory(*bytes), self.now, memory),
             Input::Cluster(view) => bus.offer(DeviceInput::Cluster(view), self.now, memory),
+            &Input::DiskPause(ms) => {
+                bus.tell_disks(DeviceInput::DiskPause(u64::from(ms) * 1_000_000), self.now, memory)
+            }
             Input::Processors(count) => match &mut self.system.core {
                 Core::Several(cores) => cores.want(*count),
                 _ => false,

@@ -29,7 +29,9 @@ pub use client::{Client, Input, Stream};
 pub use feed::{Feed, Listener, Received};
 pub use memory::{HostStatus, MemoryStatus};
 pub use network::{Direction, FLOWS_PAGE, FlowStatus, Speaking};
-pub use nodes::{CheckpointStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeState, NodeStatus};
+pub use nodes::{
+    CheckpointStatus, CheckpointsStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeState, NodeStatus,
+};
 pub use protocol::{
     Authority, DigestAt, DiskStatus, EdgeStatus, NodeRole, PeerStatus, Readmitted, Reply, Request, Service,
     SnapshotStatus, Status, StoppedMachine, WebSite, unword, word,

@@ -28,6 +28,8 @@ pub enum NodeState {
     Split,
     /// It was put out.
     Evicted,
+    /// The database lacks entries that it or another node has run.
+    DatabaseBehind,
     /// It is not heard over its link; its heartbeat in the database goes on, or stands still for less than the limit.
     LostLink,
     /// It is heard over its link (or nobody says whether it is), and its heartbeat in the database stands still.
@@ -49,6 +51,7 @@ impl From<Readiness> for NodeState {
             Readiness::Unlisted => NodeState::Unlisted,
             Readiness::Split => NodeState::Split,
             Readiness::Evicted => NodeState::Evicted,
+            Readiness::DatabaseBehind => NodeState::DatabaseBehind,
         }
     }
 }
@@ -64,6 +67,7 @@ impl fmt::Display for NodeState {
             NodeState::Unlisted => "not ready: not listed",
             NodeState::Split => "not ready: split",
             NodeState::Evicted => "evicted",
+            NodeState::DatabaseBehind => "not ready: the database lacks entries",
             NodeState::LostLink => "lost (link)",
             NodeState::LostDatabase => "lost (database)",
             NodeState::Lost => "lost",
@@ -134,6 +138,27 @@ pub struct CheckpointStatus {
     pub index: u64,
     /// Its age in agreed time, if known.
     pub age_ms: Option<u64>,
+}
+
+/// How far checkpoints are behind the guest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckpointsStatus {
+    /// Seconds between two, by the settings.
+    pub every_s: u64,
+    /// Agreed time since the newest confirmed one, or since the log began.
+    pub age_ms: u64,
+    /// What the guest has written to its disks since then.
+    pub unstored_bytes: u64,
+    /// The entry of the checkpoint on this node's disk.
+    pub copy: Option<u64>,
+}
+
+impl CheckpointsStatus {
+    /// Whether the next one is long overdue: by six intervals, and five minutes at least.
+    #[must_use]
+    pub fn is_overdue(&self) -> bool {
+        self.age_ms / 1000 > (6 * self.every_s).max(300)
+    }
 }
 
 /// An evicted node.

@@ -148,10 +148,11 @@ pub struct Readmitted {
 }
 
 /// The role of a node in the agreement.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeRole {
     /// It follows.
+    #[default]
     Follower,
     /// It is becoming the sequencer.
     Candidate,
@@ -216,7 +217,7 @@ pub struct StoppedMachine {
 }
 
 /// How a node is.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
     /// Name of the machine.
     pub machine: String,
@@ -310,6 +311,12 @@ pub struct Status {
     /// The newest agreed checkpoint.
     #[serde(default)]
     pub checkpoint: Option<CheckpointStatus>,
+    /// How far checkpoints are behind; `None`: there are none by the settings.
+    #[serde(default)]
+    pub checkpoints: Option<super::CheckpointsStatus>,
+    /// What the database lacks of this node's entries, in words, if the node waits because of that.
+    #[serde(default)]
+    pub behind: Option<String>,
     /// The evicted nodes.
     #[serde(default)]
     pub evicted: Vec<EvictedNode>,
@@ -366,6 +373,9 @@ pub struct PeerStatus {
     pub readiness: Option<Readiness>,
     /// The newest entry that it reported as applied.
     pub applied: Option<u64>,
+    /// The newest entry that it knows. If it waits for the database, it has run that one, and its copy reaches to `applied`.
+    #[serde(default)]
+    pub known: Option<u64>,
     /// How long its writes to the database take, as it reported.
     #[serde(default)]
     pub write_us: Option<u32>,

@@ -77,6 +77,7 @@ pub(crate) fn status() -> Status {
             link_up: false,
             readiness: None,
             applied: None,
+            known: None,
             write_us: None,
             traffic: Default::default(),
         }],
@@ -94,6 +95,8 @@ pub(crate) fn status() -> Status {
             version: Some("1".to_owned()),
         }],
         checkpoint: Some(CheckpointStatus { index: 4, age_ms: None }),
+        checkpoints: None,
+        behind: None,
         evicted: vec![EvictedNode {
             node: "c".to_owned(),
             index: Some(3),

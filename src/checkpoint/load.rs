@@ -48,6 +48,9 @@ pub enum LoadError {
         /// What is wrong.
         what: String,
     },
+    /// The node's own copy cannot be written.
+    #[error("the node's copy of the machine cannot be written: {0}")]
+    Copy(#[source] std::io::Error),
 }
 
 /// The guest at the newest agreed checkpoint at or before `until`, if there is one. A damaged checkpoint is skipped with a
@@ -65,6 +68,19 @@ pub async fn newest<S: Store + Log>(
     until: Option<Index>,
     trust: Option<Trust<'_>>,
 ) -> Result<Option<Loaded>, LoadError> {
+    newest_by(store, until, trust, async |index| {
+        at(store, definition, networks, index).await
+    })
+    .await
+}
+
+/// The same, with another way to `load` the checkpoint at an index.
+pub(crate) async fn newest_by<S: Store + Log, T>(
+    store: &S,
+    until: Option<Index>,
+    trust: Option<Trust<'_>>,
+    mut load: impl AsyncFnMut(Index) -> Result<T, LoadError>,
+) -> Result<Option<T>, LoadError> {
     let wanted = |header: &Header| until.is_none_or(|until| header.index <= until);
     let mut damaged = BTreeMap::new();
     loop {
@@ -74,9 +90,9 @@ pub async fn newest<S: Store + Log>(
             // What is said is what is wrong with the newest.
             return damaged.pop_last().map_or(Ok(None), |(_, error)| Err(error));
         };
-        match at(store, definition, networks, index).await {
+        match load(index).await {
             Ok(loaded) => return Ok(Some(loaded)),
-            Err(LoadError::Log(error)) => return Err(error.into()),
+            Err(error @ (LoadError::Log(_) | LoadError::Copy(_))) => return Err(error),
             Err(LoadError::Guest { error, .. }) if error.lacks_memory() || is_of_settings(&error, &damaged) => {
                 return Err(LoadError::Guest { index, error });
             }
@@ -103,7 +119,7 @@ fn is_of_settings(error: &GuestError, newer: &BTreeMap<Index, LoadError>) -> boo
 }
 
 /// The newest checkpoint that the nodes vouch for.
-async fn newest_vouched<S: Store + Log>(store: &S, trust: Trust<'_>) -> Result<Option<Index>, LogError> {
+pub(crate) async fn newest_vouched<S: Store + Log>(store: &S, trust: Trust<'_>) -> Result<Option<Index>, LogError> {
     choose(store, &store.agreed().await?, Some(trust), &mut BTreeMap::new()).await
 }
 
@@ -184,7 +200,7 @@ pub async fn at<S: Store + Log>(
 }
 
 /// `guest` with its entry, which is at `index`.
-async fn in_log(store: &impl Log, guest: Guest, index: Index) -> Result<Loaded, LoadError> {
+pub(crate) async fn in_log(store: &impl Log, guest: Guest, index: Index) -> Result<Loaded, LoadError> {
     let damaged = |what: String| LoadError::Damaged { index, what };
     let end = entry(store, index).await?.map_err(|error| damaged(error.to_string()))?;
     let end = end.ok_or_else(|| damaged("the log does not have its entry any more".into()))?;
@@ -207,7 +223,7 @@ pub async fn roll(store: &impl Store, index: Index) -> Result<Roll, LoadError> {
     Guest::roll_in(&description).map_err(|error| LoadError::Guest { index, error })
 }
 
-async fn described(store: &impl Store, index: Index) -> Result<(Header, Vec<u8>), LoadError> {
+pub(crate) async fn described(store: &impl Store, index: Index) -> Result<(Header, Vec<u8>), LoadError> {
     let damaged = |what: String| LoadError::Damaged { index, what };
     let header = store.header(index).await?;
     let header = header.ok_or_else(|| damaged("there is no such checkpoint".into()))?;

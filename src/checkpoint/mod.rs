@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!   sequencer: Snapshot ---> every node, at the end of that entry: votes on the digest, marks memory and disks
-//!                           the uploader also copies the changes since the last stored checkpoint ([`Snapshot`]) and
-//!                           stores them in the background (`node::uploader`): header, contents, blocks, tables for people
+//!                           and copies the changes since the last stored checkpoint ([`Snapshot`]);
+//!                           the uploader stores them in the background (`node::uploader`): header, contents, blocks, tables for people
 //!   uploader: Stored -----> agreed once more than half of the nodes have that digest: the next one builds on it
 //!   a node that starts ---> loads the newest agreed one ([`load`]) that the nodes vouched for in the log (`vouch`): checks
 //!                           each block against its hash, and the whole against its digest; then follows the log from
@@ -24,6 +24,7 @@ mod vouch;
 mod write;
 
 pub use load::{LoadError, Loaded};
-pub use snapshot::{Record, Snapshot};
+pub use snapshot::{Filled, Record, Snapshot};
 pub use vouch::Trust;
+pub(crate) use write::{BLOCKS_AT_ONCE, ZSTD_LEVEL, store_contents};
 pub use write::{is_base_lost, retire, store_at_pace, store_snapshot};

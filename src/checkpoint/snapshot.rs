@@ -105,7 +105,7 @@ pub struct Snapshot {
     pub places: Vec<Place>,
     /// Contents of those of them that are not zero, in their order, [`BLOCK_BYTES`] each.
     pub contents: Vec<u8>,
-    /// Other blocks that changed, none zero: written to disks, and not in memory.
+    /// Other blocks that changed, none zero: their contents are in a file.
     pub lent: Vec<(Place, Lent)>,
     /// The same for people.
     pub readable: ReadableState,
@@ -117,6 +117,17 @@ impl Snapshot {
     /// Takes a snapshot of `guest`, whose digest was just computed; `base`: a checkpoint and the mark that was taken there.
     #[must_use]
     pub fn take(guest: &Guest, digest: StateDigest, base: Option<(Index, &Mark)>, record: &mut Record) -> Snapshot {
+        Snapshot::take_with(guest, digest, base, record, |_| None)
+    }
+
+    /// The same, but a block in memory is not copied if `elsewhere` can lend its contents.
+    pub(crate) fn take_with(
+        guest: &Guest,
+        digest: StateDigest,
+        base: Option<(Index, &Mark)>,
+        record: &mut Record,
+        elsewhere: impl Fn(&Place) -> Option<Lent>,
+    ) -> Snapshot {
         let (mut places, mut contents, mut lent) = (Vec::new(), Vec::new(), Vec::new());
         for block in guest.changed_since(base.map(|(_, mark)| mark)) {
             let place = Place {
@@ -126,10 +137,13 @@ impl Snapshot {
             };
             match block.contents {
                 Some(Contents::Scratch(slot)) => lent.push((place, slot.lend())),
-                Some(Contents::Memory(bytes)) => {
-                    places.push(place);
-                    contents.extend_from_slice(bytes);
-                }
+                Some(Contents::Memory(bytes)) => match elsewhere(&place) {
+                    Some(slot) => lent.push((place, slot)),
+                    None => {
+                        places.push(place);
+                        contents.extend_from_slice(bytes);
+                    }
+                },
                 None => places.push(place),
             }
         }

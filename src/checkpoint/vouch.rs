@@ -3,13 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::log::{Entry, Index, Keys, Log, LogError, NodeId, Payload};
+use crate::log::{Entry, Index, Input, Keys, Log, LogError, NodeId, Payload};
 
 /// Rows read at once.
 const PAGE: u32 = 128;
-/// Nodes vote right after the checkpoint's entry: what comes later in agreed time is not searched, nor more entries.
-const VOTES_WITHIN_NS: u64 = 60_000_000_000;
-const ENTRIES_MAX: usize = 50_000;
 
 /// Whom a node believes.
 #[derive(Debug, Clone, Copy)]
@@ -28,15 +25,14 @@ pub struct Trust<'a> {
 pub async fn is_vouched(log: &impl Log, trust: Trust<'_>, index: Index, digest: [u8; 32]) -> Result<bool, LogError> {
     let Trust { keys, inviter } = trust;
     let mut votes: BTreeMap<NodeId, bool> = BTreeMap::new();
-    let (mut from, mut read, mut until) = (index, 0, None);
+    let mut from = index;
     let nodes = keys.public().0.len();
     let agrees = |votes: &BTreeMap<NodeId, bool>, node: NodeId| votes.get(&node) == Some(&true);
-    'search: while read < ENTRIES_MAX {
+    'search: loop {
         let rows = log.tail(from, PAGE).await?;
         let Some(last) = rows.last() else { break };
-        (from, read) = (last.index.next(), read + rows.len());
+        from = last.index.next();
         for entry in rows.iter().filter_map(|row| Entry::decode(row).ok()) {
-            let until = *until.get_or_insert(entry.grant.until.0.saturating_add(VOTES_WITHIN_NS));
             let on_this = entry.inputs.iter().filter_map(|input| match input.payload {
                 Payload::Digest {
                     index: at, digest: of, ..
@@ -50,7 +46,10 @@ pub async fn is_vouched(log: &impl Log, trust: Trust<'_>, index: Index, digest: 
             if 2 * votes.values().filter(|agrees| **agrees).count() > nodes || agrees(&votes, keys.me()) {
                 return Ok(true);
             }
-            if entry.grant.until.0 > until {
+            // Votes come at once, or from a node that was away; after the next snapshot none counts.
+            let is_snapshot =
+                |input: &Input| matches!(input.payload, Payload::Snapshot { .. }) && input.id.origin == entry.author;
+            if entry.index > index && entry.inputs.iter().any(is_snapshot) {
                 break 'search;
             }
         }

@@ -1,24 +1,28 @@
 //! Writes a snapshot to a store, in small statements with pauses, and removes data that no checkpoint needs any more.
+//!
+//! Contents stay in the store when an upload is given up, and no upload sends what the store has. So the next one goes on where
+//! that one stopped, whichever node it comes from.
 
-use std::collections::BTreeSet;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::time::{Duration, Instant};
 
-use machine::state::parts::ZERO_BLOCK;
+use machine::state::parts::{Space, ZERO_BLOCK};
 
 use super::snapshot::Snapshot;
 use crate::log::{Index, LogError, NodeId};
-use crate::store::checkpoints::{Content, Header, Place, Store, WHOLE};
+use crate::store::checkpoints::{Content, Header, Place, Store, WHOLE, space_of};
 use crate::store::{Removal, Retention};
 
 /// Blocks in a statement: 1 MiB before compression.
-const BLOCKS_AT_ONCE: usize = 256;
+pub(crate) const BLOCKS_AT_ONCE: usize = 256;
 /// Places in a statement.
 const PLACES_AT_ONCE: usize = 4096;
 /// Blocks read at once, with their contents.
 const BLOCKS_READ: u32 = 512;
 /// Level of compression: the fastest; blocks are mostly code and heaps.
-const ZSTD_LEVEL: i32 = 1;
+pub(crate) const ZSTD_LEVEL: i32 = 1;
 
 /// Stores `snapshot`, as `me`. Returns false if another node stores a different one, or if the base of this snapshot is not
 /// the newest checkpoint (see [`is_base_lost`]). A snapshot that is already complete counts as stored: this node restarted
@@ -42,53 +46,70 @@ pub async fn store_at_pace<R: Future<Output = ()>>(
     snapshot: &Snapshot,
     rest: impl Fn(Duration) -> R,
 ) -> Result<bool, LogError> {
-    let broken = |error: std::io::Error| LogError::Unavailable(format!("compression failed: {error}"));
-    let mut compressor = zstd::bulk::Compressor::new(ZSTD_LEVEL).map_err(broken)?;
     let (base, cleared) = match snapshot.base {
         Some(base) => (Some(base), Vec::new()),
         None => newest_before(store, snapshot, &rest).await?,
     };
-    let places: Vec<Place> = snapshot.places().copied().chain(cleared).collect();
     let header = Header {
         index: snapshot.index,
         state: crate::store::STORING,
         uploader: me,
         at_ns: snapshot.at_ns,
         digest: snapshot.digest,
-        description: compressor.compress(&snapshot.description).map_err(broken)?,
-        blocks: places.len() as u64,
+        description: zstd::bulk::compress(&snapshot.description, ZSTD_LEVEL).map_err(uncompressed)?,
+        blocks: (snapshot.places.len() + snapshot.lent.len() + cleared.len()) as u64,
         bytes: snapshot.bytes() + snapshot.log_bytes,
     };
     if !store.begin(&header, base).await? {
         let there = store.header(snapshot.index).await?;
         return Ok(there.is_some_and(|there| there.state >= WHOLE && there.digest == snapshot.digest));
     }
-    let mut seen = BTreeSet::new();
-    let fresh: Vec<_> = snapshot.blocks().filter(|(place, _)| seen.insert(place.hash)).collect();
-    for blocks in fresh.chunks(BLOCKS_AT_ONCE) {
+    let mut blocks = snapshot.blocks().map(|(place, filled)| (place.hash, filled));
+    while let some @ [_, ..] = &blocks.by_ref().take(BLOCKS_AT_ONCE).collect::<Vec<_>>()[..] {
         let begun = Instant::now();
-        let contents = blocks.iter().map(|(place, filled)| {
-            let (hash, data) = (place.hash, compressor.compress(&filled.bytes())?);
-            Ok(Content { hash, data })
-        });
-        let contents = contents.collect::<Result<Vec<_>, _>>().map_err(broken)?;
-        if !store.put_contents(snapshot.index, contents).await? {
+        if !store_contents(store, snapshot.index, some, |filled| Ok::<_, LogError>(filled.bytes())).await? {
             return Ok(false);
         }
         rest(begun.elapsed()).await;
     }
-    for places in places.chunks(PLACES_AT_ONCE) {
-        let begun = Instant::now();
-        if !store
-            .put_places(snapshot.index, snapshot.digest, places.to_vec())
-            .await?
-        {
+    let mut places = snapshot.places().copied().chain(cleared).peekable();
+    while places.peek().is_some() {
+        let (begun, some) = (Instant::now(), places.by_ref().take(PLACES_AT_ONCE).collect());
+        if !store.put_places(snapshot.index, snapshot.digest, some).await? {
             return Ok(false);
         }
         rest(begun.elapsed()).await;
     }
     store.put_readable(snapshot.index, snapshot.readable.clone()).await?;
     store.raise(snapshot.index, WHOLE).await
+}
+
+/// Stores the contents of at most [`BLOCKS_AT_ONCE`] `blocks`, known by their hashes, for the checkpoint at `index`. Only those that the
+/// store lacks are `read`. False: see [`Store::put_contents`].
+pub(crate) async fn store_contents<'a, B: Copy, E: From<LogError>>(
+    store: &impl Store,
+    index: Index,
+    blocks: &[([u8; 32], B)],
+    read: impl Fn(B) -> Result<Cow<'a, [u8]>, E>,
+) -> Result<bool, E> {
+    let mut lacking: BTreeMap<[u8; 32], B> = blocks.iter().copied().collect();
+    for hash in store.reuse(index, lacking.keys().copied().collect()).await? {
+        lacking.remove(&hash);
+    }
+    if lacking.is_empty() {
+        return Ok(true);
+    }
+    let mut compressor = zstd::bulk::Compressor::new(ZSTD_LEVEL).map_err(uncompressed)?;
+    let mut contents = Vec::with_capacity(lacking.len());
+    for (hash, block) in lacking {
+        let data = compressor.compress(&read(block)?).map_err(uncompressed)?;
+        contents.push(Content { hash, data });
+    }
+    Ok(store.put_contents(index, contents).await?)
+}
+
+fn uncompressed(error: std::io::Error) -> LogError {
+    LogError::Unavailable(format!("compression failed: {error}"))
 }
 
 /// The newest agreed checkpoint before `snapshot`, which contains everything; and the places that hold something there but
@@ -103,17 +124,22 @@ async fn newest_before<R: Future<Output = ()>>(
     let Some(base) = before.map(|header| header.index) else {
         return Ok((None, Vec::new()));
     };
-    let brought: BTreeSet<_> = snapshot.places().map(|place| (place.space, place.number)).collect();
+    // A block that was written to a disk stays among the written ones.
+    let in_memory = |place: &Place| space_of(place.space) == Some(Space::Memory);
+    let brought = snapshot.places().filter(|place| in_memory(place));
+    let brought: BTreeSet<_> = brought.map(|place| place.number).collect();
     let (mut after, mut cleared) = (None, Vec::new());
     loop {
         let begun = Instant::now();
         let blocks = store.blocks(base, after, BLOCKS_READ).await?;
-        let Some(last) = blocks.last() else {
+        let Some(last) = blocks.iter().rfind(|block| in_memory(&block.place)) else {
             return Ok((Some(base), cleared));
         };
         after = Some((last.place.space, last.place.number));
-        let filled = blocks.iter().filter(|block| block.place.hash != ZERO_BLOCK);
-        let gone = filled.filter(|block| !brought.contains(&(block.place.space, block.place.number)));
+        let filled = blocks
+            .iter()
+            .filter(|block| in_memory(&block.place) && block.place.hash != ZERO_BLOCK);
+        let gone = filled.filter(|block| !brought.contains(&block.place.number));
         cleared.extend(gone.map(|block| Place {
             hash: ZERO_BLOCK,
             ..block.place

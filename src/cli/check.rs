@@ -1,6 +1,7 @@
 //! `quorate check`: everything a node needs of its host, its database and the other nodes, in a table; each line that fails says what
 //! to do.
 
+mod recovery;
 mod segment;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
@@ -25,6 +26,7 @@ use crate::install::USER;
 use crate::lan;
 use crate::log::{Entry, Index, LogError};
 use crate::metrics::kibibytes;
+use crate::replica::Readiness;
 use crate::store::{self, Finding, Missing, Verdict};
 
 /// A peer in the same country answers within this time.
@@ -49,6 +51,8 @@ pub(super) fn check(arguments: &CheckArgs, config: &Config) -> Result<(), Failur
     let status = admin::client::status(&config.admin.socket);
     let status = status.as_ref();
     let mut findings = vec![node(status)];
+    findings.extend(status.ok().and_then(recovery::checkpoint));
+    findings.extend(recovery::standing(config, arguments.patience));
     findings.extend(interfaces(config));
     findings.extend(ways_to_guest(config, status.ok()));
     findings.extend(room(config, status.is_ok()));
@@ -71,6 +75,10 @@ pub(super) fn check(arguments: &CheckArgs, config: &Config) -> Result<(), Failur
 
 fn node(status: Result<&Status, &admin::AdminError>) -> Finding {
     match status {
+        Ok(status) if status.readiness == Readiness::DatabaseBehind => {
+            let found = admin::NodeState::DatabaseBehind.to_string();
+            Finding::new("node", found, Verdict::Wrong, super::recover::ADVICE)
+        }
         Ok(status) => {
             let state = admin::NodeState::from(status.readiness);
             let verdict = if state == admin::NodeState::Ready {

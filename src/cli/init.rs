@@ -476,7 +476,7 @@ fn secrets(store: &str) -> Result<(String, Vec<Secret>), Failure> {
 }
 
 /// `bytes`: 0 if it is not known how many there are.
-fn progress(what: &'static str, bytes: u64) -> ProgressBar {
+pub(super) fn progress(what: &'static str, bytes: u64) -> ProgressBar {
     let bar = if bytes == 0 {
         ProgressBar::new_spinner()
     } else {

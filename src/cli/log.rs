@@ -95,6 +95,8 @@ pub(super) enum DbCommand {
         #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "10")]
         patience: Duration,
     },
+    /// Write the newest state that the nodes have into a database that is empty, older, or another one
+    Recover(super::recover::RecoverArgs),
     /// Check whether the database is suitable for quorate, and verify the log as `log verify` does
     Check {
         #[command(flatten)]
@@ -227,6 +229,7 @@ pub(super) fn db(command: &DbCommand, config: impl FnOnce() -> Result<Config, Fa
                 "add --yes to remove it",
             ))
         }
+        DbCommand::Recover(arguments) => super::recover::recover(arguments, &config()?),
         DbCommand::Check { store, json } => check(&store.target(config)?, *json),
     }
 }
@@ -411,7 +414,7 @@ fn verify(target: &Target, json: bool, database: Option<&[Finding]>) -> Result<(
             Err(Failure::new(
                 Exit::Data,
                 what,
-                "restore the database from a backup, or begin a new log",
+                "write the machine from a node's copy: stop all nodes, then `quorate db recover --replace`",
             ))
         }
     }

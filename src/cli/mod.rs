@@ -20,6 +20,7 @@ mod log;
 mod logging;
 mod node;
 mod operator;
+mod recover;
 mod replay;
 mod resize;
 mod run;

@@ -91,10 +91,11 @@ impl From<NodeError> for Failure {
                 Failure::new(Exit::Temporary, what, "start the node again: it reads its new settings")
             }
             NodeError::Checkpoint(LoadError::Log(error)) => error.into(),
+            NodeError::Checkpoint(LoadError::Copy(error)) => Failure::io(&error, what, "free some space in state_dir"),
             NodeError::Checkpoint(_) => Failure::new(
                 Exit::Data,
                 what,
-                "use the program version and guest files that wrote the checkpoint, or restore the database from a backup",
+                "use the program version and guest files that wrote the checkpoint, or see docs/recovery.md: the nodes' copies are newer than any backup",
             ),
             NodeError::NotInstalled(_) => Failure::new(Exit::Config, what, "install its package: the log names it"),
             NodeError::StartAgain(_) => Failure::new(Exit::Temporary, what, "start the node again"),
@@ -109,7 +110,7 @@ impl From<NodeError> for Failure {
                 Exit::Config,
                 what,
                 format!(
-                    "correct `store` in the cluster's file; or, if the machine shall begin anew, remove {} on every host",
+                    "correct `store` in the cluster's file; if the database was lost, run `quorate db recover` on a host that has a copy; or, if the machine shall begin anew, remove {} on every host",
                     file.display()
                 ),
             ),

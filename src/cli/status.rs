@@ -208,6 +208,9 @@ fn show(status: &Status) -> String {
         ),
     );
     row("readiness", show_readiness(status.readiness).to_owned());
+    if let Some(what) = &status.behind {
+        row("", format!("{what}\n{}", super::recover::ADVICE));
+    }
     row(
         "entries",
         format!(
@@ -305,8 +308,8 @@ fn show_work(status: &Status, row: &mut impl FnMut(&str, String)) {
         );
         trial.nodes.iter().for_each(|node| row("", node.to_string()));
     }
-    if let Some(checkpoint) = status.checkpoint {
-        row("checkpoint", show_checkpoint(checkpoint));
+    if let Some(text) = show_checkpoints(status) {
+        row("checkpoint", text);
     }
     if !status.operators.is_empty() {
         row("operators", status.operators.join(", "));
@@ -368,10 +371,32 @@ fn show_readiness(readiness: Readiness) -> &'static str {
         Readiness::Draining => "drained; `quorate node undrain` puts it back into service",
         Readiness::Unlisted => "not ready: the sequencer does not see this node",
         Readiness::Split => "not ready: the nodes' states differ and none has a majority; the guest is paused",
+        Readiness::DatabaseBehind => "not ready: the database lacks entries that a node has run",
         Readiness::Evicted => {
             "not ready: evicted, its state differed from the majority's; `quorate node readmit` allows it to return"
         }
     }
+}
+
+/// The newest confirmed checkpoint, and what it lacks.
+pub(super) fn show_checkpoints(status: &Status) -> Option<String> {
+    let Some(all) = status.checkpoints else {
+        return status.checkpoint.map(show_checkpoint);
+    };
+    let mut text = match status.checkpoint {
+        Some(CheckpointStatus { index, .. }) => format!("{index}, {} s old", all.age_ms / 1000),
+        None => format!("none after {} s", all.age_ms / 1000),
+    };
+    if all.is_overdue() {
+        text += ": overdue";
+    }
+    if all.unstored_bytes >= 1 << 20 {
+        let _ = write!(text, "; the guest has written {} MiB since", all.unstored_bytes >> 20);
+    }
+    if let Some(copy) = all.copy {
+        let _ = write!(text, "; this node's copy has {copy}");
+    }
+    Some(text)
 }
 
 fn show_checkpoint(checkpoint: CheckpointStatus) -> String {

@@ -118,6 +118,7 @@ fn describe_input(input: &Input) -> DescribedInput {
                 .map(|operator| format!("{} {}", operator.name, operator.key));
             ("operators", 0, listed.collect::<Vec<_>>().join(", "))
         }
+        Payload::DiskPause { ms } => ("disk-pause", 0, format!("{ms} ms")),
         Payload::RealTime { ahead_ns } => ("real-time", 0, format!("{ahead_ns} ns ahead")),
     };
     let id = input.id;

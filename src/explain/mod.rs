@@ -123,6 +123,9 @@ fn meaning(payload: &Payload, nodes: &[String]) -> String {
             let names: Vec<&str> = operators.iter().map(|operator| operator.name.as_str()).collect();
             format!("its settings list these operators: {}", names.join(", "))
         }
+        Payload::DiskPause { ms } => {
+            format!("the guest's disks pause for {ms} ms: checkpoints cannot follow its writes")
+        }
         Payload::RealTime { ahead_ns } => {
             let side = if *ahead_ns < 0 { "behind" } else { "ahead of" };
             let apart = thousandths(ahead_ns.unsigned_abs() / 1000);

@@ -22,7 +22,7 @@ mod network_config;
 mod outline;
 mod people;
 mod saved;
-mod scratch;
+pub(crate) mod scratch;
 pub mod solo;
 mod stopped;
 
@@ -359,6 +359,7 @@ impl Guest {
             Payload::Button(button) => inputs.push(pressed(*button)),
             Payload::Seat(input) => self.people.take_in(input, self.machine.time(), inputs),
             Payload::Resize(size) => inputs.extend(resized(*size)),
+            Payload::DiskPause { ms } => inputs.push(machine::Input::DiskPause(*ms)),
             Payload::Order(order) => match &order.act {
                 Act::Type { port, bytes } => inputs.push(machine::Input::Serial {
                     port: *port,

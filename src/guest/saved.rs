@@ -276,6 +276,11 @@ impl GuestAssembly {
         Ok(self.machine.put(space, number, contents)?)
     }
 
+    /// The machine's part, to give it blocks that are in a file already.
+    pub(crate) fn machine(&mut self) -> &mut Assembly {
+        &mut self.machine
+    }
+
     /// Returns the guest after all blocks were stored. Its digest shows whether it is correct.
     ///
     /// # Errors

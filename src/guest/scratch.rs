@@ -1,14 +1,13 @@
-//! Parts of a guest's disks: what the guest wrote, as far as it is not in memory, and what was unpacked of an image. A file without a
-//! name, so it is gone when the process ends.
+//! Parts of a guest's disks: what the guest wrote, as far as it is not in memory, and what was unpacked of an image.
 //!
-//! The file needs no `fsync`: a node that starts again loads a checkpoint. Usually the kernel keeps it in its page cache.
+//! A node's file is part of its copy of the machine (`copy`). Any other one has no name, so it is gone when the process ends.
 
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use machine::disk::{BLOCK_BYTES, Scratch};
 use tracing::error;
@@ -18,29 +17,77 @@ const EXIT: i32 = 75;
 /// Checksums that are allocated together.
 const SUMS_AT_ONCE: usize = 1 << 16;
 
+/// Tries to write a damaged block again, from elsewhere. Whether that was possible.
+pub(crate) type Mend = Arc<dyn Fn(u32) -> bool + Send + Sync>;
+
 /// The file. A read finds what was written, or ends the process.
-pub(super) struct ScratchFile {
+pub(crate) struct ScratchFile {
     file: File,
     /// For messages.
     folder: PathBuf,
     /// CRC-32 of each block: the kernel may lose a page that it could not write, and tells nobody who reads it later. Without a
     /// lock, because the thread that stores checkpoints reads, too, and must not hold up the guest.
     sums: Box<[OnceLock<Box<[AtomicU32]>>]>,
+    mend: Mutex<Option<Mend>>,
 }
 
 impl ScratchFile {
     pub(super) fn create(folder: &Path) -> io::Result<ScratchFile> {
-        Ok(ScratchFile {
-            file: tempfile::tempfile_in(folder)?,
+        Ok(ScratchFile::over(tempfile::tempfile_in(folder)?, folder))
+    }
+
+    /// `file` is in `folder`. Before a block that it has already can be read, it needs [`ScratchFile::expect`].
+    pub(crate) fn over(file: File, folder: &Path) -> ScratchFile {
+        ScratchFile {
+            file,
             folder: folder.to_owned(),
             sums: (0..=u32::MAX as usize / SUMS_AT_ONCE)
                 .map(|_| OnceLock::new())
                 .collect(),
-        })
+            mend: Mutex::default(),
+        }
+    }
+
+    /// From now on `mend` gets a chance before a read fails.
+    pub(crate) fn mend_by(&self, mend: Mend) {
+        *self.mend.lock().unwrap_or_else(PoisonError::into_inner) = Some(mend);
+    }
+
+    /// Block `number` should have this checksum.
+    pub(crate) fn expect(&self, number: u32, sum: u32) {
+        self.sum(number).store(sum, Ordering::Release);
+    }
+
+    /// The checksum that block `number` should have.
+    pub(crate) fn expected(&self, number: u32) -> u32 {
+        self.sum(number).load(Ordering::Acquire)
+    }
+
+    /// Reads blocks, and checks them.
+    pub(crate) fn load(&self, first: u32, buffer: &mut [u8]) -> io::Result<()> {
+        self.file.read_exact_at(buffer, offset(first))?;
+        self.check(first, buffer)
+    }
+
+    /// The same block by block, each with a second chance.
+    fn load_mended(&self, first: u32, buffer: &mut [u8]) -> io::Result<()> {
+        let mend = self.mend.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        for (number, block) in (first..).zip(buffer.chunks_mut(BLOCK_BYTES)) {
+            match self.load(number, block) {
+                Err(_) if mend.as_ref().is_some_and(|mend| mend(number)) => self.load(number, block)?,
+                loaded => loaded?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until all that was written is on the disk.
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        self.file.sync_data()
     }
 
     /// Writes blocks, the first of them at `first`.
-    pub(super) fn store(&self, first: u32, contents: &[u8]) -> io::Result<()> {
+    pub(crate) fn store(&self, first: u32, contents: &[u8]) -> io::Result<()> {
         self.file.write_all_at(contents, offset(first))?;
         for (sum, of_block) in self.sums(first, contents) {
             sum.store(of_block, Ordering::Release);
@@ -82,12 +129,25 @@ impl ScratchFile {
 
 impl Scratch for ScratchFile {
     fn read(&self, first: u32, buffer: &mut [u8]) {
-        let read = self.file.read_exact_at(buffer, offset(first));
-        self.done("read back", read.and_then(|()| self.check(first, buffer)));
+        let read = self.load(first, buffer).or_else(|_| self.load_mended(first, buffer));
+        self.done("read back", read);
     }
 
     fn write(&self, first: u32, contents: &[u8]) {
         self.done("stored", self.store(first, contents));
+    }
+}
+
+/// A file that has other users beside the disks.
+pub(crate) struct Shared(pub(crate) Arc<ScratchFile>);
+
+impl Scratch for Shared {
+    fn read(&self, first: u32, buffer: &mut [u8]) {
+        self.0.read(first, buffer);
+    }
+
+    fn write(&self, first: u32, contents: &[u8]) {
+        self.0.write(first, contents);
     }
 }
 

@@ -3,7 +3,7 @@
 //! ```text
 //!  offset  bytes
 //!       0      4  magic "QLOG"
-//!       4      2  version, 10; or 9 if that can hold the entry
+//!       4      2  version: the oldest of 9, 10 and 11 that can hold the entry
 //!       6      2  flags: bit 0 genesis; the others are 0
 //!       8      4  length of the payload
 //!      12      4  CRC-32 (IEEE) over the row's index, term and id, then offsets 0..12 and all from 16 on
@@ -46,8 +46,10 @@ pub const INPUT_BYTES_MAX: usize = netbridge::tso::FRAME_BYTES_MAX;
 pub const READY_MAX: usize = 1024;
 
 const MAGIC: [u8; 4] = *b"QLOG";
-const VERSION: u16 = 10;
-/// Entries that say nothing of an outline are written in this format, so that the program before this one reads them.
+const VERSION: u16 = 11;
+/// Entries that let no disk pause are written in this format at most, so that the program before this one reads them.
+const VERSION_OUTLINE: u16 = 10;
+/// Those that say nothing of an outline either have this one.
 const VERSION_PLAIN: u16 = 9;
 /// The oldest format that is read. 8 has no inputs about upgrades.
 const VERSION_MIN: u16 = 8;
@@ -237,6 +239,14 @@ impl Entry {
     /// Like [`Entry::encode`].
     #[must_use]
     pub fn to_row(&self) -> Row {
+        let row = self.to_row_again();
+        let read = Entry::decode(&row).unwrap_or_else(|error| panic!("entry {:?} as written: {error}", self.index));
+        assert!(read == *self, "entry {:?} changed on its way to bytes", self.index);
+        row
+    }
+
+    /// The same for an entry that has been a row before: the result is not decoded again, which would take most of the time.
+    pub(crate) fn to_row_again(&self) -> Row {
         let flags = if self.config.is_some() { FLAG_GENESIS } else { 0 };
         let mut bytes = Vec::with_capacity(HEADER_BYTES + self.payload_bytes_max());
         bytes.extend_from_slice(&MAGIC);
@@ -258,15 +268,12 @@ impl Entry {
         bytes[8..12].copy_from_slice(&length.to_le_bytes());
         let crc = checksum(self.index, self.term, self.id, &bytes);
         bytes[CRC_AT].copy_from_slice(&crc.to_le_bytes());
-        let row = Row {
+        Row {
             index: self.index,
             term: self.term,
             id: self.id,
             entry: bytes,
-        };
-        let read = Entry::decode(&row).unwrap_or_else(|error| panic!("entry {:?} as written: {error}", self.index));
-        assert!(read == *self, "entry {:?} changed on its way to bytes", self.index);
-        row
+        }
     }
 
     /// Decodes an entry. The chain hash is computed from the decoded data; [`Entry::fits`] checks whether it matches the
@@ -363,14 +370,13 @@ impl Entry {
     }
 
     fn version(&self) -> u16 {
-        let is_of_outline = |payload: &Payload| match payload {
-            Payload::Tried { finding, .. } => *finding == Finding::OtherSettings,
-            _ => payload.step().and_then(Step::outline).is_some(),
+        let needs = |input: &Input| match &input.payload {
+            Payload::DiskPause { .. } => VERSION,
+            Payload::Tried { finding, .. } if *finding == Finding::OtherSettings => VERSION_OUTLINE,
+            payload if payload.step().and_then(Step::outline).is_some() => VERSION_OUTLINE,
+            _ => VERSION_PLAIN,
         };
-        match self.inputs.iter().any(|input| is_of_outline(&input.payload)) {
-            true => VERSION,
-            false => VERSION_PLAIN,
-        }
+        self.inputs.iter().map(needs).max().unwrap_or(VERSION_PLAIN)
     }
 
     fn payload(&self) -> Vec<u8> {

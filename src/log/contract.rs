@@ -55,6 +55,8 @@ pub struct Lease {
 impl Lease {
     /// As a renewal: whatever it is. For a holder that was voted out, and renews faster than others can read and take.
     pub const ANY_RENEWAL: u64 = i64::MAX as u64;
+    /// As an incarnation: `quorate db recover` is writing the log, or was interrupted. No node may follow it or append to it.
+    pub const RECOVERING: u64 = i64::MAX as u64;
 }
 
 /// How an append ended. Appending the same row again is harmless: the answer is the same.
@@ -102,6 +104,19 @@ pub enum LogError {
         /// What is wrong.
         what: String,
     },
+}
+
+impl LogError {
+    /// Whether the server answers, but has no such database, no tables, no such machine or an empty log.
+    #[must_use]
+    pub fn is_missing(&self) -> bool {
+        match self {
+            LogError::Machine(_) => true,
+            LogError::Schema(what) => !what.contains("tables of version"),
+            LogError::Refused(what) => what.contains("SQLSTATE 3D000"),
+            _ => false,
+        }
+    }
 }
 
 /// One machine's log in one store. Methods retry what may be retried (40001, 40003, a lost connection) within the

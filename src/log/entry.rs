@@ -107,6 +107,11 @@ pub enum Payload {
         /// What it found.
         finding: Finding,
     },
+    /// From the sequencer: the guest's disks are busy for so many milliseconds more, because checkpoints cannot follow its writes.
+    DiskPause {
+        /// How long.
+        ms: u16,
+    },
 }
 
 impl Payload {

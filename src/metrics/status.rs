@@ -23,6 +23,7 @@ impl Collector for Collected {
         self.cluster(to)?;
         self.links(to)?;
         self.log(to)?;
+        self.checkpoints(to)?;
         self.edge(to)
     }
 }
@@ -185,24 +186,37 @@ impl Collected {
             "store_statements",
             "Statements sent to the database",
             status.statements,
+        )
+    }
+
+    fn checkpoints(&self, to: &mut DescriptorEncoder) -> fmt::Result {
+        let Collected(status) = self;
+        let help = "Whether the database lacks entries that a node has run";
+        flag(
+            to,
+            "database_behind",
+            help,
+            status.readiness == Readiness::DatabaseBehind,
         )?;
-        let Some(checkpoint) = status.checkpoint else {
-            return Ok(());
-        };
+        if let Some(checkpoint) = status.checkpoint {
+            let help = "Entry of the newest agreed checkpoint";
+            gauge(to, "checkpoint_index", help, None, checkpoint.index as f64)?;
+        }
+        let age_ms = status.checkpoints.map(|all| all.age_ms);
+        if let Some(age_ms) = age_ms.or(status.checkpoint.and_then(|newest| newest.age_ms)) {
+            let help = "Agreed time since the newest agreed checkpoint, or since the log began";
+            gauge(to, "checkpoint_age", help, Some(Unit::Seconds), seconds(age_ms))?;
+        }
+        let Some(all) = status.checkpoints else { return Ok(()) };
+        let help = "Time between two checkpoints, by the settings";
+        gauge(to, "checkpoint_interval", help, Some(Unit::Seconds), all.every_s as f64)?;
+        let help = "What the guest has written to its disks since the newest agreed checkpoint";
         gauge(
             to,
-            "checkpoint_index",
-            "Entry of the newest agreed checkpoint",
-            None,
-            checkpoint.index as f64,
-        )?;
-        let Some(age_ms) = checkpoint.age_ms else { return Ok(()) };
-        gauge(
-            to,
-            "checkpoint_age",
-            "Age of the newest agreed checkpoint, in agreed time",
-            Some(Unit::Seconds),
-            seconds(age_ms),
+            "checkpoint_backlog",
+            help,
+            Some(Unit::Bytes),
+            all.unstored_bytes as f64,
         )
     }
 

@@ -477,6 +477,8 @@ fn status<L: Log>(node: &Node<L>) -> Status {
         peers: peers(node),
         nodes: overview::nodes(node),
         checkpoint: overview::checkpoint(node),
+        checkpoints: node.checkpoints_status(),
+        behind: None,
         evicted: overview::evicted(node),
         split: node.replica.roll().split().map(|index| index.0),
         operators: operators.map(|operator| operator.name.clone()).collect(),
@@ -517,6 +519,7 @@ fn peers<L: Log>(node: &Node<L>) -> Vec<PeerStatus> {
             link_up: view.linked,
             readiness: view.status.map(|said| said.readiness),
             applied: view.status.map(|said| said.applied.0),
+            known: view.status.map(|said| said.known.0),
             write_us: view.status.and_then(|said| said.placement.write_us),
             traffic: node.peers.traffic(view.node),
         })

@@ -156,15 +156,26 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         self.hand_over()
     }
 
-    /// The same, and end then. True: there is nobody to leave anything to, so it can end at once.
+    /// The same, and end then. True: it can end at once.
     pub(super) fn drain_to_end(&mut self) -> Result<bool, Stop> {
-        if !self.others_serve() {
-            return Ok(true);
-        }
         self.drain.ends = true;
-        watched::ends_within(self.admin.config().withdraw() + HAND_OVER_MAX);
-        self.drain(None, true)?;
-        Ok(self.drain.stage == Stage::Drained)
+        if self.others_serve() {
+            watched::ends_within(self.admin.config().withdraw() + HAND_OVER_MAX);
+            self.drain(None, true)?;
+        }
+        self.look_at_end()
+    }
+
+    /// Whether the process can end.
+    fn look_at_end(&mut self) -> Result<bool, Stop> {
+        if !self.drain.ends {
+            return Ok(false);
+        }
+        if !self.others_serve() && self.drain.stage != Stage::Drained {
+            self.drain.stage = Stage::Drained; // there is nobody to leave anything to
+            self.set_carrier(false);
+        }
+        Ok(self.drain.stage == Stage::Drained && self.part()?)
     }
 
     /// Put this node back into service.
@@ -207,6 +218,6 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             _ if self.drain.back_at.is_some_and(|at| Instant::now() >= at) => self.undrain()?,
             _ => {}
         }
-        Ok(self.drain.ends && self.drain.stage == Stage::Drained)
+        self.look_at_end()
     }
 }

@@ -24,8 +24,8 @@ use crate::node::confine;
 use crate::node::courtesy::{Duty, Polite, Yields};
 use crate::node::egress::Egress;
 use crate::node::flows::Listed;
-use crate::replica::Applied;
 use crate::replica::roll::Turn;
+use crate::replica::{Applied, Written};
 use crate::screen::Camera;
 
 pub use warm::Warm;
@@ -117,13 +117,15 @@ pub struct Report {
     /// How long the guest stood still for a snapshot, ns, if the entry asked for one.
     pub snapshot_ns: Option<u64>,
     /// The state, if this node is to store it.
-    pub snapshot: Option<Box<Snapshot>>,
+    pub snapshot: Option<Arc<Snapshot>>,
     /// This node was evicted because its state at this index differed from the majority's.
     pub differs: Option<Index>,
     /// The machine failed, and is off.
     pub stopped: Option<Stopped>,
     /// What the guest wrote to its disks.
     pub disks: Vec<DiskStatus>,
+    /// How much of that no checkpoint has.
+    pub written: Written,
     /// Its processors, if it can have several.
     pub cpus: Option<machine::CpuCount>,
     /// Its memory, if that can change.
@@ -174,7 +176,6 @@ impl Executor {
             camera,
             views: BTreeMap::new(),
             waiting: Vec::new(),
-            base_lost: false,
             record: Record::default(),
             held: (release == Release::Vote).then(Held::default),
             own: OwnDigests::default(),
@@ -310,7 +311,7 @@ impl OwnDigests {
 
 /// What an entry says of the cluster, for the node; see [`Report`].
 struct Concluded {
-    snapshot: Option<Box<Snapshot>>,
+    snapshot: Option<Arc<Snapshot>>,
     snapshot_ns: Option<u64>,
     differs: Option<Index>,
 }
@@ -324,8 +325,6 @@ struct Work {
     /// Generations of the views the node has, by network card.
     views: BTreeMap<u8, u64>,
     waiting: Vec<(Index, DigestReply)>,
-    /// The checkpoint that the next snapshot should build on is not in the database.
-    base_lost: bool,
     /// Output that waits for the next checkpoint.
     record: Record,
     /// Outputs that wait for a majority; `None`: they need none.
@@ -348,7 +347,7 @@ impl Work {
                     let _ = reply.send(Box::new(snapshot)); // the node gave up waiting
                 }
                 Command::Flows { after, reply } => drop(reply.send(Listed::of(&self.warm.guest, after))),
-                Command::SnapshotAll => self.base_lost = true,
+                Command::SnapshotAll => self.warm.base_lost = true,
                 Command::Pictures => {}
                 Command::Digest { at, reply } => self.digest(at, reply),
             }
@@ -369,6 +368,7 @@ impl Work {
     fn apply(&mut self, entry: &Entry, received: u64, yields: &Yields) -> Report {
         let (start, yielded) = (Instant::now(), yields.now());
         let Work { warm, egress, held, .. } = self;
+        warm.keeping.iter().for_each(|keeping| keeping.runs(entry));
         egress.begin(received);
         egress.follow(entry, mono_ns());
         let outcome = warm.guest.apply_with(entry, &mut |effect| match (effect, &mut *held) {
@@ -394,7 +394,10 @@ impl Work {
             snapshot,
             snapshot_ns,
             differs,
-        } = self.conclude(&outcome.turns, vote, stands);
+        } = self.conclude(entry, &outcome.turns, vote, stands);
+        if vote.is_some() && snapshot_ns.is_none() {
+            self.warm.look_ahead();
+        }
         let views = self.warm.guest.views_since(&self.views);
         let generations = views.iter().map(|(nic, view)| (*nic, view.generation()));
         self.views.extend(generations);
@@ -420,6 +423,7 @@ impl Work {
             differs,
             stopped: self.warm.guest.stopped().cloned(),
             disks: self.warm.guest.machine().disks().map(disk_status).collect(),
+            written: self.warm.written(),
             cpus: self.warm.guest.machine().cpu_count(),
             memory: MemoryStatus::of(self.warm.guest.machine()),
             network_failure: outcome.network_failure,
@@ -428,14 +432,16 @@ impl Work {
     }
 
     /// What follows here from what an entry says of the cluster. `vote`: the digest after it; the guest `stands` still since then.
-    fn conclude(&mut self, turns: &[Turn], vote: Option<StateDigest>, stands: Instant) -> Concluded {
+    fn conclude(&mut self, entry: &Entry, turns: &[Turn], vote: Option<StateDigest>, stands: Instant) -> Concluded {
         let (mut snapshot, mut snapshot_ns) = (None, None);
         let (mut wrong, mut differs) = (None, None);
         for turn in turns {
             match turn {
                 Turn::Snapshot(uploader) => {
                     let digest = vote.expect("a snapshot is voted on");
-                    snapshot = self.snapshot(digest, *uploader == self.me);
+                    snapshot = self
+                        .warm
+                        .snapshot((entry, digest), *uploader == self.me, &mut self.record);
                     snapshot_ns = Some(u64::try_from(stands.elapsed().as_nanos()).unwrap_or(u64::MAX));
                 }
                 Turn::Stored(index, _) => self.forget_before(*index),
@@ -484,23 +490,8 @@ impl Work {
         }
     }
 
-    /// The log asks every node for its state: mark it, and copy what a checkpoint needs if this node stores it.
-    fn snapshot(&mut self, digest: StateDigest, mine: bool) -> Option<Box<Snapshot>> {
-        let stored = self.warm.guest.roll().stored();
-        let base = stored.and_then(|stored| Some((stored, self.warm.marks.get(&stored)?)));
-        let base = base.filter(|_| !self.base_lost);
-        // Without a mark where the last one is, this node leaves it to others: everything is a lot.
-        // But after a switch at which all nodes took over a whole state, none has such a mark.
-        let is_newer = stored < self.warm.marks.keys().next().copied();
-        let possible = mine && (self.base_lost || is_newer || base.is_some() == stored.is_some());
-        let snapshot = possible.then(|| Box::new(Snapshot::take(&self.warm.guest, digest, base, &mut self.record)));
-        self.warm.mark();
-        snapshot
-    }
-
     fn forget_before(&mut self, stored: Index) {
         self.warm.forget_before(stored);
-        self.base_lost = false;
         self.record.forget(stored);
     }
 

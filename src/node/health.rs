@@ -241,6 +241,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         let requested = roll.requested().filter(|requested| requested.index == stored);
         let at = requested.map(|requested| requested.at).or(known.and_then(|(_, at)| at));
         self.health.checkpoint = Some((stored, at));
+        self.checkpoints.newest_at = self.checkpoints.newest_at.max(at.unwrap_or_default());
     }
 }
 

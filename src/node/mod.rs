@@ -16,6 +16,7 @@ mod admission;
 mod backend;
 pub mod build;
 pub mod capture;
+mod checkpoints;
 pub mod confine;
 pub mod courtesy;
 mod crash;
@@ -60,7 +61,8 @@ use tracing::{debug, error, info, warn};
 
 use crate::admin::NodeState;
 use crate::clock;
-use crate::log::{Index, Log, LogError, NodeId, Payload, Row, StateDigest};
+use crate::copy::Copier;
+use crate::log::{Index, Log, LogError, NodeId, Row, StateDigest};
 use crate::node::egress::{Gate, Sent};
 use crate::node::executor::{Command, Executor, ExecutorGone, Report};
 use crate::node::uploader::{Uploaded, Uploader};
@@ -123,6 +125,9 @@ struct Node<L> {
     /// `None`: no checkpoints.
     uploader: Option<Uploader>,
     uploads: mpsc::UnboundedReceiver<Uploaded>,
+    checkpoints: checkpoints::Checkpoints,
+    /// `None`: the node is ending.
+    copier: Option<Copier>,
     votes: Votes,
     drain: drain::Drain,
     watched: watched::Watched,
@@ -161,6 +166,8 @@ enum Stop {
     Reload(ReloadCause),
     #[error(transparent)]
     Trimmed(LogError),
+    #[error(transparent)]
+    Missing(LogError),
     #[error("the TAP is gone")]
     Tap,
     #[error("{0} runs another build")]
@@ -208,7 +215,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                     self.handle(self.viewers.take(input, &self.executor))?;
                 }
                 // Last: under a flood there is always something.
-                result = self.edges.readable() => self.frames(result)?,
+                result = self.edges.readable(), if !self.checkpoints.is_parting() => self.frames(result)?,
             }
         }
     }
@@ -334,6 +341,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             }
             Ok(_) => self.gate.confirm(started),
             Err(error @ LogError::Trimmed { .. }) => return Err(Stop::Trimmed(error.clone())),
+            Err(error) if error.is_missing() => return Err(Stop::Missing(error.clone())),
             Err(error) => self.statistics.log_failed(error),
         }
         self.handle(Event::Log(tag, answer))
@@ -349,13 +357,8 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         self.admin.serial(&report.serial);
         web::applied(self.admin.web.as_ref(), &report);
         self.follow_networks(&mut report);
-        self.admin.stopped(report.stopped);
-        if let (Some(snapshot), Some(uploader)) = (report.snapshot, &self.uploader) {
-            let index = snapshot.index;
-            if !uploader.store(snapshot) {
-                warn!(entry = index.0, "no checkpoint: an earlier one is still being stored");
-            }
-        }
+        self.admin.stopped(report.stopped.take());
+        self.follow_checkpoints(&mut report)?;
         self.handle(Event::Applied(report.applied))?;
         self.note_checkpoint();
         match report.vote {
@@ -370,30 +373,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         let split = self.replica.roll().split();
         match self.votes.note(vote, self.replica.readiness(), split) {
             Some(vote) => self.handle(Event::Local(vote)),
-            None => Ok(()),
-        }
-    }
-
-    /// A checkpoint is in the database, or will not be.
-    fn uploaded(&mut self, uploaded: Uploaded) -> Result<(), Stop> {
-        match uploaded {
-            Uploaded::Whole {
-                index,
-                digest,
-                blocks,
-                ms,
-            } => {
-                self.statistics.stored(index, blocks, ms);
-                self.handle(Event::Local(Payload::Stored { index, digest }))
-            }
-            Uploaded::GivenUp(_) => Ok(()), // said already; the sequencer asks for another one
-            Uploaded::BaseLost(index) => {
-                error!(
-                    entry = index.0,
-                    "the last checkpoint is not in the database any more: this node stores everything with the next one"
-                );
-                Ok(self.executor.command(Command::SnapshotAll)?)
-            }
+            None => self.vote_on_snapshot(vote.index, vote.digest),
         }
     }
 
@@ -412,6 +392,10 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             PeerEvent::Message(node, PeerMessage::Room(room)) => {
                 self.rooms.hear(node, room);
                 return Ok(());
+            }
+            PeerEvent::Message(node, message @ PeerMessage::Storing(_)) => {
+                self.gets_on();
+                Event::Peer(node, message)
             }
             PeerEvent::Message(node, message) => Event::Peer(node, message),
         };
@@ -502,8 +486,12 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         info!(readiness = ?own, "readiness");
         let state = NodeState::from(readiness);
         self.watched.tell(readiness == Readiness::Ready, &state.to_string());
-        if readiness == Readiness::Split {
-            self.split();
+        match readiness {
+            Readiness::Split => self.split(),
+            Readiness::DatabaseBehind => {
+                error!("another node has run entries that the database lacks: this one serves nothing")
+            }
+            _ => {}
         }
     }
 

@@ -87,6 +87,7 @@ fn state(view: &PeerView, roll: &Roll) -> NodeState {
     let said = view.status.filter(|_| view.fresh);
     match (said, view.still) {
         _ if roll.is_evicted(view.node) => NodeState::Evicted,
+        (Some(said), _) if said.readiness == Readiness::DatabaseBehind => NodeState::DatabaseBehind,
         (Some(_), Some(true)) => NodeState::LostDatabase,
         (Some(said), _) if said.readiness == Readiness::Ready && !roll.ready().contains(&view.node) => {
             NodeState::Unlisted

@@ -3,8 +3,10 @@
 
 mod beginning;
 mod cards;
+mod loading;
 mod parts;
 mod succession;
+mod waiting;
 
 use std::io;
 use std::sync::Arc;
@@ -16,14 +18,16 @@ use netbridge::{Tap, TapError};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{error, info, warn};
 
+use super::checkpoints::Checkpoints;
 use super::statistics::Statistics;
 use super::upgrade::{Inherited, Launch, Line, Predecessor, Upgrade};
 use super::viewers::Viewers;
 use super::watched::{self, Watched};
 use super::{Node, NodeError, Shutdown, Stop, backend, build as program, check_hooks, drain, health};
-use crate::checkpoint::{LoadError, Loaded, Trust, evidence, load};
+use crate::checkpoint::{LoadError, Trust, evidence};
 use crate::config::Config;
-use crate::guest::images::{follow_networks, networks};
+use crate::copy::{Copier, Reached};
+use crate::guest::images::follow_networks;
 use crate::guest::{Guest, GuestError, Outline};
 use crate::lan::Beside;
 use crate::log::{Entry, Index, Keys, Log, LogError};
@@ -31,12 +35,13 @@ use crate::node::egress::Sent;
 use crate::node::executor::{Command, Warm};
 use crate::node::refused;
 use crate::replica::{Readiness, ReloadCause, Replica, Start, Votes};
-use crate::store::AnyLog;
 use crate::store::heartbeats::Heartbeats;
+use crate::store::{AnyLog, Restore};
 use beginning::Makings;
 use cards::{hosts, open_edges};
-use parts::{executor, gate, listen_for_metrics, peers, uploader, way_out};
+use parts::{copier, executor, gate, listen_for_metrics, peers, uploader, way_out};
 use succession::Handed;
+use waiting::Waited;
 
 /// How long a call to the store keeps trying by itself. The replica repeats what failed, so this only bounds how late it
 /// learns of it.
@@ -82,6 +87,7 @@ async fn serve(
     config.cluster.web.as_ref().map(crate::web::acceptor).transpose()?;
     let makings = Makings::open(config)?;
     let (mut before, mut again, mut drain) = (None, false, drain::Drain::new());
+    let mut left = None;
     let mut next = match predecessor {
         Some(predecessor) => Some(succession::succeed(&makings, predecessor).await?),
         None => None,
@@ -91,7 +97,7 @@ async fn serve(
             Some(prepared) => prepared,
             None => tokio::select! {
                 Some(_) = shutdown.recv() => return Ok(None),
-                prepared = prepare(&makings, line, again) => prepared?,
+                prepared = prepare(&makings, line, again, left.take()) => prepared?,
             },
         };
         let (ended, drained) = run_once(&makings, prepared, line, drain, shutdown).await?;
@@ -103,12 +109,16 @@ async fn serve(
             Ended::Told => return Ok(None),
             Ended::Handed(Handed::To(successor)) => return Ok(Some(successor)),
             Ended::Handed(Handed::Back(prepared)) => next = Some(*prepared),
-            Ended::Reload(cause) => {
+            Ended::Reload(cause, warm) => {
                 if matches!(cause, ReloadCause::Misfit { .. }) && before.as_ref() == Some(&cause) {
                     return Err(NodeError::Stopped(format!("the log is damaged: {cause}")));
                 }
-                error!("loading the last agreed state again: {cause}");
+                left = Left::after(&cause, warm);
                 before = Some(cause);
+            }
+            Ended::Missing(why, warm) => {
+                error!("the database has lost the machine: {why}");
+                left = warm.map(|warm| Left::of_missing(*warm));
             }
             Ended::TapGone => error!("the TAP was removed: waiting for it"),
             Ended::OtherBuild(node) => error!("{node} runs another build: this node makes way"),
@@ -118,11 +128,16 @@ async fn serve(
     }
 }
 
-/// Opens the TAPs, and gets the guest from the database. `again`: this process has been the node before.
-async fn prepare(makings: &Makings, line: &Line, again: bool) -> Result<Prepared, NodeError> {
+/// Opens the TAPs, and gets the guest. `again`: this process has been the node before, and has perhaps `left` one.
+async fn prepare(makings: &Makings, line: &Line, again: bool, left: Option<Left>) -> Result<Prepared, NodeError> {
     let taps = open_taps(&makings.config, &makings.config.taps, again).await?;
+    let waited = waiting::until_whole(makings, left.as_ref().is_some_and(|left| left.may_mend)).await?;
+    let warm = left.filter(|left| waited == Waited::Yes || waited == Waited::No && !left.is_doubted);
     let begun = patiently(async || begin(makings).await).await?;
-    let built = patiently(async || build(makings, &begun, line).await).await?;
+    let built = match loading::resume(warm.map(|left| left.warm), &begun, line).await? {
+        Some(built) => built,
+        None => patiently(async || loading::build(makings, &begun, line).await).await?,
+    };
     patiently(async || makings.follow(&begun.log, &begun.genesis, &built.0.guest).await).await?;
     let inherited = None;
     Ok(Prepared {
@@ -131,6 +146,38 @@ async fn prepare(makings: &Makings, line: &Line, again: bool) -> Result<Prepared
         taps,
         inherited,
     })
+}
+
+/// The guest of a main loop that has ended because of the database.
+struct Left {
+    warm: Warm,
+    /// See [`waiting::until_whole`].
+    may_mend: bool,
+    /// If the database lacks nothing, this state may be what is wrong.
+    is_doubted: bool,
+}
+
+impl Left {
+    fn after(cause: &ReloadCause, warm: Option<Box<Warm>>) -> Option<Left> {
+        let is_doubted = matches!(cause, ReloadCause::Split(_) | ReloadCause::Misfit { .. });
+        match is_doubted {
+            true => error!("loading the last agreed state again: {cause}"),
+            false => error!("{cause}"),
+        }
+        Some(Left {
+            warm: *warm.filter(|_| !matches!(cause, ReloadCause::Split(_)))?,
+            may_mend: *cause != ReloadCause::Recovering,
+            is_doubted,
+        })
+    }
+
+    fn of_missing(warm: Warm) -> Left {
+        Left {
+            warm,
+            may_mend: false,
+            is_doubted: false,
+        }
+    }
 }
 
 /// The TAP of a network card, and the one that announces the route.
@@ -167,8 +214,10 @@ async fn open_taps(config: &Config, settings: &[crate::config::Tap], again: bool
 enum Ended {
     /// It was told to stop.
     Told,
-    /// To compute its state again.
-    Reload(ReloadCause),
+    /// To compare its state with the database, or compute it again.
+    Reload(ReloadCause, Option<Box<Warm>>),
+    /// The database does not have the machine any more.
+    Missing(LogError, Option<Box<Warm>>),
     /// Somebody removed its TAP.
     TapGone,
     /// Another node runs another build: wait for it.
@@ -235,14 +284,20 @@ async fn run_once(
         Some(Err(stop)) => result = Err(stop),
         _ => {}
     }
+    node.finish_parting().await;
     drop(stop);
     if let Err(Stop::Evicted(index)) = result {
         node.readiness(Readiness::Evicted); // silent, and no carrier, however it was found
         leave_evidence(config, &mut node, index).await;
     }
+    node.gate.set_ready(false);
+    node.set_carrier(false);
+    let warm = node.executor.leave().map(Box::new);
+    node.copier.take().into_iter().for_each(Copier::close);
     match result {
         Ok(()) | Err(Stop::Switched) => Ok((Ended::Told, drain)),
-        Err(Stop::Reload(cause)) => Ok((Ended::Reload(cause), drain)),
+        Err(Stop::Reload(cause)) => Ok((Ended::Reload(cause, warm), drain)),
+        Err(Stop::Missing(why)) => Ok((Ended::Missing(why, warm), drain)),
         Err(Stop::Tap) => Ok((Ended::TapGone, drain)),
         Err(Stop::OtherBuild(node)) => Ok((Ended::OtherBuild(node), drain)),
         Err(Stop::Fatal(why)) => Err(NodeError::Stopped(why)),
@@ -324,6 +379,10 @@ async fn begin(makings: &Makings) -> Result<Begun, NodeError> {
     let (config, (log, genesis, keys)) = (&makings.config, makings.reach().await?);
     check_order(config, &log).await?;
     wait_for_one_build(config, &log).await?;
+    // A database that was restored may have counted fewer starts.
+    if let Some(reached) = Reached::read(&makings.directory) {
+        log.raise_incarnation(config.me, reached.incarnation).await?;
+    }
     let incarnation = log.incarnate(config.me).await?;
     Ok(Begun {
         log,
@@ -399,38 +458,10 @@ fn trust<'a>(config: &Config, keys: &'a Keys) -> Trust<'a> {
     Trust { keys, inviter }
 }
 
-/// Build the guest as it is at the newest checkpoint, or after `genesis`. If the log names another version there, this process
-/// becomes that version's program instead.
-async fn build(
-    Makings { config, files, .. }: &Makings,
-    Begun { log, genesis, keys, .. }: &Begun,
-    line: &Line,
-) -> Result<(Warm, Start), NodeError> {
-    let (cluster, trust) = (&config.cluster, trust(config, keys));
-    if line.chooses() {
-        line.run_as(load::version(log, trust).await?.as_ref())?;
-    }
-    files.check(cluster, genesis)?;
-    let (definition, networks) = (files.definition(cluster, genesis), networks(cluster));
-    if let Some(Loaded { guest, start }) = load::newest(log, &definition, &networks, None, Some(trust)).await? {
-        line.run_as(start.roll.version())?;
-        return Ok((Warm::new(guest), start));
-    }
-    if log.head().await?.index > genesis.index && log.tail(genesis.index.next(), 1).await?.is_empty() {
-        let why = "the log's first entries were removed, and there is no checkpoint to start from: do not stop the nodes that \
-                   run, they store one while they are most; if none runs, restore the database from a backup";
-        return Err(LogError::Unavailable(why.into()).into());
-    }
-    let start = Start::at(genesis);
-    line.run_as(start.roll.version())?;
-    let guest = Guest::new(&definition, &networks, files.saved(), genesis)?;
-    Ok((Warm::new(guest), start))
-}
-
 async fn open(
     config: &Config,
     begun: Begun,
-    (warm, start): (Warm, Start),
+    (mut warm, start): (Warm, Start),
     taps: Vec<Taps>,
     stopped: watch::Receiver<()>,
     upgrade: Upgrade,
@@ -447,6 +478,8 @@ async fn open(
     let egress = way_out(config, &edges, &gate, &sent);
     let viewers = Viewers::start(config, warm.guest.roll()).await?;
     let outline = warm.guest.outline().map(Outline::encode);
+    let copier = Some(copier(config, &mut warm, &start.end, incarnation)?);
+    let checkpoints = Checkpoints::new(warm.stored_at());
     let (executor, reports) = executor(config, warm, egress, &viewers)?;
     let (peers, peer_events) = peers(config, incarnation, &genesis, &keys, stopped.clone()).await?;
     let statistics = Statistics::default();
@@ -481,6 +514,8 @@ async fn open(
         statistics,
         uploader,
         uploads,
+        checkpoints,
+        copier,
         votes: Votes::default(),
         drain: drain::Drain::new(),
         watched,

@@ -2,7 +2,11 @@
 //!
 //! One snapshot is stored at a time, in small statements. After each statement, the thread pauses for as long as the
 //! statement took. So appends get at least half of the database's time, and the executor never waits long for a processor.
+//! Of the snapshots that come meanwhile, only the newest one waits.
 
+use std::cell::Cell;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -10,7 +14,7 @@ use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info, warn};
 
-use crate::checkpoint::{Snapshot, is_base_lost, retire, store_snapshot};
+use crate::checkpoint::{Snapshot, is_base_lost, retire, store_at_pace};
 use crate::log::{Index, LogError, NodeId};
 use crate::node::courtesy::yield_to_others;
 use crate::store::checkpoints::{AGREED, Store};
@@ -22,8 +26,10 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const RETIRE_EVERY: Duration = Duration::from_secs(30);
 /// Pages removed before a job is looked for.
 const PAGES_AT_ONCE: usize = 2;
+/// An upload says this often that it gets on.
+const SAY_EVERY: Duration = Duration::from_secs(1);
 
-/// How storing a snapshot ended.
+/// How storing a snapshot goes, or ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Uploaded {
     /// It is in the database, whole.
@@ -41,6 +47,8 @@ pub enum Uploaded {
     GivenUp(Index),
     /// It is not: the checkpoint that it builds on is lost. The next snapshot must contain everything.
     BaseLost(Index),
+    /// More of it is in the database.
+    More,
 }
 
 /// Where checkpoints go.
@@ -96,13 +104,29 @@ impl Clearing {
 }
 
 enum Job {
-    Store(Box<Snapshot>),
+    /// See [`Shared::next`].
+    Store,
     Agree(Index, Vec<Index>),
+}
+
+#[derive(Default)]
+struct Shared {
+    /// The snapshot to be stored next.
+    next: Mutex<Option<Arc<Snapshot>>>,
+    /// There are no pauses.
+    hurries: AtomicBool,
+}
+
+impl Shared {
+    fn next(&self) -> MutexGuard<'_, Option<Arc<Snapshot>>> {
+        self.next.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// The thread's handle.
 pub struct Uploader {
     jobs: mpsc::Sender<Job>,
+    shared: Arc<Shared>,
     /// Dropped: the thread ends at once.
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
@@ -115,19 +139,22 @@ impl Uploader {
     /// The host cannot make a thread.
     pub fn start(target: Target, report: impl Fn(Uploaded) + Send + 'static) -> std::io::Result<Uploader> {
         let (jobs, queue) = mpsc::channel(2);
+        let shared = Arc::new(Shared::default());
+        let seen = Arc::clone(&shared);
         let (stop, stopped) = oneshot::channel::<()>();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let thread = std::thread::Builder::new().name("checkpoint".into()).spawn(move || {
             yield_to_others();
             runtime.block_on(async {
                 tokio::select! {
-                    () = work(&target, queue, &report) => {}
+                    () = work(&target, queue, &seen, &report) => {}
                     _ = stopped => {} // an error: the sender is gone, which is the signal
                 }
             });
         })?;
         Ok(Uploader {
             jobs,
+            shared,
             stop: Some(stop),
             thread: Some(thread),
         })
@@ -140,9 +167,16 @@ impl Uploader {
         self
     }
 
-    /// Store `snapshot`. False: the thread is busy with an earlier one, and this one is dropped.
-    pub fn store(&self, snapshot: Box<Snapshot>) -> bool {
-        self.try_send(Job::Store(snapshot))
+    /// Store `snapshot`. False: it takes the place of an earlier one that has not been begun.
+    pub fn store(&self, snapshot: impl Into<Arc<Snapshot>>) -> bool {
+        let earlier = self.shared.next().replace(snapshot.into());
+        self.try_send(Job::Store); // if the queue is full, the thread looks after its next job
+        earlier.is_none()
+    }
+
+    /// No guest runs any more that the pauses would be for.
+    pub fn hurry(&self) {
+        self.shared.hurries.store(true, Ordering::Relaxed);
     }
 
     /// According to the log, more than half of the nodes agree with the checkpoint at `index`. If the thread is busy, this
@@ -166,13 +200,14 @@ impl Drop for Uploader {
     }
 }
 
-async fn work(target: &Target, mut queue: mpsc::Receiver<Job>, report: &impl Fn(Uploaded)) {
+async fn work(target: &Target, mut queue: mpsc::Receiver<Job>, shared: &Shared, report: &impl Fn(Uploaded)) {
     let mut store = None;
     let mut clearing = Clearing::new();
     loop {
         // Jobs first; what is old is removed while there are none.
         let job = match queue.try_recv() {
             Ok(job) => Some(job),
+            Err(TryRecvError::Empty) if shared.next().is_some() => Some(Job::Store),
             Err(TryRecvError::Empty) if clearing.evicted.is_some() => None,
             Err(TryRecvError::Empty) => match queue.recv().await {
                 Some(job) => Some(job),
@@ -180,11 +215,12 @@ async fn work(target: &Target, mut queue: mpsc::Receiver<Job>, report: &impl Fn(
             },
             Err(TryRecvError::Disconnected) => return,
         };
+        let snapshot = matches!(job, Some(Job::Store)).then(|| shared.next().take()).flatten();
         let store = match opened(target, &mut store).await {
             Ok(store) => store,
             Err(error) => {
                 warn!(%error, "no checkpoint: the database cannot be opened");
-                if let Some(Job::Store(snapshot)) = job {
+                if let Some(snapshot) = snapshot {
                     report(Uploaded::GivenUp(snapshot.index));
                 }
                 clearing.evicted = None;
@@ -192,7 +228,11 @@ async fn work(target: &Target, mut queue: mpsc::Receiver<Job>, report: &impl Fn(
             }
         };
         match job {
-            Some(Job::Store(snapshot)) => report(store_logged(store, target.me, &snapshot).await),
+            Some(Job::Store) => {
+                if let Some(snapshot) = snapshot {
+                    report(store_logged(store, target.me, &snapshot, shared, report).await);
+                }
+            }
             Some(Job::Agree(index, evicted)) => match store.raise(index, AGREED).await {
                 Ok(_) => clearing.begin(evicted),
                 Err(error) => warn!(%error, "the database could not mark the checkpoint as agreed"),
@@ -209,11 +249,29 @@ async fn opened<'a>(target: &Target, store: &'a mut Option<AnyLog>) -> Result<&'
     Ok(store.as_ref().expect("opened above"))
 }
 
-async fn store_logged(store: &AnyLog, me: NodeId, snapshot: &Snapshot) -> Uploaded {
+async fn store_logged(
+    store: &AnyLog,
+    me: NodeId,
+    snapshot: &Snapshot,
+    shared: &Shared,
+    report: &impl Fn(Uploaded),
+) -> Uploaded {
     let (index, begun) = (snapshot.index, Instant::now());
     let (blocks, bytes) = (snapshot.places().count(), snapshot.bytes());
     let ms = || begun.elapsed().as_millis();
-    match store_snapshot(store, me, snapshot).await {
+    let said_at = Cell::new(begun);
+    let rest = |took: Duration| {
+        if said_at.get().elapsed() >= SAY_EVERY {
+            said_at.set(Instant::now());
+            report(Uploaded::More);
+        }
+        tokio::time::sleep(if shared.hurries.load(Ordering::Relaxed) {
+            Duration::ZERO
+        } else {
+            took
+        })
+    };
+    match store_at_pace(store, me, snapshot, rest).await {
         Ok(true) => {
             debug!(entry = index.0, blocks, bytes, ms = ms(), "checkpoint stored");
             Uploaded::Whole {

@@ -31,7 +31,7 @@ use crate::log::{NodeId, Signature, SignatureError};
 /// Noise pattern and primitives.
 const NOISE: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 /// Version of everything on the link; part of the prologue.
-const PROTOCOL: &str = "quorate peers 14";
+const PROTOCOL: &str = "quorate peers 15";
 /// Both Noise messages are 48 bytes; more is not one of ours.
 const NOISE_BYTES_MAX: usize = 48;
 /// A Hello is a dozen short names, 100 bytes, and the host's addresses.

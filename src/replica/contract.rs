@@ -180,6 +180,23 @@ pub enum Event {
     Wrote(u64),
     /// The store has sessions for so many appends at once (see [`crate::log::Log::keep_sessions`]). At first it has one.
     Sessions(u8),
+    /// This node has stored more of the snapshot at this index.
+    Storing(Index),
+    /// The guest has written to its disks, or a checkpoint has taken some of that.
+    Written(Written),
+    /// This node ends, and no other one serves: it lets no more time pass, and leaves a checkpoint.
+    Part,
+}
+
+/// What the guest has written to its disks. A block counts once between two snapshots.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Written {
+    /// Since the node started.
+    pub bytes: u64,
+    /// Since the newest checkpoint that counts,
+    pub unstored_bytes: u64,
+    /// which is this one, as far as the executor has come.
+    pub stored: Option<Index>,
 }
 
 /// What the executor saw while it applied one entry.
@@ -228,17 +245,16 @@ pub enum ReloadCause {
         /// What does not fit.
         what: String,
     },
+    /// `quorate db recover` is writing the log.
+    Recovering,
 }
 
 impl std::fmt::Display for ReloadCause {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             ReloadCause::Split(index) => write!(f, "no state had a majority at entry {}", index.0),
-            ReloadCause::TakenBack(index) => write!(
-                f,
-                "the database lost committed entries, up to entry {}: the machine's work in these entries is lost",
-                index.0
-            ),
+            ReloadCause::TakenBack(index) => write!(f, "the database lost committed entries, up to entry {}", index.0),
+            ReloadCause::Recovering => f.write_str("`quorate db recover` is writing the log"),
             ReloadCause::Misfit { end, what } => write!(f, "the log does not go on from entry {}: {what}", end.0),
         }
     }
@@ -273,19 +289,21 @@ pub enum Action {
     Ordered(String, Deed),
     /// An input that this node took in does not count: there are operators, and it is no order of theirs.
     Ignored(NodeId, Ignored),
-    /// This node must compute its state again, from the last agreed checkpoint. No further action follows.
+    /// This node cannot go on with this log as it is. If the store [has all that it has run](crate::recovery::judge), it computes its
+    /// state again from the last agreed checkpoint. No further action follows.
     Reload(ReloadCause),
     /// Our own invariant is broken, or the log is damaged: stop the node with exit code 70 and this text.
     Fatal(String),
 }
 
 /// Whether this node may let outputs out, and if not why.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Readiness {
     /// It may.
     Ready,
     /// The log was not confirmed within the limit.
+    #[default]
     Unconfirmed,
     /// The executor is behind: starting, or too slow.
     CatchingUp,
@@ -299,6 +317,8 @@ pub enum Readiness {
     Split,
     /// Its state was another one than that of most nodes: it is out.
     Evicted,
+    /// The database lacks entries that this node or another one has run.
+    DatabaseBehind,
 }
 
 impl Readiness {
@@ -452,9 +472,28 @@ pub enum PeerMessage {
         /// Reign.
         term: Term,
     },
+    /// To all, once a second: the sender has stored more of the snapshot at this index.
+    Storing(Index),
 }
 
 impl PeerMessage {
+    /// The status of a node that waits for the store, and has run the entries up to `reached`. It can write those up to `kept` into a
+    /// store again.
+    #[must_use]
+    pub fn waiting(readiness: Readiness, kept: Index, reached: Index) -> PeerMessage {
+        PeerMessage::Status {
+            applied: kept,
+            known: reached,
+            readiness,
+            ticks_per_s: 0,
+            sequencing: None,
+            hears: None,
+            suspects: None,
+            links: Vec::new(),
+            placement: Placement::default(),
+        }
+    }
+
     /// About how many bytes of entries or inputs it carries.
     #[must_use]
     pub fn carried_bytes(&self) -> usize {

@@ -140,7 +140,7 @@ pub enum Purpose {
     Idle,
     /// It stopped for good.
     Stopped,
-    /// No time passes: nobody knows whose state is right.
+    /// No time passes: nobody knows whose state is right, or the last node ends.
     Frozen,
 }
 

@@ -27,6 +27,8 @@ const TOGETHER_NS: u64 = 3_000_000_000;
 pub struct PeerStatus {
     /// Highest index it applied.
     pub applied: Index,
+    /// Highest index it knows to be committed.
+    pub known: Index,
     /// Whether it is ready.
     pub readiness: Readiness,
     /// Busy speed in instructions a second; 0: not known.
@@ -352,6 +354,7 @@ mod tests {
                 linked: true,
                 status: Some(PeerStatus {
                     applied: Index(1),
+                    known: Index(1),
                     readiness: Readiness::Ready,
                     ticks_per_s: 100 * u64::from(node),
                     sequencing: None,

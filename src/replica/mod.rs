@@ -46,12 +46,14 @@ mod roles;
 pub mod roll;
 mod sequencer;
 mod silence;
+mod snapshots;
 mod sparse;
 mod status;
 mod stored;
 mod switch;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod test;
+mod throttle;
 mod votes;
 
 pub use bandwidth::Bandwidth;
@@ -79,8 +81,10 @@ use placement::{Nominations, Writes};
 use reload::Kept;
 use requests::{Kind, Requests};
 use roles::RoleState;
+use snapshots::Snapshots;
 use status::{STATUS_EVERY_NS, Said};
 use stored::Stored;
+use throttle::Throttle;
 
 /// One node's part in the agreement.
 #[derive(Debug)]
@@ -145,12 +149,8 @@ pub struct Replica {
     doubted_at: Mono,
     /// Messages that other nodes were to pass on.
     relayed: u64,
-    /// Snapshots since one was stored.
-    unstored: u32,
-    /// Who should store the newest snapshot is not there since then.
-    uploader_lost_at: Option<Mono>,
-    /// From the newest stored snapshot to the entry that says so, in agreed time.
-    storing_took_ns: u64,
+    snapshots: Snapshots,
+    throttle: Throttle,
 }
 
 impl Replica {
@@ -202,9 +202,8 @@ impl Replica {
             stored: Stored::default(),
             doubted_at: Mono::default(),
             relayed: 0,
-            unstored: 0,
-            uploader_lost_at: None,
-            storing_took_ns: 0,
+            snapshots: Snapshots::new(start.end.index),
+            throttle: Throttle::default(),
             settings,
         }
     }
@@ -238,6 +237,12 @@ impl Replica {
             Event::Heartbeats(beats) => self.peers.note_beats(&beats, self.now.mono),
             Event::Wrote(took_ns) => self.writes.note(took_ns),
             Event::Sessions(count) => self.sessions = count.clamp(1, APPENDS_MAX),
+            Event::Storing(index) => {
+                self.note_storing(self.settings.me, index);
+                self.send_all(&PeerMessage::Storing(index), actions);
+            }
+            Event::Written(written) => self.throttle.note(written),
+            Event::Part => self.snapshots.is_parting = true,
             Event::Applied(applied) => match self.follower.applied_one(applied.index) {
                 Ok(()) => self.work.note(applied, self.rate(), self.now.mono),
                 Err(what) => self.fatal(what, actions),
@@ -350,6 +355,7 @@ impl Replica {
         if self.compare_with_store(actions) {
             return;
         }
+        self.kept.reaches(self.follower.end().index);
         self.note_turns(actions);
         self.review_part();
         self.hold_lease(actions);
@@ -363,6 +369,7 @@ impl Replica {
         }
         self.propose_membership();
         self.propose_snapshot();
+        self.propose_disk_pause();
         self.propose_real_time();
         self.state_operators();
         self.offer(actions);
@@ -386,10 +393,10 @@ impl Replica {
                 _ => {}
             }
             match (&turn, self.follower.roll().requested()) {
-                (Turn::Snapshot(_), _) => self.unstored += 1,
+                (Turn::Snapshot(_), _) => self.snapshots.unstored += 1,
                 (Turn::Stored(index, uploader), Some(requested)) => {
-                    self.unstored = 0;
-                    self.storing_took_ns = self.follower.end().grant.until.0.saturating_sub(requested.at.0);
+                    self.snapshots.unstored = 0;
+                    self.snapshots.took_ns = self.follower.end().grant.until.0.saturating_sub(requested.at.0);
                     if *uploader == self.settings.me {
                         actions.push(Action::Stored(*index));
                     }
@@ -462,6 +469,7 @@ impl Replica {
             _ if evicted.is_some() => Readiness::Evicted,
             _ if roll.split().is_some() => Readiness::Split,
             (false, _, _) => Readiness::Unconfirmed,
+            _ if self.is_outrun() => Readiness::DatabaseBehind,
             (_, false, _) => Readiness::CatchingUp,
             (_, _, false) => Readiness::EdgeUnfit,
             _ if self.draining => Readiness::Draining,

@@ -210,7 +210,7 @@ impl Offers {
     }
 
     /// Whether a control input of this kind is not committed.
-    fn waits(&self, is_it: impl Fn(&Payload) -> bool) -> bool {
+    pub fn waits(&self, is_it: impl Fn(&Payload) -> bool) -> bool {
         let numbered = self.numbered.iter().map(|input| &input.payload);
         self.control.count > 0 && self.control_waiting.iter().chain(numbered).any(is_it)
     }

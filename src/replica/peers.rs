@@ -54,6 +54,7 @@ impl Replica {
             PeerMessage::Abridged(abridged) => self.rung_abridged(node, &abridged, actions),
             PeerMessage::Bare { index, term } => self.rung_bare(node, index, term),
             PeerMessage::Room(_) => {}
+            PeerMessage::Storing(index) => self.note_storing(node, index),
             PeerMessage::Status {
                 applied,
                 known,
@@ -68,6 +69,7 @@ impl Replica {
                 let lost = peer.note_links(links);
                 let status = PeerStatus {
                     applied,
+                    known,
                     readiness,
                     ticks_per_s,
                     sequencing,
@@ -79,6 +81,7 @@ impl Replica {
                 let before = peer.status.replace(status).and_then(|before| before.sequencing);
                 lost.into_iter().for_each(|node| self.note_loss(node));
                 self.follower.note_rumour(applied);
+                self.kept.hear(known);
                 if readiness == Readiness::Ready && applied <= self.follower.end().index {
                     self.note_progress(applied, known);
                 }
@@ -110,6 +113,7 @@ impl Replica {
     pub(super) fn acknowledge(&mut self, entries: &[Arc<Entry>], actions: &mut Vec<Action>) {
         for entry in entries {
             self.offers.log_moved(self.now.mono);
+            self.snapshots.committed(entry);
             for input in &entry.inputs {
                 self.offers.observe(&input.payload, self.now.mono);
                 match self.offers.acknowledge(input.id, self.now.mono) {

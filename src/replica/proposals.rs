@@ -1,22 +1,12 @@
 //! Connects the sequencer with the other parts: passes this node's inputs to it, keeps the membership current, and appends
 //! entries.
 
-use std::collections::BTreeSet;
-
 use super::pace::Share;
 use super::pipeline::{Pending, Pipeline};
 use super::roles::RoleState;
 use super::sequencer::{Due, Outlook};
 use super::{Action, Activity, Mono, PeerMessage, Readiness, Replica, grants, ns};
 use crate::log::{Entry, Index, Input, NodeId, Offer, OfferSignature, Payload};
-
-/// A checkpoint that is not stored after this much agreed time is given up. The next one gets twice as long, by another node: a
-/// first one of gigabytes takes minutes, and a node may not reach the tables.
-const STORED_WITHIN_NS: u64 = 20_000_000_000;
-/// How often that is doubled at most: 3 hours.
-const DOUBLED_MAX: u32 = 9;
-/// The same, when the node that should store it is not ready any more.
-const UPLOADER_LOST_NS: u64 = 1_000_000_000;
 
 /// Who voted in a split has so long to compute its state again; then it is not waited for any more.
 const SPLIT_WAITS_NS: u64 = 60_000_000_000;
@@ -107,45 +97,6 @@ impl Replica {
         }
     }
 
-    /// As a sequencer: let all nodes take a snapshot of their state when the last checkpoint is old enough, or will not be stored.
-    pub(super) fn propose_snapshot(&mut self) {
-        let Some(every) = self.settings.checkpoint_every else {
-            return;
-        };
-        let roll = self.follower.roll();
-        // With less than half of the nodes it would not count.
-        let present = roll.present().count();
-        let enough = present > 0 && 2 * present >= usize::from(roll.nodes());
-        if self.sequencing_term().is_none() || roll.split().is_some() || !enough {
-            return;
-        }
-        let is_lost = |uploader: NodeId| !roll.present().any(|node| node == uploader) || !self.is_there(uploader);
-        let lost = roll
-            .requested()
-            .is_some_and(|last| roll.stored() != Some(last.index) && is_lost(last.uploader));
-        // It took over from nobody yet: a node that leaves for a moment comes back.
-        let lost_at = lost.then(|| self.uploader_lost_at.unwrap_or(self.now.mono));
-        let given_up = lost_at.is_some_and(|at| self.now.mono.since(at) >= UPLOADER_LOST_NS);
-        let due = roll.requested().is_none_or(|last| {
-            let age_ns = self.follower.end().grant.until.0.saturating_sub(last.at.0);
-            let least_ns = if roll.stored() == Some(last.index) {
-                ns(every)
-            } else if given_up {
-                0
-            } else {
-                ns(every).max(self.storing_ns_max())
-            };
-            age_ns >= least_ns
-        });
-        let unstored = roll.requested().is_some_and(|last| roll.stored() != Some(last.index));
-        self.uploader_lost_at = lost_at;
-        if due && !self.offers.snapshot_waits() {
-            let uploader = self.uploader(unstored);
-            // If the queue is full, a later event tries again.
-            let _ = self.offers.push(Payload::Snapshot { uploader });
-        }
-    }
-
     /// As a sequencer: put real time into the log when the log says another one.
     pub(super) fn propose_real_time(&mut self) {
         let roll = self.follower.roll();
@@ -173,23 +124,6 @@ impl Replica {
         }
     }
 
-    /// How long the newest snapshot may take to be stored, in agreed time: no less than twice what the last one took. Where that is
-    /// known, the tables are away rather than the checkpoint much larger than the last, and it is tried again soon after they are
-    /// back.
-    fn storing_ns_max(&self) -> u64 {
-        let doubled = self.unstored.saturating_sub(1).min(DOUBLED_MAX);
-        let within_ns = STORED_WITHIN_NS << doubled;
-        match self.storing_took_ns {
-            // The next one may have to contain everything.
-            _ if self.unstored > 2 * u32::from(self.settings.nodes) => within_ns,
-            0 => within_ns,
-            took_ns => {
-                let usual_ns = (8 * took_ns).max(STORED_WITHIN_NS);
-                within_ns.min(usual_ns << (doubled / 2)).max(2 * took_ns)
-            }
-        }
-    }
-
     /// Whether a node's executor has been at `index`, as far as is known here.
     fn has_applied(&self, node: NodeId, index: Index) -> bool {
         if node == self.settings.me {
@@ -197,29 +131,6 @@ impl Replica {
         }
         let status = self.peers.get(node).and_then(|peer| peer.status);
         status.is_some_and(|status| status.applied >= index)
-    }
-
-    /// Who should store the next checkpoint: the one that stored the last, or else the next one; this node, which has
-    /// enough to do, only if there is no other, or none of them could. `unstored`: the last one was not.
-    fn uploader(&self, unstored: bool) -> NodeId {
-        let (me, roll) = (self.settings.me, self.follower.roll());
-        let last = roll.requested().map_or(me, |requested| requested.uploader);
-        let others = || {
-            let others = roll.present().filter(|node| *node != me && self.is_there(*node));
-            others.collect::<BTreeSet<NodeId>>().into_iter()
-        };
-        if unstored && self.unstored as usize >= others().count() && last != me {
-            return me;
-        }
-        others()
-            .find(|node| *node > last || *node == last && !unstored)
-            .or_else(|| others().next())
-            .unwrap_or(me)
-    }
-
-    /// Whether a listed node can be expected to do something: of a fixed set, only those that are seen.
-    fn is_there(&self, node: NodeId) -> bool {
-        self.settings.detect.enabled || self.seen_ready().contains(&node)
     }
 
     /// Offer what waits to the sequencer, a peer or this node.
@@ -353,7 +264,7 @@ impl Replica {
     }
 
     /// The nodes that are ready as this one sees them, ascending.
-    fn seen_ready(&self) -> Vec<NodeId> {
+    pub(super) fn seen_ready(&self) -> Vec<NodeId> {
         self.peers.ready(self.now.mono, self.own_readiness.takes_part())
     }
 
@@ -370,7 +281,7 @@ impl Replica {
             self.wake(room_at);
             return None;
         }
-        let frozen = pipeline.ends_in_split(end.index, self.follower.roll());
+        let frozen = self.snapshots.is_parting || pipeline.ends_in_split(end.index, self.follower.roll());
         let (until, until_max) = (
             pipeline.newest().unwrap_or(end).grant.until,
             pipeline.until_max(end.grant.until),

@@ -2,7 +2,7 @@
 //!
 //! Doorbells normally deliver every entry. The store is the fallback, and only the store can confirm the log.
 
-use crate::log::{Index, LogError, TAIL_BYTES_MAX};
+use crate::log::{Index, Lease, LogError, TAIL_BYTES_MAX};
 
 use super::requests::{HOLE_PAUSE_NS, Kind};
 use super::roles::RoleState;
@@ -129,6 +129,9 @@ impl Replica {
 
     fn watch_every_ns(&self) -> u64 {
         let every_ns = ns(self.settings.watch_every);
+        if self.kept.is_lacking() {
+            return every_ns.min(WATCH_SILENT_NS);
+        }
         let Some((_, holder)) = self.holder.newest() else {
             return every_ns;
         };
@@ -155,6 +158,9 @@ impl Replica {
             self.watch_at = now + FAILED_PAUSE_NS;
             return;
         };
+        if lease.incarnation == Lease::RECOVERING {
+            return self.start_over(ReloadCause::Recovering, actions);
+        }
         if self.kept.answered(head.index, asked_at) {
             return self.start_over(ReloadCause::TakenBack(self.follower.end().index), actions);
         }

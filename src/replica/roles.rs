@@ -155,6 +155,8 @@ impl Replica {
             Cause::Moved
         } else if superseded {
             Cause::Replaced
+        } else if self.own_readiness == Readiness::DatabaseBehind && self.role_state.reign().is_some() {
+            Cause::LogStuck
         } else if self.hands_over() {
             Cause::Draining
         } else if self.is_voted_out() {
@@ -216,7 +218,8 @@ impl Replica {
     fn serves_nobody(&mut self) -> bool {
         let now = self.now.mono;
         let one_may = self.is_anybody(|readiness| !readiness.is_witness() && readiness != Readiness::Evicted);
-        let alone = self.own_readiness.is_witness() && self.peers.ready(now, false).is_empty() && one_may;
+        let serves = !self.own_readiness.is_witness() || self.snapshots.is_parting;
+        let alone = !serves && self.peers.ready(now, false).is_empty() && one_may;
         let patience_ns = ns(self.settings.lease) << self.stuck_lately().min(STUCK_DOUBLED_MAX);
         let RoleState::Sequencer(own) = &mut self.role_state else {
             return false;
@@ -290,7 +293,8 @@ impl Replica {
 
     /// When this node may challenge the lease, if it is fit to sequence.
     pub(super) fn challenge_at(&self) -> Option<Mono> {
-        if !self.caught_up || !matches!(self.role_state, RoleState::Follower) {
+        let is_behind = self.kept.is_lacking() || self.own_readiness == Readiness::DatabaseBehind;
+        if !self.caught_up || is_behind || !matches!(self.role_state, RoleState::Follower) {
             return None;
         }
         let now = self.now.mono;
@@ -420,6 +424,9 @@ impl Replica {
             return;
         };
         if asked_at < since || self.follower.end().term >= reign.term {
+            return;
+        }
+        if self.is_outrun() || !self.kept.allows_barrier(self.follower.end().index, self.now.mono) {
             return;
         }
         let id = self.append_id();

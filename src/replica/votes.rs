@@ -59,7 +59,7 @@ impl Votes {
 }
 
 /// How many nodes there are, the replica knows.
-fn vote_on(index: Index, digest: [u8; 32]) -> Payload {
+pub(super) fn vote_on(index: Index, digest: [u8; 32]) -> Payload {
     let nodes = 0;
     Payload::Digest { index, digest, nodes }
 }

@@ -130,6 +130,8 @@ macro_rules! each {
     };
 }
 
+pub(super) use each;
+
 impl Store for AnyLog {
     async fn begin(&self, header: &Header, base: Option<Index>) -> Result<bool, LogError> {
         each!(self, log => log.begin(header, base))
@@ -137,6 +139,10 @@ impl Store for AnyLog {
 
     async fn put_contents(&self, index: Index, contents: Vec<Content>) -> Result<bool, LogError> {
         each!(self, log => log.put_contents(index, contents))
+    }
+
+    async fn reuse(&self, index: Index, hashes: Vec<[u8; 32]>) -> Result<Vec<[u8; 32]>, LogError> {
+        each!(self, log => log.reuse(index, hashes))
     }
 
     async fn put_places(&self, index: Index, digest: [u8; 32], places: Vec<Place>) -> Result<bool, LogError> {

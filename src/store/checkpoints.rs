@@ -99,6 +99,15 @@ pub trait Store: Send + Sync + 'static {
     /// Store contents. False: the checkpoint at `index` was given up by somebody else.
     fn put_contents(&self, index: Index, contents: Vec<Content>)
     -> impl Future<Output = Result<bool, LogError>> + Send;
+    /// Which of these contents are there already. They are kept as if the checkpoint at `index` had stored them. A store may
+    /// always answer that it has none.
+    fn reuse(
+        &self,
+        _index: Index,
+        _hashes: Vec<[u8; 32]>,
+    ) -> impl Future<Output = Result<Vec<[u8; 32]>, LogError>> + Send {
+        async { Ok(Vec::new()) }
+    }
     /// Store where which contents are, in the checkpoint at `index` that has this digest. False: as for [`Store::put_contents`], or
     /// it has another one: a node that had a wrong state then may store the same entry's again, while a write of its last process
     /// is still under way.
@@ -184,8 +193,13 @@ pub struct ReadableState {
 
 /// A checkpoint's description, as it was before it was compressed.
 pub(crate) fn description(header: &Header) -> Result<Vec<u8>, String> {
+    unpack(&header.description)
+}
+
+/// The same of a description without its header.
+pub(crate) fn unpack(packed: &[u8]) -> Result<Vec<u8>, String> {
     let broken = |error: io::Error| format!("its description: {error}");
-    let decoder = zstd::Decoder::new(header.description.as_slice()).map_err(broken)?;
+    let decoder = zstd::Decoder::new(packed).map_err(broken)?;
     let mut description = Vec::new();
     let mut limited = decoder.take(DESCRIPTION_BYTES_MAX + 1);
     limited.read_to_end(&mut description).map_err(broken)?;

@@ -11,6 +11,7 @@ use crate::store::heartbeats::{Heartbeat, Heartbeats, Seen};
 use crate::store::{AGREED, Content, Header, Page, Place, ReadableState, STORING, Store, StoredBlock, WHOLE};
 
 use crate::log::{Appended, Head, Index, Lease, Log, LogError, NewRow, NodeId, Row, Term};
+use crate::store::{ChangeKey, Changes, Restore};
 
 /// The log. Cheap to clone; all clones are the same log.
 #[derive(Debug, Clone, Default)]
@@ -290,6 +291,17 @@ impl Store for Memory {
         Ok(storing)
     }
 
+    async fn reuse(&self, index: Index, mut hashes: Vec<[u8; 32]>) -> Result<Vec<[u8; 32]>, LogError> {
+        let contents = &mut self.tables().contents;
+        hashes.retain(|hash| {
+            contents
+                .get_mut(hash)
+                .map(|(used, _)| *used = index.max(*used))
+                .is_some()
+        });
+        Ok(hashes)
+    }
+
     async fn put_places(&self, index: Index, digest: [u8; 32], places: Vec<Place>) -> Result<bool, LogError> {
         let mut tables = self.tables();
         let same = tables
@@ -364,6 +376,56 @@ impl Store for Memory {
             Page::Changes { after } => tables.remove_changed(after, oldest, rows as usize),
             Page::Contents { after } => tables.remove_unused(after, oldest, rows as usize),
         })
+    }
+}
+
+impl Changes for Memory {
+    async fn changes(&self, after: ChangeKey, until: Index, limit: u32) -> Result<Vec<(Index, Place)>, LogError> {
+        let mut changes = Vec::new();
+        for (&(space, number), versions) in &self.tables().blocks {
+            let wanted = versions
+                .range(..=until)
+                .filter(|(index, _)| (**index, space, number) > after);
+            changes.extend(wanted.map(|(&index, &hash)| (index, Place { space, number, hash })));
+        }
+        changes.sort_unstable();
+        changes.truncate(limit as usize);
+        Ok(changes)
+    }
+
+    async fn contents(&self, hashes: Vec<[u8; 32]>) -> Result<Vec<Content>, LogError> {
+        let tables = self.tables();
+        let content = |hash| {
+            let data = tables.contents.get(&hash)?.1.clone();
+            Some(Content { hash, data })
+        };
+        Ok(hashes.into_iter().filter_map(content).collect())
+    }
+}
+
+impl Restore for Memory {
+    async fn raise_term(&self, term: Term) -> Result<(), LogError> {
+        let lease = &mut self.tables().lease;
+        lease.term = lease.term.max(term);
+        Ok(())
+    }
+
+    async fn raise_incarnation(&self, node: NodeId, incarnation: u64) -> Result<(), LogError> {
+        let mut tables = self.tables();
+        let counted = tables.incarnations.entry(node).or_default();
+        *counted = incarnation.max(*counted);
+        Ok(())
+    }
+
+    async fn clear(&self) -> Result<(), LogError> {
+        let lease = self.tables().lease;
+        self.take_back(Index(1), lease);
+        Ok(())
+    }
+
+    async fn put_row(&self, row: Row) -> Result<(), LogError> {
+        self.tables().rows.entry(row.index).or_insert(row);
+        Ok(())
     }
 }
 

@@ -5,6 +5,7 @@
 //! suite runs on all of them (`tests/log`). The tables are described in [`schema`].
 
 mod any;
+mod changes;
 mod check;
 pub mod checkpoints;
 mod column;
@@ -13,12 +14,14 @@ pub mod heartbeats;
 pub mod memory;
 pub mod postgres;
 pub mod removal;
+mod restore;
 mod retention;
 pub mod schema;
 pub mod sqlite;
 mod survey;
 
 pub use any::{AnyLog, Missing, PATIENCE, hosts, migrate, open, remove};
+pub use changes::{ChangeKey, Changes};
 pub use check::{CheckReport, Damage, check, check_log};
 pub use checkpoints::{
     AGREED, Content, Frame, Header, Place, ReadableState, STORING, Serial, Store, StoredBlock, WHOLE, space_number,
@@ -28,6 +31,7 @@ pub use damage::damage;
 pub use memory::Memory;
 pub use postgres::Postgres;
 pub use removal::{Page, Removal};
+pub use restore::Restore;
 pub use retention::Retention;
 pub use schema::{Migrated, SCHEMA_VERSION};
 pub use sqlite::Sqlite;

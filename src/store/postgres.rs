@@ -12,6 +12,7 @@
 //! Appends that are under way together arrive in any order. The log ends before the first hole, or the first row of an older
 //! term; the rows after that are void ([`Log::append_ahead`]). No statement here returns one.
 
+mod changes;
 mod checkpoint;
 #[cfg(test)]
 mod dialect;
@@ -22,6 +23,7 @@ pub(crate) mod lane;
 mod machines;
 mod pool;
 mod removal;
+mod restore;
 mod session;
 pub(crate) mod settings;
 mod survey;

@@ -63,6 +63,8 @@ pub enum DeviceInput<'a> {
     Memory(u64),
     /// What an aware guest may know.
     Cluster(&'a ClusterView),
+    /// A disk is busy for so many nanoseconds more.
+    DiskPause(u64),
 }
 
 /// A register block on the bus.

@@ -21,7 +21,7 @@ mod scratch;
 mod test;
 
 pub use overlay::{Mark, Overlay};
-pub use scratch::{Contents, IN_MEMORY_MAX, Lent, Scratch, Slot, Slots};
+pub use scratch::{Contents, Hold, IN_MEMORY_MAX, Lent, Scratch, Slot, Slots};
 
 use crate::Digest;
 use std::fmt;

@@ -46,6 +46,8 @@ pub struct Overlay {
     /// What blocks written now are marked with.
     now: Mark,
     written: u64,
+    /// See [`Overlay::changes`].
+    changes: u64,
     /// Blocks that got contents in memory, the oldest first. Some may have lost them since, or be here twice.
     recent: VecDeque<u32>,
 }
@@ -83,6 +85,7 @@ impl Overlay {
             groups: BTreeMap::new(),
             now: Mark::START,
             written: 0,
+            changes: 0,
             recent: VecDeque::new(),
         })
     }
@@ -239,6 +242,11 @@ impl Overlay {
         })
     }
 
+    /// How many blocks were written so far, each counted once between two marks. It depends on the host, like the marks.
+    pub fn changes(&self) -> u64 {
+        self.changes
+    }
+
     /// The hash of a block that was written, zeroes if it holds zeroes; `None` if it was not.
     pub fn block_hash(&self, number: u32) -> Option<&Digest> {
         self.block(number).map(Block::hash)
@@ -253,12 +261,7 @@ impl Overlay {
     pub fn set_block(&mut self, number: u32, contents: Option<&[u8; BLOCK_BYTES]>) -> Result<(), DiskError> {
         let impossible = |reason| Err(DiskError::Impossible { number, reason });
         let start = u64::from(number) * BLOCK_BYTES as u64;
-        if self.disk.read_only {
-            return Err(DiskError::ReadOnly);
-        }
-        if start >= self.bytes {
-            return impossible("beyond the end");
-        }
+        self.check_block(number, contents.map_or(ZEROES_COUNT, |_| FILLED_COUNTS))?;
         if let Some(contents) = contents {
             let inside = (self.bytes - start).min(BLOCK_BYTES as u64) as usize;
             if is_zero(contents) {
@@ -268,13 +271,48 @@ impl Overlay {
                 return impossible("something beyond the end");
             }
         }
-        let counts = contents.map_or(ZEROES_COUNT, |_| FILLED_COUNTS);
-        let others = self.written - self.block(number).map_or(0, Block::counts);
-        if others + counts > self.disk.written_bytes_max {
-            return Err(self.full());
-        }
         self.write_block(number, 0, contents.unwrap_or(&ZEROES));
         Ok(())
+    }
+
+    /// Adds a block whose contents are in `slot`, one of the disk's, and have this `hash`. They are not read. Blocks come in ascending
+    /// order.
+    pub fn adopt_block(&mut self, number: u32, hash: Digest, slot: Slot) -> Result<(), DiskError> {
+        self.check_block(number, FILLED_COUNTS)?;
+        let group = changed_group(&mut self.groups, number, self.now);
+        if group.blocks.last().is_some_and(|last| last.number >= in_group(number)) {
+            let reason = "out of order";
+            return Err(DiskError::Impossible { number, reason });
+        }
+        group.blocks.push(Block {
+            number: in_group(number),
+            held: Some(Held::Scratch(slot)),
+            written: self.now,
+            hash: hash.into(),
+        });
+        self.written += FILLED_COUNTS;
+        Ok(())
+    }
+
+    /// Moves all contents that are in memory to the disk's slots.
+    pub fn spill_all(&mut self) {
+        self.spill_down_to(0);
+    }
+
+    /// Whether the disk can have this block, if it `counts` so much.
+    fn check_block(&self, number: u32, counts: u64) -> Result<(), DiskError> {
+        if self.disk.read_only {
+            return Err(DiskError::ReadOnly);
+        }
+        if u64::from(number) * BLOCK_BYTES as u64 >= self.bytes {
+            let reason = "beyond the end";
+            return Err(DiskError::Impossible { number, reason });
+        }
+        let others = self.written - self.block(number).map_or(0, Block::counts);
+        match others + counts > self.disk.written_bytes_max {
+            true => Err(self.full()),
+            false => Ok(()),
+        }
     }
 
     /// Forgets all that was written.
@@ -344,18 +382,13 @@ impl Overlay {
     /// Writes inside one block.
     fn write_block(&mut self, number: u32, start: usize, bytes: &[u8]) {
         let now = self.now;
-        let group = self.groups.entry(number / GROUP_BLOCKS).or_insert_with(|| Group {
-            blocks: Vec::new(),
-            written: now,
-            hash: OnceCell::new(),
-        });
-        group.written = now;
-        group.hash = OnceCell::new();
+        let group = changed_group(&mut self.groups, number, now);
         let found = group
             .blocks
             .binary_search_by_key(&in_group(number), |block| block.number);
         let before = found.ok().map(|place| &group.blocks[place]);
         self.written -= before.map_or(0, Block::counts);
+        self.changes += u64::from(before.is_none_or(|block| block.written < now));
         let was_in_memory = before.is_some_and(Block::is_in_memory);
         let place = found.unwrap_or_else(|place| {
             let base = (bytes.len() < BLOCK_BYTES).then(|| base_block(&self.disk, self.bytes, number));
@@ -376,14 +409,17 @@ impl Overlay {
         if block.is_in_memory() && !was_in_memory {
             self.recent.push_back(number);
         }
-        self.spill();
+        self.spill_down_to(self.disk.slots.in_memory_max());
     }
 
-    /// Moves contents out of memory, the oldest first, if there are too many.
-    fn spill(&mut self) {
-        if self.recent.len() <= self.disk.slots.in_memory_max() {
-            return;
+    /// Moves contents out of memory, the oldest first, while there are more than `count`.
+    fn spill_down_to(&mut self, count: usize) {
+        while self.recent.len() > count {
+            self.spill_some();
         }
+    }
+
+    fn spill_some(&mut self) {
         let (mut numbers, mut contents) = (Vec::new(), Vec::new());
         for number in self.recent.drain(..SPILLED_AT_ONCE.min(self.recent.len())) {
             let block = block_mut(&mut self.groups, number);
@@ -402,6 +438,17 @@ impl Overlay {
             block_mut(&mut self.groups, number).held = Some(Held::Scratch(slot));
         }
     }
+}
+
+/// The group of a block that changes `now`.
+fn changed_group(groups: &mut BTreeMap<u32, Group>, number: u32, now: Mark) -> &mut Group {
+    let group = groups.entry(number / GROUP_BLOCKS).or_insert_with(|| Group {
+        blocks: Vec::new(),
+        written: now,
+        hash: OnceCell::new(),
+    });
+    (group.written, group.hash) = (now, OnceCell::new());
+    group
 }
 
 /// A block that was written, and so stays there.
@@ -423,12 +470,13 @@ impl Group {
 
     fn hash(&self) -> &Digest {
         self.hash.get_or_init(|| {
-            let mut hasher = blake3::Hasher::new();
+            // At once: BLAKE3 is several times faster on long input.
+            let mut bytes = Vec::with_capacity(self.blocks.len() * (1 + size_of::<Digest>()));
             for block in &self.blocks {
-                hasher.update(&[block.number]);
-                hasher.update(block.hash());
+                bytes.push(block.number);
+                bytes.extend_from_slice(block.hash());
             }
-            hasher.finalize().into()
+            blake3::hash(&bytes).into()
         })
     }
 }

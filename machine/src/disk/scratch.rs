@@ -1,7 +1,8 @@
 //! Where written blocks lie that are not in memory.
 //!
 //! The caller provides a [`Scratch`]: usually a file. [`Slots`] says which part of it is in use. What a [`Slot`] holds never
-//! changes, so a checkpoint borrows it ([`Lent`]) instead of copying it, and reads it later on another thread.
+//! changes, so a checkpoint borrows it ([`Lent`]) instead of copying it, and reads it later on another thread. A [`Hold`] keeps
+//! all slots of one moment: a file that outlives the process then still has that moment after a power cut.
 //!
 //! Which blocks are in memory, and which slots the others have, depends on the host. So neither may ever show in a digest, in a
 //! saved machine, or to the guest.
@@ -11,7 +12,7 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 /// Blocks of a disk that are in memory at most, unless the caller chooses otherwise: 64 MiB. Few guests write more than that all
 /// the time.
@@ -53,7 +54,7 @@ pub struct Slots {
     room: Mutex<Room>,
 }
 
-/// Only the threads that run machines lock it: one that borrowed something may have a low priority, and must not hold them up.
+/// A thread that reads what it borrowed does not lock it: it may have a low priority, and must not hold up a machine.
 #[derive(Default)]
 struct Room {
     /// Blocks from here on were never used.
@@ -61,7 +62,27 @@ struct Room {
     /// Free ones before. The lowest is taken first: the file stays short, and what is written in order lies in order.
     free: BinaryHeap<Reverse<u32>>,
     /// Given back while they were lent, in this order.
-    lent: VecDeque<Arc<u32>>,
+    lent: VecDeque<Arc<Use>>,
+    /// How many holds were made. That is the number of the next one.
+    holds_made: u32,
+    /// Those that may still exist, with their numbers.
+    holds: Vec<(u32, Weak<()>)>,
+    /// Given back while a hold needs them, each with the number of the first hold that does not.
+    held: Vec<(Use, u32)>,
+}
+
+/// One use of a block.
+#[derive(Debug, Clone, Copy)]
+struct Use {
+    number: u32,
+    /// The first hold that needs it.
+    first_hold: u32,
+}
+
+/// While it exists, no slot that was in use when it was made is written again.
+#[derive(Debug)]
+pub struct Hold {
+    _exists: Arc<()>,
 }
 
 impl Slots {
@@ -72,6 +93,42 @@ impl Slots {
             in_memory_max,
             room: Mutex::default(),
         })
+    }
+
+    /// The same for a scratch that holds something already, in the blocks that are `used`. Each of these needs an owner: see
+    /// [`Slots::adopt`].
+    pub fn with_used(scratch: Box<dyn Scratch>, in_memory_max: usize, used: &[bool]) -> Arc<Slots> {
+        let slots = Slots::new(scratch, in_memory_max);
+        let free = (0..).zip(used).filter(|(_, used)| !**used);
+        *slots.room() = Room {
+            end: u32::try_from(used.len()).expect("blocks have numbers of 32 bits"),
+            free: free.map(|(number, _)| Reverse(number)).collect(),
+            ..Room::default()
+        };
+        slots
+    }
+
+    /// Free blocks, which the caller writes itself. Each of them needs an owner: see [`Slots::adopt`].
+    pub fn reserve(&self, count: usize) -> Vec<u32> {
+        self.room().take(count)
+    }
+
+    /// The owner of a block that is in use and has none. The block is free again when the owner is dropped.
+    pub fn adopt(self: &Arc<Slots>, number: u32) -> Slot {
+        let first_hold = self.room().holds_made;
+        Slot {
+            slots: Arc::clone(self),
+            number: Arc::new(Use { number, first_hold }),
+        }
+    }
+
+    /// Keeps what all slots hold now.
+    pub fn hold(&self) -> Hold {
+        let (exists, mut room) = (Arc::new(()), self.room());
+        let number = room.holds_made;
+        room.holds.push((number, Arc::downgrade(&exists)));
+        room.holds_made += 1;
+        Hold { _exists: exists }
     }
 
     /// Everything in memory.
@@ -94,11 +151,7 @@ impl Slots {
             self.scratch.write(run[0], &blocks.concat());
             rest = later;
         }
-        let slot = |number| Slot {
-            slots: Arc::clone(self),
-            number: Arc::new(number),
-        };
-        numbers.into_iter().map(slot).collect()
+        numbers.into_iter().map(|number| self.adopt(number)).collect()
     }
 
     /// Reads slots that follow each other.
@@ -112,13 +165,25 @@ impl Slots {
 }
 
 impl Room {
+    /// Nobody owns or borrows this block any more; holds from number `until` on were made later.
+    fn give_back(&mut self, used: Use, until: u32) {
+        let needs = |(number, _): &(u32, Weak<()>)| (used.first_hold..until).contains(number);
+        match self.holds.iter().any(needs) {
+            true => self.held.push((used, until)),
+            false => self.free.push(Reverse(used.number)),
+        }
+    }
+
     fn take(&mut self, count: usize) -> Vec<u32> {
-        while self
-            .lent
-            .front_mut()
-            .is_some_and(|number| Arc::get_mut(number).is_some())
-        {
-            self.free.extend(self.lent.pop_front().map(|number| Reverse(*number)));
+        let holds = self.holds.len();
+        self.holds.retain(|(_, exists)| exists.strong_count() > 0);
+        if self.holds.len() < holds {
+            for (used, until) in std::mem::take(&mut self.held) {
+                self.give_back(used, until);
+            }
+        }
+        while let Some(used) = self.lent.pop_front_if(|used| Arc::get_mut(used).is_some()) {
+            self.give_back(*used, self.holds_made);
         }
         let mut take_one = || match self.free.pop() {
             Some(Reverse(number)) => number,
@@ -134,7 +199,7 @@ impl Room {
 /// A written block that is in a [`Scratch`].
 pub struct Slot {
     slots: Arc<Slots>,
-    number: Arc<u32>,
+    number: Arc<Use>,
 }
 
 impl Slot {
@@ -146,16 +211,18 @@ impl Slot {
         }
     }
 
-    pub(super) fn number(&self) -> u32 {
-        *self.number
+    /// Which block of the scratch it is.
+    pub fn number(&self) -> u32 {
+        self.number.number
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
         let mut room = self.slots.room();
+        let until = room.holds_made;
         match Arc::get_mut(&mut self.number) {
-            Some(number) => room.free.push(Reverse(*number)),
+            Some(used) => room.give_back(*used, until),
             None => room.lent.push_back(Arc::clone(&self.number)),
         }
     }
@@ -165,21 +232,26 @@ impl Drop for Slot {
 #[derive(Clone)]
 pub struct Lent {
     slots: Arc<Slots>,
-    number: Arc<u32>,
+    number: Arc<Use>,
 }
 
 impl Lent {
     /// The bytes.
     pub fn read(&self) -> [u8; BLOCK_BYTES] {
         let mut bytes = [0; BLOCK_BYTES];
-        self.slots.read(*self.number, &mut bytes);
+        self.slots.read(self.number.number, &mut bytes);
         bytes
+    }
+
+    /// Which block of `slots` it is; `None`: it is of other slots.
+    pub fn number_in(&self, slots: &Arc<Slots>) -> Option<u32> {
+        Arc::ptr_eq(&self.slots, slots).then_some(self.number.number)
     }
 }
 
 impl fmt::Debug for Lent {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_tuple("Lent").field(&self.number).finish()
+        formatter.debug_tuple("Lent").field(&self.number.number).finish()
     }
 }
 

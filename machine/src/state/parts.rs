@@ -8,10 +8,11 @@
 
 use super::{StateError, digest_of, engine_identity, read_description};
 use crate::cpu::{Engine, MemoryBlock};
-use crate::disk::{self, Contents};
+use crate::disk::{self, Contents, Overlay, Slot};
 use crate::machine::Machine;
 use crate::ram::{self, PAGE_BYTES};
 use crate::{Definition, Digest};
+use std::sync::Arc;
 
 /// Length of every block.
 pub const BLOCK_BYTES: usize = PAGE_BYTES;
@@ -50,6 +51,14 @@ pub struct Block<'a> {
 pub struct Mark {
     memory: Vec<ram::Mark>,
     disks: Vec<disk::Mark>,
+    disk_changes: u64,
+}
+
+impl Mark {
+    /// [`Machine::disk_changes`] at this point.
+    pub fn disk_changes(&self) -> u64 {
+        self.disk_changes
+    }
 }
 
 impl Machine {
@@ -66,11 +75,25 @@ impl Machine {
     pub fn mark(&mut self) -> Mark {
         let trees = self.cpu.engine_mut().current_trees();
         let memory = trees.iter_mut().map(|(_, tree)| tree.mark()).collect();
+        let disk_changes = self.disk_changes();
         let disks = self.system.bus.disks_mut();
         Mark {
             memory,
+            disk_changes,
             disks: disks.map(|(_, disk)| disk.mark()).collect(),
         }
+    }
+
+    /// How many blocks the guest has written to its disks, each counted once between two marks.
+    pub fn disk_changes(&self) -> u64 {
+        self.system.bus.drives().map(Overlay::changes).sum()
+    }
+
+    /// Moves all that was written to disks with these `slots` out of memory, into the slots.
+    pub fn spill_to(&mut self, slots: &Arc<disk::Slots>) {
+        let disks = self.system.bus.disks_mut().map(|(_, disk)| disk);
+        let disks = disks.filter(|disk| Arc::ptr_eq(&disk.disk().slots, slots));
+        disks.for_each(Overlay::spill_all);
     }
 
     /// The blocks that changed after `mark`, as of the last [`Machine::current_digest`]; some may have the same contents as
@@ -165,14 +188,37 @@ impl Assembly {
                 self.machine.load_page(address, contents)
             }
             (Space::Disk(disk), contents) => {
-                let place = self.machine.system.bus.disks_mut().nth(usize::from(disk));
-                let (Some((device, overlay)), Ok(number)) = (place, u32::try_from(number)) else {
-                    return Err(StateError::Impossible(format!("block {number} of disk {disk}")));
-                };
-                let put = overlay.set_block(number, contents);
-                put.map_err(|error| StateError::Disk { device, error })
+                self.on_disk(disk, number, |disk, number| disk.set_block(number, contents))
             }
         }
+    }
+
+    /// The spaces of the disks that have these `slots`: [`Assembly::adopt`] takes their blocks.
+    pub fn disks_in(&self, slots: &Arc<disk::Slots>) -> Vec<u8> {
+        let disks = (0..).zip(self.machine.system.bus.disks());
+        let theirs = disks.filter(|(_, disk)| Arc::ptr_eq(&disk.disk().slots, slots));
+        theirs.map(|(number, _)| number).collect()
+    }
+
+    /// Like [`Assembly::put`], for a block that is in a slot of its disk already: see [`Overlay::adopt_block`].
+    ///
+    /// # Errors
+    /// There is no such block.
+    pub fn adopt(&mut self, disk: u8, number: u64, hash: Digest, slot: Slot) -> Result<(), StateError> {
+        self.on_disk(disk, number, |disk, number| disk.adopt_block(number, hash, slot))
+    }
+
+    fn on_disk(
+        &mut self,
+        disk: u8,
+        number: u64,
+        put: impl FnOnce(&mut Overlay, u32) -> Result<(), disk::DiskError>,
+    ) -> Result<(), StateError> {
+        let place = self.machine.system.bus.disk_mut(usize::from(disk));
+        let (Some((device, overlay)), Ok(number)) = (place, u32::try_from(number)) else {
+            return Err(StateError::Impossible(format!("block {number} of disk {disk}")));
+        };
+        put(overlay, number).map_err(|error| StateError::Disk { device, error })
     }
 
     /// The machine, once all blocks are put: `description` is what [`Machine::describe`] gave.

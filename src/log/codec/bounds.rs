@@ -70,6 +70,7 @@ impl Payload {
             | Payload::Digest { .. }
             | Payload::Stored { .. }
             | Payload::Readmit { .. }
+            | Payload::DiskPause { .. }
             | Payload::RealTime { .. } => Ok(()),
         }
     }
@@ -86,7 +87,7 @@ impl Payload {
             Payload::Upgrade(step) => step.encoded_bytes_max(),
             Payload::Tried { .. } => UPGRADE_BYTES_MAX,
             Payload::Stored { .. } => INDEX_AND_DIGEST_BYTES_MAX,
-            Payload::RealTime { .. } | Payload::Resize(_) => VARINT_BYTES_MAX,
+            Payload::RealTime { .. } | Payload::Resize(_) | Payload::DiskPause { .. } => VARINT_BYTES_MAX,
             Payload::Order(order) => {
                 let typed = match &order.act {
                     Act::Seat(input) => input.encoded_bytes_max(),

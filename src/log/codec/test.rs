@@ -86,6 +86,7 @@ fn any_payload() -> impl Strategy<Value = Payload> {
         any::<(Option<u32>, Option<u8>)>()
             .prop_map(|(ram_mb, cpus)| Payload::Resize(crate::log::Size { ram_mb, cpus })),
         any::<i64>().prop_map(|ahead_ns| Payload::RealTime { ahead_ns }),
+        any::<u16>().prop_map(|ms| Payload::DiskPause { ms }),
         (any_nodes(), any_nodes(), any::<u16>()).prop_map(|(ready, witnesses, nodes)| Payload::Membership {
             ready,
             witnesses,

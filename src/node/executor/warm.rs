@@ -1,13 +1,17 @@
 //! A guest with all that an executor needs beside it. It can pass from a shadow to an executor, and from one executor to the next.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use machine::state::parts::Mark;
+use machine::state::parts::{BLOCK_BYTES, Mark};
 
 use super::confine_this_thread;
+use crate::checkpoint::{Record, Snapshot};
+use crate::copy::{Ahead, Keeping, LocalCopy, Taken};
 use crate::guest::{Guest, helpers};
-use crate::log::Index;
+use crate::log::{AgreedTime, Entry, Index, StateDigest};
+use crate::replica::Written;
 
 /// Snapshots that are remembered until a later one is stored.
 const MARKS_MAX: usize = 16;
@@ -17,9 +21,20 @@ pub struct Warm {
     /// The guest.
     pub guest: Guest,
     /// Where memory and disks were at snapshots that a later one may build on.
-    pub(super) marks: BTreeMap<Index, Mark>,
+    marks: BTreeMap<Index, Mark>,
     /// The threads of its further processors.
     pub(super) helpers: Vec<JoinHandle<()>>,
+    /// The copy that its disks write into.
+    pub(in crate::node) copy: Option<Arc<LocalCopy>>,
+    /// The way to the thread of that copy, while this process is the node.
+    pub(in crate::node) keeping: Option<Keeping>,
+    ahead: Ahead,
+    /// The newest snapshot, until the nodes confirm it.
+    taken: Option<Taken>,
+    /// The checkpoint that the next snapshot should build on is not in the database.
+    pub(super) base_lost: bool,
+    /// Agreed time of the newest checkpoint that counts, or of the state that it began with.
+    stored_at: AgreedTime,
 }
 
 impl Warm {
@@ -28,23 +43,110 @@ impl Warm {
     pub fn new(mut guest: Guest) -> Warm {
         // The first digest reads all memory: now, not while a client waits. A guest from a checkpoint is what is stored.
         let start = guest.current_digest().index;
-        let marks = BTreeMap::from([(start, guest.mark())]);
-        let helpers = helpers::start(guest.machine(), confine_this_thread);
-        Warm { guest, marks, helpers }
+        Warm {
+            marks: BTreeMap::from([(start, guest.mark())]),
+            stored_at: guest.time(),
+            helpers: helpers::start(guest.machine(), confine_this_thread),
+            guest,
+            copy: None,
+            keeping: None,
+            ahead: Ahead::default(),
+            taken: None,
+            base_lost: false,
+        }
+    }
+
+    /// The same for a guest whose disks write into `copy`.
+    #[must_use]
+    pub fn with_copy(guest: Guest, copy: Arc<LocalCopy>) -> Warm {
+        let copy = Some(copy);
+        Warm {
+            copy,
+            ..Warm::new(guest)
+        }
     }
 
     /// The last entry asked for a snapshot, and the digest after it is computed.
     pub fn mark(&mut self) {
         self.marks.insert(self.guest.applied(), self.guest.mark());
-        let stored = self.guest.roll().stored();
+        let needed = [self.guest.roll().stored(), self.kept()];
         while self.marks.len() > MARKS_MAX {
-            let oldest = self.marks.keys().copied().find(|index| Some(*index) != stored);
-            self.marks.remove(&oldest.expect("more than one"));
+            let oldest = self.marks.keys().copied().find(|index| !needed.contains(&Some(*index)));
+            self.marks.remove(&oldest.expect("more than two"));
         }
     }
 
     /// The checkpoint at `stored` counts.
     pub fn forget_before(&mut self, stored: Index) {
-        self.marks.retain(|index, _| *index >= stored);
+        let oldest = self.kept().map_or(stored, |kept| kept.min(stored));
+        self.marks.retain(|index, _| *index >= oldest);
+        self.base_lost = false;
+        let requested = self
+            .guest
+            .roll()
+            .requested()
+            .filter(|requested| requested.index == stored);
+        self.stored_at = requested.map_or(self.stored_at, |requested| requested.at);
+        let is_confirmed = |taken: &Taken| self.guest.roll().sealed() == Some((stored, taken.snapshot.digest));
+        if let (Some(taken), Some(keeping)) = (self.taken.take_if(|taken| is_confirmed(taken)), &self.keeping) {
+            keeping.keep(taken);
+        }
+    }
+
+    /// A digest was just computed: see [`Ahead::look`].
+    pub fn look_ahead(&mut self) {
+        if let (Some(copy), Some(_)) = (&self.copy, self.guest.roll().requested()) {
+            let since = self.kept().map(|kept| &self.marks[&kept]);
+            self.ahead.look(copy, &self.guest, since);
+        }
+    }
+
+    /// `entry` asks every node for its state, which has this `digest`. Returns the snapshot if it `is_mine` to store, and can be.
+    pub(super) fn snapshot(
+        &mut self,
+        (entry, digest): (&Entry, StateDigest),
+        is_mine: bool,
+        record: &mut Record,
+    ) -> Option<Arc<Snapshot>> {
+        let stored = self.guest.roll().stored();
+        let base = stored.filter(|stored| self.marks.contains_key(stored) && !self.base_lost);
+        // Without a mark where the last one is, this node leaves it to others: everything is a lot.
+        // But after a switch at which all nodes took over a whole state, none has such a mark.
+        let is_newer = stored < self.marks.keys().next().copied();
+        let uploads = is_mine && (self.base_lost || is_newer || base.is_some() == stored.is_some());
+        let marked = |index: Index| (index, &self.marks[&index]);
+        let snapshot = match &self.copy {
+            None => uploads.then(|| Arc::new(Snapshot::take(&self.guest, digest, base.map(marked), record))),
+            Some(copy) => {
+                // One snapshot serves both: what changed since an earlier mark includes what changed since a later one.
+                let base = if uploads { base } else { self.kept() };
+                let since = base.zip(self.kept().min(base).map(|since| marked(since).1));
+                let taken = self.ahead.take(copy, (&mut self.guest, entry), digest, since, record);
+                Some(Arc::clone(&self.taken.insert(taken).snapshot)).filter(|_| uploads)
+            }
+        };
+        self.mark();
+        snapshot
+    }
+
+    pub(in crate::node) fn stored_at(&self) -> AgreedTime {
+        self.stored_at
+    }
+
+    /// What the guest has written to its disks.
+    pub(super) fn written(&self) -> Written {
+        let (stored, changes) = (self.guest.roll().stored(), self.guest.machine().disk_changes());
+        let since = self.marks.range(stored.unwrap_or_default()..).next();
+        Written {
+            bytes: changes * BLOCK_BYTES as u64,
+            unstored_bytes: since.map_or(0, |(_, mark)| changes - mark.disk_changes()) * BLOCK_BYTES as u64,
+            stored,
+        }
+    }
+
+    /// The newest mark that is not after the copy's checkpoint.
+    fn kept(&self) -> Option<Index> {
+        let kept = self.copy.as_ref()?.checkpoint()?;
+        self.marks.range(..=kept).next_back().map(|(index, _)| *index)
     }
 }

@@ -6,6 +6,7 @@ use tracing::warn;
 use super::{PATIENCE, io_error, random_id};
 use crate::clock;
 use crate::config::{Config, ConfigError};
+use crate::copy::Directory;
 use crate::guest::images::{GuestFiles, networks};
 use crate::guest::{Guest, GuestError, Outline};
 use crate::log::{AgreedTime, Entry, Index, Input, Keys, Log, LogError};
@@ -16,6 +17,8 @@ use crate::store::{self, AnyLog, Missing};
 pub(super) struct Makings {
     pub config: Config,
     pub files: GuestFiles,
+    /// Of the node's copy of the machine.
+    pub directory: Directory,
     /// The saved machine that they name has other disks or cards. They may be those of a guest that has changed since its log began.
     is_saved_other: bool,
 }
@@ -36,6 +39,7 @@ impl Makings {
             checked => checked.map(|()| false)?,
         };
         Ok(Makings {
+            directory: Directory::of(&config.state_dir, &cluster.machine),
             config,
             files,
             is_saved_other,
@@ -74,6 +78,8 @@ impl Makings {
         if known.is_some_and(|id| id != genesis.chain.0) {
             return Err(other("the machine's log has another first entry".into()));
         }
+        let begun = self.directory.begin(&genesis);
+        begun.map_err(io_error(format!("write in {}", self.directory.path().display())))?;
         let keys = config.keys(genesis.chain.0)?;
         Ok((log, genesis, keys))
     }

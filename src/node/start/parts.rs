@@ -9,8 +9,10 @@ use tokio::sync::{mpsc, watch};
 use super::cards::policy;
 use super::io_error;
 use crate::config::Config;
+use crate::copy::{Copier, Source};
 use crate::log::{Entry, Keys};
 use crate::metrics::Durations;
+use crate::node::courtesy::yield_to_others;
 use crate::node::edges::Edges;
 use crate::node::egress::{Egress, Gate, Sent};
 use crate::node::executor::{Executor, Report, Warm};
@@ -22,7 +24,7 @@ use crate::peers::{PeerEvent, Peers, PeersHandle};
 
 /// What stores this node's checkpoints, if the settings want any.
 pub(super) fn uploader(config: &Config) -> Result<(Option<Uploader>, mpsc::UnboundedReceiver<Uploaded>), NodeError> {
-    let (to, uploads) = mpsc::unbounded_channel(); // one message a snapshot
+    let (to, uploads) = mpsc::unbounded_channel(); // one message a second
     let checkpoint = &config.cluster.checkpoint;
     if checkpoint.every().is_none() {
         return Ok((None, uploads));
@@ -39,6 +41,20 @@ pub(super) fn uploader(config: &Config) -> Result<(Option<Uploader>, mpsc::Unbou
     let uploader = Uploader::start(target, report);
     let uploader = uploader.map_err(io_error("start the checkpoints' thread".into()))?;
     Ok((Some(uploader), uploads))
+}
+
+/// What keeps this node's copy of the machine, which `warm` gets to know. The node starts after `start`, as this `incarnation`.
+pub(super) fn copier(config: &Config, warm: &mut Warm, start: &Entry, incarnation: u64) -> Result<Copier, NodeError> {
+    let source = Source {
+        url: config.cluster.store.url(),
+        machine: config.cluster.machine.clone(),
+        has_checkpoints: config.cluster.checkpoint.every().is_some(),
+    };
+    let copy = warm.copy.clone().expect("a node's guest has one");
+    let copier = Copier::start(copy, (start, incarnation), source, yield_to_others);
+    let copier = copier.map_err(io_error(format!("write in {}", config.state_dir.display())))?;
+    warm.keeping = Some(copier.keeping());
+    Ok(copier)
 }
 
 pub(super) fn executor(

@@ -8,6 +8,7 @@ use tracing::{error, info};
 
 use super::{Begun, DATABASE_RETRY, Makings, Prepared, Taps, begin, io_error, open_taps, patiently, trust};
 use crate::clock;
+use crate::copy::Copier;
 use crate::guest::GuestError;
 use crate::guest::images::networks;
 use crate::log::{Log, LogError};
@@ -38,6 +39,7 @@ pub(super) async fn succeed(makings: &Makings, predecessor: Predecessor) -> Resu
     let origin = Origin {
         config,
         log: &log,
+        directory: &makings.directory,
         trust: trust(config, &keys),
         genesis: &genesis,
         definition: files.definition(&config.cluster, &genesis),
@@ -113,6 +115,7 @@ pub(super) async fn hand_over(
     // These take long to end, and are in nobody's way.
     let slow = (
         node.uploader.take().map(|uploader| uploader.give_up()),
+        node.copier.take().inspect(Copier::give_up),
         node.log.clone(),
     );
     leaving.guards = Some(node.watched.take());
@@ -139,7 +142,7 @@ pub(super) async fn hand_over(
     }
 }
 
-async fn turn() {
+pub(super) async fn turn() {
     for _ in 0..TURNS {
         tokio::task::yield_now().await;
     }

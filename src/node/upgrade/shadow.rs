@@ -17,8 +17,10 @@ use tracing::{info, warn};
 use super::keeper::Predecessor;
 use super::link::{Link, Word, unexpected};
 use super::{Inherited, names_of};
-use crate::checkpoint::{LoadError, Loaded, Trust, load};
+use crate::checkpoint::{LoadError, Loaded, Trust};
 use crate::config::{Config, Tap};
+use crate::copy::load::{Loader, WithCopy};
+use crate::copy::{Directory, LocalCopy};
 use crate::guest::{Guest, GuestAssembly, GuestError, NetworkConfig};
 use crate::log::{Entry, Finding, Index, Keys, Log, LogError, NodeId, Payload, Row, Term};
 use crate::node::courtesy::yield_to_others;
@@ -53,6 +55,7 @@ const LOADS_MAX: u32 = 3;
 pub(in crate::node) struct Origin<'a> {
     pub config: &'a Config,
     pub log: &'a AnyLog,
+    pub directory: &'a Directory,
     pub trust: Trust<'a>,
     pub genesis: &'a Entry,
     pub definition: Definition,
@@ -61,12 +64,19 @@ pub(in crate::node) struct Origin<'a> {
 }
 
 impl Origin<'_> {
-    /// The newest checkpoint; see [`load::of_any_version`]. For a thread without a runtime.
-    fn load(&self) -> Result<Option<(Loaded, bool)>, NodeError> {
+    /// The newest checkpoint; see [`Loader::of_any_version`]. For a thread without a runtime.
+    fn load(&self) -> Result<Option<(WithCopy, bool)>, NodeError> {
         let cluster = &self.config.cluster;
         let attempt = async || {
             let store = store::open(&cluster.store.url(), &cluster.machine, PATIENCE, Missing::Refuse).await?;
-            load::of_any_version(&store, &self.definition, &self.networks, self.trust).await
+            let loader = Loader {
+                directory: self.directory,
+                store: &store,
+                definition: &self.definition,
+                networks: &self.networks,
+                trust: self.trust,
+            };
+            loader.of_any_version().await
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(of_link)?;
@@ -220,18 +230,26 @@ impl Predecessor {
     async fn begin(&self, origin: &Origin<'_>, trial: Index) -> Result<Option<Shadow>, NodeError> {
         let loaded = politely(|| origin.load()).map_err(of_link)??;
         origin.rehearse().await;
-        let (guest, end) = match loaded {
-            Some((Loaded { guest, start }, true)) => (guest, start.end),
-            Some((Loaded { start, .. }, false)) => {
+        let (guest, copy, end) = match loaded {
+            Some(((Loaded { guest, start }, copy), true)) => (guest, copy, start.end),
+            Some(((Loaded { start, .. }, _), false)) => {
                 let (after, at) = (start.end.index, start.end.index);
                 return self.found(Finding::Differs { after, at }).map(|()| None);
             }
             None => {
-                let guest = Guest::new(&origin.definition, &origin.networks, origin.saved, origin.genesis)?;
-                (guest, origin.genesis.clone())
+                let copy = LocalCopy::empty(origin.directory).map_err(LoadError::Copy)?;
+                let guest = Guest::new(
+                    &copy.fit(&origin.definition),
+                    &origin.networks,
+                    origin.saved,
+                    origin.genesis,
+                )?;
+                (guest, copy, origin.genesis.clone())
             }
         };
-        Shadow::start(guest, end, trial).map(Some).map_err(of_link)
+        Shadow::start(Warm::with_copy(guest, copy), end, trial)
+            .map(Some)
+            .map_err(of_link)
     }
 
     /// Until the switch, or (`None`) the first difference.
@@ -301,7 +319,9 @@ impl Predecessor {
         let broken = |what: &str| of_link(io::Error::other(what));
         self.link.say(&Word::Wants).map_err(of_link)?;
         let description = self.link.receive().map_err(of_link)?;
-        let mut assembly = GuestAssembly::of_any_version(&origin.definition, &origin.networks, &description)?;
+        let copy = LocalCopy::empty(origin.directory).map_err(LoadError::Copy)?;
+        let mut assembly =
+            GuestAssembly::of_any_version(&copy.fit(&origin.definition), &origin.networks, &description)?;
         while let mut rest @ [_, ..] = &self.link.receive().map_err(of_link)?[..] {
             while !rest.is_empty() {
                 let (space, number, contents) = next_block(&mut rest).ok_or_else(|| broken("a block is cut off"))?;
@@ -313,7 +333,7 @@ impl Predecessor {
         if (guest.applied(), guest.chain()) != (end.index, end.chain.0) {
             return Err(broken("the state is not that of the switch"));
         }
-        let (copy_ms, warm) = (began.elapsed().as_millis(), Warm::new(guest));
+        let (copy_ms, warm) = (began.elapsed().as_millis(), Warm::with_copy(guest, copy));
         let hash_ms = began.elapsed().as_millis() - copy_ms;
         info!(copy_ms, hash_ms, "took the whole state of the old version");
         Ok(warm)
@@ -369,9 +389,9 @@ fn of_link(error: io::Error) -> NodeError {
 }
 
 impl Shadow {
-    fn start(guest: Guest, end: Entry, trial: Index) -> io::Result<Shadow> {
+    fn start(mut warm: Warm, end: Entry, trial: Index) -> io::Result<Shadow> {
         let ((pages, mut queue), (tell, compared)) = (mpsc::channel::<Vec<Entry>>(1), mpsc::channel(1));
-        let (roll, mut warm) = (guest.roll().clone(), Warm::new(guest));
+        let roll = warm.guest.roll().clone();
         let mut state = Compared {
             after: end.index,
             equal: 0,
@@ -457,6 +477,7 @@ impl Compared {
         self.agrees = entry.index < trial || warm.guest.agrees_to_trial();
         if outcome.vote {
             own.insert(entry.index, warm.guest.current_digest().digest);
+            warm.look_ahead();
         }
         if own.len() > OWN_MAX {
             own.pop_first();

@@ -175,7 +175,7 @@ impl Roll {
         let mut forgers = BTreeSet::new();
         for (place, input) in entry.inputs.iter().enumerate() {
             let origin = input.id.origin;
-            match self.admit(input, &mut forgers) {
+            match self.admit(input, entry.author, &mut forgers) {
                 Ok(()) => self.take_in_one(entry, input, &mut turns),
                 Err(why) => turns.push(Turn::Ignored { place, origin, why }),
             }
@@ -187,9 +187,11 @@ impl Roll {
 
     /// Whether an input counts that only an operator may bring. `forgers`: who passed on a forged order in this entry. To check a
     /// signature takes long, so nobody can have more than one checked in vain.
-    fn admit(&mut self, input: &Input, forgers: &mut BTreeSet<NodeId>) -> Result<(), Ignored> {
+    fn admit(&mut self, input: &Input, author: NodeId, forgers: &mut BTreeSet<NodeId>) -> Result<(), Ignored> {
         let origin = input.id.origin;
         match &input.payload {
+            // A former sequencer has offered it again.
+            Payload::DiskPause { .. } if origin != author => Err(Ignored::Repeated),
             Payload::Order(_) if forgers.contains(&origin) => Err(Ignored::Forged),
             Payload::Order(order) => self.admit_order(order, origin).inspect_err(|why| {
                 if *why == Ignored::Forged {
@@ -241,6 +243,7 @@ impl Roll {
             | Payload::Serial { .. }
             | Payload::Button(_)
             | Payload::Resize(_)
+            | Payload::DiskPause { .. }
             | Payload::Seat(_) => {}
             // Only the sequencer says these, in its own entries.
             Payload::Membership { .. } | Payload::Snapshot { .. } | Payload::RealTime { .. }
@@ -517,7 +520,19 @@ impl Roll {
         self.stored
     }
 
-    /// Bytes of the log since that snapshot: they must be kept.
+    /// Whether the newest snapshot is in the database, with or without enough votes.
+    #[must_use]
+    pub fn is_uploaded(&self) -> bool {
+        self.claimed.is_some() || self.stored.is_some() && self.stored == self.requested.map(|last| last.index)
+    }
+
+    /// The newest snapshot on which most nodes agree, and its digest.
+    #[must_use]
+    pub fn sealed(&self) -> Option<(Index, [u8; 32])> {
+        self.sealed
+    }
+
+    /// Bytes of the log since the stored snapshot: they must be kept.
     #[must_use]
     pub fn uncovered_bytes(&self) -> u64 {
         self.written.saturating_sub(self.covered)

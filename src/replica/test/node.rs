@@ -278,6 +278,7 @@ pub(super) fn line(action: &Action) -> Option<String> {
         Action::Send(to, PeerMessage::Committed { index, .. }) => format!("doorbell to {}: {}", to.0, index.0),
         Action::Send(to, PeerMessage::Abridged(bell)) => format!("abridged doorbell to {}: {}", to.0, bell.index.0),
         Action::Send(to, PeerMessage::Bare { index, .. }) => format!("bare doorbell to {}: {}", to.0, index.0),
+        Action::Send(to, PeerMessage::Storing(index)) => format!("storing to {}: {}", to.0, index.0),
         Action::Send(_, PeerMessage::Room(_)) => unreachable!("only a node sends it"),
         Action::Execute(entry) => format!("execute {}", entry.index.0),
         Action::Refused(_) => "refused".into(),

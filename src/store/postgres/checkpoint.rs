@@ -222,6 +222,10 @@ impl Store for Postgres {
             .collect()
     }
 
+    async fn reuse(&self, index: Index, hashes: Vec<[u8; 32]>) -> Result<Vec<[u8; 32]>, LogError> {
+        self.reuse_contents(index, hashes).await
+    }
+
     async fn remove(&self, page: Page, oldest: Index, rows: u32) -> Result<Option<Page>, LogError> {
         self.remove_page(page, oldest, rows).await
     }

@@ -77,9 +77,10 @@ async fn ask(lane: &Lane, statement: &'static str, params: Params<'_>) -> Result
     Ok(answer.done()?.rows)
 }
 
-async fn clear(lane: &Lane, machine: i64) -> Result<(), LogError> {
+/// Removes all blocks, and checkpoints and entries from `first` on.
+pub(super) async fn clear_history(lane: &Lane, machine: i64, first: crate::log::Index) -> Result<(), LogError> {
     for statement in BY_POSITION {
-        let mut from = Some(0_i64);
+        let mut from = Some(super::column::put("position", first.0)?);
         while let Some(position) = from {
             let rows = ask(lane, statement, &[&machine, &position]).await?;
             let positions = rows.iter().map(|row| value::<i64>(row, 0));
@@ -97,6 +98,11 @@ async fn clear(lane: &Lane, machine: i64) -> Result<(), LogError> {
             .into_iter()
             .max();
     }
+    Ok(())
+}
+
+async fn clear(lane: &Lane, machine: i64) -> Result<(), LogError> {
+    clear_history(lane, machine, crate::log::Index(0)).await?;
     for statement in BY_HASH {
         let mut after = Some(Vec::new());
         while let Some(hash) = after {

@@ -202,6 +202,10 @@ impl Store for Sqlite {
         .await
     }
 
+    async fn reuse(&self, index: Index, hashes: Vec<[u8; 32]>) -> Result<Vec<[u8; 32]>, LogError> {
+        self.reuse_contents(index, hashes).await
+    }
+
     async fn remove(&self, page: Page, oldest: Index, rows: u32) -> Result<Option<Page>, LogError> {
         let (machine, oldest) = (self.machine, column::put("position", oldest.0)?);
         self.change(move |to| removal::remove(to, machine, page, oldest, rows))

@@ -9,11 +9,14 @@
 //! Each statement is a transaction of its own that starts as a writer where it writes, like BEGIN IMMEDIATE: it waits for
 //! other writers instead of failing half way. WAL with synchronous=FULL: committed means on the disk.
 
+mod changes;
 mod checkpoint;
 mod heartbeat;
 mod machines;
 mod removal;
+mod restore;
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -77,6 +80,8 @@ pub struct Sqlite {
     heartbeat: mpsc::Sender<Job>,
     /// Since the last copy ahead ended. A copy under way holds a clone.
     appended_bytes: Arc<AtomicUsize>,
+    /// The file, and its inode when it was opened.
+    file: (PathBuf, Option<u64>),
 }
 
 impl Sqlite {
@@ -103,6 +108,7 @@ impl Sqlite {
             checkpoint,
             heartbeat,
             appended_bytes: Arc::default(),
+            file: (path.to_owned(), inode(path)),
         })
     }
 
@@ -190,6 +196,18 @@ impl Sqlite {
         }
     }
 
+    /// SQLite would go on with a file that was removed or replaced, and all would be gone when the node ends.
+    fn check_file(&self) -> Result<(), LogError> {
+        let (path, opened) = &self.file;
+        match inode(path) == *opened {
+            true => Ok(()),
+            false => Err(LogError::Schema(format!(
+                "the file {} was removed or replaced",
+                path.display()
+            ))),
+        }
+    }
+
     async fn insert(&self, statement: &'static str, new: NewRow) -> Result<Appended, LogError> {
         crate::store::check_size(&new)?;
         let machine = self.machine;
@@ -250,6 +268,7 @@ impl Log for Sqlite {
     }
 
     async fn watch(&self) -> Result<(Lease, Head), LogError> {
+        self.check_file()?;
         let machine = self.machine;
         call(&self.read, self.patience, move |to| {
             let mut statement = to.prepare_cached(WATCH)?;
@@ -300,6 +319,7 @@ impl Log for Sqlite {
     }
 
     async fn renew(&self, term: Term, holder: NodeId, duration: Duration) -> Result<Option<u64>, LogError> {
+        self.check_file()?;
         let machine = self.machine;
         let term = column::put("term", term.0)?;
         call(&self.write, self.patience, move |to| {
@@ -450,6 +470,10 @@ fn find_machine(to: &Connection, name: &str, missing: Missing) -> Result<i64, Fa
         [machine],
     )?;
     Ok(machine)
+}
+
+fn inode(path: &Path) -> Option<u64> {
+    path.metadata().ok().map(|file| file.ino())
 }
 
 fn head(row: &rusqlite::Row<'_>, at: usize) -> Result<Head, Failure> {

@@ -14,6 +14,8 @@ pub(super) const BYTES_PER_NS: u64 = 2;
 const DESCRIPTOR_BYTES: u64 = 64;
 /// How much work may be done at once, in nanoseconds of agreed time.
 const BURST_NS: u64 = 1_000_000;
+/// Pauses add up to this at most, in nanoseconds.
+const PAUSE_NS_MAX: u64 = 2_000_000_000;
 /// Most data that a device moves for one request: 34 ms of work. UEFI's driver for disks does not ask, and reads a whole kernel at once.
 pub(super) const REQUEST_BYTES_MAX: u64 = 64 << 20;
 
@@ -33,6 +35,12 @@ impl Pace {
     /// Whether more may be done now.
     pub(super) fn is_open(&self, now: AgreedTime) -> bool {
         self.opens_at() <= now
+    }
+
+    /// Nothing is done for `ns` more.
+    pub(super) fn pause(&mut self, now: AgreedTime, ns: u64) {
+        let until = self.busy_until.max(now).0.saturating_add(ns);
+        self.busy_until = AgreedTime(until.min(now.0.saturating_add(PAUSE_NS_MAX))).max(self.busy_until);
     }
 
     /// A chain of `descriptors` was served, which moved `bytes`.

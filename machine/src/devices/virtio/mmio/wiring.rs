@@ -194,6 +194,10 @@ impl<D: VirtioDevice> Device for Mmio<D> {
     }
 
     fn accept(&mut self, input: DeviceInput<'_>, cx: &mut Context<'_>) -> bool {
+        if let (DeviceInput::DiskPause(ns), Some(_)) = (input, self.device.disk()) {
+            self.registers.pace.pause(cx.at(), ns);
+            return true;
+        }
         let features = self.registers.is_running().then_some(self.registers.driver_features);
         let generation = self.device.generation();
         match self.device.accept(input, features) {

@@ -1,0 +1,61 @@
+//! Gets the guest with which a node starts.
+
+use super::beginning::Makings;
+use super::{Begun, patiently, trust};
+use crate::checkpoint::{LoadError, Loaded, load};
+use crate::copy::LocalCopy;
+use crate::copy::load::Loader;
+use crate::guest::Guest;
+use crate::guest::images::networks;
+use crate::log::{Entry, Log, LogError};
+use crate::node::NodeError;
+use crate::node::executor::Warm;
+use crate::node::upgrade::Line;
+use crate::replica::Start;
+
+/// The guest that this process had when its main loop ended, if the log has the entry that it ran last.
+pub(super) async fn resume(warm: Option<Warm>, begun: &Begun, line: &Line) -> Result<Option<(Warm, Start)>, NodeError> {
+    let Some(warm) = warm else { return Ok(None) };
+    let (applied, chain) = (warm.guest.applied(), warm.guest.chain());
+    let rows = patiently(async || Ok(begun.log.tail(applied, 1).await?)).await?;
+    let end = rows.first().and_then(|row| Entry::decode(row).ok());
+    let Some(end) = end.filter(|end| end.chain.0 == chain) else {
+        return Ok(None);
+    };
+    let roll = warm.guest.roll().clone();
+    line.run_as(roll.version())?;
+    Ok(Some((warm, Start { end, roll })))
+}
+
+/// The guest as it is at the newest checkpoint, or after `genesis`. If the log names another version there, this process becomes that
+/// version's program instead.
+pub(super) async fn build(makings: &Makings, begun: &Begun, line: &Line) -> Result<(Warm, Start), NodeError> {
+    let (Makings { files, directory, .. }, Begun { log, genesis, .. }) = (makings, begun);
+    let (cluster, trust) = (&makings.config.cluster, trust(&makings.config, &begun.keys));
+    if line.chooses() {
+        line.run_as(load::version(log, trust).await?.as_ref())?;
+    }
+    files.check(cluster, genesis)?;
+    let (definition, networks) = (&files.definition(cluster, genesis), &networks(cluster));
+    let loader = Loader {
+        directory,
+        store: log,
+        definition,
+        networks,
+        trust,
+    };
+    if let Some((Loaded { guest, start }, copy)) = loader.newest().await? {
+        line.run_as(start.roll.version())?;
+        return Ok((Warm::with_copy(guest, copy), start));
+    }
+    if log.head().await?.index > genesis.index && log.tail(genesis.index.next(), 1).await?.is_empty() {
+        let why = "the log's first entries were removed, and there is no checkpoint to start from: start the other nodes, which store \
+                   one from their own copies while they are most; docs/recovery.md says more";
+        return Err(LogError::Unavailable(why.into()).into());
+    }
+    let start = Start::at(genesis);
+    line.run_as(start.roll.version())?;
+    let copy = LocalCopy::empty(directory).map_err(LoadError::Copy)?;
+    let guest = Guest::new(&copy.fit(definition), networks, files.saved(), genesis)?;
+    Ok((Warm::with_copy(guest, copy), start))
+}

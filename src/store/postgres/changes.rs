@@ -1,0 +1,59 @@
+//! Changes between checkpoints, and contents by their hashes, in PostgreSQL or CockroachDB.
+
+use super::{Params, Postgres, column, value};
+use crate::log::{Index, LogError};
+use crate::store::{ChangeKey, Changes, Content, Place};
+
+const CHANGES: &str = "SELECT pos, space, number, hash FROM block
+    WHERE machine = $1::INT8 AND (pos, space, number) > ($2::INT8, $3::INT8, $4::INT8) AND pos <= $5::INT8
+    ORDER BY pos, space, number LIMIT $6::INT8";
+const CONTENTS: &str = "SELECT hash, data FROM content WHERE machine = $1::INT8 AND hash = ANY($2::BYTEA[])";
+const HAS: &str = "SELECT hash FROM content WHERE machine = $1::INT8 AND hash = ANY($2::BYTEA[])";
+/// Who removes old contents waits for these rows, or has removed them with the contents.
+const REUSE: &str = "UPDATE content_use SET pos = greatest(pos, $3::INT8)
+    WHERE machine = $1::INT8 AND hash = ANY($2::BYTEA[]) RETURNING hash";
+
+impl Postgres {
+    /// See [`Store::reuse`](crate::store::Store::reuse).
+    pub(super) async fn reuse_contents(&self, index: Index, hashes: Vec<[u8; 32]>) -> Result<Vec<[u8; 32]>, LogError> {
+        let there = hashes_of(&self.ask(HAS, &[&self.machine, &slices(&hashes)]).await?)?;
+        if there.is_empty() {
+            return Ok(there);
+        }
+        let index = column::put("position", index.0)?;
+        hashes_of(&self.ask(REUSE, &[&self.machine, &slices(&there), &index]).await?)
+    }
+}
+
+impl Changes for Postgres {
+    async fn changes(&self, after: ChangeKey, until: Index, limit: u32) -> Result<Vec<(Index, Place)>, LogError> {
+        let (since, until) = (column::put("position", after.0.0)?, column::put("position", until.0)?);
+        let params: Params<'_> = &[&self.machine, &since, &after.1, &after.2, &until, &i64::from(limit)];
+        let change = |row: &tokio_postgres::Row| {
+            let place = Place {
+                space: value(row, 1)?,
+                number: value(row, 2)?,
+                hash: column::hash(value(row, 3)?)?,
+            };
+            Ok((column::index(value(row, 0)?)?, place))
+        };
+        self.ask(CHANGES, params).await?.iter().map(change).collect()
+    }
+
+    async fn contents(&self, hashes: Vec<[u8; 32]>) -> Result<Vec<Content>, LogError> {
+        let content = |row: &tokio_postgres::Row| {
+            let (hash, data) = (column::hash(value(row, 0)?)?, value(row, 1)?);
+            Ok(Content { hash, data })
+        };
+        let rows = self.ask(CONTENTS, &[&self.machine, &slices(&hashes)]).await?;
+        rows.iter().map(content).collect()
+    }
+}
+
+fn slices(hashes: &[[u8; 32]]) -> Vec<&[u8]> {
+    hashes.iter().map(|hash| hash.as_slice()).collect()
+}
+
+fn hashes_of(rows: &[tokio_postgres::Row]) -> Result<Vec<[u8; 32]>, LogError> {
+    rows.iter().map(|row| column::hash(value(row, 0)?)).collect()
+}

@@ -6,9 +6,9 @@ mod support;
 
 use machine::disk::{Disk, Slots};
 use machine::state::parts::Assembly;
-use machine::{Definition, Digest, Machine};
+use machine::{Definition, Digest, Entry, Input, Machine};
 use std::sync::Mutex;
-use support::{image, printed, run, type_in};
+use support::{grant, image, printed, run, type_in};
 
 const QUOTA_BLOCKS: u64 = 0x100;
 /// Entries, and the length of each in nanoseconds and instructions.
@@ -69,6 +69,35 @@ fn a_guest_fills_its_disk_alike_on_all_nodes() {
         assembly.finish(&machine.describe()).unwrap()
     };
     assert!(story(&definition, in_parts) == (text, digests), "from a checkpoint");
+}
+
+/// The guest's requests wait while its disk pauses, alike on all nodes, and none is lost.
+#[test]
+fn a_disk_that_pauses_is_slow_alike_on_all_nodes() {
+    let Some(definition) = definition(QUOTA_BLOCKS, 7) else {
+        return;
+    };
+    // What the disk holds after each entry of half a millisecond, and the digest.
+    let story = |pause_ms: u16, is_cut: bool| {
+        let (mut machine, mut story) = (Machine::new(&definition).unwrap(), Vec::new());
+        run(&mut machine, 2 * LONG);
+        for entry in 0..16 {
+            let inputs = Vec::from_iter((entry == 0).then_some(Input::DiskPause(pause_ms)));
+            let grant = grant(&machine, 10 * LONG);
+            machine.apply(&Entry { inputs, grant });
+            let blocks = machine.disks().next().unwrap().written_bytes() / 4096;
+            story.push((blocks, machine.current_digest()));
+            let saved = machine.save();
+            if is_cut {
+                machine = Machine::restore(&definition, &saved).unwrap();
+            }
+        }
+        story
+    };
+    let (paused, free) = (story(4, false), story(0, false));
+    assert!(paused == story(4, false) && paused == story(4, true));
+    assert!(paused[0].0 > 0 && paused[0].0 == paused[4].0 && paused[4].0 < free[4].0);
+    assert_eq!(paused[15].0, QUOTA_BLOCKS);
 }
 
 /// A machine cannot go on with a smaller quota than it has used, but with a larger one.

@@ -1,7 +1,7 @@
 //! `quorate check`: everything a node needs of its host, its database and the other nodes, in a table; each line that fails says what
 //! to do.
 
-mod recovery;
+pub(super) mod recovery;
 mod segment;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};

@@ -230,7 +230,11 @@ pub(super) fn db(command: &DbCommand, config: impl FnOnce() -> Result<Config, Fa
             ))
         }
         DbCommand::Recover(arguments) => super::recover::recover(arguments, &config()?),
-        DbCommand::Check { store, json } => check(&store.target(config)?, *json),
+        DbCommand::Check { store, json } => {
+            let config = (!store.is_named()).then(config).transpose()?;
+            let target = store.target_of(config.as_ref().map(|config| &config.cluster))?;
+            check(&target, config.as_ref(), *json)
+        }
     }
 }
 
@@ -244,8 +248,9 @@ async fn last_entry(url: &str, machine: &str, patience: Duration) -> Result<Entr
 }
 
 /// A table of what an operator must know, and then the log.
-fn check(target: &Target, json: bool) -> Result<(), Failure> {
-    let findings = runtime()?.block_on(store::survey(&target.url, &target.machine, target.patience))?;
+fn check(target: &Target, config: Option<&Config>, json: bool) -> Result<(), Failure> {
+    let mut findings = runtime()?.block_on(store::survey(&target.url, &target.machine, target.patience))?;
+    findings.extend(config.and_then(|config| super::check::recovery::standing(config, target.patience)));
     if !json {
         print(format!("{}\n", findings_table(&findings)).as_bytes())?;
     }

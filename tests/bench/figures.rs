@@ -3,9 +3,10 @@
 //! others used while a group ran.
 //!
 //! `QUORATE_BENCH=name,...` runs only some groups: naive, strict, clock, echo, frames, flood, baseline, answers, gaps, switch,
-//! installed, idle, processor, firmware, native, smp, worst, services, throughput, cities, idle_linux, screen, checkpoints, database,
-//! upgrade, busy. Keys of groups that did not run are left out of the file. `QUORATE_BENCH_RAN_S=600` lets the guest run for ten minutes
-//! before a node has to come back (`rejoin_s`), instead of one. `QUORATE_BASELINE=PATH` names the build that `baseline` compares with.
+//! installed, idle, processor, firmware, native, smp, worst, services, throughput, cities, idle_linux, screen, checkpoints, sizes,
+//! database, upgrade, busy. Keys of groups that did not run are left out of the file. `QUORATE_BENCH_RAN_S=600` lets the guest run for
+//! ten minutes before a node has to come back (`rejoin_s`), instead of one. `QUORATE_BASELINE=PATH` names the build that `baseline`
+//! compares with. `sizes` needs 40 GB of disk space; `QUORATE_BENCH_GB=3` lets its guest write 3 GiB instead of 10.
 #![allow(clippy::unwrap_used)] // in the helpers it shares with the tests
 
 #[path = "../common/mod.rs"]
@@ -49,6 +50,7 @@ mod qemu;
 mod screen;
 mod services;
 mod shell;
+mod sizes;
 mod smp;
 mod strict;
 mod switch;
@@ -168,6 +170,7 @@ fn main() {
         ("idle_linux", idle::measure_linux),
         ("screen", screen::measure),
         ("checkpoints", checkpoints::measure),
+        ("sizes", sizes::measure),
         ("database", database::measure),
         ("upgrade", upgrade::measure),
         ("busy", busy::measure),

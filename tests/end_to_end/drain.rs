@@ -10,7 +10,7 @@ use quorate::replica::Readiness;
 
 use crate::lab::{Lab, PATIENCE, Setup, StoreKind};
 
-const METRICS: &str = "\n[metrics]\nlisten = \"127.0.0.1:9464\"\n";
+pub const METRICS: &str = "\n[metrics]\nlisten = \"127.0.0.1:9464\"\n";
 
 fn setup() -> Setup {
     Setup {
@@ -20,7 +20,7 @@ fn setup() -> Setup {
 }
 
 /// Status and body of a page that node `index` serves on its host.
-fn page(index: usize, path: &str) -> (u16, String) {
+pub fn page(index: usize, path: &str) -> (u16, String) {
     let address: SocketAddr = "127.0.0.1:9464".parse().unwrap();
     let mut stream = inside(&node(index), || TcpStream::connect(address)).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n").unwrap();

@@ -14,6 +14,8 @@ pub enum GuestKind {
     Freertos,
     /// Debian, going on from a machine that was booted once.
     Debian,
+    /// Debian from power on, with this second disk.
+    DebianWith(&'static Path),
     /// Debian's kernel and initramfs, from power on to a shell on the console. Nobody answers on its network.
     Shell,
     /// The same on a PC, which starts it from a disk.
@@ -35,6 +37,13 @@ impl GuestKind {
                 let saved = debian.booted(&mut |_, _| ()).unwrap();
                 (
                     debian.settings(Boot::Services, Some(&saved)),
+                    Debian::network_settings(),
+                )
+            }
+            GuestKind::DebianWith(disk) => {
+                let guest = debian().settings(Boot::Services, None);
+                (
+                    guest + &format!("[[guest.disk]]\nimage = {disk:?}\n"),
                     Debian::network_settings(),
                 )
             }

@@ -240,7 +240,7 @@ impl Lab {
     pub fn wait_answering(&self) {
         match self.guest {
             GuestKind::Freertos => self.wait_answering_at(self.guest(80)),
-            GuestKind::Debian => {
+            GuestKind::Debian | GuestKind::DebianWith(_) => {
                 self.cluster.wait_ready(PATIENCE).unwrap();
                 let answers = || connect(self.guest(389)).is_ok();
                 self.cluster
@@ -481,6 +481,11 @@ impl Lab {
             None => self.postgres.as_ref().unwrap().psql(sql),
         };
         answer.unwrap()
+    }
+
+    /// The server of the store ([`StoreKind::Postgres`] only).
+    pub fn postgres(&self) -> &Postgres {
+        self.postgres.as_ref().unwrap()
     }
 
     /// Run a client program in the client's namespace and return what it prints; it must succeed.

@@ -31,6 +31,7 @@ mod operator;
 mod patroni;
 mod processors;
 mod programs;
+mod recovery;
 mod rules;
 mod screen;
 mod services;

@@ -89,6 +89,12 @@ impl Machine {
         self.system.bus.drives().map(Overlay::changes).sum()
     }
 
+    /// The disk of this number, for tests that write to it without a driver.
+    #[doc(hidden)]
+    pub fn disk_mut(&mut self, number: u8) -> Option<&mut Overlay> {
+        self.system.bus.disk_mut(number.into()).map(|(_, disk)| disk)
+    }
+
     /// Moves all that was written to disks with these `slots` out of memory, into the slots.
     pub fn spill_to(&mut self, slots: &Arc<disk::Slots>) {
         let disks = self.system.bus.disks_mut().map(|(_, disk)| disk);

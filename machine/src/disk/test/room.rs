@@ -1,6 +1,7 @@
 //! Quotas, and how much is in memory.
 
 use super::*;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 const BLOCK: u64 = BLOCK_BYTES as u64;
@@ -84,6 +85,58 @@ fn what_is_lent_stays_as_it_was() {
     assert!(!uses_old_slots(&mut disk));
     drop(lent);
     assert!(uses_old_slots(&mut disk), "nobody needs them any more");
+}
+
+/// Holds are made and dropped as checkpoints come and go; the first one stays, as if no other one were ever confirmed.
+#[test]
+fn what_is_held_is_not_written_again_and_nothing_else_is_kept() {
+    let definition = disk(u64::MAX, 0);
+    let mut disk = Overlay::new(&definition).unwrap();
+    let mut write = |byte: u8| {
+        disk.write(0, &[byte; 4 * BLOCK_BYTES]).unwrap();
+        let slots = disk.blocks().map(|(_, contents)| match contents {
+            Some(Contents::Scratch(slot)) => slot.number(),
+            _ => panic!("nothing stays in memory"),
+        });
+        slots.collect::<Vec<u32>>()
+    };
+    let (first, confirmed) = (write(1), definition.slots.hold());
+    let mut newest = None;
+    for byte in 2..100 {
+        let slots = write(byte);
+        assert!(
+            slots.iter().all(|slot| !first.contains(slot) && *slot < 16),
+            "{slots:?}"
+        );
+        newest = Some(definition.slots.hold());
+    }
+    let mut block = [0; BLOCK_BYTES];
+    definition.slots.read(first[3], &mut block);
+    assert_eq!(block, [1; BLOCK_BYTES]);
+    drop((confirmed, newest));
+    assert_eq!(write(1), first, "nobody needs them any more");
+}
+
+#[test]
+fn adopted_blocks_are_the_same_as_written_ones() {
+    let definition = disk(u64::MAX, 0);
+    let mut written = Overlay::new(&definition).unwrap();
+    written.write(BLOCK, &[7; 2 * BLOCK_BYTES]).unwrap();
+    let file = Mutex::new(vec![[0; BLOCK_BYTES], [7; BLOCK_BYTES], [7; BLOCK_BYTES]]);
+    let slots = Slots::with_used(Box::new(file), 0, &[false, true, true]);
+    let hash = blake3::hash(&[7; BLOCK_BYTES]).into();
+    let definition = Disk {
+        slots: Arc::clone(&slots),
+        ..definition
+    };
+    let mut adopted = Overlay::new(&definition).unwrap();
+    adopted.adopt_block(1, hash, slots.adopt(2)).unwrap();
+    adopted.adopt_block(2, hash, slots.adopt(1)).unwrap();
+    assert_eq!(adopted.digest(), written.digest());
+    assert!(saved(&adopted) == saved(&written) && adopted.written_bytes() == written.written_bytes());
+    assert_eq!(slots.reserve(2), [0, 3]);
+    assert!(adopted.adopt_block(2, hash, slots.adopt(0)).is_err(), "it has that one");
+    assert!(adopted.adopt_block(u32::MAX, hash, slots.adopt(3)).is_err());
 }
 
 #[test]

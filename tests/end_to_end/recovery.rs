@@ -1,0 +1,408 @@
+//! The disasters of docs/recovery.md, each with the commands that it names.
+
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use quorate::demo::client::Conversation;
+use quorate::demo::postgres::find_programs;
+use quorate::demo::topology::{EXTERNAL, output, spawn};
+use quorate::replica::Readiness;
+
+use crate::checkpoints::{OFTEN, directory_client, ended_well, goes_on, wait_for_checkpoints};
+use crate::common::shell;
+use crate::drain::{METRICS, page};
+use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, built};
+use crate::traffic::Guest;
+
+const DESTROY: &str = "DROP SCHEMA public CASCADE; CREATE SCHEMA public";
+
+fn start(store: StoreKind, cluster_extra: &'static str) -> Option<Lab> {
+    Lab::start(&Setup {
+        cluster_extra,
+        node_extra: METRICS,
+        ..Setup::on(store)
+    })
+}
+
+fn all_wait(lab: &Lab) {
+    for index in lab.cluster.running() {
+        lab.wait_readiness(index, Readiness::DatabaseBehind);
+    }
+    // Each has to hear the others, too.
+    lab.wait("the nodes to hear each other", || {
+        let running = lab.cluster.running();
+        let hears = |index: &usize| {
+            let peers = lab
+                .cluster
+                .status(*index)
+                .map(|status| status.peers)
+                .unwrap_or_default();
+            let waiting = peers
+                .iter()
+                .filter(|peer| peer.readiness == Some(Readiness::DatabaseBehind));
+            waiting.count() + 1 == running.len()
+        };
+        running.iter().all(hears)
+    });
+}
+
+/// The node that has run most.
+fn furthest(lab: &Lab) -> usize {
+    let applied = |index: &usize| lab.cluster.status(*index).unwrap().applied;
+    lab.cluster.running().into_iter().max_by_key(applied).unwrap()
+}
+
+fn recover(lab: &Lab) {
+    let said = lab.prints(furthest(lab), &["db", "recover"]);
+    assert!(said.contains("nothing is lost"), "{said}");
+    lab.cluster.wait_ready(PATIENCE).unwrap();
+}
+
+fn lost_nothing(lab: &Lab, conversation: Conversation) {
+    lab.goes_on(&conversation);
+    let transcript = conversation.finish();
+    assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
+    lab.assert_digests_equal();
+    lab.prints(lab.cluster.running()[0], &["log", "verify"]);
+}
+
+fn kill_all(lab: &mut Lab) {
+    for index in lab.cluster.running() {
+        lab.cluster.kill(index);
+    }
+}
+
+fn start_all(lab: &mut Lab) {
+    (0..3).for_each(|index| lab.cluster.start_node(index).unwrap());
+}
+
+fn copy_of(lab: &Lab, index: usize) -> PathBuf {
+    lab.cluster.node_directory(index).join("test.copy")
+}
+
+/// Files of node `index`'s copy that have `part` in their names.
+fn files(lab: &Lab, index: usize, part: &str) -> Vec<PathBuf> {
+    let all = fs::read_dir(copy_of(lab, index))
+        .unwrap()
+        .map(|file| file.unwrap().path());
+    all.filter(|file| file.file_name().unwrap().to_str().unwrap().contains(part))
+        .collect()
+}
+
+/// Runs one of PostgreSQL's programs on the store's database.
+fn on_store(lab: &Lab, program: &str, arguments: &[&str]) {
+    let mut command = Command::new(find_programs().unwrap().join(program));
+    shell::output(command.args(["--dbname", &lab.postgres().url()]).args(arguments)).unwrap();
+}
+
+#[test]
+fn the_database_is_lost_then_replaced_by_a_dump() {
+    let Some(mut lab) = start(StoreKind::Postgres, OFTEN) else {
+        return;
+    };
+    let conversation = lab.converse();
+    wait_for_checkpoints(&lab, 2);
+    let dump = lab.cluster.node_directory(0).join("dump").display().to_string();
+    on_store(&lab, "pg_dump", &["--format=custom", "--file", &dump]);
+    let restore = |lab: &Lab| {
+        lab.sql(DESTROY);
+        all_wait(lab);
+        on_store(lab, "pg_restore", &["--single-transaction", &dump]);
+        let is_older = |index| {
+            lab.json(index, "status")["behind"]
+                .as_str()
+                .unwrap()
+                .contains("ends at entry")
+        };
+        lab.wait("the nodes to see the dump", || (0..3).all(is_older));
+    };
+    lab.fails(
+        0,
+        &["db", "recover", "--store", "sqlite:other.db"],
+        75,
+        "these nodes run the machine",
+    );
+    assert!(lab.prints(0, &["db", "recover"]).contains("nothing to recover"));
+
+    lab.sql(DESTROY);
+    all_wait(&lab);
+    assert!(lab.prints(1, &["status"]).contains("`quorate db recover`"));
+    lab.fails(1, &["check"], 78, "the database lacks entries");
+    assert_eq!(page(1, "/readyz").0, 503);
+    let metrics = page(1, "/metrics").1;
+    assert!(
+        metrics.contains("quorate_database_behind{machine=\"test\",node=\"node1\"} 1"),
+        "{metrics}"
+    );
+    recover(&lab);
+    lab.goes_on(&conversation);
+    wait_for_checkpoints(&lab, 2);
+    let loads = (0..3).filter(|index| lab.log(*index).contains("checkpoint loaded"));
+    assert_eq!(loads.count(), 0, "the nodes have kept their states");
+
+    restore(&lab);
+    kill_all(&mut lab);
+    start_all(&mut lab);
+    all_wait(&lab);
+    lab.fails(0, &["db", "check"], 78, "seconds later");
+    recover(&lab);
+    lost_nothing(&lab, conversation);
+
+    // An operator's mistake: the dump is wanted.
+    let before = lab.cluster.status(0).unwrap().applied;
+    lab.cluster.kill(2);
+    lab.sql(DESTROY);
+    lab.cluster.start_node(2).unwrap();
+    restore(&lab);
+    lab.cluster.kill(2);
+    lab.fails(
+        0,
+        &["db", "recover", "--from-database"],
+        65,
+        "seconds of the guest's work",
+    );
+    let said = lab.prints(0, &["db", "recover", "--from-database", "--accept-data-loss", "--json"]);
+    let said: serde_json::Value = serde_json::from_str(&said).unwrap();
+    assert!(
+        said["entry"].as_u64() < Some(before) && said["lost_ms"].as_u64() > Some(1000),
+        "{said}"
+    );
+    lab.wait_answering();
+    lab.cluster.start_node(2).unwrap();
+    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.assert_digests_equal();
+}
+
+#[test]
+fn a_failover_that_drops_entries_is_mended_by_the_nodes() {
+    let Some(lab) = start(StoreKind::Postgres, OFTEN) else {
+        return;
+    };
+    let conversation = lab.converse();
+    for more in [0, 1] {
+        lab.goes_on(&conversation);
+        wait_for_checkpoints(&lab, 1 + more);
+        lab.gateways.iter().for_each(|gateway| gateway.set_cut(true));
+        // The second time, the newest checkpoint is lost with them.
+        let from = format!("SELECT max(pos) + 1 - {more} FROM checkpoint WHERE state = 2");
+        let from = lab.sql(&from);
+        let tables = ["log", "checkpoint", "block", "cpu_register", "device"];
+        let lose = tables.map(|table| format!("DELETE FROM {table} WHERE pos >= {};", from.trim()));
+        lab.sql(&(lose.concat() + "UPDATE lease SET term = term - 1; UPDATE node SET incarnation = 0"));
+        lab.gateways.iter().for_each(|gateway| gateway.set_cut(false));
+    }
+    lab.goes_on(&conversation);
+    wait_for_checkpoints(&lab, 1);
+    let logs: String = (0..3).map(|index| lab.log(index)).collect();
+    assert!(
+        logs.contains("written entries again") && !logs.contains("gives them up"),
+        "{logs}"
+    );
+    lost_nothing(&lab, conversation);
+}
+
+#[test]
+fn hosts_are_lost_with_and_without_the_database() {
+    let Some(mut lab) = start(StoreKind::Sqlite, OFTEN) else {
+        return;
+    };
+    let conversation = lab.converse();
+    let has_copy = |lab: &Lab, index| {
+        let copy = || lab.cluster.status(index)?.checkpoints?.copy;
+        lab.wait("a checkpoint on the node's disk", || copy().is_some());
+    };
+    (0..3).for_each(|index| has_copy(&lab, index));
+
+    // Most hosts, with their disks.
+    for index in [0, 1] {
+        lab.cluster.kill(index);
+        fs::remove_dir_all(copy_of(&lab, index)).unwrap();
+    }
+    lab.goes_on(&conversation);
+    [0, 1]
+        .into_iter()
+        .for_each(|index| lab.cluster.start_node(index).unwrap());
+    lab.cluster.wait_ready(PATIENCE).unwrap();
+    (0..3).for_each(|index| has_copy(&lab, index));
+
+    // All power; one journal and one checkpoint do not survive it.
+    kill_all(&mut lab);
+    files(&lab, 0, "journal")
+        .iter()
+        .for_each(|file| fs::write(file, "QJ").unwrap());
+    files(&lab, 1, ".blocks")
+        .iter()
+        .for_each(|file| fs::write(file, "").unwrap());
+    start_all(&mut lab);
+    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.goes_on(&conversation);
+
+    // A host and the database at once; the machine moves to another one.
+    let (old, new) = ("log.sqlite", "new.sqlite");
+    let root = lab.cluster.node_directory(0).join("..").canonicalize().unwrap();
+    lab.cluster.pause(2);
+    ["", "-wal", "-shm"]
+        .iter()
+        .for_each(|ending| fs::remove_file(root.join(format!("{old}{ending}"))).unwrap());
+    kill_all(&mut lab);
+    [0, 1]
+        .into_iter()
+        .for_each(|index| lab.cluster.start_node(index).unwrap());
+    all_wait(&lab);
+    let (index, store) = (furthest(&lab), format!("sqlite:{}", root.join(new).display()));
+    let recover = ["db", "recover", "--store", &store, "--accept-data-loss"];
+    lab.fails(index, &recover[..4], 65, "node node2 may have run later entries");
+    assert!(!root.join(new).exists());
+    assert!(lab.prints(index, &recover).contains("name this database as `store`"));
+    kill_all(&mut lab);
+    (0..3).for_each(|index| lab.edit(index, "cluster.toml", |text| text.replace(old, new)));
+    start_all(&mut lab);
+    lab.wait_answering();
+    lab.assert_digests_equal();
+
+    // Only the checkpoints are left.
+    kill_all(&mut lab);
+    fs::remove_file(root.join(new)).unwrap();
+    ["-wal", "-shm"]
+        .iter()
+        .for_each(|ending| drop(fs::remove_file(root.join(format!("{new}{ending}")))));
+    (0..3)
+        .flat_map(|index| files(&lab, index, "journal"))
+        .for_each(|file| fs::remove_file(file).unwrap());
+    lab.fails(0, &["db", "recover"], 65, "seconds that it has run, entries");
+    lab.prints(0, &["db", "recover", "--accept-data-loss"]);
+    start_all(&mut lab);
+    lab.wait_answering();
+    lab.assert_digests_equal();
+}
+
+#[test]
+fn the_last_node_leaves_a_checkpoint_of_the_end_of_the_log() {
+    let Some(mut lab) = start(StoreKind::Postgres, "") else {
+        return;
+    };
+    let conversation = lab.converse();
+    let stop = |lab: &mut Lab, nodes: &[usize]| {
+        nodes.iter().for_each(|index| lab.cluster.terminate(*index));
+        for index in nodes {
+            let begun = std::time::Instant::now();
+            let status = loop {
+                match lab.cluster.ended(*index) {
+                    Some(status) => break status,
+                    None => assert!(begun.elapsed() < PATIENCE, "{}", lab.cluster.describe()),
+                }
+                std::thread::sleep(std::time::Duration::from_millis(10));
+            };
+            assert!(status.success(), "{}", lab.cluster.describe());
+        }
+    };
+    // One vote of three confirms nothing.
+    for (turns, state) in [(&[&[0, 1, 2][..]][..], 2), (&[&[0], &[1], &[2]], 1)] {
+        lab.goes_on(&conversation);
+        turns.iter().for_each(|nodes| stop(&mut lab, nodes));
+        let newest = lab.sql(&format!(
+            "SELECT pos FROM checkpoint WHERE state = {state} ORDER BY pos DESC LIMIT 1"
+        ));
+        let newest: u64 = newest
+            .trim()
+            .parse()
+            .unwrap_or_else(|_| panic!("{}", lab.cluster.describe()));
+        let tail = lab.prints(0, &["log", "tail", "--json", "-n", "200"]);
+        let entries = tail
+            .lines()
+            .map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
+        let last: Vec<_> = entries
+            .filter(|entry| entry["index"].as_u64() >= Some(newest))
+            .collect();
+        assert!(
+            last.len() < 50 && last.iter().all(|entry| entry["ticks"] == 0),
+            "{last:#?}"
+        );
+        start_all(&mut lab);
+        lab.cluster.wait_ready(PATIENCE).unwrap();
+    }
+    lost_nothing(&lab, conversation);
+}
+
+#[test]
+fn damage_in_a_copy_of_the_disks_is_mended_while_the_guest_runs() {
+    let Some(mut lab) = Lab::start(&crate::checkpoints::debian_stored_often()) else {
+        return;
+    };
+    let (client, shell) = (directory_client(), Guest::log_in());
+    let sum = "sync; echo 3 >/proc/sys/vm/drop_caches; md5sum file";
+    let before = shell.run(&format!("yes 'this very line.' | head -c 400000 >file; {sum}"));
+    wait_for_checkpoints(&lab, 3);
+    let victim = lab.follower(None);
+    lab.cluster.kill(victim);
+    let file = files(&lab, victim, ".blocks").remove(0);
+    let (bytes, to) = (
+        fs::read(&file).unwrap(),
+        fs::File::options().write(true).open(file).unwrap(),
+    );
+    let is_of_file = |(_, block): &(u64, &[u8])| block.chunks(16).all(|line| line == b"this very line.\n");
+    let damage = |(number, _)| to.write_all_at(b"damage", number * 4096).unwrap();
+    assert!((0..).zip(bytes.chunks(4096)).filter(is_of_file).map(damage).count() >= 90);
+    lab.cluster.start_node(victim).unwrap();
+    lab.cluster.wait_ready(PATIENCE).unwrap();
+    assert_eq!(shell.run(sum), before);
+    goes_on(&lab, &client, 20);
+    let log = lab.log(victim);
+    assert!(
+        log.contains("fetched again") || log.contains("checking all of the node's copy"),
+        "{log}"
+    );
+    ended_well(&lab, client);
+}
+
+/// PostgreSQL in the guest counts what its clients have seen acknowledged.
+#[test]
+#[ignore = "make soak"]
+fn pgbench_keeps_its_connections_and_transactions_when_the_database_is_destroyed() {
+    const TRANSACTIONS: usize = 1500;
+    let disk = built("tests/guests/debian/database-disk");
+    let setup = Setup {
+        guest: GuestKind::DebianWith(Box::leak(disk.into_boxed_path())),
+        network_extra: "",
+        ..Setup::on(StoreKind::Postgres)
+    };
+    let Some(lab) = Lab::start(&setup) else { return };
+    lab.wait("sshd", || quorate::demo::client::connect(lab.guest(22)).is_ok());
+    Guest::log_in().run("mount /dev/vdb /mnt && /mnt/start >/mnt/log 2>&1 || { cat /mnt/log >&2; false; }");
+    let client = |program: &str, arguments: &str| {
+        let mut command = Command::new(find_programs().unwrap().join(program));
+        command
+            .args(["-h", &EXTERNAL.to_string(), "-U", "postgres"])
+            .args(arguments.split('|'));
+        command
+    };
+    let printed = |program, arguments| {
+        let done = output("client", &mut client(program, arguments)).unwrap();
+        assert!(done.status.success(), "{done:?}");
+        String::from_utf8(done.stdout).unwrap().trim().to_owned()
+    };
+    printed("pgbench", "-i|-q");
+    let mut run = client("pgbench", &format!("-c|4|-t|{TRANSACTIONS}"));
+    let run = spawn("client", run.stdout(Stdio::piped())).unwrap();
+    let count = || {
+        printed("psql", "-XAtc|SELECT count(*) FROM pgbench_history")
+            .parse::<usize>()
+            .unwrap()
+    };
+    lab.wait("some transactions", || count() > 500);
+    assert!(count() < 3 * TRANSACTIONS, "pgbench is nearly done");
+    lab.sql(DESTROY);
+    all_wait(&lab);
+    recover(&lab);
+    // pgbench does not connect again.
+    let done = run.wait_with_output().unwrap();
+    let said = String::from_utf8_lossy(&done.stdout);
+    assert!(done.status.success() && said.contains("processed: 6000/6000"), "{said}");
+    assert_eq!(count(), 4 * TRANSACTIONS);
+    let balanced =
+        "-XAtc|SELECT (SELECT sum(abalance) FROM pgbench_accounts) = (SELECT sum(delta) FROM pgbench_history)";
+    assert_eq!(printed("psql", balanced), "t");
+    lab.assert_digests_equal();
+}

@@ -11,6 +11,8 @@
 //!
 //! Appends that are under way together arrive in any order. The log ends before the first hole, or the first row of an older
 //! term; the rows after that are void ([`Log::append_ahead`]). No statement here returns one.
+//!
+//! Every new statement must follow the rules in `paging.rs`.
 
 mod checkpoint;
 #[cfg(test)]
@@ -19,7 +21,9 @@ mod fault;
 mod heartbeat;
 mod hosts;
 pub(crate) mod lane;
+mod licence;
 mod machines;
+mod paging;
 mod pool;
 mod removal;
 mod session;
@@ -164,10 +168,12 @@ impl Postgres {
     /// # Errors
     /// See [`LogError`].
     pub async fn migrate(url: &str, patience: Duration) -> Result<Migrated, LogError> {
-        let lane = Lane::new("migrate", Settings::parse(url)?).answering_within(CHANGE);
-        let server = lane.run(Instant::now() + patience, SERVER, &[]).await?.done()?.rows;
-        let server: &str = value(server.first().expect("it has no FROM"), 0)?;
-        let cockroach = server.contains("CockroachDB");
+        let settings = Settings::parse(url)?;
+        // A pooler shows only at the second login.
+        let until = Instant::now() + patience;
+        Lane::new("migrate", settings.clone()).run(until, SERVER, &[]).await?;
+        let lane = Lane::new("migrate", settings).answering_within(CHANGE);
+        lane.run(until, SERVER, &[]).await?;
         create(&lane, CHANGE, schema::VERSIONS_POSTGRES).await?;
         let from = schema_version(&lane, Instant::now() + CHANGE).await?;
         if from > schema::SCHEMA_VERSION {
@@ -185,14 +191,14 @@ impl Postgres {
             for statement in step.postgres {
                 create(&lane, CHANGE, statement).await?;
             }
-            for statement in step.cockroach.iter().filter(|_| cockroach) {
-                if let Err(error) = create(&lane, CHANGE, statement).await {
-                    tracing::warn!("this database user may not run {statement}: {error}");
-                }
-            }
             lane.run(Instant::now() + CHANGE, VERSION_ADD, &[&version])
                 .await?
                 .done()?;
+        }
+        for zone in schema::zones::ZONES.iter().filter(|_| lane.is_cockroach()) {
+            if let Err(error) = create(&lane, CHANGE, zone.configure).await {
+                tracing::warn!("this database user may not run {}: {error}", zone.configure);
+            }
         }
         Ok(Migrated {
             from,

@@ -19,14 +19,15 @@ use std::time::{Duration, Instant};
 use crate::log::{Index, LogError};
 use crate::store::checkpoints::Store;
 
-/// Rows in a page, contents of up to 4 KiB; and of how many there is one entry, which may have megabytes.
+/// Rows in a page, contents of up to 4 KiB; and of how many there is one entry, which may have megabytes, and one checkpoint.
 const ROWS_MAX: u32 = 1024;
 const ROWS_PER_ENTRY: u32 = 4;
+const ROWS_PER_CHECKPOINT: u32 = 64;
 
 /// The next data to remove, and the key from which to continue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Page {
-    /// All checkpoints that are agreed on, but for their blocks. They are few.
+    /// Checkpoints that are agreed on, but for their blocks, the oldest first.
     Checkpoints,
     /// Entries of the log, but the first, and what people read of them.
     Entries {
@@ -109,6 +110,7 @@ impl Removal {
                 let page = self.pages[kind];
                 let rows = match page {
                     Page::Entries { .. } => self.rows.div_ceil(ROWS_PER_ENTRY),
+                    Page::Checkpoints => self.rows.div_ceil(ROWS_PER_CHECKPOINT),
                     _ => self.rows,
                 };
                 let next = match store.remove(page, oldest, rows).await {

@@ -85,7 +85,10 @@ pub async fn survey(url: &str, machine: &str, patience: Duration) -> Result<Vec<
 
 /// How much is written a day, at the present pace; `None`: the log is too young to tell.
 async fn growth(log: &AnyLog) -> Result<Option<Finding>, LogError> {
-    let head = log.head().await?.index;
+    let head = match log.head().await {
+        Err(LogError::Schema(_)) => return Ok(None), // it has no first entry yet
+        head => head?.index,
+    };
     let rows = log
         .tail(Index(head.0.saturating_sub(u64::from(SAMPLE) - 1)), SAMPLE)
         .await?;

@@ -41,6 +41,8 @@ struct State {
     struck: usize,
     /// Statements that got through.
     passed: u64,
+    /// Bytes of the longest statement with its parameters.
+    longest: usize,
     /// New connections are closed at once.
     closed: bool,
     /// Connections stay, and nothing gets through them.
@@ -121,6 +123,11 @@ impl Gateway {
         self.state().passed
     }
 
+    /// The bytes of the longest message that carried a statement's parameters.
+    pub fn longest_message(&self) -> usize {
+        self.state().longest
+    }
+
     /// New connections are closed at once, or not any more.
     pub fn set_closed(&self, closed: bool) {
         self.state().closed = closed;
@@ -189,6 +196,7 @@ impl Shared {
 
     fn strikes(&self, parts: [&[u8]; 2]) -> Option<Fault> {
         let mut state = self.state.lock().unwrap();
+        state.longest = state.longest.max(parts[1].len());
         let contains = |armed: &Armed| {
             let pattern = &armed.pattern;
             parts

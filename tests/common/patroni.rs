@@ -216,7 +216,7 @@ impl Patroni {
 
     /// A commit needs one standby, any of them; that PostgreSQL itself is told so, and not Patroni's synchronous mode,
     /// keeps the quorum out of Patroni's hands. Limits are as short as they may be (`retry_timeout` of less than 2 s lets
-    /// a busy host lose its primary for nothing).
+    /// a busy host lose its primary for nothing). Patroni 3.2 and newer raise `ttl` to 20 and `retry_timeout` to 3.
     fn patroni_yml(&self, index: usize) -> String {
         let (name, own, folder) = (name(index), address(index), self.host_folder(index));
         let (folder, programs) = (folder.display(), self.programs.display());

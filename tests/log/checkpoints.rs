@@ -1,5 +1,6 @@
 //! What every store of checkpoints must do. Each case has a machine of its own.
 
+pub mod large;
 mod model;
 mod race;
 

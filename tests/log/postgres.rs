@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use quorate::log::{Appended, Index, Lease, Log, LogError, NodeId, Term};
 use quorate::store::{Migrated, Missing, SCHEMA_VERSION, Verdict, migrate, open, survey};
 
+use crate::checkpoints::large;
 use crate::common::gateway::{Fault, Gateway};
 use crate::common::postgres::{Options, Postgres, signal};
 use crate::suite::{self, LEASE, PATIENCE, Place, names, row};
@@ -25,6 +26,7 @@ async fn started() -> Option<Postgres> {
 async fn conforms() {
     let Some(postgres) = started().await else { return };
     suite::run(&Place::new(&postgres.url())).await;
+    large::run(&Place::new(&postgres.url())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,6 +71,7 @@ async fn conforms_on_the_database_given() {
     };
     migrate(&url, PATIENCE).await.unwrap();
     suite::run(&Place::new(&url)).await;
+    large::run(&Place::new(&url)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,7 @@
 //! The tests do not run CockroachDB. So each function, type and keyword in our statements was looked up in the grammar and
 //! the list of functions of CockroachDB 23.2 and 25.2. The test here fails for a word that is not in these lists, until
 //! somebody has looked it up and added it. Missing explicit type conversions are found by the tests' strict PostgreSQL
-//! (`tests/log`).
+//! (`tests/log`), which also shows that the forms of statements that only PostgreSQL understands (`paging.rs`) are not sent to CockroachDB.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -42,6 +42,8 @@ const WORDS: &[&str] = &[
     "ADD",
     "ALTER",
     "AND",
+    "ANY",
+    "ARRAY",
     "AS",
     "BY",
     "COLUMN",
@@ -62,8 +64,10 @@ const WORDS: &[&str] = &[
     "INDEX",
     "INSERT",
     "INTO",
+    "IS",
     "JOIN",
     "KEY",
+    "LATERAL",
     "LEFT",
     "LIKE",
     "LIMIT",
@@ -89,7 +93,9 @@ const WORDS: &[&str] = &[
     "WINDOW",
     "WITH",
     // what only CockroachDB has
+    "CONFIGURATION",
     "CONFIGURE",
+    "SHOW",
     "ZONE",
 ];
 
@@ -105,7 +111,7 @@ fn statements(source: &str) -> Vec<String> {
         };
         let first = text[..end].split_whitespace().next().unwrap_or_default();
         if [
-            "SELECT", "INSERT", "UPDATE", "DELETE", "WITH", "CREATE", "ALTER", "DROP",
+            "SELECT", "INSERT", "UPDATE", "DELETE", "WITH", "CREATE", "ALTER", "DROP", "WHERE",
         ]
         .contains(&first)
         {

@@ -6,6 +6,7 @@ use std::io;
 use rustls::CertificateError;
 use tokio_postgres::Error;
 
+use super::licence;
 use super::settings::with_source;
 use crate::log::LogError;
 use crate::store::schema;
@@ -36,6 +37,17 @@ pub(super) fn classify(error: &Error) -> Fault {
             None => Fault::Reconnect(text),
         },
     }
+}
+
+/// The connection leads to a pooler that lets clients share a session. Their prepared statements have the same names, so one node
+/// would run the statements of another; and the settings that make a commit durable would be lost.
+pub(super) fn pooled() -> Fault {
+    Fault::Final(LogError::Url(
+        "the store's URL leads to a connection pooler that shares sessions between its clients, such as PgBouncer with pool_mode = \
+         transaction or statement, which mixes up the nodes' statements: name the database's own host and port, or set pool_mode = \
+         session and keep server_reset_query = DISCARD ALL"
+            .to_owned(),
+    ))
 }
 
 /// What helps when the two sides do not agree on TLS; `None`: that is not what is wrong.
@@ -76,6 +88,16 @@ fn by_code(code: &str, text: &str) -> Fault {
         // Two CREATE ... IF NOT EXISTS at the same moment: one of them may hear that the table or its type exists.
         "42P07" | "42710" => Fault::Again(said),
         "42P01" | "42703" | "3F000" => Fault::Final(schema::missing(&format!("lacks a table or column ({said})"))),
+        // A prepared statement is missing, or is there already: this is not the session that we began.
+        "26000" | "42P05" => pooled(),
+        // A transaction of another client ends soon; a new session would not help.
+        licence::THROTTLED => {
+            licence::refused(&said);
+            Fault::Again(format!(
+                "{said}. CockroachDB lacks a valid licence: {}",
+                licence::REMEDY
+            ))
+        }
         "3D000" => refused("Create the database first"),
         "42501" => refused(
             "GRANT the user SELECT, INSERT, UPDATE, DELETE on quorate's tables; to migrate, CREATE and USAGE on the schema",
@@ -121,6 +143,10 @@ mod test {
         for code in ["28P01", "28000", "42501", "42601", "3D000", "22003"] {
             assert!(matches!(is(code), Fault::Final(LogError::Refused(_))), "{code}");
         }
+        for code in ["26000", "42P05"] {
+            assert_eq!(is(code), pooled(), "{code}");
+        }
+        assert!(matches!(is("XXC02"), Fault::Again(text) if text.contains("enterprise.license")));
         assert!(matches!(is("42P01"), Fault::Final(LogError::Schema(text)) if text.contains("quorate db migrate")));
     }
 }

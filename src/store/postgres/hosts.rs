@@ -51,6 +51,8 @@ struct Record {
     failure: Option<Failure>,
     /// Logins in a row that it did not answer.
     unanswered: u32,
+    /// What its newest session found.
+    is_cockroach: bool,
 }
 
 /// A host lost a statement or did not let us in.
@@ -111,6 +113,11 @@ impl Host {
         let mut record = self.record();
         record.answer = Some(after);
         record.unanswered = 0;
+    }
+
+    /// A session has found out which database it is.
+    pub(super) fn runs(&self, is_cockroach: bool) {
+        self.record().is_cockroach = is_cockroach;
     }
 
     /// It did not let us in, or lost a statement.
@@ -177,6 +184,11 @@ impl Hosts {
     pub(super) fn new(all: Vec<Host>) -> Hosts {
         let looked = Mutex::new(Instant::now());
         Hosts { all, looked }
+    }
+
+    /// Whether the database is CockroachDB. This is known after the first login.
+    pub(super) fn are_cockroach(&self) -> bool {
+        self.all.iter().any(|host| host.record().is_cockroach)
     }
 
     /// Whom to ask first, second, ...: positions.

@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::Params;
 use super::fault::{Fault, classify};
+use super::paging::Forms;
 pub(crate) use super::session::Done;
 use super::session::Session;
 use super::settings::Settings;
@@ -39,6 +40,7 @@ const REFUSALS_MAX: u32 = 6;
 /// Pause before the first repetition; doubles up to the longest.
 const PAUSE: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
+const EARLIER_WAITS: &str = "an earlier statement is still waiting for its answer";
 
 /// What a statement gave.
 #[derive(Debug)]
@@ -116,6 +118,38 @@ impl Lane {
         open.filter(|open| !open.session.is_closed()).map(|open| open.host)
     }
 
+    /// Whether the database is CockroachDB. This is known after the first statement on any lane with these settings.
+    pub(super) fn is_cockroach(&self) -> bool {
+        self.settings.hosts.are_cockroach()
+    }
+
+    /// The form of a statement that this database takes; see [`Lane::is_cockroach`].
+    pub(super) fn form(&self, forms: Forms) -> &'static str {
+        if self.is_cockroach() {
+            forms.cockroach
+        } else {
+            forms.postgres
+        }
+    }
+
+    /// Like [`Lane::run`], but `Unavailable` after one attempt, so that the caller can try a smaller statement.
+    pub(super) async fn run_once(
+        &self,
+        until: Instant,
+        statement: &'static str,
+        params: Params<'_>,
+    ) -> Result<Done, LogError> {
+        let Ok(mut open) = timeout_at(until, self.session.lock()).await else {
+            return Err(unavailable(EARLIER_WAITS));
+        };
+        match self.attempt(&mut open, until, statement, params).await {
+            Ok(done) => Ok(done),
+            Err(Fault::Conflict) => Answer::Conflict.done(),
+            Err(Fault::Final(error)) => Err(error),
+            Err(Fault::Again(what) | Fault::Reconnect(what)) => Err(unavailable(&what)),
+        }
+    }
+
     /// Run one statement. It may be run more than once, also after an earlier attempt was carried out without our
     /// learning of it: the statement must stand that.
     ///
@@ -127,10 +161,8 @@ impl Lane {
         statement: &'static str,
         params: Params<'_>,
     ) -> Result<Answer, LogError> {
-        let unavailable =
-            |last: &str| LogError::Unavailable(format!("no success within the time limit; last error: {last}"));
         let Ok(mut open) = timeout_at(until, self.session.lock()).await else {
-            return Err(unavailable("an earlier statement is still waiting for its answer"));
+            return Err(unavailable(EARLIER_WAITS));
         };
         let mut pause = PAUSE;
         let mut refusals = 0;
@@ -294,4 +326,8 @@ impl Lane {
         sleep(pause).await;
         (host, pause, Session::open(&self.settings.hosts[host]).await)
     }
+}
+
+fn unavailable(last: &str) -> LogError {
+    LogError::Unavailable(format!("no success within the time limit; last error: {last}"))
 }

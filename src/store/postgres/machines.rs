@@ -4,6 +4,7 @@
 use tokio::time::Instant;
 
 use super::lane::Lane;
+use super::paging::{Forms, Pace, delete_page};
 use super::settings::Settings;
 use super::{CHANGE, Params, Postgres, find_machine, schema, value};
 use crate::log::LogError;
@@ -15,30 +16,42 @@ const NAMES: &str =
 /// Its nodes, if one wrote a heartbeat just now or holds the lease.
 const RUNNING: &str = "SELECT h.name FROM heartbeat h JOIN lease l ON l.machine = h.machine
     WHERE h.machine = $1::INT8 AND (h.written > now() - INTERVAL '10 seconds' OR l.expires > now()) ORDER BY h.name";
-/// By position. Checkpoints first: without them nobody takes half of one for whole.
-const BY_POSITION: [&str; 6] = [
-    "DELETE FROM checkpoint WHERE machine = $1::INT8 AND pos IN (SELECT pos FROM checkpoint
-        WHERE machine = $1::INT8 AND pos >= $2::INT8 ORDER BY pos LIMIT 64) RETURNING pos",
-    "DELETE FROM log WHERE machine = $1::INT8 AND pos IN (SELECT pos FROM log
-        WHERE machine = $1::INT8 AND pos >= $2::INT8 ORDER BY pos LIMIT 256) RETURNING pos",
-    "DELETE FROM cpu_register WHERE machine = $1::INT8 AND pos IN (SELECT pos FROM cpu_register
-        WHERE machine = $1::INT8 AND pos >= $2::INT8 ORDER BY pos LIMIT 256) RETURNING pos",
-    "DELETE FROM device WHERE machine = $1::INT8 AND pos IN (SELECT pos FROM device
-        WHERE machine = $1::INT8 AND pos >= $2::INT8 ORDER BY pos LIMIT 256) RETURNING pos",
-    "DELETE FROM serial_output WHERE machine = $1::INT8 AND pos IN (SELECT pos FROM serial_output
-        WHERE machine = $1::INT8 AND pos >= $2::INT8 ORDER BY pos LIMIT 256) RETURNING pos",
-    "DELETE FROM frame WHERE machine = $1::INT8 AND pos IN (SELECT pos FROM frame
-        WHERE machine = $1::INT8 AND pos >= $2::INT8 ORDER BY pos LIMIT 256) RETURNING pos",
+macro_rules! by_position {
+    ($table:literal, $key:literal) => {
+        delete_page!(
+            $table,
+            $key,
+            "WHERE machine = $1::INT8 AND pos >= $2::INT8 ORDER BY pos LIMIT $3::INT8"
+        )
+    };
+}
+/// With the most rows in a page. Checkpoints first: without them nobody takes half of one for whole.
+const BY_POSITION: [(Forms, i64); 6] = [
+    (by_position!("checkpoint", "pos"), 16),
+    (by_position!("log", "pos"), 256),
+    (by_position!("cpu_register", "pos, ordinal"), ROWS_MAX),
+    (by_position!("device", "pos, ordinal"), ROWS_MAX),
+    (by_position!("serial_output", "pos, port"), ROWS_MAX),
+    (by_position!("frame", "pos, direction, ordinal"), ROWS_MAX),
 ];
-const BLOCKS: &str = "DELETE FROM block WHERE machine = $1::INT8 AND (space, number, pos) IN
-    (SELECT space, number, pos FROM block WHERE machine = $1::INT8 AND (space, number, pos) > ($2::INT8, $3::INT8, $4::INT8)
-    ORDER BY space, number, pos LIMIT 1024) RETURNING space, number, pos";
-const BY_HASH: [&str; 2] = [
-    "DELETE FROM content_use WHERE machine = $1::INT8 AND hash IN (SELECT hash FROM content_use
-        WHERE machine = $1::INT8 AND hash > $2::BYTEA ORDER BY hash LIMIT 1024) RETURNING hash",
-    "DELETE FROM content WHERE machine = $1::INT8 AND hash IN (SELECT hash FROM content
-        WHERE machine = $1::INT8 AND hash > $2::BYTEA ORDER BY hash LIMIT 1024) RETURNING hash",
+const BLOCKS: Forms = delete_page!(
+    "block",
+    "space, number, pos",
+    "WHERE machine = $1::INT8 AND (space, number, pos) > ($2::INT8, $3::INT8, $4::INT8) ORDER BY space, number, pos LIMIT $5::INT8"
+);
+const BY_HASH: [Forms; 2] = [
+    delete_page!(
+        "content_use",
+        "hash",
+        "WHERE machine = $1::INT8 AND hash > $2::BYTEA ORDER BY hash LIMIT $3::INT8"
+    ),
+    delete_page!(
+        "content",
+        "hash",
+        "WHERE machine = $1::INT8 AND hash > $2::BYTEA ORDER BY hash LIMIT $3::INT8"
+    ),
 ];
+const ROWS_MAX: i64 = 1024;
 /// What is small. The name is last: as long as it is there, the removal can be run again.
 const REST: [&str; 4] = [
     "DELETE FROM heartbeat WHERE machine = $1::INT8",
@@ -77,32 +90,31 @@ async fn ask(lane: &Lane, statement: &'static str, params: Params<'_>) -> Result
     Ok(answer.done()?.rows)
 }
 
+/// Removes a page, and returns the key of its last row.
+async fn last_of(
+    lane: &Lane,
+    pace: &mut Pace,
+    forms: Forms,
+    params: Params<'_>,
+) -> Result<Option<tokio_postgres::Row>, LogError> {
+    Ok(pace.page(lane, CHANGE, lane.form(forms), params).await?.pop())
+}
+
 async fn clear(lane: &Lane, machine: i64) -> Result<(), LogError> {
-    for statement in BY_POSITION {
-        let mut from = Some(0_i64);
-        while let Some(position) = from {
-            let rows = ask(lane, statement, &[&machine, &position]).await?;
-            let positions = rows.iter().map(|row| value::<i64>(row, 0));
-            from = positions.collect::<Result<Vec<_>, _>>()?.into_iter().max();
+    for (forms, rows_max) in BY_POSITION {
+        let (mut pace, mut from) = (Pace::up_to(rows_max), 0_i64);
+        while let Some(last) = last_of(lane, &mut pace, forms, &[&machine, &from]).await? {
+            from = value(&last, 0)?;
         }
     }
-    let mut after = Some((i64::MIN, 0, 0));
-    while let Some((space, number, position)) = after {
-        let rows = ask(lane, BLOCKS, &[&machine, &space, &number, &position]).await?;
-        let keys = rows
-            .iter()
-            .map(|row| Ok((value(row, 0)?, value(row, 1)?, value(row, 2)?)));
-        after = keys
-            .collect::<Result<Vec<(i64, i64, i64)>, LogError>>()?
-            .into_iter()
-            .max();
+    let (mut pace, mut after) = (Pace::up_to(ROWS_MAX), (i64::MIN, 0_i64, 0_i64));
+    while let Some(last) = last_of(lane, &mut pace, BLOCKS, &[&machine, &after.0, &after.1, &after.2]).await? {
+        after = (value(&last, 0)?, value(&last, 1)?, value(&last, 2)?);
     }
-    for statement in BY_HASH {
-        let mut after = Some(Vec::new());
-        while let Some(hash) = after {
-            let rows = ask(lane, statement, &[&machine, &hash]).await?;
-            let hashes = rows.iter().map(|row| value::<Vec<u8>>(row, 0));
-            after = hashes.collect::<Result<Vec<_>, _>>()?.into_iter().max();
+    for forms in BY_HASH {
+        let (mut pace, mut after) = (Pace::up_to(ROWS_MAX), Vec::<u8>::new());
+        while let Some(last) = last_of(lane, &mut pace, forms, &[&machine, &after]).await? {
+            after = value(&last, 0)?;
         }
     }
     for statement in REST {

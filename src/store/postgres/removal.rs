@@ -1,11 +1,17 @@
 //! Removing old checkpoints and entries from PostgreSQL or CockroachDB, a page at a time. Each page is looked up first and
-//! then removed by its keys: what a statement takes does not depend on the size of the table, nor on the planner's guesses.
+//! then removed by its keys: what a statement takes does not depend on the size of the table, nor on the planner's guesses
+//! (see `paging.rs`).
 
+use super::paging::{Forms, delete_page};
 use super::{Params, Postgres, column, value};
 use crate::log::{Index, LogError};
 use crate::store::Page;
 
-const REMOVE_CHECKPOINTS: &str = "DELETE FROM checkpoint WHERE machine = $1::INT8 AND state = 2 AND pos < $2::INT8";
+const REMOVE_CHECKPOINTS: Forms = delete_page!(
+    "checkpoint",
+    "pos",
+    "WHERE machine = $1::INT8 AND state = 2 AND pos < $2::INT8 ORDER BY pos LIMIT $3::INT8"
+);
 const ENTRIES: &str = "SELECT max(pos) FROM (SELECT pos FROM log
     WHERE machine = $1::INT8 AND pos >= $2::INT8 AND pos < $3::INT8 ORDER BY pos LIMIT $4::INT8) AS page";
 /// The log is last: a removal that was interrupted begins where the log does.
@@ -19,19 +25,43 @@ const REMOVE_ENTRIES: [&str; 5] = [
 const CHANGES: &str = "SELECT pos, space, number FROM block
     WHERE machine = $1::INT8 AND (pos, space, number) > ($2::INT8, $3::INT8, $4::INT8) AND pos <= $5::INT8
     ORDER BY pos, space, number LIMIT $6::INT8";
-const CHANGED: &str =
-    "SELECT DISTINCT b.hash FROM unnest($2::INT8[], $3::INT8[], $4::INT8[]) AS new (pos, space, number)
-    JOIN block b ON b.machine = $1::INT8 AND b.space = new.space AND b.number = new.number AND b.pos < new.pos";
-const REMOVE_CHANGED: &str =
-    "DELETE FROM block b USING unnest($2::INT8[], $3::INT8[], $4::INT8[]) AS new (pos, space, number)
-    WHERE b.machine = $1::INT8 AND b.space = new.space AND b.number = new.number AND b.pos < new.pos";
+/// The rows that the changes in `$2` to `$4` replace, as `old`.
+macro_rules! replaced {
+    () => {
+        "unnest($2::INT8[], $3::INT8[], $4::INT8[]) AS new (pos, space, number), LATERAL (SELECT ctid AS address, hash FROM block o
+            WHERE o.machine = $1::INT8 AND o.space = new.space AND o.number >= new.number AND (o.number, o.pos) < (new.number, new.pos)
+            ORDER BY o.number DESC, o.pos DESC) AS old"
+    };
+}
+const CHANGED: Forms = Forms {
+    postgres: concat!("SELECT DISTINCT old.hash FROM ", replaced!()),
+    cockroach: "SELECT DISTINCT b.hash FROM unnest($2::INT8[], $3::INT8[], $4::INT8[]) AS new (pos, space, number)
+        JOIN block b ON b.machine = $1::INT8 AND b.space = new.space AND b.number = new.number AND b.pos < new.pos",
+};
+const REMOVE_CHANGED: Forms = Forms {
+    postgres: concat!("DELETE FROM block b USING ", replaced!(), " WHERE b.ctid = old.address"),
+    cockroach: "DELETE FROM block b USING unnest($2::INT8[], $3::INT8[], $4::INT8[]) AS new (pos, space, number)
+        WHERE b.machine = $1::INT8 AND b.space = new.space AND b.number = new.number AND b.pos < new.pos",
+};
 const CONTENTS: &str = "SELECT pos, hash FROM content_use
     WHERE machine = $1::INT8 AND (pos, hash) > ($2::INT8, $3::BYTEA) AND pos < $4::INT8
     ORDER BY pos, hash LIMIT $5::INT8";
-const REMOVE_CONTENTS: &str = "WITH gone AS (DELETE FROM content_use u
-        WHERE u.machine = $1::INT8 AND u.hash = ANY($2::BYTEA[]) AND u.pos < $3::INT8
-        AND NOT EXISTS (SELECT 1 FROM block b WHERE b.machine = u.machine AND b.hash = u.hash) RETURNING u.hash)
-    DELETE FROM content WHERE machine = $1::INT8 AND hash IN (SELECT hash FROM gone)";
+/// `pos` is compared in the DELETE itself, which sees what an uploader has just written; `+ 0` keeps the planner from its index.
+const REMOVE_CONTENTS: Forms = Forms {
+    postgres: "WITH gone AS (DELETE FROM content_use WHERE pos + 0 < $3::INT8 AND ctid = ANY (ARRAY (
+            SELECT (SELECT ctid FROM content_use u
+                WHERE u.machine = $1::INT8 AND u.hash >= old.hash AND u.hash <= old.hash ORDER BY u.hash LIMIT 1)
+            FROM unnest($2::BYTEA[]) AS old (hash)
+            WHERE (SELECT b.hash FROM block b
+                WHERE b.machine = $1::INT8 AND b.hash >= old.hash AND b.hash <= old.hash ORDER BY b.hash LIMIT 1) IS NULL))
+            RETURNING hash)
+        DELETE FROM content WHERE ctid = ANY (ARRAY (
+            SELECT (SELECT ctid FROM content c WHERE c.machine = $1::INT8 AND c.hash = gone.hash) FROM gone))",
+    cockroach: "WITH gone AS (DELETE FROM content_use u
+            WHERE u.machine = $1::INT8 AND u.hash = ANY($2::BYTEA[]) AND u.pos < $3::INT8
+            AND NOT EXISTS (SELECT 1 FROM block b WHERE b.machine = u.machine AND b.hash = u.hash) RETURNING u.hash)
+        DELETE FROM content WHERE machine = $1::INT8 AND hash IN (SELECT hash FROM gone)",
+};
 
 impl Postgres {
     /// See [`Store::remove`](crate::store::Store::remove).
@@ -39,8 +69,9 @@ impl Postgres {
         let (before, limit) = (column::put("position", oldest.0)?, i64::from(rows));
         match page {
             Page::Checkpoints => {
-                self.change(REMOVE_CHECKPOINTS, &[&self.machine, &before]).await?;
-                Ok(None)
+                let statement = self.checkpoint.form(REMOVE_CHECKPOINTS);
+                let removed = self.ask(statement, &[&self.machine, &before, &limit]).await?;
+                Ok((removed.len() >= rows as usize).then_some(page))
             }
             Page::Entries { from } => {
                 let from = column::put("position", from.0)?;
@@ -63,8 +94,8 @@ impl Postgres {
                 let after = (column::index(*last)?, spaces[rows.len() - 1], numbers[rows.len() - 1]);
                 let params: Params<'_> = &[&self.machine, &positions, &spaces, &numbers];
                 // Asked first: the answer to the removal may get lost, and nothing is left when it is run again.
-                let changed = self.ask(CHANGED, params).await?;
-                self.change(REMOVE_CHANGED, params).await?;
+                let changed = self.ask(self.checkpoint.form(CHANGED), params).await?;
+                self.change(self.checkpoint.form(REMOVE_CHANGED), params).await?;
                 self.remove_contents(&changed, 0, before).await?;
                 Ok(Some(Page::Changes { after }))
             }
@@ -86,7 +117,8 @@ impl Postgres {
         let hashes = rows.iter().map(|row| value::<&[u8]>(row, at));
         let hashes = hashes.collect::<Result<Vec<_>, _>>()?;
         if !hashes.is_empty() {
-            self.change(REMOVE_CONTENTS, &[&self.machine, &hashes, &oldest]).await?;
+            let statement = self.checkpoint.form(REMOVE_CONTENTS);
+            self.change(statement, &[&self.machine, &hashes, &oldest]).await?;
         }
         Ok(())
     }

@@ -1,7 +1,9 @@
 //! One session with one host of the database.
 
 use std::collections::HashMap;
+use std::future::poll_fn;
 use std::net::IpAddr;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
@@ -10,12 +12,12 @@ use futures_util::{StreamExt, TryStreamExt};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
-use tokio_postgres::{Client, Connection, Error, NoTls, Row, Socket, Statement};
+use tokio_postgres::{AsyncMessage, Client, Connection, Error, NoTls, Row, SimpleQueryMessage, Socket, Statement};
 
-use super::Params;
-use super::fault::{Fault, classify};
+use super::fault::{Fault, classify, pooled};
 use super::hosts::Host;
 use super::settings::with_source;
+use super::{Params, SERVER, licence};
 use crate::log::TAIL_BYTES_MAX;
 
 /// Where a host's name has several addresses, the next one is tried after this long.
@@ -31,12 +33,22 @@ const NEXT_ADDRESS: Duration = Duration::from_millis(200);
 /// PostgreSQL compresses long entries. Its own method takes longer than all the rest of an append, so LZ4 is used where it is known.
 ///
 /// By default PostgreSQL keeps the sessions of a host without power for two hours, and runs out of connections after some such losses.
+///
+/// The planner may use only index scans and nested loops, and makes one plan for all parameters: see `paging.rs`. Where a statement
+/// has to sort, its estimated cost is then so high that PostgreSQL would compile it, or start workers, every time.
 const BEGIN: &str = "SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL READ COMMITTED;
     SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') IN ('off', 'local');
     SELECT set_config(name, 'lz4', false) FROM pg_settings WHERE name = 'default_toast_compression' AND 'lz4' = ANY (enumvals);
     SELECT set_config(name, value, false) FROM pg_settings JOIN (VALUES ('tcp_keepalives_idle', '10'), ('tcp_keepalives_interval', '5'),
         ('tcp_keepalives_count', '3'), ('tcp_user_timeout', '25000')) AS wanted (name, value) USING (name) WHERE source = 'default';
+    SELECT set_config(name, 'off', false) FROM pg_settings WHERE name IN ('enable_seqscan', 'enable_bitmapscan', 'enable_sort',
+        'enable_incremental_sort', 'enable_hashjoin', 'enable_mergejoin', 'enable_material', 'enable_memoize', 'jit');
+    SELECT set_config(name, 'on', false) FROM pg_settings WHERE name IN ('enable_indexscan', 'enable_tidscan', 'enable_nestloop');
+    SET max_parallel_workers_per_gather = 0; SET plan_cache_mode = force_generic_plan;
     SELECT pg_logical_emit_message(true, 'quorate', '') WHERE NOT pg_is_in_recovery()";
+
+/// Each login leaves a mark in its session. Behind a pooler that shares sessions, the next login finds it, or this one loses it.
+const MARK: &str = "SELECT current_setting('quorate.mark', true)";
 
 /// How many more connections PostgreSQL gives: by its own limit, that of the user, and that of the database.
 const SPARE: &str =
@@ -62,6 +74,10 @@ pub(super) struct Session {
     driver: JoinHandle<()>,
     prepared: HashMap<&'static str, Statement>,
     is_cockroach: bool,
+    /// It was closed in the middle of an answer.
+    is_cut: bool,
+    /// The first notice about CockroachDB's licence.
+    licence_warning: Arc<OnceLock<String>>,
 }
 
 impl Drop for Session {
@@ -79,7 +95,7 @@ impl Session {
             Err(_) => {
                 host.did_not_answer();
                 Fault::Reconnect("accepts connections but does not answer, or cannot write (with PostgreSQL: is a standby connected that \
-                     synchronous_standby_names names?)"
+                     synchronous_standby_names names? With a pooler: is its pool large enough?)"
                         .to_owned())
             }
         };
@@ -106,47 +122,92 @@ impl Session {
         while let Some(attempt) = attempts.next().await {
             match attempt {
                 Ok(session) => return Ok(session),
-                Err(error) => fault = classify(&error),
+                Err(other) => fault = other,
             }
         }
         Err(fault)
     }
 
-    async fn log_in(host: &Host, address: Option<IpAddr>) -> Result<Session, Error> {
+    async fn log_in(host: &Host, address: Option<IpAddr>) -> Result<Session, Fault> {
+        let mut session = Session::connect(host, address)
+            .await
+            .map_err(|error| classify(&error))?;
+        match session.begin(host).await {
+            Ok(true) => Ok(session),
+            Ok(false) => Err(pooled()),
+            Err(error) => Err(classify(&error)),
+        }
+    }
+
+    async fn connect(host: &Host, address: Option<IpAddr>) -> Result<Session, Error> {
         let mut config = host.config.clone();
         if let Some(address) = address {
             config.hostaddr(address);
         }
+        let licence_warning = Arc::default();
         let (client, driver) = match &host.tls {
             Some(tls) => {
                 let (client, connection) = config.connect(tls.clone()).await?;
-                (client, tokio::spawn(drive(connection)))
+                (client, tokio::spawn(drive(connection, Arc::clone(&licence_warning))))
             }
             None => {
                 let (client, connection) = config.connect(NoTls).await?;
-                (client, tokio::spawn(drive(connection)))
+                (client, tokio::spawn(drive(connection, Arc::clone(&licence_warning))))
             }
         };
-        let mut session = Session {
+        Ok(Session {
             client,
             driver,
             prepared: HashMap::new(),
             is_cockroach: false,
+            is_cut: false,
+            licence_warning,
+        })
+    }
+
+    /// Makes the session's settings. False: other clients share it. Nothing is prepared before that is known.
+    async fn begin(&mut self, host: &Host) -> Result<bool, Error> {
+        self.is_cockroach = self.first_value(SERVER).await?.contains("CockroachDB");
+        let mark = uuid::Uuid::new_v4().to_string();
+        // A CockroachDB that refuses such a setting is used without a mark.
+        let before = match self.first_value(&format!("{MARK}; SET quorate.mark = '{mark}'")).await {
+            Err(error) if self.is_cockroach && error.code().is_some() => None,
+            before => Some(before?),
         };
-        let mut asked = Instant::now();
-        let version = session.client.query_one("SELECT version()", &[]).await?;
-        session.is_cockroach = version.try_get::<_, &str>(0)?.contains("CockroachDB");
-        // CockroachDB is serializable, and shows only what a majority of its nodes has.
-        if !session.is_cockroach {
-            asked = Instant::now();
-            session.client.batch_execute(BEGIN).await?;
+        if before.as_ref().is_some_and(|before| !before.is_empty()) {
+            return Ok(false);
         }
+        let asked = Instant::now();
+        // CockroachDB is serializable, and shows only what a majority of its nodes has.
+        let is_own = match (self.is_cockroach, before) {
+            (false, _) => self.first_value(&format!("{MARK}; {BEGIN}")).await? == mark,
+            (true, Some(_)) => self.first_value(MARK).await? == mark,
+            (true, None) => self.first_value(SERVER).await.map(|_| true)?,
+        };
         host.answered(asked.elapsed());
-        Ok(session)
+        host.runs(self.is_cockroach);
+        Ok(is_own)
+    }
+
+    /// Runs `statements` without preparing them. Returns the first value of the first row; it is empty for NULL.
+    async fn first_value(&self, statements: &str) -> Result<String, Error> {
+        for message in self.client.simple_query(statements).await? {
+            if let SimpleQueryMessage::Row(row) = message {
+                return Ok(row.try_get(0)?.unwrap_or_default().to_owned());
+            }
+        }
+        Ok(String::new())
+    }
+
+    /// Begins a transaction, which stays open until the session is dropped. Returns what CockroachDB has said about its licence.
+    pub(super) async fn hold_transaction(&self) -> Result<Option<String>, Error> {
+        self.client.batch_execute("BEGIN").await?;
+        self.client.batch_execute(SERVER).await?;
+        Ok(self.licence_warning.get().cloned())
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        self.client.is_closed()
+        self.is_cut || self.client.is_closed()
     }
 
     /// Whether the database has so many more connections to give. CockroachDB has no limit unless somebody sets one.
@@ -175,19 +236,32 @@ impl Session {
         let mut done = Done::default();
         let mut bytes = 0;
         while let Some(row) = stream.try_next().await? {
+            if bytes >= TAIL_BYTES_MAX {
+                // The rest may be a gigabyte, and the next statement would wait for it.
+                self.driver.abort();
+                self.is_cut = true;
+                return Ok(done);
+            }
             bytes += row.raw_size_bytes();
             done.rows.push(row);
-            if bytes >= TAIL_BYTES_MAX {
-                return Ok(done); // the driver discards the rest
-            }
         }
         done.affected = stream.rows_affected().unwrap_or(0);
         Ok(done)
     }
 }
 
-async fn drive<S: AsyncRead + AsyncWrite + Unpin>(connection: Connection<Socket, S>) {
-    if let Err(error) = connection.await {
-        tracing::debug!("database connection ended: {}", with_source(&error));
+async fn drive<S: AsyncRead + AsyncWrite + Unpin>(
+    mut connection: Connection<Socket, S>,
+    licence_warning: Arc<OnceLock<String>>,
+) {
+    while let Some(message) = poll_fn(|context| connection.poll_message(context)).await {
+        match message {
+            Ok(AsyncMessage::Notice(notice)) if licence::is_warning(notice.message()) => {
+                licence::warn(licence_warning.get_or_init(|| notice.message().to_owned()));
+            }
+            Ok(AsyncMessage::Notice(notice)) => tracing::debug!("the database says: {notice}"),
+            Ok(_) => {}
+            Err(error) => return tracing::debug!("database connection ended: {}", with_source(&error)),
+        }
     }
 }

@@ -8,15 +8,16 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_postgres::Row;
 
-use super::fault::Fault;
+use super::fault::{Fault, classify};
 use super::hosts::Host;
 use super::lane::Lane;
 use super::session::Session;
 use super::settings::Settings;
-use super::{SERVER, value};
+use super::{SERVER, licence, value};
 use crate::clock;
 use crate::log::LogError;
 use crate::store::SCHEMA_VERSION;
+use crate::store::schema::zones::ZONES;
 use crate::store::survey::{Finding, Verdict, megabytes};
 
 const VERSION_NUMBER: &str = "SELECT current_setting('server_version_num')::INT8";
@@ -38,7 +39,8 @@ const SIZE: &str = "SELECT coalesce(sum(pg_total_relation_size(c.oid)), 0)::INT8
     AND pg_table_is_visible(c.oid)";
 const SIZE_COCKROACH: &str =
     "SELECT coalesce(sum(range_size), 0)::INT8 FROM [SHOW RANGES FROM TABLE content WITH DETAILS]";
-const ZONE: &str = "SELECT raw_config_sql FROM [SHOW ZONE CONFIGURATION FROM TABLE log]";
+/// Every user sees the names of other users' sessions. Patroni keeps one open on each of its servers.
+const PATRONI: &str = "SELECT count(*) > 0 FROM pg_stat_activity WHERE application_name LIKE 'Patroni%'";
 
 /// Statements by which a time is told: the median of so many.
 const TIMES: usize = 21;
@@ -50,6 +52,8 @@ const CLOCK_OFF_MS_MAX: u64 = 500;
 const VERSION_MIN: i64 = 120_000;
 /// CockroachDB keeps the versions of a row for so long; a reader of the log passes all of them.
 const VERSIONS_KEPT_S: u64 = 3600;
+/// The check of the licence holds its transactions for no longer than this.
+const LICENCE_WITHIN: Duration = Duration::from_secs(5);
 
 pub(in crate::store) async fn survey(url: &str, patience: Duration) -> Result<Vec<Finding>, LogError> {
     let settings = Settings::parse(url)?;
@@ -59,7 +63,7 @@ pub(in crate::store) async fn survey(url: &str, patience: Duration) -> Result<Ve
     }
     let several = settings.hosts.len() > 1;
     let database = Database {
-        lane: Lane::new("survey", settings),
+        lane: Lane::new("survey", settings.clone()),
         patience,
     };
     let server = database.ask(SERVER).await?;
@@ -80,7 +84,8 @@ pub(in crate::store) async fn survey(url: &str, patience: Duration) -> Result<Ve
     }
     findings.push(tables);
     if cockroach {
-        findings.extend(database.zone().await);
+        findings.push(look_at_licence(&settings).await);
+        findings.extend(database.zones().await);
         findings.push(database.size(SIZE_COCKROACH).await);
     } else {
         findings.extend(database.durability(several).await);
@@ -96,14 +101,19 @@ async fn look_at_host(host: &Host) -> Finding {
         (None, true) => "on this host",
         (None, false) => "not encrypted",
     };
-    match Session::open(host).await {
-        Ok(_) if way == "not encrypted" => Finding::new(
+    // A pooler shows only at the second login.
+    let opened = match Session::open(host).await.map(drop) {
+        Ok(()) => Session::open(host).await.map(drop),
+        failed => failed,
+    };
+    match opened {
+        Ok(()) if way == "not encrypted" => Finding::new(
             &about,
             format!("takes writes, {way}"),
             Verdict::Look,
             "add sslmode=verify-full&sslrootcert=FILE to the URL, unless the network is private",
         ),
-        Ok(_) => Finding::good(&about, format!("takes writes, {way}")),
+        Ok(()) => Finding::good(&about, format!("takes writes, {way}")),
         Err(Fault::Reconnect(why)) if why.contains("does not allow writes") => {
             Finding::good(&about, format!("a standby, {way}"))
         }
@@ -120,6 +130,33 @@ async fn look_at_host(host: &Host) -> Finding {
             "check that the server runs, and that this host can reach it",
         ),
         Err(Fault::Conflict) => unreachable!("nothing was inserted"),
+    }
+}
+
+/// CockroachDB speaks of its licence only to a client that exceeds the limit of a throttled host. So this exceeds it, for a moment.
+async fn look_at_licence(settings: &Settings) -> Finding {
+    let finding = |found: String, verdict| Finding::new("licence", found, verdict, licence::REMEDY);
+    let host = &settings.hosts[settings.hosts.order(Instant::now())[0]];
+    let logins = (0..licence::TRANSACTIONS_MAX + 2).map(|_| Session::open(host));
+    let held = async {
+        let sessions = futures_util::future::try_join_all(logins).await?;
+        for session in &sessions {
+            if let Some(warning) = session.hold_transaction().await.map_err(|error| classify(&error))? {
+                return Ok(Some(warning));
+            }
+        }
+        Ok(None)
+    };
+    match tokio::time::timeout(LICENCE_WITHIN, held).await {
+        Ok(Ok(None)) => Finding::good("licence", "no limit on open transactions, and no warning of one"),
+        Ok(Ok(Some(warning))) => finding(warning, Verdict::Look),
+        Ok(Err(Fault::Again(why))) if why.contains(licence::THROTTLED) => {
+            let said = why.split(". CockroachDB lacks").next().unwrap_or_default();
+            finding(said.to_owned(), Verdict::Wrong)
+        }
+        Ok(Err(Fault::Again(why) | Fault::Reconnect(why))) => finding(why, Verdict::Unknown),
+        Ok(Err(Fault::Final(error))) => finding(error.to_string(), Verdict::Unknown),
+        Ok(Err(Fault::Conflict)) | Err(_) => finding("the database did not answer".to_owned(), Verdict::Unknown),
     }
 }
 
@@ -253,7 +290,7 @@ impl Database {
     }
 
     /// Whether what is committed can be lost.
-    async fn durability(&self, several_hosts: bool) -> [Finding; 2] {
+    async fn durability(&self, several_hosts: bool) -> Vec<Finding> {
         let mut quorum = String::new();
         let disk = |rows: &[Row]| {
             let (fsync, pages): (&str, &str) = (value(&rows[0], 0)?, value(&rows[0], 1)?);
@@ -267,12 +304,18 @@ impl Database {
             Ok(Finding::new("disk", found, verdict, remedy))
         };
         let disk = self.find("disk", DURABILITY, disk).await;
+        let patroni = self.ask(PATRONI).await;
+        let is_patroni = patroni.is_ok_and(|rows| value(&rows[0], 0) == Ok(true));
         let standbys = |rows: &[Row]| {
             let (all, visible): (i64, i64) = (value(&rows[0], 0)?, value(&rows[0], 1)?);
-            Ok(judge_standbys(&quorum, all, visible, several_hosts))
+            // Behind a proxy or a floating address, the URL has one host although Patroni has several.
+            Ok(judge_standbys(&quorum, all, visible, several_hosts || is_patroni))
         };
         let standbys = self.find("standbys", STANDBYS, standbys).await;
         [disk, standbys]
+            .into_iter()
+            .chain(is_patroni.then(look_at_patroni))
+            .collect()
     }
 
     async fn size(&self, statement: &'static str) -> Finding {
@@ -283,18 +326,35 @@ impl Database {
         self.find("size", statement, judge).await
     }
 
-    /// How CockroachDB keeps the log.
-    async fn zone(&self) -> Vec<Finding> {
-        match self.ask(ZONE).await.and_then(|rows| value::<String>(&rows[0], 0)) {
-            Ok(zone) => judge_zone(&zone),
-            Err(error) => vec![Finding::new("replicas", error.to_string(), Verdict::Unknown, "")],
+    /// How CockroachDB keeps the tables that change all the time.
+    async fn zones(&self) -> Vec<Finding> {
+        let mut zones = Vec::new();
+        for zone in &ZONES {
+            let shown = self.ask(zone.show).await;
+            match shown.and_then(|rows| rows.first().map_or(Ok(String::new()), |row| value(row, 0))) {
+                Ok(shown) => zones.push((zone.table, shown)),
+                Err(error) => return vec![Finding::new("replicas", error.to_string(), Verdict::Unknown, "")],
+            }
         }
+        judge_zones(&zones)
     }
+}
+
+/// Patroni keeps its settings outside the database, and they show there only when it is too late.
+fn look_at_patroni() -> Finding {
+    Finding::new(
+        "Patroni",
+        "it manages this server. Without synchronous_mode_strict, it lets commits go on when the last standby is lost; SQL cannot \
+         show this setting. Since 3.2 its ttl is at least 20, so a failover stops the guest for some 20 s",
+        Verdict::Look,
+        "`patronictl show-config` must list synchronous_mode and synchronous_mode_strict: true",
+    )
 }
 
 /// `quorum`: `synchronous_standby_names`; of `all` standbys that a commit waits for, so many are `visible`.
 fn judge_standbys(quorum: &str, all: i64, visible: i64, several_hosts: bool) -> Finding {
-    let remedy = "with standbys connected: ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (*)', or Patroni's synchronous_mode";
+    let remedy = "with standbys connected: ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (*)', or under Patroni \
+                  synchronous_mode: true and synchronous_mode_strict: true";
     match (quorum, visible) {
         ("", _) if several_hosts => Finding::new(
             "standbys",
@@ -324,45 +384,39 @@ fn judge_standbys(quorum: &str, all: i64, visible: i64, several_hosts: bool) -> 
     }
 }
 
-/// `zone`: a `raw_config_sql` of CockroachDB, `... CONFIGURE ZONE USING name = value, ...`.
-fn judge_zone(zone: &str) -> Vec<Finding> {
-    let number = |name: &str| {
-        let (_, rest) = zone.split_once(&format!("{name} = "))?;
-        rest.split(|c: char| !c.is_ascii_digit()).next()?.parse::<u64>().ok()
+/// `zones`: tables with their `raw_config_sql` of CockroachDB, `... CONFIGURE ZONE USING name = value, ...`.
+fn judge_zones(zones: &[(&str, String)]) -> Vec<Finding> {
+    let numbers = |name: &str| {
+        let number = |zone: &str| {
+            let (_, rest) = zone.split_once(&format!("{name} = "))?;
+            rest.split(|c: char| !c.is_ascii_digit()).next()?.parse::<u64>().ok()
+        };
+        let all = zones.iter().map(|(table, zone)| Some((*table, number(zone)?)));
+        all.collect::<Option<Vec<_>>>()
     };
-    let replicas = match number("num_replicas") {
-        Some(count) => Finding::new(
-            "replicas",
-            format!("the log has {count} replicas"),
-            if count < 3 { Verdict::Wrong } else { Verdict::Good },
-            "ALTER TABLE log CONFIGURE ZONE USING num_replicas = 3; this needs at least three hosts",
-        ),
-        None => Finding::new(
-            "replicas",
-            "not in the zone configuration",
-            Verdict::Unknown,
-            "SHOW ZONE CONFIGURATION FROM TABLE log",
-        ),
+    let judge = |about: &str, name: &str, is_bad: fn(u64) -> bool, verdict, remedy: &str| {
+        let Some(numbers) = numbers(name) else {
+            let remedy = "SHOW ZONE CONFIGURATION FROM TABLE log";
+            return Finding::new(about, "not in the zone configuration", Verdict::Unknown, remedy);
+        };
+        let any_bad = numbers.iter().any(|(_, number)| is_bad(*number));
+        let shown = numbers.iter().filter(|(_, number)| is_bad(*number) == any_bad);
+        let shown: Vec<String> = shown.map(|(table, number)| format!("{table} {number}")).collect();
+        let verdict = if any_bad { verdict } else { Verdict::Good };
+        Finding::new(about, format!("{name}: {}", shown.join(", ")), verdict, remedy)
     };
-    let versions = match number("gc.ttlseconds") {
-        Some(seconds) => Finding::new(
+    let replicate = "ALTER TABLE ... CONFIGURE ZONE USING num_replicas = 3; this needs at least three hosts";
+    let shorten = "run `quorate db migrate` as a user who may configure zones: it sets gc.ttlseconds = 600";
+    vec![
+        judge("replicas", "num_replicas", |count| count < 3, Verdict::Wrong, replicate),
+        judge(
             "old versions",
-            format!("the log's old row versions are kept for {seconds} s"),
-            if seconds > VERSIONS_KEPT_S {
-                Verdict::Look
-            } else {
-                Verdict::Good
-            },
-            "ALTER TABLE log CONFIGURE ZONE USING gc.ttlseconds = 600; do the same for the tables lease and heartbeat",
+            "gc.ttlseconds",
+            |seconds| seconds > VERSIONS_KEPT_S,
+            Verdict::Look,
+            shorten,
         ),
-        None => Finding::new(
-            "old versions",
-            "not in the zone configuration",
-            Verdict::Unknown,
-            "SHOW ZONE CONFIGURATION FROM TABLE log",
-        ),
-    };
-    vec![replicas, versions]
+    ]
 }
 
 #[cfg(test)]
@@ -377,15 +431,19 @@ mod test {
                  range_max_bytes = 536870912,\n\tgc.ttlseconds = {seconds},\n\tnum_replicas = {replicas},\n\t\
                  constraints = '[]',\n\tlease_preferences = '[]'"
             );
-            judge_zone(&zone)
-                .iter()
-                .map(|finding| finding.verdict)
-                .collect::<Vec<_>>()
+            let sound = "gc.ttlseconds = 600, num_replicas = 3".to_owned();
+            let findings = judge_zones(&[("log", sound), ("block", zone)]);
+            assert!(findings.iter().all(|finding| finding.found.contains("block")));
+            findings.iter().map(|finding| finding.verdict).collect::<Vec<_>>()
         };
         assert_eq!(zone(3, 600), [Verdict::Good, Verdict::Good]);
         assert_eq!(zone(5, 14_400), [Verdict::Good, Verdict::Look]);
         assert_eq!(zone(1, 600), [Verdict::Wrong, Verdict::Good]);
-        assert!(judge_zone("").iter().all(|finding| finding.verdict == Verdict::Unknown));
+        assert!(
+            judge_zones(&[("log", String::new())])
+                .iter()
+                .all(|finding| finding.verdict == Verdict::Unknown)
+        );
     }
 
     #[test]

@@ -13,7 +13,6 @@ pub(super) const STEP: Step = Step {
             SELECT m.name AS machine, s.pos, s.ordinal, to_timestamp((s.at_ns / 1e9)::FLOAT8) AS agreed_time, s.bytes, s.nic
             FROM frame s JOIN machine m ON m.machine = s.machine WHERE s.direction = 'tx'",
     ],
-    cockroach: &[],
     sqlite: &[
         "ALTER TABLE frame ADD COLUMN nic INTEGER NOT NULL DEFAULT 0",
         "DROP VIEW nic_rx",

@@ -3,7 +3,8 @@
 //! - `checkpoint`: states of the whole machine, by the index they belong to. `state`: 0 being stored, 1 whole, 2 agreed on
 //! - `block`: which contents each block of memory (space -1) and of each disk (space 0, 1, ...) has from index `pos` on:
 //!   what it had at an index is its newest row up to there
-//! - `content`: the blocks' contents, zstd, by their BLAKE3; `pos` is the checkpoint that brought it first
+//! - `content`: the blocks' contents, zstd, by their BLAKE3; `pos` is the checkpoint that brought it first. Also the pieces of
+//!   long descriptions: see `pieces`
 //! - `cpu_register`, `device`, `serial_output`, `frame`: the same machine for people; nothing reads them back
 
 use super::Step;
@@ -65,7 +66,6 @@ pub(super) const STEP: Step = Step {
             SELECT m.name AS machine, s.pos, s.ordinal, to_timestamp((s.at_ns / 1e9)::FLOAT8) AS agreed_time, s.bytes
             FROM frame s JOIN machine m ON m.machine = s.machine WHERE s.direction = 'tx'",
     ],
-    cockroach: &[],
     sqlite: &[
         "CREATE TABLE IF NOT EXISTS checkpoint (
             machine INTEGER NOT NULL, pos INTEGER NOT NULL, state INTEGER NOT NULL, uploader INTEGER NOT NULL,

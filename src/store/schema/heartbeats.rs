@@ -24,7 +24,6 @@ pub(super) const STEP: Step = Step {
             extract(epoch FROM now() - h.written) AS age_s, h.counter, h.incarnation, h.version
             FROM heartbeat h JOIN machine m ON m.machine = h.machine",
     ],
-    cockroach: &[],
     sqlite: &[
         "CREATE TABLE IF NOT EXISTS heartbeat (
             machine INTEGER NOT NULL, node INTEGER NOT NULL, name TEXT NOT NULL, counter INTEGER NOT NULL,

@@ -15,8 +15,10 @@
 mod cards;
 mod checkpoints;
 mod heartbeats;
+pub(super) mod pieces;
 mod pipeline;
 mod removal;
+pub(super) mod zones;
 
 use crate::log::LogError;
 
@@ -27,8 +29,6 @@ pub const SCHEMA_VERSION: u64 = STEPS.len() as u64;
 pub(super) struct Step {
     /// For PostgreSQL and CockroachDB.
     pub(super) postgres: &'static [&'static str],
-    /// Afterwards, for CockroachDB only, where its user may.
-    pub(super) cockroach: &'static [&'static str],
     /// For SQLite.
     pub(super) sqlite: &'static [&'static str],
 }
@@ -58,7 +58,6 @@ const LOG: Step = Step {
             machine INT8 NOT NULL, pos INT8 NOT NULL, term INT8 NOT NULL, id UUID NOT NULL, entry BYTEA NOT NULL,
             PRIMARY KEY (machine, pos))",
     ],
-    cockroach: &[],
     sqlite: &[
         "CREATE TABLE IF NOT EXISTS machine (machine INTEGER PRIMARY KEY, name TEXT NOT NULL UNIQUE) STRICT",
         "CREATE TABLE IF NOT EXISTS node (

@@ -5,7 +5,6 @@ use super::Step;
 /// From version 5 to version 6.
 pub(super) const STEP: Step = Step {
     postgres: &["ALTER TABLE log ADD COLUMN IF NOT EXISTS ahead INT8 NOT NULL DEFAULT 0"],
-    cockroach: &[],
     // It has one writer, so appends follow each other.
     sqlite: &[],
 };

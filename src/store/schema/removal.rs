@@ -18,13 +18,6 @@ pub(super) const STEP: Step = Step {
         "CREATE INDEX IF NOT EXISTS block_changed ON block (machine, pos, space, number)",
         "DROP INDEX IF EXISTS block_pos",
     ],
-    // Rows that are written or removed all the time leave versions behind, which each reader has to pass. The usual four hours
-    // of them would slow the log down.
-    cockroach: &[
-        "ALTER TABLE log CONFIGURE ZONE USING gc.ttlseconds = 600",
-        "ALTER TABLE lease CONFIGURE ZONE USING gc.ttlseconds = 600",
-        "ALTER TABLE heartbeat CONFIGURE ZONE USING gc.ttlseconds = 600",
-    ],
     sqlite: &[
         "CREATE TABLE IF NOT EXISTS content_use (
             machine INTEGER NOT NULL, hash BLOB NOT NULL, pos INTEGER NOT NULL, PRIMARY KEY (machine, hash))

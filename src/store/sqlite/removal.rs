@@ -1,12 +1,15 @@
 //! Removing old checkpoints and entries from SQLite, a page at a time: one short transaction each, so that an append gets in
 //! between.
 
-use rusqlite::{Connection, params};
+use std::time::Instant;
+
+use rusqlite::{Connection, Params, params};
 
 use super::{Failure, column};
 use crate::store::Page;
 
-const REMOVE_CHECKPOINTS: &str = "DELETE FROM checkpoint WHERE machine = ?1 AND state = 2 AND pos < ?2";
+const REMOVE_CHECKPOINTS: &str = "DELETE FROM checkpoint WHERE rowid IN
+    (SELECT rowid FROM checkpoint WHERE machine = ?1 AND state = 2 AND pos < ?2 ORDER BY pos LIMIT ?3)";
 const ENTRIES: &str = "SELECT max(pos) FROM (SELECT pos FROM log
     WHERE machine = ?1 AND pos >= ?2 AND pos < ?3 ORDER BY pos LIMIT ?4)";
 const REMOVE_ENTRIES: [&str; 5] = [
@@ -36,8 +39,8 @@ pub(super) fn remove(
 ) -> Result<Option<Page>, Failure> {
     match page {
         Page::Checkpoints => {
-            to.execute(REMOVE_CHECKPOINTS, params![machine, oldest])?;
-            Ok(None)
+            let removed = to.execute(REMOVE_CHECKPOINTS, params![machine, oldest, rows])?;
+            Ok((removed >= rows as usize).then_some(page))
         }
         Page::Entries { from } => {
             let from = column::put("position", from.0)?;
@@ -90,6 +93,17 @@ pub(super) fn remove(
             Ok(Some(Page::Contents { after }))
         }
     }
+}
+
+/// Runs a DELETE with a LIMIT as a transaction of its own, and returns whether it removed anything. Then it pauses for as long as that
+/// took: SQLite has no queue of writers, so an append gets in only while nobody writes.
+pub(super) fn delete_page(to: &Connection, statement: &str, params: impl Params) -> Result<bool, Failure> {
+    let begun = Instant::now();
+    let removed = to.prepare_cached(statement)?.execute(params)? > 0;
+    if removed {
+        std::thread::sleep(begun.elapsed());
+    }
+    Ok(removed)
 }
 
 /// Unless a block has them, or a checkpoint from `oldest` on brought them.

@@ -40,6 +40,7 @@ mod upgrade;
 mod uplinks;
 pub mod uploader;
 mod viewers;
+mod waiting;
 mod watched;
 mod web;
 mod wire;

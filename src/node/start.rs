@@ -78,6 +78,12 @@ async fn serve(
     predecessor: Option<Predecessor>,
     shutdown: &mut mpsc::Receiver<Shutdown>,
 ) -> Result<Option<u32>, NodeError> {
+    if predecessor.is_none() {
+        tokio::select! {
+            Some(_) = shutdown.recv() => return Ok(None),
+            () = super::waiting::for_mounts(&config) => {}
+        }
+    }
     check_hooks(&config.hooks)?;
     config.cluster.web.as_ref().map(crate::web::acceptor).transpose()?;
     let makings = Makings::open(config)?;
@@ -124,6 +130,7 @@ async fn prepare(makings: &Makings, line: &Line, again: bool) -> Result<Prepared
     let begun = patiently(async || begin(makings).await).await?;
     let built = patiently(async || build(makings, &begun, line).await).await?;
     patiently(async || makings.follow(&begun.log, &begun.genesis, &built.0.guest).await).await?;
+    super::waiting::for_addresses(&makings.config).await;
     let inherited = None;
     Ok(Prepared {
         begun,

@@ -15,6 +15,7 @@ mod fencing;
 mod growth;
 mod heartbeats;
 mod hosts;
+mod late;
 mod limits;
 mod memory;
 mod plans;

@@ -14,6 +14,8 @@ tests:
       - { series: 'quorate_guest_crashed{machine="door", node="a"}', values: '0x200' }
       - { series: 'quorate_log_index{machine="door", node="a"}', values: '0+100x200' }
       - { series: 'quorate_checkpoint_age_seconds{machine="door", node="a"}', values: '10x200' }
+      - { series: 'quorate_checkpoint_interval_seconds{machine="door", node="a"}', values: '10x200' }
+      - { series: 'quorate_database_behind{machine="door", node="a"}', values: '0x200' }
       - { series: 'quorate_append_duration_seconds_bucket{machine="door", node="a", le="0.0512"}', values: '0+100x200' }
       - { series: 'quorate_append_duration_seconds_bucket{machine="door", node="a", le="+Inf"}', values: '0+100x200' }
     alert_rule_test:
@@ -25,6 +27,10 @@ tests:
       - { eval_time: 10m, alertname: QuorateNodeDiffers }
       - { eval_time: 10m, alertname: QuorateMachineFailed }
       - { eval_time: 10m, alertname: QuorateDatabaseSlow }
+      - { eval_time: 10m, alertname: QuorateAllNodesDown }
+      - { eval_time: 10m, alertname: QuorateDatabaseBehind }
+      - { eval_time: 10m, alertname: QuorateCheckpointLate }
+      - { eval_time: 10m, alertname: QuorateCheckpointsFail }
       - { eval_time: 10m, alertname: QuorateLogGrows }
       - { eval_time: 10m, alertname: QuorateMemoryGrows }
 
@@ -103,6 +109,149 @@ tests:
       - expr: 'count(ALERTS{alertname="QuorateDatabaseSlow", alertstate="firing"})'
         eval_time: 15m
         exp_samples: [{ labels: '{}', value: 1 }]
+
+  - name: QuorateAllNodesDown
+    interval: 5s
+    input_series:
+      - { series: 'up{job="quorate", instance="a"}', values: '1x12 0x200' }
+      - { series: 'up{job="quorate", instance="b"}', values: '1x36 0x200' }
+      - { series: 'up{job="quorate", instance="c"}', values: '1x200' }
+      - { series: 'quorate_ready{machine="door", instance="a"}', values: '1x12 stale' }
+      - { series: 'quorate_ready{machine="door", instance="b"}', values: '1x36 stale' }
+      - { series: 'quorate_ready{machine="mail", instance="c"}', values: '1x200' }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="QuorateAllNodesDown", alertstate="firing"})'
+        eval_time: 2m
+        exp_samples: []
+      - expr: 'count(ALERTS{alertname="QuorateAllNodesDown", alertstate="firing"})'
+        eval_time: 4m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: 'count(ALERTS{alertname="QuorateAllNodesDown", alertstate="firing", machine="door"})'
+        eval_time: 15m
+        exp_samples: [{ labels: '{}', value: 1 }]
+
+  - name: no node has ever answered
+    interval: 1m
+    input_series:
+      - { series: 'up{job="quorate", instance="a"}', values: '0x20' }
+      - { series: 'up{job="quorate", instance="b"}', values: '0x20' }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="QuorateAllNodesDown", alertstate="firing"})'
+        eval_time: 1m
+        exp_samples: [{ labels: '{}', value: 1 }]
+
+  - name: Prometheus has lost all its targets
+    interval: 1m
+    input_series:
+      - { series: 'up{job="quorate", instance="a"}', values: '1x5 stale' }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="QuorateAllNodesDown", alertstate="firing"})'
+        eval_time: 5m
+        exp_samples: []
+      - expr: 'count(ALERTS{alertname="QuorateAllNodesDown", alertstate="firing"})'
+        eval_time: 8m
+        exp_samples: [{ labels: '{}', value: 1 }]
+
+  - name: a machine was removed, and its targets with it
+    interval: 1m
+    input_series:
+      - { series: 'up{job="quorate", instance="a"}', values: '1x5 stale' }
+      - { series: 'up{job="quorate", instance="c"}', values: '1x20' }
+      - { series: 'quorate_ready{machine="door", instance="a"}', values: '1x5 stale' }
+      - { series: 'quorate_ready{machine="mail", instance="c"}', values: '1x20' }
+    promql_expr_test:
+      - expr: 'count(ALERTS{severity="critical"})'
+        eval_time: 15m
+        exp_samples: []
+
+  - name: a machine runs, and then stands still, at Prometheus' default interval
+    interval: 1m
+    input_series:
+      - { series: 'up{job="quorate", instance="a"}', values: '1x30' }
+      - { series: 'quorate_log_index{machine="door", node="a"}', values: '0+1200x10 12000x20' }
+    promql_expr_test:
+      - expr: 'count(ALERTS{severity="critical"})'
+        eval_time: 15s
+        exp_samples: []
+      - expr: 'count(ALERTS{severity="critical"})'
+        eval_time: 5m
+        exp_samples: []
+      - expr: 'count(ALERTS{severity="critical"})'
+        eval_time: 5m15s
+        exp_samples: []
+      - expr: 'count(ALERTS{severity="critical"})'
+        eval_time: 5m45s
+        exp_samples: []
+      - expr: 'count(ALERTS{alertname="QuorateMachineStandsStill", alertstate="firing"})'
+        eval_time: 12m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: 'count(ALERTS{alertname="QuorateMachineStandsStill", alertstate="firing"})'
+        eval_time: 15m15s
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: 'count(ALERTS{alertname="QuorateMachineStandsStill", alertstate="firing"})'
+        eval_time: 15m45s
+        exp_samples: [{ labels: '{}', value: 1 }]
+
+  - name: the database is slow at Prometheus' default interval
+    interval: 1m
+    input_series:
+      - { series: 'quorate_append_duration_seconds_bucket{machine="door", node="a", le="0.0512"}', values: '0+80x20' }
+      - { series: 'quorate_append_duration_seconds_bucket{machine="door", node="a", le="0.1024"}', values: '0+100x20' }
+      - { series: 'quorate_append_duration_seconds_bucket{machine="door", node="a", le="+Inf"}', values: '0+100x20' }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="QuorateDatabaseSlow", alertstate="firing"})'
+        eval_time: 15m30s
+        exp_samples: [{ labels: '{}', value: 1 }]
+
+  - name: QuorateDatabaseBehind
+    interval: 5s
+    input_series:
+      - { series: 'quorate_database_behind{machine="door", node="a"}', values: '0x24 1x200' }
+      - { series: 'quorate_database_behind{machine="door", node="b"}', values: '0x200' }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="QuorateDatabaseBehind", alertstate="firing"})'
+        eval_time: 1m
+        exp_samples: []
+      - expr: 'count(ALERTS{alertname="QuorateDatabaseBehind", alertstate="firing"})'
+        eval_time: 3m
+        exp_samples: [{ labels: '{}', value: 1 }]
+
+  - name: QuorateCheckpointLate
+    interval: 1m
+    input_series:
+      - { series: 'quorate_checkpoint_age_seconds{machine="door", node="a"}', values: '0+60x30' }
+      - { series: 'quorate_checkpoint_interval_seconds{machine="door", node="a"}', values: '10x30' }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="QuorateCheckpointLate", alertstate="firing"})'
+        eval_time: 2m
+        exp_samples: []
+      - expr: 'count(ALERTS{alertname="QuorateCheckpointLate", alertstate="firing"})'
+        eval_time: 5m
+        exp_samples: [{ labels: '{}', value: 1 }]
+
+  - name: QuorateCheckpointsFail
+    interval: 1m
+    input_series:
+      - { series: 'quorate_checkpoint_age_seconds{machine="door", node="a"}', values: '0+60x30' }
+      - { series: 'quorate_checkpoint_interval_seconds{machine="door", node="a"}', values: '10x30' }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="QuorateCheckpointsFail", alertstate="firing"})'
+        eval_time: 15m
+        exp_samples: []
+      - expr: 'count(ALERTS{alertname="QuorateCheckpointsFail", alertstate="firing"})'
+        eval_time: 20m
+        exp_samples: [{ labels: '{}', value: 1 }]
+
+  - name: checkpoints are an hour apart
+    interval: 1m
+    input_series:
+      - { series: 'up{job="quorate", instance="a"}', values: '1x60' }
+      - { series: 'quorate_checkpoint_age_seconds{machine="door", node="a"}', values: '0+60x60' }
+      - { series: 'quorate_checkpoint_interval_seconds{machine="door", node="a"}', values: '3600x60' }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertstate="firing"})'
+        eval_time: 59m
+        exp_samples: []
 
   - name: QuorateLogGrows
     interval: 5s

@@ -70,6 +70,25 @@ fn every_alert_fires_when_it_should() {
     }
 }
 
+/// needrestart's own settings with ours, matched against units as it does.
+#[test]
+fn needrestart_leaves_our_services_alone() {
+    const SETTINGS: &str = "/etc/needrestart/needrestart.conf";
+    if !std::path::Path::new(SETTINGS).exists() {
+        return common::skip("there is no needrestart (Debian: needrestart)");
+    }
+    let script = "our %nrconf = (verbosity => 0); for my $file (splice @ARGV, 0, 2) { do $file; die $@ if $@ }
+        my $rules = $nrconf{override_rc};
+        print join ' ', grep { my $unit = $_; !grep { $unit =~ /$_/ && !$rules->{$_} } keys %$rules } @ARGV";
+    let ours = concat!(env!("CARGO_MANIFEST_DIR"), "/systemd/needrestart.conf");
+    let units = ["quorate", "quorate-tap", "quorate-lan", "quorate-uplinks"].map(|unit| format!("{unit}@door.service"));
+    let mut perl = Command::new("perl");
+    perl.args(["-e", script, SETTINGS, ours, "dbus.service", "cron.service"]);
+    let output = perl.args(units).output().unwrap();
+    let restarted = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(restarted, "cron.service", "{}", String::from_utf8_lossy(&output.stderr));
+}
+
 /// An ICMP echo request from the client to the guest.
 fn ping() -> Vec<u8> {
     let mut packet = vec![0x45, 0, 0, 28, 0, 1, 0, 0, 64, 1, 0, 0];

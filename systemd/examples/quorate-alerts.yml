@@ -1,4 +1,5 @@
 # Alert rules for Prometheus. A test shows that each fires when it should (tests/alerts.yml).
+# They work with any scrape interval up to two minutes, and fire sooner with a short one. The job must be called quorate.
 groups:
   - name: quorate
     rules:
@@ -9,6 +10,17 @@ groups:
         annotations:
           summary: "The node at {{ $labels.instance }} does not answer"
           action: "Look at its host: `systemctl status 'quorate@*'`. The other nodes keep running."
+      # Dead nodes report nothing, so the first part finds their machine in what they reported before. The other parts need no history.
+      - alert: QuorateAllNodesDown
+        expr: >
+          (group by (machine) (last_over_time(quorate_ready[1d]) and on (instance) up{job="quorate"} == 0) unless on (machine) quorate_ready)
+          or on () max(up{job="quorate"}) == 0
+          or on () absent(up{job="quorate"})
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "No node{{ with $labels.machine }} of {{ . }}{{ end }} answers"
+          action: "Look at the hosts: `systemctl status 'quorate@*'` says what a node waits for, or why it ended."
       - alert: QuorateNodeLost
         expr: max by (machine, of) (quorate_node_lost) == 1
         for: 15s
@@ -16,8 +28,12 @@ groups:
         annotations:
           summary: "No news from node {{ $labels.of }} of {{ $labels.machine }}"
           action: "`quorate status` on another node shows whether its link or its database connection is broken."
+      # A single sample never changes, so a window counts only if it holds two.
       - alert: QuorateMachineStandsStill
-        expr: max by (machine) (changes(quorate_log_index[30s])) == 0
+        expr: >
+          max by (machine) (changes(quorate_log_index[30s]) and count_over_time(quorate_log_index[30s]) > 1) == 0
+          or max by (machine) (changes(quorate_log_index[150s]) and count_over_time(quorate_log_index[150s]) > 1) == 0
+          or max by (machine) (changes(quorate_log_index[5m]) and count_over_time(quorate_log_index[5m]) > 1) == 0
         labels: { severity: critical }
         annotations:
           summary: "Machine {{ $labels.machine }} stands still"
@@ -47,16 +63,39 @@ groups:
         annotations:
           summary: "The guest of {{ $labels.machine }} crashed, or its machine failed"
           action: "`quorate status` says why; `quorate reset` starts it again."
+      - alert: QuorateDatabaseBehind
+        expr: max by (machine) (quorate_database_behind) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "The database lacks entries that a node of {{ $labels.machine }} has run"
+          action: "Do not stop the nodes: they hold the newer state. See docs/recovery.md."
       - alert: QuorateDatabaseSlow
         expr: >
-          histogram_quantile(0.9, sum by (machine, le) (rate(quorate_append_duration_seconds_bucket[1m]))) > 0.05
+          histogram_quantile(0.9, sum by (machine, le) (rate(quorate_append_duration_seconds_bucket[5m]))) > 0.05
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "One append in ten to the log of {{ $labels.machine }} takes longer than 50 ms"
           action: "Each answer of the guest waits for an append: `quorate db check` measures the database's hosts."
+      # A node that is behind knows only an older checkpoint, so the youngest counts. Without checkpoints there is no interval.
+      - alert: QuorateCheckpointLate
+        expr: min by (machine) (quorate_checkpoint_age_seconds) > 120 + 3 * max by (machine) (quorate_checkpoint_interval_seconds)
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The newest confirmed checkpoint of {{ $labels.machine }} is {{ $value | humanizeDuration }} old"
+          action: "`quorate status` shows whether most nodes run; their journals say why a checkpoint was abandoned."
+      - alert: QuorateCheckpointsFail
+        expr: min by (machine) (quorate_checkpoint_age_seconds) > 900 + 6 * max by (machine) (quorate_checkpoint_interval_seconds)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.machine }} has had no confirmed checkpoint for {{ $value | humanizeDuration }}"
+          action: "A restart must replay all this time, and only the database has it on disk. Run `quorate check` on every host."
       - alert: QuorateLogGrows
-        expr: max by (machine) (quorate_checkpoint_age_seconds) > 600
+        expr: >
+          max by (machine) (quorate_checkpoint_age_seconds) > 600
+          unless on (machine) quorate_checkpoint_interval_seconds > 300
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.machine }} has no checkpoint of the last 10 minutes, so its log only grows"

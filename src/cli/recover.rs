@@ -163,7 +163,8 @@ impl Own<'_> {
             Some((_, Standing::Older(last))) if !self.arguments.replace => Some(&**last),
             _ => None,
         };
-        let plan = Plan::best(&self.directory, &self.genesis, end);
+        let mut plan = Plan::best(&self.directory, &self.genesis, end);
+        plan.replaces_contents = self.arguments.replace;
         if let Some(peer) = self.peers.iter().max_by_key(|peer| peer.applied)
             && peer.applied > Some(plan.last.index.0)
         {

@@ -44,6 +44,8 @@ pub struct Plan {
     pub ready: Option<Vec<NodeId>>,
     /// Whether the database's own entries and checkpoints are removed.
     pub replaces: bool,
+    /// The contents of its blocks, too: they may be damaged.
+    pub replaces_contents: bool,
 }
 
 impl Plan {
@@ -88,6 +90,7 @@ impl Plan {
             last,
             ready,
             replaces,
+            replaces_contents: false,
         }
     }
 
@@ -144,6 +147,9 @@ impl Writer<'_> {
         store.raise_incarnation(self.me, self.reached.incarnation).await?;
         if plan.replaces {
             store.clear().await?;
+        }
+        if plan.replaces && plan.replaces_contents {
+            store.clear_contents().await?;
         }
         if let Some((kept, roll)) = &plan.checkpoint {
             for node in (0..self.nodes).map(NodeId) {

@@ -423,6 +423,11 @@ impl Restore for Memory {
         Ok(())
     }
 
+    async fn clear_contents(&self) -> Result<(), LogError> {
+        self.tables().contents.clear();
+        Ok(())
+    }
+
     async fn put_row(&self, row: Row) -> Result<(), LogError> {
         self.tables().rows.entry(row.index).or_insert(row);
         Ok(())

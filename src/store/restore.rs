@@ -14,6 +14,8 @@ pub trait Restore: Log {
     fn raise_incarnation(&self, node: NodeId, incarnation: u64) -> impl Future<Output = Result<(), LogError>> + Send;
     /// Removes all checkpoints, and all entries but the first, page by page. Contents stay: the next checkpoint has most of them.
     fn clear(&self) -> impl Future<Output = Result<(), LogError>> + Send;
+    /// Removes the contents from a cleared log, too.
+    fn clear_contents(&self) -> impl Future<Output = Result<(), LogError>> + Send;
     /// Puts a row into a cleared log, without its predecessor.
     fn put_row(&self, row: Row) -> impl Future<Output = Result<(), LogError>> + Send;
 }
@@ -29,6 +31,10 @@ impl Restore for AnyLog {
 
     async fn clear(&self) -> Result<(), LogError> {
         each!(self, log => log.clear())
+    }
+
+    async fn clear_contents(&self) -> Result<(), LogError> {
+        each!(self, log => log.clear_contents())
     }
 
     async fn put_row(&self, row: Row) -> Result<(), LogError> {

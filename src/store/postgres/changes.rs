@@ -1,5 +1,6 @@
 //! Changes between checkpoints, and contents by their hashes, in PostgreSQL or CockroachDB.
 
+use super::paging::Forms;
 use super::{Params, Postgres, column, value};
 use crate::log::{Index, LogError};
 use crate::store::{ChangeKey, Changes, Content, Place};
@@ -7,21 +8,37 @@ use crate::store::{ChangeKey, Changes, Content, Place};
 const CHANGES: &str = "SELECT pos, space, number, hash FROM block
     WHERE machine = $1::INT8 AND (pos, space, number) > ($2::INT8, $3::INT8, $4::INT8) AND pos <= $5::INT8
     ORDER BY pos, space, number LIMIT $6::INT8";
-const CONTENTS: &str = "SELECT hash, data FROM content WHERE machine = $1::INT8 AND hash = ANY($2::BYTEA[])";
-const HAS: &str = "SELECT hash FROM content WHERE machine = $1::INT8 AND hash = ANY($2::BYTEA[])";
+const CONTENTS: Forms = Forms {
+    postgres: "SELECT hash, data FROM (SELECT wanted.hash,
+            (SELECT data FROM content c WHERE c.machine = $1::INT8 AND c.hash = wanted.hash) AS data
+        FROM unnest($2::BYTEA[]) AS wanted (hash) OFFSET 0) AS found WHERE data IS NOT NULL",
+    cockroach: "SELECT hash, data FROM content WHERE machine = $1::INT8 AND hash = ANY($2::BYTEA[])",
+};
+const HAS: Forms = Forms {
+    postgres: "SELECT wanted.hash FROM unnest($2::BYTEA[]) AS wanted (hash)
+        WHERE (SELECT c.hash FROM content c WHERE c.machine = $1::INT8 AND c.hash = wanted.hash) IS NOT NULL",
+    cockroach: "SELECT hash FROM content WHERE machine = $1::INT8 AND hash = ANY($2::BYTEA[])",
+};
 /// Who removes old contents waits for these rows, or has removed them with the contents.
-const REUSE: &str = "UPDATE content_use SET pos = greatest(pos, $3::INT8)
-    WHERE machine = $1::INT8 AND hash = ANY($2::BYTEA[]) RETURNING hash";
+const REUSE: Forms = Forms {
+    postgres: "UPDATE content_use SET pos = greatest(pos, $3::INT8) WHERE ctid = ANY (ARRAY (
+            SELECT (SELECT ctid FROM content_use u
+                WHERE u.machine = $1::INT8 AND u.hash >= there.hash AND u.hash <= there.hash ORDER BY u.hash LIMIT 1)
+            FROM unnest($2::BYTEA[]) AS there (hash)))
+        RETURNING hash",
+    cockroach: "UPDATE content_use SET pos = greatest(pos, $3::INT8)
+        WHERE machine = $1::INT8 AND hash = ANY($2::BYTEA[]) RETURNING hash",
+};
 
 impl Postgres {
     /// See [`Store::reuse`](crate::store::Store::reuse).
     pub(super) async fn reuse_contents(&self, index: Index, hashes: Vec<[u8; 32]>) -> Result<Vec<[u8; 32]>, LogError> {
-        let there = hashes_of(&self.ask(HAS, &[&self.machine, &slices(&hashes)]).await?)?;
+        let there = hashes_of(&self.ask(self.checkpoint.form(HAS), &[&self.machine, &slices(&hashes)]).await?)?;
         if there.is_empty() {
             return Ok(there);
         }
         let index = column::put("position", index.0)?;
-        hashes_of(&self.ask(REUSE, &[&self.machine, &slices(&there), &index]).await?)
+        hashes_of(&self.ask(self.checkpoint.form(REUSE), &[&self.machine, &slices(&there), &index]).await?)
     }
 }
 
@@ -45,7 +62,7 @@ impl Changes for Postgres {
             let (hash, data) = (column::hash(value(row, 0)?)?, value(row, 1)?);
             Ok(Content { hash, data })
         };
-        let rows = self.ask(CONTENTS, &[&self.machine, &slices(&hashes)]).await?;
+        let rows = self.ask(self.checkpoint.form(CONTENTS), &[&self.machine, &slices(&hashes)]).await?;
         rows.iter().map(content).collect()
     }
 }

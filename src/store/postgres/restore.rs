@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use super::{Params, Postgres, column, machines};
-use crate::log::{Index, LogError, NodeId, Row, Term};
+use crate::log::{LogError, NodeId, Row, Term};
 use crate::store::Restore;
 
 const RAISE_TERM: &str = "UPDATE lease SET term = $2::INT8 WHERE machine = $1::INT8 AND term < $2::INT8";
@@ -25,7 +25,11 @@ impl Restore for Postgres {
     }
 
     async fn clear(&self) -> Result<(), LogError> {
-        machines::clear_history(&self.checkpoint, self.machine, Index(1)).await
+        machines::clear_history(&self.checkpoint, self.machine, 1).await
+    }
+
+    async fn clear_contents(&self) -> Result<(), LogError> {
+        machines::clear_contents(&self.checkpoint, self.machine).await
     }
 
     async fn put_row(&self, row: Row) -> Result<(), LogError> {

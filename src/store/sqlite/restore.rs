@@ -22,6 +22,22 @@ const CLEAR: [&str; 7] = [
     "DELETE FROM block WHERE (machine, space, number, pos) IN
         (SELECT machine, space, number, pos FROM block WHERE machine = ?1 LIMIT 4096)",
 ];
+const CLEAR_CONTENTS: [&str; 2] = [
+    "DELETE FROM content_use WHERE machine = ?1 AND hash IN (SELECT hash FROM content_use WHERE machine = ?1 LIMIT 4096)",
+    "DELETE FROM content WHERE rowid IN (SELECT rowid FROM content WHERE machine = ?1 LIMIT 1024)",
+];
+
+impl Sqlite {
+    /// Runs each of `statements` until it removes nothing more.
+    async fn remove_pages(&self, statements: &[&'static str]) -> Result<(), LogError> {
+        let machine = self.machine;
+        for &statement in statements {
+            let page = || call(&self.write, self.patience, move |to| Ok(to.execute(statement, [machine])?));
+            while page().await? > 0 {}
+        }
+        Ok(())
+    }
+}
 
 impl Restore for Sqlite {
     async fn raise_term(&self, term: Term) -> Result<(), LogError> {
@@ -43,16 +59,11 @@ impl Restore for Sqlite {
     }
 
     async fn clear(&self) -> Result<(), LogError> {
-        let machine = self.machine;
-        for statement in CLEAR {
-            while call(&self.write, self.patience, move |to| {
-                Ok(to.execute(statement, [machine])?)
-            })
-            .await?
-                > 0
-            {}
-        }
-        Ok(())
+        self.remove_pages(&CLEAR).await
+    }
+
+    async fn clear_contents(&self) -> Result<(), LogError> {
+        self.remove_pages(&CLEAR_CONTENTS).await
     }
 
     async fn put_row(&self, row: Row) -> Result<(), LogError> {

@@ -5,6 +5,7 @@ pub mod checkpoint;
 pub mod cli;
 pub mod clock;
 pub mod config;
+pub mod convert;
 pub mod demo;
 pub mod explain;
 pub mod guest;

@@ -381,10 +381,7 @@ fn database(config: &Config, patience: Duration) -> Vec<Finding> {
         let log = store::open(&cluster.store.url(), &cluster.machine, patience, Missing::Refuse).await?;
         let rows = log.read_range(Index(0), 1).await?;
         let genesis = rows.first().map(Entry::decode).transpose();
-        genesis.map_err(|error| LogError::Damaged {
-            index: Index(0),
-            what: error.to_string(),
-        })
+        genesis.map_err(|error| error.at(Index(0)))
     });
     findings.push(guest(config, genesis));
     findings
@@ -402,7 +399,7 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>) -> Finding {
         Err(error) => {
             let found = format!("its files are readable, but not the log that they must match: {error}");
             let verdict = match error {
-                LogError::Damaged { .. } => Verdict::Wrong,
+                LogError::Damaged { .. } | LogError::Schema(_) => Verdict::Wrong,
                 _ => Verdict::Unknown,
             };
             return Finding::new("guest", found, verdict, Failure::from(error).fix());

@@ -1,5 +1,6 @@
 //! `quorate log` and `quorate db`: straight to the database, with or without a running node.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -7,12 +8,13 @@ use comfy_table::{ContentArrangement, Table};
 use indicatif::ProgressBar;
 use serde::Serialize;
 
+use super::migrate::{MigrateArgs, migrate};
 use super::seconds;
 use super::{Exit, Failure, print, runtime};
 use crate::config::{Cluster, Config};
 use crate::explain::{describe, explain, rfc3339};
 use crate::log::signing::PublicKeys;
-use crate::log::{AgreedTime, Entry, Index, Log, LogError, Row};
+use crate::log::{AgreedTime, CodecError, Entry, Index, Log, LogError, Row};
 use crate::store::{self, AnyLog, CheckReport, Finding, Missing, Verdict};
 
 /// Rows read at once.
@@ -72,15 +74,8 @@ pub(super) enum LogCommand {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum DbCommand {
-    /// Create the tables, or upgrade them to this version
-    Migrate {
-        /// The database [default: as the settings say]
-        #[arg(long, value_name = "URL")]
-        store: Option<String>,
-        /// How long to try to reach the database
-        #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "10")]
-        patience: Duration,
-    },
+    /// Create the tables or upgrade them to this version, and convert a machine of an earlier release
+    Migrate(MigrateArgs),
     /// Delete a machine permanently: its log, its checkpoints and the saved states of evicted nodes. Stop its nodes first
     Remove {
         /// Its name
@@ -182,24 +177,13 @@ pub(super) fn log(command: &LogCommand, config: impl FnOnce() -> Result<Config, 
     }
 }
 
-pub(super) fn db(command: &DbCommand, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
+pub(super) fn db(
+    command: &DbCommand,
+    settings: Result<PathBuf, Failure>,
+    config: impl FnOnce() -> Result<Config, Failure>,
+) -> Result<(), Failure> {
     match command {
-        DbCommand::Migrate { store, patience } => {
-            let url = match store {
-                Some(url) => url.clone(),
-                None => config()?.cluster.store.url(),
-            };
-            let migrated = runtime()?.block_on(store::migrate(&url, *patience))?;
-            let text = if migrated.from == migrated.to {
-                format!("the tables already have version {}\n", migrated.to)
-            } else {
-                format!(
-                    "the tables were upgraded from version {} to {}\n",
-                    migrated.from, migrated.to
-                )
-            };
-            print(text.as_bytes())
-        }
+        DbCommand::Migrate(arguments) => migrate(arguments, settings),
         DbCommand::Remove {
             name,
             yes,
@@ -215,11 +199,7 @@ pub(super) fn db(command: &DbCommand, config: impl FnOnce() -> Result<Config, Fa
                 return print(format!("removed: {}\n", removed.join(", ")).as_bytes());
             }
             let last = runtime()?.block_on(last_entry(&url, name, *patience))?;
-            let text = format!(
-                "{name} would be removed for good: its log ends with entry {}, at {}\n",
-                last.index.0,
-                rfc3339(last.grant.until)
-            );
+            let text = format!("{name} would be removed for good: its log ends with {last}\n");
             print(text.as_bytes())?;
             Err(Failure::new(
                 Exit::Usage,
@@ -231,13 +211,18 @@ pub(super) fn db(command: &DbCommand, config: impl FnOnce() -> Result<Config, Fa
     }
 }
 
-async fn last_entry(url: &str, machine: &str, patience: Duration) -> Result<Entry, LogError> {
+/// The last entry, in words.
+async fn last_entry(url: &str, machine: &str, patience: Duration) -> Result<String, LogError> {
     let log = store::open(url, machine, patience, Missing::Refuse).await?;
     let index = log.head().await?.index;
     let damaged = |what: String| LogError::Damaged { index, what };
     let rows = log.read_range(index, 1).await?;
     let row = rows.first().ok_or_else(|| damaged("it is missing".to_owned()))?;
-    Entry::decode(row).map_err(|error| damaged(error.to_string()))
+    match Entry::decode(row) {
+        Ok(last) => Ok(format!("entry {}, at {}", index.0, rfc3339(last.grant.until))),
+        Err(CodecError::FirstFormat) => Ok(format!("entry {}, in the format of an earlier release", index.0)),
+        Err(error) => Err(error.at(index)),
+    }
 }
 
 /// A table of what an operator must know, and then the log.
@@ -362,6 +347,9 @@ fn print_row(row: &Row, before: Option<AgreedTime>, json: bool) -> Result<Agreed
 
 fn decode(row: &Row) -> Result<Entry, Failure> {
     Entry::decode(row).map_err(|error| {
+        if error == CodecError::FirstFormat {
+            return error.at(row.index).into();
+        }
         let what = format!("entry {} is damaged: {error}", row.index.0);
         Failure::new(
             Exit::Data,

@@ -18,6 +18,7 @@ mod import;
 mod init;
 mod log;
 mod logging;
+mod migrate;
 mod node;
 mod operator;
 mod replay;
@@ -246,7 +247,11 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Upgrade(arguments) => upgrade::upgrade(&arguments, config),
         Command::Replay(arguments) => replay::replay(&arguments, config),
         Command::Log(command) => log::log(&command, config),
-        Command::Db(command) => log::db(&command, config),
+        Command::Db(command) => log::db(
+            &command,
+            settings(cli.config.as_deref(), cli.machine.as_deref()),
+            config,
+        ),
         Command::Key(KeyCommand::New { file }) => new_key(&file),
         Command::Key(KeyCommand::Node { file }) => {
             if !file.exists() {

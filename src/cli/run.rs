@@ -11,6 +11,7 @@ use super::{Exit, Failure, logging};
 use crate::checkpoint::LoadError;
 use crate::config::{Config, Execution};
 use crate::guest::GuestError;
+use crate::log::{CodecError, Index};
 use crate::node::lifetime::end_with;
 use crate::node::{self, Launch, NodeError, Shutdown};
 
@@ -99,6 +100,7 @@ impl From<NodeError> for Failure {
             NodeError::NotInstalled(_) => Failure::new(Exit::Config, what, "install its package: the log names it"),
             NodeError::StartAgain(_) => Failure::new(Exit::Temporary, what, "start the node again"),
             NodeError::SettingsChanged => Failure::new(Exit::Config, what, "begin the trial again"),
+            NodeError::Genesis(error @ CodecError::FirstFormat) => error.at(Index(0)).into(),
             NodeError::Genesis(_) => Failure::new(Exit::Data, what, ""),
             NodeError::Order { .. } => Failure::new(
                 Exit::Config,

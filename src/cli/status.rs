@@ -40,8 +40,13 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
     if arguments.from_database || arguments.store.is_named() {
         return from_database(arguments, config);
     }
-    let status = arguments.socket.connect(config)?.status()?;
+    let mut status = arguments.socket.connect(config)?.status()?;
     if arguments.json {
+        // The first release's name of this counter. Metrics have only one name, so that their sum is right.
+        let dropped = &mut status.edge.dropped;
+        if let Some(&count) = dropped.get("not_ip") {
+            dropped.insert("not_ipv4".to_owned(), count);
+        }
         return print_json(&status);
     }
     print(format!("{}\n{}", show(&status), show_nodes(&status.nodes)).as_bytes())

@@ -22,8 +22,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AgreedTime, Chain, EncodedOutline, Entry, Finding, Grant, Index, Input, InputId, NodeId, Payload, Row, Signatures,
-    Step, Term, Version,
+    AgreedTime, Chain, EncodedOutline, Entry, Finding, Grant, Index, Input, InputId, LogError, NodeId, Payload, Row,
+    Signatures, Step, Term, Version,
 };
 
 use bounds::OFFER_SIGNATURE_BYTES_MAX;
@@ -78,6 +78,9 @@ pub enum CodecError {
     /// Written by another version of quorate.
     #[error("entry format {0}; this program reads formats {VERSION_MIN} to {VERSION}")]
     Version(u16),
+    /// A sound entry of commit 9885944, whose logs are not executed but converted.
+    #[error("the log is of an earlier release (entry format 1), and must be converted")]
+    FirstFormat,
     /// Flag bits this version does not know, or that contradict the contents.
     #[error("the entry's flags {0:#06x} do not match its contents")]
     Flags(u16),
@@ -105,6 +108,18 @@ pub enum CodecError {
     /// The entry is sound but does not come after the one it was read after.
     #[error("does not follow its predecessor: {0}")]
     Misfit(String),
+}
+
+impl CodecError {
+    /// What it means for a log that its entry at `index` has this error.
+    #[must_use]
+    pub fn at(&self, index: Index) -> LogError {
+        let what = self.to_string();
+        match self {
+            CodecError::FirstFormat => LogError::Schema(what),
+            _ => LogError::Damaged { index, what },
+        }
+    }
 }
 
 /// What the payload of an entry holds, as written and as read.
@@ -432,6 +447,9 @@ fn open(row: &Row) -> Result<(&[u8], &[u8]), CodecError> {
         return Err(CodecError::Magic(magic));
     }
     let version = u16::from_le_bytes([bytes[4], bytes[5]]);
+    if version == 1 && bytes[CRC_AT] == checksum(row.index, row.term, row.id, bytes).to_le_bytes() {
+        return Err(CodecError::FirstFormat);
+    }
     if !(VERSION_MIN..=VERSION).contains(&version) {
         return Err(CodecError::Version(version));
     }

@@ -223,7 +223,10 @@ fn runtime() -> Result<Runtime, ReplayError> {
 
 fn decode(row: &Row) -> Result<Entry, ReplayError> {
     let damaged = |what: String| ReplayError::Damaged { index: row.index, what };
-    let entry = Entry::decode(row).map_err(|error| damaged(error.to_string()))?;
+    let entry = Entry::decode(row).map_err(|error| match error.at(row.index) {
+        LogError::Damaged { what, .. } => damaged(what),
+        other => other.into(),
+    })?;
     if entry.index == Index(0) && !entry.fits(Chain::default()) {
         return Err(damaged("genesis has a predecessor".to_owned()));
     }

@@ -79,8 +79,14 @@ pub async fn open(url: &str, machine: &str, patience: Duration, missing: Missing
 /// programs at once. Blocks the thread shortly in the case of SQLite.
 ///
 /// # Errors
-/// See [`LogError`].
+/// See [`LogError`]; `Schema` if the old tables hold a machine that [`convert`](crate::convert) must read first.
 pub async fn migrate(url: &str, patience: Duration) -> Result<Migrated, LogError> {
+    super::old::none_is_locked_out(url, patience).await?;
+    migrate_tables(url, patience).await
+}
+
+/// The same, whatever machines the tables hold.
+pub(crate) async fn migrate_tables(url: &str, patience: Duration) -> Result<Migrated, LogError> {
     match Url::parse(url)? {
         Url::Memory => Ok(Migrated {
             from: schema::SCHEMA_VERSION,

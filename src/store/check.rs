@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::log::signing::PublicKeys;
-use crate::log::{Chain, Entry, Index, LogError, Row, SignatureError, Term};
+use crate::log::{Chain, CodecError, Entry, Index, LogError, Row, SignatureError, Term};
 use crate::store::{AnyLog, Missing, Store};
 
 /// Rows read at once.
@@ -101,6 +101,11 @@ async fn walk(
             let what = "the log is empty: no genesis entry".to_owned();
             return Ok(previous.is_none().then_some(Damage { index: from, what }));
         }
+        if previous.is_none()
+            && let Err(error @ CodecError::FirstFormat) = Entry::decode(&rows[0])
+        {
+            return Err(error.at(from));
+        }
         for row in &rows {
             // Whether entries were removed, before or during this walk, is asked only where some are missing.
             let hole = previous.as_ref().filter(|previous| row.index > previous.index.next());
@@ -176,7 +181,7 @@ fn sound(row: &Row, previous: Option<&Entry>, removed: bool) -> Result<Entry, Da
         let what = format!("this entry is missing, but entry {} exists", row.index.0);
         return Err(Damage { index: expected, what });
     }
-    let damage = |error: crate::log::CodecError| Damage {
+    let damage = |error: CodecError| Damage {
         index: row.index,
         what: error.to_string(),
     };

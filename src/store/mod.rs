@@ -11,6 +11,7 @@ mod column;
 mod damage;
 pub mod heartbeats;
 pub mod memory;
+pub(crate) mod old;
 pub mod postgres;
 pub mod removal;
 mod retention;
@@ -18,6 +19,7 @@ pub mod schema;
 pub mod sqlite;
 mod survey;
 
+pub(crate) use any::migrate_tables;
 pub use any::{AnyLog, Missing, PATIENCE, hosts, migrate, open, remove};
 pub use check::{CheckReport, Damage, check, check_log};
 pub use checkpoints::{

@@ -17,6 +17,7 @@
 //!
 //! Only memory that the guest can write is included. Flash follows from the definition, whose digest is in the description.
 
+pub mod old;
 pub mod parts;
 
 use crate::core::Core;
@@ -181,25 +182,35 @@ impl Machine {
     /// `definition.start` with the registers, memory and disks of that machine, and takes its randomness from its own seed.
     /// The guest does not notice the time in between, except on its real-time clock. Another engine may have saved it.
     pub fn resume(definition: &Definition, state: &State) -> Result<Self, StateError> {
-        let (mut machine, _) = Machine::load(definition, state)?;
-        // A clock that is behind the one the machine was saved by catches up.
-        if let Some(skipped_ns) = definition.start.0.checked_sub(machine.now.0) {
-            machine.now = definition.start;
-            machine.system.core.skip(skipped_ns, machine.now);
-            machine.system.bus.skip(skipped_ns);
-            machine.system.begin(Span::new(machine.now, Grant::default()));
-            machine.system.core.set_lines(machine.system.bus.lines());
+        if old::is_old(&state.0) {
+            return old::resume(definition, &state.0);
         }
+        let (mut machine, _) = Machine::load(definition, state)?;
+        machine.catch_up(definition.start);
         Ok(machine)
     }
 
+    /// Skips the time until `start`. A clock that is behind the one the machine was saved by catches up by itself.
+    fn catch_up(&mut self, start: AgreedTime) {
+        if let Some(skipped_ns) = start.0.checked_sub(self.now.0) {
+            self.now = start;
+            self.system.core.skip(skipped_ns, self.now);
+            self.system.bus.skip(skipped_ns);
+            self.system.begin(Span::new(self.now, Grant::default()));
+            self.system.core.set_lines(self.system.bus.lines());
+        }
+    }
+
     /// Checks whether `state` is complete and from a machine with `definition`'s hardware, without creating a machine. Only
-    /// [`Machine::restore`] and [`Machine::resume`] detect errors in the devices' parts.
+    /// [`Machine::restore`] and [`Machine::resume`] detect errors in the devices' parts. A state of [format 3](old) is converted for this.
     ///
     /// # Errors
     /// `state` is incomplete or from different hardware.
     pub fn check(definition: &Definition, state: &State) -> Result<(), StateError> {
         definition.check()?;
+        if old::is_old(&state.0) {
+            return old::resume(definition, &state.0).map(drop);
+        }
         let (description, _) = split_body(checked_parts(&state.0)?.0)?;
         if description.hardware == definition.hardware_digest() {
             Ok(())

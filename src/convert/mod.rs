@@ -233,7 +233,16 @@ impl Old {
             if tail.entries() > 0 {
                 sources.program = find_program(choices, &scratch).await?;
             }
-            match self.prepare_from(&sources, tail).await {
+            let mut prepared = self.prepare_from(&sources, tail).await;
+            if let Err(error @ ConvertError::Program { .. }) = &prepared
+                && choices.accept_data_loss
+                && choices.old_program.is_none()
+            {
+                warn!(%error, "the installed old program failed: converting the checkpoint without it");
+                sources.program = None;
+                prepared = self.prepare_from(&sources, tail).await;
+            }
+            match prepared {
                 Err(error @ ConvertError::Checkpoint { .. }) => {
                     warn!(%error, "looking for an older checkpoint");
                     damage.get_or_insert(error);

@@ -2,12 +2,25 @@
 //!
 //! `tests/released` has a recording of each version: settings, a tiny guest, a signed log with the digest after each entry, and a
 //! checkpoint and a saved machine from its middle. A recording is never changed after its release. Before a release,
-//! `cargo test --test released -- --ignored` records the version of Cargo.toml. docs/upgrade.md says what to do if a test here fails.
+//! `cargo test --test released -- --ignored --exact record` records the version of Cargo.toml. docs/upgrade.md says what to do if a test here fails.
 //! What follows `_` in a file's name is a remark.
 //!
 //! A line is a word and its fields. Bytes are hexadecimal; `(N)` stands for N zeroes.
+//!
+//! The folder of each released commit has machines that its program ran (`machines`), and the list of what it offered (`offers`).
+//! `tests/released/record.rs` makes such a folder.
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
+
+mod common;
+#[path = "released/machines.rs"]
+mod machines;
+#[path = "released/offers.rs"]
+mod offers;
+#[path = "released/record.rs"]
+mod record;
+#[path = "released/site.rs"]
+mod site;
 
 use std::fmt::Write as _;
 use std::fs;
@@ -170,7 +183,8 @@ fn replay(name: &str, recording: &str) {
 #[test]
 fn what_each_released_version_wrote_is_read_and_replayed() {
     let mut names = Vec::new();
-    for file in fs::read_dir(FOLDER).unwrap().map(|file| file.unwrap().path()) {
+    let files = fs::read_dir(FOLDER).unwrap().map(|file| file.unwrap().path());
+    for file in files.filter(|file| file.extension().is_some_and(|extension| extension == "txt")) {
         let stem = file.file_stem().unwrap().to_str().unwrap();
         let name = stem.split('_').next().unwrap().to_owned();
         let recording = fs::read_to_string(&file).unwrap();

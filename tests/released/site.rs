@@ -1,0 +1,261 @@
+//! Two machines in one database, and a program to run them: `door` (Cortex-M0, one node) and `tiny` (arm64 with a disk, three nodes).
+//! Their guests are in `tests/released/guests`. A test runs in a network namespace of its own.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output, Stdio};
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::common::postgres::{Options, Postgres, signal};
+use crate::{FOLDER, common};
+
+pub const RELEASES: [&str; 2] = ["9885944", "d552e9f"];
+pub const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
+/// The store in the settings of a recording.
+pub const SQLITE: &str = "sqlite:../machines.db";
+/// Longer than anything takes on a loaded host.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Database {
+    Sqlite,
+    Postgres,
+}
+
+pub struct Site {
+    pub folder: TempDir,
+    pub program: PathBuf,
+    pub postgres: Option<Postgres>,
+}
+
+/// The running nodes of a machine. They are killed when this is dropped.
+pub struct Nodes<'a> {
+    site: &'a Site,
+    machine: &'a str,
+    processes: Vec<Child>,
+}
+
+pub fn nodes_of(machine: &str) -> &'static [&'static str] {
+    match machine {
+        "tiny" => &["a", "b", "c"],
+        _ => &["a"],
+    }
+}
+
+/// Runs a tool, which must succeed.
+pub fn tool(folder: &Path, line: &str) -> String {
+    let mut words = line.split(' ');
+    let done = Command::new(words.next().unwrap())
+        .args(words)
+        .current_dir(folder)
+        .output();
+    let done = done.unwrap_or_else(|error| panic!("{line}: {error}"));
+    assert!(done.status.success(), "{line}: {}", said(&done));
+    String::from_utf8(done.stdout).unwrap()
+}
+
+/// Both of its outputs.
+pub fn said(done: &Output) -> String {
+    String::from_utf8_lossy(&[&done.stdout[..], &done.stderr].concat()).into_owned()
+}
+
+/// Waits until `look` finds something; its error says what is missing.
+pub fn until<T>(mut look: impl FnMut() -> Result<T, String>) -> T {
+    let begun = Instant::now();
+    loop {
+        match look() {
+            Ok(found) => return found,
+            Err(missing) => assert!(begun.elapsed() < PATIENCE, "{missing}"),
+        }
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+impl Site {
+    /// An empty folder and an empty database, or `None` where that is not possible.
+    pub fn empty(program: &Path, database: Database) -> Option<Site> {
+        quorate::demo::topology::isolate()
+            .map_err(|error| common::skip(&error.to_string()))
+            .ok()?;
+        tool(Path::new("/"), "ip link set lo up");
+        for node in nodes_of("tiny") {
+            tool(Path::new("/"), &format!("ip tuntap add vm-{node} mode tap"));
+            tool(Path::new("/"), &format!("ip link set vm-{node} up"));
+        }
+        let postgres = match database {
+            Database::Sqlite => None,
+            Database::Postgres => Some(Postgres::start_or_skip(Options::default())?),
+        };
+        Some(Site {
+            folder: tempfile::tempdir().unwrap(),
+            program: program.to_owned(),
+            postgres,
+        })
+    }
+
+    /// The machines as `release` left them, with this program.
+    pub fn of(release: &str, database: Database) -> Option<Site> {
+        let site = Site::empty(Path::new(PROGRAM), database)?;
+        fs::copy(format!("{FOLDER}/{release}/machines.tar.gz"), site.path("archive")).unwrap();
+        tool(site.folder.path(), "tar -xzf archive --no-same-owner");
+        for machine in ["door", "tiny"] {
+            if database == Database::Postgres {
+                site.forget(machine); // the nodes remember the log in SQLite
+            }
+            site.edit(&format!("{machine}/cluster.toml"), SQLITE, &site.store());
+        }
+        if let Some(postgres) = &site.postgres {
+            postgres
+                .psql(&format!("\\i {}", site.path("machines.sql").display()))
+                .unwrap();
+        }
+        site.sql("UPDATE heartbeat SET written = '2000-01-01 00:00:00'"); // whatever this host's clock says
+        Some(site)
+    }
+
+    /// Empties the folders of the nodes.
+    pub fn forget(&self, machine: &str) {
+        for node in nodes_of(machine) {
+            let state = self.path(&format!("{machine}/{node}"));
+            fs::remove_dir_all(&state).unwrap();
+            fs::create_dir(state).unwrap();
+        }
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    pub fn edit(&self, file: &str, old: &str, new: &str) {
+        let text = fs::read_to_string(self.path(file)).unwrap();
+        assert!(text.contains(old), "{file} has no {old}");
+        fs::write(self.path(file), text.replace(old, new)).unwrap();
+    }
+
+    /// The database, as cluster.toml names it.
+    pub fn store(&self) -> String {
+        self.postgres.as_ref().map_or(SQLITE.to_owned(), Postgres::url)
+    }
+
+    /// Runs a statement; returns the first column of its rows, which must be text.
+    pub fn sql(&self, statement: &str) -> Vec<String> {
+        if let Some(postgres) = &self.postgres {
+            return postgres.psql(statement).unwrap().lines().map(str::to_owned).collect();
+        }
+        self.sql_in("machines.db", statement)
+    }
+
+    /// The same in an SQLite file.
+    pub fn sql_in(&self, file: &str, statement: &str) -> Vec<String> {
+        let file = rusqlite::Connection::open(self.path(file)).unwrap();
+        let mut statement = file.prepare(statement).unwrap();
+        let rows = statement.query_map([], |row| row.get(0)).unwrap();
+        rows.map(Result::unwrap).collect()
+    }
+
+    /// The program with the words of `line`, in the folder of `machine`. It finds no other program on PATH.
+    pub fn command(&self, machine: &str, line: &str) -> Command {
+        let mut command = Command::new(&self.program);
+        command.args(line.split(' ')).current_dir(self.path(machine));
+        command.env("PATH", "").env_remove("TMPDIR").stdin(Stdio::null());
+        command
+    }
+
+    /// Runs a command with the settings of the first node.
+    pub fn attempt(&self, machine: &str, line: &str) -> Output {
+        self.command(machine, &format!("-c a.toml {line}")).output().unwrap()
+    }
+
+    /// The same; it must end with `code`. Returns what it said.
+    pub fn ends(&self, machine: &str, line: &str, code: i32) -> String {
+        let done = self.attempt(machine, line);
+        assert_eq!(done.status.code(), Some(code), "{line}: {}", said(&done));
+        said(&done)
+    }
+
+    /// Starts all nodes of `machine`, and waits until they are ready.
+    pub fn start<'a>(&'a self, machine: &'a str) -> Nodes<'a> {
+        let start = |node: &&str| {
+            let log = File::create(self.path(&format!("{machine}-{node}.log"))).unwrap();
+            let mut command = self.command(machine, &format!("-c {node}.toml run"));
+            command.stderr(log).spawn().unwrap()
+        };
+        let mut nodes = Nodes {
+            site: self,
+            machine,
+            processes: nodes_of(machine).iter().map(start).collect(),
+        };
+        nodes.wait_for("all are ready", |status| {
+            status["nodes"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .all(|node| node["state"] == "ready")
+        });
+        nodes
+    }
+}
+
+impl Nodes<'_> {
+    /// Waits until the first node's status is as `wanted`, and returns it.
+    pub fn wait_for(&mut self, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
+        let (site, machine) = (self.site, self.machine);
+        until(|| {
+            for (process, node) in self.processes.iter_mut().zip(nodes_of(machine)) {
+                let log = || fs::read_to_string(site.path(&format!("{machine}-{node}.log"))).unwrap();
+                assert!(process.try_wait().unwrap().is_none(), "{node} has ended:\n{}", log());
+            }
+            let done = site.attempt(machine, "status --json");
+            let status = serde_json::from_slice(&done.stdout).ok().filter(&wanted);
+            status.ok_or_else(|| format!("{what}: {}", said(&done)))
+        })
+    }
+
+    /// Types a byte; the guest must answer with the line `answer`.
+    pub fn type_in(&self, key: u8, answer: &str) {
+        let (shown, mut console) = (
+            self.site.path("console"),
+            self.site.command(self.machine, "-c a.toml console"),
+        );
+        let console = console.stdin(Stdio::piped()).stdout(File::create(&shown).unwrap());
+        let mut console = console.spawn().unwrap();
+        console.stdin.as_mut().unwrap().write_all(&[key]).unwrap();
+        let end = format!("{}\n", char::from(key));
+        let text = until(|| match fs::read_to_string(&shown).unwrap() {
+            text if text.ends_with(&end) => Ok(text),
+            text => Err(format!("the guest of {} said only {text:?}", self.machine)),
+        });
+        console.kill().unwrap();
+        console.wait().unwrap();
+        assert_eq!(text.lines().last(), Some(answer), "{}", self.machine);
+    }
+
+    /// Waits until the nodes have agreed on a checkpoint of all that has happened.
+    pub fn checkpoint(&mut self) {
+        let applied = self.wait_for("a status", |_| true)["applied"].as_u64();
+        self.wait_for("a checkpoint", |status| {
+            status["checkpoint"]["index"].as_u64() > applied
+        });
+    }
+
+    /// Stops the nodes as an operator does.
+    pub fn stop(mut self) {
+        self.processes.iter().for_each(|process| signal("-INT", process.id()));
+        for process in &mut self.processes {
+            assert!(until(|| process.try_wait().unwrap().ok_or("a node runs on".to_owned())).success());
+        }
+    }
+}
+
+impl Drop for Nodes<'_> {
+    fn drop(&mut self) {
+        for process in &mut self.processes {
+            let _ = process.kill(); // it may have ended
+            let _ = process.wait();
+        }
+    }
+}

@@ -3,7 +3,7 @@
 
 use quorate::log::{Appended, Index, Log, NodeId};
 use quorate::store::heartbeats::Heartbeats;
-use quorate::store::{self, AnyLog, Page, Store, migrate};
+use quorate::store::{self, AnyLog, Changes, Page, Store, migrate};
 
 use crate::checkpoints::{header, put, store_agreed};
 use crate::common::large::settings;

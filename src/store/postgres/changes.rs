@@ -9,9 +9,8 @@ const CHANGES: &str = "SELECT pos, space, number, hash FROM block
     WHERE machine = $1::INT8 AND (pos, space, number) > ($2::INT8, $3::INT8, $4::INT8) AND pos <= $5::INT8
     ORDER BY pos, space, number LIMIT $6::INT8";
 const CONTENTS: Forms = Forms {
-    postgres: "SELECT hash, data FROM (SELECT wanted.hash,
-            (SELECT data FROM content c WHERE c.machine = $1::INT8 AND c.hash = wanted.hash) AS data
-        FROM unnest($2::BYTEA[]) AS wanted (hash) OFFSET 0) AS found WHERE data IS NOT NULL",
+    postgres: "SELECT wanted.hash, (SELECT data FROM content c WHERE c.machine = $1::INT8 AND c.hash = wanted.hash)
+        FROM unnest($2::BYTEA[]) AS wanted (hash)",
     cockroach: "SELECT hash, data FROM content WHERE machine = $1::INT8 AND hash = ANY($2::BYTEA[])",
 };
 const HAS: Forms = Forms {
@@ -33,12 +32,20 @@ const REUSE: Forms = Forms {
 impl Postgres {
     /// See [`Store::reuse`](crate::store::Store::reuse).
     pub(super) async fn reuse_contents(&self, index: Index, hashes: Vec<[u8; 32]>) -> Result<Vec<[u8; 32]>, LogError> {
-        let there = hashes_of(&self.ask(self.checkpoint.form(HAS), &[&self.machine, &slices(&hashes)]).await?)?;
+        let there = hashes_of(
+            &self
+                .ask(self.checkpoint.form(HAS), &[&self.machine, &slices(&hashes)])
+                .await?,
+        )?;
         if there.is_empty() {
             return Ok(there);
         }
         let index = column::put("position", index.0)?;
-        hashes_of(&self.ask(self.checkpoint.form(REUSE), &[&self.machine, &slices(&there), &index]).await?)
+        hashes_of(
+            &self
+                .ask(self.checkpoint.form(REUSE), &[&self.machine, &slices(&there), &index])
+                .await?,
+        )
     }
 }
 
@@ -58,12 +65,13 @@ impl Changes for Postgres {
     }
 
     async fn contents(&self, hashes: Vec<[u8; 32]>) -> Result<Vec<Content>, LogError> {
-        let content = |row: &tokio_postgres::Row| {
-            let (hash, data) = (column::hash(value(row, 0)?)?, value(row, 1)?);
-            Ok(Content { hash, data })
-        };
-        let rows = self.ask(self.checkpoint.form(CONTENTS), &[&self.machine, &slices(&hashes)]).await?;
-        rows.iter().map(content).collect()
+        let statement = self.checkpoint.form(CONTENTS);
+        let mut contents = Vec::new();
+        for row in self.ask(statement, &[&self.machine, &slices(&hashes)]).await? {
+            let hash = column::hash(value(&row, 0)?)?;
+            contents.extend(value::<Option<Vec<u8>>>(&row, 1)?.map(|data| Content { hash, data }));
+        }
+        Ok(contents)
     }
 }
 

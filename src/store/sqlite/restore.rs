@@ -32,7 +32,11 @@ impl Sqlite {
     async fn remove_pages(&self, statements: &[&'static str]) -> Result<(), LogError> {
         let machine = self.machine;
         for &statement in statements {
-            let page = || call(&self.write, self.patience, move |to| Ok(to.execute(statement, [machine])?));
+            let page = || {
+                call(&self.write, self.patience, move |to| {
+                    Ok(to.execute(statement, [machine])?)
+                })
+            };
             while page().await? > 0 {}
         }
         Ok(())

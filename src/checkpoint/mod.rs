@@ -26,5 +26,5 @@ mod write;
 pub use load::{LoadError, Loaded};
 pub use snapshot::{Filled, Record, Snapshot};
 pub use vouch::Trust;
-pub(crate) use write::{BLOCKS_AT_ONCE, ZSTD_LEVEL, store_contents};
+pub(crate) use write::{BLOCKS_AT_ONCE, ZSTD_LEVEL, is_lost, store_contents};
 pub use write::{is_base_lost, retire, store_at_pace, store_snapshot};

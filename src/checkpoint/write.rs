@@ -154,7 +154,12 @@ async fn newest_before<R: Future<Output = ()>>(
 /// # Errors
 /// The database.
 pub async fn is_base_lost(store: &impl Store, snapshot: &Snapshot) -> Result<bool, LogError> {
-    let Some(base) = snapshot.base else { return Ok(false) };
+    is_lost(store, snapshot.base).await
+}
+
+/// The same of the newest checkpoint that the log counts as stored.
+pub(crate) async fn is_lost(store: &impl Store, base: Option<Index>) -> Result<bool, LogError> {
+    let Some(base) = base else { return Ok(false) };
     let agreed = store.agreed().await?;
     if agreed.last().is_some_and(|newest| newest.index >= base) {
         return Ok(false); // others have stored later ones

@@ -26,7 +26,8 @@ use crate::store::heartbeats::Heartbeats;
 /// The others take some 20 ms. With a fixed set of nodes this one is never taken off the membership.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 
-/// The next speaker has announced itself three times within this.
+/// The next speaker has announced itself three times within this. And nodes that were told to end together know that of each other, so
+/// all vote on the last checkpoint.
 const ANNOUNCED_WITHIN: Duration = Duration::from_millis(250);
 
 /// Since when.
@@ -173,6 +174,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         }
         if !self.others_serve() && self.drain.stage != Stage::Drained {
             self.drain.stage = Stage::Drained; // there is nobody to leave anything to
+            self.handle(Event::Drain(true))?;
             self.set_carrier(false);
         }
         Ok(self.drain.stage == Stage::Drained && self.part()?)
@@ -202,7 +204,8 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 let gone =
                     matches!(self.replica.role(), Role::Follower(_)) && !self.replica.ready_nodes().contains(&self.me);
                 self.drain.gone_at = gone.then(|| self.drain.gone_at.unwrap_or_else(Instant::now));
-                let is_heard = |at: Instant| !self.edges.are_on_segment() || at.elapsed() >= ANNOUNCED_WITHIN;
+                let waits = self.edges.are_on_segment() || self.drain.ends;
+                let is_heard = |at: Instant| !waits || at.elapsed() >= ANNOUNCED_WITHIN;
                 let gone = self.drain.gone_at.is_some_and(is_heard);
                 let late = since.elapsed() >= HAND_OVER_MAX;
                 if (gone || late) && !self.drain.force && !self.others_serve() {

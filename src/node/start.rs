@@ -487,13 +487,13 @@ async fn open(
     let outline = warm.guest.outline().map(Outline::encode);
     let copier = Some(copier(config, &mut warm, &start.end, incarnation)?);
     let checkpoints = Checkpoints::new(warm.stored_at());
+    let (uploader, uploads) = uploader(config, &warm)?;
     let (executor, reports) = executor(config, warm, egress, &viewers)?;
     let (peers, peer_events) = peers(config, incarnation, &genesis, &keys, stopped.clone()).await?;
     let statistics = Statistics::default();
     let metrics = listen_for_metrics(config, &statistics).await?;
     let admin = backend::Admin::start(config, capture, viewers.seats(), outline, metrics, stopped)?;
     let replica = Replica::new(config.replica(incarnation, random_seed()?, keys), &start);
-    let (uploader, uploads) = uploader(config)?;
     let responder = Beside::start(config.clone()).map_err(io_error("start the responder's thread".into()))?;
     let watched = Watched::new(edges.announcing());
     Ok(Node {

@@ -11,6 +11,8 @@ use crate::store::{AnyLog, Missing, Store, postgres};
 /// Entries by which the log's growth is told.
 const SAMPLE: u32 = 256;
 const DAY_NS: f64 = 86_400e9;
+/// Thirty times the default interval.
+const CHECKPOINT_AGE_S_MAX: u64 = 300;
 
 /// How a finding is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -111,7 +113,17 @@ async fn growth(log: &AnyLog) -> Result<Option<Finding>, LogError> {
         megabytes(stored_bytes),
         stored.len()
     );
-    Ok(Some(Finding::good("written", found)))
+    let newest_ns = match stored.last() {
+        Some(newest) => newest.at_ns,
+        None => log.tail(Index(0), 1).await?.first().map_or(0, time),
+    };
+    let age_s = time(last).saturating_sub(newest_ns) / 1_000_000_000;
+    if age_s <= CHECKPOINT_AGE_S_MAX {
+        return Ok(Some(Finding::good("written", found)));
+    }
+    let found = format!("{found}; none was confirmed in the last {age_s} s");
+    let remedy = "unless `every_s` in [checkpoint] wants that, see `quorate check`";
+    Ok(Some(Finding::new("written", found, Verdict::Look, remedy)))
 }
 
 /// A size for people.

@@ -242,11 +242,10 @@ fn hosts_are_lost_with_and_without_the_database() {
     // A host and the database at once; the machine moves to another one.
     let (old, new) = ("log.sqlite", "new.sqlite");
     let root = lab.cluster.node_directory(0).join("..").canonicalize().unwrap();
-    lab.cluster.pause(2);
+    kill_all(&mut lab);
     ["", "-wal", "-shm"]
         .iter()
         .for_each(|ending| fs::remove_file(root.join(format!("{old}{ending}"))).unwrap());
-    kill_all(&mut lab);
     [0, 1]
         .into_iter()
         .for_each(|index| lab.cluster.start_node(index).unwrap());
@@ -317,7 +316,7 @@ fn the_last_node_leaves_a_checkpoint_of_the_end_of_the_log() {
             .filter(|entry| entry["index"].as_u64() >= Some(newest))
             .collect();
         assert!(
-            last.len() < 50 && last.iter().all(|entry| entry["ticks"] == 0),
+            last.len() < 50 && last.iter().all(|entry| entry["grant_ticks"] == 0),
             "{last:#?}"
         );
         start_all(&mut lab);

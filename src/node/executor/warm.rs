@@ -31,8 +31,10 @@ pub struct Warm {
     ahead: Ahead,
     /// The newest snapshot, until the nodes confirm it.
     taken: Option<Taken>,
+    /// It is for this node to store.
+    uploads: bool,
     /// The checkpoint that the next snapshot should build on is not in the database.
-    pub(super) base_lost: bool,
+    pub(in crate::node) base_lost: bool,
     /// Agreed time of the newest checkpoint that counts, or of the state that it began with.
     stored_at: AgreedTime,
 }
@@ -52,6 +54,7 @@ impl Warm {
             keeping: None,
             ahead: Ahead::default(),
             taken: None,
+            uploads: false,
             base_lost: false,
         }
     }
@@ -125,8 +128,15 @@ impl Warm {
                 Some(Arc::clone(&self.taken.insert(taken).snapshot)).filter(|_| uploads)
             }
         };
+        self.uploads = uploads;
         self.mark();
         snapshot
+    }
+
+    /// The snapshot that this node was storing when its last main loop ended.
+    pub(in crate::node) fn unfinished(&self) -> Option<Arc<Snapshot>> {
+        let taken = self.taken.as_ref().filter(|_| self.uploads)?;
+        Some(Arc::clone(&taken.snapshot))
     }
 
     pub(in crate::node) fn stored_at(&self) -> AgreedTime {

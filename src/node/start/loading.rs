@@ -2,7 +2,7 @@
 
 use super::beginning::Makings;
 use super::{Begun, patiently, trust};
-use crate::checkpoint::{LoadError, Loaded, load};
+use crate::checkpoint::{LoadError, Loaded, is_lost, load};
 use crate::copy::LocalCopy;
 use crate::copy::load::Loader;
 use crate::guest::Guest;
@@ -15,7 +15,7 @@ use crate::replica::Start;
 
 /// The guest that this process had when its main loop ended, if the log has the entry that it ran last.
 pub(super) async fn resume(warm: Option<Warm>, begun: &Begun, line: &Line) -> Result<Option<(Warm, Start)>, NodeError> {
-    let Some(warm) = warm else { return Ok(None) };
+    let Some(mut warm) = warm else { return Ok(None) };
     let (applied, chain) = (warm.guest.applied(), warm.guest.chain());
     let rows = patiently(async || Ok(begun.log.tail(applied, 1).await?)).await?;
     let end = rows.first().and_then(|row| Entry::decode(row).ok());
@@ -24,6 +24,7 @@ pub(super) async fn resume(warm: Option<Warm>, begun: &Begun, line: &Line) -> Re
     };
     let roll = warm.guest.roll().clone();
     line.run_as(roll.version())?;
+    warm.base_lost = patiently(async || Ok(is_lost(&begun.log, roll.stored()).await?)).await?;
     Ok(Some((warm, Start { end, roll })))
 }
 

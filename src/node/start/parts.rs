@@ -23,7 +23,10 @@ use crate::node::{NodeError, refused};
 use crate::peers::{PeerEvent, Peers, PeersHandle};
 
 /// What stores this node's checkpoints, if the settings want any.
-pub(super) fn uploader(config: &Config) -> Result<(Option<Uploader>, mpsc::UnboundedReceiver<Uploaded>), NodeError> {
+pub(super) fn uploader(
+    config: &Config,
+    warm: &Warm,
+) -> Result<(Option<Uploader>, mpsc::UnboundedReceiver<Uploaded>), NodeError> {
     let (to, uploads) = mpsc::unbounded_channel(); // one message a second
     let checkpoint = &config.cluster.checkpoint;
     if checkpoint.every().is_none() {
@@ -40,6 +43,9 @@ pub(super) fn uploader(config: &Config) -> Result<(Option<Uploader>, mpsc::Unbou
     };
     let uploader = Uploader::start(target, report);
     let uploader = uploader.map_err(io_error("start the checkpoints' thread".into()))?;
+    if let Some(snapshot) = warm.unfinished() {
+        uploader.store(snapshot);
+    }
     Ok((Some(uploader), uploads))
 }
 

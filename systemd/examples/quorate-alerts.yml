@@ -68,7 +68,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The database lacks entries that a node of {{ $labels.machine }} has run"
-          action: "Do not stop the nodes: they hold the newer state. See docs/recovery.md."
+          action: "The nodes hold the newer state: run `quorate db recover`. See docs/recovery.md."
       - alert: QuorateDatabaseSlow
         expr: >
           histogram_quantile(0.9, sum by (machine, le) (rate(quorate_append_duration_seconds_bucket[5m]))) > 0.05

@@ -309,10 +309,7 @@ impl Own<'_> {
     async fn send_files(&self) -> Result<(), Failure> {
         let (machine, mut guest) = (&self.config.cluster.machine, self.config.cluster.guest.clone());
         let folder = install::guest_folder(machine);
-        let paths = guest
-            .files_mut()
-            .into_iter()
-            .filter(|path| path.parent() == Some(&folder));
+        let paths = guest.files_mut().filter(|path| path.parent() == Some(&folder));
         let paths: BTreeSet<PathBuf> = paths.map(|path| path.clone()).collect();
         if paths.is_empty() {
             return Ok(());

@@ -86,14 +86,14 @@ impl<S: Changes + Log> Loader<'_, S> {
             && self.is_newest(head).await?
         {
             let (index, digest, packed) = (head.index(), head.digest, head.description.clone());
-            if let Some(loaded) = self.from_copy(head, &Wanted { index, digest, packed }).await? {
+            if let Some(loaded) = self.by_copy(head, &Wanted { index, digest, packed }).await? {
                 return Ok(Some(loaded));
             }
         }
         let load = async |index| {
             let wanted = self.wanted(index).await?;
             if let Some(head) = head.as_ref().filter(|head| head.index() < index)
-                && let Some(loaded) = self.from_copy(head, &wanted).await?
+                && let Some(loaded) = self.by_copy(head, &wanted).await?
             {
                 return Ok(loaded);
             }
@@ -138,7 +138,7 @@ impl<S: Changes + Log> Loader<'_, S> {
     }
 
     /// `None`: the copy is of no use.
-    async fn from_copy(&self, head: &Head, wanted: &Wanted) -> Result<Option<WithCopy>, LoadError> {
+    async fn by_copy(&self, head: &Head, wanted: &Wanted) -> Result<Option<WithCopy>, LoadError> {
         for reads_all in [false, true] {
             let loaded = match self.fetch_changes(head, wanted, reads_all).await {
                 Ok(fetched) => self.checked(fetched, wanted).await,
@@ -225,7 +225,10 @@ impl<S: Changes + Log> Loader<'_, S> {
     /// What the blocks hold at the `wanted` checkpoint that have changed after the one at `since`.
     async fn changes(&self, since: Index, wanted: &Wanted) -> Result<BTreeMap<u64, Place>, LoadError> {
         let (mut after, mut changes) = ((since, i64::MAX, i64::MAX), BTreeMap::new());
-        while since < wanted.index {
+        if since == wanted.index {
+            return Ok(changes);
+        }
+        loop {
             let page = self.store.changes(after, wanted.index, CHANGES_AT_ONCE).await?;
             let Some((index, last)) = page.last() else { break };
             after = (*index, last.space, last.number);

@@ -282,7 +282,8 @@ async fn a_damaged_or_missing_copy_is_fetched_again() {
             .set_len(length / 2)
             .unwrap();
     };
-    let damages: [(&str, &dyn Fn(&PathBuf)); 8] = [
+    type Damage<'a> = &'a dyn Fn(&PathBuf);
+    let damages: [(&str, Damage<'_>); 8] = [
         (".blocks", &|file| garble(file, u64::from(page) * BLOCK_BYTES as u64)),
         (".blocks", &cut),
         (".blocks", &|file| fs::remove_file(file).unwrap()),

@@ -2,11 +2,11 @@
 //! if it is unreachable; then runs until told to stop.
 
 mod beginning;
+mod behind;
 mod cards;
 mod loading;
 mod parts;
 mod succession;
-mod waiting;
 
 use std::io;
 use std::sync::Arc;
@@ -38,10 +38,10 @@ use crate::replica::{Readiness, ReloadCause, Replica, Start, Votes};
 use crate::store::heartbeats::Heartbeats;
 use crate::store::{AnyLog, Restore};
 use beginning::Makings;
+use behind::Waited;
 use cards::{hosts, open_edges};
 use parts::{copier, executor, gate, listen_for_metrics, peers, uploader, way_out};
 use succession::Handed;
-use waiting::Waited;
 
 /// How long a call to the store keeps trying by itself. The replica repeats what failed, so this only bounds how late it
 /// learns of it.
@@ -137,7 +137,7 @@ async fn serve(
 /// Opens the TAPs, and gets the guest. `again`: this process has been the node before, and has perhaps `left` one.
 async fn prepare(makings: &Makings, line: &Line, again: bool, left: Option<Left>) -> Result<Prepared, NodeError> {
     let taps = open_taps(&makings.config, &makings.config.taps, again).await?;
-    let waited = waiting::until_whole(makings, left.as_ref().is_some_and(|left| left.may_mend)).await?;
+    let waited = behind::until_whole(makings, left.as_ref().is_some_and(|left| left.may_mend)).await?;
     let warm = left.filter(|left| waited == Waited::Yes || waited == Waited::No && !left.is_doubted);
     let begun = patiently(async || begin(makings).await).await?;
     let built = match loading::resume(warm.map(|left| left.warm), &begun, line).await? {
@@ -158,7 +158,7 @@ async fn prepare(makings: &Makings, line: &Line, again: bool, left: Option<Left>
 /// The guest of a main loop that has ended because of the database.
 struct Left {
     warm: Warm,
-    /// See [`waiting::until_whole`].
+    /// See [`behind::until_whole`].
     may_mend: bool,
     /// If the database lacks nothing, this state may be what is wrong.
     is_doubted: bool,

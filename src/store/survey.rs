@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::log::{Entry, Index, Log, LogError};
+use crate::log::{Entry, Index, Log, LogError, Row};
 use crate::store::{AnyLog, Missing, Store, postgres};
 
 /// Entries by which the log's growth is told.
@@ -94,7 +94,7 @@ async fn growth(log: &AnyLog) -> Result<Option<Finding>, LogError> {
     let rows = log
         .tail(Index(head.0.saturating_sub(u64::from(SAMPLE) - 1)), SAMPLE)
         .await?;
-    let time = |row| Entry::decode(row).map(|entry| entry.grant.until.0).unwrap_or_default();
+    let time = |row: &Row| Entry::decode(row).map(|entry| entry.grant.until.0).unwrap_or_default();
     let [first, .., last] = &rows[..] else { return Ok(None) };
     let per_day = |bytes: u64, ns: u64| bytes as f64 / ns.max(1) as f64 * DAY_NS;
     let entries = rows.iter().map(|row| row.entry.len() as u64).sum();

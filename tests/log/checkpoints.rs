@@ -3,6 +3,7 @@
 pub mod large;
 mod model;
 mod race;
+mod recovery;
 
 use std::future::ready;
 
@@ -43,6 +44,10 @@ pub async fn run(place: &suite::Place) {
     a_machine_goes_with_all_it_has(place).await;
     println!("checkpoints: two at once");
     race::the_later_of_two_at_once_is_whole(place).await;
+    println!("checkpoints: changes, and uploads that go on");
+    recovery::what_is_there_is_not_moved_again(place).await;
+    println!("checkpoints: restoring");
+    recovery::a_past_can_be_put_back(place).await;
     println!("checkpoints: model");
     model::what_is_read_is_what_was_stored(place).await;
 }

@@ -15,11 +15,11 @@ use crate::admin::{
     Refusal, Status,
 };
 use crate::config::Config;
-use crate::copy::{Reached, journal};
+use crate::copy::{Directory, Reached, journal};
 use crate::log::{Entry, Index, LogError, NodeId, Order, Payload};
 use crate::metrics;
 use crate::node::statistics::Statistics;
-use crate::node::{NodeError, build, log_id, watched};
+use crate::node::{NodeError, build, log_id, waiting, watched};
 use crate::peers::{PeerEvent, PeersHandle};
 use crate::recovery::restore::Plan;
 use crate::recovery::{self, Found, Standing};
@@ -27,6 +27,8 @@ use crate::replica::{PeerMessage, Readiness};
 
 /// The other nodes are told this often.
 const TELL_EVERY: Duration = Duration::from_millis(100);
+/// Nodes of the same database would have noticed by then that it is empty.
+const ASTRAY_AFTER: Duration = Duration::from_secs(3);
 
 /// How the wait has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +53,8 @@ pub(super) async fn until_whole(makings: &Makings, mut may_mend: bool) -> Result
         None => patiently(async || makings.reach().await).await?.1,
     };
     let (url, machine) = (config.cluster.store.url(), &config.cluster.machine);
-    let is_bound = log_id::read(&log_id::file(&config.state_dir, machine)).ok() == Some(Some(genesis.chain.0));
+    let file = log_id::file(&config.state_dir, machine);
+    let is_bound = log_id::read(&file).ok() == Some(Some(genesis.chain.0));
     let (mut room, mut waited) = (None::<Room>, Waited::No);
     let waited = loop {
         let found = recovery::look((&url, machine, PATIENCE), directory, (&genesis, &reached)).await;
@@ -71,6 +74,10 @@ pub(super) async fn until_whole(makings: &Makings, mut may_mend: bool) -> Result
             none => none.insert(Room::open(makings, &genesis, &reached).await?),
         };
         room.say(lacks);
+        if room.is_astray(matches!(found, Ok(Found::Nothing(_)))) {
+            let what = "the other nodes run the machine from another database".into();
+            return Err(NodeError::OtherLog { what, file });
+        }
         if let Ok(Found::Log(log, standing @ Standing::Older(last))) = &found
             && may_mend
             && standing.lost_ns(&reached) <= journal::COVERED_NS
@@ -91,13 +98,18 @@ pub(super) async fn until_whole(makings: &Makings, mut may_mend: bool) -> Result
         info!("the node follows the database again");
     }
     if waited == Waited::InVain {
-        error!(
-            entry = reached.index.0,
-            "the log does not have the last entries that this node has run: it gives them up"
-        );
-        journal::forget(directory, &genesis).map_err(io_error(format!("write in {}", directory.path().display())))?;
+        give_up(&makings.directory, &genesis, &reached)?;
     }
     Ok(waited)
+}
+
+fn give_up(directory: &Directory, genesis: &Entry, reached: &Reached) -> Result<(), NodeError> {
+    let entry = reached.index.0;
+    error!(
+        entry,
+        "the log does not have the last entries that this node has run: it gives them up"
+    );
+    journal::forget(directory, genesis).map_err(io_error(format!("write in {}", directory.path().display())))
 }
 
 /// The sockets of a node that waits.
@@ -105,11 +117,14 @@ struct Room {
     status: watch::Sender<Status>,
     stop: watch::Sender<()>,
     is_unavailable: bool,
+    /// Since when other nodes serve, although this node's database does not have the machine.
+    astray_since: Option<Instant>,
 }
 
 impl Room {
     async fn open(makings: &Makings, genesis: &Entry, reached: &Reached) -> Result<Room, NodeError> {
         let (config, (stop, stopped)) = (&makings.config, watch::channel(()));
+        waiting::for_addresses(config).await;
         let status = watch::Sender::new(Status {
             machine: config.cluster.machine.clone(),
             node: config.node.clone(),
@@ -150,6 +165,7 @@ impl Room {
             status,
             stop,
             is_unavailable: false,
+            astray_since: None,
         })
     }
 
@@ -175,6 +191,14 @@ impl Room {
                 .map_or(Readiness::Unconfirmed, |_| Readiness::DatabaseBehind);
             (status.behind, status.store_available) = (behind, lacks.is_ok());
         });
+    }
+
+    /// Whether the settings name the wrong database. `is_empty`: this one does not have the machine.
+    fn is_astray(&mut self, is_empty: bool) -> bool {
+        let serves = |peer: &PeerStatus| peer.readiness == Some(Readiness::Ready);
+        let is_astray = is_empty && self.status.borrow().peers.iter().any(serves);
+        self.astray_since = is_astray.then(|| self.astray_since.unwrap_or_else(Instant::now));
+        self.astray_since.is_some_and(|since| since.elapsed() >= ASTRAY_AFTER)
     }
 
     /// Returns when the node can open the same sockets.

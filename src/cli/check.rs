@@ -35,6 +35,8 @@ const DIAL_MAX: Duration = Duration::from_secs(2);
 pub(super) const MEMORY_MIB: u64 = 200;
 /// Settings and sockets need little; the guest's files are there already.
 const DISK_MIB: u64 = 50;
+/// So much of the guest's disks may be in a node's copy twice, until the next checkpoint.
+const CHANGING_MIB: u64 = 1024;
 
 /// How to look.
 #[derive(Debug, Args)]
@@ -332,18 +334,18 @@ fn room(config: &Config, runs: bool) -> Vec<Finding> {
         Ok(disk) => {
             let free = (disk.blocks_available() * disk.fragment_size()) >> 20;
             // A guest that runs has perhaps written much of it.
-            let written = if runs {
-                0
-            } else {
-                written_mib(&config.cluster.guest.disks)
-            };
-            let found = format!("{free} MiB free");
+            let (guest, found) = (&config.cluster.guest, format!("{free} MiB free"));
+            let written = if runs { 0 } else { written_mib(&guest.disks) };
+            let memory = guest.ram_mb.filter(|_| !runs).unwrap_or_default();
+            let needed = DISK_MIB + written + written.min(CHANGING_MIB) + 2 * memory;
             if free < DISK_MIB {
                 Finding::new(&about, found, Verdict::Wrong, "free some disk space")
-            } else if free < DISK_MIB + 2 * written {
-                let found = format!("{found}, but the guest may write {written} MiB to its disks");
-                let remedy = "have twice as much disk space: without it, this node ends";
-                Finding::new(&about, found, Verdict::Look, remedy)
+            } else if free < needed {
+                let found = format!(
+                    "{found}, but the guest may write {written} MiB to its disks, and has {memory} MiB of memory"
+                );
+                let remedy = format!("have {needed} MiB for the node's copy: without room, this node ends");
+                Finding::new(&about, found, Verdict::Look, &remedy)
             } else {
                 Finding::good(&about, found)
             }

@@ -364,7 +364,6 @@ fn pgbench_keeps_its_connections_and_transactions_when_the_database_is_destroyed
     let disk = built("tests/guests/debian/database-disk");
     let setup = Setup {
         guest: GuestKind::DebianWith(Box::leak(disk.into_boxed_path())),
-        network_extra: "",
         ..Setup::on(StoreKind::Postgres)
     };
     let Some(lab) = Lab::start(&setup) else { return };
@@ -373,6 +372,7 @@ fn pgbench_keeps_its_connections_and_transactions_when_the_database_is_destroyed
     let client = |program: &str, arguments: &str| {
         let mut command = Command::new(find_programs().unwrap().join(program));
         command
+            .env("PGDATABASE", "postgres")
             .args(["-h", &EXTERNAL.to_string(), "-U", "postgres"])
             .args(arguments.split('|'));
         command

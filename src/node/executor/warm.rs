@@ -35,7 +35,9 @@ pub struct Warm {
     uploads: bool,
     /// The checkpoint that the next snapshot should build on is not in the database.
     pub(in crate::node) base_lost: bool,
-    /// Agreed time of the newest checkpoint that counts, or of the state that it began with.
+    /// The entry of the state that it began with.
+    start: Index,
+    /// Agreed time of the newest checkpoint that counts, or of that state.
     stored_at: AgreedTime,
 }
 
@@ -47,6 +49,7 @@ impl Warm {
         let start = guest.current_digest().index;
         Warm {
             marks: BTreeMap::from([(start, guest.mark())]),
+            start,
             stored_at: guest.time(),
             helpers: helpers::start(guest.machine(), confine_this_thread),
             guest,
@@ -83,7 +86,7 @@ impl Warm {
     pub fn forget_before(&mut self, stored: Index) {
         let oldest = self.kept().map_or(stored, |kept| kept.min(stored));
         self.marks.retain(|index, _| *index >= oldest);
-        self.base_lost = false;
+        self.base_lost &= stored <= self.start;
         let requested = self
             .guest
             .roll()

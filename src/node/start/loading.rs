@@ -47,7 +47,9 @@ pub(super) async fn build(makings: &Makings, begun: &Begun, line: &Line) -> Resu
     };
     if let Some((Loaded { guest, start }, copy)) = loader.newest().await? {
         line.run_as(start.roll.version())?;
-        return Ok((Warm::with_copy(guest, copy), start));
+        let mut warm = Warm::with_copy(guest, copy);
+        warm.base_lost = is_lost(log, Some(start.end.index)).await?;
+        return Ok((warm, start));
     }
     if log.head().await?.index > genesis.index && log.tail(genesis.index.next(), 1).await?.is_empty() {
         let why = "the log's first entries were removed, and there is no checkpoint to start from: start the other nodes, which store \

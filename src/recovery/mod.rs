@@ -150,11 +150,21 @@ pub async fn judge(
         return Ok(Standing::GivenUp);
     }
     Ok(match first_other(log, journal, &last).await? {
-        Some((own, other)) if (own.term, own.author) == (other.term, other.author) => Standing::GivenUp,
+        Some((own, other)) if is_lie(log, &own, &other).await? => Standing::GivenUp,
         Some((own, other)) => Standing::Other(own.index, own.grant.until.min(other.grant.until)),
         None if last.index < reached.index => Standing::Older(Box::new(last)),
         None => Standing::Other(last.index, last.grant.until.min(reached.time)),
     })
+}
+
+/// Whether one sequencer has told the node `own` and appended `other`. Their term alone does not show that: a database that loses a
+/// barrier and the lease may give the same node the same term again. But nodes take a barrier only from the database.
+async fn is_lie(log: &impl Log, own: &Entry, other: &Entry) -> Result<bool, LogError> {
+    if (own.term, own.author, own.previous) != (other.term, other.author, other.previous) {
+        return Ok(false);
+    }
+    let before = log.tail(Index(own.index.0.saturating_sub(1)), 1).await?;
+    Ok(before.first().is_some_and(|before| before.term == own.term))
 }
 
 /// The first entry of `journal` in whose place the log has another one, up to the log's entry `last`; and that other one.

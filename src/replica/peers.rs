@@ -81,7 +81,7 @@ impl Replica {
                 let before = peer.status.replace(status).and_then(|before| before.sequencing);
                 lost.into_iter().for_each(|node| self.note_loss(node));
                 self.follower.note_rumour(applied);
-                self.kept.hear(known);
+                self.kept.hear(node, known, readiness, now);
                 if readiness == Readiness::Ready && applied <= self.follower.end().index {
                     self.note_progress(applied, known);
                 }
@@ -112,6 +112,12 @@ impl Replica {
     /// These entries are committed now: own inputs among them have arrived.
     pub(super) fn acknowledge(&mut self, entries: &[Arc<Entry>], actions: &mut Vec<Action>) {
         for entry in entries {
+            if self.kept.ran_another(entry) {
+                return self.misfit(
+                    format_args!("this node has run another entry {}", entry.index.0),
+                    actions,
+                );
+            }
             self.offers.log_moved(self.now.mono);
             self.snapshots.committed(entry);
             for input in &entry.inputs {

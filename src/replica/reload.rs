@@ -9,15 +9,17 @@
 //! that has run these entries leaves the agreement, and writes them into the store again ([`crate::recovery`]). Meanwhile no other
 //! node may put other entries in their place: it holds back its barrier, and stops serving while such a node waits.
 
+use std::collections::BTreeMap;
+
 use super::{Action, Mono, Readiness, ReloadCause, Replica};
-use crate::log::Index;
+use crate::log::{Chain, Entry, Index, NodeId};
 
 /// A commit that readers do not see yet is seen soon. So many answers in a row lacked what was known before they were asked
 /// for, over so many nanoseconds: it is gone.
 const LACKING_ANSWERS: u32 = 10;
 const LACKING_NS: u64 = 1_000_000_000;
-/// A peer that knows entries which the store lacks needs about a second to be sure of that. It may lie, so a candidate waits for it
-/// only so many nanoseconds.
+/// A peer that knows entries which the store lacks needs about a second to be sure of that, and is silent while it leaves the
+/// agreement. A candidate allows so many nanoseconds for each of these.
 const PEER_KNOWS_NS: u64 = 3_000_000_000;
 
 /// Whether the store still has the entries that this node knows.
@@ -27,16 +29,56 @@ pub(super) struct Kept {
     known: Index,
     /// When the first of the answers in a row that lack something was asked for, and how many those are.
     lacking: Option<(Mono, u32)>,
-    /// The newest entry that a peer has said to know.
-    known_to_peer: Index,
-    /// Since when a barrier waits because of that.
-    waits_since: Option<Mono>,
+    /// The highest entry that an earlier process of this node has run.
+    ran: Option<(Index, Chain)>,
+    claims: BTreeMap<NodeId, Claim>,
+}
+
+/// What a peer has said last of the log's end.
+#[derive(Debug, Default)]
+struct Claim {
+    known: Index,
+    at: Mono,
+    /// The peer says that the store confirms its log.
+    is_confirmed: bool,
+    /// Since when a barrier waits although it says so, and for which entry.
+    holds: Option<(Mono, Index)>,
+    /// An honest peer would have found out by then. This one is not waited for again while it says so.
+    is_refuted: bool,
+}
+
+impl Claim {
+    /// Whether a barrier after `end` has to wait for this peer.
+    fn holds_back(&mut self, end: Index, now: Mono) -> bool {
+        if self.known <= end || now.since(self.at) >= PEER_KNOWS_NS {
+            return false;
+        }
+        if !self.is_confirmed {
+            return true;
+        }
+        let (since, _) = *self.holds.get_or_insert((now, self.known));
+        self.is_refuted |= now.since(since) >= PEER_KNOWS_NS;
+        !self.is_refuted
+    }
 }
 
 impl Kept {
-    /// A peer says that it knows the log up to this entry.
-    pub fn hear(&mut self, known: Index) {
-        self.known_to_peer = self.known_to_peer.max(known);
+    /// `node` says that it knows the log up to this entry.
+    pub fn hear(&mut self, node: NodeId, known: Index, readiness: Readiness, now: Mono) {
+        let claim = self.claims.entry(node).or_default();
+        (claim.known, claim.at) = (known, now);
+        claim.is_confirmed = !matches!(readiness, Readiness::Unconfirmed | Readiness::DatabaseBehind);
+    }
+
+    /// The highest entry that this node knows or has run, if it knows the log up to `end`.
+    pub fn highest(&self, end: Index) -> Index {
+        self.ran.map_or(end, |(ran, _)| ran.max(end))
+    }
+
+    /// Whether this node has run another entry in the place of `entry`.
+    pub fn ran_another(&self, entry: &Entry) -> bool {
+        self.ran
+            .is_some_and(|(index, chain)| index == entry.index && chain != entry.chain)
     }
 
     /// Whether the store's last answer lacked something.
@@ -46,21 +88,21 @@ impl Kept {
 
     /// Whether a barrier may follow the store's last entry, `end`.
     pub fn allows_barrier(&mut self, end: Index, now: Mono) -> bool {
-        if self.known_to_peer > end && now.since(*self.waits_since.get_or_insert(now)) < PEER_KNOWS_NS {
-            return false;
-        }
-        (self.known_to_peer, self.waits_since) = (end, None);
-        true
+        let claims = self.claims.values_mut();
+        let is_held = claims.fold(false, |is_held, claim| is_held | claim.holds_back(end, now));
+        !is_held && self.highest(end) == end
     }
 
     /// This node knows the log up to `end`.
     pub fn reaches(&mut self, end: Index) {
-        self.waits_since.take_if(|_| end >= self.known_to_peer);
+        for claim in self.claims.values_mut() {
+            claim.holds.take_if(|(_, known)| end >= *known);
+        }
     }
 
     /// The store is asked for its end.
     pub fn asks(&mut self, known: Index) {
-        self.known = known;
+        self.known = self.highest(known);
     }
 
     /// Its answer. Whether entries that were known are gone.
@@ -76,6 +118,14 @@ impl Kept {
 }
 
 impl Replica {
+    /// Tells a new replica the highest entry that its node has run. The store may lose that entry after it was
+    /// [judged](crate::recovery::judge), while the node loads a checkpoint and catches up.
+    #[must_use]
+    pub fn having_run(mut self, index: Index, chain: Chain) -> Replica {
+        self.kept.ran = Some((index, chain));
+        self
+    }
+
     /// Whether a peer waits because it has run entries beyond the end of the log that is known here.
     pub(super) fn is_outrun(&self) -> bool {
         let said = self.peers.views(self.now.mono).filter(|peer| peer.fresh);

@@ -16,7 +16,7 @@ impl Replica {
     pub(super) fn status(&self) -> PeerMessage {
         PeerMessage::Status {
             applied: self.follower.applied(),
-            known: self.follower.end().index,
+            known: self.kept.highest(self.follower.end().index),
             readiness: self.own_readiness,
             ticks_per_s: self.work.ticks_per_s(),
             sequencing: self.upheld_term(),

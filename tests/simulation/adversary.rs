@@ -260,7 +260,7 @@ fn a_checkpoint_may_take_much_longer_than_the_last_one() {
     let mut never = Vec::new();
     for seed in 0..3 {
         let mut world = settled(seed, 3);
-        world.upload_call_ns = 10_000 * MS; // an upload has five calls
+        world.upload_call_ns = 50_000 * MS / 6; // an upload has six calls
         run(&mut world, 60_000); // what was under way
         let before = world.happened.checkpoints;
         run(&mut world, 900_000);

@@ -299,11 +299,10 @@ fn a_liar_cannot_use_up_the_bandwidth_of_another_node() {
 #[test]
 fn the_machine_goes_on_after_a_failover_under_several_appends() {
     for (seed, rows) in (0..12).zip([1, 3, 10, 20].into_iter().cycle()) {
-        let mut world = cities(seed, [20; 3], |_| ());
+        let mut world = cities(seed, [20; 3], World::give_disks);
         let first = sequencer(&world);
         stream(&mut world, first, 100, 300);
-        world.taken_back = true;
-        world.log.take_back(rows);
+        world.take_back(rows);
         stream(&mut world, first, 100, 300);
         run(&mut world, 10_000);
         assert!(goes_on(&mut world) && all_serve(&world), "seed {seed}, {rows} rows");

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate::log::{AgreedTime, Entry, Index, InputId, NodeId};
+use quorate::log::{AgreedTime, Chain, Entry, Index, InputId, NodeId};
 use quorate::replica::roll::Turn;
 
 use crate::guest::BLOCKS;
@@ -63,6 +63,33 @@ pub enum Fact {
     },
     /// A node says that this input is in the log.
     Acknowledged { node: NodeId, id: InputId, index: Index },
+    /// An output of this entry is on its way to the client.
+    Answered { chain: Chain },
+    /// A node has learned that a peer knows the log up to there.
+    Heard {
+        node: NodeId,
+        peer: NodeId,
+        known: Index,
+        at: u64,
+    },
+    /// A node asks the store to append this row.
+    Proposed {
+        node: NodeId,
+        index: Index,
+        id: u128,
+        at: u64,
+    },
+    /// The store has lost some of what it had; the log had come as far as `end`.
+    DatabaseLost { end: Index },
+    /// The store has another entry in the place of the first of these: the proposed row of this id, or one from a node's disk.
+    Replaced {
+        lost: Vec<(Index, Chain)>,
+        by: Option<u128>,
+    },
+    /// A node goes on without these entries, which its disk said that it has run.
+    Forgot { node: NodeId, lost: Vec<(Index, Chain)> },
+    /// The operator has said `--accept-data-loss`.
+    LossAccepted,
 }
 
 /// What the store holds besides the log's newest entries.

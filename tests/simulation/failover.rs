@@ -2,20 +2,22 @@
 
 use quorate::replica::Readiness;
 
-use crate::adversary::{goes_on, settled};
+use crate::adversary::goes_on;
 use crate::dice::{MS, US};
+use crate::disasters::with_disks;
 use crate::fake_log::Kind;
 use crate::partial::{run, writes};
+use crate::world::Mutation;
 
 const BACK_WITHIN_MS: u64 = 10_000;
 
-/// Nodes find it out by themselves and go on from what is left, whether they have executed what is gone, or lag behind, or hold a
+/// Nodes find it out by themselves and write it again, whether they have executed what is gone, or lag behind, or hold a
 /// lease that was never given.
 #[test]
 fn the_machine_goes_on_from_what_a_failover_left() {
     for seed in 0..10 {
         for rows in [1, 2, 10, 60] {
-            let mut world = settled(seed, 3);
+            let mut world = with_disks(seed, 3, Mutation::None);
             let what = format!("seed {seed}, {rows} rows");
             let sequencer = world.sequencer().expect("one sequences");
             match world.dice.between(0, 2) {
@@ -32,8 +34,7 @@ fn the_machine_goes_on_from_what_a_failover_left() {
                 }
                 _ => {}
             }
-            world.taken_back = true;
-            world.log.take_back(rows);
+            world.take_back(rows);
             let outage = world.dice.between(0, 1) * 2_000 * MS;
             let until = world.now + outage;
             world.log.outages.fill(until);
@@ -52,7 +53,7 @@ fn the_machine_goes_on_from_what_a_failover_left() {
 #[test]
 fn a_lease_that_a_failover_took_back_is_forgotten() {
     for seed in 0..5 {
-        let mut world = settled(seed, 3);
+        let mut world = with_disks(seed, 3, Mutation::None);
         let sequencer = world.sequencer().expect("one sequences");
         world.crash(sequencer, false);
         world.restart(sequencer, 100 * MS);
@@ -72,8 +73,7 @@ fn a_lease_that_a_failover_took_back_is_forgotten() {
             .unheard
             .extend(world.nodes().into_iter().map(|node| (node, writes as Kind, until)));
         run(&mut world, 700);
-        world.taken_back = true;
-        world.log.take_back(0);
+        world.take_back(0);
         run(&mut world, BACK_WITHIN_MS);
         assert!(goes_on(&mut world), "seed {seed}: it stands still");
     }

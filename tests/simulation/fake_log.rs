@@ -51,6 +51,10 @@ pub struct FakeLog {
     pub read_hangs_until: u64,
     /// Requests of a kind that take so long, of whichever node.
     pub slow: Option<(Kind, u64)>,
+    /// The database does not have the machine.
+    pub is_missing: bool,
+    /// It has lost something at some time.
+    pub has_lost: bool,
 }
 
 /// Whether a request is of a kind.
@@ -90,6 +94,8 @@ impl FakeLog {
             unheard: Vec::new(),
             read_hangs_until: 0,
             slow: None,
+            is_missing: false,
+            has_lost: false,
         }
     }
 
@@ -119,7 +125,38 @@ impl FakeLog {
         self.leases.truncate(kept);
         let &(end, lease) = self.leases.back().expect("more than one row is there");
         self.memory.take_back(end.next(), lease);
+        (self.end, self.has_lost) = (end, true);
+    }
+
+    /// Another database is at the same address; `None`: an empty one.
+    pub fn replace(&mut self, memory: Option<Memory>) {
+        (self.is_missing, self.has_lost) = (memory.is_none(), true);
+        self.memory = memory.unwrap_or_default();
+        self.concealed.clear();
+        self.early.clear();
+        self.leases.clear();
+        self.end = now_or_never(self.memory.head()).map_or(Index(0), |head| head.index);
+    }
+
+    /// The log was cleared, and goes on after `end`.
+    pub fn restart_at(&mut self, end: Index) {
+        self.leases.clear();
         self.end = end;
+    }
+
+    /// The entries that have got into the log since the last call.
+    pub fn advance(&mut self) -> Vec<Entry> {
+        let mut new = Vec::new();
+        while let Some(row) = self.memory.committed(self.end.next()) {
+            self.end = row.index;
+            self.leases.push_back((row.index, self.lease()));
+            if self.leases.len() > LEASES {
+                self.leases.pop_front();
+            }
+            new.push(Entry::decode(&row).expect("nodes append entries"));
+        }
+        self.early.retain(|index, _| *index > self.end);
+        new
     }
 
     pub fn reveal(&mut self, index: Index) {
@@ -241,15 +278,7 @@ impl FakeLog {
         ) = (&reply, request)
         {
             self.replaced += u64::from(self.early.insert(row.index, row.id).is_some_and(|id| id != row.id));
-            while let Some(row) = self.memory.committed(self.end.next()) {
-                self.end = row.index;
-                self.leases.push_back((row.index, self.lease()));
-                if self.leases.len() > LEASES {
-                    self.leases.pop_front();
-                }
-                new.push(Entry::decode(&row).expect("nodes append entries"));
-            }
-            self.early.retain(|index, _| *index > self.end);
+            new = self.advance();
         }
         (reply, new)
     }

@@ -102,7 +102,7 @@ fn strike_partly(world: &mut World, node: NodeId, other: NodeId) {
 
 /// A bit turns over in one node's state, or in several nodes' at once, each another one; if all is well.
 fn flip(world: &mut World, node: NodeId) {
-    if !world.is_calm() {
+    if !world.is_calm() || world.has_disks() {
         return;
     }
     let nodes = world.nodes();

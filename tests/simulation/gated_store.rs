@@ -70,6 +70,10 @@ impl Store for GatedStore {
         self.call(self.memory.put_contents(index, contents)).await
     }
 
+    async fn reuse(&self, index: Index, hashes: Vec<[u8; 32]>) -> Result<Vec<[u8; 32]>, LogError> {
+        self.call(self.memory.reuse(index, hashes)).await
+    }
+
     async fn put_places(&self, index: Index, digest: [u8; 32], places: Vec<Place>) -> Result<bool, LogError> {
         self.call(self.memory.put_places(index, digest, places)).await
     }

@@ -11,6 +11,7 @@ mod cable;
 mod client;
 mod clock;
 mod dice;
+mod disasters;
 mod doubt;
 mod facts;
 mod failover;
@@ -37,6 +38,7 @@ mod shorten;
 mod takeover;
 mod thin;
 mod uplink;
+mod uploads;
 mod waits;
 mod world;
 

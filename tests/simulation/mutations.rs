@@ -78,3 +78,20 @@ fn a_checkpoint_that_is_removed_too_early_is_noticed() {
 fn entries_that_are_removed_too_early_are_noticed() {
     notices(Mutation::TrimsTooFar, "kept entries");
 }
+
+#[test]
+fn a_candidate_that_replaces_what_its_peers_know_is_noticed() {
+    let broken =
+        (0..10).find_map(|seed| crate::disasters::lagging_follower_comes_first(seed, Mutation::IgnoresPeers).err());
+    assert_eq!(broken.map(|violation| violation.invariant), Some("kept answers"));
+}
+
+#[test]
+fn a_node_that_goes_back_in_silence_is_noticed() {
+    let mut world = crate::disasters::with_disks(0, 3, Mutation::GoesBack);
+    let violation =
+        crate::disasters::fail_over(&mut world, 500).and_then(|()| crate::disasters::pass(&mut world, 5_000));
+    let violation = violation.expect_err("the nodes go back");
+    assert_eq!(violation.invariant, "kept answers");
+    assert!(violation.what.contains("forgets"), "{violation:?}");
+}

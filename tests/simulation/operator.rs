@@ -1,15 +1,22 @@
-//! Who looks after the cluster: lets an evicted node come back. Out of a split the nodes get by themselves.
+//! Who looks after the cluster: lets an evicted node come back, and recovers a database. Out of a split the nodes get by themselves.
 
 use quorate::log::{NodeId, Payload};
 use quorate::replica::{Event, Readiness};
 
 use crate::dice::MS;
-use crate::world::World;
+use crate::world::{Consent, World};
+
+/// How long a node has waited for the database before the operator acts, and before the operator accepts a loss.
+const RECOVERS_NS: u64 = 2_000 * MS;
+const ACCEPTS_NS: u64 = 10_000 * MS;
 
 #[derive(Default)]
 pub struct Operator {
     /// Does nothing until then.
     busy_until: u64,
+    /// How often `db recover` has written, and how often it was told to accept a loss.
+    pub recoveries: u64,
+    pub losses_accepted: u64,
 }
 
 /// Do one thing, if something is to be done.
@@ -31,6 +38,25 @@ pub fn look(world: &mut World) {
         return;
     }
     world.operator.busy_until = world.now + world.dice.between(1000 * MS, 2000 * MS);
+}
+
+/// Runs `db recover` where a node waits. A loss is accepted only when nothing else has helped for a while.
+pub fn recover(world: &mut World) {
+    if world.now < world.operator.busy_until {
+        return;
+    }
+    world.operator.busy_until = world.now + 1_000 * MS;
+    for (consent, after_ns) in [
+        (Consent::NoLoss, RECOVERS_NS),
+        (Consent::Loss, ACCEPTS_NS),
+        (Consent::FromDatabase, ACCEPTS_NS),
+    ] {
+        for node in world.nodes() {
+            if world.waits_ns(node) >= Some(after_ns) && world.recover(node, consent).is_ok() {
+                return;
+            }
+        }
+    }
 }
 
 fn readmit(world: &mut World, evicted: NodeId) {

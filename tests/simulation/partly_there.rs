@@ -184,7 +184,7 @@ fn an_uploader_that_is_away_for_a_moment_goes_on_storing() {
         let sequencer = world.sequencer().expect("one sequences");
         let other = others(&world, sequencer)[0];
         world.cannot_store = Some(sequencer);
-        world.upload_call_ns = 12_000 * MS; // an upload has five calls
+        world.upload_call_ns = 10_000 * MS; // an upload has six calls
         run(&mut world, 30_000); // what was under way
         let before = world.happened.checkpoints;
         for _ in 0..30 {

@@ -192,7 +192,7 @@ fn a_witness_that_died_does_not_keep_checkpoints_from_counting() {
         world.log.latency_ns = 600 * US;
         world.healed = true;
         world.checkpoint_every = Some(Duration::from_secs(10));
-        world.upload_call_ns = 20_000 * MS; // an upload has five calls
+        world.upload_call_ns = 100_000 * MS / 6; // an upload has six calls
         run(&mut world, 5_000);
         let serves = world.sequencer().expect("one sequences");
         let other = others(&world, serves)[0];

@@ -4,9 +4,14 @@
 //! executor. Outputs leave through the real [`Egress`](quorate::node::egress::Egress), in the middle of their entry.
 
 mod checkpoints;
+mod disk;
+mod history;
 mod outside;
+mod parting;
 mod process;
+mod recover;
 mod surroundings;
+mod waiting;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
@@ -32,7 +37,11 @@ use crate::invariants::Invariants;
 use crate::operator::Operator;
 use crate::shorten::Skip;
 use checkpoints::{Job, Uploader, Work};
+use disk::Disk;
+use history::History;
 use outside::{Edge, Outside};
+pub use recover::Consent;
+use waiting::Room;
 
 /// Something is broken on purpose, to see that an invariant notices.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,6 +71,10 @@ pub enum Mutation {
     RetiresTooMuch,
     /// Entries are removed that a checkpoint needs.
     TrimsTooFar,
+    /// A node follows a database that lacks entries which it has run.
+    GoesBack,
+    /// A candidate is not told that its peers know entries which the database lacks.
+    IgnoresPeers,
 }
 
 /// How a run ended early.
@@ -153,6 +166,8 @@ enum Item {
     Ran(Index, Ran, u64, Vec<Job>),
     /// The log does not go back as far as the node needs.
     Trimmed,
+    /// The database does not have the machine.
+    Missing,
 }
 
 struct Scheduled(u64, u64, Coming);
@@ -209,6 +224,33 @@ struct Host {
     paused: bool,
     inbox: VecDeque<Item>,
     ticket: u64,
+    disk: Disk,
+    /// A process waits until the database has all that the node has run.
+    room: Option<Room>,
+}
+
+impl Host {
+    fn new(dice: &mut Dice) -> Host {
+        Host {
+            clock: Clock {
+                mono_start: dice.between(0, 1_000_000 * MS),
+                drift_ppm: dice.between(0, 400) as i64 - 200,
+                wall_error_ns: dice.between(0, 4000 * MS) as i64 - 2_000_000_000,
+            },
+            speed: dice.between(120, 400) * 1_000_000,
+            shared: 1,
+            life: 0,
+            incarnation: 0,
+            process: None,
+            loading: false,
+            put_out: false,
+            paused: false,
+            inbox: VecDeque::new(),
+            ticket: 0,
+            disk: Disk::default(),
+            room: None,
+        }
+    }
 }
 
 pub struct World {
@@ -224,8 +266,10 @@ pub struct World {
     violation: Option<Violation>,
     /// One of two agreed with itself on a wrong state while the other was away: no vote can find that out.
     pub beyond_votes: bool,
-    /// The store took back rows: there are two histories, and invariants say nothing any more.
+    /// Entries were replaced: there are two histories, and only the invariant about answers says anything any more.
     pub taken_back: bool,
+    /// `None`: nodes have no disks, and the database must lose nothing.
+    history: Option<History>,
     /// Digests that nodes with a wrong bit had.
     wrong: BTreeSet<(Index, [u8; 32])>,
     mutation: Mutation,
@@ -245,6 +289,8 @@ pub struct World {
     pub sessions: u8,
     /// Each call of an uploader takes so much longer.
     pub upload_call_ns: u64,
+    /// An executor needs so long for a snapshot.
+    pub snapshot_ns: u64,
     /// This node's uploads are lost.
     pub cannot_store: Option<NodeId>,
     /// The first node does as if it did not hear what the second one offers.
@@ -261,6 +307,8 @@ pub struct World {
     committed_at: u64,
     /// (true time, node) of everybody who became sequencer.
     pub reigns: Vec<(u64, NodeId)>,
+    /// The entries that asked for one.
+    pub snapshots: Vec<Index>,
 }
 
 const TRANSCRIPT_LINES: usize = 150_000;
@@ -295,24 +343,7 @@ impl World {
             age: Duration::from_secs(dice.between(0, 3)),
             bytes: u64::MAX,
         };
-        let host = |dice: &mut Dice| Host {
-            clock: Clock {
-                mono_start: dice.between(0, 1_000_000 * MS),
-                drift_ppm: dice.between(0, 400) as i64 - 200,
-                wall_error_ns: dice.between(0, 4000 * MS) as i64 - 2_000_000_000,
-            },
-            speed: dice.between(120, 400) * 1_000_000,
-            shared: 1,
-            life: 0,
-            incarnation: 0,
-            process: None,
-            loading: false,
-            put_out: false,
-            paused: false,
-            inbox: VecDeque::new(),
-            ticket: 0,
-        };
-        let hosts = (0..nodes).map(|_| host(&mut dice)).collect();
+        let hosts = (0..nodes).map(|_| Host::new(&mut dice)).collect();
         let mut world = World {
             now: 0,
             invariants: Invariants::new(&genesis),
@@ -326,6 +357,7 @@ impl World {
             violation: None,
             beyond_votes: false,
             taken_back: false,
+            history: None,
             wrong: BTreeSet::new(),
             mutation,
             transcript: transcript.then(VecDeque::new),
@@ -340,6 +372,7 @@ impl World {
             apart: Apart::default(),
             sessions: APPENDS_MAX,
             upload_call_ns: 0,
+            snapshot_ns: 0,
             cannot_store: None,
             leaves_out: None,
             votes_urgent,
@@ -350,6 +383,7 @@ impl World {
             longest_pause_ns: 0,
             committed_at: 0,
             reigns: Vec::new(),
+            snapshots: Vec::new(),
         };
         for node in world.nodes() {
             let after = world.dice.between(0, 30 * MS);
@@ -493,6 +527,7 @@ impl World {
             match &turn {
                 Turn::Agreed(index, digest) => self.judge(*index, *digest),
                 Turn::Stored(..) => self.happened.checkpoints += 1,
+                Turn::Snapshot(_) => self.snapshots.push(entry.index),
                 Turn::Evicted(..) => self.happened.evictions += 1,
                 Turn::Split(_) => self.happened.splits += 1,
                 Turn::Readmitted(_) => self.happened.readmissions += 1,
@@ -510,6 +545,9 @@ impl World {
     }
 
     fn fact(&mut self, fact: &Fact) {
+        if let Err((invariant, what)) = self.invariants.observe_always(fact) {
+            self.violation.get_or_insert(Violation { invariant, what });
+        }
         if let Err((invariant, what)) = self.invariants.observe(fact) {
             self.violate(invariant, what);
         }

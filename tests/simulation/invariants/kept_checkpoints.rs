@@ -15,11 +15,13 @@ pub struct KeptCheckpoints {
     right: BTreeMap<Index, [[u8; 32]; BLOCKS]>,
     flipped: BTreeSet<NodeId>,
     agreed: BTreeSet<Index>,
+    /// Snapshots up to this entry may have gone to a database that is lost.
+    lost_until: Option<Index>,
 }
 
 impl KeptCheckpoints {
     fn look(&mut self, snapshot: &Holdings) -> Result<(), String> {
-        if let Some(index) = snapshot.stored {
+        if let Some(index) = snapshot.stored.filter(|index| Some(*index) > self.lost_until) {
             return Err(format!("the log counts {} as stored, and it is not there", index.0));
         }
         if let Some(oldest) = snapshot.retired {
@@ -56,6 +58,10 @@ impl Invariant for KeptCheckpoints {
                 node, index, hashes, ..
             } if !self.flipped.contains(node) => {
                 self.right.insert(*index, **hashes);
+            }
+            Fact::DatabaseLost { end } => {
+                self.agreed.clear();
+                self.lost_until = Some(*end);
             }
             Fact::Store(snapshot) => return self.look(snapshot),
             _ => {}

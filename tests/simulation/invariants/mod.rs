@@ -8,6 +8,7 @@ mod execution_order;
 mod found_in_time;
 mod fresh_outputs;
 mod inputs_once;
+mod kept_answers;
 mod kept_checkpoints;
 mod kept_entries;
 mod loaded_checkpoints;
@@ -30,6 +31,7 @@ pub trait Invariant {
 pub struct Invariants {
     others: Vec<Box<dyn Invariant>>,
     pub inputs: InputsOnce,
+    answers: kept_answers::KeptAnswers,
 }
 
 impl Invariants {
@@ -51,7 +53,13 @@ impl Invariants {
                 Box::new(kept_checkpoints::KeptCheckpoints::default()),
             ],
             inputs: InputsOnce::default(),
+            answers: kept_answers::KeptAnswers::default(),
         }
+    }
+
+    /// The same as [`Invariants::observe`] for the invariant that holds even if there are two histories.
+    pub fn observe_always(&mut self, fact: &Fact) -> Result<(), (&'static str, String)> {
+        self.answers.observe(fact).map_err(|what| (self.answers.name(), what))
     }
 
     /// The first invariant that a fact breaks, and how.

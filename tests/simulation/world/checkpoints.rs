@@ -26,6 +26,8 @@ const ROWS: u32 = 400;
 const PAGES: usize = 30;
 /// Jobs an uploader has at most, beside the one it works on.
 const JOBS_MAX: usize = 2;
+/// An upload says this often that it gets on.
+const SAY_EVERY_NS: u64 = 1_000 * MS;
 
 /// What an uploader has to do.
 pub enum Job {
@@ -51,6 +53,8 @@ pub struct Work {
     store: GatedStore,
     /// It stores a checkpoint; otherwise old ones are removed.
     stores: bool,
+    /// When it began, or last said that it gets on.
+    said_at: u64,
     future: Pin<Box<dyn Future<Output = Done> + Send>>,
 }
 
@@ -67,6 +71,15 @@ pub struct Uploader {
 }
 
 impl Uploader {
+    /// That of the next main loop, which goes on with the same guest.
+    pub fn resumed(&self) -> Uploader {
+        Uploader {
+            marks: self.marks.clone(),
+            base_lost: self.base_lost,
+            ..Uploader::starting_at(Index(0))
+        }
+    }
+
     pub fn starting_at(index: Index) -> Uploader {
         Uploader {
             jobs: VecDeque::new(),
@@ -117,6 +130,9 @@ impl World {
             return;
         };
         let uploader = &mut process.uploader;
+        if matches!(job, Job::Store(_)) {
+            uploader.jobs.retain(|job| !matches!(job, Job::Store(_))); // only the newest snapshot waits
+        }
         if uploader.jobs.len() < JOBS_MAX {
             uploader.jobs.push_back(job);
         }
@@ -125,7 +141,7 @@ impl World {
 
     fn next_job(&mut self, node: NodeId) {
         let greedy = self.mutation == Mutation::RetiresTooMuch;
-        let (memory, retention) = (self.log.memory.clone(), self.retention);
+        let (memory, retention, said_at) = (self.log.memory.clone(), self.retention, self.now);
         let Some(process) = &mut self.host(node).process else {
             return;
         };
@@ -138,6 +154,7 @@ impl World {
         let stores = matches!(job, Job::Store(_));
         let mut work = Work {
             stores,
+            said_at,
             future: begin(job, store.clone(), node, retention, Arc::clone(&uploader.removal)),
             store,
         };
@@ -172,6 +189,7 @@ impl World {
             _ if self.cannot_store == Some(node) => Permit::Lost,
             _ => Permit::Answered,
         };
+        let now = self.now;
         let host = self.host(node);
         let paused = host.paused;
         let Some(process) = &mut host.process else { return };
@@ -183,18 +201,28 @@ impl World {
         work.store.permit(permit);
         let done = poll(work);
         let retired = work.store.take_retired();
+        let gets_on = work.stores && done.is_none() && now - work.said_at >= SAY_EVERY_NS;
+        work.said_at = if gets_on { now } else { work.said_at };
+        let newest = process.replica.roll().requested().filter(|_| gets_on);
         uploader.parked = paused;
         if done.is_some() {
             uploader.work = None;
         }
         uploader.base_lost |= matches!(done, Some(Done::Stored { base_lost: true, .. }));
         self.look_at_store(retired);
+        if let Some(newest) = newest {
+            self.tell(node, Event::Storing(newest.index));
+        }
         if let Some(Done::Stored {
             index, digest, whole, ..
         }) = &done
         {
             self.note(|| format!("node {} stored the checkpoint at {}: {whole:?}", node.0, index.0));
             if *whole == Ok(true) {
+                let replica = self.replica(node).filter(|_| !paused);
+                if let Some(vote) = replica.and_then(|replica| replica.vote_on_snapshot(*index, *digest)) {
+                    self.vote(node, vote);
+                }
                 let payload = Payload::Stored {
                     index: *index,
                     digest: *digest,
@@ -242,6 +270,9 @@ impl World {
 
     /// What is in the store now, as a fact.
     fn look_at_store(&mut self, retired: Option<Index>) {
+        if self.log.is_missing {
+            return;
+        }
         if retired.is_some() {
             self.happened.retired += 1;
             if self.mutation == Mutation::TrimsTooFar {

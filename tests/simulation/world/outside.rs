@@ -219,6 +219,7 @@ impl World {
             self.happened.repeated += left.len() as u64;
         }
         for bytes in left.into_iter().filter(|bytes| bytes[0] == 0x45) {
+            self.note_answer(node);
             if let Some(outside) = &mut self.outside {
                 let after = outside.passes(1, at, &mut self.dice);
                 self.schedule(after, Coming::Answer(bytes));

@@ -7,10 +7,10 @@ use std::time::Duration;
 use quorate::log::{Entry, Index, Log, NodeId, Payload, StateDigest};
 use quorate::replica::roll::Turn;
 use quorate::replica::{
-    Action, Applied, Cause, Detect, Event, Readiness, ReloadCause, Replica, Role, Settings, Start, Votes, flow_of,
+    Action, Applied, Cause, Detect, Event, Readiness, Replica, Role, Settings, Start, Votes, flow_of,
 };
 
-use super::checkpoints::{Job, Uploader, load_ns};
+use super::checkpoints::{Job, Uploader};
 use super::outside::{CONFIRM_MAX, Edge};
 use super::{Coming, Item, Mutation, Process, World};
 use crate::dice::{MS, US};
@@ -20,34 +20,8 @@ use crate::fake_net::Sent;
 use crate::guest::{Guest, NOISE, Ran};
 
 impl World {
-    pub(super) fn start(&mut self, node: NodeId) {
-        if self.host(node).process.is_some() || self.host(node).loading {
-            return;
-        }
-        self.host(node).put_out = false;
-        let Some(index) = self.newest_checkpoint() else {
-            let genesis = self.genesis.clone();
-            return self.begin(node, Guest::new(&genesis), &Start::at(&genesis));
-        };
-        let after = load_ns(self);
-        let host = self.host(node);
-        host.loading = true;
-        let life = host.life;
-        self.schedule(after, Coming::Load { node, life, index });
-    }
-
-    pub(super) fn read_checkpoint(&mut self, node: NodeId, index: Index) {
-        self.host(node).loading = false;
-        match self.load(node, index) {
-            Some((guest, start)) => self.begin(node, guest, &start),
-            None => {
-                self.happened.overtaken += 1;
-                self.restart(node, 10 * MS);
-            }
-        }
-    }
-
-    fn begin(&mut self, node: NodeId, guest: Guest, start: &Start) {
+    pub(super) fn begin(&mut self, node: NodeId, guest: Guest, start: &Start, uploader: Uploader) {
+        self.count_earlier_starts(node);
         let forgets = self.mutation == Mutation::ForgetsIncarnation;
         let incarnation = if forgets {
             1
@@ -78,7 +52,7 @@ impl World {
         let mono = self.read_clock(node).mono.0;
         let process = Process {
             edge: Edge::new(node, self.policy, &start.roll, mono),
-            replica: Replica::new(settings, start),
+            replica: self.open_disk(node, &start.end, incarnation, Replica::new(settings, start)),
             guest,
             queue: VecDeque::new(),
             running: false,
@@ -88,7 +62,7 @@ impl World {
             edge_fit: true,
             votes: Votes::default(),
             own: BTreeMap::new(),
-            uploader: Uploader::starting_at(start.end.index),
+            uploader,
             flipped: false,
         };
         let host = self.host(node);
@@ -100,15 +74,12 @@ impl World {
         self.fact(&Fact::Started { node, index });
         self.deliver(node, Item::Event(Event::Edge { fit: true }));
         self.tell(node, Event::Sessions(self.sessions));
-        for peer in self.nodes() {
-            if peer != node && self.replica(peer).is_some() {
-                self.connect(node, peer);
-            }
-        }
+        self.connect_all(node);
     }
 
     /// kill -9. `silent`: nobody is told for a while (the host lost its power).
     pub fn crash(&mut self, node: NodeId, silent: bool) {
+        self.close_room(node, silent);
         let host = self.host(node);
         let Some(process) = host.process.take() else { return };
         host.life += 1;
@@ -122,11 +93,7 @@ impl World {
         let noticed = if silent { 300 * MS } else { 20 * MS };
         let after = self.dice.between(MS, noticed);
         self.route(node, false, after);
-        for peer in self.nodes() {
-            if peer != node {
-                self.cut(node, peer, silent);
-            }
-        }
+        self.cut_all(node, silent);
     }
 
     pub fn restart(&mut self, node: NodeId, after: u64) {
@@ -295,7 +262,7 @@ impl World {
     pub(super) fn deliver(&mut self, node: NodeId, item: Item) {
         let host = self.host(node);
         if host.process.is_none() {
-            return;
+            return self.hear_in_room(node, &item);
         }
         if host.paused {
             if !matches!(item, Item::Event(Event::Tick)) {
@@ -307,6 +274,7 @@ impl World {
             Item::Event(event) => self.handle(node, event),
             Item::Effect(index, ordinal, effect) => self.let_out(node, index, ordinal, &effect),
             Item::Ran(index, ran, ran_ns, jobs) => self.ran(node, index, &ran, ran_ns, jobs),
+            Item::Missing => self.leave_agreement(node, None),
             Item::Trimmed => {
                 self.happened.trimmed += 1;
                 self.note(|| format!("node {} finds the log trimmed", node.0));
@@ -329,7 +297,7 @@ impl World {
         }
     }
 
-    fn vote(&mut self, node: NodeId, mut vote: Payload) {
+    pub(super) fn vote(&mut self, node: NodeId, mut vote: Payload) {
         match (self.mutation, &mut vote) {
             (Mutation::NeverVotes, _) => return,
             (Mutation::VotesWrongly, Payload::Digest { index, digest, .. }) if index.0 > 100 && node == NodeId(1) => {
@@ -340,7 +308,8 @@ impl World {
         self.hand_over(node, Event::Local(vote));
     }
 
-    fn hand_over(&mut self, node: NodeId, event: Event) {
+    fn hand_over(&mut self, node: NodeId, mut event: Event) {
+        self.note_status(node, &mut event);
         let now = self.read_clock(node);
         let Some(process) = &mut self.host(node).process else {
             return;
@@ -441,14 +410,7 @@ impl World {
                 self.note(|| format!("node {} is evicted for {}", node.0, index.0));
                 self.put_out(node);
             }
-            Action::Reload(cause) => {
-                self.note(|| format!("node {} goes back: {cause}", node.0));
-                if !matches!(cause, ReloadCause::Split(_)) {
-                    self.violate("what is committed stays", format!("node {}: {cause}", node.0));
-                }
-                self.crash(node, false);
-                self.restart(node, 50 * MS);
-            }
+            Action::Reload(cause) => self.reload(node, &cause),
             Action::Fatal(what) => {
                 self.note(|| format!("node {} stops: {what}", node.0));
                 self.violate("no node stops itself", format!("node {}: {what}", node.0));
@@ -470,7 +432,7 @@ impl World {
 
     pub(super) fn run(&mut self, node: NodeId) {
         let diverges = self.mutation == Mutation::Diverges && node == NodeId(1);
-        let retires = self.dice.one_in(2);
+        let (retires, snapshot_ns) = (self.dice.one_in(2), self.snapshot_ns);
         let host = self.host(node);
         let (life, speed) = (host.life, host.speed / host.shared);
         let Some(process) = &mut host.process else { return };
@@ -484,29 +446,20 @@ impl World {
         process.edge.begin(&entry, received);
         let mut ran = process.guest.apply(&entry, u8::from(diverges && entry.index.0 > 20));
         let takes_ns = |ticks: u64| 2 * US + ticks * 1000 / (speed / 1_000_000);
-        let ran_ns = takes_ns(ran.executed);
+        let snapshots = ran.turns.iter().any(|turn| matches!(turn, Turn::Snapshot(_)));
+        let ran_ns = takes_ns(ran.executed) + u64::from(snapshots) * snapshot_ns;
         let Process {
             uploader, guest, own, ..
         } = process;
         if let Some(digest) = ran.vote {
             own.insert(entry.index, digest);
         }
-        let differs = |turn: &Turn| match turn {
-            Turn::Evicted(evicted, index) if *evicted == node => {
-                let right = ran.turns.iter().find_map(|turn| match turn {
-                    Turn::Agreed(agreed, digest) if agreed == index => Some(digest),
-                    _ => None,
-                });
-                own.get(index)
-                    .is_some_and(|own| right.is_some_and(|right| right != own))
-            }
-            _ => false,
-        };
-        ran.differs = ran.turns.iter().any(differs);
+        ran.differs = differs(node, own, &ran.turns);
         let jobs = uploader.jobs_of(node, guest, &ran.turns, retires);
         let hashes = ran.vote.map(|digest| (digest, Box::new(guest.hashes())));
         let index = entry.index;
         let flipped = process.flipped;
+        self.write_disk(node, &entry, &ran.turns);
         if let Some((digest, hashes)) = hashes {
             if flipped {
                 self.wrong.insert((index, digest));
@@ -565,8 +518,23 @@ impl World {
         };
         let split = process.replica.roll().split();
         let vote = process.votes.note(digest, process.replica.readiness(), split);
-        if let Some(vote) = vote {
+        if let Some(vote) = vote.or_else(|| process.replica.vote_on_snapshot(digest.index, digest.digest)) {
             self.vote(node, vote);
         }
     }
+}
+
+/// Whether these turns evict `node` for a state that it had, and that most nodes did not have.
+fn differs(node: NodeId, own: &BTreeMap<Index, [u8; 32]>, turns: &[Turn]) -> bool {
+    turns.iter().any(|turn| match turn {
+        Turn::Evicted(evicted, index) if *evicted == node => {
+            let right = turns.iter().find_map(|turn| match turn {
+                Turn::Agreed(agreed, digest) if agreed == index => Some(digest),
+                _ => None,
+            });
+            own.get(index)
+                .is_some_and(|own| right.is_some_and(|right| right != own))
+        }
+        _ => false,
+    })
 }

@@ -19,6 +19,7 @@ impl World {
         if let (Mutation::ExecutesUncommitted, LogRequest::Append { row, .. }) = (self.mutation, &request) {
             self.hand(node, Arc::new(Entry::decode(row).expect("own entry")));
         }
+        self.note_proposal(node, &request);
         let Some(process) = &mut self.host(node).process else {
             return;
         };
@@ -55,6 +56,13 @@ impl World {
     }
 
     pub(super) fn effect(&mut self, node: NodeId, life: u64, tag: u64, request: &LogRequest, answered_at: Option<u64>) {
+        if self.log.is_missing {
+            if let Some(at) = answered_at {
+                let item = Item::Missing;
+                self.schedule(at - self.now, Coming::Deliver { node, life, item });
+            }
+            return;
+        }
         let incarnation = self.incarnation(node);
         let invisible = self.dice.one_in(self.log.invisible);
         if let (true, LogRequest::Append { row, .. } | LogRequest::Barrier(row)) = (invisible, request) {
@@ -69,6 +77,9 @@ impl World {
         }
         self.happened.replaced = self.log.replaced;
         for entry in new {
+            if !self.is_news(&entry, true) {
+                continue;
+            }
             self.happened.entries += 1;
             self.happened.inputs += entry.inputs.len() as u64;
             self.happened.landed_unanswered += u64::from(answered_at.is_none());
@@ -101,7 +112,7 @@ impl World {
     }
 
     pub fn connect(&mut self, a: NodeId, b: NodeId) {
-        if self.replica(a).is_none() || self.replica(b).is_none() || self.net.is_up(a, b) {
+        if !self.listens(a) || !self.listens(b) || self.net.is_up(a, b) {
             return;
         }
         let generation = self.net.connect(a, b);
@@ -120,6 +131,18 @@ impl World {
                     },
                 );
             }
+        }
+    }
+
+    pub(super) fn connect_all(&mut self, node: NodeId) {
+        for peer in self.nodes().into_iter().filter(|peer| *peer != node) {
+            self.connect(node, peer);
+        }
+    }
+
+    pub fn cut_all(&mut self, node: NodeId, silent: bool) {
+        for peer in self.nodes().into_iter().filter(|peer| *peer != node) {
+            self.cut(node, peer, silent);
         }
     }
 

@@ -462,14 +462,16 @@ impl Replica {
         self.note_confirmed();
         let (now, limit_ns, lag_ns_max) = (self.now.mono, self.confirm_ns_max(), ns(self.settings.lag_max));
         let confirmed = self.is_confirmed();
-        self.caught_up = self.follower.caught_up(now, lag_ns_max, confirmed);
+        let is_outrun = self.is_outrun();
+        let is_current = self.kept.is_current(is_outrun, self.confirmed_at, now);
+        self.caught_up = self.follower.caught_up(now, lag_ns_max, confirmed && is_current);
         let (me, roll) = (self.settings.me, self.follower.roll());
         let evicted = roll.evicted().get(&me).copied();
         let readiness = match (confirmed, self.caught_up, self.edge_fit) {
             _ if evicted.is_some() => Readiness::Evicted,
             _ if roll.split().is_some() => Readiness::Split,
             (false, _, _) => Readiness::Unconfirmed,
-            _ if self.is_outrun() => Readiness::DatabaseBehind,
+            _ if is_outrun => Readiness::DatabaseBehind,
             (_, false, _) => Readiness::CatchingUp,
             (_, _, false) => Readiness::EdgeUnfit,
             _ if self.draining => Readiness::Draining,

@@ -162,7 +162,8 @@ impl Replica {
             return self.start_over(ReloadCause::Recovering, actions);
         }
         if self.kept.answered(head.index, asked_at) {
-            return self.start_over(ReloadCause::TakenBack(self.follower.end().index), actions);
+            let highest = self.kept.highest(self.follower.end().index);
+            return self.start_over(ReloadCause::TakenBack(highest), actions);
         }
         if matches!(self.role_state, RoleState::Follower) {
             self.follower.set_head(head.index);

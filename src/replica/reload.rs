@@ -32,6 +32,8 @@ pub(super) struct Kept {
     /// The highest entry that an earlier process of this node has run.
     ran: Option<(Index, Chain)>,
     claims: BTreeMap<NodeId, Claim>,
+    /// When a peer last waited with entries beyond the end of the log.
+    outrun_at: Option<Mono>,
 }
 
 /// What a peer has said last of the log's end.
@@ -79,6 +81,12 @@ impl Kept {
     pub fn ran_another(&self, entry: &Entry) -> bool {
         self.ran
             .is_some_and(|(index, chain)| index == entry.index && chain != entry.chain)
+    }
+
+    /// Whether the log was confirmed since this node last was outrun. What a peer has written again meanwhile is of the past.
+    pub fn is_current(&mut self, is_outrun: bool, confirmed_at: Option<Mono>, now: Mono) -> bool {
+        self.outrun_at = self.outrun_at.max(is_outrun.then_some(now));
+        confirmed_at > self.outrun_at
     }
 
     /// Whether the store's last answer lacked something.

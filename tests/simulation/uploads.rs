@@ -29,7 +29,11 @@ fn an_upload_that_gets_on_is_never_overtaken() {
         let (asked, begun) = (world.snapshots.len(), world.now);
         assert!(until_stored(&mut world, 100_000), "seed {seed}: it is not confirmed");
         assert!(world.now - begun > 60_000 * MS, "seed {seed}: the upload was not slow");
-        assert_eq!(world.snapshots.len(), asked + 1, "seed {seed}: it was overtaken");
+        assert_eq!(
+            world.roll.stored(),
+            Some(world.snapshots[asked]),
+            "seed {seed}: it was overtaken"
+        );
     }
 }
 

@@ -7,6 +7,8 @@ mod conversations;
 mod doorbells;
 #[cfg(test)]
 mod lies;
+#[cfg(test)]
+mod losses;
 mod node;
 #[cfg(test)]
 mod orders;

@@ -28,6 +28,9 @@ pub fn with_disks(seed: u64, nodes: u16, mutation: Mutation) -> World {
     world.give_disks();
     world.log.heal();
     world.log.latency_ns = 600 * US;
+    if seed % 5 == 4 {
+        world.apart.appends_min = 8;
+    }
     (world.healed, world.checkpoint_every) = (true, Some(Duration::from_secs(3)));
     world.visit(seed, 100 * MS);
     run(&mut world, seed, 4_000);

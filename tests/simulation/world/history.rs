@@ -17,6 +17,8 @@ pub struct History {
     all: BTreeMap<[u8; 32], Arc<Entry>>,
     /// The newest branch. The database has its beginning, or all of it.
     line: Vec<Arc<Entry>>,
+    /// Rows that were stored ahead of their predecessors, by the chain hashes of those.
+    early: BTreeMap<[u8; 32], Entry>,
 }
 
 impl History {
@@ -51,6 +53,7 @@ impl World {
         self.history = Some(History {
             all: BTreeMap::from([(genesis.chain.0, Arc::clone(&genesis))]),
             line: vec![genesis],
+            early: BTreeMap::new(),
         });
     }
 
@@ -86,6 +89,22 @@ impl World {
             self.fact(&Fact::Replaced { lost, by });
         }
         true
+    }
+
+    /// The database has said that it has stored the row of `request`.
+    pub(super) fn note_stored(&mut self, request: &LogRequest) {
+        if let (LogRequest::Append { row, .. }, Some(history)) = (request, &mut self.history) {
+            let entry = Entry::decode(row).expect("nodes append entries");
+            if !history.has(&entry) {
+                history.early.insert(entry.previous.0, entry);
+            }
+        }
+    }
+
+    /// The next entry that is committed for its sequencer, but lies behind a hole that a failover has left in the log.
+    pub(super) fn next_behind_hole(&mut self) -> Option<Entry> {
+        let history = self.history.as_mut().filter(|_| self.log.has_lost)?;
+        history.early.remove(&history.line.last()?.chain.0)
     }
 
     /// Entries were written from a disk.

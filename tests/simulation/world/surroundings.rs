@@ -77,30 +77,13 @@ impl World {
         }
         self.happened.replaced = self.log.replaced;
         for entry in new {
-            if !self.is_news(&entry, true) {
-                continue;
+            self.committed(entry, answered_at.is_some());
+        }
+        if matches!(reply, Ok(LogReply::Appended(Appended::Committed))) {
+            self.note_stored(request);
+            while let Some(entry) = self.next_behind_hole() {
+                self.committed(entry, answered_at.is_some());
             }
-            self.happened.entries += 1;
-            self.happened.inputs += entry.inputs.len() as u64;
-            self.happened.landed_unanswered += u64::from(answered_at.is_none());
-            let true_ns = EPOCH + self.now;
-            self.note(|| {
-                let inputs: Vec<String> = entry.inputs.iter().map(|input| input.id.to_string()).collect();
-                let ahead_us = (entry.grant.until.0 as i64 - true_ns as i64) / US as i64;
-                format!(
-                    "committed {} of term {}, {ahead_us} us ahead [{}]",
-                    entry.index.0,
-                    entry.term.0,
-                    inputs.join(" ")
-                )
-            });
-            self.granted += entry.grant.ticks;
-            self.longest_pause_ns = self.longest_pause_ns.max(self.now - self.committed_at);
-            self.committed_at = self.now;
-            let (entry, at) = (Arc::new(entry), self.now);
-            let committed = Arc::clone(&entry);
-            self.fact(&Fact::Committed { entry, at });
-            self.turn(&committed);
         }
         if let Some(at) = answered_at {
             let item = match reply {
@@ -109,6 +92,33 @@ impl World {
             };
             self.schedule(at - self.now, Coming::Deliver { node, life, item });
         }
+    }
+
+    fn committed(&mut self, entry: Entry, is_answered: bool) {
+        if !self.is_news(&entry, true) {
+            return;
+        }
+        self.happened.entries += 1;
+        self.happened.inputs += entry.inputs.len() as u64;
+        self.happened.landed_unanswered += u64::from(!is_answered);
+        let true_ns = EPOCH + self.now;
+        self.note(|| {
+            let inputs: Vec<String> = entry.inputs.iter().map(|input| input.id.to_string()).collect();
+            let ahead_us = (entry.grant.until.0 as i64 - true_ns as i64) / US as i64;
+            format!(
+                "committed {} of term {}, {ahead_us} us ahead [{}]",
+                entry.index.0,
+                entry.term.0,
+                inputs.join(" ")
+            )
+        });
+        self.granted += entry.grant.ticks;
+        self.longest_pause_ns = self.longest_pause_ns.max(self.now - self.committed_at);
+        self.committed_at = self.now;
+        let (entry, at) = (Arc::new(entry), self.now);
+        let committed = Arc::clone(&entry);
+        self.fact(&Fact::Committed { entry, at });
+        self.turn(&committed);
     }
 
     pub fn connect(&mut self, a: NodeId, b: NodeId) {

@@ -123,6 +123,8 @@ pub struct Replica {
     tail_at: Mono,
     /// The entry that the read must show first, because this node knows it.
     tail_own: Option<Index>,
+    /// The last read did not show that entry.
+    misses_own: bool,
     tail_limit: u32,
     watch_at: Mono,
     /// When the lease was last read, or asked for, and last renewed.
@@ -185,6 +187,7 @@ impl Replica {
             status_at: Mono::default(),
             tail_at: Mono::default(),
             tail_own: None,
+            misses_own: false,
             tail_limit: 0,
             watch_at: Mono::default(),
             watched_at: None,

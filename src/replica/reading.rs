@@ -25,7 +25,9 @@ impl Replica {
     /// Ask the store for what is due.
     pub(super) fn read(&mut self, actions: &mut Vec<Action>) {
         self.read_tail(actions);
-        if matches!(self.role_state, RoleState::Follower) {
+        // A candidate that does not find its own end would wait for it for ever: only these answers show that it is lost.
+        let misses_own = matches!(self.role_state, RoleState::Reading { .. }) && self.misses_own;
+        if matches!(self.role_state, RoleState::Follower) || misses_own {
             self.read_lease(actions);
         }
     }
@@ -69,7 +71,8 @@ impl Replica {
             return;
         };
         let before = self.follower.end().index;
-        if self.tail_own.is_some() && rows.first().map(|row| row.index) != self.tail_own {
+        self.misses_own = self.tail_own.is_some() && rows.first().map(|row| row.index) != self.tail_own;
+        if self.misses_own {
             self.tail_at = now + HOLE_PAUSE_NS;
             return;
         }

@@ -82,6 +82,27 @@ fn a_node_does_not_run_another_entry_in_the_place_of_its_highest() {
     assert_eq!(node.only(&["execute", "reload"]), expected);
 }
 
+#[test]
+fn the_only_candidate_finds_out_that_its_last_entry_is_lost() {
+    let mut node = Node::new(0, 1);
+    node.usurp(3);
+    node.event(Event::Edge { fit: true });
+    node.settle();
+    node.now_ms += 1_100;
+    node.event(Event::Tick);
+    while !matches!(node.asked[0].1, LogRequest::Take { .. }) {
+        let (tag, request) = node.asked.remove(0);
+        let reply = node.answer(&request);
+        node.event(Event::Log(tag, Ok(reply)));
+    }
+    let (lease, _) = now_or_never(node.log.watch()).unwrap();
+    node.log.take_back(Index(1), lease);
+    node.settle();
+    node.run_until(node.now_ms + 2_000);
+    let expected = "take after 1.0\nreload: the database lost committed entries, up to entry 1";
+    assert_eq!(node.only(&["take", "barrier", "reload"]), expected);
+}
+
 /// The only node of a machine with checkpoints, which has asked for the first one.
 fn with_checkpoints() -> Node {
     let mut node = Node::new(0, 1);

@@ -2,14 +2,22 @@
 
 use quorate::replica::Readiness;
 
-use crate::adversary::goes_on;
+use crate::adversary::{goes_on, settle};
 use crate::dice::{MS, US};
-use crate::disasters::with_disks;
 use crate::fake_log::Kind;
 use crate::partial::{run, writes};
-use crate::world::Mutation;
+use crate::world::{Mutation, World};
 
 const BACK_WITHIN_MS: u64 = 10_000;
+
+/// Three ready nodes with disks.
+fn settled(seed: u64) -> World {
+    let mut world = World::new(seed, 3, Mutation::None, true);
+    world.give_disks();
+    world.log.latency_ns = 600 * US;
+    settle(&mut world);
+    world
+}
 
 /// Nodes find it out by themselves and write it again, whether they have executed what is gone, or lag behind, or hold a
 /// lease that was never given.
@@ -17,7 +25,7 @@ const BACK_WITHIN_MS: u64 = 10_000;
 fn the_machine_goes_on_from_what_a_failover_left() {
     for seed in 0..10 {
         for rows in [1, 2, 10, 60] {
-            let mut world = with_disks(seed, 3, Mutation::None);
+            let mut world = settled(seed);
             let what = format!("seed {seed}, {rows} rows");
             let sequencer = world.sequencer().expect("one sequences");
             match world.dice.between(0, 2) {
@@ -53,7 +61,7 @@ fn the_machine_goes_on_from_what_a_failover_left() {
 #[test]
 fn a_lease_that_a_failover_took_back_is_forgotten() {
     for seed in 0..5 {
-        let mut world = with_disks(seed, 3, Mutation::None);
+        let mut world = settled(seed);
         let sequencer = world.sequencer().expect("one sequences");
         world.crash(sequencer, false);
         world.restart(sequencer, 100 * MS);

@@ -19,6 +19,7 @@ impl World {
         if let (Mutation::ExecutesUncommitted, LogRequest::Append { row, .. }) = (self.mutation, &request) {
             self.hand(node, Arc::new(Entry::decode(row).expect("own entry")));
         }
+        self.note_proposal(node, &request);
         let Some(process) = &mut self.host(node).process else {
             return;
         };
@@ -55,6 +56,13 @@ impl World {
     }
 
     pub(super) fn effect(&mut self, node: NodeId, life: u64, tag: u64, request: &LogRequest, answered_at: Option<u64>) {
+        if self.log.is_missing {
+            if let Some(at) = answered_at {
+                let item = Item::Missing;
+                self.schedule(at - self.now, Coming::Deliver { node, life, item });
+            }
+            return;
+        }
         let incarnation = self.incarnation(node);
         let invisible = self.dice.one_in(self.log.invisible);
         if let (true, LogRequest::Append { row, .. } | LogRequest::Barrier(row)) = (invisible, request) {
@@ -69,27 +77,13 @@ impl World {
         }
         self.happened.replaced = self.log.replaced;
         for entry in new {
-            self.happened.entries += 1;
-            self.happened.inputs += entry.inputs.len() as u64;
-            self.happened.landed_unanswered += u64::from(answered_at.is_none());
-            let true_ns = EPOCH + self.now;
-            self.note(|| {
-                let inputs: Vec<String> = entry.inputs.iter().map(|input| input.id.to_string()).collect();
-                let ahead_us = (entry.grant.until.0 as i64 - true_ns as i64) / US as i64;
-                format!(
-                    "committed {} of term {}, {ahead_us} us ahead [{}]",
-                    entry.index.0,
-                    entry.term.0,
-                    inputs.join(" ")
-                )
-            });
-            self.granted += entry.grant.ticks;
-            self.longest_pause_ns = self.longest_pause_ns.max(self.now - self.committed_at);
-            self.committed_at = self.now;
-            let (entry, at) = (Arc::new(entry), self.now);
-            let committed = Arc::clone(&entry);
-            self.fact(&Fact::Committed { entry, at });
-            self.turn(&committed);
+            self.committed(entry, answered_at.is_some());
+        }
+        if matches!(reply, Ok(LogReply::Appended(Appended::Committed))) {
+            self.note_stored(request);
+            while let Some(entry) = self.next_behind_hole() {
+                self.committed(entry, answered_at.is_some());
+            }
         }
         if let Some(at) = answered_at {
             let item = match reply {
@@ -100,8 +94,35 @@ impl World {
         }
     }
 
+    fn committed(&mut self, entry: Entry, is_answered: bool) {
+        if !self.is_news(&entry, true) {
+            return;
+        }
+        self.happened.entries += 1;
+        self.happened.inputs += entry.inputs.len() as u64;
+        self.happened.landed_unanswered += u64::from(!is_answered);
+        let true_ns = EPOCH + self.now;
+        self.note(|| {
+            let inputs: Vec<String> = entry.inputs.iter().map(|input| input.id.to_string()).collect();
+            let ahead_us = (entry.grant.until.0 as i64 - true_ns as i64) / US as i64;
+            format!(
+                "committed {} of term {}, {ahead_us} us ahead [{}]",
+                entry.index.0,
+                entry.term.0,
+                inputs.join(" ")
+            )
+        });
+        self.granted += entry.grant.ticks;
+        self.longest_pause_ns = self.longest_pause_ns.max(self.now - self.committed_at);
+        self.committed_at = self.now;
+        let (entry, at) = (Arc::new(entry), self.now);
+        let committed = Arc::clone(&entry);
+        self.fact(&Fact::Committed { entry, at });
+        self.turn(&committed);
+    }
+
     pub fn connect(&mut self, a: NodeId, b: NodeId) {
-        if self.replica(a).is_none() || self.replica(b).is_none() || self.net.is_up(a, b) {
+        if !self.listens(a) || !self.listens(b) || self.net.is_up(a, b) {
             return;
         }
         let generation = self.net.connect(a, b);
@@ -120,6 +141,18 @@ impl World {
                     },
                 );
             }
+        }
+    }
+
+    pub(super) fn connect_all(&mut self, node: NodeId) {
+        for peer in self.nodes().into_iter().filter(|peer| *peer != node) {
+            self.connect(node, peer);
+        }
+    }
+
+    pub fn cut_all(&mut self, node: NodeId, silent: bool) {
+        for peer in self.nodes().into_iter().filter(|peer| *peer != node) {
+            self.cut(node, peer, silent);
         }
     }
 

@@ -216,6 +216,19 @@ tests:
         eval_time: 3m
         exp_samples: [{ labels: '{}', value: 1 }]
 
+  - name: QuorateCopyIncomplete
+    interval: 5s
+    input_series:
+      - { series: 'quorate_copy_incomplete{machine="door", node="a"}', values: '0x24 1x200' }
+      - { series: 'quorate_copy_incomplete{machine="door", node="b"}', values: '0x200' }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="QuorateCopyIncomplete", alertstate="firing"})'
+        eval_time: 1m
+        exp_samples: []
+      - expr: 'count(ALERTS{alertname="QuorateCopyIncomplete", alertstate="firing"})'
+        eval_time: 5m
+        exp_samples: [{ labels: '{}', value: 1 }]
+
   - name: QuorateCheckpointLate
     interval: 1m
     input_series:

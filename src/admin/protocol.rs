@@ -317,6 +317,9 @@ pub struct Status {
     /// What the database lacks of this node's entries, in words, if the node waits because of that.
     #[serde(default)]
     pub behind: Option<String>,
+    /// Why the node's copy of the machine lacks some of what it has run.
+    #[serde(default)]
+    pub copy_fault: Option<String>,
     /// The evicted nodes.
     #[serde(default)]
     pub evicted: Vec<EvictedNode>,

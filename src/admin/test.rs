@@ -97,6 +97,7 @@ pub(crate) fn status() -> Status {
         checkpoint: Some(CheckpointStatus { index: 4, age_ms: None }),
         checkpoints: None,
         behind: None,
+        copy_fault: None,
         evicted: vec![EvictedNode {
             node: "c".to_owned(),
             index: Some(3),

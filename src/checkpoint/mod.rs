@@ -26,5 +26,7 @@ mod write;
 pub use load::{LoadError, Loaded};
 pub use snapshot::{Filled, Record, Snapshot};
 pub use vouch::Trust;
-pub(crate) use write::{BLOCKS_AT_ONCE, ZSTD_LEVEL, is_lost, store_contents};
+pub(crate) use write::{
+    BLOCKS_AT_ONCE, PLACES_AT_ONCE, SORTED_CONTENTS, SORTED_PLACES, ZSTD_LEVEL, is_lost, next_sorted, store_contents,
+};
 pub use write::{is_base_lost, retire, store_at_pace, store_snapshot};

@@ -18,7 +18,12 @@ use crate::store::{Removal, Retention};
 /// Blocks in a statement: 1 MiB before compression.
 pub(crate) const BLOCKS_AT_ONCE: usize = 256;
 /// Places in a statement.
-const PLACES_AT_ONCE: usize = 4096;
+pub(crate) const PLACES_AT_ONCE: usize = 4096;
+/// So many contents are put into the order of their hashes before they are stored. Otherwise each one changes a page of its own in
+/// each of the database's indexes, which is many times its own size.
+pub(crate) const SORTED_CONTENTS: usize = 1 << 18;
+/// Places also have indexes by number, which this order scatters. With this many, both kinds cost about the same.
+pub(crate) const SORTED_PLACES: usize = 1 << 16;
 /// Blocks read at once, with their contents.
 const BLOCKS_READ: u32 = 512;
 /// Level of compression: the fastest; blocks are mostly code and heaps.
@@ -65,23 +70,38 @@ pub async fn store_at_pace<R: Future<Output = ()>>(
         return Ok(there.is_some_and(|there| there.state >= WHOLE && there.digest == snapshot.digest));
     }
     let mut blocks = snapshot.blocks().map(|(place, filled)| (place.hash, filled));
-    while let some @ [_, ..] = &blocks.by_ref().take(BLOCKS_AT_ONCE).collect::<Vec<_>>()[..] {
-        let begun = Instant::now();
-        if !store_contents(store, snapshot.index, some, |filled| Ok::<_, LogError>(filled.bytes())).await? {
-            return Ok(false);
+    while let Some(sorted) = next_sorted(&mut blocks, SORTED_CONTENTS, |(hash, _)| *hash) {
+        for some in sorted.chunks(BLOCKS_AT_ONCE) {
+            let begun = Instant::now();
+            if !store_contents(store, snapshot.index, some, |filled| Ok::<_, LogError>(filled.bytes())).await? {
+                return Ok(false);
+            }
+            rest(begun.elapsed()).await;
         }
-        rest(begun.elapsed()).await;
     }
-    let mut places = snapshot.places().copied().chain(cleared).peekable();
-    while places.peek().is_some() {
-        let (begun, some) = (Instant::now(), places.by_ref().take(PLACES_AT_ONCE).collect());
-        if !store.put_places(snapshot.index, snapshot.digest, some).await? {
-            return Ok(false);
+    let mut places = snapshot.places().copied().chain(cleared);
+    while let Some(sorted) = next_sorted(&mut places, SORTED_PLACES, |place| place.hash) {
+        for some in sorted.chunks(PLACES_AT_ONCE) {
+            let begun = Instant::now();
+            if !store.put_places(snapshot.index, snapshot.digest, some.to_vec()).await? {
+                return Ok(false);
+            }
+            rest(begun.elapsed()).await;
         }
-        rest(begun.elapsed()).await;
     }
     store.put_readable(snapshot.index, snapshot.readable.clone()).await?;
     store.raise(snapshot.index, WHOLE).await
+}
+
+/// The next `count` of `items`, in the order of their hashes; `None`: there are no more.
+pub(crate) fn next_sorted<T>(
+    items: &mut impl Iterator<Item = T>,
+    count: usize,
+    hash: impl Fn(&T) -> [u8; 32],
+) -> Option<Vec<T>> {
+    let mut some: Vec<T> = items.take(count).collect();
+    some.sort_unstable_by_key(hash);
+    (!some.is_empty()).then_some(some)
 }
 
 /// Stores the contents of at most [`BLOCKS_AT_ONCE`] `blocks`, known by their hashes, for the checkpoint at `index`. Only those that the

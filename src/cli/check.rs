@@ -54,6 +54,7 @@ pub(super) fn check(arguments: &CheckArgs, config: &Config) -> Result<(), Failur
     let status = status.as_ref();
     let mut findings = vec![node(status)];
     findings.extend(status.ok().and_then(recovery::checkpoint));
+    findings.extend(status.ok().and_then(recovery::copy));
     findings.extend(recovery::standing(config, arguments.patience));
     findings.extend(interfaces(config));
     findings.extend(ways_to_guest(config, status.ok()));

@@ -235,11 +235,20 @@ async fn last_entry(url: &str, machine: &str, patience: Duration) -> Result<Stri
 /// A table of what an operator must know, and then the log.
 fn check(target: &Target, config: Option<&Config>, json: bool) -> Result<(), Failure> {
     let mut findings = runtime()?.block_on(store::survey(&target.url, &target.machine, target.patience))?;
-    findings.extend(config.and_then(|config| super::check::recovery::standing(config, target.patience)));
+    let standing = config.and_then(|config| super::check::recovery::standing(config, target.patience));
+    let lacks = standing.as_ref().filter(|found| found.verdict == Verdict::Wrong);
+    let lacks = lacks.map(|found| Failure::new(Exit::Config, &found.found, &found.remedy));
+    findings.extend(standing);
     if !json {
         print(format!("{}\n", findings_table(&findings)).as_bytes())?;
     }
     match runtime()?.block_on(target.open()) {
+        Err(error)
+            if error.is_missing()
+                && let Some(lacks) = lacks =>
+        {
+            return Err(lacks);
+        }
         Err(LogError::Machine(what)) if !json => {
             print(format!("{what}: the first `quorate run` creates it\n").as_bytes())?
         }

@@ -13,10 +13,10 @@ use super::status::print_json;
 use super::{Exit, Failure, print, runtime, seconds};
 use crate::admin::{self, PeerStatus, unword};
 use crate::config::Config;
-use crate::copy::{Directory, Reached};
+use crate::copy::{Directory, Reached, journal};
 use crate::explain::rfc3339;
 use crate::install::{self, files, files::GuestFile};
-use crate::log::{Entry, Log, LogError, NodeId};
+use crate::log::{Entry, Index, Log, LogError, NodeId, Payload};
 use crate::recovery::restore::{Plan, RestoreError, Writer};
 use crate::recovery::{self, Found, Standing};
 use crate::replica::Readiness;
@@ -66,6 +66,8 @@ struct Recovered {
     lost_ms: u64,
     /// What is lost or may be, in words.
     losses: Vec<String>,
+    /// The votes for the checkpoint are lost, so a node without a copy does not believe it.
+    is_unverifiable: bool,
 }
 
 /// The node on this host.
@@ -158,7 +160,10 @@ impl Own<'_> {
     }
 
     async fn write(&self, found: Option<(&AnyLog, &Standing)>) -> Result<Recovered, Failure> {
-        self.check_nobody_serves().await?;
+        let former = self.former().await;
+        if let Some(former) = &former {
+            self.check_nobody_serves(former).await?;
+        }
         let end = match found {
             Some((_, Standing::Older(last))) if !self.arguments.replace => Some(&**last),
             _ => None,
@@ -196,10 +201,24 @@ impl Own<'_> {
             accepts_loss: !losses.is_empty(),
         };
         let wrote = |blocks| progress.inc(blocks * BLOCK_BYTES as u64);
-        let written = writer.write(&self.create().await?, (&plan, blocks), wrote).await;
+        let store = self.create().await?;
+        if let Some(former) = former.filter(|_| self.moves()) {
+            writer.close(&former).await?;
+        }
+        let written = writer.write(&store, (&plan, blocks), wrote).await;
         progress.finish_and_clear();
         written?;
-        Ok(Recovered::at(&plan.last, blocks, lost_ns, losses))
+        let mut recovered = Recovered::at(&plan.last, blocks, lost_ns, losses);
+        recovered.is_unverifiable = plan.replaces && blocks > 0 && !self.has_votes(&plan);
+        Ok(recovered)
+    }
+
+    /// Whether the journal has the votes with which a node without a copy can verify the checkpoint of `plan`.
+    fn has_votes(&self, plan: &Plan) -> bool {
+        let (index, nodes) = (plan.first.index, self.config.cluster.nodes.len());
+        let votes = recovery::following(&plan.first, journal::entries(&self.directory)).flat_map(|entry| entry.inputs);
+        let votes = votes.filter(|input| matches!(input.payload, Payload::Digest { index: at, .. } if at == index));
+        nodes == 1 || 2 * votes.map(|input| input.id.origin).collect::<BTreeSet<_>>().len() >= nodes
     }
 
     /// What the nodes have run beyond `plan`, or may have; and how long that is known to be.
@@ -213,7 +232,10 @@ impl Own<'_> {
             ));
         }
         if !reached.is_certain() {
-            losses.push("this host went down while its node ran, so its copy may lack the last second".to_owned());
+            losses.push(
+                "this host went down while its node ran, or its copy is damaged: it may lack the last second"
+                    .to_owned(),
+            );
         }
         for (id, node) in (0..).map(NodeId).zip(&self.config.cluster.nodes) {
             let (name, served) = (&node.name, plan.ready.as_ref().is_none_or(|ready| ready.contains(&id)));
@@ -241,9 +263,11 @@ impl Own<'_> {
         if losses.is_empty() || self.arguments.accept_data_loss {
             return Ok(());
         }
-        let fix = match self.arguments.from_database {
-            true => "add --accept-data-loss; or leave --from-database out, which keeps what the nodes have",
-            false => {
+        let hears_all = self.peers.iter().filter(|peer| peer.link_up).count() + 1 == self.config.cluster.nodes.len();
+        let fix = match (self.arguments.from_database, hears_all) {
+            (true, _) => "add --accept-data-loss; or leave --from-database out, which keeps what the nodes have",
+            (false, true) => "see what the command says on the other hosts; if none loses less, add --accept-data-loss",
+            (false, false) => {
                 "start all nodes that you can, this one too: they wait, and serve nothing. If this stays, add --accept-data-loss"
             }
         };
@@ -254,13 +278,22 @@ impl Own<'_> {
         ))
     }
 
-    /// Nodes that serve from the database of the settings would become a second machine with the same addresses, or lose their log.
-    async fn check_nobody_serves(&self) -> Result<(), Failure> {
+    fn moves(&self) -> bool {
+        self.url != self.config.cluster.store.url()
+    }
+
+    /// The machine in the database of the settings, if that has it and answers.
+    async fn former(&self) -> Option<AnyLog> {
         let cluster = &self.config.cluster;
-        let Ok(log) = store::open(&cluster.store.url(), &cluster.machine, FORMER_PATIENCE, Missing::Refuse).await
-        else {
-            return Ok(());
-        };
+        let log = store::open(&cluster.store.url(), &cluster.machine, FORMER_PATIENCE, Missing::Refuse).await;
+        let log = log.ok()?;
+        let first = log.tail(Index(0), 1).await.ok()?.pop()?;
+        (first.id == self.genesis.id).then_some(log)
+    }
+
+    /// Nodes that serve from the database of the settings would become a second machine with the same addresses, or lose their log.
+    async fn check_nobody_serves(&self, log: &AnyLog) -> Result<(), Failure> {
+        let cluster = &self.config.cluster;
         let serving = async || {
             let mut seen = log.heartbeats().await.unwrap_or_default();
             seen.retain(|seen| {
@@ -343,11 +376,16 @@ impl Own<'_> {
             [] => "nothing is lost".to_owned(),
             losses => losses.join("\n"),
         };
-        let next = match self.url == self.config.cluster.store.url() {
-            true => "nodes that are running go on by themselves",
-            false => "now name this database as `store` on every host, and restart the nodes",
+        let next = match self.moves() {
+            true => "now name this database as `store` on every host, and restart the nodes",
+            false => "nodes that are running go on by themselves",
         };
-        format!("the machine goes on after entry {entry}, of {time}\n{lost}\n{next}\n")
+        let mut text = format!("the machine goes on after entry {entry}, of {time}\n{lost}\n{next}\n");
+        if recovered.is_unverifiable {
+            let copy = self.directory.path().display();
+            text += &format!("the votes for the checkpoint are lost: copy {copy} to each host that has no copy\n");
+        }
+        text
     }
 }
 
@@ -359,6 +397,7 @@ impl Recovered {
             blocks,
             lost_ms: lost_ns.div_ceil(1_000_000),
             losses,
+            is_unverifiable: false,
         }
     }
 }
@@ -376,7 +415,8 @@ fn elsewhere(peer: &PeerStatus) -> Failure {
         "nothing was changed: node {} has a newer state than this one",
         peer.node
     );
-    Failure::new(Exit::Temporary, what, "run the command on its host")
+    let fix = "run the command on its host; if its copy is damaged, stop that node and run the command here again";
+    Failure::new(Exit::Temporary, what, fix)
 }
 
 impl From<RestoreError> for Failure {
@@ -384,7 +424,9 @@ impl From<RestoreError> for Failure {
         let what = error.to_string();
         match error {
             RestoreError::Log(error) => error.into(),
-            RestoreError::Damaged(_) => Failure::new(Exit::Data, what, "run the command on another host"),
+            RestoreError::Damaged(_) => {
+                Failure::new(Exit::Data, what, "stop this node, and run the command on another host")
+            }
             RestoreError::Contended => Failure::new(Exit::Temporary, what, "run the command again, on one host only"),
         }
     }

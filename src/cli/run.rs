@@ -92,7 +92,11 @@ impl From<NodeError> for Failure {
                 Failure::new(Exit::Temporary, what, "start the node again: it reads its new settings")
             }
             NodeError::Checkpoint(LoadError::Log(error)) => error.into(),
-            NodeError::Checkpoint(LoadError::Copy(error)) => Failure::io(&error, what, "free some space in state_dir"),
+            NodeError::Checkpoint(LoadError::Copy(error)) => Failure::io(
+                &error,
+                what,
+                "state_dir needs free space, and the node's user must be able to write there",
+            ),
             NodeError::Checkpoint(_) => Failure::new(
                 Exit::Data,
                 what,

@@ -216,6 +216,9 @@ fn show(status: &Status) -> String {
     if let Some(what) = &status.behind {
         row("", format!("{what}\n{}", super::recover::ADVICE));
     }
+    if let Some(why) = &status.copy_fault {
+        row("copy", format!("incomplete: {why}"));
+    }
     row(
         "entries",
         format!(

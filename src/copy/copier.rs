@@ -3,8 +3,8 @@
 //! It also reads all blocks, slowly and once a day, so that damage is found while the database can still mend it.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -40,6 +40,18 @@ pub struct Source {
     pub has_checkpoints: bool,
 }
 
+/// Whether a copy has all that the node runs.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Condition {
+    /// It has.
+    #[default]
+    Whole,
+    /// It has not, for this reason. That may pass.
+    Incomplete(String),
+    /// Somebody has removed files of it. The node has to load the machine again.
+    Removed,
+}
+
 enum Job {
     Keep(Box<Taken>),
     Mend(u32, SyncSender<bool>),
@@ -50,6 +62,7 @@ enum Job {
 pub struct Copier {
     keeping: Keeping,
     copy: Arc<LocalCopy>,
+    condition: Arc<Mutex<Condition>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -97,7 +110,10 @@ impl Copier {
             source,
             scrub: (Instant::now() + SCRUB_FIRST, 0),
             failure: None,
+            unkept: None,
+            condition: Arc::default(),
         };
+        let condition = Arc::clone(&work.condition);
         let thread = std::thread::Builder::new().name("copy".into()).spawn(move || {
             begin();
             work.run(&queue);
@@ -105,6 +121,7 @@ impl Copier {
         Ok(Copier {
             keeping: Keeping { journal, jobs },
             copy,
+            condition,
             thread: Some(thread),
         })
     }
@@ -119,6 +136,12 @@ impl Copier {
     #[must_use]
     pub fn copy(&self) -> &LocalCopy {
         &self.copy
+    }
+
+    /// As of a second ago.
+    #[must_use]
+    pub fn condition(&self) -> Condition {
+        self.condition.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Tells the thread to end, without waiting for it: dropping does that.
@@ -153,6 +176,9 @@ struct Work {
     scrub: (Instant, u64),
     /// What was reported last.
     failure: Option<io::ErrorKind>,
+    /// Why the newest checkpoint was not kept.
+    unkept: Option<String>,
+    condition: Arc<Mutex<Condition>>,
 }
 
 impl Work {
@@ -181,6 +207,8 @@ impl Work {
             }
             if Instant::now() >= due {
                 let ticked = self.tick();
+                let condition = self.condition_after(&ticked);
+                *self.condition.lock().unwrap_or_else(PoisonError::into_inner) = condition;
                 self.report(ticked);
                 due = Instant::now() + TICK;
             }
@@ -190,7 +218,12 @@ impl Work {
     fn keep(&mut self, taken: Taken) {
         let (entry, begun) = (taken.snapshot.index.0, Instant::now());
         // First the votes for it, which a database needs that is written from this copy.
-        match self.journal.sync().and_then(|()| self.copy.keep(taken)) {
+        let kept = self.journal.sync().and_then(|()| self.copy.keep(taken));
+        self.unkept = kept
+            .as_ref()
+            .err()
+            .map(|error| format!("the checkpoint cannot be kept: {error}"));
+        match kept {
             Ok(()) => debug!(entry, ms = begun.elapsed().as_millis(), "checkpoint kept"),
             Err(error) => error!(entry, %error, "this node cannot keep the checkpoint on its disk"),
         }
@@ -210,6 +243,22 @@ impl Work {
         };
         let is_damaged = |record: &&Record| record.is_filled() && super::read(&self.copy.file, record).is_none();
         self.mend(&records.iter().filter(is_damaged).copied().collect::<Vec<_>>())
+    }
+
+    fn condition_after(&self, ticked: &io::Result<()>) -> Condition {
+        if self
+            .copy
+            .directory
+            .lacks_files(&self.copy.id, self.copy.state().runs.names())
+        {
+            return Condition::Removed;
+        }
+        let journal = self
+            .journal
+            .has_failed()
+            .then(|| "the journal cannot be written".to_owned());
+        let why = self.unkept.clone().or(ticked.as_ref().err().map(ToString::to_string));
+        why.or(journal).map_or(Condition::Whole, Condition::Incomplete)
     }
 
     fn report(&mut self, result: io::Result<()>) {

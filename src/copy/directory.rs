@@ -163,6 +163,14 @@ impl Directory {
         })
     }
 
+    /// Its checkpoint is of no use: it is damaged, or of a history that was given up.
+    ///
+    /// # Errors
+    /// It cannot be removed.
+    pub fn forget_checkpoint(&self) -> io::Result<()> {
+        super::journal::unless_gone(fs::remove_file(self.0.join(HEAD)))
+    }
+
     pub(super) fn head(&self) -> Option<Head> {
         self.read(HEAD)
     }
@@ -210,6 +218,17 @@ impl Directory {
     pub(super) fn names(&self) -> Vec<String> {
         let files = fs::read_dir(&self.0).into_iter().flatten().flatten();
         files.filter_map(|file| file.file_name().into_string().ok()).collect()
+    }
+
+    /// Whether a file is gone that the process with this `id` and these `runs` does not write again.
+    pub(super) fn lacks_files(&self, id: &str, runs: Vec<String>) -> bool {
+        let names = [
+            format!("{id}{BLOCKS}"),
+            GENESIS.to_owned(),
+            super::reached::NAME.to_owned(),
+        ];
+        let is_gone = |name: String| self.0.join(name).try_exists().is_ok_and(|exists| !exists);
+        names.into_iter().chain(runs).any(is_gone)
     }
 
     /// Removes files of blocks and runs that neither the checkpoint nor a process needs. This process has `own_id`, with `own_runs`.

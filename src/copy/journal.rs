@@ -125,6 +125,11 @@ impl Journal {
         }
     }
 
+    /// Whether its newest files lack entries.
+    pub fn has_failed(&self) -> bool {
+        self.state().has_failed
+    }
+
     /// Puts what is new on the disk.
     ///
     /// # Errors
@@ -279,8 +284,8 @@ pub fn forget(directory: &Directory, genesis: &Entry) -> io::Result<()> {
     file.sync_data()
 }
 
-/// At a switch of versions, the old process may remove a file that the new one has listed.
-fn unless_gone(result: io::Result<()>) -> io::Result<()> {
+/// A file that is gone is no error: at a switch of versions, the old process may remove one that the new one has listed.
+pub(super) fn unless_gone(result: io::Result<()>) -> io::Result<()> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,

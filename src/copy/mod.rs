@@ -42,7 +42,7 @@ use crate::store::Place;
 use index::{Record, Runs};
 
 pub use ahead::Ahead;
-pub use copier::{Copier, Keeping, Source};
+pub use copier::{Condition, Copier, Keeping, Source};
 pub use directory::{Directory, Kept};
 pub use reached::Reached;
 

@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 
 use serde::{Deserialize, Serialize};
 
-use super::Directory;
+use super::{Directory, journal};
 use crate::log::{AgreedTime, Chain, Entry, Index, Term};
 
 pub(super) const NAME: &str = "reached";
@@ -37,9 +37,20 @@ pub struct Reached {
 }
 
 impl Reached {
-    /// What the file in `directory` says.
+    /// What the file in `directory` says. If that is lost, the journal and the checkpoint say how far the node was at least.
     #[must_use]
     pub fn read(directory: &Directory) -> Option<Reached> {
+        Reached::in_file(directory).or_else(|| {
+            let entries = journal::entries(directory).chain(directory.head().and_then(|head| head.entry()));
+            let uncertain = Reached {
+                boot: Some(0),
+                ..Reached::default()
+            };
+            Some(uncertain.after(&entries.max_by_key(|entry| entry.index)?))
+        })
+    }
+
+    fn in_file(directory: &Directory) -> Option<Reached> {
         let bytes = fs::read(directory.path().join(NAME)).ok()?;
         let place = |bytes: &[u8]| {
             let (reached, rest) = postcard::take_from_bytes::<Reached>(bytes.strip_prefix(MAGIC)?).ok()?;

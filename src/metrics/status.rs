@@ -198,6 +198,8 @@ impl Collected {
             help,
             status.readiness == Readiness::DatabaseBehind,
         )?;
+        let help = "Whether the node's copy of the machine lacks some of what it has run";
+        flag(to, "copy_incomplete", help, status.copy_fault.is_some())?;
         if let Some(checkpoint) = status.checkpoint {
             let help = "Entry of the newest agreed checkpoint";
             gauge(to, "checkpoint_index", help, None, checkpoint.index as f64)?;

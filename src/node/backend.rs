@@ -479,6 +479,7 @@ fn status<L: Log>(node: &Node<L>) -> Status {
         checkpoint: overview::checkpoint(node),
         checkpoints: node.checkpoints_status(),
         behind: None,
+        copy_fault: node.copy_fault(),
         evicted: overview::evicted(node),
         split: node.replica.roll().split().map(|index| index.0),
         operators: operators.map(|operator| operator.name.clone()).collect(),

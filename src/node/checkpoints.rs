@@ -11,6 +11,7 @@ use super::executor::{Command, Report};
 use super::uploader::Uploaded;
 use super::{Node, Stop, watched};
 use crate::admin::CheckpointsStatus;
+use crate::copy::{Condition, Copier};
 use crate::log::{AgreedTime, Index, Log, Payload};
 use crate::replica::{Event, Readiness, Written};
 use crate::store::heartbeats::Heartbeats;
@@ -51,6 +52,21 @@ impl Checkpoints {
 }
 
 impl<L: Log> Node<L> {
+    /// Why the node's copy of the machine is incomplete.
+    pub(super) fn copy_fault(&self) -> Option<String> {
+        match self.copier.as_ref().map(Copier::condition)? {
+            Condition::Incomplete(why) => Some(why),
+            Condition::Whole | Condition::Removed => None,
+        }
+    }
+
+    pub(super) fn look_at_copy(&self) -> Result<(), Stop> {
+        match self.copier.as_ref().map(Copier::condition) {
+            Some(Condition::Removed) => Err(Stop::CopyRemoved),
+            _ => Ok(()),
+        }
+    }
+
     pub(super) fn checkpoints_status(&self) -> Option<CheckpointsStatus> {
         let every = self.admin.config().cluster.checkpoint.every()?;
         let age_ns = self

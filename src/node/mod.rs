@@ -171,6 +171,8 @@ enum Stop {
     Missing(LogError),
     #[error("the TAP is gone")]
     Tap,
+    #[error("files of the node's copy of the machine were removed")]
+    CopyRemoved,
     #[error("{0} runs another build")]
     OtherBuild(String),
     #[error("the log names another process from here on")]
@@ -430,6 +432,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         if !self.edges.are_there() {
             return Err(Stop::Tap);
         }
+        self.look_at_copy()?;
         self.look_at_log();
         self.look_at_networks();
         self.look_at_room();

@@ -127,6 +127,7 @@ async fn serve(
                 left = warm.map(|warm| Left::of_missing(*warm));
             }
             Ended::TapGone => error!("the TAP was removed: waiting for it"),
+            Ended::CopyRemoved => error!("files of this node's copy were removed: loading the machine again"),
             Ended::OtherBuild(node) => error!("{node} runs another build: this node makes way"),
         }
         again = true;
@@ -227,6 +228,8 @@ enum Ended {
     Missing(LogError, Option<Box<Warm>>),
     /// Somebody removed its TAP.
     TapGone,
+    /// Or files of its copy.
+    CopyRemoved,
     /// Another node runs another build: wait for it.
     OtherBuild(String),
     /// It has executed a switch of versions.
@@ -306,6 +309,7 @@ async fn run_once(
         Err(Stop::Reload(cause)) => Ok((Ended::Reload(cause, warm), drain)),
         Err(Stop::Missing(why)) => Ok((Ended::Missing(why, warm), drain)),
         Err(Stop::Tap) => Ok((Ended::TapGone, drain)),
+        Err(Stop::CopyRemoved) => Ok((Ended::CopyRemoved, drain)),
         Err(Stop::OtherBuild(node)) => Ok((Ended::OtherBuild(node), drain)),
         Err(Stop::Fatal(why)) => Err(NodeError::Stopped(why)),
         Err(Stop::Evicted(index)) => Err(NodeError::Evicted(index)),
@@ -356,6 +360,8 @@ struct Begun {
     genesis: Entry,
     keys: Keys,
     incarnation: u64,
+    /// What earlier processes of the node have run.
+    reached: Option<Reached>,
 }
 
 /// What needs the database, however long that is away.
@@ -387,7 +393,8 @@ async fn begin(makings: &Makings) -> Result<Begun, NodeError> {
     check_order(config, &log).await?;
     wait_for_one_build(config, &log).await?;
     // A database that was restored may have counted fewer starts.
-    if let Some(reached) = Reached::read(&makings.directory) {
+    let reached = Reached::read(&makings.directory);
+    if let Some(reached) = reached {
         log.raise_incarnation(config.me, reached.incarnation).await?;
     }
     let incarnation = log.incarnate(config.me).await?;
@@ -396,6 +403,7 @@ async fn begin(makings: &Makings) -> Result<Begun, NodeError> {
         genesis,
         keys,
         incarnation,
+        reached,
     })
 }
 
@@ -473,12 +481,7 @@ async fn open(
     stopped: watch::Receiver<()>,
     upgrade: Upgrade,
 ) -> Result<Node<AnyLog>, NodeError> {
-    let Begun {
-        log,
-        genesis,
-        keys,
-        incarnation,
-    } = begun;
+    let (genesis, incarnation) = (&begun.genesis, begun.incarnation);
     let known = refused::watch(hosts(config)).map_err(io_error("start the thread that looks for addresses".into()))?;
     let (capture, edges) = open_edges(config, taps, &known, &warm.guest)?;
     let (gate, sent) = (gate(config), Arc::new(Sent::default()));
@@ -489,18 +492,21 @@ async fn open(
     let checkpoints = Checkpoints::new(warm.stored_at());
     let (uploader, uploads) = uploader(config, &warm)?;
     let (executor, reports) = executor(config, warm, egress, &viewers)?;
-    let (peers, peer_events) = peers(config, incarnation, &genesis, &keys, stopped.clone()).await?;
+    let (peers, peer_events) = peers(config, incarnation, genesis, &begun.keys, stopped.clone()).await?;
     let statistics = Statistics::default();
     let metrics = listen_for_metrics(config, &statistics).await?;
     let admin = backend::Admin::start(config, capture, viewers.seats(), outline, metrics, stopped)?;
-    let replica = Replica::new(config.replica(incarnation, random_seed()?, keys), &start);
+    let mut replica = Replica::new(config.replica(incarnation, random_seed()?, begun.keys), &start);
+    if let Some(reached) = begun.reached {
+        replica = replica.having_run(reached.index, reached.chain);
+    }
     let responder = Beside::start(config.clone()).map_err(io_error("start the responder's thread".into()))?;
     let watched = Watched::new(edges.announcing());
     Ok(Node {
         me: config.me,
         incarnation,
         started_after: start.end.index,
-        log: Arc::new(log),
+        log: Arc::new(begun.log),
         sessions: 1,
         answers: Default::default(),
         replica,

@@ -29,7 +29,7 @@ pub enum Standing {
     /// It lacks some, and the node has to forget that: an operator has accepted the loss, or the sequencer has told this node other
     /// entries than it appended.
     GivenUp,
-    /// `quorate db recover` is writing it, or was interrupted.
+    /// `quorate db recover` is writing it, was interrupted, or has moved the machine to another database.
     Recovering,
     /// It ends with this earlier entry.
     Older(Box<Entry>),
@@ -54,7 +54,10 @@ impl Standing {
         let (own, later) = (reached.index.0, seconds(self.lost_ns(reached)));
         Some(match self {
             Standing::Whole | Standing::GivenUp => return None,
-            Standing::Recovering => "`quorate db recover` is writing the log, or was interrupted".to_owned(),
+            Standing::Recovering => {
+                "`quorate db recover` is writing the log, was interrupted, or has moved the machine to another `store`"
+                    .to_owned()
+            }
             Standing::Older(last) => {
                 let last = last.index.0;
                 format!("the database ends at entry {last}, but this node has run entry {own}, {later} later")

@@ -10,7 +10,7 @@ use std::time::Duration;
 use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
 
 use super::{accept_loss, following, mend};
-use crate::checkpoint::{BLOCKS_AT_ONCE, store_contents};
+use crate::checkpoint::{BLOCKS_AT_ONCE, PLACES_AT_ONCE, SORTED_CONTENTS, SORTED_PLACES, next_sorted, store_contents};
 use crate::copy::{Directory, Kept, Reached, journal};
 use crate::guest::Guest;
 use crate::log::{Entry, Lease, Log, LogError, NodeId, Payload};
@@ -164,6 +164,14 @@ impl Writer<'_> {
         self.take_lease(store, 0).await
     }
 
+    /// Makes nodes wait that still name `former`, from which the machine moves. They would become a second machine.
+    ///
+    /// # Errors
+    /// See [`RestoreError`].
+    pub async fn close(&self, former: &impl Log) -> Result<(), RestoreError> {
+        self.take_lease(former, Lease::RECOVERING).await
+    }
+
     /// As this `incarnation`, which no process has.
     async fn take_lease(&self, log: &impl Log, incarnation: u64) -> Result<(), RestoreError> {
         let (mut seen, _) = log.watch().await?;
@@ -193,14 +201,23 @@ impl Writer<'_> {
         done(store.begin(&header, None).await?)?;
         let mut all = kept.blocks()?.peekable();
         while all.peek().is_some() {
-            let some = all.by_ref().take(BLOCKS_AT_ONCE).collect::<io::Result<Vec<_>>>()?;
-            let filled = some.iter().filter(|(place, _)| place.hash != ZERO_BLOCK);
-            let filled: Vec<_> = filled.map(|block| (block.0.hash, *block)).collect();
-            let contents = |(place, slot)| Ok::<_, RestoreError>(Cow::Owned(read(kept, place, slot)?.to_vec()));
-            done(store_contents(store, index, &filled, contents).await?)?;
-            let places = some.iter().map(|(place, _)| *place).collect();
-            done(store.put_places(index, digest, places).await?)?;
-            wrote(some.len() as u64);
+            let window = all.by_ref().take(SORTED_CONTENTS).collect::<io::Result<Vec<_>>>()?;
+            let filled = window.iter().filter(|(place, _)| place.hash != ZERO_BLOCK);
+            let mut filled: Vec<_> = filled.map(|block| (block.0.hash, block)).collect();
+            filled.sort_unstable_by_key(|(hash, _)| *hash);
+            let contents =
+                |block: &(Place, u32)| Ok::<_, RestoreError>(Cow::Owned(read(kept, block.0, block.1)?.to_vec()));
+            for some in filled.chunks(BLOCKS_AT_ONCE) {
+                done(store_contents(store, index, some, contents).await?)?;
+                wrote(some.len() as u64);
+            }
+            let mut places = window.iter().map(|(place, _)| *place);
+            while let Some(sorted) = next_sorted(&mut places, SORTED_PLACES, |place| place.hash) {
+                for some in sorted.chunks(PLACES_AT_ONCE) {
+                    done(store.put_places(index, digest, some.to_vec()).await?)?;
+                }
+            }
+            wrote((window.len() - filled.len()) as u64);
         }
         done(store.raise(index, WHOLE).await? && store.raise(index, AGREED).await?)
     }

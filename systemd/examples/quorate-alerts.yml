@@ -69,6 +69,13 @@ groups:
         annotations:
           summary: "The database lacks entries that a node of {{ $labels.machine }} has run"
           action: "The nodes hold the newer state: run `quorate db recover`. See docs/recovery.md."
+      - alert: QuorateCopyIncomplete
+        expr: quorate_copy_incomplete == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.node }} cannot keep its copy of {{ $labels.machine }}"
+          action: "`quorate check` on its host says why. Usually state_dir is full."
       - alert: QuorateDatabaseSlow
         expr: >
           histogram_quantile(0.9, sum by (machine, le) (rate(quorate_append_duration_seconds_bucket[5m]))) > 0.05

@@ -87,6 +87,7 @@ fn sequencer_killed_on_sqlite() {
 }
 
 #[test]
+#[ignore = "make soak"]
 fn sequencer_killed_on_postgres() {
     sequencer_killed(StoreKind::Postgres, LARGE);
 }

@@ -227,6 +227,26 @@ fn hosts_are_lost_with_and_without_the_database() {
     lab.cluster.wait_ready(PATIENCE).unwrap();
     (0..3).for_each(|index| has_copy(&lab, index));
 
+    // Somebody tidies up under a running node.
+    let gone = copy_of(&lab, 2).with_extension("gone");
+    fs::rename(copy_of(&lab, 2), &gone).unwrap();
+    fs::remove_dir_all(gone).unwrap();
+    lab.wait("a new copy", || copy_of(&lab, 2).join("checkpoint").exists());
+    lab.cluster.wait_ready(PATIENCE).unwrap();
+
+    // The file goes under running nodes.
+    let root = lab.cluster.node_directory(0).join("..").canonicalize().unwrap();
+    let (old, new) = ("log.sqlite", "new.sqlite");
+    let remove = |name: &str| {
+        fs::remove_file(root.join(name)).unwrap();
+        ["-wal", "-shm"].map(|ending| fs::remove_file(root.join(format!("{name}{ending}"))).is_ok())
+    };
+    remove(old);
+    all_wait(&lab);
+    lab.fails(0, &["db", "check"], 78, "`quorate db recover`");
+    recover(&lab);
+    lab.goes_on(&conversation);
+
     // All power; one journal and one checkpoint do not survive it.
     kill_all(&mut lab);
     files(&lab, 0, "journal")
@@ -240,12 +260,9 @@ fn hosts_are_lost_with_and_without_the_database() {
     lab.goes_on(&conversation);
 
     // A host and the database at once; the machine moves to another one.
-    let (old, new) = ("log.sqlite", "new.sqlite");
-    let root = lab.cluster.node_directory(0).join("..").canonicalize().unwrap();
     kill_all(&mut lab);
-    ["", "-wal", "-shm"]
-        .iter()
-        .for_each(|ending| fs::remove_file(root.join(format!("{old}{ending}"))).unwrap());
+    remove(old);
+    fs::write(copy_of(&lab, 1).join("reached"), "garbled").unwrap();
     [0, 1]
         .into_iter()
         .for_each(|index| lab.cluster.start_node(index).unwrap());
@@ -261,17 +278,33 @@ fn hosts_are_lost_with_and_without_the_database() {
     lab.wait_answering();
     lab.assert_digests_equal();
 
-    // Only the checkpoints are left.
+    // It moves back, and one host is forgotten.
     kill_all(&mut lab);
-    fs::remove_file(root.join(new)).unwrap();
-    ["-wal", "-shm"]
+    let store = format!("sqlite:{}", root.join(old).display());
+    lab.prints(0, &["db", "recover", "--store", &store, "--accept-data-loss"]);
+    lab.cluster.start_node(2).unwrap();
+    lab.wait_readiness(2, Readiness::DatabaseBehind);
+    assert!(lab.prints(2, &["status"]).contains("has moved the machine"));
+    lab.cluster.kill(2);
+    (0..3).for_each(|index| lab.edit(index, "cluster.toml", |text| text.replace(new, old)));
+
+    // Only one checkpoint is left.
+    remove(old);
+    files(&lab, 0, "journal")
         .iter()
-        .for_each(|ending| drop(fs::remove_file(root.join(format!("{new}{ending}")))));
-    (0..3)
-        .flat_map(|index| files(&lab, index, "journal"))
         .for_each(|file| fs::remove_file(file).unwrap());
     lab.fails(0, &["db", "recover"], 65, "seconds that it has run, entries");
-    lab.prints(0, &["db", "recover", "--accept-data-loss"]);
+    let said = lab.prints(0, &["db", "recover", "--accept-data-loss"]);
+    assert!(said.contains("to each host that has no copy"), "{said}");
+    for index in [1, 2] {
+        fs::remove_dir_all(copy_of(&lab, index)).unwrap();
+        shell::output(
+            Command::new("cp")
+                .arg("-a")
+                .args([0, index].map(|index| copy_of(&lab, index))),
+        )
+        .unwrap();
+    }
     start_all(&mut lab);
     lab.wait_answering();
     lab.assert_digests_equal();

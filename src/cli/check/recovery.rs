@@ -20,6 +20,11 @@ pub(super) fn checkpoint(status: &Status) -> Option<Finding> {
     Some(Finding::new("checkpoint", show_checkpoints(status)?, verdict, remedy))
 }
 
+pub(super) fn copy(status: &Status) -> Option<Finding> {
+    let remedy = "state_dir needs room and a sound disk; until then `quorate db recover` needs another host";
+    Some(Finding::new("copy", status.copy_fault.clone()?, Verdict::Wrong, remedy))
+}
+
 /// `None`: this node has run nothing, or the database cannot be asked, which another finding says.
 pub(in crate::cli) fn standing(config: &Config, patience: Duration) -> Option<Finding> {
     let directory = Directory::of(&config.state_dir, &config.cluster.machine);

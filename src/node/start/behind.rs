@@ -124,6 +124,7 @@ struct Room {
 impl Room {
     async fn open(makings: &Makings, genesis: &Entry, reached: &Reached) -> Result<Room, NodeError> {
         let (config, (stop, stopped)) = (&makings.config, watch::channel(()));
+        super::succession::turn().await; // the tasks of a main loop that has just ended close their sockets
         waiting::for_addresses(config).await;
         let status = watch::Sender::new(Status {
             machine: config.cluster.machine.clone(),

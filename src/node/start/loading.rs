@@ -58,6 +58,7 @@ pub(super) async fn build(makings: &Makings, begun: &Begun, line: &Line) -> Resu
     }
     let start = Start::at(genesis);
     line.run_as(start.roll.version())?;
+    directory.forget_checkpoint().map_err(LoadError::Copy)?;
     let copy = LocalCopy::empty(directory).map_err(LoadError::Copy)?;
     let guest = Guest::new(&copy.fit(definition), networks, files.saved(), genesis)?;
     Ok((Warm::with_copy(guest, copy), start))

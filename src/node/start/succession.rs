@@ -61,6 +61,7 @@ pub(super) async fn succeed(makings: &Makings, predecessor: Predecessor) -> Resu
             genesis,
             keys,
             incarnation,
+            reached: None,
         },
         built: (warm, start),
         taps,

@@ -94,7 +94,7 @@ soak: web guests guest-debian guest-pc guest-images clients install-soak
 	QUORATE_SEEDS=$(SEEDS) $(CARGO) test --release --test simulation -- --nocapture
 	QUORATE_ROUNDS=$(ROUNDS) $(CARGO) test --release --test end_to_end -- --nocapture --test-threads=1 --include-ignored \
 		kills_in_a_row the_office every_fault every_primary screen images upgrade:: change:: switch:: programs:: pgbench \
-		the_clock_is_right a_clock_is_set sequencer_killed_on_postgres
+		the_clock_is_right a_clock_is_set sequencer_killed_on_postgres the_table_says with_wrong_memory
 
 install-build:
 	@tests/install build

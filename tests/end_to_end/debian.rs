@@ -116,6 +116,7 @@ fn the_directory_survives_every_fault() {
 }
 
 #[test]
+#[ignore = "make soak"]
 fn mail_survives_every_fault_and_is_stored_once() {
     let Some(mut lab) = Lab::start(&Setup::debian_on(StoreKind::Postgres)) else {
         return;

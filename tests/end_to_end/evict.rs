@@ -63,6 +63,7 @@ fn flipped_memory_is_found(choose: impl Fn(&Lab) -> usize) {
 }
 
 #[test]
+#[ignore = "make soak"]
 fn a_follower_with_wrong_memory_is_put_out() {
     flipped_memory_is_found(|lab| lab.follower(None));
 }
@@ -95,37 +96,6 @@ fn one_node_down_and_wrong_memory_need_no_person() {
     goes_on(&lab, &client, 20);
     eprintln!("it goes on {:.1?} after the bits turned over", since.elapsed());
     assert_eq!(lab.cluster.running().len(), 2, "nobody stopped");
-    lab.assert_digests_equal();
-    ended_well(&lab, client);
-}
-
-/// As a failover does when commits wait for no standby: the newest rows are gone, which the nodes have executed.
-#[test]
-fn entries_that_the_database_lost_need_no_person() {
-    let setup = debian_stored_often();
-    let Some(lab) = Lab::start(&setup) else { return };
-    wait_for_checkpoints(&lab, 2);
-    lab.sql(
-        "BEGIN; \
-         LOCK TABLE log IN SHARE ROW EXCLUSIVE MODE; \
-         CREATE TEMP TABLE kept AS SELECT max(pos) - 30 AS pos FROM log; \
-         DELETE FROM checkpoint WHERE pos > (SELECT pos FROM kept); \
-         DELETE FROM block WHERE pos > (SELECT pos FROM kept); \
-         DELETE FROM log WHERE pos > (SELECT pos FROM kept); \
-         COMMIT",
-    );
-    let since = Instant::now();
-    let loads_again = |index: &usize| lab.log(*index).contains("the database lost committed entries");
-    lab.cluster
-        .wait_for("all nodes to go back", PATIENCE, || {
-            lab.cluster.running().iter().all(loads_again)
-        })
-        .unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
-    eprintln!("all are ready {:.1?} after the rows were lost", since.elapsed());
-    let client = directory_client();
-    goes_on(&lab, &client, 20);
-    assert_eq!(lab.cluster.running().len(), 3, "nobody stopped");
     lab.assert_digests_equal();
     ended_well(&lab, client);
 }

@@ -415,7 +415,7 @@ const STATUS: &str = r#"{"machine":"door","node":"a","version":"1",
 "term":2,"readiness":"catching-up","service":"in","committed":9,"applied":8,"agreed_time_ns":5,"lag_ms":3,"activity":"busy","crash":null,
 "pending_inputs":0,"append_p50_us":700,"append_p99_us":900,"append_depth":16,"write_us":20400,"longest_entry_us":21000,"captures":{"pause_p50_us":0,"pause_max_us":0,"stored":0,"stored_blocks":0,"stored_ms":0},"statements":10,"inputs":3,"log_bytes":70,"executed":1000000,
 "edge":{"frames_in":1,"frames_out":2,"repeated":0,"left_to_others":4,"withheld":0,"dropped":{"malformed":3}},
-"peers":[{"node":"b","link_up":false,"readiness":null,"applied":null,"write_us":null,
+"peers":[{"node":"b","link_up":false,"readiness":null,"applied":null,"known":null,"write_us":null,
 "traffic":{"round_trip_us":null,"bytes_out":0,"bytes_in":0,"bytes_out_per_s":0,"bytes_in_per_s":0}}],
 "operators":[],"disks":[],"ignored":0,"links":{"messages_out":0,"messages_in":0,"links_up":0,"links_silent":0,"links_overflowed":0,"links_garbled":0,
 "links_replaced":0,"connections_refused":0,"handshakes_failed":0,"handshakes_timed_out":0,"nodes_refused":0,
@@ -426,7 +426,8 @@ const STATUS: &str = r#"{"machine":"door","node":"a","version":"1",
 "carrier":null,"heartbeat_age_ms":900,"heard_age_ms":1200,"version":"1"},
 {"node":"c","state":"evicted","role":null,"applied":5,"lag_entries":4,"lag_ms":null,"digest":{"verdict":"differs","index":4},
 "carrier":null,"heartbeat_age_ms":90000,"heard_age_ms":null,"version":"1"}],
-"checkpoint":{"index":6,"age_ms":4500},"evicted":[{"node":"c","index":4}],"split":null,"stopped":null,"digest":null,"store":"sqlite:x","store_available":true}"#;
+"checkpoint":{"index":6,"age_ms":4500},"checkpoints":null,"behind":null,"copy_fault":null,
+"evicted":[{"node":"c","index":4}],"split":null,"stopped":null,"digest":null,"store":"sqlite:x","store_available":true}"#;
 
 #[test]
 fn a_running_node_is_asked_through_its_socket() {

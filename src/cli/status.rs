@@ -213,12 +213,7 @@ fn show(status: &Status) -> String {
         ),
     );
     row("readiness", show_readiness(status.readiness).to_owned());
-    if let Some(what) = &status.behind {
-        row("", format!("{what}\n{}", super::recover::ADVICE));
-    }
-    if let Some(why) = &status.copy_fault {
-        row("copy", format!("incomplete: {why}"));
-    }
+    show_losses(status, &mut row);
     row(
         "entries",
         format!(
@@ -259,6 +254,16 @@ fn show(status: &Status) -> String {
     }
     show_work(status, &mut row);
     format!("{}\n", table.trim_fmt())
+}
+
+/// What the database or the node's copy lacks.
+fn show_losses(status: &Status, row: &mut impl FnMut(&str, String)) {
+    if let Some(what) = &status.behind {
+        row("", format!("{what}\n{}", super::recover::ADVICE));
+    }
+    if let Some(why) = &status.copy_fault {
+        row("copy", format!("incomplete: {why}"));
+    }
 }
 
 fn processors(machine::CpuCount { on, wanted, max }: machine::CpuCount) -> String {

@@ -74,7 +74,7 @@ fn text(status: Status, durations: &Durations) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::CheckpointStatus;
+    use crate::admin::{CheckpointStatus, CheckpointsStatus};
 
     #[test]
     fn alerts_and_dashboard_use_metrics_that_there_are() {
@@ -82,6 +82,12 @@ mod tests {
         status.checkpoint = Some(CheckpointStatus {
             index: 4,
             age_ms: Some(9),
+        });
+        status.checkpoints = Some(CheckpointsStatus {
+            every_s: 10,
+            age_ms: 9,
+            unstored_bytes: 0,
+            copy: None,
         });
         status.nodes[0].lag_ms = Some(7);
         let text = text(status, &Durations::default());

@@ -318,13 +318,13 @@ fn follows_checks_index_chain_term_and_time() {
 #[test]
 fn the_format_before_is_read_and_no_other() {
     let entry = Entry::genesis([7; 32], AgreedTime(1));
-    for version in 7..=11_u16 {
+    for version in 7..=12_u16 {
         let mut row = entry.to_row();
         row.entry[4..6].copy_from_slice(&version.to_le_bytes());
         let crc = checksum(row.index, row.term, row.id, &row.entry);
         row.entry[CRC_AT].copy_from_slice(&crc.to_le_bytes());
         let expected = match version {
-            8..=10 => Ok(entry.clone()),
+            8..=11 => Ok(entry.clone()),
             _ => Err(CodecError::Version(version)),
         };
         assert_eq!(Entry::decode(&row), expected);

@@ -218,14 +218,19 @@ pub(super) fn db(
     }
 }
 
+/// The row with which `log` ends.
+pub(super) async fn last_row(log: &impl Log) -> Result<Row, LogError> {
+    let index = log.head().await?.index;
+    let what = "it is missing".to_owned();
+    log.tail(index, 1).await?.pop().ok_or(LogError::Damaged { index, what })
+}
+
 /// The last entry, in words.
 async fn last_entry(url: &str, machine: &str, patience: Duration) -> Result<String, LogError> {
     let log = store::open(url, machine, patience, Missing::Refuse).await?;
-    let index = log.head().await?.index;
-    let damaged = |what: String| LogError::Damaged { index, what };
-    let rows = log.read_range(index, 1).await?;
-    let row = rows.first().ok_or_else(|| damaged("it is missing".to_owned()))?;
-    match Entry::decode(row) {
+    let row = last_row(&log).await?;
+    let index = row.index;
+    match Entry::decode(&row) {
         Ok(last) => Ok(format!("entry {}, at {}", index.0, rfc3339(last.grant.until))),
         Err(CodecError::FirstFormat) => Ok(format!("entry {}, in the format of an earlier release", index.0)),
         Err(error) => Err(error.at(index)),

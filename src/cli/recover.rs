@@ -9,6 +9,7 @@ use machine::state::parts::BLOCK_BYTES;
 use serde::Serialize;
 
 use super::init::progress;
+use super::log::last_row;
 use super::status::print_json;
 use super::{Exit, Failure, print, runtime, seconds};
 use crate::admin::{self, PeerStatus, unword};
@@ -168,8 +169,7 @@ impl Own<'_> {
             Some((_, Standing::Older(last))) if !self.arguments.replace => Some(&**last),
             _ => None,
         };
-        let mut plan = Plan::best(&self.directory, &self.genesis, end);
-        plan.replaces_contents = self.arguments.replace;
+        let plan = Plan::best(&self.directory, &self.genesis, end);
         if let Some(peer) = self.peers.iter().max_by_key(|peer| peer.applied)
             && peer.applied > Some(plan.last.index.0)
         {
@@ -199,17 +199,20 @@ impl Own<'_> {
             nodes: u16::try_from(self.config.cluster.nodes.len()).unwrap_or(u16::MAX),
             reached: self.reached,
             accepts_loss: !losses.is_empty(),
+            replaces_contents: self.arguments.replace,
         };
         let wrote = |blocks| progress.inc(blocks * BLOCK_BYTES as u64);
         let store = self.create().await?;
-        if let Some(former) = former.filter(|_| self.moves()) {
+        if let Some(former) = former.filter(|_| self.moves())
+            && !self.is_foreign(&former).await
+        {
             writer.close(&former).await?;
         }
         let written = writer.write(&store, (&plan, blocks), wrote).await;
         progress.finish_and_clear();
         written?;
         let mut recovered = Recovered::at(&plan.last, blocks, lost_ns, losses);
-        recovered.is_unverifiable = plan.replaces && blocks > 0 && !self.has_votes(&plan);
+        recovered.is_unverifiable = blocks > 0 && !self.has_votes(&plan);
         Ok(recovered)
     }
 
@@ -286,9 +289,14 @@ impl Own<'_> {
     async fn former(&self) -> Option<AnyLog> {
         let cluster = &self.config.cluster;
         let log = store::open(&cluster.store.url(), &cluster.machine, FORMER_PATIENCE, Missing::Refuse).await;
-        let log = log.ok()?;
-        let first = log.tail(Index(0), 1).await.ok()?.pop()?;
-        (first.id == self.genesis.id).then_some(log)
+        log.ok()
+    }
+
+    /// Whether `log` is known to be that of another machine with the same name.
+    async fn is_foreign(&self, log: &AnyLog) -> bool {
+        let rows = log.tail(Index(0), 1).await.unwrap_or_default();
+        rows.iter()
+            .any(|row| row.index == Index(0) && row.id != self.genesis.id)
     }
 
     /// Nodes that serve from the database of the settings would become a second machine with the same addresses, or lose their log.
@@ -403,11 +411,8 @@ impl Recovered {
 }
 
 async fn last_entry(log: &AnyLog) -> Result<Entry, LogError> {
-    let index = log.head().await?.index;
-    let damaged = |what: String| LogError::Damaged { index, what };
-    let rows = log.tail(index, 1).await?;
-    let row = rows.first().ok_or_else(|| damaged("it is missing".to_owned()))?;
-    Entry::decode(row).map_err(|error| damaged(error.to_string()))
+    let row = last_row(log).await?;
+    Entry::decode(&row).map_err(|error| error.at(row.index))
 }
 
 fn elsewhere(peer: &PeerStatus) -> Failure {

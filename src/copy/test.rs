@@ -349,6 +349,7 @@ async fn an_empty_store_gets_the_checkpoint_and_what_a_power_cut_has_left_of_the
         nodes: 1,
         reached,
         accepts_loss: true,
+        replaces_contents: false,
     };
     for _ in 0..2 {
         writer

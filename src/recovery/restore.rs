@@ -44,8 +44,6 @@ pub struct Plan {
     pub ready: Option<Vec<NodeId>>,
     /// Whether the database's own entries and checkpoints are removed.
     pub replaces: bool,
-    /// The contents of its blocks, too: they may be damaged.
-    pub replaces_contents: bool,
 }
 
 impl Plan {
@@ -90,7 +88,6 @@ impl Plan {
             last,
             ready,
             replaces,
-            replaces_contents: false,
         }
     }
 
@@ -126,6 +123,8 @@ pub struct Writer<'a> {
     pub reached: Reached,
     /// Nodes have to forget what they have run beyond the plan.
     pub accepts_loss: bool,
+    /// If the plan replaces the database's checkpoints, the contents of their blocks go, too: they may be damaged.
+    pub replaces_contents: bool,
 }
 
 impl Writer<'_> {
@@ -148,7 +147,7 @@ impl Writer<'_> {
         if plan.replaces {
             store.clear().await?;
         }
-        if plan.replaces && plan.replaces_contents {
+        if plan.replaces && self.replaces_contents {
             store.clear_contents().await?;
         }
         if let Some((kept, roll)) = &plan.checkpoint {

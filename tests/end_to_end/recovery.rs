@@ -118,12 +118,12 @@ fn the_database_is_lost_then_replaced_by_a_dump() {
         };
         lab.wait("the nodes to see the dump", || (0..3).all(is_older));
     };
-    lab.fails(
-        0,
-        &["db", "recover", "--store", "sqlite:other.db"],
-        75,
-        "these nodes run the machine",
-    );
+    // Also while the log lacks its first row.
+    for _ in 0..2 {
+        let arguments = ["db", "recover", "--store", "sqlite:other.db"];
+        lab.fails(0, &arguments, 75, "these nodes run the machine");
+        lab.sql("UPDATE log SET machine = -1 - machine WHERE pos = 0");
+    }
     assert!(lab.prints(0, &["db", "recover"]).contains("nothing to recover"));
 
     lab.sql(DESTROY);

@@ -52,6 +52,7 @@ pub(super) fn apply(arguments: &ApplyArgs, config: &Config) -> Result<(), Failur
     // A node that names no speaker runs a version with only the first revision of the translation.
     if status.speaker.is_none() && present == present.clone().in_first_revision() {
         wanted = wanted.in_first_revision();
+        print(b"the running version has only revision 1 of the translation: run this command again after `quorate upgrade`\n")?;
     }
     let changes = present.changes_to(&wanted)?;
     check_new_addresses(config, &present)?;

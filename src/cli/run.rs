@@ -103,6 +103,11 @@ impl From<NodeError> for Failure {
                 "use the program version and guest files that wrote the checkpoint, or see docs/recovery.md: the nodes' copies are newer than any backup",
             ),
             NodeError::NotInstalled(_) => Failure::new(Exit::Config, what, "install its package: the log names it"),
+            NodeError::FormerEngine { .. } => Failure::new(
+                Exit::Config,
+                what,
+                "put the program of commit d552e9f there, start the nodes, and switch with `quorate upgrade --may-differ`",
+            ),
             NodeError::StartAgain(_) => Failure::new(Exit::Temporary, what, "start the node again"),
             NodeError::SettingsChanged => Failure::new(Exit::Config, what, "begin the trial again"),
             NodeError::Genesis(error @ CodecError::FirstFormat) => error.at(Index(0)).into(),

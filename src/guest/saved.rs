@@ -149,6 +149,12 @@ impl Guest {
         Ok(read_head(description).ok_or(GuestError::Format)?.1)
     }
 
+    /// See [`machine::state::parts::is_of_former_engine`].
+    pub(crate) fn is_of_former_engine(description: &[u8]) -> Result<bool, GuestError> {
+        let machine = read(description)?.description.machine;
+        Ok(machine::state::parts::is_of_former_engine(&machine))
+    }
+
     /// Everything but the machine's memory and disks, as bytes.
     #[must_use]
     pub fn describe(&self) -> Vec<u8> {

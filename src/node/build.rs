@@ -8,11 +8,17 @@ use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::log::Version;
 
 /// The folder of versions, for a program that does not lie in one.
 const VERSIONS: &str = "/usr/lib/quorate";
+
+/// The released version whose machines this program runs itself on a host that lacks it.
+const FORMER: &str = "0.1.0";
+/// This process does so even if the host has it.
+static REPLACES_FORMER: AtomicBool = AtomicBool::new(false);
 
 /// Why a version cannot be started.
 #[derive(Debug, thiserror::Error)]
@@ -45,12 +51,34 @@ pub fn version() -> &'static Version {
     &place().1
 }
 
+/// Whether `version` is the released one that has another CPU engine.
+pub(super) fn is_former(version: &Version) -> bool {
+    version.as_str() == FORMER
+}
+
+/// Where its program belongs.
+pub(super) fn former_program() -> PathBuf {
+    place().0.join(FORMER).join("quorate")
+}
+
+/// See [`REPLACES_FORMER`].
+pub(super) fn replace_former(replaces: bool) {
+    REPLACES_FORMER.store(replaces, Ordering::Relaxed);
+}
+
+/// Whether this program is the one that runs a machine of `version` on this host.
+pub(super) fn runs(version: &Version) -> bool {
+    let replaces = || REPLACES_FORMER.load(Ordering::Relaxed) || !former_program().exists();
+    version == self::version() || is_former(version) && replaces()
+}
+
 /// The program of `version`.
 ///
 /// # Errors
 /// There is none, or somebody else than root and the owner of this program may have put it there.
 pub fn installed(version: &Version) -> Result<PathBuf, NotInstalled> {
     let owner = std::fs::metadata("/proc/self/exe").map_or(0, |own| own.uid());
+    let version = if runs(version) { self::version() } else { version };
     let installed = installed_in(&place().0, version, owner);
     // A program that was not installed from a package can still succeed itself.
     match std::env::current_exe() {

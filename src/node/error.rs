@@ -49,6 +49,18 @@ pub enum NodeError {
     /// The log names a version that this host lacks.
     #[error(transparent)]
     NotInstalled(#[from] NotInstalled),
+    /// See `upgrade::former`.
+    #[error(
+        "version 0.1.0 executed the entries after {}, and this program's corrected processor may compute something else from them: the \
+         guest could lose requests that it has answered. The old program is not at {}",
+        after.0, program.display()
+    )]
+    FormerEngine {
+        /// The newest entry after which both are known to be equal.
+        after: crate::log::Index,
+        /// Where the old program belongs.
+        program: std::path::PathBuf,
+    },
     /// Only a node's first process can become another version.
     #[error("the last agreed checkpoint is from before the last upgrade, and needs version {0}")]
     StartAgain(Version),

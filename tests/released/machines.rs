@@ -11,7 +11,7 @@ use quorate::log::{AgreedTime, Entry};
 use quorate::store::SCHEMA_VERSION;
 
 use crate::offers::views_stay;
-use crate::site::{Database, PROGRAM, RELEASES, Site, said};
+use crate::site::{Database, PROGRAM, RELEASES, Site, said, tool};
 
 const OLD: &str = "9885944";
 const LOSING: &str = "db migrate --accept-data-loss --others-later";
@@ -75,6 +75,26 @@ fn machines_of_d552e9f_go_on_in_sqlite() {
 #[test]
 fn machines_of_d552e9f_go_on_in_postgres() {
     d552e9f_goes_on(Database::Postgres);
+}
+
+/// The old program would take its last checkpoint, and compute something else from the entries that this program has answered.
+#[test]
+fn an_old_program_that_is_installed_later_does_not_get_the_machine() {
+    for every_s in ["every_s = 0", "every_s = 1"] {
+        let Some(mut site) = Site::of("d552e9f", Database::Sqlite) else {
+            return;
+        };
+        let (folder, version) = (site.folder.path().to_owned(), env!("CARGO_PKG_VERSION"));
+        tool(&folder, &format!("install -D {PROGRAM} versions/{version}/quorate"));
+        site.program = site.path(&format!("versions/{version}/quorate"));
+        site.edit("tiny/cluster.toml", "every_s = 1", every_s);
+        let nodes = site.start("tiny");
+        nodes.type_in(b'x', "4 abcx");
+        std::thread::sleep(std::time::Duration::from_secs(4)); // some votes
+        drop(nodes);
+        tool(&folder, "install -D /bin/false versions/0.1.0/quorate");
+        site.start("tiny").type_in(b'y', "5 abcxy");
+    }
 }
 
 /// The first machine is read from the old tables, the second from the new ones.

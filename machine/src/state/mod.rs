@@ -401,10 +401,10 @@ impl Machine {
     }
 }
 
-/// Whether this engine saved `state`, whose header is complete.
+/// Whether a known engine saved `state`, whose header is complete.
 fn check_engine(state: &State) -> Result<(), StateError> {
     let engine = &state.0[12..44];
-    if engine == engine_identity() {
+    if is_known_engine(engine) {
         return Ok(());
     }
     let found = engine.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -476,12 +476,19 @@ fn read_description(bytes: &[u8]) -> Result<Description, StateError> {
     }
 }
 
+/// The engine of commit d552e9f.
+const FORMER_ENGINE_ID: &str = "1e59bda7ede58ae0b6a34e2f287c2445733c79596c8e2edf36ccc406b4069e38";
+
+fn is_known_engine(engine: &[u8]) -> bool {
+    engine == engine_identity() || engine == identity(FORMER_ENGINE_ID)
+}
+
 /// The engine's identity as bytes.
 fn engine_identity() -> [u8; 32] {
-    let digit = |place: usize| {
-        (ENGINE_ID.as_bytes()[place] as char)
-            .to_digit(16)
-            .expect("hexadecimal digits") as u8
-    };
+    identity(ENGINE_ID)
+}
+
+fn identity(id: &str) -> [u8; 32] {
+    let digit = |place: usize| (id.as_bytes()[place] as char).to_digit(16).expect("hexadecimal digits") as u8;
     std::array::from_fn(|index| digit(2 * index) << 4 | digit(2 * index + 1))
 }

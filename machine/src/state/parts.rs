@@ -151,6 +151,13 @@ impl Machine {
     }
 }
 
+/// Whether the engine of commit d552e9f computed the machine that [`Machine::describe`] described. Such a machine is restored with the
+/// same digest, but does not go on as it would with that engine.
+#[must_use]
+pub fn is_of_former_engine(description: &[u8]) -> bool {
+    description.starts_with(&super::identity(super::FORMER_ENGINE_ID))
+}
+
 /// A machine on its way from its parts.
 pub struct Assembly {
     machine: Machine,
@@ -241,7 +248,7 @@ impl Assembly {
         if !super::STATE_VERSIONS.contains(&found) {
             return Err(StateError::Version { found });
         }
-        if *engine != engine_identity() && !self.any_engine {
+        if !super::is_known_engine(engine) && !self.any_engine {
             let found = engine.iter().map(|byte| format!("{byte:02x}")).collect();
             return Err(StateError::Engine { found });
         }

@@ -9,8 +9,10 @@ use crate::guest::Guest;
 use crate::guest::images::networks;
 use crate::log::{Entry, Log, LogError};
 use crate::node::NodeError;
+use crate::node::build::replace_former;
 use crate::node::executor::Warm;
 use crate::node::upgrade::Line;
+use crate::node::upgrade::former::{self, Runner, Verdict};
 use crate::replica::Start;
 
 /// The guest that this process had when its main loop ended, if the log has the entry that it ran last.
@@ -31,6 +33,21 @@ pub(super) async fn resume(warm: Option<Warm>, begun: &Begun, line: &Line) -> Re
 /// The guest as it is at the newest checkpoint, or after `genesis`. If the log names another version there, this process becomes that
 /// version's program instead.
 pub(super) async fn build(makings: &Makings, begun: &Begun, line: &Line) -> Result<(Warm, Start), NodeError> {
+    let Begun { log, keys, genesis, .. } = begun;
+    let runner = former::runner(log, trust(&makings.config, keys), genesis).await?;
+    replace_former(!matches!(runner, Runner::Named));
+    let built = newest(makings, begun, line).await?;
+    if !former::has_computed(log, &built.1).await? {
+        return Ok(built);
+    }
+    match (runner, former::try_log(log, keys, built).await?) {
+        (Runner::Unknown, Verdict::Harmless(_) | Verdict::Doubtful(_)) => replace_former(false),
+        (_, verdict) => verdict.go_on()?,
+    }
+    newest(makings, begun, line).await
+}
+
+async fn newest(makings: &Makings, begun: &Begun, line: &Line) -> Result<(Warm, Start), NodeError> {
     let (Makings { files, directory, .. }, Begun { log, genesis, .. }) = (makings, begun);
     let (cluster, trust) = (&makings.config.cluster, trust(&makings.config, &begun.keys));
     if line.chooses() {

@@ -130,7 +130,7 @@ impl Line {
     /// # Errors
     /// That is not installed, or cannot be started.
     pub(in crate::node) fn run_as(&self, named: Option<&Version>) -> Result<(), NodeError> {
-        let is_other = |named: &&Version| *named != build::version() && Some(*named) != self.stands_in_for.as_ref();
+        let is_other = |named: &&Version| !build::runs(named) && Some(*named) != self.stands_in_for.as_ref();
         let Some(version) = named.filter(is_other) else {
             return Ok(());
         };

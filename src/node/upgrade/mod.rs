@@ -1,9 +1,11 @@
 //! A node's part in an upgrade (ARCHITECTURE.md, "Upgrades").
 //!
 //! While the log has a version on trial, the node runs its program as a successor (`handover`), which follows the log in the shadow
-//! (`shadow`), and says in the log what that finds. At the switch the main loop ends, and the successor becomes the node. `link` is
-//! what the two processes say, and `keeper` how they stay one service.
+//! (`shadow`, `comparing`), and says in the log what that finds. At the switch the main loop ends, and the successor becomes the node.
+//! `link` is what the two processes say, and `keeper` how they stay one service. `former` is for a machine whose version is not installed.
 
+mod comparing;
+pub(super) mod former;
 mod handover;
 mod keeper;
 mod link;

@@ -4,16 +4,15 @@
 //! At the switch it has the state already, with all code translated. Only if that is another state than its node's does it take the
 //! node's, block by block.
 
-use std::collections::BTreeMap;
 use std::io;
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use machine::Definition;
 use machine::state::parts::BLOCK_BYTES;
-use tokio::sync::{mpsc, oneshot};
-use tracing::{info, warn};
+use tokio::sync::oneshot;
+use tracing::info;
 
+use super::comparing::{PAGE, Shadow};
 use super::keeper::Predecessor;
 use super::link::{Link, Word, unexpected};
 use super::{Inherited, names_of};
@@ -22,20 +21,17 @@ use crate::config::{Config, Tap};
 use crate::copy::load::{Loader, WithCopy};
 use crate::copy::{Directory, LocalCopy};
 use crate::guest::{Guest, GuestAssembly, GuestError, NetworkConfig};
-use crate::log::{Entry, Finding, Index, Keys, Log, LogError, NodeId, Payload, Row, Term};
+use crate::log::{Entry, Finding, Index, Log, LogError, NodeId, Payload, Row, Term};
 use crate::node::courtesy::yield_to_others;
-use crate::node::executor::{Warm, confine_this_thread};
+use crate::node::executor::Warm;
 use crate::node::start::PATIENCE;
 use crate::node::{NodeError, tail};
 use crate::replica::Start;
-use crate::replica::roll::{Roll, Turn};
 use crate::store::checkpoints::space_of;
 use crate::store::{self, AnyLog, Missing};
 
 /// At the log's end the shadow reads this often. The switch does not wait for that.
 const READ_EVERY: Duration = Duration::from_millis(20);
-/// Rows in one read.
-const PAGE: u32 = 64;
 /// A shadow keeps up if it reads and executes the rest of the log in this time,
 const KEEPS_UP: Duration = Duration::from_millis(250);
 /// and has done so lately.
@@ -44,10 +40,6 @@ pub(super) const LATELY: Duration = Duration::from_secs(3);
 const SAY_EVERY: Duration = Duration::from_millis(500);
 /// So many digests must be equal after the trial has begun.
 const EQUAL_MIN: u32 = 2;
-/// Own digests that wait for the nodes' votes.
-const OWN_MAX: usize = 64;
-/// At the switch, a shadow that needs longer for the rest takes its node's state instead.
-const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 /// A checkpoint may be removed while it is loaded.
 const LOADS_MAX: u32 = 3;
 
@@ -114,29 +106,6 @@ fn politely<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
 
 /// The switch, and the digest after it.
 type Go = (Entry, [u8; 32]);
-
-/// A guest on a confined thread, and how far it has been given the log.
-struct Shadow {
-    pages: mpsc::Sender<Vec<Entry>>,
-    compared: mpsc::Receiver<Compared>,
-    thread: JoinHandle<Warm>,
-    end: Entry,
-    roll: Roll,
-    trial: Index,
-    is_at_switch: bool,
-}
-
-/// How the shadow's digests compare with the votes.
-#[derive(Debug, Clone, Copy)]
-struct Compared {
-    /// The newest entry after which they were equal.
-    after: Index,
-    /// How many were equal since the trial began.
-    equal: u32,
-    differs_at: Option<Index>,
-    /// The host's settings have what the guest needs, and say what the trial says.
-    agrees: bool,
-}
 
 impl Predecessor {
     /// Runs in the shadow until the switch. Returns the guest after it.
@@ -386,118 +355,4 @@ fn next_block<'a>(frame: &mut &'a [u8]) -> Option<(i64, u64, Option<&'a [u8; BLO
 fn of_link(error: io::Error) -> NodeError {
     let what = "take over from the running version".into();
     NodeError::Io { what, error }
-}
-
-impl Shadow {
-    fn start(mut warm: Warm, end: Entry, trial: Index) -> io::Result<Shadow> {
-        let ((pages, mut queue), (tell, compared)) = (mpsc::channel::<Vec<Entry>>(1), mpsc::channel(1));
-        let roll = warm.guest.roll().clone();
-        let mut state = Compared {
-            after: end.index,
-            equal: 0,
-            differs_at: None,
-            agrees: true,
-        };
-        let thread = std::thread::Builder::new().name("shadow".into()).spawn(move || {
-            confine_this_thread();
-            let mut own = BTreeMap::new();
-            while let Some(page) = queue.blocking_recv() {
-                page.iter()
-                    .for_each(|entry| state.apply(&mut warm, entry, &mut own, trial));
-                let _ = tell.blocking_send(state); // nobody waits any more
-            }
-            warm
-        })?;
-        Ok(Shadow {
-            pages,
-            compared,
-            thread,
-            end,
-            roll,
-            trial,
-            is_at_switch: false,
-        })
-    }
-
-    /// Checks `rows` as a node does, and executes them up to the switch.
-    async fn execute(&mut self, rows: &[Row], keys: &Keys) -> Result<Compared, NodeError> {
-        let mut page = Vec::new();
-        for row in rows {
-            let damaged = |what: String| LogError::Damaged { index: row.index, what };
-            let entry = Entry::decode(row).and_then(|entry| entry.follows(&self.end).map(|()| entry));
-            let entry = entry.map_err(|error| damaged(error.to_string()))?;
-            keys.check_entry(&entry).map_err(|error| damaged(error.to_string()))?;
-            let turns = self.roll.take_in(&entry);
-            let turns = turns.map_err(|input| damaged(format!("input {input} out of order")))?;
-            // The checkpoint may be from before an earlier switch.
-            self.is_at_switch = entry.index > self.trial && turns.contains(&Turn::Switched);
-            page.push(entry.clone());
-            self.end = entry;
-            if self.is_at_switch {
-                break;
-            }
-        }
-        let _ = self.pages.send(page).await; // the next line finds that the thread is gone
-        let compared = self.compared.recv().await;
-        compared.ok_or_else(|| NodeError::Stopped("the shadow's thread has ended".into()))
-    }
-
-    /// The guest after the switch `end`, if it has this `digest` there.
-    async fn finish(mut self, origin: &Origin<'_>, end: &Entry, digest: [u8; 32]) -> Option<Warm> {
-        let catch_up = async {
-            while !self.is_at_switch {
-                let rows = tail(origin.log, self.end.index.next(), PAGE).await?;
-                self.execute(&rows, origin.trust.keys).await?;
-            }
-            Ok::<(), NodeError>(())
-        };
-        if !matches!(tokio::time::timeout(CATCH_UP_MAX, catch_up).await, Ok(Ok(()))) {
-            warn!("the shadow has not reached the switch");
-            return None;
-        }
-        drop(self.pages);
-        let mut warm = self.thread.join().ok()?;
-        let own = warm.guest.current_digest();
-        if (own.index, own.digest) != (end.index, digest) {
-            warn!("the shadow has another state at the switch");
-            return None;
-        }
-        Some(warm)
-    }
-}
-
-impl Compared {
-    /// `own`: the shadow's digests on which the nodes have not agreed yet.
-    fn apply(&mut self, warm: &mut Warm, entry: &Entry, own: &mut BTreeMap<Index, [u8; 32]>, trial: Index) {
-        self.agrees &= warm.guest.check_supply().is_ok();
-        if !self.agrees {
-            return;
-        }
-        let outcome = warm.guest.apply(entry);
-        self.agrees = entry.index < trial || warm.guest.agrees_to_trial();
-        if outcome.vote {
-            own.insert(entry.index, warm.guest.current_digest().digest);
-            warm.look_ahead();
-        }
-        if own.len() > OWN_MAX {
-            own.pop_first();
-        }
-        for turn in &outcome.turns {
-            match *turn {
-                Turn::Snapshot(_) => warm.mark(),
-                Turn::Stored(index, _) => warm.forget_before(index),
-                Turn::Agreed(index, digest) | Turn::Unopposed(index, digest) if self.differs_at.is_none() => {
-                    match own.remove(&index).map(|own| own == digest) {
-                        Some(true) => {
-                            self.after = self.after.max(index);
-                            self.equal += u32::from(index >= trial);
-                        }
-                        Some(false) => self.differs_at = Some(index),
-                        None => {}
-                    }
-                }
-                _ => {}
-            }
-        }
-    }
 }

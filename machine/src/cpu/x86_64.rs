@@ -1,8 +1,8 @@
 //! An x86-64 processor on the engine: registers by name, and why a run ended.
 //!
 //! The engine takes exceptions and interrupts itself. The model has what x86-64-v2 asks for and says that it is AMD's, for which
-//! kernels need no page table isolation. It has no local APIC, no XSAVE and no AVX, and its
-//! debug registers stop at no instruction.
+//! kernels need no page table isolation. It announces no local APIC, and has no XSAVE and no AVX. CR8 is not among the
+//! registers here: it is the task priority of [`crate::x86::apic`].
 
 use super::engine::{Engine, Model, Profile};
 use super::{Environment, MemoryBlock, Region, Stop};
@@ -20,6 +20,7 @@ const INTERRUPTS: u64 = 1 << 9;
 ///
 /// Not architectural are `ALONE`, whether the next instruction is in a block of its own because it rewrites the one it was in,
 /// and `MODE`, which summarizes control registers and segments as they were when they were loaded (HF_* in target/i386/cpu.h).
+/// Its bits 28 to 31 are the breakpoints that a MOV SS has hit, whose trap follows the next instruction.
 #[rustfmt::skip]
 const NAMES: [&str; 173] = [
     "RFLAGS", "ALONE", "RIP", "MODE",
@@ -95,7 +96,7 @@ const RESET: [(&str, u64); 39] = [
 /// CR0: extension type, which is always there, and paging.
 const CR0_ET: u64 = 1 << 4;
 const CR0_PG: u64 = 1 << 31;
-/// CR4: TSD, DE, PSE, PAE, PGE, PCE, OSFXSR, OSXMMEXCPT. The engine keeps no others when the guest writes them (patch 74).
+/// CR4: TSD, DE, PSE, PAE, PGE, PCE, OSFXSR, OSXMMEXCPT. The engine drops VME, PVI and MCE, and a write of any other bit faults.
 const CR4_BITS: u64 = 0x7bc;
 /// EFER: SCE, LME, LMA, NXE.
 const EFER_BITS: u64 = 0xd01;

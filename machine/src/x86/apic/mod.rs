@@ -19,7 +19,7 @@ pub const REGISTERS: Region = Region {
 /// Its number.
 pub const ID: u32 = 0x20;
 const VERSION: u32 = 0x30;
-/// Interrupts of this class and below wait.
+/// Interrupts of this class and below wait. The engine also reads and writes it for CR8.
 pub const TASK_PRIORITY: u32 = 0x80;
 const PROCESSOR_PRIORITY: u32 = 0xa0;
 /// A write ends the interrupt of the highest priority.

@@ -6,7 +6,9 @@ mod corners;
 mod debian;
 mod drivers;
 mod firmware;
+mod instructions;
 mod programs;
 mod quirks;
 #[path = "../support/mod.rs"]
 mod support;
+mod system;

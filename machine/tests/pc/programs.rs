@@ -67,20 +67,25 @@ fn the_same_on_another_processor() {
     if is_emulated() {
         return;
     }
+    is_printed_on_another_host("programs::the_same_on_another_processor", &found);
+}
+
+/// Runs the `test` once more, on an emulated processor.
+pub fn is_printed_on_another_host(test: &str, found: &str) {
     let Some(mut host) = another_host() else { return };
     let there = host
-        .args(["--exact", "programs::the_same_on_another_processor", "--nocapture"])
+        .args(["--exact", test, "--nocapture"])
         .env(EMULATED, "1")
         .output()
         .unwrap();
     let text = String::from_utf8_lossy(&there.stdout);
-    assert!(text.contains(&found), "{found}\n{text}\n{there:?}");
+    assert!(text.contains(found), "{found}\n{text}\n{there:?}");
 }
 
 const EMULATED: &str = "QUORATE_TEST_EMULATED";
 
 #[allow(clippy::disallowed_methods)] // the other process of this test
-fn is_emulated() -> bool {
+pub fn is_emulated() -> bool {
     std::env::var_os(EMULATED).is_some()
 }
 

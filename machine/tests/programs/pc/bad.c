@@ -286,6 +286,41 @@ static void rewrites_with_large_tlb(void)
         ((void (*)(void))code)();
     }
 }
+static void is_watched(void)
+{
+    WRITE(dr0, FREE);
+    WRITE(dr7, 0x10401);
+    FOREVER("movups (%0), %%xmm0\n fxsave (%0)" : : "r"(FREE + 4096) : "memory");
+}
+
+// The processor must notice stores to the tables that it has read.
+static void stores_to_a_table(void)
+{
+    for (;;) {
+        (void)*(volatile u64 *)MANY;
+        for (u32 count = 0; count < 2000; count++) *(volatile u64 *)&pages[1] = 0;
+    }
+}
+static void clears_accessed_bits(void)
+{
+    fill_tlb();
+    for (;;) {
+        (void)*(volatile u64 *)MANY;
+        *(volatile u64 *)&pages[0] &= ~0x20ul;
+    }
+}
+// Each walk reads a table that was data until now.
+static void has_new_tables(void)
+{
+    fill_tlb();
+    for (u64 space = READ(cr3), at = 0;; at = (at + 4096) % FREE_BYTES) {
+        volatile u64 *table = (u64 *)(FREE + at);
+        for (u32 count = 0; count < 70; count++) table[0] = (u64)FREE | 0x67;
+        *(volatile u64 *)&middle[0] = (u64)table | 0x27;
+        WRITE(cr3, space);
+        (void)*(volatile u64 *)MANY;
+    }
+}
 // Stores that are not aligned, to a page that had code until now.
 static void stores_to_old_code(void)
 {
@@ -451,5 +486,9 @@ int main(void)
     GUEST("has triple faults", triple_faults())
     GUEST("exchanges two words", exchanges())
     GUEST("computes checksums", checksums())
+    GUEST("runs with a breakpoint", is_watched())
+    GUEST("stores to a page table", stores_to_a_table())
+    GUEST("clears accessed bits", clears_accessed_bits())
+    GUEST("has new page tables", has_new_tables())
     for (;;) __asm__ volatile("cli\n hlt");
 }

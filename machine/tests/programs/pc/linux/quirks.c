@@ -1,7 +1,5 @@
 /* What emulators of an x86-64 processor get wrong, asked from inside Linux. Each line, "quirk NAME ...", is the same on every correct
  * processor, so the test compares it with what the host's own processor says. Static: it runs in any Linux.
- * Not asked is what the engine does not do: checks of alignment (MOVAPS, AC), exceptions of SSE that are not masked, and stack faults for
- * addresses that no page can have.
  *
  * usage: quirks [NAME]     (prints every single result of this floating-point operation, too) */
 #define _GNU_SOURCE

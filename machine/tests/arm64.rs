@@ -2,6 +2,12 @@
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests
 
+#[path = "arm64/architecture.rs"]
+mod architecture;
+#[path = "arm64/encodings.rs"]
+mod encodings;
+#[path = "arm64/instructions.rs"]
+mod instructions;
 mod support;
 
 use machine::disk::Disk;

@@ -102,7 +102,7 @@ fn digests(machine: &mut Machine) -> Vec<(Ticks, Digest)> {
 const GUESTS: [(Board, &[u64]); 2] = [
     (
         Board::Arm64,
-        &[1, 2, 3, 4, 5, 6, 7, 8, 9, 17, 23, 25, 27, 33, 35, 36, 38],
+        &[1, 2, 3, 4, 5, 6, 7, 8, 9, 17, 23, 25, 27, 33, 35, 36, 38, 40, 41],
     ),
     (
         Board::Pc,

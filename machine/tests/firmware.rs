@@ -32,8 +32,18 @@ fn definition(firmware: Vec<u8>) -> Definition {
 /// UEFI firmware of 2022 writes variables of the code that it runs in place.
 #[test]
 fn what_is_written_to_the_code_is_lost() {
+    // The MMU makes it Normal memory, where accesses need no alignment.
     let stores = [
-        0xd280_0800u32, // mov x0, #0x40
+        0xd280_1fe0u32, // mov x0, #0xff
+        0xd518_a200,    // msr mair_el1, x0
+        0xd282_0000,    // mov x0, #0x1000
+        0xd518_2000,    // msr ttbr0_el1, x0
+        0xd280_0320,    // mov x0, #25
+        0xd518_2040,    // msr tcr_el1, x0
+        0xd280_0020,    // mov x0, #1
+        0xd518_1000,    // msr sctlr_el1, x0
+        0xd503_3fdf,    // isb
+        0xd280_1000,    // mov x0, #0x80
         0xf900_0000,    // str x0, [x0]
         0xa900_0000,    // stp x0, x0, [x0]
         0x3900_0400,    // strb w0, [x0, #1]
@@ -44,13 +54,14 @@ fn what_is_written_to_the_code_is_lost() {
         0x1400_0000,    // b .
     ];
     let mut firmware: Vec<u8> = stores.into_iter().flat_map(u32::to_le_bytes).collect();
-    firmware.resize(256, 0xaa);
+    firmware.resize(0x1000, 0xaa);
+    firmware.extend(0x401u64.to_le_bytes()); // the first gigabyte
     let definition = definition(firmware.clone());
     let mut machine = Machine::new(&definition).unwrap();
     run(&mut machine, MS);
     let registers: BTreeMap<_, _> = machine.registers().into_iter().collect();
-    assert_eq!((registers["PC"], registers["X1"]), (32, 0xaaaa_aaaa_aaaa_aaaa));
-    assert_eq!(machine.read_memory(0, 256).unwrap(), firmware);
+    assert_eq!((registers["PC"], registers["X1"]), (68, 0xaaaa_aaaa_aaaa_aaaa));
+    assert_eq!(machine.read_memory(0, firmware.len()).unwrap(), firmware);
 }
 
 /// A file of a Debian package, or `None` as for [`support::program`].

@@ -98,11 +98,12 @@ impl Group {
         self.all().position(|cpu| u64::from(cpu.engine().number) == engine)
     }
 
-    /// Two processors exchange their engines, with pages and known code, unless the guest debugs one of them.
+    /// Two processors exchange their engines, with pages and known code.
     pub fn swap(&mut self, one: usize, other: usize) {
         let [a, b] = [one, other].map(|number| self.get(number).engine().handle.pointer());
-        // SAFETY: these are two open engines, and neither runs.
-        if one != other && unsafe { sys::uc_smp_swap(a, b) } {
+        if one != other {
+            // SAFETY: these are two open engines, and neither runs.
+            unsafe { sys::uc_smp_swap(a, b) };
             self.members.swap(one, other);
         }
     }

@@ -3,6 +3,7 @@
 // In the helpers of tests, too. The environment tells a second process what to do.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
+mod debugger;
 mod growing;
 mod quirks;
 mod seats;

@@ -68,6 +68,22 @@ fn firmware_interrupts_and_memory_are_as_on_qemu() {
     std::fs::remove_file(file).unwrap();
 }
 
+#[test]
+fn each_processor_has_its_own_breakpoints_and_watchpoints() {
+    let Some(definition) = image("debugged") else { return };
+    let definition = with_cpus(definition, 2, 2);
+    let run = |host| {
+        let mut run = Run::new(&definition, host, 99_991, 3);
+        // 3,000 rounds. The upper half counts watchpoints, the lower one breakpoints.
+        run.until(vec![], "first=bb800001770\nsecond=177000000bb8\n");
+        run
+    };
+    let reference = run(Host::default());
+    hosts(1)
+        .into_iter()
+        .for_each(|host| run(host).assert_is_like(&reference));
+}
+
 /// The program with these words in its header.
 fn told(definition: &Definition, words: [u64; 2]) -> Definition {
     let mut definition = definition.clone();

@@ -280,6 +280,32 @@ static _Noreturn void breakpoints(void)
     }
 }
 
+// All breakpoints and watchpoints match, but wait for a context that never comes.
+static _Noreturn void compares(void)
+{
+    const u64 linked = 1 << 20 | 5 << 16, instruction = 0x1e3 | linked, bytes = 0x1ffb | linked;
+    for (u32 at = 0; at < 63; at++) code[at] = 0xf9400001u; // ldr x1, [x0]
+    code[63] = 0x17ffffc1u; // b code
+    synchronize(code, 256);
+#define COMPARE(n) \
+    WRITE(dbgbvr##n##_el1, code); WRITE(dbgbcr##n##_el1, instruction); WRITE(dbgwvr##n##_el1, FREE); WRITE(dbgwcr##n##_el1, bytes)
+    COMPARE(0); COMPARE(1); COMPARE(2); COMPARE(3);
+    WRITE(dbgbvr5_el1, 1);
+    WRITE(dbgbcr5_el1, 3 << 20 | 0x1e7);
+    WRITE(oslar_el1, 0);
+    WRITE(mdscr_el1, 1 << 15 | 1 << 13); // MDE, KDE
+    register u64 x0 __asm__("x0") = (u64)FREE;
+    __asm__ volatile("isb\n msr daifclr, #8\n br %1" : : "r"(x0), "r"(code) : "memory");
+    __builtin_unreachable();
+}
+
+static _Noreturn void uses_device_memory(void)
+{
+    table[3] = RAM | 0x405; // MAIR_EL1 has zero there
+    DSB();
+    for (;;) __asm__ volatile(".rept 16\n ldp q0, q1, [%0]\n st1 {v0.16b}, [%1]\n .endr" : : "r"(0xc0400000), "r"(0xc0400101) : "memory");
+}
+
 // The interrupt that it waits for is there, and masked.
 static _Noreturn void waits(void)
 {
@@ -425,6 +451,9 @@ int main(void)
     case 37: print("calls very many functions\n"); calls_many_functions();
     case 38: print("loops beside code\n"); loops_beside_code();
     case 39: print("resets itself\n"); firmware(0x84000009, 0, 0, 0); // SYSTEM_RESET
+        break;
+    case 40: print("has breakpoints and watchpoints\n"); compares();
+    case 41: print("uses RAM as Device memory\n"); uses_device_memory();
     }
     return 0;
 }

@@ -72,6 +72,12 @@ static u64 operand(void)
 
 int main(void)
 {
+    // Without the MMU, accesses would have to be aligned.
+    static volatile u64 root[512] __attribute__((aligned(PAGE))) = {0x401, RAM | 0x705};
+    WRITE(mair_el1, 0xff00);
+    WRITE(tcr_el1, 1 << 23 | 0x3519);
+    WRITE(ttbr0_el1, root);
+    switch_mmu_on();
     u64 hash = 0;
     for (u32 round = 0; round < 1500; round++) {
         for (u32 at = 0; at < LENGTH; at++) code[at] = instruction();

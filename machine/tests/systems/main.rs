@@ -7,3 +7,4 @@ mod support;
 
 mod disks;
 mod micropython;
+mod programs;

@@ -1,0 +1,95 @@
+//! Debian's programs check themselves on both boards, and print what they print on the host's processor (`tests/guests/programs`).
+
+use std::path::Path;
+
+use machine::disk::Disk;
+use machine::{AgreedTime, Boot, Definition, Entry, Grant, Input, Machine, Ticks};
+
+use crate::support::script::typed;
+use crate::support::{built, printed};
+
+/// An entry's grant: 500 M instructions in a second.
+const ENTRY_NS: u64 = 100_000_000;
+const ENTRY_TICKS: u64 = 50_000_000;
+/// An hour of the guest's time.
+const ENTRIES_MAX: usize = 36_000;
+
+fn read(directory: &Path, name: &str) -> Vec<u8> {
+    std::fs::read(directory.join(name)).unwrap()
+}
+
+/// Gives the machine `input`, and runs it until it prints `wanted`.
+fn talk(machine: &mut Machine, input: Input, wanted: &str) -> String {
+    let (mut text, mut inputs) = (String::new(), vec![input]);
+    for _ in 0..ENTRIES_MAX {
+        let grant = Grant {
+            ticks: Ticks(ENTRY_TICKS),
+            until: AgreedTime(machine.time().0 + ENTRY_NS),
+        };
+        let inputs = std::mem::take(&mut inputs);
+        let outputs = machine.apply(&Entry { inputs, grant });
+        assert_eq!(outputs.failure, None, "{text}");
+        let new = printed(&outputs).replace('\r', "");
+        eprint!("{new}");
+        text += &new;
+        if text.contains(wanted) {
+            return text;
+        }
+    }
+    panic!("no {wanted:?} in:\n{text}");
+}
+
+fn prints_what_the_host_prints(board: &str, architecture: &str) {
+    let own = if cfg!(target_arch = "x86_64") { "amd64" } else { "arm64" };
+    let (Some(host), Some(programs), Some(description)) = (
+        built("programs/build", &[own]),
+        built("programs/build", &[architecture]),
+        built("debian/build", &["--board", board, "--kernel"]),
+    ) else {
+        return;
+    };
+    let system = description.parent().unwrap();
+    let mut disks = vec![Disk::from_bytes(read(&programs, "disk.img"), false)];
+    let boot = match architecture {
+        "arm64" => Boot::Linux {
+            kernel: read(system, "vmlinuz").into(),
+            initramfs: read(system, "initramfs.cpio.gz"),
+            command_line: "console=ttyAMA0 nokaslr quiet quorate.shell".into(),
+        },
+        _ => {
+            disks.insert(0, Disk::from_bytes(read(system, "shell.img"), false));
+            Boot::Firmware(read(system, "bios.bin"))
+        }
+    };
+    let definition = Definition {
+        board: board.into(),
+        boot,
+        ram_bytes: 2 << 30,
+        macs: vec![[2, 0, 0, 0, 0, 1]],
+        disks,
+        added: vec![],
+        seed: [4; 32],
+        start: AgreedTime(1_830_000_000_000_000_000), // later than the packages
+        options: Default::default(),
+    };
+    let mut machine = Machine::new(&definition).unwrap();
+    talk(&mut machine, typed(""), "quorate# ");
+    let line = "dmesg -n 1; mkdir /disk; mount -t ext4 $(ls /dev/vd? | tail -n 1) /disk && chroot /disk /check | cat\r";
+    let text = talk(&mut machine, typed(line), "quorate# ");
+    let text = &text[text.find("== ").unwrap_or(0)..text.find("quorate# ").unwrap()];
+    let expected = String::from_utf8(read(&host, "host.txt")).unwrap();
+    assert!(expected.ends_with("== end\n") && !expected.contains("FAILED"));
+    assert_eq!(text.lines().collect::<Vec<_>>(), expected.lines().collect::<Vec<_>>());
+}
+
+#[test]
+#[ignore = "takes minutes: make soak"]
+fn real_programs_are_right_on_a_pc() {
+    prints_what_the_host_prints("pc-x86-64", "amd64");
+}
+
+#[test]
+#[ignore = "takes minutes: make soak"]
+fn real_programs_are_right_on_arm64() {
+    prints_what_the_host_prints("virt-arm64", "arm64");
+}

@@ -32,6 +32,7 @@ mod patroni;
 mod processors;
 mod programs;
 mod recovery;
+mod release;
 mod rules;
 mod screen;
 mod services;

@@ -4,7 +4,7 @@ use super::state::{self, CODE_PAGE, State};
 use super::values::Values;
 use iced_x86::Register;
 
-const FLAT: u64 = 0x2b;
+pub const FLAT: u64 = 0x2b;
 /// It ends in the middle of the data that cases use.
 const SHORT: u64 = 0x07;
 const READ_ONLY: u64 = 0x0f;

@@ -4,6 +4,7 @@ use iced_x86::{Code, CpuidFeature, FastFormatter, FlowControl, Instruction, Mnem
 
 use super::cases::{ALIGNMENT_CHECK, Case, TRAP_FLAG, is_x87};
 use super::encodings::{Judge, is_advertised};
+use super::segments;
 use super::segments::CODE64;
 use super::state::{self, CODE, State};
 
@@ -36,7 +37,8 @@ pub fn difference(case: &Case, ours: &State, host: Option<&State>) -> Option<Str
         let is_right = (vector, rip) == (INVALID_OPCODE, case.start());
         return (!is_right).then(|| format!("{}\n  exception {vector} at {rip:x}, not #UD", title(case)));
     };
-    if is_undefined(case) || is_of_the_host(host) || may_fault_otherwise(case, ours, host) {
+    if is_undefined(case) || is_of_the_host(host) || changes_stack(case, ours) || may_fault_otherwise(case, ours, host)
+    {
         return None;
     }
     let (mut ours, mut theirs) = (ours.clone(), host.clone());
@@ -123,6 +125,13 @@ fn is_of_the_host(host: &State) -> bool {
     host.get(state::MXCSR, 4) & 1 << 17 != 0 || host.word(state::RIP) >> 12 == 0xffff_ffff_ff60_0000 >> 12
 }
 
+/// Whether a far call or return enters 64-bit mode from a stack that is not flat. AMD's processors use the new mode's stack for the rest of
+/// the instruction, and ours the old one's.
+fn changes_stack(case: &Case, ours: &State) -> bool {
+    let enters = case.bitness != 64 && ours.word(state::CS) == segments::CODE64;
+    enters && is_far(&case.instructions[0]) && case.before.word(state::SS) != segments::FLAT
+}
+
 /// These have no meaning in the manuals. AMD's processors give them one.
 fn is_reserved(instruction: &Instruction) -> bool {
     match instruction.mnemonic() {
@@ -151,12 +160,13 @@ fn may_fault_otherwise(case: &Case, ours: &State, host: &State) -> bool {
     let is_split = vectors == [PAGE_FAULT; 2]
         && ours.word(state::ADDRESS) == CODE.end
         && CODE.contains(&host.word(state::ADDRESS));
-    // A call has no room on the stack, and its target is no address.
+    // Or a call has no room on the stack, and its target is no address; or the x87's environment is accessed in parts.
     is_split
         || are_two
             && (wraps
                 || is_far(faulted)
                 || faulted.is_call_near_indirect()
+                || is_x87(faulted) && faulted.memory_size().size() > 10 && vectors[1] == PAGE_FAULT
                 || vectors.contains(&ALIGNMENT)
                 || is_vector && vectors.contains(&STACK_FAULT))
 }

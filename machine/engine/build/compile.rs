@@ -9,7 +9,7 @@ use std::process::Command;
 const ARCHS: [&str; 10] = [
     "x86", "arm", "aarch64", "riscv", "mips", "sparc", "m68k", "ppc", "s390x", "tricore",
 ];
-/// Patch 4 drops the delay-slot rule of MIPS, and no other architecture was ever tested with the patches.
+/// The patch `counter` drops the delay-slot rule of MIPS, and no other architecture was ever tested with the patches.
 const PATCHED_ARCHS: [&str; 3] = ["arm", "aarch64", "x86"];
 /// What the build leaves for the linker.
 const LIBRARY: &str = "libunicorn.a";

@@ -1,6 +1,6 @@
 //! A Cortex-A53 on the engine: registers by name, and why a run ended.
 //!
-//! The engine takes exceptions and interrupts itself. The guest runs at EL1 and EL0, in AArch64 (patch 16); EL2 and EL3
+//! The engine takes exceptions and interrupts itself. The guest runs at EL1 and EL0, in AArch64 (patch `arm64-model`); EL2 and EL3
 //! exist in the engine's model, are set up once so that nothing goes there, and cannot be reached by the guest.
 
 use super::engine::{Engine, Model, Profile};

@@ -262,7 +262,7 @@ impl Engine {
         });
     }
 
-    /// Reads everything that instructions of an x86 CPU change, as patch 67 lists it.
+    /// Reads everything that instructions of an x86 CPU change, as the patch `x86-board` lists it.
     pub(super) fn x86_state(&self, words: &mut [u64]) {
         // SAFETY: the engine is open and writes no more than it is told.
         check("read the state", unsafe {

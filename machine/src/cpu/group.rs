@@ -1,4 +1,4 @@
-//! Several Cortex-A53 on one memory (patch 200).
+//! Several Cortex-A53 on one memory (patch `arm64-smp`).
 //!
 //! Each is an engine of its own, with its own TLBs, translations and known code. Each page of memory has **holders**: they may read
 //! it, and a sole holder may write it. A processor that runs alone takes the pages that it needs. One that runs in parallel stops in

@@ -34,9 +34,9 @@ pub(super) struct Model {
 pub(super) enum Profile {
     /// Exceptions are the machine's.
     M,
-    /// Exceptions are the engine's (patch 7).
+    /// Exceptions are the engine's (patch `arm64-exceptions`).
     A,
-    /// The same (patch 61).
+    /// The same (patch `x86-board`).
     X86,
 }
 
@@ -180,7 +180,7 @@ impl GuestMemory for Handle {
 }
 
 impl Handle {
-    /// One request to a device can copy megabytes. Counts as patch 48 lets other slow events count.
+    /// One request to a device can copy megabytes. Counts as the patch `costs` lets other slow events count.
     fn cost_of_copy(&self, bytes: usize) {
         if self.profile != Profile::M {
             let position = self.position() + COPY_COST + bytes as u64 / BYTES_PER_TICK;

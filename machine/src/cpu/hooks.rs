@@ -121,7 +121,7 @@ unsafe fn add(handle: Handle, hooks: NonNull<Hooks>, kind: HookType, callback: *
     check("add a hook", result);
 }
 
-/// The registers of the generic timers are the environment's (patch 15). `hooks` must live until the engine is closed.
+/// The registers of the generic timers are the environment's (patch `arm64-exceptions`). `hooks` must live until the engine is closed.
 pub(super) fn hook_timers(handle: Handle, hooks: NonNull<Hooks>) {
     let [read, write] = [Arm64Insn::UC_ARM64_INS_MRS, Arm64Insn::UC_ARM64_INS_MSR].map(|number| number as c_int);
     // SAFETY: UC_HOOK_INSN of these instructions calls back with these signatures.

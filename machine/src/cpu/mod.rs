@@ -84,7 +84,7 @@ pub struct MemoryBlock {
 }
 
 /// What the guest of an A-profile or x86 CPU has executed: a program that runs for the first time costs every host the time to
-/// translate it, so it costs instructions, too, and the nodes must agree on when (patch 48). It belongs to the state like memory,
+/// translate it, so it costs instructions, too, and the nodes must agree on when (patch `costs`). It belongs to the state like memory,
 /// but neither the guest nor a device reaches it: it is beyond the 40 bits of their addresses.
 pub const KNOWN_CODE_BASE: u64 = 1 << 40;
 
@@ -109,7 +109,7 @@ fn known_code(memory: &[MemoryBlock]) -> MemoryBlock {
 
 /// Each processor has its own known code, so far behind that of the one before.
 const KNOWN_CODE_STRIDE: u64 = 1 << 30;
-/// Behind them is a byte for each page of the address space: which of several processors hold it (patch 200).
+/// Behind them is a byte for each page of the address space: which of several processors hold it (patch `arm64-smp`).
 const HOLDERS_BASE: u64 = KNOWN_CODE_BASE + crate::CPUS_MAX as u64 * KNOWN_CODE_STRIDE;
 
 /// All blocks from [`KNOWN_CODE_BASE`] on, of a guest with this `memory` and `count` processors.

@@ -9,14 +9,15 @@ use super::{Environment, MemoryBlock, Region, Stop};
 use std::ffi::c_int;
 use unicorn_engine_sys::{RegisterX86 as Id, uc_error};
 
-/// UC_CPU_X86_QEMU64, as patch 65 has it.
+/// UC_CPU_X86_QEMU64, as the patch `x86-board` has it.
 const MODEL_QEMU64: i32 = 0;
 /// CPUID's family, model and stepping, which RDX has after a reset.
 const SIGNATURE: u64 = 0x663;
 /// RFLAGS: interrupts are taken.
 const INTERRUPTS: u64 = 1 << 9;
 
-/// Everything that instructions change, in the order of patch 67. An empty name: the upper half of the register before it.
+/// Everything that instructions change, in the order of the patch `x86-board`.
+/// An empty name: the upper half of the register before it.
 ///
 /// Not architectural are `ALONE`, whether the next instruction is in a block of its own because it rewrites the one it was in,
 /// and `MODE`, which summarizes control registers and segments as they were when they were loaded (HF_* in target/i386/cpu.h).

@@ -1,6 +1,6 @@
 //! Where a block ends. The engine translates and counts whole blocks, and looks for its limit and for exceptions only
 //! between them: a block's length is part of what a guest can see, so it is the same here (the engine's
-//! `thumb_tr_translate_insn`, and patches 4, 12 and 41).
+//! `thumb_tr_translate_insn`, and the patches `counter` and `blocks`).
 
 use super::decode;
 use super::instruction::Instruction;

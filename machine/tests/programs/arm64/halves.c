@@ -1,5 +1,5 @@
 // Long blocks that move values between integer registers, vector registers and memory, and fault in between. The engine leaves out
-// loads and stores of vector registers that it thinks nobody needs (patch 202).
+// loads and stores of vector registers that it thinks nobody needs (patch `vectors`).
 #include "board.h"
 
 #define LENGTH 60

@@ -20,7 +20,7 @@ IMAGES := alpine-arm64 alpine-x86-64 debian-arm64 installer-arm64 installer-x86-
 # nextest where it is installed; plain cargo test otherwise, end-to-end tests one at a time
 NEXTEST := $(shell $(CARGO) nextest --version >/dev/null 2>&1 && echo yes)
 
-.PHONY: demo test bench check soak package lab web guests guest-debian guest-pc guest-micropython guest-images clients install-build install-web install-debian install-postgresql install-test install-soak
+.PHONY: demo test bench check soak package lab web guests guest-debian guest-pc guest-micropython guest-images clients install-build install-web install-lint install-debian install-postgresql install-test install-soak
 
 # What is built on the way is told on standard error: standard output belongs to the demo (DEMO="--json").
 # DEMO="--guest door" needs the program of an intruder, which is never installed.
@@ -70,7 +70,8 @@ bench: guests guest-debian clients
 	$(CARGO) bench --bench figures
 	QUORATE_SEEDS=2000 $(CARGO) test --release --test simulation seeds_ -- --nocapture
 
-check: install-build
+check: install-lint
+	tests/lint/run
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --release --workspace --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --release --workspace --no-deps --document-private-items
@@ -101,6 +102,9 @@ install-build:
 
 install-web:
 	@tests/install web
+
+install-lint:
+	@tests/install lint
 
 install-debian:
 	@tests/install debian

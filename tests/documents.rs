@@ -4,6 +4,7 @@
 
 mod common;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
@@ -14,9 +15,8 @@ use quorate::config::Config;
 use quorate::log::Payload;
 use quorate::store::{Missing, migrate, open};
 
-/// Of the operator's handbook: from "Settings" on.
-const OPERATING: &str = include_str!("../docs/operating.md");
-
+const CONFIGURATION: &str = include_str!("../docs/configuration.md");
+const COMMANDS: &str = include_str!("../docs/commands.md");
 const SQL: &str = include_str!("../docs/sql.md");
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -41,8 +41,7 @@ fn blocks(document: &str, language: &str) -> Vec<String> {
 
 #[test]
 fn the_settings_in_the_handbook_are_valid() {
-    let (_, settings) = OPERATING.split_once("\n## Settings\n").unwrap();
-    let blocks = blocks(settings, "toml");
+    let blocks = blocks(CONFIGURATION, "toml");
     let [cluster, node] = &blocks[..] else {
         panic!("cluster.toml and node.toml, not {} blocks", blocks.len())
     };
@@ -51,6 +50,28 @@ fn the_settings_in_the_handbook_are_valid() {
     fs::write(folder.path().join("node.toml"), node).unwrap();
     let config = Config::load(&folder.path().join("node.toml")).unwrap();
     assert_eq!((config.node.as_str(), config.cluster.nodes.len()), ("a", 3));
+}
+
+#[test]
+fn the_table_of_commands_has_those_of_the_program() {
+    let help = Command::new(env!("CARGO_BIN_EXE_quorate")).arg("--help").output();
+    let help = String::from_utf8(help.unwrap().stdout).unwrap();
+    let listed = help
+        .split("Commands:\n")
+        .nth(1)
+        .unwrap()
+        .lines()
+        .take_while(|line| !line.is_empty());
+    let names = listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    let offered: BTreeSet<&str> = names.filter(|name| !["", "help"].contains(name)).collect();
+    let cells = COMMANDS
+        .lines()
+        .filter_map(|line| line.strip_prefix("| `quorate ")?.split(" | ").next());
+    let commands = cells.flat_map(|cell| cell.split("`, `"));
+    let documented: BTreeSet<&str> = commands
+        .filter_map(|command| command.split([' ', '`']).next())
+        .collect();
+    assert_eq!(documented, offered);
 }
 
 #[test]

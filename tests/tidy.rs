@@ -179,6 +179,33 @@ fn what_comments_and_documents_refer_to_exists() {
     none_of(complaints);
 }
 
+/// The anchor that a heading gets.
+fn anchor(heading: &str) -> String {
+    let text = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+    text.replace(|c: char| !c.is_alphanumeric() && !"-_".contains(c), "")
+}
+
+#[test]
+fn links_lead_somewhere() {
+    let mut complaints = Vec::new();
+    for file in files("md").iter().filter(|file| !name(file).contains("node_modules")) {
+        let text = fs::read_to_string(file).unwrap();
+        let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+        for link in links.filter(|link| !link.contains("://")) {
+            let (path, wanted) = link.split_once('#').unwrap_or((link, ""));
+            let target = match path {
+                "" => file.clone(),
+                path => file.parent().unwrap().join(path),
+            };
+            let has_heading = |text: String| text.lines().any(|line| line.starts_with('#') && anchor(line) == wanted);
+            if !target.exists() || !wanted.is_empty() && !fs::read_to_string(&target).is_ok_and(has_heading) {
+                complaints.push(format!("{}: there is no {link}", name(file)));
+            }
+        }
+    }
+    none_of(complaints);
+}
+
 /// `name = "1"      # why`; the parts of the project and test tools everybody knows need no reason.
 #[test]
 fn every_dependency_has_a_reason() {

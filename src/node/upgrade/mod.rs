@@ -1,4 +1,4 @@
-//! A node's part in an upgrade (ARCHITECTURE.md, "Upgrades").
+//! A node's part in an upgrade (`docs/internals/upgrades.md`).
 //!
 //! While the log has a version on trial, the node runs its program as a successor (`handover`), which follows the log in the shadow
 //! (`shadow`, `comparing`), and says in the log what that finds. At the switch the main loop ends, and the successor becomes the node.

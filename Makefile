@@ -35,7 +35,7 @@ demo: guests $(if $(findstring ldap,$(DEMO))$(findstring mail,$(DEMO)),install-d
 	@$${CARGO_TARGET_DIR:-target}/$(if $(OTHER_GUEST),release,debug)/quorate demo $(DEMO)
 
 web: install-web
-	@src/web/page/build >&2
+	@src/node/page/build >&2
 
 guests: install-build
 	@tests/guests/freertos/build >&2

@@ -1,26 +1,16 @@
-//! The quorate node: the only async code, the only SQL and the only host clock of the project.
+//! A virtual machine that runs on several hosts at once. This package has the program, and names the modules of the crates in src/.
 
-pub mod admin;
-pub mod checkpoint;
-pub mod cli;
-pub mod clock;
-pub mod config;
-pub mod convert;
-pub mod copy;
-pub mod demo;
-pub mod explain;
-pub mod guest;
-pub mod import;
-pub mod install;
-pub mod lan;
-pub mod log;
-pub mod metrics;
-pub mod node;
-pub mod peers;
-pub mod recovery;
-pub mod replay;
-pub mod replica;
-pub mod screen;
-pub mod store;
-pub mod strict;
-pub mod web;
+pub use quorate_cli as cli;
+pub use quorate_cli::install;
+pub use quorate_demo as demo;
+pub use quorate_guest::{checkpoint, config, convert, copy, explain, import, recovery, replay, strict};
+pub use quorate_host::clock;
+pub use quorate_node::{admin, lan, metrics, node, peers, screen, web};
+pub use quorate_protocol::{log, replica};
+pub use quorate_store as store;
+
+/// The replicated state, and the files from which it is made.
+pub mod guest {
+    pub use quorate_guest::files::{disks, helpers, images, solo};
+    pub use quorate_guest::state::*;
+}

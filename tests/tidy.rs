@@ -97,9 +97,9 @@ fn lines_files_and_functions_are_short_enough_to_read() {
     none_of(complaints);
 }
 
-/// The modules of src/, and the others that each uses.
-fn arrows() -> BTreeMap<String, BTreeSet<String>> {
-    let source = Path::new(ROOT).join("src");
+/// The modules of a crate in src/, and the others that each uses.
+fn arrows(part: &str) -> BTreeMap<String, BTreeSet<String>> {
+    let source = Path::new(ROOT).join("src").join(part).join("src");
     let mut arrows = BTreeMap::<String, BTreeSet<String>>::new();
     for file in files("rs").into_iter().filter(|file| file.starts_with(&source)) {
         let inside = file.strip_prefix(&source).unwrap().with_extension("");
@@ -133,8 +133,17 @@ fn arrows() -> BTreeMap<String, BTreeSet<String>> {
 
 #[test]
 fn modules_use_only_lower_ones() {
-    let mut above = arrows();
-    assert_eq!(above["log"], BTreeSet::new(), "log/ uses none of them");
+    assert_eq!(arrows("protocol")["log"], BTreeSet::new(), "log/ uses none of them");
+    assert!(
+        !arrows("guest")["state"].contains("files"),
+        "the pure state uses no files"
+    );
+    for part in ["protocol", "guest", "node"] {
+        has_layers(arrows(part));
+    }
+}
+
+fn has_layers(mut above: BTreeMap<String, BTreeSet<String>>) {
     let mut layer = 0;
     while !above.is_empty() {
         let free = above
@@ -209,25 +218,14 @@ fn links_lead_somewhere() {
 /// `name = "1"      # why`; the parts of the project and test tools everybody knows need no reason.
 #[test]
 fn every_dependency_has_a_reason() {
-    const KNOWN: [&str; 10] = [
-        "diskimage",
-        "machine",
-        "nat",
-        "netbridge",
-        "serde",
-        "serde_json",
-        "tempfile",
-        "thiserror",
-        "toml",
-        "tracing",
-    ];
+    const KNOWN: [&str; 6] = ["serde", "serde_json", "tempfile", "thiserror", "toml", "tracing"];
     let manifest = fs::read_to_string(Path::new(ROOT).join("Cargo.toml")).unwrap();
     let (_, dependencies) = manifest.split_once("[workspace.dependencies]").unwrap();
     let dependencies = dependencies.split("\n[").next().unwrap();
     let lines = dependencies
         .lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let bare = lines.filter(|line| !line.contains(" # "));
+    let bare = lines.filter(|line| !line.contains(" # ") && !line.contains("path = "));
     let unexplained = bare.filter(|line| !KNOWN.iter().any(|known| line.starts_with(&format!("{known} = "))));
     none_of(unexplained.map(|line| format!("Cargo.toml: why {line}?")).collect());
 }

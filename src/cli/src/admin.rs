@@ -1,0 +1,168 @@
+//! Commands that ask the running node: digest, capture, reset, shutdown.
+
+use std::fs::File;
+use std::io::{self, IsTerminal, Read, Write};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use quorate_guest::config::Config;
+use quorate_node::admin::Client;
+use quorate_protocol::log::{Act, Button};
+
+use super::operator::OperatorArgs;
+use super::seconds;
+use super::{Exit, Failure, print};
+
+/// Which node to ask.
+#[derive(Debug, Args)]
+pub(super) struct SocketArgs {
+    /// The node's admin socket [default: as the settings say]
+    #[arg(long, value_name = "PATH")]
+    socket: Option<PathBuf>,
+}
+
+/// Arguments of `reset`.
+#[derive(Debug, Args)]
+pub(super) struct ResetArgs {
+    #[command(flatten)]
+    button: ButtonArgs,
+    /// Also erase what the guest's firmware keeps in its flash: boot entries of UEFI, the environment of U-Boot
+    #[arg(long)]
+    clear_firmware: bool,
+}
+
+/// Arguments of what presses a button.
+#[derive(Debug, Args)]
+pub(super) struct ButtonArgs {
+    #[command(flatten)]
+    socket: SocketArgs,
+    #[command(flatten)]
+    operator: OperatorArgs,
+}
+
+/// Arguments of `digest`.
+#[derive(Debug, Args)]
+pub(super) struct DigestArgs {
+    #[command(subcommand)]
+    pub(super) command: Option<DigestCommand>,
+    #[command(flatten)]
+    socket: SocketArgs,
+    /// Print the digest after this entry [default: the last applied entry]
+    #[arg(long, value_name = "INDEX")]
+    at: Option<u64>,
+}
+
+/// More about digests.
+#[derive(Debug, Subcommand)]
+pub(super) enum DigestCommand {
+    /// Show how the state of an evicted node differed
+    Diff(super::diff::DiffArgs),
+}
+
+/// Arguments of `capture`.
+#[derive(Debug, Args)]
+pub(super) struct CaptureArgs {
+    #[command(flatten)]
+    socket: SocketArgs,
+    /// End after this time [default: when interrupted]
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    duration: Option<Duration>,
+    /// File to write, - for standard output
+    file: PathBuf,
+}
+
+impl ButtonArgs {
+    /// Signs that, if there are operators.
+    fn press(&self, button: Button, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
+        let socket = self.socket.path(config)?;
+        let signer = self.operator.signer(&socket)?;
+        let order = signer.map(|mut signer| signer.sign(Act::Press(button)));
+        Ok(Client::connect(&socket)?.press(button, order)?)
+    }
+}
+
+impl SocketArgs {
+    pub(super) fn connect(&self, config: impl FnOnce() -> Result<Config, Failure>) -> Result<Client, Failure> {
+        Ok(Client::connect(&self.path(config)?)?)
+    }
+
+    /// Where the socket is.
+    pub(super) fn path(&self, config: impl FnOnce() -> Result<Config, Failure>) -> Result<PathBuf, Failure> {
+        match &self.socket {
+            Some(socket) => Ok(socket.clone()),
+            None => Ok(config()?.admin.socket),
+        }
+    }
+}
+
+pub(super) fn digest(arguments: &DigestArgs, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
+    if let Some(DigestCommand::Diff(arguments)) = &arguments.command {
+        return super::diff::diff(arguments, config);
+    }
+    let digest = arguments.socket.connect(config)?.digest(arguments.at)?;
+    print(format!("{} {}\n", digest.index, digest.digest).as_bytes())
+}
+
+pub(super) fn reset(arguments: &ResetArgs, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
+    let button = if arguments.clear_firmware {
+        Button::Clear
+    } else {
+        Button::Reset
+    };
+    arguments.button.press(button, config)
+}
+
+pub(super) fn shutdown(
+    arguments: &ButtonArgs,
+    config: impl FnOnce() -> Result<Config, Failure>,
+) -> Result<(), Failure> {
+    arguments.press(Button::Power, config)
+}
+
+pub(super) fn capture(
+    arguments: &CaptureArgs,
+    config: impl FnOnce() -> Result<Config, Failure>,
+) -> Result<(), Failure> {
+    let to_stdout = arguments.file.as_os_str() == "-";
+    if to_stdout && io::stdout().is_terminal() {
+        return Err(Failure::new(
+            Exit::Usage,
+            "refusing to write binary data to a terminal",
+            "name a file, or pipe the output",
+        ));
+    }
+    let failed = |error: io::Error| {
+        let what = format!("{}: {error}", arguments.file.display());
+        Failure::io(
+            &error,
+            what,
+            "name a file in a folder you may write to, or - for standard output",
+        )
+    };
+    // Connected first: without a node there is no empty file.
+    let mut stream = arguments.socket.connect(config)?.capture()?;
+    let mut file: Box<dyn Write> = if to_stdout {
+        Box::new(io::stdout())
+    } else {
+        Box::new(File::create(&arguments.file).map_err(failed)?)
+    };
+    if let Some(duration) = arguments.duration {
+        let input = stream.input().map_err(failed)?;
+        std::thread::spawn(move || {
+            std::thread::sleep(duration);
+            input.close();
+        });
+    }
+    let mut bytes = vec![0; 64 << 10];
+    loop {
+        let length = stream.read(&mut bytes).map_err(failed)?;
+        if length == 0 {
+            return file.flush().map_err(failed);
+        }
+        match file.write_all(&bytes[..length]).and_then(|()| file.flush()) {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
+            written => written.map_err(failed)?,
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! `quorate guest apply`: gives the running machine what cluster.toml says now.
+//!
+//! It is an upgrade to the version that runs. The order carries this host's outline, and the switch counts only if the other hosts'
+//! settings say the same.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use clap::Args;
+use quorate_guest::config::{Config, all_external};
+use quorate_guest::files::images::{GuestFiles, networks};
+use quorate_guest::state::{Guest, NetworkConfig, Outline, OutlineError};
+use quorate_node::admin::{AdminError, Client};
+use quorate_node::lan::{Floating, floating};
+use quorate_node::node::{NodeError, build};
+use quorate_protocol::log::{AgreedTime, Entry, Step};
+
+use super::init::network::check_free;
+use super::operator::OperatorArgs;
+use super::upgrade::{Purpose, Upgrade};
+use super::{Exit, Failure, print, seconds};
+
+/// How a Linux guest finds a new device.
+const RESCAN: &str = "the guest finds new devices when it boots, or when it scans its bus; in Linux:\n  \
+    echo 1 > /sys/bus/pci/rescan   # on a PC, or with virtio = \"pci\"\n  \
+    cd /sys/bus/platform; for d in devices/*virtio*; do echo ${d#*/} > drivers_probe; done   # otherwise\n";
+
+/// Arguments of `guest apply`.
+#[derive(Debug, Args)]
+pub(super) struct ApplyArgs {
+    /// Only print what would change of disks and networks
+    #[arg(long)]
+    dry_run: bool,
+    /// Wait this long for the nodes
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "300")]
+    wait: Duration,
+    #[command(flatten)]
+    operator: OperatorArgs,
+}
+
+pub(super) fn apply(arguments: &ApplyArgs, config: &Config) -> Result<(), Failure> {
+    let socket = &config.admin.socket;
+    let Some(present) = outline(config)? else {
+        return Err(Failure::new(
+            Exit::Config,
+            "this machine was begun by a program that could not change a guest",
+            "`quorate upgrade --try` and `quorate upgrade` apply all settings but [guest] and [network]",
+        ));
+    };
+    let status = Client::connect(socket)?.status()?;
+    let mut wanted = wanted(config, &present)?;
+    // A node that names no speaker runs a version with only the first revision of the translation.
+    if status.speaker.is_none() && present == present.clone().in_first_revision() {
+        wanted = wanted.in_first_revision();
+        print(b"the running version has only revision 1 of the translation: run this command again after `quorate upgrade`\n")?;
+    }
+    let changes = present.changes_to(&wanted)?;
+    check_new_addresses(config, &present)?;
+    match &changes[..] {
+        [] => print(b"disks and networks stay as they are\n")?,
+        lines => print(format!("{}\n", lines.join("\n")).as_bytes())?,
+    }
+    if arguments.dry_run {
+        return Ok(());
+    }
+    let status = status.upgrade;
+    if let Some(trial) = status.trial {
+        let what = format!(
+            "a trial of version {} is under way: an upgrade, or another `guest apply`",
+            trial.version
+        );
+        let fix = "wait for its end; if it was interrupted, end it with `quorate upgrade --cancel`";
+        return Err(Failure::new(Exit::Temporary, what, fix));
+    }
+    let version = status.version.unwrap_or_else(|| build::version().clone());
+    let upgrade = Upgrade {
+        socket: socket.clone(),
+        version: version.clone(),
+        purpose: Purpose::Settings,
+        operator: &arguments.operator,
+        wait: arguments.wait,
+    };
+    let outline = wanted.encode();
+    let switched = upgrade
+        .try_it(Step::Change { version, outline })
+        .and_then(|()| upgrade.switch(false));
+    if switched.is_err() {
+        // Each host would go on running the guest twice.
+        let _ = upgrade.cancel(); // the first failure is the one to tell
+    }
+    switched?;
+    if !self::outline(config)?.is_some_and(|now| now.says_the_same(&wanted)) {
+        let what = "somebody else has begun another trial meanwhile, and the machine has switched to that";
+        return Err(Failure::new(Exit::Temporary, what, "run this command again"));
+    }
+    print(b"the machine runs with the new settings\n")?;
+    match wanted.devices() > present.devices() {
+        true => print(RESCAN.as_bytes()),
+        false => Ok(()),
+    }
+}
+
+/// A new floating address must be free, as for `quorate init`.
+fn check_new_addresses(config: &Config, present: &Outline) -> Result<(), Failure> {
+    let translations = present.networks().filter_map(NetworkConfig::translation);
+    let old: Vec<IpAddr> = translations
+        .flat_map(|(nat, options)| all_external(nat, options))
+        .collect();
+    let nodes: Vec<IpAddr> = config.cluster.nodes.iter().map(|node| node.peer.ip()).collect();
+    for Floating { interface, claim, .. } in floating(config) {
+        let mut new = claim.addresses.into_iter().filter(|address| !old.contains(address));
+        new.try_for_each(|address| check_free("network.external:", address, &interface, &nodes))?;
+    }
+    Ok(())
+}
+
+/// What the guest has, as this host's node says.
+pub(super) fn outline(config: &Config) -> Result<Option<Outline>, Failure> {
+    let encoded = match Client::connect(&config.admin.socket)?.outline() {
+        Err(AdminError::Refused(why)) if why.starts_with("not a request") => None, // a program from before outlines
+        answer => answer?,
+    };
+    Ok(encoded.as_ref().map(Outline::decode).transpose()?)
+}
+
+/// What the settings say, if the board takes it.
+fn wanted(config: &Config, present: &Outline) -> Result<Outline, Failure> {
+    let cluster = &config.cluster;
+    let files = GuestFiles::open(cluster)?;
+    let definition = files.definition(cluster, &Entry::genesis([0; 32], AgreedTime::default()));
+    let definition = machine::Definition {
+        added: Vec::new(), // the order of the slots decides nothing here
+        ..definition
+    };
+    Guest::check(&definition, &networks(cluster), None).map_err(NodeError::from)?;
+    Ok(files.outline(cluster, Some(present)))
+}
+
+impl From<OutlineError> for Failure {
+    fn from(error: OutlineError) -> Failure {
+        Failure::new(Exit::Config, error.to_string(), error.fix())
+    }
+}

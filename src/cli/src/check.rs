@@ -1,0 +1,474 @@
+//! `quorate check`: everything a node needs of its host, its database and the other nodes, in a table; each line that fails says what
+//! to do.
+
+pub(super) mod recovery;
+mod segment;
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use netbridge::LinkWatch;
+use nix::sys::statvfs::statvfs;
+use nix::unistd::{Uid, User};
+use quorate_guest::config::{Config, Disk, Mode, all_external, routed_prefix};
+use quorate_guest::files::disks;
+use quorate_guest::files::images::GuestFiles;
+use quorate_node::admin::{self, Status};
+use quorate_node::lan;
+use quorate_node::metrics::kibibytes;
+use quorate_protocol::log::{Entry, Index, LogError};
+use quorate_protocol::replica::Readiness;
+use quorate_store::{self as store, Finding, Missing, Verdict};
+
+use super::log::{findings_table, wrong};
+use super::seconds;
+use super::status::print_json;
+use super::{Exit, Failure, print, runtime};
+use crate::install::USER;
+
+/// A peer in the same country answers within this time.
+const DIAL_MAX: Duration = Duration::from_secs(2);
+/// What a node needs beside the guest's memory, in MiB: itself, what is stored, the guest's disks at first.
+pub(super) const MEMORY_MIB: u64 = 200;
+/// Settings and sockets need little; the guest's files are there already.
+const DISK_MIB: u64 = 50;
+/// So much of the guest's disks may be in a node's copy twice, until the next checkpoint.
+const CHANGING_MIB: u64 = 1024;
+
+/// How to look.
+#[derive(Debug, Args)]
+pub(super) struct CheckArgs {
+    /// How long to try to reach the database
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "5")]
+    patience: Duration,
+    /// Print a JSON list
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn check(arguments: &CheckArgs, config: &Config) -> Result<(), Failure> {
+    let status = admin::client::status(&config.admin.socket);
+    let status = status.as_ref();
+    let mut findings = vec![node(status)];
+    findings.extend(status.ok().and_then(recovery::checkpoint));
+    findings.extend(status.ok().and_then(recovery::copy));
+    findings.extend(recovery::standing(config, arguments.patience));
+    findings.extend(interfaces(config));
+    findings.extend(ways_to_guest(config, status.ok()));
+    findings.extend(room(config, status.is_ok()));
+    findings.extend(database(config, arguments.patience));
+    findings.extend(peers(config, status.ok()));
+    if arguments.json {
+        print_json(&findings)?;
+    } else {
+        print(findings_table(&findings).as_bytes())?;
+    }
+    match wrong(&findings) {
+        0 => Ok(()),
+        count => Err(Failure::new(
+            Exit::Config,
+            format!("{count} checks failed"),
+            "see the last column",
+        )),
+    }
+}
+
+fn node(status: Result<&Status, &admin::AdminError>) -> Finding {
+    match status {
+        Ok(status) if status.readiness == Readiness::DatabaseBehind => {
+            let found = admin::NodeState::DatabaseBehind.to_string();
+            Finding::new("node", found, Verdict::Wrong, super::recover::ADVICE)
+        }
+        Ok(status) => {
+            let state = admin::NodeState::from(status.readiness);
+            let verdict = if state == admin::NodeState::Ready {
+                Verdict::Good
+            } else {
+                Verdict::Look
+            };
+            Finding::new(
+                "node",
+                state.to_string(),
+                verdict,
+                "`quorate status` shows details; the node may have just started",
+            )
+        }
+        Err(error) => Finding::new(
+            "node",
+            error.to_string(),
+            Verdict::Look,
+            "run `systemctl start quorate@MACHINE`, and read `journalctl -u quorate@MACHINE`",
+        ),
+    }
+}
+
+/// The TAPs, their bridges, and the uplinks.
+fn interfaces(config: &Config) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let names = config
+        .taps
+        .iter()
+        .flat_map(|tap| [Some(&tap.name), tap.announce.as_ref()]);
+    findings.extend(names.flatten().map(|name| tap(name)));
+    if let Ok(watch) = LinkWatch::new() {
+        let cards = config.taps.iter().zip(&config.cluster.networks);
+        let transparent = cards.filter(|(_, network)| network.mode == Mode::L2);
+        findings.extend(transparent.map(|(tap, _)| segment::bridge(tap, &watch)));
+        for link in config.taps.iter().flat_map(|tap| &tap.watch_links) {
+            let about = format!("uplink {link}");
+            findings.push(match watch.is_up(link) {
+                Ok(true) => Finding::good(&about, "has a carrier"),
+                Ok(false) => Finding::new(
+                    &about,
+                    "has no carrier",
+                    Verdict::Wrong,
+                    "check the cable and the switch, or run `ip link set dev UPLINK up`",
+                ),
+                Err(error) => Finding::new(
+                    &about,
+                    error.to_string(),
+                    Verdict::Wrong,
+                    "correct tap.watch_links in node.toml",
+                ),
+            });
+        }
+    }
+    findings
+}
+
+/// How clients find this host, and how their packets get from there to the guest.
+fn ways_to_guest(config: &Config, status: Option<&Status>) -> Vec<Finding> {
+    let (mut findings, floating) = (Vec::new(), lan::floating(config));
+    for (nic, nat) in config.cluster.translated() {
+        let (tap, options) = (&config.taps[nic].name, &config.cluster.networks[nic].options);
+        if lan::is_bridged(tap) {
+            findings.push(Finding::good(
+                &format!("bridge of {tap}"),
+                "the nodes answer ARP there themselves",
+            ));
+            continue;
+        }
+        let has_carrier = LinkWatch::new().and_then(|watch| watch.is_up(tap)).unwrap_or(false);
+        for address in all_external(nat, options) {
+            let floats = floating
+                .iter()
+                .find(|floating| floating.claim.addresses.contains(&address));
+            // Without a carrier, the host takes a floating address for a neighbour's.
+            findings.extend((floats.is_none() || has_carrier).then(|| route(address, tap)));
+            findings.extend(match (floats, address) {
+                (Some(floating), _) => Some(segment::floating(config, floating, address, status)),
+                (None, IpAddr::V4(address)) => Some(announcement(address)),
+                (None, IpAddr::V6(_)) => None,
+            });
+        }
+        let is_near = |address: IpAddr| {
+            lan::interfaces()
+                .iter()
+                .any(|own| own.name != *tap && own.is_near(address))
+        };
+        if let Some(prefix) = routed_prefix(nat, options).filter(|prefix| is_near(prefix.ip().into())) {
+            let found = "is this host's own network, but every address of a prefix is the guest's";
+            let remedy = "remove `prefix`, and add one free address of this network to `external`";
+            findings.push(Finding::new(&format!("prefix {prefix}"), found, Verdict::Wrong, remedy));
+        }
+    }
+    if config.cluster.translated().next().is_none() {
+        return findings;
+    }
+    let forwards = std::fs::read_to_string("/proc/sys/net/ipv4/ip_forward").is_ok_and(|value| value.trim() == "1");
+    let verdict = if forwards { Verdict::Good } else { Verdict::Wrong };
+    let found = if forwards {
+        "forwards packets"
+    } else {
+        "does not forward packets"
+    };
+    findings.push(Finding::new(
+        "this host",
+        found,
+        verdict,
+        "`systemctl reload quorate-tap@MACHINE`, or sysctl net.ipv4.ip_forward=1",
+    ));
+    findings
+}
+
+fn tap(name: &str) -> Finding {
+    let about = format!("TAP {name}");
+    let read = |what: &str| std::fs::read_to_string(Path::new("/sys/class/net").join(name).join(what)).ok();
+    let Some(owner) = read("owner") else {
+        let found = if read("ifindex").is_some() {
+            "is not a TAP"
+        } else {
+            "does not exist"
+        };
+        return Finding::new(
+            &about,
+            found,
+            Verdict::Wrong,
+            "`systemctl reload quorate-tap@MACHINE` creates it",
+        );
+    };
+    if LinkWatch::new().is_ok_and(|watch| !watch.is_enabled(name)) {
+        let remedy = "`systemctl reload quorate-tap@MACHINE` brings it up";
+        return Finding::new(&about, "is down", Verdict::Wrong, remedy);
+    }
+    let owner = owner.trim().parse().ok().map(Uid::from_raw);
+    let owner = owner
+        .and_then(|owner| User::from_uid(owner).ok().flatten())
+        .map(|user| user.name);
+    match owner {
+        Some(owner) if owner == USER => Finding::good(&about, "exists"),
+        other => {
+            let found = format!("belongs to {}", other.unwrap_or_else(|| "nobody".to_owned()));
+            Finding::new(
+                &about,
+                found,
+                Verdict::Look,
+                "the TAP must belong to the user that runs the node",
+            )
+        }
+    }
+}
+
+/// Whether the host's kernel sends packets for the guest to its TAP.
+fn route(address: IpAddr, tap: &str) -> Finding {
+    let about = format!("route to {address}");
+    let output = Command::new("ip").args(["route", "get", &address.to_string()]).output();
+    let found = output.map(|output| {
+        String::from_utf8_lossy(&output.stdout)
+            .lines()
+            .next()
+            .unwrap_or_default()
+            .trim()
+            .to_owned()
+    });
+    match found {
+        Ok(route) if route.contains(&format!("dev {tap} ")) => Finding::good(&about, format!("through {tap}")),
+        Ok(route) => Finding::new(
+            &about,
+            route,
+            Verdict::Wrong,
+            "`systemctl reload quorate-tap@MACHINE` sets it",
+        ),
+        Err(error) => Finding::new(&about, format!("ip: {error}"), Verdict::Unknown, "install iproute2"),
+    }
+}
+
+/// Whether the routing daemon of this host tells routers of `address`.
+fn announcement(address: Ipv4Addr) -> Finding {
+    let about = format!("announcement of {address}");
+    let told = told_by_bird(address).map(|told| ("BIRD", told));
+    let Some((daemon, told)) = told.or_else(|| Some(("FRR", told_by_frr(address)?))) else {
+        let found = "it is in no network of this host, and neither BIRD nor FRR runs here";
+        let remedy = "your routers must send it to the hosts; or choose a free address of the hosts' own network";
+        return Finding::new(&about, found, Verdict::Look, remedy);
+    };
+    match told.as_slice() {
+        [] => Finding::new(
+            &about,
+            format!("{daemon} does not announce {address}/32"),
+            Verdict::Look,
+            "normal while this node is out of service; otherwise compare your settings with /usr/share/doc/quorate/examples",
+        ),
+        told => Finding::good(&about, format!("{daemon} announces it to {}", told.join(", "))),
+    }
+}
+
+/// Its protocols that export a route to `address`.
+fn told_by_bird(address: Ipv4Addr) -> Option<Vec<String>> {
+    let protocols = output("birdc", &["-r", "show", "protocols"])?;
+    // NAME PROTO TABLE STATE ...: those that talk to others have no table of their own
+    let speaks = |line: &str| {
+        let mut words = line.split_whitespace();
+        let name = words.next()?;
+        let speaks = ["BGP", "OSPF", "RIP", "Babel"].contains(&words.next()?);
+        speaks.then(|| name.to_owned())
+    };
+    let protocols: Vec<String> = protocols.lines().filter_map(speaks).collect();
+    let exports = |name: &String| {
+        let routes = output("birdc", &["-r", "show", "route", "export", name]).unwrap_or_default();
+        let network = format!("{address}/32");
+        routes
+            .lines()
+            .any(|line| line.split_whitespace().next() == Some(&network))
+    };
+    (!protocols.is_empty()).then(|| protocols.into_iter().filter(exports).collect())
+}
+
+/// Its BGP neighbours that were told of `address`.
+fn told_by_frr(address: Ipv4Addr) -> Option<Vec<String>> {
+    let question = format!("show bgp ipv4 unicast {address}/32 json");
+    let answer: serde_json::Value = serde_json::from_str(&output("vtysh", &["-c", &question])?).ok()?;
+    let told = answer["advertisedTo"].as_object();
+    Some(told.into_iter().flat_map(|told| told.keys().cloned()).collect())
+}
+
+/// What a program prints, if it is there and succeeds.
+fn output(program: &str, arguments: &[&str]) -> Option<String> {
+    let output = Command::new(program).args(arguments).output().ok()?;
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    output.status.success().then_some(printed)
+}
+
+/// Memory and disk. `runs`: the guest has its memory already.
+fn room(config: &Config, runs: bool) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if let Some(available) = kibibytes("/proc/meminfo", "MemAvailable:").filter(|_| !runs) {
+        let needed = MEMORY_MIB + config.cluster.guest.ram_mb.unwrap_or_default();
+        let found = format!("{} MiB free, {needed} needed", available / 1024);
+        let verdict = if available / 1024 >= needed {
+            Verdict::Good
+        } else {
+            Verdict::Wrong
+        };
+        findings.push(Finding::new(
+            "memory",
+            found,
+            verdict,
+            "stop other programs, or reduce the guest's memory (guest.ram_mb)",
+        ));
+    }
+    let about = config.state_dir.display().to_string();
+    findings.push(match statvfs(&config.state_dir) {
+        Ok(disk) => {
+            let free = (disk.blocks_available() * disk.fragment_size()) >> 20;
+            // A guest that runs has perhaps written much of it.
+            let (guest, found) = (&config.cluster.guest, format!("{free} MiB free"));
+            let written = if runs { 0 } else { written_mib(&guest.disks) };
+            let memory = guest.ram_mb.filter(|_| !runs).unwrap_or_default();
+            let needed = DISK_MIB + written + written.min(CHANGING_MIB) + 2 * memory;
+            if free < DISK_MIB {
+                Finding::new(&about, found, Verdict::Wrong, "free some disk space")
+            } else if free < needed {
+                let found = format!(
+                    "{found}, but the guest may write {written} MiB to its disks, and has {memory} MiB of memory"
+                );
+                let remedy = format!("have {needed} MiB for the node's copy: without room, this node ends");
+                Finding::new(&about, found, Verdict::Look, &remedy)
+            } else {
+                Finding::good(&about, found)
+            }
+        }
+        Err(_) => Finding::new(
+            &about,
+            "does not exist",
+            Verdict::Look,
+            "the service creates it when it starts",
+        ),
+    });
+    findings
+}
+
+/// The most that a guest may write to these disks.
+fn written_mib(disks: &[Disk]) -> u64 {
+    let writable = disks.iter().filter(|disk| !disk.read_only);
+    let most = |disk: &Disk| {
+        let length =
+            disks::contents(&disk.image, &disk.backing).map_or(0, |contents| contents.bytes().div_ceil(1 << 20));
+        let length = disk.size_mb.unwrap_or(length);
+        disk.written_max_mb.map_or(length, |max| max.min(length))
+    };
+    writable.map(most).sum()
+}
+
+/// The database, the clock beside it, and whether this host has the same guest as the others.
+fn database(config: &Config, patience: Duration) -> Vec<Finding> {
+    let cluster = &config.cluster;
+    let runtime = match runtime() {
+        Ok(runtime) => runtime,
+        Err(failure) => return vec![Finding::new("database", failure.to_string(), Verdict::Unknown, "")],
+    };
+    let surveyed = runtime.block_on(store::survey(&cluster.store.url(), &cluster.machine, patience));
+    let mut findings = match surveyed {
+        Ok(findings) => findings,
+        Err(error) => {
+            let failure = Failure::from(error);
+            return vec![Finding::new("database", failure.what(), Verdict::Wrong, failure.fix())];
+        }
+    };
+    let genesis = runtime.block_on(async {
+        let log = store::open(&cluster.store.url(), &cluster.machine, patience, Missing::Refuse).await?;
+        let rows = log.read_range(Index(0), 1).await?;
+        let genesis = rows.first().map(Entry::decode).transpose();
+        genesis.map_err(|error| error.at(Index(0)))
+    });
+    findings.push(guest(config, genesis));
+    findings
+}
+
+/// `genesis`: the first entry, if there is one.
+fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>) -> Finding {
+    let files = match GuestFiles::open(&config.cluster) {
+        Ok(files) => files,
+        Err(error) => return Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix()),
+    };
+    let genesis = match genesis {
+        Ok(genesis) => genesis,
+        Err(LogError::Machine(_)) => None,
+        Err(error) => {
+            let found = format!("its files are readable, but not the log that they must match: {error}");
+            let verdict = match error {
+                LogError::Damaged { .. } | LogError::Schema(_) => Verdict::Wrong,
+                _ => Verdict::Unknown,
+            };
+            return Finding::new("guest", found, verdict, Failure::from(error).fix());
+        }
+    };
+    let Some(genesis) = genesis else {
+        return Finding::good("guest", "its files are readable; no node has started it yet");
+    };
+    if let Err(error) = files.check(&config.cluster, &genesis) {
+        return Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix());
+    }
+    let present = super::apply::outline(config).ok().flatten();
+    match present.map(|present| present.changes_to(&files.outline(&config.cluster, Some(&present)))) {
+        Some(Err(error)) => Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix()),
+        Some(Ok(changes)) if !changes.is_empty() => {
+            let found = format!("the settings differ from the log: {}", changes.join("; "));
+            let remedy = "run `quorate guest apply`, or restore the settings";
+            Finding::new("guest", found, Verdict::Look, remedy)
+        }
+        Some(Ok(_)) => Finding::good("guest", "its files and settings match the log"),
+        None => Finding::good(
+            "guest",
+            "its files fit the log's first entry; only a running node knows of later changes",
+        ),
+    }
+}
+
+/// The other nodes, both ways where this one runs.
+fn peers(config: &Config, status: Option<&Status>) -> Vec<Finding> {
+    let others = config.cluster.nodes.iter().filter(|node| node.name != config.node);
+    let look = |node: &quorate_guest::config::ClusterNode| {
+        let about = format!("node {}", node.name);
+        let way = dial(node.peer);
+        let linked = status.and_then(|status| status.peers.iter().find(|peer| peer.node == node.name));
+        match (way, linked.map(|peer| peer.link_up)) {
+            (Ok(took), Some(true)) => {
+                Finding::good(&about, format!("linked; {} answers in {:.1} ms", node.peer, ms(took)))
+            }
+            (Ok(took), None) => Finding::good(&about, format!("{} answers in {:.1} ms", node.peer, ms(took))),
+            (Ok(_), Some(false)) => {
+                let remedy =
+                    "the nodes reject each other: compare their cluster keys and versions, and read the journal";
+                Finding::new(&about, "answers, but the link is down", Verdict::Wrong, remedy)
+            }
+            (Err(error), _) => {
+                let remedy = "check that the node runs, and that firewalls allow this port between the two hosts";
+                Finding::new(&about, format!("{}: {error}", node.peer), Verdict::Look, remedy)
+            }
+        }
+    };
+    others.map(look).collect()
+}
+
+fn dial(address: SocketAddr) -> std::io::Result<Duration> {
+    let start = Instant::now();
+    TcpStream::connect_timeout(&address, DIAL_MAX).map(|_| start.elapsed())
+}
+
+fn ms(duration: Duration) -> f64 {
+    duration.as_secs_f64() * 1000.0
+}

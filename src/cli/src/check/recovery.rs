@@ -1,0 +1,44 @@
+//! Whether the database has all that this node has run, and checkpoints keep up.
+
+use std::time::Duration;
+
+use quorate_guest::config::Config;
+use quorate_guest::copy::{Directory, Reached};
+use quorate_guest::recovery::{self, Found};
+use quorate_node::admin::Status;
+use quorate_store::{Finding, Verdict};
+
+use crate::recover::ADVICE;
+use crate::runtime;
+use crate::status::show_checkpoints;
+
+pub(super) fn checkpoint(status: &Status) -> Option<Finding> {
+    let verdict = match status.checkpoints?.is_overdue() {
+        true => Verdict::Wrong,
+        false => Verdict::Good,
+    };
+    let remedy = "checkpoints need at least half of the nodes; the nodes' logs say why one was abandoned";
+    Some(Finding::new("checkpoint", show_checkpoints(status)?, verdict, remedy))
+}
+
+pub(super) fn copy(status: &Status) -> Option<Finding> {
+    let remedy = "state_dir needs room and a sound disk; until then `quorate db recover` needs another host";
+    Some(Finding::new("copy", status.copy_fault.clone()?, Verdict::Wrong, remedy))
+}
+
+/// `None`: this node has run nothing, or the database cannot be asked, which another finding says.
+pub(crate) fn standing(config: &Config, patience: Duration) -> Option<Finding> {
+    let directory = Directory::of(&config.state_dir, &config.cluster.machine);
+    let (genesis, reached) = (directory.genesis()?, Reached::read(&directory)?);
+    let (url, machine) = (config.cluster.store.url(), &config.cluster.machine);
+    let look = recovery::look((&url, machine, patience), &directory, (&genesis, &reached));
+    let lacks = match runtime().ok()?.block_on(look).ok()? {
+        Found::Log(_, standing) => standing.describe(&reached),
+        Found::Nothing(why) => Some(recovery::describe_nothing(&why, &reached)),
+        Found::OtherLog => return None,
+    };
+    Some(match lacks {
+        Some(what) => Finding::new("entries", what, Verdict::Wrong, ADVICE),
+        None => Finding::good("entries", "the database has all that this node has run"),
+    })
+}

@@ -1,0 +1,37 @@
+//! `quorate check-config`.
+
+use std::fmt::Write as _;
+
+use quorate_guest::config::Config;
+use quorate_guest::files::images::GuestFiles;
+use quorate_node::node::check_hooks;
+use quorate_node::screen::Tls;
+use quorate_node::web;
+
+use super::{Exit, Failure, print};
+
+/// Prints the settings as they are used, the digest that must be equal on all nodes with what goes into it,
+/// and what the engine uses of this host's processor, which may differ.
+pub(super) fn check_config(config: &Config) -> Result<(), Failure> {
+    config.cluster.key()?;
+    check_hooks(&config.hooks)?;
+    config.vnc.as_ref().map(Tls::load).transpose()?;
+    config.cluster.web.as_ref().map(web::acceptor).transpose()?;
+    let files = GuestFiles::open(&config.cluster)?;
+    let digest = config.cluster.digest(files.hashes());
+    let settings = toml::to_string(config)
+        .map_err(|error| Failure::new(Exit::Data, format!("the settings cannot be printed: {error}"), ""))?;
+    let mut text = format!("{settings}\n# digest {}\n", hex::encode(digest.digest));
+    for (name, value) in &digest.parts {
+        let _ = writeln!(text, "# digest of {name}: {value}");
+    }
+    // Not in the digest: it changes with an upgrade.
+    let _ = writeln!(text, "# engine: {}", machine::ENGINE_ID);
+    // Nodes may differ in it.
+    let _ = writeln!(
+        text,
+        "# this host's processor, as the engine uses it: {}",
+        machine::host_processor().join(" ")
+    );
+    print(text.as_bytes())
+}

@@ -1,0 +1,231 @@
+//! The guest's network as `quorate init` sets it up: from the options, and from what this host knows of its own network.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use clap::Args;
+use ipnetwork::{Ipv4Network, Ipv6Network};
+use netbridge::lan::Lan;
+use quorate_guest::config::ConfigError;
+use quorate_node::lan::{Interface, interfaces};
+
+use super::{Exit, Failure};
+use crate::install::{InstallError, NetworkWish, name_servers};
+
+/// How the guest meets the network.
+#[derive(Debug, Args)]
+pub(super) struct NetworkArgs {
+    /// The guest's address for clients: a free one of the hosts' network, or one that your routers send to the nodes. May be
+    /// repeated; one of them may be IPv6
+    #[arg(
+        long,
+        value_name = "ADDRESS",
+        value_delimiter = ',',
+        value_parser = address,
+        required_unless_present = "bridge"
+    )]
+    external: Vec<IpAddr>,
+    /// Instead of --external: put the guest on the network of this bridge, which every host has, without translation
+    #[arg(long, value_name = "BRIDGE", conflicts_with_all = ["external", "prefix", "forward", "dns", "mtu"])]
+    bridge: Option<String>,
+    /// The guest's IPv6 network: a /64 that your routers send to the nodes
+    #[arg(long, value_name = "NETWORK")]
+    prefix: Option<Ipv6Network>,
+    /// Traffic that clients may send to the guest: tcp/PORT, tcp/FIRST-LAST, tcp/2222:22, udp/..., icmp, esp, gre, sctp or all;
+    /// a rule may go on with "to ADDRESS" and "from NETWORK"
+    #[arg(long, value_name = "RULE", value_delimiter = ',', default_value = "icmp")]
+    forward: Vec<String>,
+    /// A name server for the guest; may be repeated [default: those of this host]
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
+    dns: Vec<IpAddr>,
+    /// The longest packet between the guest and the world [default: 1500, or the lower MTU of this host's network]
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u16).range(576..=1500))]
+    mtu: Option<u16>,
+}
+
+impl NetworkArgs {
+    /// The IPv4 addresses among the external ones.
+    pub(super) fn external_ipv4(&self) -> Vec<Ipv4Addr> {
+        let ipv4 = |address: &IpAddr| match address {
+            IpAddr::V4(address) => Some(*address),
+            IpAddr::V6(_) => None,
+        };
+        self.external.iter().filter_map(ipv4).collect()
+    }
+
+    pub(super) fn prefix(&self) -> Option<Ipv6Network> {
+        self.prefix
+    }
+
+    pub(super) fn forward(&self) -> Vec<String> {
+        self.forward.clone()
+    }
+
+    /// Checks the options against this host's network, and fills in the rest. `nodes`: their addresses.
+    pub(super) fn wish(&self, nodes: &[IpAddr]) -> Result<NetworkWish, Failure> {
+        if let Some(bridge) = &self.bridge {
+            check_bridge(bridge)?;
+            return Ok(NetworkWish {
+                bridge: Some(bridge.clone()),
+                ..NetworkWish::default()
+            });
+        }
+        self.check_usage()?;
+        let (interfaces, mut mtu) = (interfaces(), self.mtu);
+        for address in &self.external {
+            if let Some(interface) = interfaces.iter().find(|interface| interface.is_near(*address)) {
+                check_free("--external", *address, interface, nodes)?;
+                mtu = mtu.or_else(|| mtu_of(&interface.name).filter(|mtu| (576..1500).contains(mtu)));
+            }
+        }
+        let is_near = |prefix: &Ipv6Network| interfaces.iter().any(|interface| interface.is_near(prefix.ip().into()));
+        if let Some(prefix) = self.prefix.filter(is_near) {
+            let what =
+                format!("--prefix {prefix} is this host's own network, but every address of a prefix is the guest's");
+            let fix = format!(
+                "name one free address of it instead, as in --external {}50",
+                prefix.network()
+            );
+            return Err(Failure::new(Exit::Usage, what, fix));
+        }
+        let external_ipv6: Vec<IpAddr> = self.external.iter().copied().filter(IpAddr::is_ipv6).collect();
+        let dns = match &self.dns[..] {
+            [] => own_name_servers(self.prefix.is_some() || !external_ipv6.is_empty()),
+            named => named.to_vec(),
+        };
+        let taken: Vec<IpAddr> = self.external.iter().chain(&dns).chain(nodes).copied().collect();
+        Ok(NetworkWish {
+            guest: free_network(&interfaces, &taken),
+            external_ipv6,
+            dns,
+            mtu,
+            bridge: None,
+        })
+    }
+
+    /// A mistyped floating address is a valid anycast address, so the user must hear which kind it is.
+    pub(super) fn tell_of_anycast(&self) {
+        let interfaces = interfaces();
+        let is_far = |address: &&IpAddr| !interfaces.iter().any(|interface| interface.is_near(**address));
+        for address in self.external.iter().filter(is_far) {
+            eprintln!(
+                "{address} is in no network of this host, so your routers must send it to the hosts: see network.md"
+            );
+        }
+    }
+
+    /// What the settings would refuse, too, but in the words of a file that does not exist yet.
+    fn check_usage(&self) -> Result<(), Failure> {
+        let wrong = |what: String, fix| Err(Failure::new(Exit::Usage, what, fix));
+        if self.external_ipv4().is_empty() {
+            return wrong(
+                "--external names no IPv4 address".into(),
+                "add one: the guest always has IPv4",
+            );
+        }
+        match self.dns.iter().find(|server| !nat::config::is_unicast(**server)) {
+            Some(server) => wrong(
+                format!("--dns {server} cannot be reached from the guest"),
+                "name an address of your network",
+            ),
+            None => Ok(()),
+        }
+    }
+}
+
+fn address(text: &str) -> Result<IpAddr, &'static str> {
+    text.parse().map_err(|_| match text.contains('/') {
+        true => "write the address without the length of its network",
+        false => "this is not an IP address",
+    })
+}
+
+/// A mistake in the new `[network]` is one in the option with the key's name: the user has never seen the file.
+pub(super) fn blame_option(error: InstallError) -> Failure {
+    if let InstallError::Config(ConfigError::At {
+        key: Some(key),
+        what,
+        fix,
+        ..
+    }) = &error
+        && let Some(option @ ("external" | "prefix" | "forward" | "dns" | "mtu" | "bridge")) =
+            key.strip_prefix("network.")
+    {
+        return Failure::new(Exit::Config, format!("--{option}: {what}"), fix);
+    }
+    error.into()
+}
+
+fn check_bridge(name: &str) -> Result<(), Failure> {
+    let what = match netbridge::LinkWatch::new().and_then(|watch| watch.driver(name)) {
+        Ok(driver) if driver == "bridge" => return Ok(()),
+        Ok(_) => format!("--bridge {name}: this interface is not a Linux bridge"),
+        Err(_) => format!("--bridge {name}: this host has no such bridge"),
+    };
+    let fix = "create a bridge with the host's uplink in the network settings of every host, or use --external, which needs none";
+    Err(Failure::new(Exit::Config, what, fix))
+}
+
+/// Refuses an address of the host's own network that somebody has. `place`: where the user has written it.
+pub(crate) fn check_free(place: &str, address: IpAddr, interface: &Interface, nodes: &[IpAddr]) -> Result<(), Failure> {
+    let is_reserved = |network: &ipnetwork::IpNetwork| {
+        network.is_ipv4() && network.prefix() < 31 && [network.network(), network.broadcast()].contains(&address)
+    };
+    let probed = || Lan::open(interface.index, interface.mac, address.is_ipv6()).map(|lan| lan.probe(address));
+    let owner = if interface.has(address) || nodes.contains(&address) {
+        "one of the hosts".to_owned()
+    } else if interface.networks.iter().any(is_reserved) {
+        "the network itself".to_owned()
+    } else {
+        // Without root the next step fails, and says so.
+        match probed().unwrap_or_default().first() {
+            Some(mac) => format!("the host with the MAC address {mac}"),
+            None => return Ok(()),
+        }
+    };
+    let what = format!(
+        "{place} {address} is not free on {}: it belongs to {owner}",
+        interface.name
+    );
+    Err(Failure::new(
+        Exit::Config,
+        what,
+        "choose an address that nobody has, outside the range of your DHCP server",
+    ))
+}
+
+fn mtu_of(interface: &str) -> Option<u16> {
+    let mtu = netbridge::LinkWatch::new().and_then(|watch| watch.mtu_bytes(interface));
+    u16::try_from(mtu.ok()?).ok()
+}
+
+fn own_name_servers(has_ipv6: bool) -> Vec<IpAddr> {
+    let mut servers = name_servers();
+    servers.retain(|server| has_ipv6 || server.is_ipv4());
+    if servers.is_empty() {
+        eprintln!(
+            "this host has no name server that the guest can reach, so the guest gets none: write `dns` into [network] of \
+             cluster.toml later, and run `quorate guest apply`"
+        );
+    }
+    servers
+}
+
+/// The guest's private network. The guest could not reach anybody who is in it, so it overlaps nothing that this host knows of.
+fn free_network(interfaces: &[Interface], taken: &[IpAddr]) -> Ipv4Network {
+    let usual = NetworkWish::default().guest;
+    let others = [[172, 31, 77, 2], [192, 168, 77, 2], [100, 127, 77, 2]];
+    let others =
+        others.map(|address| Ipv4Network::new(address.into(), usual.prefix()).expect("as long as the usual one"));
+    let is_free = |network: &Ipv4Network| {
+        let own = interfaces
+            .iter()
+            .flat_map(|interface| &interface.networks)
+            .map(|network| network.ip());
+        let mut known = own.chain(taken.iter().copied());
+        !known.any(|address| ipnetwork::IpNetwork::V4(*network).contains(address))
+            && !interfaces
+                .iter()
+                .any(|interface| interface.is_near(network.ip().into()))
+    };
+    std::iter::once(usual).chain(others).find(is_free).unwrap_or(usual)
+}

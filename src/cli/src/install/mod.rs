@@ -1,0 +1,220 @@
+//! Installs a node: `quorate init` on the first host of a machine, `quorate join` on the others.
+//!
+//! ```text
+//!   /etc/quorate/NAME/        cluster.toml, node.toml   root and the service's group may read them
+//!                     secrets/ cluster.key, node.key, certificates  only root; systemd hands them to the service
+//!   /var/lib/quorate/NAME/    the node's own
+//!   /var/lib/quorate/NAME.guest/  the files the guest is made from: only root may write them
+//! ```
+//! An [`Invitation`] carries the settings and secrets to the next host, and the database carries the guest's files
+//! ([`files`]): nobody copies anything by hand. This module writes the files; `cli` asks the questions and prints the
+//! results.
+
+pub mod files;
+mod invitation;
+mod resolvers;
+mod settings;
+
+pub use invitation::{Invitation, InvitationError, Secret};
+pub use resolvers::name_servers;
+pub use settings::{NODE_KEY, NetworkWish, NewNode, Wish, each_path, interfaces, node_toml};
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, chown};
+use std::path::{Path, PathBuf};
+
+use nix::unistd::User;
+use quorate_guest::config::{Config, ConfigError};
+
+use files::GuestFile;
+
+/// The service's user.
+pub const USER: &str = "quorate";
+/// Settings of each machine.
+pub const SETTINGS: &str = "/etc/quorate";
+/// Files of each machine.
+pub const STATE: &str = "/var/lib/quorate";
+
+/// How folders begin whose settings do not count yet.
+const UNFINISHED: &str = ".new-";
+
+/// Where the files are that a machine's guest is made from.
+#[must_use]
+pub fn guest_folder(machine: &str) -> PathBuf {
+    // No machine has a dot in its name.
+    Path::new(STATE).join(format!("{machine}.guest"))
+}
+
+/// Why nothing was installed.
+#[derive(Debug, thiserror::Error)]
+pub enum InstallError {
+    /// There is such a machine.
+    #[error("{}: this host already has a machine with this name", .0.display())]
+    Exists(PathBuf),
+    /// Another `quorate init` or `join` runs.
+    #[error("another machine is being set up on this host")]
+    Busy,
+    /// The package was not installed.
+    #[error("this host has no user {USER}")]
+    NoUser,
+    /// A file.
+    #[error("{}: {error}", path.display())]
+    File {
+        /// Which.
+        path: PathBuf,
+        /// Why.
+        error: io::Error,
+    },
+    /// Who wrote the invitation wants something else.
+    #[error(transparent)]
+    Invitation(#[from] InvitationError),
+    /// The settings cannot work.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// The database.
+    #[error(transparent)]
+    Log(#[from] quorate_protocol::log::LogError),
+    /// What the database has is not what was sent there.
+    #[error("{0}")]
+    Files(String),
+}
+
+/// Settings that are written but not yet active. If this value is dropped, they are removed.
+#[derive(Debug)]
+pub struct Prepared {
+    folder: tempfile::TempDir,
+    /// Nobody else prepares anything meanwhile.
+    _lock: File,
+    machine: String,
+    user: User,
+    /// As the node will read them.
+    pub config: Config,
+}
+
+impl Prepared {
+    /// Writes the settings of an invitation.
+    ///
+    /// # Errors
+    /// The machine is here already, a file cannot be written, or the settings cannot work.
+    pub fn new(invitation: &Invitation) -> Result<Prepared, InstallError> {
+        let machine = invitation.machine.clone();
+        let there = Path::new(SETTINGS).join(&machine);
+        if there.exists() {
+            return Err(InstallError::Exists(there));
+        }
+        let user = User::from_name(USER).ok().flatten().ok_or(InstallError::NoUser)?;
+        fs::create_dir_all(SETTINGS).map_err(at(Path::new(SETTINGS)))?;
+        let lock = File::open(SETTINGS).map_err(at(Path::new(SETTINGS)))?;
+        lock.try_lock().map_err(|_| InstallError::Busy)?;
+        remove_leftovers();
+        let folder = tempfile::Builder::new().prefix(UNFINISHED).tempdir_in(SETTINGS);
+        let folder = folder.map_err(at(Path::new(SETTINGS)))?;
+        let (root, group) = (folder.path(), Some(user.gid.as_raw()));
+        chown(root, None, group).map_err(at(root))?;
+        fs::set_permissions(root, PermissionsExt::from_mode(0o750)).map_err(at(root))?;
+        let texts = [
+            ("cluster.toml", invitation.cluster.clone()),
+            ("node.toml", node_toml(&machine, &invitation.node, &invitation.from)),
+        ];
+        for (name, text) in texts {
+            let path = root.join(name);
+            write(&path, text.as_bytes(), 0o640)?;
+            chown(&path, None, group).map_err(at(&path))?;
+        }
+        let secrets = root.join("secrets");
+        fs::create_dir(&secrets).map_err(at(&secrets))?;
+        fs::set_permissions(&secrets, PermissionsExt::from_mode(0o700)).map_err(at(&secrets))?;
+        for (name, bytes) in &invitation.secrets {
+            write(&secrets.join(name), bytes, 0o600)?;
+        }
+        let file = root.join("node.toml");
+        let uplinks = quorate_node::lan::uplinks(&Config::load(&file)?);
+        let watching = settings::node_toml_with(&machine, &invitation.node, &invitation.from, &uplinks);
+        fs::write(&file, watching)
+            .and_then(|()| File::open(&file)?.sync_all())
+            .map_err(at(&file))?;
+        let config = Config::load(&file)?;
+        // Both became names of files, and lines of settings.
+        if config.node != invitation.node || config.cluster.machine != machine {
+            return Err(InvitationError::OTHER_NAMES.into());
+        }
+        Ok(Prepared {
+            folder,
+            _lock: lock,
+            machine,
+            user,
+            config,
+        })
+    }
+
+    /// Creates the folder for the guest's files. root writes only into folders that only root can change: otherwise the
+    /// service's user could redirect the writes.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub fn guest_folder(&self) -> Result<PathBuf, InstallError> {
+        let folder = guest_folder(&self.machine);
+        fs::create_dir_all(&folder).map_err(at(&folder))?;
+        self.share(&folder, 0o750)?;
+        Ok(folder)
+    }
+
+    /// Lets the service read a file.
+    ///
+    /// # Errors
+    /// It is not there.
+    pub fn share(&self, path: &Path, mode: u32) -> Result<(), InstallError> {
+        chown(path, None, Some(self.user.gid.as_raw())).map_err(at(path))?;
+        fs::set_permissions(path, PermissionsExt::from_mode(mode)).map_err(at(path))
+    }
+
+    /// Activates the settings. Returns their folder.
+    ///
+    /// # Errors
+    /// The same machine was created by somebody else in the meantime.
+    pub fn finish(self) -> Result<PathBuf, InstallError> {
+        let to = Path::new(SETTINGS).join(&self.machine);
+        fs::rename(self.folder.path(), &to).map_err(at(&to))?;
+        let _ = self.folder.keep(); // there is nothing left to remove
+        Ok(to)
+    }
+}
+
+/// Copies the guest's files to where its nodes look for them.
+///
+/// # Errors
+/// One cannot be read or written.
+pub fn copy_guest(prepared: &Prepared, files: &[(PathBuf, String)]) -> Result<Vec<GuestFile>, InstallError> {
+    let folder = prepared.guest_folder()?;
+    let copy = |(from, name): &(PathBuf, String)| {
+        let path = folder.join(name);
+        fs::copy(from, &path).map_err(at(from))?;
+        prepared.share(&path, 0o640)?;
+        GuestFile::read(&path).map_err(at(&path))
+    };
+    files.iter().map(copy).collect()
+}
+
+/// Removes what an interrupted command left: it holds keys.
+fn remove_leftovers() {
+    for entry in fs::read_dir(SETTINGS).into_iter().flatten().flatten() {
+        if entry.file_name().to_string_lossy().starts_with(UNFINISHED) {
+            let _ = fs::remove_dir_all(entry.path()); // somebody else was faster
+        }
+    }
+}
+
+fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), InstallError> {
+    let file = File::options().write(true).create_new(true).mode(mode).open(path);
+    let written = file.and_then(|mut file| {
+        file.write_all(bytes)?;
+        file.sync_all()
+    });
+    written.map_err(at(path))
+}
+
+pub(crate) fn at(path: &Path) -> impl FnOnce(io::Error) -> InstallError {
+    let path = path.to_owned();
+    move |error| InstallError::File { path, error }
+}

@@ -1,0 +1,295 @@
+//! The settings files of a new machine, as a person would write them.
+
+use std::fmt::Write as _;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+use ipnetwork::{Ipv4Network, Ipv6Network};
+use quorate_protocol::log::Operator;
+use quorate_protocol::log::signing::PublicKey;
+use toml::{Table, Value};
+
+use super::{STATE, guest_folder};
+
+/// Longest name of a network interface.
+const INTERFACE_BYTES_MAX: usize = 15;
+/// The secret with a node's own key.
+pub const NODE_KEY: &str = "node.key";
+/// Keys of `[guest]` that name a file.
+const FILES: [&str; 4] = ["firmware", "kernel", "initramfs", "saved"];
+
+/// A node of a new machine.
+#[derive(Debug, Clone)]
+pub struct NewNode {
+    /// Its name.
+    pub name: String,
+    /// Where the others reach it.
+    pub peer: SocketAddr,
+    /// Its key's public half.
+    pub key: PublicKey,
+}
+
+/// A new machine, as its operator describes it.
+#[derive(Debug, Clone)]
+pub struct Wish {
+    /// Its name.
+    pub machine: String,
+    /// Its nodes.
+    pub nodes: Vec<NewNode>,
+    /// Who may type at the console, reset the machine and readmit nodes; nobody: who is root on a node.
+    pub operators: Vec<Operator>,
+    /// The database.
+    pub store: String,
+    /// How the world knows the guest.
+    pub external: Vec<Ipv4Addr>,
+    /// The guest's IPv6 network.
+    pub prefix: Option<Ipv6Network>,
+    /// What the world may start, as `network.forward` says it.
+    pub forward: Vec<String>,
+    /// `[guest]`, with paths that exist on this host.
+    pub guest: Table,
+}
+
+/// More of a new machine's network than its [`Wish`] says.
+#[derive(Debug, Clone)]
+pub struct NetworkWish {
+    /// The guest's private address. The gateway has the first one of its network.
+    pub guest: Ipv4Network,
+    /// External addresses of IPv6.
+    pub external_ipv6: Vec<IpAddr>,
+    /// The guest's name servers.
+    pub dns: Vec<IpAddr>,
+    /// The MTU, if it is not the default.
+    pub mtu: Option<u16>,
+    /// The guest is on this bridge, without translation. Nothing else counts then.
+    pub bridge: Option<String>,
+}
+
+impl Default for NetworkWish {
+    fn default() -> NetworkWish {
+        NetworkWish {
+            guest: Ipv4Network::new([10, 77, 0, 2].into(), 24).expect("24 bits are not too many"),
+            external_ipv6: Vec::new(),
+            dns: Vec::new(),
+            mtu: None,
+            bridge: None,
+        }
+    }
+}
+
+fn quoted(text: &dyn ToString) -> String {
+    Value::String(text.to_string()).to_string()
+}
+
+fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
+    let items: Vec<String> = items.into_iter().map(|item| quoted(&item)).collect();
+    format!("[{}]", items.join(", "))
+}
+
+impl Wish {
+    /// The text of `cluster.toml`, and the guest's files: where they are now, and what they are called on every node.
+    #[must_use]
+    pub fn cluster_toml(&self) -> (String, Vec<(PathBuf, String)>) {
+        self.cluster_toml_with(&NetworkWish::default())
+    }
+
+    /// The same with this `network`.
+    #[must_use]
+    pub fn cluster_toml_with(&self, network: &NetworkWish) -> (String, Vec<(PathBuf, String)>) {
+        let (guest, files) = self.moved_guest();
+        let mut text = format!(
+            "# Machine {}: the same file on every host.\nmachine = {}\nstore = {}\nkey_file = \"secrets/cluster.key\"\n",
+            self.machine,
+            quoted(&self.machine),
+            quoted(&self.store)
+        );
+        for NewNode { name, peer, key } in &self.nodes {
+            let (name, peer) = (quoted(name), quoted(peer));
+            let _ = write!(text, "\n[[node]]\nname = {name}\npeer = {peer}\nkey = \"{key}\"\n");
+        }
+        for Operator { name, key } in &self.operators {
+            let _ = write!(text, "\n[[operator]]\nname = {}\nkey = \"{key}\"\n", quoted(name));
+        }
+        let _ = writeln!(text, "\n[network]\n{}", self.network_keys(network));
+        let guest = Table::from_iter([("guest".to_owned(), Value::Table(guest))]);
+        text += &guest.to_string();
+        (text, files)
+    }
+
+    fn network_keys(&self, network: &NetworkWish) -> String {
+        if let Some(bridge) = &network.bridge {
+            return format!("mode = \"l2\"\nbridge = {}\n", quoted(bridge));
+        }
+        let gateway = Ipv4Addr::from_bits(network.guest.network().to_bits() + 1);
+        let external = self.external.iter().copied().map(IpAddr::V4);
+        let keys = [
+            ("guest", Some(quoted(&network.guest))),
+            ("gateway", Some(quoted(&gateway))),
+            (
+                "external",
+                Some(list(external.chain(network.external_ipv6.iter().copied()))),
+            ),
+            ("prefix", self.prefix.map(|prefix| quoted(&prefix))),
+            ("forward", Some(list(&self.forward))),
+            ("dns", Some(list(&network.dns))),
+            ("mtu", network.mtu.map(|mtu| mtu.to_string())),
+        ];
+        keys.into_iter()
+            .filter_map(|(key, value)| Some(format!("{key} = {}\n", value?)))
+            .collect()
+    }
+
+    /// `[guest]` with the files where the nodes have them.
+    fn moved_guest(&self) -> (Table, Vec<(PathBuf, String)>) {
+        let folder = guest_folder(&self.machine);
+        let mut files = Vec::new();
+        let shift = |from: &Path| {
+            let name = from.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            // Two files of one name stay two.
+            let is_taken = files
+                .iter()
+                .any(|(other, taken): &(PathBuf, String)| *taken == name && other != from);
+            let name = if is_taken {
+                format!("{}-{name}", files.len())
+            } else {
+                name
+            };
+            if !files.iter().any(|(_, taken)| *taken == name) {
+                files.push((from.to_owned(), name.clone()));
+            }
+            folder.join(name)
+        };
+        let mut guest = self.guest.clone();
+        each_path(&mut guest, shift);
+        (guest, files)
+    }
+}
+
+/// Puts what `to` says for each path into the place of a file that `[guest]` names.
+pub fn each_path(guest: &mut Table, mut to: impl FnMut(&Path) -> PathBuf) {
+    let mut replace = |value: &mut Value| {
+        let paths = match value {
+            Value::Array(paths) => paths.as_mut_slice(),
+            one => std::slice::from_mut(one),
+        };
+        for path in paths {
+            if let Value::String(path) = path {
+                *path = to(Path::new(&*path)).to_string_lossy().into_owned();
+            }
+        }
+    };
+    for key in FILES {
+        guest.get_mut(key).into_iter().for_each(&mut replace);
+    }
+    if let Some(Value::Table(cloud_init)) = guest.get_mut("cloud_init") {
+        cloud_init.get_mut("user_data_file").into_iter().for_each(&mut replace);
+    }
+    if let Some(Value::Array(disks)) = guest.get_mut("disk") {
+        for disk in disks.iter_mut().filter_map(Value::as_table_mut) {
+            for key in ["image", "backing"] {
+                disk.get_mut(key).into_iter().for_each(&mut replace);
+            }
+        }
+    }
+}
+
+/// Names of the guest's TAP, and of the one that announces its route.
+#[must_use]
+pub fn interfaces(machine: &str) -> (String, String) {
+    const UP: &str = "-up";
+    let room = INTERFACE_BYTES_MAX - UP.len();
+    let name = if machine.len() <= room {
+        machine.to_owned()
+    } else {
+        let hash = blake3::hash(machine.as_bytes()).to_hex();
+        format!("{}{}", &machine[..room - 4], &hash[..4])
+    };
+    let announce = format!("{name}{UP}");
+    (name, announce)
+}
+
+/// The text of `node.toml`, for the node that `inviter` invited.
+#[must_use]
+pub fn node_toml(machine: &str, node: &str, inviter: &str) -> String {
+    node_toml_with(machine, node, inviter, &[])
+}
+
+/// The same for a node that is not ready while one of these `uplinks` has no carrier.
+pub(super) fn node_toml_with(machine: &str, node: &str, inviter: &str, uplinks: &[String]) -> String {
+    let watched = match uplinks {
+        [] => "# watch_links = [\"eth0\"]".to_owned(),
+        names => format!("watch_links = {}", list(names)),
+    };
+    let (tap, announce) = interfaces(machine);
+    let invited = match inviter {
+        itself if itself == node => String::new(),
+        inviter => format!("invited_by = \"{inviter}\"\n"),
+    };
+    format!(
+        "# This host's part in machine {machine}. All keys: /usr/share/doc/quorate/settings.md\n\
+         node = \"{node}\"\nstate_dir = \"{STATE}/{machine}\"\nkey_file = \"secrets/{NODE_KEY}\"\n{invited}\n\
+         [tap]\nname = \"{tap}\"\nannounce = \"{announce}\"   # its carrier: announce the guest's address\n\
+         {watched}        # not ready while the uplink has no carrier\n\n\
+         # [metrics]\n# listen = \"127.0.0.1:9464\"\n"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_protocol::log::signing::NodeKey;
+
+    use super::*;
+
+    #[test]
+    fn files_of_the_guest_are_where_all_nodes_have_them() {
+        let guest = "board = \"virt-arm64\"\nkernel = \"/boot/image\"\ncommand_line = \"/boot/image\"\n\
+                     [[disk]]\nimage = \"/a/disk\"\n[[disk]]\nimage = \"/b/disk\"\nbacking = [\"/a/disk\", \"/c/base\"]\n\
+                     [cloud_init]\nuser_data_file = \"/d/user\"\nhost_name = \"/d/user\"\n";
+        let wish = Wish {
+            machine: "door".to_owned(),
+            nodes: vec![NewNode {
+                name: "a".to_owned(),
+                peer: "192.0.2.1:7100".parse().unwrap(),
+                key: NodeKey::new([1; 32]).public(),
+            }],
+            operators: vec![Operator {
+                name: "alice".to_owned(),
+                key: NodeKey::new([2; 32]).public(),
+            }],
+            store: "postgresql://u:\"x\"@h/d".to_owned(),
+            external: vec!["203.0.113.10".parse().unwrap()],
+            prefix: Some("2001:db8:77::/64".parse().unwrap()),
+            forward: vec!["tcp/22".to_owned()],
+            guest: guest.parse().unwrap(),
+        };
+        let (text, files) = wish.cluster_toml();
+        let table: Table = text.parse().unwrap();
+        assert_eq!(table["store"].as_str(), Some(wish.store.as_str()));
+        assert_eq!(table["operator"][0]["name"].as_str(), Some("alice"));
+        let guest = table["guest"].as_table().unwrap();
+        assert_eq!(guest["kernel"].as_str(), Some("/var/lib/quorate/door.guest/image"));
+        assert_eq!(guest["command_line"].as_str(), Some("/boot/image"));
+        assert_eq!(
+            guest["disk"][1]["image"].as_str(),
+            Some("/var/lib/quorate/door.guest/3-disk")
+        );
+        let backing = ["/var/lib/quorate/door.guest/disk", "/var/lib/quorate/door.guest/base"];
+        assert_eq!(guest["disk"][1]["backing"], Value::from(backing.to_vec()));
+        let told = &guest["cloud_init"];
+        let file = Some("/var/lib/quorate/door.guest/user");
+        assert_eq!(
+            (told["user_data_file"].as_str(), told["host_name"].as_str()),
+            (file, Some("/d/user"))
+        );
+        let names: Vec<&str> = files.iter().map(|(_, name)| name.as_str()).collect();
+        assert_eq!(names, ["image", "user", "disk", "3-disk", "base"]);
+    }
+
+    #[test]
+    fn interfaces_have_names_that_the_kernel_takes() {
+        assert_eq!(interfaces("door"), ("door".to_owned(), "door-up".to_owned()));
+        let (long, announce) = interfaces("a-machine-with-a-long-name");
+        assert!(long.len() <= 15 && announce.len() == 15);
+        assert_ne!(long, interfaces("a-machine-with-a-long-gone").0);
+    }
+}

@@ -1,0 +1,356 @@
+//! The command line: what is asked, with which settings, and how the answer or the failure is shown.
+//!
+//! Every command is a function that returns a [`Failure`] with an [`Exit`] code, a text and what to do; only
+//! [`main`] prints it. Nothing here knows how a thing is done: `run` and `demo` hand over to the node and the demo,
+//! the others to the admin socket or the log.
+
+mod admin;
+mod apply;
+mod boot;
+mod check;
+mod check_config;
+mod console;
+pub mod demo;
+mod diff;
+mod exit;
+mod flows;
+mod import;
+mod init;
+pub mod install;
+mod log;
+mod logging;
+mod migrate;
+mod node;
+mod operator;
+mod recover;
+mod replay;
+mod resize;
+mod run;
+mod screen;
+mod status;
+mod strict;
+mod tap;
+mod upgrade;
+mod web;
+
+use std::ffi::OsString;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use std::time::Duration;
+
+use clap::{CommandFactory, Parser, Subcommand};
+use netbridge::guard;
+
+pub use exit::{Exit, Failure};
+
+use quorate_guest::config::{Config, create_key_file, read_node_key};
+use quorate_node::node::HANGS_AFTER;
+
+use crate::install::SETTINGS;
+
+/// Runs one virtual machine on several hosts at once, so that it survives the loss of a host.
+#[derive(Debug, Parser)]
+#[command(name = "quorate", version = quorate_host::build::version().as_str(), max_term_width = 100)]
+struct Cli {
+    /// This node's settings file [default: /etc/quorate/node.toml, or node.toml of the machine]
+    #[arg(long, short, global = true, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// The machine; its settings are in /etc/quorate/NAME [default: the only machine on this host]
+    #[arg(long, short, global = true, value_name = "NAME")]
+    machine: Option<String>,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Create a machine with this host as its first node, and print an invitation for each other host
+    Init(Box<init::InitArgs>),
+    /// Make this host a node of a machine
+    Join(init::JoinArgs),
+    /// Print an invitation for a node, with a new key for it
+    Invite {
+        /// The node's name in the settings
+        node: String,
+        /// A file with the key that the settings already list for it (see `quorate key node`) [default: make a new one]
+        #[arg(long, value_name = "FILE")]
+        key: Option<PathBuf>,
+    },
+    /// Check everything that a node needs: host, database, other nodes
+    Check(check::CheckArgs),
+    /// Run this node until it is told to stop
+    Run(run::RunArgs),
+    /// Run a demonstration on this host: several nodes run one guest, and one node is killed
+    Demo(demo::DemoArgs),
+    /// Show the state of this node, and what it knows about the other nodes
+    Status(status::StatusArgs),
+    /// The cluster's nodes
+    #[command(subcommand)]
+    Node(node::NodeCommand),
+    /// Connect to the guest's serial port; Ctrl-] leaves
+    Console(console::ConsoleArgs),
+    /// Let a VNC viewer on this computer use the guest's screen, also as an operator
+    Screen(screen::ScreenArgs),
+    /// The browser console
+    #[command(subcommand)]
+    Web(web::WebCommand),
+    /// Print the machine's digest and the entry it belongs to
+    Digest(admin::DigestArgs),
+    /// Record this node's network frames in pcapng format
+    Capture(admin::CaptureArgs),
+    /// List the flows of the address translation, as conntrack -L does
+    Flows(flows::FlowsArgs),
+    /// Reset the guest's board
+    Reset(admin::ResetArgs),
+    /// The guest
+    #[command(subcommand)]
+    Guest(GuestCommand),
+    /// Try another version of quorate on the running machine, or switch to it without a pause
+    Upgrade(upgrade::UpgradeArgs),
+    /// Rebuild the machine's state at a given moment from the log; works without a running node
+    Replay(Box<replay::ReplayArgs>),
+    /// Inspect the log
+    #[command(subcommand)]
+    Log(log::LogCommand),
+    /// Check and maintain the database
+    #[command(subcommand)]
+    Db(log::DbCommand),
+    /// Secret keys: of the cluster, a node, or an operator
+    #[command(subcommand)]
+    Key(KeyCommand),
+    /// Look into a disk image, a kernel or a firmware, and print settings for it
+    Import(import::ImportArgs),
+    /// Boot the guest without a cluster and save it, so that clusters can start from the saved machine
+    Boot(boot::BootArgs),
+    /// Run the guest in strict mode (slow), and compare its state with fast mode after each entry
+    Strict(strict::StrictArgs),
+    /// Check the settings and print them with all defaults
+    CheckConfig,
+    /// Print completions for a shell
+    Completions {
+        /// Which shell
+        shell: clap_complete::Shell,
+    },
+    /// Create this node's TAPs and the routes to the guest; quorate-tap@.service runs this
+    #[command(hide = true)]
+    Tap {
+        /// Remove them
+        #[arg(long)]
+        remove: bool,
+    },
+    /// Route packets from a provider's addresses to that provider; quorate-uplinks@.service runs this
+    #[command(hide = true)]
+    Uplinks,
+    /// Answer ARP for floating addresses, and keep TAPs in their bridges; quorate-lan@.service runs this
+    #[command(hide = true)]
+    Lan,
+    /// Write the manual's pages into a folder
+    #[command(hide = true)]
+    Man {
+        /// The folder
+        folder: PathBuf,
+    },
+    /// Drop a node's carrier if the node hangs; the node starts this process
+    #[command(hide = true)]
+    Guard,
+}
+
+/// What `quorate guest` can do.
+#[derive(Debug, Subcommand)]
+enum GuestCommand {
+    /// Press the guest's power button: a guest that handles it shuts down
+    Shutdown(admin::ButtonArgs),
+    /// Change the size of the running guest
+    Set(resize::SetArgs),
+    /// Give the running machine the disks, network cards and limits that its settings name now
+    Apply(apply::ApplyArgs),
+}
+
+#[derive(Debug, Subcommand)]
+enum KeyCommand {
+    /// Make a new key in a new file; copy it to every node
+    New {
+        /// The file; it must not exist
+        file: PathBuf,
+    },
+    /// Make a node's own key, unless FILE has one, and print the line for this node in cluster.toml
+    Node {
+        /// The file; keep it on this node only
+        file: PathBuf,
+    },
+    /// Make an operator's key, unless the file has one, and print the lines for this operator in cluster.toml
+    Operator(operator::NewOperatorArgs),
+}
+
+fn new_key(file: &Path) -> Result<(), Failure> {
+    create_key_file(file).map_err(|error| {
+        let what = format!("{}: {error}", file.display());
+        Failure::io(&error, what, "name a new file in a folder you may write to")
+    })
+}
+
+/// The program: parses, does it, prints a failure, and says how it ended.
+#[must_use]
+pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+    let cli = match Cli::try_parse_from(arguments) {
+        Ok(cli) => cli,
+        Err(error) => {
+            // Help and version are no errors. Printing fails only when nobody reads.
+            let _ = error.print();
+            return if error.use_stderr() {
+                Exit::Usage.into()
+            } else {
+                Exit::Done.into()
+            };
+        }
+    };
+    match dispatch(cli) {
+        Ok(()) => Exit::Done.into(),
+        Err(failure) => {
+            if !failure.is_told() {
+                let _ = writeln!(io::stderr(), "{failure}");
+            }
+            failure.exit.into()
+        }
+    }
+}
+
+fn dispatch(cli: Cli) -> Result<(), Failure> {
+    if !matches!(cli.command, Command::Run(_)) {
+        logging::start_quiet();
+    }
+    let config = || Config::load(&settings(cli.config.as_deref(), cli.machine.as_deref())?).map_err(Failure::from);
+    match cli.command {
+        Command::Run(arguments) => run::run(&settings(cli.config.as_deref(), cli.machine.as_deref())?, &arguments),
+        Command::Init(arguments) => init::init(&arguments),
+        Command::Join(arguments) => init::join(&arguments),
+        Command::Invite { node, key } => {
+            let file = settings(cli.config.as_deref(), cli.machine.as_deref())?;
+            init::invite(&file, &Config::load(&file)?, &node, key.as_deref())
+        }
+        Command::Check(arguments) => check::check(&arguments, &config()?),
+        Command::Uplinks => tap::uplinks(&config()?),
+        Command::Lan => tap::lan(config),
+        Command::Tap { remove } => tap::tap(&config()?, remove),
+        Command::Demo(arguments) => demo::run(&arguments),
+        Command::Status(arguments) => status::status(&arguments, config),
+        Command::Node(command) => node::node(&command, config),
+        Command::Screen(arguments) => screen::screen(&arguments, config),
+        Command::Console(arguments) => console::console(&arguments, config),
+        Command::Web(command) => web::web(&command, cli.machine.as_deref(), config),
+        Command::Digest(arguments) => admin::digest(&arguments, config),
+        Command::Capture(arguments) => admin::capture(&arguments, config),
+        Command::Flows(arguments) => flows::flows(&arguments, config),
+        Command::Reset(arguments) => admin::reset(&arguments, config),
+        Command::Guest(GuestCommand::Shutdown(arguments)) => admin::shutdown(&arguments, config),
+        Command::Guest(GuestCommand::Set(arguments)) => resize::set(&arguments, config),
+        Command::Guest(GuestCommand::Apply(arguments)) => apply::apply(&arguments, &config()?),
+        Command::Upgrade(arguments) => upgrade::upgrade(&arguments, config),
+        Command::Replay(arguments) => replay::replay(&arguments, config),
+        Command::Log(command) => log::log(&command, config),
+        Command::Db(command) => log::db(
+            &command,
+            settings(cli.config.as_deref(), cli.machine.as_deref()),
+            config,
+        ),
+        Command::Key(KeyCommand::New { file }) => new_key(&file),
+        Command::Key(KeyCommand::Node { file }) => {
+            if !file.exists() {
+                new_key(&file)?;
+            }
+            print(format!("key = \"{}\"\n", read_node_key(&file)?.public()).as_bytes())
+        }
+        Command::Key(KeyCommand::Operator(arguments)) => operator::new_operator(&arguments),
+        Command::Import(arguments) => import::import(&arguments),
+        Command::Boot(arguments) => boot::boot(&arguments),
+        Command::Strict(arguments) => strict::strict(&arguments, config),
+        Command::CheckConfig => check_config::check_config(&config()?),
+        Command::Completions { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Cli::command(), "quorate", &mut script);
+            print(&script)
+        }
+        Command::Man { folder } => clap_mangen::generate_to(Cli::command(), &folder).map_err(|error| {
+            let what = format!("{}: {error}", folder.display());
+            Failure::io(&error, what, "name a folder you may write to")
+        }),
+        Command::Guard => guard::watch(HANGS_AFTER).map_err(|error| {
+            Failure::io(
+                &error,
+                format!("guard: {error}"),
+                "do not run this command: `quorate run` does it",
+            )
+        }),
+    }
+}
+
+/// Which file says how this node is.
+fn settings(config: Option<&Path>, machine: Option<&str>) -> Result<PathBuf, Failure> {
+    let folder = Path::new(SETTINGS);
+    match (config, machine) {
+        (Some(file), _) => return Ok(file.to_owned()),
+        (None, Some(name)) if Path::new(name).file_name() != Some(name.as_ref()) => {
+            let what = format!("{name:?} is not the name of a machine");
+            return Err(Failure::new(
+                Exit::Usage,
+                what,
+                "use a-z, 0-9 and -, or name a file with --config",
+            ));
+        }
+        (None, Some(name)) => return Ok(folder.join(name).join("node.toml")),
+        (None, None) => {}
+    }
+    let own = folder.join("node.toml");
+    if own.exists() {
+        return Ok(own);
+    }
+    let machines = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let finished = machines.filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
+    let mut files: Vec<PathBuf> = finished.map(|entry| entry.path().join("node.toml")).collect();
+    files.retain(|file| file.exists());
+    match files.as_slice() {
+        [] => Ok(own), // which says what is missing
+        [only] => Ok(only.clone()),
+        several => {
+            let names = several.iter().filter_map(|file| file.parent()?.file_name()?.to_str());
+            let names = names.collect::<Vec<_>>().join(", ");
+            let what = format!("there are several machines on this host: {names}");
+            Err(Failure::new(Exit::Usage, what, "name one of them with --machine"))
+        }
+    }
+}
+
+/// Writes to standard output. A reader that went away (`quorate status | head`) is no failure.
+fn print(bytes: &[u8]) -> Result<(), Failure> {
+    let mut stdout = io::stdout().lock();
+    match stdout.write_all(bytes).and_then(|()| stdout.flush()) {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(Failure::io(
+            &error,
+            format!("standard output: {error}"),
+            "check where the output goes",
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// A runtime of one thread for commands that talk to the database.
+fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| {
+            Failure::io(
+                &error,
+                format!("the runtime cannot start: {error}"),
+                "check the limit of open files",
+            )
+        })
+}
+
+/// A time in seconds, as `2` or `0.5`.
+fn seconds(text: &str) -> Result<Duration, String> {
+    let seconds: f64 = text.parse().map_err(|_| "not a number of seconds".to_owned())?;
+    Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string())
+}

@@ -1,0 +1,452 @@
+//! `quorate log` and `quorate db`: straight to the database, with or without a running node.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use comfy_table::{ContentArrangement, Table};
+use indicatif::ProgressBar;
+use quorate_guest::config::{Cluster, Config};
+use quorate_guest::explain::{describe, explain, rfc3339};
+use quorate_protocol::log::signing::PublicKeys;
+use quorate_protocol::log::{AgreedTime, CodecError, Entry, Index, Log, LogError, Row};
+use quorate_store::{self as store, AnyLog, CheckReport, Finding, Missing, Verdict};
+use serde::Serialize;
+
+use super::migrate::{MigrateArgs, migrate};
+use super::seconds;
+use super::{Exit, Failure, print, runtime};
+
+/// Rows read at once.
+const PAGE: u32 = 256;
+/// `log tail --follow` looks this often.
+const FOLLOW_EVERY: Duration = Duration::from_millis(200);
+
+/// Which log.
+#[derive(Debug, Args)]
+pub(super) struct StoreArgs {
+    /// The database [default: as the settings say]
+    #[arg(long, value_name = "URL", requires = "machine")]
+    store: Option<String>,
+    /// The machine: its name in the database if --store is given, otherwise the NAME in /etc/quorate/NAME
+    #[arg(long, short, value_name = "NAME")]
+    machine: Option<String>,
+    /// How long to try to reach the database
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "10")]
+    patience: Duration,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum LogCommand {
+    /// Print the last entries
+    Tail {
+        #[command(flatten)]
+        store: StoreArgs,
+        /// How many
+        #[arg(long, short = 'n', value_name = "COUNT", default_value_t = 10)]
+        lines: u32,
+        /// Keep printing new entries
+        #[arg(long, short)]
+        follow: bool,
+        /// Print one JSON object per line
+        #[arg(long)]
+        json: bool,
+    },
+    /// Explain one entry
+    Show {
+        #[command(flatten)]
+        store: StoreArgs,
+        /// The entry's index
+        index: u64,
+        /// As JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Verify the whole log (checksums, positions, terms, chain hashes, signatures) and its checkpoints
+    Verify {
+        #[command(flatten)]
+        store: StoreArgs,
+        /// Print the report as JSON
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum DbCommand {
+    /// Create the tables or upgrade them to this version, and convert a machine of an earlier release
+    Migrate(MigrateArgs),
+    /// Delete a machine permanently: its log, its checkpoints and the saved states of evicted nodes. Stop its nodes first
+    Remove {
+        /// Its name
+        name: String,
+        /// Delete the machine; without this option, only show what would be deleted
+        #[arg(long)]
+        yes: bool,
+        /// The database [default: as the settings say]
+        #[arg(long, value_name = "URL")]
+        store: Option<String>,
+        /// How long to try to reach the database
+        #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "10")]
+        patience: Duration,
+    },
+    /// Write the newest state that the nodes have into a database that is empty, older, or another one
+    Recover(super::recover::RecoverArgs),
+    /// Check whether the database is suitable for quorate, and verify the log as `log verify` does
+    Check {
+        #[command(flatten)]
+        store: StoreArgs,
+        /// Print the report as JSON
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+/// A log to be opened.
+pub(super) struct Target {
+    url: String,
+    pub(super) machine: String,
+    /// Names of its nodes, where the settings are known.
+    nodes: Vec<String>,
+    /// Their public keys, where they are known.
+    keys: Option<PublicKeys>,
+    patience: Duration,
+}
+
+impl StoreArgs {
+    /// Whether a database was named.
+    pub(super) fn is_named(&self) -> bool {
+        self.store.is_some()
+    }
+
+    fn target(&self, config: impl FnOnce() -> Result<Config, Failure>) -> Result<Target, Failure> {
+        let cluster = match self.is_named() {
+            true => None,
+            false => Some(config()?.cluster),
+        };
+        self.target_of(cluster.as_ref())
+    }
+
+    /// The log named, or else the cluster's.
+    pub(super) fn target_of(&self, cluster: Option<&Cluster>) -> Result<Target, Failure> {
+        let (url, machine, nodes) = match (&self.store, &self.machine, cluster) {
+            (Some(url), Some(machine), _) => (url.clone(), machine.clone(), Vec::new()),
+            (_, _, Some(cluster)) => {
+                let nodes = cluster.nodes.iter().map(|node| node.name.clone());
+                (cluster.store.url(), cluster.machine.clone(), nodes.collect())
+            }
+            _ => {
+                return Err(Failure::new(
+                    Exit::Usage,
+                    "no database is named",
+                    "use --store and --machine",
+                ));
+            }
+        };
+        Ok(Target {
+            url,
+            machine,
+            nodes,
+            // Without the right to read the cluster's key, everything else can still be checked.
+            keys: cluster.and_then(|cluster| cluster.public_keys().ok()),
+            patience: self.patience,
+        })
+    }
+}
+
+impl Target {
+    pub(super) async fn open(&self) -> Result<AnyLog, LogError> {
+        store::open(&self.url, &self.machine, self.patience, Missing::Refuse).await
+    }
+}
+
+pub(super) fn log(command: &LogCommand, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
+    match command {
+        LogCommand::Tail {
+            store,
+            lines,
+            follow,
+            json,
+        } => {
+            let target = store.target(config)?;
+            runtime()?.block_on(tail(&target, *lines, *follow, *json))
+        }
+        LogCommand::Show { store, index, json } => {
+            let target = store.target(config)?;
+            runtime()?.block_on(show(&target, Index(*index), *json))
+        }
+        LogCommand::Verify { store, json } => verify(&store.target(config)?, *json, None),
+    }
+}
+
+pub(super) fn db(
+    command: &DbCommand,
+    settings: Result<PathBuf, Failure>,
+    config: impl FnOnce() -> Result<Config, Failure>,
+) -> Result<(), Failure> {
+    match command {
+        DbCommand::Migrate(arguments) => migrate(arguments, settings),
+        DbCommand::Remove {
+            name,
+            yes,
+            store,
+            patience,
+        } => {
+            let url = match store {
+                Some(url) => url.clone(),
+                None => config()?.cluster.store.url(),
+            };
+            if *yes {
+                let removed = runtime()?.block_on(store::remove(&url, name, *patience))?;
+                return print(format!("removed: {}\n", removed.join(", ")).as_bytes());
+            }
+            let last = runtime()?.block_on(last_entry(&url, name, *patience))?;
+            let text = format!("{name} would be removed for good: its log ends with {last}\n");
+            print(text.as_bytes())?;
+            Err(Failure::new(
+                Exit::Usage,
+                "nothing was removed",
+                "add --yes to remove it",
+            ))
+        }
+        DbCommand::Recover(arguments) => super::recover::recover(arguments, &config()?),
+        DbCommand::Check { store, json } => {
+            let config = (!store.is_named()).then(config).transpose()?;
+            let target = store.target_of(config.as_ref().map(|config| &config.cluster))?;
+            check(&target, config.as_ref(), *json)
+        }
+    }
+}
+
+/// The row with which `log` ends.
+pub(super) async fn last_row(log: &impl Log) -> Result<Row, LogError> {
+    let index = log.head().await?.index;
+    let what = "it is missing".to_owned();
+    log.tail(index, 1).await?.pop().ok_or(LogError::Damaged { index, what })
+}
+
+/// The last entry, in words.
+async fn last_entry(url: &str, machine: &str, patience: Duration) -> Result<String, LogError> {
+    let log = store::open(url, machine, patience, Missing::Refuse).await?;
+    let row = last_row(&log).await?;
+    let index = row.index;
+    match Entry::decode(&row) {
+        Ok(last) => Ok(format!("entry {}, at {}", index.0, rfc3339(last.grant.until))),
+        Err(CodecError::FirstFormat) => Ok(format!("entry {}, in the format of an earlier release", index.0)),
+        Err(error) => Err(error.at(index)),
+    }
+}
+
+/// A table of what an operator must know, and then the log.
+fn check(target: &Target, config: Option<&Config>, json: bool) -> Result<(), Failure> {
+    let mut findings = runtime()?.block_on(store::survey(&target.url, &target.machine, target.patience))?;
+    let standing = config.and_then(|config| super::check::recovery::standing(config, target.patience));
+    let lacks = standing.as_ref().filter(|found| found.verdict == Verdict::Wrong);
+    let lacks = lacks.map(|found| Failure::new(Exit::Config, &found.found, &found.remedy));
+    findings.extend(standing);
+    if !json {
+        print(format!("{}\n", findings_table(&findings)).as_bytes())?;
+    }
+    match runtime()?.block_on(target.open()) {
+        Err(error)
+            if error.is_missing()
+                && let Some(lacks) = lacks =>
+        {
+            return Err(lacks);
+        }
+        Err(LogError::Machine(what)) if !json => {
+            print(format!("{what}: the first `quorate run` creates it\n").as_bytes())?
+        }
+        _ => verify(target, json, Some(&findings))?,
+    }
+    match wrong(&findings) {
+        0 => Ok(()),
+        count => Err(Failure::new(
+            Exit::Config,
+            format!("{count} checks of the database failed"),
+            "see the table, and docs/database.md",
+        )),
+    }
+}
+
+/// A line for each.
+pub(super) fn findings_table(findings: &[Finding]) -> String {
+    let mut table = Table::new();
+    table.load_style(comfy_table::presets::NOTHING);
+    table.set_content_arrangement(ContentArrangement::Dynamic);
+    table.set_header(["WHAT", "FOUND", "VERDICT", "WHAT HELPS"]);
+    for finding in findings {
+        let verdict = match finding.verdict {
+            Verdict::Good => "good",
+            Verdict::Look => "look",
+            Verdict::Wrong => "WRONG",
+            Verdict::Unknown => "unknown",
+        };
+        table.add_row([&finding.about, &finding.found, verdict, &finding.remedy]);
+    }
+    format!("{}\n", table.trim_fmt())
+}
+
+/// How many findings an operator must do something about.
+pub(super) fn wrong(findings: &[Finding]) -> usize {
+    findings
+        .iter()
+        .filter(|finding| finding.verdict == Verdict::Wrong)
+        .count()
+}
+
+async fn tail(target: &Target, lines: u32, follow: bool, json: bool) -> Result<(), Failure> {
+    let log = target.open().await?;
+    let head = log.head().await?;
+    let mut from = Index((head.index.0 + 1).saturating_sub(u64::from(lines)));
+    // What a checkpoint stands for is gone, but for the first entry: begin behind the hole.
+    if let [first, second] = &log.read_range(from, 2).await?[..]
+        && second.index > first.index.next()
+    {
+        from = second.index;
+    }
+    // How long the first one's grant is follows from its predecessor.
+    let predecessor = match from.0.checked_sub(1) {
+        Some(index) => log.read_range(Index(index), 1).await?,
+        None => Vec::new(),
+    };
+    let mut before = predecessor
+        .first()
+        .map(decode)
+        .transpose()?
+        .map(|entry| entry.grant.until);
+    loop {
+        // Without holes: what is printed is what nodes execute.
+        let rows = log.tail(from, PAGE).await?;
+        let quiet = rows.is_empty();
+        for row in &rows {
+            before = Some(print_row(row, before, json)?);
+            from = row.index.next();
+        }
+        match (quiet, follow) {
+            (true, false) => return Ok(()),
+            (true, true) => tokio::time::sleep(FOLLOW_EVERY).await,
+            (false, _) => {}
+        }
+    }
+}
+
+async fn show(target: &Target, index: Index, json: bool) -> Result<(), Failure> {
+    let log = target.open().await?;
+    let first = Index(index.0.saturating_sub(1));
+    let rows = log.read_range(first, 2).await?;
+    let Some(row) = rows.iter().find(|row| row.index == index) else {
+        let head = log.head().await?;
+        let what = format!(
+            "the log of {:?} has no entry {}: its last one is {}",
+            target.machine, index.0, head.index.0
+        );
+        return Err(Failure::new(Exit::Data, what, "choose a smaller index"));
+    };
+    let before = rows.iter().find(|row| row.index < index).map(decode).transpose()?;
+    let before = before.map(|entry| entry.grant.until);
+    let explained = explain(&decode(row)?, before, row.entry.len(), &target.nodes);
+    let text = if json {
+        serde_json::to_string(&explained).expect("an explanation has string keys and no custom code")
+    } else {
+        explained.to_string()
+    };
+    print(format!("{text}\n").as_bytes())
+}
+
+/// Prints an entry; returns the agreed time at its end.
+fn print_row(row: &Row, before: Option<AgreedTime>, json: bool) -> Result<AgreedTime, Failure> {
+    let entry = decode(row)?;
+    let described = describe(&entry, before);
+    let text = if json {
+        serde_json::to_string(&described).expect("a description has string keys and no custom code")
+    } else {
+        described.to_string()
+    };
+    print(format!("{text}\n").as_bytes())?;
+    Ok(entry.grant.until)
+}
+
+fn decode(row: &Row) -> Result<Entry, Failure> {
+    Entry::decode(row).map_err(|error| {
+        if error == CodecError::FirstFormat {
+            return error.at(row.index).into();
+        }
+        let what = format!("entry {} is damaged: {error}", row.index.0);
+        Failure::new(
+            Exit::Data,
+            what,
+            "run `quorate log verify` to find the first damaged entry",
+        )
+    })
+}
+
+/// What `--json` prints.
+#[derive(Serialize)]
+struct Report<'a> {
+    #[serde(flatten)]
+    log: &'a CheckReport,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    database: Option<&'a [Finding]>,
+}
+
+fn verify(target: &Target, json: bool, database: Option<&[Finding]>) -> Result<(), Failure> {
+    let progress = ProgressBar::new_spinner();
+    let report = runtime()?.block_on(store::check(
+        &target.url,
+        &target.machine,
+        target.patience,
+        target.keys.as_ref(),
+        |report| {
+            progress.set_message(format!("{} entries are sound", report.entries));
+            progress.tick();
+        },
+    ));
+    progress.finish_and_clear();
+    let report = report?;
+    let text = if json {
+        let report = Report { log: &report, database };
+        serde_json::to_string(&report).expect("a report has string keys and no custom code")
+    } else {
+        summary(&report)
+    };
+    print(format!("{text}\n").as_bytes())?;
+    match &report.damage {
+        None => Ok(()),
+        Some(damage) => {
+            let what = format!(
+                "the log of {:?} is damaged at entry {}: {}",
+                target.machine, damage.index.0, damage.what
+            );
+            Err(Failure::new(
+                Exit::Data,
+                what,
+                "write the machine from a node's copy: stop all nodes, then `quorate db recover --replace`",
+            ))
+        }
+    }
+}
+
+fn summary(report: &CheckReport) -> String {
+    let trimmed = match report.trimmed {
+        Some(first) => format!("entries between 0 and {} were removed; ", first.0),
+        None => String::new(),
+    };
+    let unchecked = match report.unchecked {
+        0 => String::new(),
+        count => {
+            format!("; the signatures of {count} entries were not checked: run it with the machine's settings, as root")
+        }
+    };
+    format!(
+        "{} entries of {} terms with {} inputs, {} bytes; {trimmed}the last is {} of term {}, chain {}; {} complete checkpoints{unchecked}",
+        report.entries,
+        report.terms,
+        report.inputs,
+        report.bytes,
+        report.last.0,
+        report.term.0,
+        hex::encode(report.chain.0),
+        report.checkpoints
+    )
+}

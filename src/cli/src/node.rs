@@ -1,0 +1,128 @@
+//! `quorate node`: the cluster's nodes, as the running node sees them.
+
+use std::path::Path;
+use std::time::Duration;
+
+use clap::Subcommand;
+use quorate_guest::config::Config;
+use quorate_node::admin::{Client, NodeState, Service};
+use quorate_protocol::log::{Act, NodeId};
+
+use super::admin::SocketArgs;
+use super::operator::OperatorArgs;
+use super::status::{print_json, show_nodes};
+use super::{Exit, Failure, print};
+
+/// How often a node that drains is asked how far it is.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Subcommand)]
+pub(super) enum NodeCommand {
+    /// List all nodes
+    List {
+        #[command(flatten)]
+        socket: SocketArgs,
+        /// Print them as JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Take this node out of service: withdraw its route, then hand over its work to other nodes
+    Drain {
+        #[command(flatten)]
+        socket: SocketArgs,
+        /// Return to service after this time, for example 10m
+        #[arg(long = "for", value_name = "TIME", value_parser = humantime::parse_duration)]
+        back_after: Option<Duration>,
+        /// Drain even if no other node serves; the guest is then unreachable
+        #[arg(long)]
+        force: bool,
+    },
+    /// Put this node back into service
+    Undrain {
+        #[command(flatten)]
+        socket: SocketArgs,
+    },
+    /// Allow an evicted node to return, and print the log entry that records this
+    Readmit {
+        #[command(flatten)]
+        socket: SocketArgs,
+        #[command(flatten)]
+        operator: OperatorArgs,
+        /// The node's name
+        name: String,
+    },
+}
+
+pub(super) fn node(command: &NodeCommand, config: impl Fn() -> Result<Config, Failure>) -> Result<(), Failure> {
+    match command {
+        NodeCommand::List { socket, json } => {
+            let nodes = socket.connect(config)?.status()?.nodes;
+            if *json {
+                return print_json(&nodes);
+            }
+            print(show_nodes(&nodes).as_bytes())
+        }
+        NodeCommand::Drain {
+            socket,
+            back_after,
+            force,
+        } => drain(socket, *back_after, *force, config),
+        NodeCommand::Undrain { socket } => Ok(socket.connect(config)?.undrain()?),
+        NodeCommand::Readmit { socket, operator, name } => readmit(&socket.path(config)?, operator, name),
+    }
+}
+
+/// Returns when the others have the node's share.
+fn drain(
+    socket: &SocketArgs,
+    back_after: Option<Duration>,
+    force: bool,
+    config: impl Fn() -> Result<Config, Failure>,
+) -> Result<(), Failure> {
+    let for_s = back_after.map(|after| after.as_secs().max(1));
+    socket.connect(&config)?.drain(for_s, force)?;
+    loop {
+        let status = socket.connect(&config)?.status()?;
+        match (status.service, back_after) {
+            (Service::Draining, _) => std::thread::sleep(LOOK_EVERY),
+            (Service::Drained, None) => {
+                let until = "until `quorate node undrain`, or until it is started again";
+                return print(format!("{} is drained {until}\n", status.node).as_bytes());
+            }
+            (Service::Drained, Some(after)) => {
+                let after = humantime::format_duration(after);
+                return print(format!("{} is drained for {after}\n", status.node).as_bytes());
+            }
+            (Service::In, _) => {
+                return Err(Failure::new(
+                    Exit::Temporary,
+                    "the node was put back into service before it was drained",
+                    "",
+                ));
+            }
+        }
+    }
+}
+
+fn readmit(socket: &Path, operator: &OperatorArgs, name: &str) -> Result<(), Failure> {
+    let nodes = Client::connect(socket)?.status()?.nodes;
+    // They are listed by their numbers.
+    let Some((id, node)) = (0..).map(NodeId).zip(&nodes).find(|(_, node)| node.node == name) else {
+        let names: Vec<&str> = nodes.iter().map(|node| node.node.as_str()).collect();
+        let what = format!("{name} is not a node of this cluster");
+        return Err(Failure::new(
+            Exit::Usage,
+            what,
+            format!("use one of {}", names.join(", ")),
+        ));
+    };
+    if node.state != NodeState::Evicted {
+        let what = format!("{name} is not evicted: {}", node.state);
+        return Err(Failure::new(Exit::Data, what, "there is nothing to do"));
+    }
+    let signer = operator.signer(socket)?;
+    let order = signer.map(|mut signer| signer.sign(Act::Readmit { node: id }));
+    let readmitted = Client::connect(socket)?.readmit(name, order)?;
+    let (index, term) = (readmitted.index, readmitted.term);
+    print(format!("{name} is readmitted by entry {index} of term {term}; start it again\n").as_bytes())
+}

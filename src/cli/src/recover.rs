@@ -1,0 +1,438 @@
+//! `quorate db recover`: writes this node's copy of the machine into a database, or makes the nodes go back to what a database has.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use machine::state::parts::BLOCK_BYTES;
+use quorate_guest::config::Config;
+use quorate_guest::copy::{Directory, Reached, journal};
+use quorate_guest::explain::rfc3339;
+use quorate_guest::recovery::restore::{Plan, RestoreError, Writer};
+use quorate_guest::recovery::{self, Found, Standing};
+use quorate_node::admin::{self, PeerStatus, unword};
+use quorate_protocol::log::{Entry, Index, Log, LogError, NodeId, Payload};
+use quorate_protocol::replica::Readiness;
+use quorate_store::heartbeats::Heartbeats;
+use quorate_store::{self as store, AnyLog, Missing, Store};
+use serde::Serialize;
+
+use super::init::progress;
+use super::log::last_row;
+use super::status::print_json;
+use super::{Exit, Failure, print, runtime, seconds};
+use crate::install::{self, files, files::GuestFile};
+
+/// What to do about a database that lacks entries.
+pub(super) const ADVICE: &str = "`quorate db recover` writes them into the database; docs/recovery.md explains it";
+/// A node whose heartbeat is younger still runs.
+const RUNS_MS: u64 = 10_000;
+/// How long the database of the settings is tried when another one is named: it is probably gone.
+const FORMER_PATIENCE: Duration = Duration::from_secs(2);
+
+/// What to recover from.
+#[derive(Debug, Args)]
+pub(super) struct RecoverArgs {
+    /// Write into this database; then name it as `store` on every host [default: as the settings say]
+    #[arg(long, value_name = "URL")]
+    store: Option<String>,
+    /// Go on although something that the guest did is lost, or may be; without this option, only say what that is
+    #[arg(long)]
+    accept_data_loss: bool,
+    /// Write nothing: make the nodes give up what they have run beyond the database
+    #[arg(long, conflicts_with_all = ["store", "replace"])]
+    from_database: bool,
+    /// Replace the database's log and checkpoints even if no entry is missing, because they are damaged
+    #[arg(long)]
+    replace: bool,
+    /// How long to try to reach the database
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "20")]
+    patience: Duration,
+    /// Print one JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+/// What was done.
+#[derive(Debug, Serialize)]
+struct Recovered {
+    /// The entry after which the nodes go on.
+    entry: u64,
+    /// Agreed time there.
+    time: String,
+    /// The blocks of the checkpoint that was written.
+    blocks: u64,
+    /// So much of the guest's life is known to be lost.
+    lost_ms: u64,
+    /// What is lost or may be, in words.
+    losses: Vec<String>,
+    /// The votes for the checkpoint are lost, so a node without a copy does not believe it.
+    is_unverifiable: bool,
+}
+
+/// The node on this host.
+struct Own<'a> {
+    config: &'a Config,
+    arguments: &'a RecoverArgs,
+    url: String,
+    directory: Directory,
+    genesis: Entry,
+    reached: Reached,
+    /// What it hears of the others; nothing if it does not run.
+    peers: Vec<PeerStatus>,
+}
+
+pub(super) fn recover(arguments: &RecoverArgs, config: &Config) -> Result<(), Failure> {
+    let directory = Directory::of(&config.state_dir, &config.cluster.machine);
+    let Some((genesis, reached)) = directory.genesis().zip(Reached::read(&directory)) else {
+        let what = format!("{}: this node has no copy of the machine", directory.path().display());
+        let fix = "run the command as root, on a host whose node has run the machine";
+        return Err(Failure::new(Exit::Data, what, fix));
+    };
+    let own = Own {
+        url: arguments.store.clone().unwrap_or_else(|| config.cluster.store.url()),
+        peers: admin::client::status(&config.admin.socket).map_or(Vec::new(), |status| status.peers),
+        config,
+        arguments,
+        directory,
+        genesis,
+        reached,
+    };
+    let recovered = runtime()?.block_on(own.recover())?;
+    match (&recovered, arguments.json) {
+        (_, true) => print_json(&recovered),
+        (None, _) => print(b"the database has all that this node has run: there is nothing to recover\n"),
+        (Some(recovered), _) => print(own.show(recovered).as_bytes()),
+    }?;
+    runtime()?.block_on(own.send_files())
+}
+
+impl Own<'_> {
+    /// `None`: nothing had to be done.
+    async fn recover(&self) -> Result<Option<Recovered>, Failure> {
+        let (machine, arguments) = (&self.config.cluster.machine, self.arguments);
+        let at = (self.url.as_str(), machine.as_str(), arguments.patience);
+        let found = match recovery::look(at, &self.directory, (&self.genesis, &self.reached)).await {
+            Ok(Found::Log(log, standing)) => Some((log, standing)),
+            Ok(Found::Nothing(_)) => None,
+            Ok(Found::OtherLog) => {
+                let what = format!("the database has another machine of the name {machine}");
+                let fix = format!("name another database, or delete that machine with `quorate db remove {machine}`");
+                return Err(Failure::new(Exit::Config, what, fix));
+            }
+            Err(LogError::Damaged { .. }) if arguments.replace => None,
+            Err(error) => return Err(error.into()),
+        };
+        match &found {
+            Some((_, Standing::Whole | Standing::GivenUp)) if !arguments.replace => {
+                let mut waiting = self
+                    .peers
+                    .iter()
+                    .filter(|peer| peer.readiness == Some(Readiness::DatabaseBehind));
+                let further = waiting.find(|peer| peer.known > Some(self.reached.index.0));
+                further.map_or(Ok(None), |peer| Err(elsewhere(peer)))
+            }
+            Some((log, standing @ (Standing::Older(_) | Standing::Other(..)))) if arguments.from_database => {
+                self.go_back(log, standing).await.map(Some)
+            }
+            _ if arguments.from_database => Err(Failure::new(
+                Exit::Data,
+                "the database has no state of the machine to go back to",
+                "restore a backup into it first, or leave --from-database out",
+            )),
+            _ => self
+                .write(found.as_ref().map(|(log, standing)| (&**log, standing)))
+                .await
+                .map(Some),
+        }
+    }
+
+    async fn go_back(&self, log: &AnyLog, standing: &Standing) -> Result<Recovered, Failure> {
+        let lost_ns = standing.lost_ns(&self.reached);
+        let lost = format!(
+            "going back to the database loses {} of the guest's work",
+            recovery::seconds(lost_ns)
+        );
+        self.accept(std::slice::from_ref(&lost))?;
+        let last = last_entry(log).await?;
+        recovery::accept_loss(log, &self.reached).await?;
+        Ok(Recovered::at(&last, 0, lost_ns, vec![lost]))
+    }
+
+    async fn write(&self, found: Option<(&AnyLog, &Standing)>) -> Result<Recovered, Failure> {
+        let former = self.former().await;
+        if let Some(former) = &former {
+            self.check_nobody_serves(former).await?;
+        }
+        let end = match found {
+            Some((_, Standing::Older(last))) if !self.arguments.replace => Some(&**last),
+            _ => None,
+        };
+        let plan = Plan::best(&self.directory, &self.genesis, end);
+        if let Some(peer) = self.peers.iter().max_by_key(|peer| peer.applied)
+            && peer.applied > Some(plan.last.index.0)
+        {
+            return Err(elsewhere(peer));
+        }
+        let (mut lost_ns, mut losses) = self.losses(&plan);
+        if let Some((log, standing)) = found.filter(|_| plan.replaces)
+            && let Ok(last) = last_entry(log).await
+            && let Some(since) = match standing {
+                Standing::Other(_, since) => Some(*since),
+                _ => (last.index > plan.last.index).then_some(plan.last.grant.until),
+            }
+        {
+            let ns = last.grant.until.0.saturating_sub(since.0);
+            lost_ns = lost_ns.max(ns);
+            losses.push(format!(
+                "the database has {} that this node has not",
+                recovery::seconds(ns)
+            ));
+        }
+        self.accept(&losses)?;
+        let blocks = plan.check()?;
+        let progress = progress("writing the checkpoint", blocks * BLOCK_BYTES as u64);
+        let writer = Writer {
+            directory: &self.directory,
+            me: self.config.me,
+            nodes: u16::try_from(self.config.cluster.nodes.len()).unwrap_or(u16::MAX),
+            reached: self.reached,
+            accepts_loss: !losses.is_empty(),
+            replaces_contents: self.arguments.replace,
+        };
+        let wrote = |blocks| progress.inc(blocks * BLOCK_BYTES as u64);
+        let store = self.create().await?;
+        if let Some(former) = former.filter(|_| self.moves())
+            && !self.is_foreign(&former).await
+        {
+            writer.close(&former).await?;
+        }
+        let written = writer.write(&store, (&plan, blocks), wrote).await;
+        progress.finish_and_clear();
+        written?;
+        let mut recovered = Recovered::at(&plan.last, blocks, lost_ns, losses);
+        recovered.is_unverifiable = blocks > 0 && !self.has_votes(&plan);
+        Ok(recovered)
+    }
+
+    /// Whether the journal has the votes with which a node without a copy can verify the checkpoint of `plan`.
+    fn has_votes(&self, plan: &Plan) -> bool {
+        let (index, nodes) = (plan.first.index, self.config.cluster.nodes.len());
+        let votes = recovery::following(&plan.first, journal::entries(&self.directory)).flat_map(|entry| entry.inputs);
+        let votes = votes.filter(|input| matches!(input.payload, Payload::Digest { index: at, .. } if at == index));
+        nodes == 1 || 2 * votes.map(|input| input.id.origin).collect::<BTreeSet<_>>().len() >= nodes
+    }
+
+    /// What the nodes have run beyond `plan`, or may have; and how long that is known to be.
+    fn losses(&self, plan: &Plan) -> (u64, Vec<String>) {
+        let (last, reached, mut losses) = (&plan.last, &self.reached, Vec::new());
+        let lost_ns = reached.time.0.saturating_sub(last.grant.until.0);
+        if reached.index > last.index {
+            let (from, to, long) = (last.index.next().0, reached.index.0, recovery::seconds(lost_ns));
+            losses.push(format!(
+                "this node's copy lacks the last {long} that it has run, entries {from} to {to}"
+            ));
+        }
+        if !reached.is_certain() {
+            losses.push(
+                "this host went down while its node ran, or its copy is damaged: it may lack the last second"
+                    .to_owned(),
+            );
+        }
+        for (id, node) in (0..).map(NodeId).zip(&self.config.cluster.nodes) {
+            let (name, served) = (&node.name, plan.ready.as_ref().is_none_or(|ready| ready.contains(&id)));
+            match self
+                .peers
+                .iter()
+                .find(|peer| peer.node == *name && peer.link_up)
+                .and_then(|peer| peer.known)
+            {
+                Some(known) if known > last.index.0.max(reached.index.0) => {
+                    losses.push(format!("node {name} has run entry {known}, and its copy lacks that"));
+                }
+                None if served && id != self.config.me => {
+                    losses.push(format!(
+                        "node {name} may have run later entries, and this node does not hear it"
+                    ));
+                }
+                _ => {}
+            }
+        }
+        (lost_ns, losses)
+    }
+
+    fn accept(&self, losses: &[String]) -> Result<(), Failure> {
+        if losses.is_empty() || self.arguments.accept_data_loss {
+            return Ok(());
+        }
+        let hears_all = self.peers.iter().filter(|peer| peer.link_up).count() + 1 == self.config.cluster.nodes.len();
+        let fix = match (self.arguments.from_database, hears_all) {
+            (true, _) => "add --accept-data-loss; or leave --from-database out, which keeps what the nodes have",
+            (false, true) => "see what the command says on the other hosts; if none loses less, add --accept-data-loss",
+            (false, false) => {
+                "start all nodes that you can, this one too: they wait, and serve nothing. If this stays, add --accept-data-loss"
+            }
+        };
+        Err(Failure::new(
+            Exit::Data,
+            format!("nothing was changed: {}", losses.join("; ")),
+            fix,
+        ))
+    }
+
+    fn moves(&self) -> bool {
+        self.url != self.config.cluster.store.url()
+    }
+
+    /// The machine in the database of the settings, if that has it and answers.
+    async fn former(&self) -> Option<AnyLog> {
+        let cluster = &self.config.cluster;
+        let log = store::open(&cluster.store.url(), &cluster.machine, FORMER_PATIENCE, Missing::Refuse).await;
+        log.ok()
+    }
+
+    /// Whether `log` is known to be that of another machine with the same name.
+    async fn is_foreign(&self, log: &AnyLog) -> bool {
+        let rows = log.tail(Index(0), 1).await.unwrap_or_default();
+        rows.iter()
+            .any(|row| row.index == Index(0) && row.id != self.genesis.id)
+    }
+
+    /// Nodes that serve from the database of the settings would become a second machine with the same addresses, or lose their log.
+    async fn check_nobody_serves(&self, log: &AnyLog) -> Result<(), Failure> {
+        let cluster = &self.config.cluster;
+        let serving = async || {
+            let mut seen = log.heartbeats().await.unwrap_or_default();
+            seen.retain(|seen| {
+                seen.age_ms < RUNS_MS && unword(&seen.heartbeat.readiness).is_some_and(Readiness::votes)
+            });
+            seen
+        };
+        let before = serving().await;
+        if before.is_empty() {
+            return Ok(());
+        }
+        tokio::time::sleep(2 * Duration::from_millis(cluster.detect.heartbeat_ms.get())).await;
+        let now = serving().await;
+        let names = now.iter().filter(|seen| seen.wrote_since(&before));
+        match &names.map(|seen| seen.heartbeat.name.as_str()).collect::<Vec<_>>()[..] {
+            [] => Ok(()),
+            names => Err(Failure::new(
+                Exit::Temporary,
+                format!(
+                    "nothing was changed: these nodes run the machine from its database: {}",
+                    names.join(", ")
+                ),
+                "stop them first; or, if this node shall follow them, use --from-database",
+            )),
+        }
+    }
+
+    /// The machine in the database, with its tables and first entry.
+    async fn create(&self) -> Result<AnyLog, Failure> {
+        let (machine, patience) = (&self.config.cluster.machine, self.arguments.patience);
+        let open = || store::open(&self.url, machine, patience, Missing::Create);
+        let log = match open().await {
+            Err(error) if error.is_missing() => {
+                store::migrate(&self.url, patience).await?;
+                open().await?
+            }
+            opened => opened?,
+        };
+        match log.genesis(self.genesis.to_row()).await?.id == self.genesis.id {
+            true => Ok(log),
+            false => Err(RestoreError::Contended.into()),
+        }
+    }
+
+    /// The files that `quorate init` has put into the database for hosts that join, unless they are there.
+    async fn send_files(&self) -> Result<(), Failure> {
+        let (machine, mut guest) = (&self.config.cluster.machine, self.config.cluster.guest.clone());
+        let folder = install::guest_folder(machine);
+        let paths = guest.files_mut().filter(|path| path.parent() == Some(&folder));
+        let paths: BTreeSet<PathBuf> = paths.map(|path| path.clone()).collect();
+        if paths.is_empty() {
+            return Ok(());
+        }
+        let store = store::open(
+            &self.url,
+            &files::name(machine),
+            self.arguments.patience,
+            Missing::Create,
+        )
+        .await?;
+        if !store.agreed().await?.is_empty() {
+            return Ok(());
+        }
+        let read = |path: &PathBuf| {
+            GuestFile::read(path).map_err(|error| Failure::io(&error, format!("{}: {error}", path.display()), ""))
+        };
+        let all = paths.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+        let bytes = all.iter().map(|file| file.bytes).sum();
+        let progress = progress("copying the guest's files for hosts that join", bytes);
+        let sent = files::send(&store, &all, |bytes| progress.inc(bytes)).await;
+        progress.finish_and_clear();
+        Ok(sent?)
+    }
+
+    fn show(&self, recovered: &Recovered) -> String {
+        let Recovered {
+            entry, time, losses, ..
+        } = recovered;
+        let lost = match &losses[..] {
+            [] => "nothing is lost".to_owned(),
+            losses => losses.join("\n"),
+        };
+        let next = match self.moves() {
+            true => "now name this database as `store` on every host, and restart the nodes",
+            false => "nodes that are running go on by themselves",
+        };
+        let mut text = format!("the machine goes on after entry {entry}, of {time}\n{lost}\n{next}\n");
+        if recovered.is_unverifiable {
+            let copy = self.directory.path().display();
+            text += &format!("the votes for the checkpoint are lost: copy {copy} to each host that has no copy\n");
+        }
+        text
+    }
+}
+
+impl Recovered {
+    fn at(last: &Entry, blocks: u64, lost_ns: u64, losses: Vec<String>) -> Recovered {
+        Recovered {
+            entry: last.index.0,
+            time: rfc3339(last.grant.until),
+            blocks,
+            lost_ms: lost_ns.div_ceil(1_000_000),
+            losses,
+            is_unverifiable: false,
+        }
+    }
+}
+
+async fn last_entry(log: &AnyLog) -> Result<Entry, LogError> {
+    let row = last_row(log).await?;
+    Entry::decode(&row).map_err(|error| error.at(row.index))
+}
+
+fn elsewhere(peer: &PeerStatus) -> Failure {
+    let what = format!(
+        "nothing was changed: node {} has a newer state than this one",
+        peer.node
+    );
+    let fix = "run the command on its host; if its copy is damaged, stop that node and run the command here again";
+    Failure::new(Exit::Temporary, what, fix)
+}
+
+impl From<RestoreError> for Failure {
+    fn from(error: RestoreError) -> Failure {
+        let what = error.to_string();
+        match error {
+            RestoreError::Log(error) => error.into(),
+            RestoreError::Damaged(_) => {
+                Failure::new(Exit::Data, what, "stop this node, and run the command on another host")
+            }
+            RestoreError::Contended => Failure::new(Exit::Temporary, what, "run the command again, on one host only"),
+        }
+    }
+}

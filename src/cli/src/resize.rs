@@ -1,0 +1,281 @@
+//! `quorate guest set`: changes the size of the running guest.
+//!
+//! The command checks the size against a node's status, gives the order, and watches the status until the guest has followed. The
+//! checks are for the operator. The machine itself drops a size that it cannot have, on all nodes alike.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use clap::{ArgGroup, Args};
+use machine::CpuCount;
+use machine::devices::virtio::mem::BLOCK_BYTES;
+use quorate_guest::config::Config;
+use quorate_node::admin::{Client, MemoryStatus, Status};
+use quorate_protocol::log::{Act, Size};
+
+use super::admin::SocketArgs;
+use super::check::MEMORY_MIB;
+use super::operator::OperatorArgs;
+use super::{Exit, Failure, print, seconds};
+
+/// How often the command asks whether the guest has followed.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+const NOT_REACHED: &str = "the order has not reached the guest yet, or another one came after it; see `quorate status`";
+
+/// Arguments of `guest set`.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("size").required(true).multiple(true)))]
+pub(super) struct SetArgs {
+    /// All of the guest's memory, as in 768M or 2G: from ram_mb to ram_max_mb of its settings
+    #[arg(long, value_name = "SIZE", value_parser = mebibytes, group = "size")]
+    ram: Option<u32>,
+    /// All of the guest's processors: from 1 to cpus_max of its settings
+    #[arg(long, value_name = "COUNT", group = "size")]
+    cpus: Option<u8>,
+    /// Go on although a host lacks memory or does not answer
+    #[arg(long)]
+    force: bool,
+    /// Wait this long for the guest to follow
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "30")]
+    wait: Duration,
+    #[command(flatten)]
+    socket: SocketArgs,
+    #[command(flatten)]
+    operator: OperatorArgs,
+}
+
+pub(super) fn set(arguments: &SetArgs, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
+    let socket = arguments.socket.path(config)?;
+    let size = Size {
+        ram_mb: arguments.ram,
+        cpus: arguments.cpus,
+    };
+    let ram_bytes = size.ram_mb.map(|mb| u64::from(mb) << 20);
+    if let Some(bytes) = ram_bytes {
+        check_ram(&memory(&socket)?, bytes, arguments.force)?;
+    }
+    if let Some(count) = size.cpus {
+        check_cpus(cpus(&socket)?, count)?;
+    }
+    let signer = arguments.operator.signer(&socket)?;
+    let order = signer.map(|mut signer| signer.sign(Act::Resize(size)));
+    Client::connect(&socket)?.resize(size, order)?;
+    if let Some(bytes) = ram_bytes {
+        wait_for_ram(&socket, bytes, arguments.wait)?;
+    }
+    if let Some(count) = size.cpus {
+        wait_for_cpus(&socket, count, arguments.wait)?;
+    }
+    Ok(())
+}
+
+/// `768M` or `2G`, in MiB.
+fn mebibytes(text: &str) -> Result<u32, String> {
+    let (number, unit) = text.split_at(text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(0));
+    let number = number.parse::<u32>().ok();
+    let size = match unit.to_ascii_uppercase().as_str() {
+        "M" | "MB" | "MIB" => number,
+        "G" | "GB" | "GIB" => number.and_then(|number| number.checked_mul(1024)),
+        _ => None,
+    };
+    size.ok_or_else(|| "write a whole number and its unit, as in 768M or 2G".to_owned())
+}
+
+fn memory(socket: &Path) -> Result<MemoryStatus, Failure> {
+    let mut status = Client::connect(socket)?.status()?;
+    status
+        .memory
+        .take()
+        .ok_or_else(|| cannot_change(&status, "memory", "ram_max_mb"))
+}
+
+fn cpus(socket: &Path) -> Result<CpuCount, Failure> {
+    let status = Client::connect(socket)?.status()?;
+    status
+        .cpus
+        .ok_or_else(|| cannot_change(&status, "processors", "cpus_max"))
+}
+
+/// Why `status` says nothing of `what`, which the setting `key` lets change.
+fn cannot_change(status: &Status, what: &str, key: &str) -> Failure {
+    match status.activity.as_str() {
+        "off" => Failure::new(
+            Exit::Temporary,
+            "this node does not run the guest yet",
+            "see `quorate status`",
+        ),
+        _ => Failure::new(
+            Exit::Config,
+            format!("the {what} of this guest cannot change"),
+            format!("a machine needs {key} in [guest] from its beginning"),
+        ),
+    }
+}
+
+fn check_cpus(cpus: CpuCount, count: u8) -> Result<(), Failure> {
+    if (1..=cpus.max).contains(&count) {
+        return Ok(());
+    }
+    let what = format!("the guest cannot have {count} processors");
+    Err(Failure::new(
+        Exit::Usage,
+        what,
+        format!("choose from 1 to {} (cpus_max)", cpus.max),
+    ))
+}
+
+fn wait_for_cpus(socket: &Path, count: u8, patience: Duration) -> Result<(), Failure> {
+    let start = Instant::now();
+    loop {
+        let CpuCount { on, wanted, .. } = cpus(socket)?;
+        let has = format!("the guest has {on} processor{}", if on == 1 { "" } else { "s" });
+        if (on, wanted) == (count, count) {
+            return print(format!("{has}\n").as_bytes());
+        }
+        if start.elapsed() >= patience {
+            let fix = match wanted == count {
+                true => {
+                    "the order stands; the guest must switch them itself (Linux: /sys/devices/system/cpu/cpu*/online)"
+                }
+                false => NOT_REACHED,
+            };
+            return Err(Failure::new(Exit::Temporary, format!("{has}, not {count}"), fix));
+        }
+        std::thread::sleep(LOOK_EVERY);
+    }
+}
+
+/// Whether the guest can have so much, and all hosts can give it.
+fn check_ram(memory: &MemoryStatus, bytes: u64, force: bool) -> Result<(), Failure> {
+    let size = memory.size;
+    let [mib, min, max, step] = [bytes, size.boot_bytes, size.max_bytes, BLOCK_BYTES].map(|bytes| bytes >> 20);
+    if !(min..=max).contains(&mib) || !(mib - min).is_multiple_of(step) {
+        let fix = format!("choose from {min}M (ram_mb) to {max}M (ram_max_mb), in steps of {step}M");
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("the guest cannot have {mib} MiB"),
+            fix,
+        ));
+    }
+    let lacks = lacks(memory, bytes);
+    // To ask for less than before helps a host that is short.
+    if force || bytes <= size.bytes.max(size.wanted_bytes) || lacks.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(
+        Exit::Temporary,
+        format!("the guest cannot get {mib} MiB: {}", lacks.join("; ")),
+        "free memory there, or ask for less; with --force, a node may end when the guest fills its memory",
+    ))
+}
+
+/// What each host lacks if the guest fills `bytes` of memory.
+fn lacks(memory: &MemoryStatus, bytes: u64) -> Vec<String> {
+    let each = (bytes.saturating_sub(memory.used_bytes) >> 20) + MEMORY_MIB;
+    let lacks = memory.hosts.iter().filter_map(|host| {
+        let node = &host.node;
+        let Some(room) = host.room else {
+            return Some(format!("{node} does not say what it has free"));
+        };
+        let rooms = memory.hosts.iter().filter_map(|other| other.room);
+        let nodes = rooms.filter(|other| other.host == room.host).count() as u64;
+        let (place, free, needed) = match room.allowed_bytes.map(|bytes| bytes >> 20) {
+            Some(allowed) if allowed < each => ("in its control group".to_owned(), allowed, each),
+            _ if nodes == 1 => ("on its host".to_owned(), room.free_bytes >> 20, each),
+            _ => (
+                format!("on a host with {nodes} nodes"),
+                room.free_bytes >> 20,
+                nodes * each,
+            ),
+        };
+        (free < needed).then(|| {
+            format!(
+                "{node} lacks {} MiB {place} ({free} free, {needed} needed)",
+                needed - free
+            )
+        })
+    });
+    lacks.collect()
+}
+
+fn wait_for_ram(socket: &Path, bytes: u64, patience: Duration) -> Result<(), Failure> {
+    let start = Instant::now();
+    let size = loop {
+        let size = memory(socket)?.size;
+        if (size.bytes, size.wanted_bytes) == (bytes, bytes) {
+            return print(format!("the guest has {} MiB\n", bytes >> 20).as_bytes());
+        }
+        if start.elapsed() >= patience {
+            break size;
+        }
+        std::thread::sleep(LOOK_EVERY);
+    };
+    let fix = if size.wanted_bytes != bytes {
+        NOT_REACHED
+    } else if size.bytes < bytes {
+        "the order stands; the guest must run, and needs a driver for virtio-mem (Linux: modprobe virtio_mem)"
+    } else {
+        "the order stands; the guest gives the rest back when it can empty it"
+    };
+    let what = format!("the guest has {} MiB, not {}", size.bytes >> 20, bytes >> 20);
+    Err(Failure::new(Exit::Temporary, what, fix))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_node::admin::HostStatus;
+    use quorate_protocol::replica::Room;
+
+    use super::*;
+
+    #[test]
+    fn sizes_have_units() {
+        assert_eq!(["768M", "2G", "3gib"].map(mebibytes), [Ok(768), Ok(2048), Ok(3072)]);
+        for wrong in ["", "512", "G", "1.5G", "-1G", "2T", "4194304G", "2é"] {
+            assert!(mebibytes(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_refusal_says_which_host_lacks_what() {
+        let room = |host, free: u64, allowed: Option<u64>| {
+            Some(Room {
+                host,
+                free_bytes: free << 20,
+                allowed_bytes: allowed.map(|mib| mib << 20),
+            })
+        };
+        let rooms = [
+            room(1, 1900, None),
+            room(2, 1899, None),
+            room(3, 3000, None),
+            room(3, 3000, Some(900)),
+            None,
+        ];
+        let hosts = ('a'..).zip(rooms).map(|(name, room)| HostStatus {
+            node: name.into(),
+            room,
+        });
+        let memory = MemoryStatus {
+            size: machine::RamSize {
+                bytes: 1 << 30,
+                wanted_bytes: 1 << 30,
+                boot_bytes: 512 << 20,
+                max_bytes: 4 << 30,
+            },
+            used_bytes: 300 << 20,
+            hosts: hosts.collect(),
+        };
+        let expected = [
+            "b lacks 1 MiB on its host (1899 free, 1900 needed)",
+            "c lacks 800 MiB on a host with 2 nodes (3000 free, 3800 needed)",
+            "d lacks 1000 MiB in its control group (900 free, 1900 needed)",
+            "e does not say what it has free",
+        ];
+        assert_eq!(lacks(&memory, 2000 << 20), expected);
+        let exit = |mib: u64, force| check_ram(&memory, mib << 20, force).err().map(|failure| failure.exit);
+        assert_eq!(exit(2000, false), Some(Exit::Temporary));
+        assert_eq!([exit(2000, true), exit(512, false)], [None; 2]);
+        assert_eq!([510, 513, 4098].map(|mib| exit(mib, true)), [Some(Exit::Usage); 3]);
+    }
+}

@@ -1,0 +1,219 @@
+//! `quorate upgrade`: tries another version of the program on the running machine, and switches to it.
+//!
+//! The command gives orders, and watches a node's status. Whether a switch counts is decided by the log, on all nodes alike.
+
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use quorate_guest::config::Config;
+use quorate_host::build;
+use quorate_node::admin::{AdminError, Client, Process, TrialStatus, UpgradeStatus};
+use quorate_protocol::log::{Act, Finding, Step, Version};
+
+use super::admin::SocketArgs;
+use super::operator::OperatorArgs;
+use super::{Exit, Failure, print, seconds};
+
+/// How often the command asks how far the nodes are.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// Arguments of `upgrade`.
+#[derive(Debug, Args)]
+pub(super) struct UpgradeArgs {
+    /// The version; an older one rolls back [default: that of this program]
+    #[arg(id = "to", value_name = "VERSION")]
+    version: Option<Version>,
+    /// Do not switch: let every node run the version in the shadow, and print what they find
+    #[arg(long = "try")]
+    try_it: bool,
+    /// End the trial
+    #[arg(long, conflicts_with_all = ["to", "try_it", "may_differ"])]
+    cancel: bool,
+    /// Switch although the version computes other states; the guest stands still while its memory is copied
+    #[arg(long, conflicts_with = "try_it")]
+    may_differ: bool,
+    /// Wait this long for the nodes
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "300")]
+    wait: Duration,
+    #[command(flatten)]
+    socket: SocketArgs,
+    #[command(flatten)]
+    operator: OperatorArgs,
+}
+
+/// What the operator wants: it decides the advice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Version,
+    Settings,
+}
+
+/// One run of a command that gives such orders.
+pub(super) struct Upgrade<'a> {
+    pub socket: PathBuf,
+    pub version: Version,
+    pub purpose: Purpose,
+    pub operator: &'a OperatorArgs,
+    /// For each step.
+    pub wait: Duration,
+}
+
+pub(super) fn upgrade(
+    arguments: &UpgradeArgs,
+    config: impl FnOnce() -> Result<Config, Failure>,
+) -> Result<(), Failure> {
+    let version = arguments.version.as_ref().unwrap_or(build::version());
+    let upgrade = Upgrade {
+        socket: arguments.socket.path(config)?,
+        version: version.clone(),
+        purpose: Purpose::Version,
+        operator: &arguments.operator,
+        wait: arguments.wait,
+    };
+    let said = if arguments.cancel {
+        upgrade.cancel()?;
+        "no trial is under way now\n".to_owned()
+    } else if arguments.try_it {
+        upgrade.try_it(Step::Try(version.clone()))?;
+        format!("`quorate upgrade {version}` switches to it\n")
+    } else {
+        upgrade.switch(arguments.may_differ)?;
+        format!("the machine runs version {version}\n")
+    };
+    print(said.as_bytes())
+}
+
+fn status(socket: &Path) -> Result<UpgradeStatus, AdminError> {
+    Ok(Client::connect(socket)?.status()?.upgrade)
+}
+
+impl Upgrade<'_> {
+    fn order(&self, step: Step) -> Result<(), Failure> {
+        let signer = self.operator.signer(&self.socket)?;
+        let order = signer.map(|mut signer| signer.sign(Act::Upgrade(step.clone())));
+        let is_switch = matches!(step, Step::Switch { .. });
+        match Client::connect(&self.socket)?.upgrade(step, order) {
+            Err(AdminError::Refused(why)) if is_switch && self.purpose == Purpose::Settings => Err(Failure::new(
+                Exit::Temporary,
+                format!("nothing has changed: {why}"),
+                "see `quorate status`: more than half of all nodes must run; then run this command again",
+            )),
+            Err(AdminError::Refused(why)) if is_switch => Err(Failure::new(
+                Exit::Temporary,
+                format!("no switch to version {}: {why}", self.version),
+                format!("run `quorate upgrade --try {}`, and do what it says", self.version),
+            )),
+            result => Ok(result?),
+        }
+    }
+
+    /// The node does not answer while it hands over.
+    fn wait_until(&self, otherwise: &str, is_done: impl Fn(&UpgradeStatus) -> bool) -> Result<UpgradeStatus, Failure> {
+        let start = Instant::now();
+        loop {
+            match status(&self.socket) {
+                Ok(status) if is_done(&status) => return Ok(status),
+                _ if start.elapsed() < self.wait => std::thread::sleep(LOOK_EVERY),
+                Ok(_) => return Err(Failure::new(Exit::Temporary, otherwise, "see `quorate status`")),
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    pub(super) fn cancel(&self) -> Result<(), Failure> {
+        self.order(Step::Cancel)?;
+        self.wait_until("the trial has not ended", |status| status.trial.is_none())
+            .map(drop)
+    }
+
+    /// Begins a trial with `step`, and prints what the nodes find.
+    pub(super) fn try_it(&self, step: Step) -> Result<(), Failure> {
+        let before = status(&self.socket)?.trial.map(|trial| trial.since);
+        self.order(step)?;
+        let is_decided = |trial: &TrialStatus| {
+            let mut ready = trial.nodes.iter().filter(|node| node.is_ready).peekable();
+            let all_know =
+                ready.peek().is_some() && ready.all(|node| node.finding.is_some_and(|it| it != Finding::Behind));
+            Some(trial.since) > before && trial.version == self.version && all_know
+        };
+        let otherwise = "the trial goes on, but not all ready nodes have caught up in the shadow";
+        let status = self.wait_until(otherwise, |status| status.trial.as_ref().is_some_and(is_decided))?;
+        let nodes = status.trial.map(|trial| trial.nodes).unwrap_or_default();
+        let mut text = String::new();
+        nodes.iter().for_each(|node| _ = writeln!(text, "{node}"));
+        print(text.as_bytes())?;
+        let findings = nodes
+            .iter()
+            .filter(|node| node.is_ready)
+            .filter_map(|node| node.finding);
+        let mut failures: Vec<Failure> = findings.filter_map(|finding| self.failure(finding)).collect();
+        // A difference is the only thing that the operator may accept.
+        failures.sort_by_key(|failure| failure.exit == Exit::Divergence);
+        failures.into_iter().next().map_or(Ok(()), Err)
+    }
+
+    fn failure(&self, finding: Finding) -> Option<Failure> {
+        let (exit, what, fix) = match finding {
+            Finding::Same(_) | Finding::Behind => return None,
+            Finding::OtherSettings => {
+                let what = "not all ready nodes have these settings";
+                let fix = "copy cluster.toml and new images to every host, and try again";
+                return Some(Failure::new(Exit::Config, what, fix));
+            }
+            Finding::Failed if self.purpose == Purpose::Settings => {
+                let what = "a node cannot run with the settings on its host";
+                return Some(Failure::new(
+                    Exit::Config,
+                    what,
+                    "run `quorate check` there, or read its log",
+                ));
+            }
+            Finding::Missing => (
+                Exit::Config,
+                "is not installed on every ready node",
+                "install its package there, and try again",
+            ),
+            Finding::NoRoom => (
+                Exit::Temporary,
+                "needs memory for a second copy of the guest",
+                "free memory there, and try again",
+            ),
+            Finding::Failed => (
+                Exit::Data,
+                "does not run on every ready node",
+                "that node's log says why; `quorate upgrade --cancel` ends a trial",
+            ),
+            Finding::Differs { .. } => (
+                Exit::Divergence,
+                "computes other states",
+                "if its changelog announces that, switch with --may-differ; otherwise run `quorate upgrade --cancel`",
+            ),
+        };
+        Some(Failure::new(exit, format!("version {} {what}", self.version), fix))
+    }
+
+    pub(super) fn switch(&self, may_differ: bool) -> Result<(), Failure> {
+        let version = self.version.clone();
+        self.order(Step::Switch { version, may_differ })?;
+        let is_over = |status: &UpgradeStatus| {
+            status.trial.is_none() && matches!(status.process, Process::Running | Process::StandsIn)
+        };
+        let status = self.wait_until("the log has no switch: a node's finding may have changed", is_over)?;
+        let version = &self.version;
+        match status.process {
+            _ if status.version.as_ref() != Some(version) => Err(Failure::new(
+                Exit::Temporary,
+                "somebody ended the trial before the switch",
+                "see `quorate status`",
+            )),
+            Process::StandsIn => Err(Failure::new(
+                Exit::Data,
+                format!("version {version} failed to take over on this node, so the old program goes on"),
+                "the node's log says why; roll back before a node is restarted",
+            )),
+            _ => Ok(()),
+        }
+    }
+}

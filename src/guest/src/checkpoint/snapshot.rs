@@ -1,0 +1,216 @@
+//! A snapshot: the state at an index, copied while the guest is paused. It contains only the changes since the last stored
+//! snapshot. What the guest wrote to its disks and is not in memory is not copied, but lent.
+
+use std::borrow::Cow;
+
+use machine::disk::{Contents, Lent};
+use machine::state::parts::{BLOCK_BYTES, Mark};
+use quorate_protocol::log::{AgreedTime, Index, StateDigest};
+use quorate_store::{Frame, Place, ReadableState, Serial, space_number};
+use serde_json::Value;
+
+use crate::state::Guest;
+
+/// Serial output that waits for a checkpoint, at most: further bytes are not kept for people (the console has them).
+const SERIAL_BYTES_MAX: usize = 1 << 20;
+/// Frames that wait for a checkpoint, each way; older ones are dropped.
+const FRAMES_MAX: usize = 64;
+
+/// Output that waits for the next checkpoint, on every node.
+#[derive(Debug, Default)]
+pub struct Record {
+    serial: Vec<Serial>,
+    serial_bytes: usize,
+    frames: Vec<Frame>,
+}
+
+impl Record {
+    /// The guest printed `bytes` in the entry at `index`.
+    pub fn print(&mut self, index: Index, at: AgreedTime, port: u8, bytes: &[u8]) {
+        if self.serial_bytes + bytes.len() > SERIAL_BYTES_MAX {
+            return;
+        }
+        self.serial_bytes += bytes.len();
+        let text = String::from_utf8_lossy(bytes).replace('\0', "\u{fffd}");
+        match self
+            .serial
+            .iter_mut()
+            .rev()
+            .take_while(|line| line.index == index)
+            .find(|line| line.port == port)
+        {
+            Some(line) => line.text.push_str(&text),
+            None => self.serial.push(Serial {
+                index,
+                at_ns: at.0,
+                port,
+                text,
+            }),
+        }
+    }
+
+    /// A frame of network card `nic` crossed the edge in the entry at `index`.
+    pub fn frame(&mut self, index: Index, at: AgreedTime, received: bool, (nic, bytes): (u8, &[u8])) {
+        if self.frames.len() >= 4 * FRAMES_MAX {
+            self.shorten();
+        }
+        let bytes = bytes.to_vec();
+        self.frames.push(Frame {
+            index,
+            at_ns: at.0,
+            nic,
+            received,
+            bytes,
+        });
+    }
+
+    /// Keep the last frames each way only.
+    fn shorten(&mut self) {
+        let mut left = [FRAMES_MAX; 2];
+        let mut kept: Vec<Frame> = Vec::new();
+        for frame in self.frames.drain(..).rev() {
+            let left = &mut left[usize::from(frame.received)];
+            if *left > 0 {
+                *left -= 1;
+                kept.push(frame);
+            }
+        }
+        kept.reverse();
+        self.frames = kept;
+    }
+
+    /// Data up to `index` is stored and need not be kept.
+    pub fn forget(&mut self, index: Index) {
+        self.serial.retain(|line| line.index > index);
+        self.serial_bytes = self.serial.iter().map(|line| line.text.len()).sum();
+        self.frames.retain(|frame| frame.index > index);
+    }
+}
+
+/// The state at an index, without the parts that an earlier checkpoint already contains.
+#[derive(Debug, Clone)]
+pub struct Snapshot {
+    /// At the end of this entry.
+    pub index: Index,
+    /// Agreed time there, ns.
+    pub at_ns: u64,
+    /// Digest of everything replicated.
+    pub digest: [u8; 32],
+    /// The checkpoint that holds the rest; `None`: the snapshot contains everything.
+    pub base: Option<Index>,
+    /// Everything but the blocks.
+    pub description: Vec<u8>,
+    /// The blocks that changed, except those in `lent`.
+    pub places: Vec<Place>,
+    /// Contents of those of them that are not zero, in their order, [`BLOCK_BYTES`] each.
+    pub contents: Vec<u8>,
+    /// Other blocks that changed, none zero: their contents are in a file.
+    pub lent: Vec<(Place, Lent)>,
+    /// The same for people.
+    pub readable: ReadableState,
+    /// Bytes of the log since the newest checkpoint that counted then.
+    pub log_bytes: u64,
+}
+
+impl Snapshot {
+    /// Takes a snapshot of `guest`, whose digest was just computed; `base`: a checkpoint and the mark that was taken there.
+    #[must_use]
+    pub fn take(guest: &Guest, digest: StateDigest, base: Option<(Index, &Mark)>, record: &mut Record) -> Snapshot {
+        Snapshot::take_with(guest, digest, base, record, |_| None)
+    }
+
+    /// The same, but a block in memory is not copied if `elsewhere` can lend its contents.
+    pub(crate) fn take_with(
+        guest: &Guest,
+        digest: StateDigest,
+        base: Option<(Index, &Mark)>,
+        record: &mut Record,
+        elsewhere: impl Fn(&Place) -> Option<Lent>,
+    ) -> Snapshot {
+        let (mut places, mut contents, mut lent) = (Vec::new(), Vec::new(), Vec::new());
+        for block in guest.changed_since(base.map(|(_, mark)| mark)) {
+            let place = Place {
+                space: space_number(block.space),
+                number: i64::try_from(block.number).expect("an address in units of blocks"),
+                hash: block.hash,
+            };
+            match block.contents {
+                Some(Contents::Scratch(slot)) => lent.push((place, slot.lend())),
+                Some(Contents::Memory(bytes)) => match elsewhere(&place) {
+                    Some(slot) => lent.push((place, slot)),
+                    None => {
+                        places.push(place);
+                        contents.extend_from_slice(bytes);
+                    }
+                },
+                None => places.push(place),
+            }
+        }
+        record.shorten();
+        Snapshot {
+            index: digest.index,
+            at_ns: guest.time().0,
+            digest: digest.digest,
+            base: base.map(|(index, _)| index),
+            description: guest.describe(),
+            places,
+            contents,
+            lent,
+            readable: ReadableState {
+                registers: registers(guest),
+                devices: devices(guest),
+                serial: record.serial.clone(),
+                frames: record.frames.clone(),
+            },
+            log_bytes: guest.roll().uncovered_bytes(),
+        }
+    }
+
+    /// All blocks that changed.
+    pub fn places(&self) -> impl Iterator<Item = &Place> {
+        self.places.iter().chain(self.lent.iter().map(|(place, _)| place))
+    }
+
+    /// Those that are not zero.
+    pub fn blocks(&self) -> impl Iterator<Item = (&Place, Filled<'_>)> {
+        let filled = self.places.iter().filter(|place| place.hash != [0; 32]);
+        let copied = filled.zip(self.contents.chunks_exact(BLOCK_BYTES).map(Filled::Copied));
+        copied.chain(self.lent.iter().map(|(place, lent)| (place, Filled::Lent(lent))))
+    }
+
+    /// Length of what they hold.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        (self.contents.len() + self.lent.len() * BLOCK_BYTES) as u64
+    }
+}
+
+/// What a block of a snapshot holds.
+#[derive(Debug, Clone, Copy)]
+pub enum Filled<'a> {
+    /// This.
+    Copied(&'a [u8]),
+    /// It must be read.
+    Lent(&'a Lent),
+}
+
+impl<'a> Filled<'a> {
+    /// The bytes.
+    #[must_use]
+    pub fn bytes(self) -> Cow<'a, [u8]> {
+        match self {
+            Filled::Copied(bytes) => bytes.into(),
+            Filled::Lent(lent) => lent.read().to_vec().into(),
+        }
+    }
+}
+
+fn registers(guest: &Guest) -> Vec<(String, String)> {
+    let registers = guest.machine().all_registers().into_iter();
+    registers.map(|(name, value)| (name, format!("0x{value:x}"))).collect()
+}
+
+fn devices(guest: &Guest) -> Vec<(String, Value)> {
+    let devices = guest.machine().devices().into_iter();
+    devices.map(|(name, state)| (name.to_owned(), state)).collect()
+}

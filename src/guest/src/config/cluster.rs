@@ -1,0 +1,499 @@
+//! `cluster.toml`: what all nodes have in common.
+//!
+//! ```toml
+//! machine = "door"                  # name of the machine: its log, its links                       required
+//! store = "sqlite:door.db"          # or "postgresql://USER@HOST:PORT/DATABASE"                     required
+//! key_file = "cluster.key"          # the cluster's key, see `quorate key new`                      required
+//!
+//! [[node]]                          # every node; its place in this list is its id: append, never reorder
+//! name = "a"                        #                                                               required
+//! peer = "192.0.2.1:7100"           # where the other nodes reach it                                required
+//! key = "3b6a27bc..."               # its public key, see `quorate key node`; several while it is replaced  default: from key_file
+//! external = ["203.0.113.11"]       # external addresses routed to this node only (first one in mode nat)  default: none
+//!
+//! [[operator]]                      # who may type at the console, reset the machine and readmit nodes;   default: who is root on a node
+//! name = "alice"                    # up to 16 operators                                            required
+//! key = "9d61b19d..."               # `quorate key operator` makes a key, and prints these lines    required
+//!
+//! [guest]                           # see [`super::guest`] for all keys
+//! board = "mps2-an385"              #                                                               required
+//! firmware = "freertos.elf"         # or kernel, initramfs, command_line
+//! mac = "02:00:00:00:00:01"         # station address of its network card                           default: derived
+//!
+//! [network]                         # or [[network]] for each of several network cards, in their order
+//! mode = "nat"                      # or "l2": frames as they are; then only bridge, egress, release  default: "nat"
+//! guest = "10.77.0.2/24"            # the guest's own address                                       required (nat)
+//! gateway = "10.77.0.1"             # the virtual gateway                                           required (nat)
+//! gateway_mac = "02:00:00:00:00:02" #                                                               default: derived
+//! bridge = "br0"                    # mode l2: the TAP joins this bridge on every host              default: none
+//! external = ["192.0.2.50"]         # free addresses of the hosts' network, or addresses that are routed to every node; at least one
+//!                                   # of IPv4 here or in [[node]], and at most one of IPv6
+//! prefix = "2001:db8:77::/64"       # the guest's IPv6 network, routed to every node; it chooses addresses there   default: none
+//! forward = ["tcp/80", "icmp"]      # inbound traffic to allow: tcp/PORT, tcp/FIRST-LAST, tcp/2222:22, udp/..., icmp, esp, gre, sctp,
+//!                                   # ip/NUMBER, all; each may go on with "to ADDRESS" and "from NETWORK"    default: none
+//! dns = ["192.0.2.53"]              # handed to the guest by DHCP, those of IPv6 by the gateway       default: none
+//! egress = "ingress-owner"          # or all, flow-hash, leader                  default: ingress-owner, in l2 leader
+//! release = "commit"                # or vote: outputs wait until most nodes agree on the state behind them; default: commit
+//! flows_max = 65536                 # translated flows at once                                      default: 65536
+//! mtu = 1500                        # longest packet, 576 (with IPv6 1280) to 1500                  default: 1500
+//!
+//! [web]                             # the browser console, see [`super::web`]                       default: none
+//!
+//! [apart]                           # hosts in different cities, see [`super::apart`]
+//!
+//! [timing]                          # milliseconds
+//! lease_ms = 1000                   # the right to append lasts this long without renewal           default: 1000
+//! lead_max_ms = 50                  # an idle guest may be this much ahead of real time             default: 50
+//! confirm_max_ms = 1500             # not ready when the log was not confirmed for this long        default: 1500
+//! lag_max_ms = 1000                 # not ready when execution is this far behind the log           default: 1000
+//! stale_max_ms = 1000               # packets that are later than this are not sent                 default: 1000
+//!
+//! [detect]                          # how the loss of a node is detected
+//! enabled = true                    # false: a fixed set; silent nodes stay members                 default: true
+//! status_max_ms = 500               # a node that is silent on its link for this long is not ready  default: 500
+//! heartbeat_ms = 1000               # how often each node writes its status into the database       default: 1000
+//! heartbeat_max_ms = 5000           # a node whose status there stands still this long is not ready  default: 5000
+//!
+//! [checkpoint]                      # the machine's state in the database
+//! every_s = 10                      # interval in seconds of agreed time; 0: never                  default: 10
+//! keep = 6                          # keep at least this many checkpoints,                          default: 6
+//! keep_s = 3600                     # and all that are younger than this, with the log after them;    default: 3600
+//!                                   # after an eviction, also the data for `digest diff`, for up to an hour
+//! keep_mb = 10000                   # fewer of the young ones if they and the log hold more than this, in MB  default: 10000
+//! log_max_mb = 50000                # while the log since the newest one is longer than this, in MB, new clients are refused, and
+//!                                   # only those go on whom the guest knows; 0: never               default: 50000
+//! ```
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use quorate_protocol::log::order::OPERATORS_MAX;
+use quorate_protocol::log::signing::{PublicKey, PublicKeys};
+use quorate_protocol::log::{NodeId, Operator};
+use quorate_store::Retention;
+use serde::{Deserialize, Serialize};
+use toml::Spanned;
+
+use super::apart::{self, Apart};
+use super::error::Source;
+use super::guest::{self, Guest, GuestTable};
+use super::network::{self, Network, NetworkTable};
+use super::several::OneOrMore;
+use super::values::{Bounded, Release, Store};
+use super::web::{self, Web, WebTable};
+use super::{ConfigError, read_key_file, several};
+use crate::config::ClusterKey;
+
+/// Every node has a link to every other one and checks every entry: far below this the database is the limit.
+const NODES_MAX: usize = 32;
+/// The boards have places for so many network cards.
+const CARDS_MAX: usize = 8;
+/// A heartbeat that is late, and one that is lost, are no loss of the node.
+const HEARTBEATS_MISSED: u64 = 3;
+/// Names appear in file names, SQL and metrics.
+const NAME_BYTES_MAX: usize = 32;
+
+/// Settings all nodes have in common, checked.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Cluster {
+    /// Name of the machine.
+    pub machine: String,
+    /// The database that contains its log.
+    pub store: Store,
+    /// The cluster's key; read it with [`Cluster::key`].
+    pub key_file: PathBuf,
+    /// The nodes; a node's place is its [`NodeId`].
+    #[serde(rename = "node")]
+    pub nodes: Vec<ClusterNode>,
+    /// Who may type at the console, reset the machine and readmit nodes, by name; nobody: who is root on a node.
+    #[serde(rename = "operator", skip_serializing_if = "Vec::is_empty")]
+    pub operators: Vec<Operator>,
+    /// The guest.
+    pub guest: Guest,
+    /// How it meets the network, with each of its network cards.
+    #[serde(rename = "network", serialize_with = "several::serialize")]
+    pub networks: Vec<Network>,
+    /// Limits in time.
+    pub timing: Timing,
+    /// How the loss of a node is noticed.
+    pub detect: Detect,
+    /// What matters when hosts are far apart.
+    pub apart: Apart,
+    /// When checkpoints are made, and how long they are kept.
+    pub checkpoint: Checkpoints,
+    /// The browser console.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub web: Option<Web>,
+}
+
+/// One node as all know it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct ClusterNode {
+    /// Its name.
+    pub name: String,
+    /// Where the others reach it.
+    pub peer: SocketAddr,
+    /// Its public keys; none: they follow from the cluster's key.
+    #[serde(
+        rename = "key",
+        skip_serializing_if = "Vec::is_empty",
+        serialize_with = "several::serialize"
+    )]
+    pub keys: Vec<PublicKey>,
+    /// External addresses that are routed to it only.
+    pub external: Vec<Ipv4Addr>,
+}
+
+/// Limits in time, in milliseconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Timing {
+    /// The right to append lasts this long without renewal.
+    pub lease_ms: Bounded<100, 60_000>,
+    /// An idle guest may be this much ahead of real time.
+    pub lead_max_ms: Bounded<1, 1_000>,
+    /// Not ready when the log was not confirmed for this long.
+    pub confirm_max_ms: Bounded<100, 60_000>,
+    /// Not ready when execution is this far behind the log.
+    pub lag_max_ms: Bounded<10, 60_000>,
+    /// Packets later than this are not let out.
+    pub stale_max_ms: Bounded<10, 60_000>,
+}
+
+impl Default for Timing {
+    fn default() -> Timing {
+        Timing {
+            lease_ms: Bounded::new(1_000),
+            lead_max_ms: Bounded::new(50),
+            confirm_max_ms: Bounded::new(1_500),
+            lag_max_ms: Bounded::new(1_000),
+            stale_max_ms: Bounded::new(1_000),
+        }
+    }
+}
+
+/// How the loss of a node is noticed; times in milliseconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Detect {
+    /// False: a fixed set of nodes. All nodes that were not evicted count as ready, even if they are down.
+    pub enabled: bool,
+    /// A node without a message on its link for this long does not count as ready; normally it sends one every 100 ms.
+    pub status_max_ms: Bounded<200, 60_000>,
+    /// Between two heartbeats in the database.
+    pub heartbeat_ms: Bounded<100, 60_000>,
+    /// A node whose heartbeat stands still for this long does not count as ready.
+    pub heartbeat_max_ms: Bounded<300, 600_000>,
+}
+
+impl Default for Detect {
+    fn default() -> Detect {
+        Detect {
+            enabled: true,
+            status_max_ms: Bounded::new(500),
+            heartbeat_ms: Bounded::new(1_000),
+            heartbeat_max_ms: Bounded::new(5_000),
+        }
+    }
+}
+
+/// When checkpoints are made, and which are kept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Checkpoints {
+    /// Seconds of agreed time between two; 0: never.
+    pub every_s: Bounded<0, 86_400>,
+    /// So many are kept at least.
+    pub keep: Bounded<1, 100_000>,
+    /// Checkpoints younger than this many seconds are also kept.
+    pub keep_s: Bounded<0, 31_536_000>,
+    /// But no more than hold so many megabytes together, with the log between them.
+    pub keep_mb: Bounded<0, 100_000_000>,
+    /// While the log since the newest one is longer, in megabytes, the database may run full: strangers are refused. 0: never.
+    pub log_max_mb: Bounded<0, 100_000_000>,
+}
+
+impl Default for Checkpoints {
+    fn default() -> Checkpoints {
+        Checkpoints {
+            every_s: Bounded::new(10),
+            keep: Bounded::new(6),
+            keep_s: Bounded::new(3600),
+            keep_mb: Bounded::new(10_000),
+            log_max_mb: Bounded::new(50_000),
+        }
+    }
+}
+
+impl Checkpoints {
+    /// Agreed time between two; `None`: never.
+    #[must_use]
+    pub fn every(&self) -> Option<Duration> {
+        match self.every_s.get() {
+            0 => None,
+            seconds => Some(Duration::from_secs(seconds)),
+        }
+    }
+
+    /// Whether so much of the log must be kept that the database may run full.
+    #[must_use]
+    pub fn is_log_too_long(&self, uncovered_bytes: u64) -> bool {
+        let most = self.log_max_mb.get() * 1_000_000;
+        most > 0 && uncovered_bytes > most
+    }
+
+    /// Which are kept.
+    #[must_use]
+    pub fn retention(&self) -> Retention {
+        Retention {
+            count: self.keep.get(),
+            age: Duration::from_secs(self.keep_s.get()),
+            bytes: self.keep_mb.get() * 1_000_000,
+        }
+    }
+}
+
+impl Cluster {
+    /// The id of the node called `name`.
+    #[must_use]
+    pub fn node_id(&self, name: &str) -> Option<NodeId> {
+        let place = self.nodes.iter().position(|node| node.name == name)?;
+        Some(NodeId(u16::try_from(place).expect("NODES_MAX fits")))
+    }
+
+    /// The settings of a node.
+    ///
+    /// # Panics
+    /// If `id` is not one of this cluster's nodes.
+    #[must_use]
+    pub fn node(&self, id: NodeId) -> &ClusterNode {
+        self.nodes.get(usize::from(id.0)).expect("an id of this cluster")
+    }
+
+    /// The name of a node in the settings. A node that was removed from them, but still occurs in the log, is called `#`
+    /// and its id.
+    #[must_use]
+    pub fn name_of(&self, id: NodeId) -> Cow<'_, str> {
+        match self.nodes.get(usize::from(id.0)) {
+            Some(node) => Cow::Borrowed(&node.name),
+            None => Cow::Owned(format!("#{}", id.0)),
+        }
+    }
+
+    /// When outputs leave: if one network has them wait for a majority, all do.
+    #[must_use]
+    pub fn release(&self) -> Release {
+        let mut releases = self.networks.iter().map(|network| network.release);
+        releases.find(|release| *release == Release::Vote).unwrap_or_default()
+    }
+
+    /// The settings of the translated networks, with the number of their network card.
+    pub fn translated(&self) -> impl Iterator<Item = (usize, &nat::Config)> {
+        let networks = self.networks.iter().enumerate();
+        networks.filter_map(|(nic, network)| Some((nic, network.translation()?)))
+    }
+
+    /// Reads the cluster's key.
+    ///
+    /// # Errors
+    /// If the file is missing, readable by everybody, or no key.
+    pub fn key(&self) -> Result<ClusterKey, ConfigError> {
+        read_key_file(&self.key_file)
+    }
+
+    /// Whether each node has a key of its own.
+    #[must_use]
+    pub fn has_node_keys(&self) -> bool {
+        self.nodes.iter().all(|node| !node.keys.is_empty())
+    }
+
+    /// The public keys of all nodes.
+    ///
+    /// # Errors
+    /// They follow from the cluster's key, and it cannot be read.
+    pub fn public_keys(&self) -> Result<PublicKeys, ConfigError> {
+        if self.has_node_keys() {
+            return Ok(PublicKeys(self.nodes.iter().map(|node| node.keys.clone()).collect()));
+        }
+        let ClusterKey(key) = self.key()?;
+        let nodes = u16::try_from(self.nodes.len()).expect("NODES_MAX fits");
+        Ok(PublicKeys::derived(&key, nodes))
+    }
+}
+
+/// The file as written.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ClusterFile {
+    machine: Spanned<String>,
+    store: Store,
+    key_file: PathBuf,
+    node: Spanned<Vec<NodeTable>>,
+    #[serde(default)]
+    operator: Vec<Spanned<OperatorTable>>,
+    guest: Spanned<GuestTable>,
+    network: Spanned<OneOrMore<NetworkTable>>,
+    #[serde(default)]
+    timing: Timing,
+    detect: Option<Spanned<Detect>>,
+    apart: Option<Spanned<Apart>>,
+    web: Option<Spanned<WebTable>>,
+    #[serde(default)]
+    checkpoint: Checkpoints,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NodeTable {
+    name: Spanned<String>,
+    peer: Spanned<SocketAddr>,
+    key: Option<Spanned<OneOrMore<PublicKey>>>,
+    #[serde(default)]
+    pub(super) external: Vec<Spanned<Ipv4Addr>>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct OperatorTable {
+    name: Spanned<String>,
+    key: Spanned<PublicKey>,
+}
+
+/// Checks what the shape cannot say, and fills in what is derived.
+pub(super) fn resolve(source: &Source, file: ClusterFile) -> Result<Cluster, ConfigError> {
+    check_name(source, &file.machine, "machine")?;
+    check_nodes(source, &file.node)?;
+    let operators = resolve_operators(source, &file.operator)?;
+    let machine = file.machine.into_inner();
+    if matches!(file.network.get_ref(), OneOrMore::More(networks) if !(1..=CARDS_MAX).contains(&networks.len())) {
+        let fix = format!("write 1 to {CARDS_MAX} networks as [[network]]");
+        return Err(source.wrong(&file.network, "network", "too many network cards, or none", fix));
+    }
+    let networks = several::all(file.network);
+    let guest = guest::resolve(source, file.guest, &machine, networks.len())?;
+    let networks = network::resolve(source, &networks, file.node.get_ref(), &machine, &guest.macs)?;
+    let detect = resolve_detect(source, file.detect)?;
+    let plain = |node: NodeTable| ClusterNode {
+        name: node.name.into_inner(),
+        peer: node.peer.into_inner(),
+        keys: node
+            .key
+            .map(several::all)
+            .into_iter()
+            .flatten()
+            .map(Spanned::into_inner)
+            .collect(),
+        external: node.external.into_iter().map(Spanned::into_inner).collect(),
+    };
+    let nodes: Vec<ClusterNode> = file.node.into_inner().into_iter().map(plain).collect();
+    Ok(Cluster {
+        store: file.store.relative_to(|path| source.secret(path)),
+        key_file: source.secret(&file.key_file),
+        web: file.web.map(|table| web::resolve(source, &table, &nodes)).transpose()?,
+        nodes,
+        operators,
+        machine,
+        guest,
+        networks,
+        timing: file.timing,
+        detect,
+        apart: apart::resolve(source, file.apart)?,
+        checkpoint: file.checkpoint,
+    })
+}
+
+/// By name: then all nodes state the same, however their files are sorted.
+fn resolve_operators(source: &Source, tables: &[Spanned<OperatorTable>]) -> Result<Vec<Operator>, ConfigError> {
+    let mut operators: Vec<Operator> = Vec::new();
+    for table in tables {
+        let OperatorTable { name, key } = table.get_ref();
+        check_name(source, name, "operator.name")?;
+        if operators.len() == OPERATORS_MAX {
+            let what = format!("more than {OPERATORS_MAX} operators");
+            return Err(source.wrong(table, "operator", what, "remove those who need not do this"));
+        }
+        if operators.iter().any(|other| other.name == *name.get_ref()) {
+            let what = format!("{:?} is listed twice", name.get_ref());
+            return Err(source.wrong(name, "operator.name", what, "give every operator another name"));
+        }
+        if let Some(other) = operators.iter().find(|other| other.key == *key.get_ref()) {
+            let what = format!("{:?} has the key of {:?}", name.get_ref(), other.name);
+            return Err(source.wrong(
+                key,
+                "operator.key",
+                what,
+                "let every operator make a key with `quorate key operator`",
+            ));
+        }
+        let (name, key) = (name.get_ref().clone(), *key.get_ref());
+        operators.push(Operator { name, key });
+    }
+    operators.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(operators)
+}
+
+fn resolve_detect(source: &Source, table: Option<Spanned<Detect>>) -> Result<Detect, ConfigError> {
+    let Some(table) = table else {
+        return Ok(Detect::default());
+    };
+    let (every_ms, limit_ms) = (
+        table.get_ref().heartbeat_ms.get(),
+        table.get_ref().heartbeat_max_ms.get(),
+    );
+    if limit_ms < HEARTBEATS_MISSED * every_ms {
+        let what = format!("{limit_ms} ms are too short for a heartbeat every {every_ms} ms");
+        let fix = format!("use at least {}", HEARTBEATS_MISSED * every_ms);
+        return Err(source.wrong(&table, "detect.heartbeat_max_ms", what, fix));
+    }
+    Ok(table.into_inner())
+}
+
+/// Checks a name of a machine or a node.
+pub(super) fn check_name(source: &Source, name: &Spanned<String>, key: &str) -> Result<(), ConfigError> {
+    let text = name.get_ref();
+    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    if text.is_empty() || text.len() > NAME_BYTES_MAX || !text.chars().all(allowed) {
+        let fix = format!("use 1 to {NAME_BYTES_MAX} of a-z, 0-9 and -");
+        return Err(source.wrong(name, key, format!("{text:?} is not a name"), fix));
+    }
+    Ok(())
+}
+
+fn check_nodes(source: &Source, nodes: &Spanned<Vec<NodeTable>>) -> Result<(), ConfigError> {
+    let count = nodes.get_ref().len();
+    if count == 0 || count > NODES_MAX {
+        let what = format!("{count} nodes");
+        return Err(source.wrong(nodes, "node", what, format!("list 1 to {NODES_MAX} nodes as [[node]]")));
+    }
+    let has_key = |node: &&NodeTable| match node.key.as_ref().map(Spanned::get_ref) {
+        Some(OneOrMore::More(keys)) => !keys.is_empty(),
+        one => one.is_some(),
+    };
+    let without = nodes.get_ref().iter().find(|node| !has_key(node));
+    if let (true, Some(node)) = (nodes.get_ref().iter().any(|node| has_key(&node)), without) {
+        let what = format!("{:?} has no key, and other nodes have one", node.name.get_ref());
+        let fix = "write the line that `quorate key node` prints on its host, or remove the keys of all nodes";
+        return Err(source.wrong(&node.name, "node.key", what, fix));
+    }
+    let (mut names, mut addresses) = (BTreeSet::new(), BTreeSet::new());
+    for node in nodes.get_ref() {
+        check_name(source, &node.name, "node.name")?;
+        if !names.insert(node.name.get_ref()) {
+            let what = format!("{:?} is listed twice", node.name.get_ref());
+            return Err(source.wrong(&node.name, "node.name", what, "give every node its own name"));
+        }
+        let peer = node.peer.get_ref();
+        if peer.port() == 0 || peer.ip().is_unspecified() {
+            let what = format!("{peer} is not an address others can dial");
+            return Err(source.wrong(&node.peer, "node.peer", what, "write the node's own \"ADDRESS:PORT\""));
+        }
+        if !addresses.insert(peer) {
+            let what = format!("{peer} is listed twice");
+            return Err(source.wrong(&node.peer, "node.peer", what, "give every node its own address"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,167 @@
+//! Begins a log with a converted machine. It looks like any log whose beginning was removed:
+//!
+//! ```text
+//!   0  the first entry, as a node would write it
+//!   1  is removed, so that no node starts from the guest's files if the checkpoint is lost
+//!   2  asks for a snapshot; the checkpoint is here
+//!   3  the votes of all nodes on it, and the word that it is stored
+//! ```
+//!
+//! No time passes in these entries. The nodes of an old machine derive their keys from the cluster's key, so the holder of that key
+//! can sign for each of them.
+
+use std::time::Duration;
+
+use machine::{Definition, Machine};
+use quorate_protocol::log::signing::{NodeKey, PublicKeys};
+use quorate_protocol::log::{
+    Appended, Entry, Grant, Index, Input, InputId, Keys, Lease, Log, LogError, NodeId, OfferSignature, Payload, Term,
+};
+use quorate_store::{self as store, AGREED, Missing, Removal, Store};
+
+use super::{ConvertError, PATIENCE};
+use crate::checkpoint::{Record, Snapshot, Trust, load, store_snapshot};
+use crate::config::Cluster;
+use crate::config::ClusterKey;
+use crate::files::images::networks;
+use crate::state::Guest;
+
+/// The node in whose name the entries are appended.
+const AUTHOR: NodeId = NodeId(0);
+const TERM: Term = Term(1);
+const CHECKPOINT: Index = Index(2);
+
+/// A log that is not stored yet.
+pub(super) struct NewLog {
+    entries: [Entry; 4],
+    snapshot: Snapshot,
+    keys: Vec<Keys>,
+}
+
+/// The keys of all nodes, for the log that `genesis` begins.
+pub(super) fn keys(cluster: &Cluster, genesis: &Entry) -> Result<Vec<Keys>, ConvertError> {
+    if cluster.has_node_keys() {
+        return Err(ConvertError::NodeKeys);
+    }
+    let (ClusterKey(key), nodes) = (cluster.key()?, cluster.nodes.len() as u16);
+    let of_node = |node| {
+        let own = (node, NodeKey::derived(&key, node));
+        Keys::new(own, PublicKeys::derived(&key, nodes), genesis.chain.0)
+    };
+    Ok((0..nodes).map(NodeId).map(of_node).collect())
+}
+
+impl NewLog {
+    /// The log in which `machine` goes on. It is of `definition`, which is that of `genesis`.
+    pub fn new(
+        cluster: &Cluster,
+        (genesis, definition): (Entry, &Definition),
+        keys: Vec<Keys>,
+        machine: Machine,
+    ) -> Result<NewLog, ConvertError> {
+        let mut guest = Guest::new(definition, &networks(cluster), None, &genesis)?;
+        *guest.machine_mut() = machine;
+        let nodes = keys.len() as u16;
+        let membership = Payload::Membership {
+            ready: Vec::new(),
+            witnesses: Vec::new(),
+            nodes,
+        };
+        let first = signed(&genesis, &keys, vec![input(AUTHOR, 1, membership)]);
+        let asking = signed(
+            &first,
+            &keys,
+            vec![input(AUTHOR, 2, Payload::Snapshot { uploader: AUTHOR })],
+        );
+        guest.apply(&first);
+        guest.apply(&asking);
+        let state = guest.current_digest();
+        let snapshot = Snapshot::take(&guest, state, None, &mut Record::default());
+        let (index, digest) = (state.index, state.digest);
+        let vote = Payload::Digest { index, digest, nodes };
+        let others = (1..nodes).map(|node| input(NodeId(node), 1, vote.clone()));
+        let own = [
+            input(AUTHOR, 3, vote.clone()),
+            input(AUTHOR, 4, Payload::Stored { index, digest }),
+        ];
+        let voting = signed(&asking, &keys, others.chain(own).collect());
+        guest.apply(&voting);
+        assert_eq!(guest.roll().stored(), Some(CHECKPOINT), "all nodes have voted");
+        Ok(NewLog {
+            entries: [genesis, first, asking, voting],
+            snapshot,
+            keys,
+        })
+    }
+
+    /// Stores it as the new machine `name`, and loads it again as a node does.
+    pub async fn store(
+        self,
+        url: &str,
+        name: &str,
+        cluster: &Cluster,
+        definition: &Definition,
+    ) -> Result<(), ConvertError> {
+        let NewLog {
+            entries,
+            snapshot,
+            keys,
+        } = self;
+        let alone = |is_so: bool| match is_so {
+            true => Ok(()),
+            false => Err(LogError::Refused(format!(
+                "another program writes to the machine {name:?}"
+            ))),
+        };
+        let log = store::open(url, name, PATIENCE, Missing::Create).await?;
+        let genesis = entries[0].to_row();
+        alone(log.genesis(genesis.clone()).await? == genesis)?;
+        for node in &keys {
+            log.incarnate(node.me()).await?;
+        }
+        alone(log.take(Lease::default(), AUTHOR, 1, Duration::ZERO).await? == Some(TERM))?;
+        alone(log.barrier(entries[1].to_row()).await? == Appended::Committed)?;
+        alone(log.append(entries[2].to_row()).await? == Appended::Committed)?;
+        alone(store_snapshot(&log, AUTHOR, &snapshot).await?)?;
+        drop(snapshot);
+        alone(log.append(entries[3].to_row()).await? == Appended::Committed)?;
+        alone(log.raise(CHECKPOINT, AGREED).await?)?;
+        let no_rest = |_| std::future::ready(());
+        Removal::default().run(&log, CHECKPOINT, usize::MAX, no_rest).await?;
+        let trust = Trust {
+            keys: &keys[0],
+            inviter: None,
+        };
+        let loaded = load::newest(&log, definition, &networks(cluster), None, Some(trust)).await?;
+        Ok(alone(loaded.is_some())?)
+    }
+}
+
+fn input(origin: NodeId, sequence: u64, payload: Payload) -> Input {
+    let id = InputId {
+        origin,
+        incarnation: 1,
+        sequence,
+    };
+    Input { id, payload }
+}
+
+/// The entry after `previous`. Each input of another node than the author is an offer of its own.
+fn signed(previous: &Entry, keys: &[Keys], inputs: Vec<Input>) -> Entry {
+    let offer = |input: &Input| OfferSignature {
+        inputs: 1,
+        signature: keys[usize::from(input.id.origin.0)].sign_offer(std::slice::from_ref(input)),
+    };
+    let offers = inputs
+        .iter()
+        .filter(|input| input.id.origin != AUTHOR)
+        .map(offer)
+        .collect();
+    let grant = Grant {
+        ticks: 0,
+        until: previous.grant.until,
+    };
+    let mut entry = Entry::by(AUTHOR, previous, (TERM, previous.id.wrapping_add(1)), inputs, grant);
+    keys[0].sign_entry(&mut entry, offers);
+    entry
+}

@@ -1,0 +1,286 @@
+//! The directory of a copy, and the small files in it that are replaced as a whole.
+//!
+//! Each of those is the magic "QCPY", a version byte, postcard, and the BLAKE3 of all that. One that is damaged counts as missing.
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use machine::disk::BLOCK_BYTES;
+use quorate_protocol::log::{Entry, Index, Row, Term};
+use quorate_store::Place;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+
+use super::index::{self, RunWriter, Runs};
+use crate::files::scratch::ScratchFile;
+
+const MAGIC: &[u8] = b"QCPY\x01";
+const GENESIS: &str = "genesis";
+const HEAD: &str = "checkpoint";
+const BLOCKS: &str = ".blocks";
+const RUN: &str = ".index";
+
+/// Where a node keeps its copy of a machine.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Directory(PathBuf);
+
+/// A row of the log in a file.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct SavedRow(Index, Term, u128, Vec<u8>);
+
+impl SavedRow {
+    fn entry(&self) -> Option<Entry> {
+        let SavedRow(index, term, id, entry) = self.clone();
+        Entry::decode(&Row { index, term, id, entry }).ok()
+    }
+}
+
+impl From<Row> for SavedRow {
+    fn from(row: Row) -> SavedRow {
+        SavedRow(row.index, row.term, row.id, row.entry)
+    }
+}
+
+/// A checkpoint without its blocks.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Head {
+    pub id: String,
+    pub runs: Vec<String>,
+    pub digest: [u8; 32],
+    /// Compressed with zstd.
+    pub description: Vec<u8>,
+    row: SavedRow,
+}
+
+impl Head {
+    pub fn new(id: &str, runs: &Runs, digest: [u8; 32], description: Vec<u8>, row: Row) -> Head {
+        Head {
+            id: id.to_owned(),
+            runs: runs.names(),
+            digest,
+            description,
+            row: row.into(),
+        }
+    }
+
+    pub fn index(&self) -> Index {
+        self.row.0
+    }
+
+    pub fn entry(&self) -> Option<Entry> {
+        self.row.entry()
+    }
+}
+
+/// The checkpoint of a copy, to be read. A node may have the same one open, as long as it keeps no newer one.
+pub struct Kept {
+    /// Its entry.
+    pub entry: Entry,
+    /// The digest that the nodes have confirmed.
+    pub digest: [u8; 32],
+    /// [`Guest::describe`](crate::state::Guest::describe), compressed with zstd.
+    pub description: Vec<u8>,
+    runs: Runs,
+    file: ScratchFile,
+}
+
+impl Kept {
+    /// Its blocks in ascending order, each with the slot for [`Kept::read`].
+    ///
+    /// # Errors
+    /// The index cannot be read.
+    pub fn blocks(&self) -> io::Result<impl Iterator<Item = io::Result<(Place, u32)>>> {
+        let block = |record: index::Record| {
+            if record.is_filled() {
+                self.file.expect(record.slot, record.sum);
+            }
+            (record.place, record.slot)
+        };
+        Ok(self.runs.from(0)?.map(move |record| record.map(block)))
+    }
+
+    /// The contents of a block that is not zero; `None`: they are damaged.
+    #[must_use]
+    pub fn read(&self, place: Place, slot: u32) -> Option<[u8; BLOCK_BYTES]> {
+        super::read(&self.file, &index::Record { place, slot, sum: 0 })
+    }
+}
+
+impl Directory {
+    /// That of `machine` in a node's `state_dir`.
+    #[must_use]
+    pub fn of(state_dir: &Path, machine: &str) -> Directory {
+        Directory(state_dir.join(format!("{machine}.copy")))
+    }
+
+    /// Where it is.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// The first entry of the log that it is of.
+    #[must_use]
+    pub fn genesis(&self) -> Option<Entry> {
+        self.read::<SavedRow>(GENESIS)?.entry()
+    }
+
+    /// Makes it the directory for the log of `genesis`. The copy of another log may be the last one there is, so it gets the ending
+    /// `.old`.
+    ///
+    /// # Errors
+    /// That is not possible.
+    pub fn begin(&self, genesis: &Entry) -> io::Result<()> {
+        match self.genesis() {
+            Some(known) if known.chain == genesis.chain => return Ok(()),
+            Some(_) => {
+                let old = self.0.with_added_extension("old");
+                let _ = fs::remove_dir_all(&old); // if it stays, the next line says why
+                fs::rename(&self.0, &old)?;
+                warn!(directory = %old.display(), "the copy of an earlier machine of this name was moved aside");
+            }
+            None => {}
+        }
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
+        self.write(GENESIS, &SavedRow::from(genesis.to_row_again()))?;
+        self.0.parent().map_or(Ok(()), sync_directory)
+    }
+
+    /// Its checkpoint, if it has one that can be opened.
+    #[must_use]
+    pub fn kept(&self) -> Option<Kept> {
+        let head = self.head()?;
+        let file = File::open(self.0.join(format!("{}{BLOCKS}", head.id))).ok()?;
+        Some(Kept {
+            entry: head.entry()?,
+            runs: self.runs(&head).ok()?,
+            file: ScratchFile::over(file, &self.0),
+            digest: head.digest,
+            description: head.description,
+        })
+    }
+
+    /// Its checkpoint is of no use: it is damaged, or of a history that was given up.
+    ///
+    /// # Errors
+    /// It cannot be removed.
+    pub fn forget_checkpoint(&self) -> io::Result<()> {
+        super::journal::unless_gone(fs::remove_file(self.0.join(HEAD)))
+    }
+
+    pub(super) fn head(&self) -> Option<Head> {
+        self.read(HEAD)
+    }
+
+    pub(super) fn write_head(&self, head: &Head) -> io::Result<()> {
+        sync_directory(&self.0)?; // the names of the files that it names
+        self.write(HEAD, head)
+    }
+
+    pub(super) fn runs(&self, head: &Head) -> io::Result<Runs> {
+        Runs::open(&head.runs, |name| File::open(self.0.join(name)))
+    }
+
+    /// A new file of blocks, and its id.
+    pub(super) fn create_blocks(&self) -> io::Result<(String, ScratchFile)> {
+        let id = random_name()?;
+        let file = self.create(&format!("{id}{BLOCKS}"))?;
+        file.try_lock()?;
+        Ok((id, ScratchFile::over(file, &self.0)))
+    }
+
+    /// The file of blocks with this id, and how many it has.
+    pub(super) fn open_blocks(&self, id: &str) -> io::Result<(ScratchFile, u64)> {
+        let file = private().open(self.0.join(format!("{id}{BLOCKS}")))?;
+        file.try_lock()?;
+        let blocks = file.metadata()?.len() / BLOCK_BYTES as u64;
+        Ok((ScratchFile::over(file, &self.0), blocks))
+    }
+
+    pub(super) fn create_run(&self, id: &str) -> io::Result<RunWriter> {
+        let name = format!("{id}.{}{RUN}", random_name()?);
+        Ok(RunWriter::new(name.clone(), self.create(&name)?))
+    }
+
+    pub(super) fn create(&self, name: &str) -> io::Result<File> {
+        private().create_new(true).open(self.0.join(name))
+    }
+
+    /// Opens a file that may exist already.
+    pub(super) fn open(&self, name: &str) -> io::Result<File> {
+        private().create(true).open(self.0.join(name))
+    }
+
+    /// The names of its files.
+    pub(super) fn names(&self) -> Vec<String> {
+        let files = fs::read_dir(&self.0).into_iter().flatten().flatten();
+        files.filter_map(|file| file.file_name().into_string().ok()).collect()
+    }
+
+    /// Whether a file is gone that the process with this `id` and these `runs` does not write again.
+    pub(super) fn lacks_files(&self, id: &str, runs: Vec<String>) -> bool {
+        let names = [
+            format!("{id}{BLOCKS}"),
+            GENESIS.to_owned(),
+            super::reached::NAME.to_owned(),
+        ];
+        let is_gone = |name: String| self.0.join(name).try_exists().is_ok_and(|exists| !exists);
+        names.into_iter().chain(runs).any(is_gone)
+    }
+
+    /// Removes files of blocks and runs that neither the checkpoint nor a process needs. This process has `own_id`, with `own_runs`.
+    pub(super) fn remove_unused(&self, own_id: &str, own_runs: &[String]) {
+        let head = self.head();
+        for name in self.names() {
+            let id = name.split('.').next().unwrap_or_default();
+            let is_needed = |runs: &[String]| name.ends_with(BLOCKS) || runs.contains(&name);
+            let is_locked = || {
+                self.open_blocks(id)
+                    .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+            };
+            let stays = !(name.ends_with(BLOCKS) || name.ends_with(RUN))
+                || head.as_ref().is_some_and(|head| head.id == id && is_needed(&head.runs))
+                || if id == own_id { is_needed(own_runs) } else { is_locked() };
+            if !stays && let Err(error) = fs::remove_file(self.0.join(&name)) {
+                warn!(%error, name, "a file of the node's copy that is not needed cannot be removed");
+            }
+        }
+    }
+
+    fn read<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
+        let bytes = fs::read(self.0.join(name)).ok()?;
+        let (signed, hash) = bytes.split_last_chunk::<32>()?;
+        let body = signed.strip_prefix(MAGIC).filter(|_| blake3::hash(signed) == *hash)?;
+        postcard::from_bytes(body).ok()
+    }
+
+    /// After a power cut the file holds the old or the new value.
+    fn write(&self, name: &str, value: &impl Serialize) -> io::Result<()> {
+        let mut bytes = postcard::to_extend(value, MAGIC.to_vec()).map_err(io::Error::other)?;
+        let (hash, new) = (blake3::hash(&bytes), self.0.join(format!("{name}.new")));
+        bytes.extend_from_slice(hash.as_bytes());
+        let mut file = private().create(true).truncate(true).open(&new)?;
+        file.write_all(&bytes)?;
+        file.sync_data()?;
+        fs::rename(new, self.0.join(name))?;
+        sync_directory(&self.0)
+    }
+}
+
+/// The files hold the guest's secrets.
+fn private() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.read(true).write(true).mode(0o600);
+    options
+}
+
+pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
+    File::open(if path == Path::new("") { Path::new(".") } else { path })?.sync_all()
+}
+
+fn random_name() -> io::Result<String> {
+    Ok(format!("{:016x}", getrandom::u64().map_err(io::Error::other)?))
+}

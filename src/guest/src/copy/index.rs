@@ -1,0 +1,242 @@
+//! Which block of the guest is where in the file of blocks.
+//!
+//! The index consists of **runs**: files that never change, each with records in ascending order. A later run overrides an earlier
+//! one. A checkpoint adds a run with what it changed, merged with the last ones while those are not much longer. So a checkpoint
+//! costs by what changed, and there are few runs.
+//!
+//! ```text
+//!  0  2  space + 1, big endian (as all numbers here)
+//!  2  6  number of the block there
+//!  8  4  its slot in the file; 0 for zeroes
+//! 12  4  CRC-32 of the contents
+//! 16 32  BLAKE3 of the contents; all zero for zeroes
+//! ```
+
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+
+use machine::state::parts::ZERO_BLOCK;
+use quorate_store::{Place, space_of};
+
+const RECORD_BYTES: usize = 48;
+const NUMBER_BITS: u32 = 48;
+/// Records in one read.
+const AT_ONCE: u64 = 1024;
+
+/// One block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Record {
+    pub place: Place,
+    pub slot: u32,
+    pub sum: u32,
+}
+
+/// Whether a guest can have a block there. Only then does it have a [`key`].
+pub(super) fn is_possible(place: &Place) -> bool {
+    space_of(place.space).is_some() && (0..1 << NUMBER_BITS).contains(&place.number)
+}
+
+/// Orders places as the database does.
+pub(super) fn key(place: &Place) -> u64 {
+    ((place.space + 1) << NUMBER_BITS | place.number).cast_unsigned()
+}
+
+impl Record {
+    pub fn of_zeroes(place: Place) -> Record {
+        Record { place, slot: 0, sum: 0 }
+    }
+
+    pub fn key(&self) -> u64 {
+        key(&self.place)
+    }
+
+    /// Whether it has a slot.
+    pub fn is_filled(&self) -> bool {
+        self.place.hash != ZERO_BLOCK
+    }
+
+    fn encode(&self) -> [u8; RECORD_BYTES] {
+        let mut bytes = [0; RECORD_BYTES];
+        bytes[..8].copy_from_slice(&self.key().to_be_bytes());
+        bytes[8..12].copy_from_slice(&self.slot.to_be_bytes());
+        bytes[12..16].copy_from_slice(&self.sum.to_be_bytes());
+        bytes[16..].copy_from_slice(&self.place.hash);
+        bytes
+    }
+
+    fn decode(bytes: &[u8; RECORD_BYTES]) -> Record {
+        let word = |at: usize| u32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
+        let place = Place {
+            space: i64::from(word(0) >> 16) - 1,
+            number: i64::from(word(0) & 0xffff) << 32 | i64::from(word(4)),
+            hash: bytes[16..].try_into().expect("32 bytes"),
+        };
+        let (slot, sum) = (word(8), word(12));
+        Record { place, slot, sum }
+    }
+}
+
+#[derive(Debug)]
+struct Run {
+    name: String,
+    file: File,
+    records: u64,
+}
+
+impl Run {
+    fn read(&self, first: u64, count: u64, into: &mut VecDeque<Record>) -> io::Result<()> {
+        let mut bytes = vec![0; count.min(self.records - first) as usize * RECORD_BYTES];
+        self.file.read_exact_at(&mut bytes, first * RECORD_BYTES as u64)?;
+        into.extend(bytes.as_chunks().0.iter().map(Record::decode));
+        Ok(())
+    }
+
+    /// How many records come before `key`.
+    fn before(&self, key: u64) -> io::Result<u64> {
+        let (mut low, mut high) = (0, if key == 0 { 0 } else { self.records });
+        while low < high {
+            let (middle, mut bytes) = (low.midpoint(high), [0; 8]);
+            self.file.read_exact_at(&mut bytes, middle * RECORD_BYTES as u64)?;
+            match u64::from_be_bytes(bytes) < key {
+                true => low = middle + 1,
+                false => high = middle,
+            }
+        }
+        Ok(low)
+    }
+}
+
+/// Writes a run.
+pub(super) struct RunWriter {
+    name: String,
+    to: BufWriter<File>,
+    records: u64,
+}
+
+impl RunWriter {
+    /// `file` is empty, and has this `name`.
+    pub fn new(name: String, file: File) -> RunWriter {
+        let to = BufWriter::with_capacity(AT_ONCE as usize * RECORD_BYTES, file);
+        RunWriter { name, to, records: 0 }
+    }
+
+    /// Records come in ascending order.
+    pub fn push(&mut self, record: &Record) -> io::Result<()> {
+        self.records += 1;
+        self.to.write_all(&record.encode())
+    }
+}
+
+/// An index: its runs, the oldest first.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Runs(Vec<Arc<Run>>);
+
+impl Runs {
+    /// `open` gives the file of each name.
+    pub fn open(names: &[String], open: impl Fn(&str) -> io::Result<File>) -> io::Result<Runs> {
+        let run = |name: &String| {
+            let (name, file) = (name.clone(), open(name)?);
+            let records = file.metadata()?.len() / RECORD_BYTES as u64;
+            Ok(Arc::new(Run { name, file, records }))
+        };
+        names.iter().map(run).collect::<io::Result<_>>().map(Runs)
+    }
+
+    pub fn names(&self) -> Vec<String> {
+        self.0.iter().map(|run| run.name.clone()).collect()
+    }
+
+    /// These runs, and after them the one that was written, which is on the disk then.
+    pub fn and(mut self, written: RunWriter) -> io::Result<Runs> {
+        let RunWriter { name, to, records } = written;
+        let file = to.into_inner()?;
+        file.sync_data()?;
+        self.0.push(Arc::new(Run { name, file, records }));
+        Ok(self)
+    }
+
+    /// This index with these ascending `changes`, in a run that `create` begins.
+    pub fn with(mut self, changes: Vec<Record>, create: impl FnOnce() -> io::Result<RunWriter>) -> io::Result<Runs> {
+        let (mut length, mut merged) = (changes.len() as u64, Vec::new());
+        while let Some(last) = self.0.pop_if(|last| last.records <= 2 * length) {
+            length += last.records;
+            merged.insert(0, last);
+        }
+        let (mut records, mut to) = (Runs(merged).from(0)?, create()?);
+        records.0.push(Cursor {
+            run: None,
+            next: 0,
+            read: changes.into(),
+        });
+        for record in records {
+            to.push(&record?)?;
+        }
+        self.and(to)
+    }
+
+    /// The records from this key on, ascending.
+    pub fn from(&self, key: u64) -> io::Result<Records> {
+        let cursor = |run: &Arc<Run>| {
+            Ok(Cursor {
+                run: Some(Arc::clone(run)),
+                next: run.before(key)?,
+                read: VecDeque::new(),
+            })
+        };
+        self.0.iter().map(cursor).collect::<io::Result<_>>().map(Records)
+    }
+}
+
+/// A position in a run.
+struct Cursor {
+    /// `None`: all has been read.
+    run: Option<Arc<Run>>,
+    next: u64,
+    read: VecDeque<Record>,
+}
+
+impl Cursor {
+    fn peek(&mut self) -> io::Result<Option<&Record>> {
+        if let Some(run) = self
+            .run
+            .as_ref()
+            .filter(|run| self.read.is_empty() && self.next < run.records)
+        {
+            run.read(self.next, AT_ONCE, &mut self.read)?;
+            self.next += self.read.len() as u64;
+        }
+        Ok(self.read.front())
+    }
+}
+
+/// See [`Runs::from`].
+pub(super) struct Records(Vec<Cursor>);
+
+impl Records {
+    fn lowest(&mut self) -> io::Result<Option<Record>> {
+        let mut lowest: Option<Record> = None;
+        for cursor in &mut self.0 {
+            if let Some(record) = cursor.peek()?
+                && lowest.is_none_or(|lowest| record.key() <= lowest.key())
+            {
+                lowest = Some(*record);
+            }
+        }
+        let key = lowest.map(|lowest| lowest.key());
+        for cursor in &mut self.0 {
+            cursor.read.pop_front_if(|record| Some(record.key()) == key);
+        }
+        Ok(lowest)
+    }
+}
+
+impl Iterator for Records {
+    type Item = io::Result<Record>;
+
+    fn next(&mut self) -> Option<io::Result<Record>> {
+        self.lowest().transpose()
+    }
+}

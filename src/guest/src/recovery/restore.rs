@@ -1,0 +1,229 @@
+//! Writes a node's copy into a database: its checkpoint, and the entries after it.
+//!
+//! The result is the same log as before, without its older part. So the nodes go on with the states that they have, and the guest keeps
+//! its connections. While it is written, the lease says so ([`Lease::RECOVERING`]); after an interruption it is simply written again.
+
+use std::borrow::Cow;
+use std::io;
+use std::time::Duration;
+
+use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
+use quorate_protocol::log::{Entry, Lease, Log, LogError, NodeId, Payload};
+use quorate_protocol::replica::roll::Roll;
+use quorate_store::checkpoints::unpack;
+use quorate_store::{AGREED, Header, Place, Restore, STORING, Store, WHOLE};
+
+use super::{accept_loss, following, mend};
+use crate::checkpoint::{BLOCKS_AT_ONCE, PLACES_AT_ONCE, SORTED_CONTENTS, SORTED_PLACES, next_sorted, store_contents};
+use crate::copy::{Directory, Kept, Reached, journal};
+use crate::state::Guest;
+
+/// Why a copy cannot be written into a database.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    /// The database.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// The copy.
+    #[error("this node's copy of the machine is damaged: {0}")]
+    Damaged(#[from] io::Error),
+    /// A node, or another such command.
+    #[error("somebody else is writing this machine into the database")]
+    Contended,
+}
+
+/// What a node's copy can put into a database.
+pub struct Plan {
+    /// `None`: the log goes on from `first`, which the database has.
+    checkpoint: Option<(Kept, Roll)>,
+    /// The entry after which the journal is appended.
+    pub first: Entry,
+    /// The last one.
+    pub last: Entry,
+    /// The nodes that let output out there; `None`: that is not known.
+    pub ready: Option<Vec<NodeId>>,
+    /// Whether the database's own entries and checkpoints are removed.
+    pub replaces: bool,
+}
+
+impl Plan {
+    /// The plan that gets furthest. `end`: the database's last entry, if its log is the beginning of the node's, and can be used.
+    #[must_use]
+    pub fn best(directory: &Directory, genesis: &Entry, end: Option<&Entry>) -> Plan {
+        let with_roll = |kept: Kept| {
+            let roll = Guest::roll_in(&unpack(&kept.description).ok()?).ok()?;
+            Some((kept, roll))
+        };
+        let own = match directory.kept().and_then(with_roll) {
+            Some((kept, roll)) => Plan::after(directory, kept.entry.clone(), Some((kept, roll)), true),
+            None => Plan::after(directory, genesis.clone(), None, true),
+        };
+        let Some(end) = end else { return own };
+        let appended = Plan::after(directory, end.clone(), None, false);
+        // All nodes would have to run the entries before a checkpoint again.
+        let lacks_checkpoint = end.index.0 == 0 && own.checkpoint.is_some();
+        match appended.last.index >= own.last.index && !lacks_checkpoint {
+            true => Plan {
+                ready: appended.ready.or(own.ready),
+                ..appended
+            },
+            false => own,
+        }
+    }
+
+    fn after(directory: &Directory, first: Entry, checkpoint: Option<(Kept, Roll)>, replaces: bool) -> Plan {
+        let mut ready = checkpoint.as_ref().map(|(_, roll)| roll.ready().to_vec());
+        let mut last = first.clone();
+        for entry in following(&first, journal::entries(directory)) {
+            for input in entry.inputs.iter().filter(|input| input.id.origin == entry.author) {
+                if let Payload::Membership { ready: listed, .. } = &input.payload {
+                    ready = Some(listed.clone());
+                }
+            }
+            last = entry;
+        }
+        Plan {
+            checkpoint,
+            first,
+            last,
+            ready,
+            replaces,
+        }
+    }
+
+    /// Reads all of the checkpoint: nothing may be removed for one that is damaged. Returns how many blocks it has.
+    ///
+    /// # Errors
+    /// It is damaged.
+    pub fn check(&self) -> Result<u64, RestoreError> {
+        let Some((kept, _)) = &self.checkpoint else {
+            return Ok(0);
+        };
+        let mut count = 0;
+        for block in kept.blocks()? {
+            let (place, slot) = block?;
+            if place.hash != ZERO_BLOCK {
+                read(kept, place, slot)?;
+            }
+            count += 1;
+        }
+        Ok(count)
+    }
+}
+
+/// Who writes, and what it knows.
+pub struct Writer<'a> {
+    /// The node's copy.
+    pub directory: &'a Directory,
+    /// The node.
+    pub me: NodeId,
+    /// How many the machine has.
+    pub nodes: u16,
+    /// What it has run.
+    pub reached: Reached,
+    /// Nodes have to forget what they have run beyond the plan.
+    pub accepts_loss: bool,
+    /// If the plan replaces the database's checkpoints, the contents of their blocks go, too: they may be damaged.
+    pub replaces_contents: bool,
+}
+
+impl Writer<'_> {
+    /// Carries out `plan`, whose checkpoint has so many `blocks`. `wrote` is told of them as they are written.
+    ///
+    /// # Errors
+    /// See [`RestoreError`].
+    pub async fn write<S: Store + Restore>(
+        &self,
+        store: &S,
+        (plan, blocks): (&Plan, u64),
+        wrote: impl Fn(u64),
+    ) -> Result<(), RestoreError> {
+        store.raise_term(self.reached.term.max(plan.last.term)).await?;
+        self.take_lease(store, Lease::RECOVERING).await?;
+        if self.accepts_loss {
+            accept_loss(store, &self.reached).await?;
+        }
+        store.raise_incarnation(self.me, self.reached.incarnation).await?;
+        if plan.replaces {
+            store.clear().await?;
+        }
+        if plan.replaces && self.replaces_contents {
+            store.clear_contents().await?;
+        }
+        if let Some((kept, roll)) = &plan.checkpoint {
+            for node in (0..self.nodes).map(NodeId) {
+                store.raise_incarnation(node, roll.marks().incarnation(node)).await?;
+            }
+            self.write_checkpoint(store, (kept, blocks), wrote).await?;
+            store.put_row(kept.entry.to_row_again()).await?;
+        }
+        if mend(store, &plan.first, &self.reached, journal::entries(self.directory)).await? < plan.last.index {
+            return Err(RestoreError::Contended);
+        }
+        self.take_lease(store, 0).await
+    }
+
+    /// Makes nodes wait that still name `former`, from which the machine moves. They would become a second machine.
+    ///
+    /// # Errors
+    /// See [`RestoreError`].
+    pub async fn close(&self, former: &impl Log) -> Result<(), RestoreError> {
+        self.take_lease(former, Lease::RECOVERING).await
+    }
+
+    /// As this `incarnation`, which no process has.
+    async fn take_lease(&self, log: &impl Log, incarnation: u64) -> Result<(), RestoreError> {
+        let (mut seen, _) = log.watch().await?;
+        seen.renewal = Lease::ANY_RENEWAL;
+        let taken = log.take(seen, self.me, incarnation, Duration::ZERO).await?;
+        taken.map(drop).ok_or(RestoreError::Contended)
+    }
+
+    async fn write_checkpoint(
+        &self,
+        store: &impl Store,
+        (kept, blocks): (&Kept, u64),
+        wrote: impl Fn(u64),
+    ) -> Result<(), RestoreError> {
+        let (index, digest) = (kept.entry.index, kept.digest);
+        let header = Header {
+            index,
+            state: STORING,
+            uploader: self.me,
+            at_ns: kept.entry.grant.until.0,
+            digest,
+            description: kept.description.clone(),
+            blocks,
+            bytes: blocks * BLOCK_BYTES as u64,
+        };
+        let done = |is_done: bool| is_done.then_some(()).ok_or(RestoreError::Contended);
+        done(store.begin(&header, None).await?)?;
+        let mut all = kept.blocks()?.peekable();
+        while all.peek().is_some() {
+            let window = all.by_ref().take(SORTED_CONTENTS).collect::<io::Result<Vec<_>>>()?;
+            let filled = window.iter().filter(|(place, _)| place.hash != ZERO_BLOCK);
+            let mut filled: Vec<_> = filled.map(|block| (block.0.hash, block)).collect();
+            filled.sort_unstable_by_key(|(hash, _)| *hash);
+            let contents =
+                |block: &(Place, u32)| Ok::<_, RestoreError>(Cow::Owned(read(kept, block.0, block.1)?.to_vec()));
+            for some in filled.chunks(BLOCKS_AT_ONCE) {
+                done(store_contents(store, index, some, contents).await?)?;
+                wrote(some.len() as u64);
+            }
+            let mut places = window.iter().map(|(place, _)| *place);
+            while let Some(sorted) = next_sorted(&mut places, SORTED_PLACES, |place| place.hash) {
+                for some in sorted.chunks(PLACES_AT_ONCE) {
+                    done(store.put_places(index, digest, some.to_vec()).await?)?;
+                }
+            }
+            wrote((window.len() - filled.len()) as u64);
+        }
+        done(store.raise(index, WHOLE).await? && store.raise(index, AGREED).await?)
+    }
+}
+
+fn read(kept: &Kept, place: Place, slot: u32) -> io::Result<[u8; BLOCK_BYTES]> {
+    let Place { space, number, .. } = place;
+    let damaged = || io::Error::other(format!("block {number} of space {space} does not have its hash"));
+    kept.read(place, slot).ok_or_else(damaged)
+}

@@ -1,0 +1,163 @@
+//! How a guest gets another [`Outline`]. A trial proposes it, a switch makes it **due**, and the guest changes when the next entry
+//! begins: only the process after the switch has the new images.
+//!
+//! An outline to which the guest cannot change comes to nothing, on all nodes alike. No honest node says that it could switch to one.
+
+use machine::Definition;
+use machine::disk::Disk;
+use quorate_protocol::log::EncodedOutline;
+use quorate_protocol::replica::roll::Turn;
+use serde::{Deserialize, Serialize};
+
+use super::{Guest, GuestError, NetworkConfig, Outline, OutlineError};
+
+/// What the log has said of outlines: replicated state.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Outlines {
+    present: Outline,
+    tried: Option<EncodedOutline>,
+    due: Option<Outline>,
+}
+
+/// What the settings of this host have for a guest: no replicated state.
+pub(super) struct Supply {
+    outline: Outline,
+    disks: Vec<Disk>,
+}
+
+/// Both. The guest of a log that was begun without an outline has neither.
+pub(super) struct Changes {
+    pub(super) outlines: Outlines,
+    supply: Supply,
+}
+
+/// What a guest is made from at some moment of its log.
+pub(super) struct Fitted {
+    pub(super) definition: Definition,
+    pub(super) networks: Vec<NetworkConfig>,
+    pub(super) changes: Option<Changes>,
+}
+
+impl Outlines {
+    pub(super) fn first(present: Outline) -> Outlines {
+        let (tried, due) = (None, None);
+        Outlines { present, tried, due }
+    }
+
+    /// Whether a program that knows only the first format of outlines reads these.
+    pub(super) fn have_first_format(&self) -> bool {
+        self.present.has_first_format() && self.due.as_ref().is_none_or(Outline::has_first_format)
+    }
+
+    pub(super) fn take_in(&mut self, turns: &[Turn]) {
+        for turn in turns {
+            match turn {
+                Turn::Trial(outline) => self.tried.clone_from(outline),
+                Turn::Switched => {
+                    let tried = self.tried.take().and_then(|tried| Outline::decode(&tried).ok());
+                    let last = self.due.as_ref().unwrap_or(&self.present);
+                    if let Some(mut next) = tried.filter(|next| last.changes_to(next).is_ok()) {
+                        // No shadow has compared what the order says of this.
+                        next.added = self.present.added_for(next.cards.len(), next.disks.len());
+                        self.due = Some(next);
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+impl Fitted {
+    /// The guest that `outlines` describe, on a host whose settings make `definition` and `networks`.
+    pub(super) fn new(
+        definition: &Definition,
+        networks: &[NetworkConfig],
+        outlines: Option<Outlines>,
+    ) -> Result<Fitted, GuestError> {
+        let mut fitted = Fitted {
+            definition: definition.clone(),
+            networks: networks.to_vec(),
+            changes: None,
+        };
+        let Some(outlines) = outlines else {
+            // Only programs with the first revision of the translation have begun such logs.
+            fitted.networks = networks.iter().map(NetworkConfig::in_first_revision).collect();
+            return Ok(fitted);
+        };
+        let present = &outlines.present;
+        let supply = Supply {
+            outline: present.beside(definition, networks),
+            disks: definition.disks.clone(),
+        };
+        present.check_supply(&supply.outline)?;
+        fitted.definition.macs = present.macs();
+        fitted.definition.disks = present.disks_over(&supply.disks);
+        fitted.definition.added.clone_from(&present.added);
+        fitted.networks = present.networks().cloned().collect();
+        fitted.changes = Some(Changes { outlines, supply });
+        Ok(fitted)
+    }
+}
+
+impl Guest {
+    /// Its disks and cards in the next entry. `None`: the log was begun without an outline, so they are those of the settings.
+    #[must_use]
+    pub fn outline(&self) -> Option<&Outline> {
+        let outlines = &self.changes.as_ref()?.outlines;
+        Some(outlines.due.as_ref().unwrap_or(&outlines.present))
+    }
+
+    /// The disks and cards that its machine has now.
+    #[must_use]
+    pub fn present_outline(&self) -> Option<&Outline> {
+        Some(&self.changes.as_ref()?.outlines.present)
+    }
+
+    /// What the settings of this host say instead, if that differs from [`Guest::outline`].
+    #[must_use]
+    pub fn other_settings(&self) -> Option<&Outline> {
+        let own = &self.changes.as_ref()?.supply.outline;
+        Some(own).filter(|own| self.outline().is_some_and(|outline| !outline.says_the_same(own)))
+    }
+
+    /// Whether this host agrees to the outline on trial, if there is one: its settings say the same, and the guest can change so.
+    #[must_use]
+    pub fn agrees_to_trial(&self) -> bool {
+        let Some(Changes { outlines, supply }) = &self.changes else {
+            return true;
+        };
+        let is_right = |tried: Outline| {
+            tried.says_the_same(&supply.outline) && self.outline().is_some_and(|last| last.changes_to(&tried).is_ok())
+        };
+        let tried = outlines.tried.as_ref();
+        tried.is_none_or(|tried| Outline::decode(tried).is_ok_and(is_right))
+    }
+
+    /// Checks that this host has what the guest needs for the next entry. Only a switch changes that.
+    ///
+    /// # Errors
+    /// Its settings lack a disk or a card.
+    pub fn check_supply(&self) -> Result<(), OutlineError> {
+        let Some(Changes { outlines, supply }) = &self.changes else {
+            return Ok(());
+        };
+        let due = outlines.due.as_ref();
+        due.map_or(Ok(()), |due| due.check_supply(&supply.outline))
+    }
+
+    /// Carries out the change that is due, if there is one.
+    pub(super) fn change(&mut self) {
+        self.check_supply().expect("who goes on after a switch has checked it");
+        let Some(Changes { outlines, supply }) = &mut self.changes else {
+            return;
+        };
+        let Some(due) = outlines.due.take() else { return };
+        let Ok(networks) = self.networks.changed(outlines.present.networks(), due.networks()) else {
+            return;
+        };
+        if self.machine.change(&due.macs(), &due.disks_over(&supply.disks)).is_ok() {
+            (self.networks, outlines.present) = (networks, due);
+        }
+    }
+}

@@ -1,0 +1,546 @@
+//! The replicated state, and nothing else: the machine, the address translation, and the data in transit between them.
+//!
+//! [`Guest::apply`] is a pure function of the state and one entry: it uses no clock and no I/O. Actions for the outside are
+//! returned as [`Effect`]s, in order, each as soon as it is certain; the executor carries them out. So the whole module can
+//! be tested by replaying a log.
+//!
+//! A panic here would stop every node, and again after each restart. So failures of the machine and of the translation are
+//! caught: a failed machine is switched off ([`Stopped`]), and a failed translation forgets its flows (`network`). Only an
+//! entry that is out of order still causes a panic.
+//!
+//! Invariant: `applied` and `chain` belong to the last applied entry.
+
+mod change;
+mod error;
+mod inputs;
+mod network;
+mod network_config;
+mod outline;
+mod people;
+mod saved;
+mod stopped;
+
+#[cfg(test)]
+pub(crate) mod test;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use machine::state::parts::{Block, Mark};
+use machine::strict::{Accesses, HalError};
+use machine::{Definition, Machine, State};
+use quorate_protocol::log::{Act, AgreedTime, Entry, Index, NodeId, Payload, StateDigest};
+use quorate_protocol::replica::Activity;
+use quorate_protocol::replica::roll::{Roll, Turn};
+
+use change::{Changes, Fitted, Outlines};
+use inputs::{pressed, resized, told};
+use network::Networks;
+use people::People;
+
+pub use error::GuestError;
+pub use network::{Dropped, Translation};
+pub use network_config::NetworkConfig;
+pub use outline::{Outline, OutlineError};
+pub use saved::{GuestAssembly, Saved};
+pub use stopped::Stopped;
+
+/// Every node votes on the digest of its state once in this much agreed time, in nanoseconds.
+pub const VOTE_EVERY_NS: u64 = 1_000_000_000;
+
+/// One frame or packet for the world, as every node computed it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Output {
+    /// The guest's network card that sent it, from 0.
+    pub nic: u8,
+    /// The IP packet (mode `nat`) or Ethernet frame (mode `l2`).
+    pub bytes: Vec<u8>,
+    /// The node that took the flow's last inbound packet.
+    pub owner: Option<NodeId>,
+    /// Names the flow.
+    pub flow: u64,
+    /// It is a TCP segment.
+    pub tcp: bool,
+    /// The guest began to talk, not the other end. Nobody knows in mode `l2`.
+    pub by_guest: bool,
+}
+
+impl Output {
+    /// A translated packet of network card `nic`.
+    #[must_use]
+    pub fn of(nic: u8, packet: nat::PacketOut) -> Output {
+        Output {
+            nic,
+            bytes: packet.bytes,
+            owner: packet.owner.map(|node| NodeId(node.0)),
+            flow: packet.flow,
+            tcp: packet.tcp,
+            by_guest: packet.by_guest,
+        }
+    }
+}
+
+/// An action outside the guest that an entry requires.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Effect {
+    /// Let this out, if it is this node's turn.
+    Emit(Output),
+    /// A flow is reached through `node` from here on.
+    Moved {
+        /// Of which network card.
+        nic: u8,
+        /// Which flow.
+        flow: u64,
+        /// Through whom.
+        node: NodeId,
+    },
+    /// The other end of a flow has all that was sent to it before this TCP sequence number.
+    Acknowledged {
+        /// Of which network card.
+        nic: u8,
+        /// Which flow.
+        flow: u64,
+        /// Of the next octet it waits for.
+        number: u32,
+    },
+    /// Who may emit from here on.
+    Membership {
+        /// The nodes, ascending.
+        ready: Vec<NodeId>,
+        /// The sequencer that wrote the last membership.
+        leader: Option<NodeId>,
+    },
+}
+
+/// The results of applying an entry.
+#[derive(Debug)]
+pub struct Outcome {
+    /// In order.
+    pub effects: Vec<Effect>,
+    /// Agreed time of each [`Effect::Emit`] among them.
+    pub emitted_at: Vec<AgreedTime>,
+    /// What the guest wrote to its serial ports.
+    pub serial: Vec<machine::SerialOut>,
+    /// What it does now.
+    pub activity: Activity,
+    /// Instructions it executed.
+    pub executed: u64,
+    /// Dropped packets and frames.
+    pub dropped: u32,
+    /// What the translation has dropped, and why.
+    pub drops: Vec<Dropped>,
+    /// The guest has used an IP address on this NIC that is not its own.
+    pub wrong_source: Option<(u8, IpAddr)>,
+    /// The changes to the roll in this entry.
+    pub turns: Vec<Turn>,
+    /// The digest of the state after this entry is voted on.
+    pub vote: bool,
+    /// The translation failed, and all flows are forgotten: the place in the program, and the error.
+    pub network_failure: Option<String>,
+}
+
+/// An entry of which the network's part is done and the machine's is not.
+#[derive(Debug)]
+pub struct Begun {
+    /// What the machine has to apply.
+    pub entry: machine::Entry,
+    began: AgreedTime,
+    outcome: Outcome,
+}
+
+impl Outcome {
+    /// Nothing yet.
+    fn new() -> Outcome {
+        Outcome {
+            effects: Vec::new(),
+            emitted_at: Vec::new(),
+            serial: Vec::new(),
+            activity: Activity::Busy,
+            executed: 0,
+            dropped: 0,
+            drops: Vec::new(),
+            wrong_source: None,
+            turns: Vec::new(),
+            vote: false,
+            network_failure: None,
+        }
+    }
+
+    fn emit(&mut self, output: Output, at: nat::AgreedTime) {
+        self.effects.push(Effect::Emit(output));
+        self.emitted_at.push(AgreedTime(at.0));
+    }
+}
+
+/// The machine, the translation, and the data in transit between them.
+pub struct Guest {
+    machine: Machine,
+    networks: Networks,
+    people: People,
+    /// BLAKE3 over the last value and the next output: packets, frames and serial bytes, in order.
+    outputs: [u8; 32],
+    roll: Roll,
+    changes: Option<Changes>,
+    stopped: Option<Stopped>,
+    applied: Index,
+    chain: [u8; 32],
+}
+
+impl Guest {
+    /// The guest before the first entry after `genesis`: switched on, or going on from the machine `saved`. `networks`: of its
+    /// cards, in their order. If `genesis` has an [`Outline`], the guest has the disks and cards that this names.
+    ///
+    /// # Errors
+    /// The definition, the settings or the saved machine cannot be used.
+    pub fn new(
+        definition: &Definition,
+        networks: &[NetworkConfig],
+        saved: Option<&State>,
+        genesis: &Entry,
+    ) -> Result<Guest, GuestError> {
+        let fitted = Fitted::new(definition, networks, Outline::first(genesis)?.map(Outlines::first))?;
+        let machine = match saved {
+            Some(state) => Machine::resume(&fitted.definition, state)?,
+            None => Machine::new(&fitted.definition)?,
+        };
+        Ok(Guest {
+            machine,
+            networks: Networks::new(&fitted.networks)?,
+            people: People::default(),
+            outputs: [0; 32],
+            roll: Roll::at(genesis),
+            changes: fitted.changes,
+            stopped: None,
+            applied: genesis.index,
+            chain: genesis.chain.0,
+        })
+    }
+
+    /// In strict mode: how often registers and memory were accessed.
+    #[must_use]
+    pub fn accesses(&self) -> Option<Accesses> {
+        self.machine.accesses()
+    }
+
+    /// In strict mode: why registers and memory cannot be reached any more. Then this guest is of no further use.
+    #[must_use]
+    pub fn hal_failure(&self) -> Option<HalError> {
+        self.machine.hal_failure()
+    }
+
+    /// Checks whether [`Guest::new`] would succeed, as far as this is possible with a fraction of its time and memory.
+    ///
+    /// # Errors
+    /// Those of [`Guest::new`], except errors that devices find in their parts of a saved machine.
+    pub fn check(definition: &Definition, networks: &[NetworkConfig], saved: Option<&State>) -> Result<(), GuestError> {
+        Networks::new(networks)?;
+        match saved {
+            Some(state) => Ok(Machine::check(definition, state)?),
+            None => Ok(definition.check()?),
+        }
+    }
+
+    /// Apply the next entry: the only way replicated state changes.
+    ///
+    /// # Panics
+    /// `entry` is not the next one: the replica hands them out in order and checked. Or it comes after a switch, and
+    /// [`Guest::check_supply`] fails.
+    pub fn apply(&mut self, entry: &Entry) -> Outcome {
+        self.apply_with(entry, &mut |_| {})
+    }
+
+    /// The same, but passes on each effect as soon as it is certain, while the guest still has to run the rest of the
+    /// grant. So the guest's packets do not wait for its later work.
+    ///
+    /// # Panics
+    /// Like [`Guest::apply`].
+    pub fn apply_with(&mut self, entry: &Entry, show: &mut dyn FnMut(&Effect)) -> Outcome {
+        let mut begun = self.begin(entry);
+        begun.outcome.effects.iter().for_each(&mut *show);
+        let Guest { machine, networks, .. } = self;
+        let outputs = machine.apply_with(&begun.entry, &mut |frame| {
+            let shown = begun.outcome.effects.len();
+            networks.let_out(frame, &mut begun.outcome);
+            begun.outcome.effects[shown..].iter().for_each(&mut *show);
+        });
+        self.finish(entry, begun, outputs)
+    }
+
+    /// The first half of [`Guest::apply`]: prepares the inputs for the machine. The caller then runs them on the machine,
+    /// as a whole or in pieces.
+    ///
+    /// # Panics
+    /// Like [`Guest::apply`].
+    pub fn begin(&mut self, entry: &Entry) -> Begun {
+        assert_eq!(entry.index, self.applied.next(), "entries are applied in order");
+        assert_eq!(entry.previous.0, self.chain, "the entry belongs to this history");
+        self.change();
+        let begin = nat::AgreedTime(self.machine.time().0);
+        let mut outcome = Outcome::new();
+        let turns = self.roll.take_in(entry);
+        outcome.turns = turns.expect("the replica hands out entries whose inputs are next");
+        if let Some(changes) = &mut self.changes {
+            changes.outlines.take_in(&outcome.turns);
+        }
+        outcome.effects.extend(outcome.turns.iter().filter_map(membership));
+        let mut inputs = self.networks.advance(begin, self.roll.ahead_ns(), &mut outcome);
+        self.people.begin(entry.index, &self.machine, &mut inputs);
+        let ignored: BTreeSet<usize> = outcome.turns.iter().filter_map(ignored).collect();
+        for (_, input) in (0..).zip(&entry.inputs).filter(|(place, _)| !ignored.contains(place)) {
+            // A sequencer appends nothing of an evicted node, but that node may append as sequencer itself.
+            let is_signed = matches!(input.payload, Payload::Order(_));
+            if is_signed || !self.roll.is_evicted(input.id.origin) {
+                self.take_in(&input.payload, input.id.origin, begin, &mut inputs, &mut outcome);
+            }
+        }
+        if self.machine.options().aware {
+            inputs.push(told(entry, self.machine.time(), &self.roll));
+        }
+        let grant = machine::Grant {
+            ticks: machine::Ticks(entry.grant.ticks),
+            until: machine::AgreedTime(entry.grant.until.0),
+        };
+        let entry = machine::Entry { inputs, grant };
+        let began = AgreedTime(begin.0);
+        Begun { entry, began, outcome }
+    }
+
+    /// The second half: processes the machine's `outputs`. Some of their frames may have been sent before.
+    pub fn finish(&mut self, entry: &Entry, begun: Begun, outputs: machine::Outputs) -> Outcome {
+        let mut outcome = begun.outcome;
+        for frame in outputs.frames {
+            self.networks.let_out(frame, &mut outcome);
+        }
+        self.note_outputs(&outcome.effects, &outputs.serial);
+        // At a switch, too, some nodes may go on with a machine that was restored.
+        let snapshots = outcome
+            .turns
+            .iter()
+            .any(|turn| matches!(turn, Turn::Snapshot(_) | Turn::Switched));
+        if snapshots {
+            self.machine.settle();
+        }
+        let is_reset = |input| matches!(input, &machine::Input::Reset | &machine::Input::Clear);
+        let reset = begun.entry.inputs.iter().any(is_reset);
+        let due = begun.began.0 / VOTE_EVERY_NS != self.machine.time().0 / VOTE_EVERY_NS;
+        outcome.vote = self.note_failure(entry.index, reset, outputs.failure) || snapshots || due;
+        (self.applied, self.chain) = (entry.index, entry.chain.0);
+        (outcome.serial, outcome.executed) = (outputs.serial, outputs.executed.0);
+        outcome.activity = activity(outputs.activity);
+        outcome
+    }
+
+    /// One input on its way to the machine.
+    fn take_in(
+        &mut self,
+        payload: &Payload,
+        origin: NodeId,
+        now: nat::AgreedTime,
+        inputs: &mut Vec<machine::Input>,
+        outcome: &mut Outcome,
+    ) {
+        match payload {
+            Payload::Frame { nic, proved, bytes } => {
+                let frame = (*nic, bytes.as_slice(), *proved);
+                self.networks.let_in(frame, origin, now, inputs, outcome);
+            }
+            Payload::Serial { port, bytes } => {
+                inputs.push(machine::Input::Serial {
+                    port: *port,
+                    bytes: bytes.clone(),
+                });
+            }
+            Payload::Button(button) => inputs.push(pressed(*button)),
+            Payload::Seat(input) => self.people.take_in(input, self.machine.time(), inputs),
+            Payload::Resize(size) => inputs.extend(resized(*size)),
+            Payload::DiskPause { ms } => inputs.push(machine::Input::DiskPause(*ms)),
+            Payload::Order(order) => match &order.act {
+                Act::Type { port, bytes } => inputs.push(machine::Input::Serial {
+                    port: *port,
+                    bytes: bytes.clone(),
+                }),
+                Act::Press(button) => inputs.push(pressed(*button)),
+                Act::Seat(input) => self.people.take_in(input, self.machine.time(), inputs),
+                Act::Resize(size) => inputs.extend(resized(*size)),
+                Act::Readmit { .. } | Act::Upgrade(_) => {}
+            },
+            // The roll's.
+            Payload::Membership { .. }
+            | Payload::Snapshot { .. }
+            | Payload::Digest { .. }
+            | Payload::Stored { .. }
+            | Payload::Readmit { .. }
+            | Payload::RealTime { .. }
+            | Payload::Upgrade(_)
+            | Payload::Tried { .. }
+            | Payload::Operators(_) => {}
+        }
+    }
+
+    fn note_outputs(&mut self, effects: &[Effect], serial: &[machine::SerialOut]) {
+        let emitted = effects.iter().filter_map(|effect| match effect {
+            Effect::Emit(output) => Some((u64::MAX - u64::from(output.nic), &output.bytes)),
+            Effect::Moved { .. } | Effect::Acknowledged { .. } | Effect::Membership { .. } => None,
+        });
+        let printed = serial.iter().map(|out| (u64::from(out.port), &out.bytes));
+        for (port, bytes) in emitted.chain(printed) {
+            let mut hash = blake3::Hasher::new();
+            hash.update(&self.outputs).update(&port.to_le_bytes()).update(bytes);
+            self.outputs = *hash.finalize().as_bytes();
+        }
+    }
+
+    /// The last entry applied.
+    #[must_use]
+    pub fn applied(&self) -> Index {
+        self.applied
+    }
+
+    /// The log's chain hash after the last entry applied.
+    #[must_use]
+    pub fn chain(&self) -> [u8; 32] {
+        self.chain
+    }
+
+    /// Guest time.
+    #[must_use]
+    pub fn time(&self) -> AgreedTime {
+        AgreedTime(self.machine.time().0)
+    }
+
+    /// Whether a gateway has answers that wait for the next entry.
+    #[must_use]
+    pub fn gateway_pending(&self) -> bool {
+        self.networks.is_any_waiting()
+    }
+
+    /// The new ingress filter of each network card whose generation differs from `seen` (by card). Transparent cards have
+    /// none: they admit everything.
+    #[must_use]
+    pub fn views_since(&self, seen: &BTreeMap<u8, u64>) -> Vec<(u8, nat::View)> {
+        self.networks.views_since(seen)
+    }
+
+    /// The translation of each NIC that has one.
+    pub fn translations(&self) -> impl Iterator<Item = Translation<'_>> {
+        self.networks.translations()
+    }
+
+    /// The VLANs in which the guest has sent, of each transparent network card.
+    pub fn vlans(&self) -> impl Iterator<Item = (u8, &BTreeSet<u16>)> {
+        self.networks.vlans()
+    }
+
+    /// The digest of all of it. Costs a pass over the guest's memory; [`Guest::current_digest`] gives the same.
+    #[must_use]
+    pub fn digest(&self) -> StateDigest {
+        self.digest_with(self.machine.digest())
+    }
+
+    /// The digest of the whole guest. Only changes since the last call are hashed.
+    pub fn current_digest(&mut self) -> StateDigest {
+        let machine = self.machine.current_digest();
+        self.networks.settle();
+        self.digest_with(machine)
+    }
+
+    fn digest_with(&self, machine: machine::Digest) -> StateDigest {
+        let mut hash = blake3::Hasher::new();
+        hash.update(&machine);
+        self.networks.digest(&mut hash);
+        let rest = (self.networks.waiting(), &self.roll, &self.people);
+        let rest = match &self.changes {
+            Some(changes) => postcard::to_stdvec(&(rest, &changes.outlines)),
+            None => postcard::to_stdvec(&rest),
+        };
+        let rest = rest.expect("plain data: postcard cannot refuse it");
+        hash.update(&self.outputs);
+        hash.update(&(rest.len() as u64).to_le_bytes()).update(&rest);
+        hash.update(&self.chain);
+        if let Some(Stopped { index, why }) = &self.stopped {
+            hash.update(&index.0.to_le_bytes()).update(why.as_bytes());
+        }
+        StateDigest {
+            index: self.applied,
+            digest: *hash.finalize().as_bytes(),
+        }
+    }
+
+    /// The machine, to look at.
+    #[must_use]
+    pub fn machine(&self) -> &Machine {
+        &self.machine
+    }
+
+    /// The machine, to run the inputs from [`Guest::begin`].
+    pub fn machine_mut(&mut self) -> &mut Machine {
+        &mut self.machine
+    }
+
+    /// Save the machine alone. Takes `&mut` for the same reason as [`Guest::save`].
+    pub fn save_machine(&mut self) -> State {
+        self.machine.save()
+    }
+
+    /// The machine's own digest.
+    #[must_use]
+    pub fn machine_digest(&self) -> machine::Digest {
+        self.machine.digest()
+    }
+
+    /// The roll after the last applied entry.
+    #[must_use]
+    pub fn roll(&self) -> &Roll {
+        &self.roll
+    }
+
+    /// What differs from `other` besides machine and log: of what is for people.
+    pub(crate) fn others_unlike(&self, other: &Guest) -> Vec<&'static str> {
+        let (mine, theirs) = (self.rest(), other.rest());
+        let translation = mine.networks != theirs.networks;
+        let outputs = mine.outputs != theirs.outputs;
+        let stopped = self.stopped != other.stopped;
+        let names = ["translation", "outputs", "stopped", "held keys"].into_iter();
+        let differ = names.zip([translation, outputs, stopped, self.people != other.people]);
+        differ.filter(|(_, differs)| *differs).map(|(name, _)| name).collect()
+    }
+
+    /// A mark of this moment, right after [`Guest::current_digest`].
+    pub fn mark(&mut self) -> Mark {
+        self.machine.mark()
+    }
+
+    /// The blocks of memory and disks that changed after `mark` (`None`: all that are not as at power on), as of the last
+    /// [`Guest::current_digest`].
+    pub fn changed_since(&self, mark: Option<&Mark>) -> impl Iterator<Item = Block<'_>> {
+        self.machine.changed_since(mark)
+    }
+}
+
+fn membership(turn: &Turn) -> Option<Effect> {
+    match turn {
+        Turn::Membership { ready, leader } => Some(Effect::Membership {
+            ready: ready.clone(),
+            leader: *leader,
+        }),
+        _ => None,
+    }
+}
+
+/// The place of an input that does not count.
+fn ignored(turn: &Turn) -> Option<usize> {
+    match turn {
+        Turn::Ignored { place, .. } => Some(*place),
+        _ => None,
+    }
+}
+
+fn activity(of: machine::Activity) -> Activity {
+    match of {
+        machine::Activity::Busy => Activity::Busy,
+        machine::Activity::Idle { next_timer } => Activity::Idle {
+            next_timer: next_timer.map(|time| AgreedTime(time.0)),
+        },
+        machine::Activity::Stopped => Activity::Stopped,
+    }
+}

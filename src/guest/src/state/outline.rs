@@ -1,0 +1,338 @@
+//! What of a guest's definition can change while it runs: its disks, and its cards with their networks.
+//!
+//! The log says what the guest has: its first entry holds the first [`Outline`], and a switch may bring the next one. The settings
+//! only supply the images, and say what the operator wants next. So a node can be restarted while its settings are ahead of the log,
+//! and a replay passes through every change.
+//!
+//! Nothing is ever taken away. So the newest settings have the images for every moment of the log, each in its place.
+
+use std::fmt;
+
+use machine::disk::Disk;
+use machine::{Added, Definition};
+use quorate_protocol::log::{EncodedOutline, Entry};
+use serde::{Deserialize, Serialize};
+
+use super::NetworkConfig;
+use crate::config::{all_external, shown_rules};
+
+/// The first byte of an encoded outline; postcard follows. Only the second format has [`NetworkConfig::Translated`]. The first one
+/// is written where that is enough, so that the program of the first release still reads it.
+const FORMAT: u8 = 2;
+const FORMAT_FIRST: u8 = 1;
+
+/// A guest's disks and cards, in the machine's order.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outline {
+    /// The digest of the settings that cannot change.
+    fixed: [u8; 32],
+    pub(crate) disks: Vec<DiskOutline>,
+    pub(crate) cards: Vec<Card>,
+    /// As in [`Definition`].
+    pub(crate) added: Vec<Added>,
+}
+
+/// A [`Disk`] without its image.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DiskOutline {
+    digest: [u8; 32],
+    read_only: bool,
+    pub(crate) bytes: u64,
+    pub(crate) written_bytes_max: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Card {
+    mac: [u8; 6],
+    pub(crate) network: NetworkConfig,
+}
+
+/// A part of a guest, numbered as the guest does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Part {
+    /// A disk.
+    Disk(usize),
+    /// A network card.
+    Card(usize),
+}
+
+/// Why settings cannot serve a guest, or why it cannot change to them.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum OutlineError {
+    /// Something that is not in an outline.
+    #[error("the settings differ from the log in the machine's name, or in a part of [guest] that cannot change")]
+    Fixed,
+    /// The settings have too few.
+    #[error("the guest has {guest} {what}, the settings only {settings}")]
+    Lacks {
+        /// Cards or disks.
+        what: &'static str,
+        /// How many the log says.
+        guest: usize,
+        /// How many they say.
+        settings: usize,
+    },
+    /// They have something else in its place.
+    #[error("{0} of the guest differs from the settings in {1}")]
+    Other(Part, &'static str),
+    /// What the guest has used may not fit.
+    #[error("{0} cannot get a lower {1}: it has {2}")]
+    Lower(Part, &'static str, String),
+    /// Another version wrote it, or nobody who knows how.
+    #[error("the log describes the guest's disks and cards in a format that this program does not read")]
+    Format,
+}
+
+impl OutlineError {
+    /// What the operator should do.
+    #[must_use]
+    pub fn fix(&self) -> &'static str {
+        match self {
+            OutlineError::Fixed => {
+                "restore the old settings and files: of [guest] only disks and cards can change, and `quorate guest set` changes \
+                 memory and processors"
+            }
+            OutlineError::Lacks { .. } | OutlineError::Other(..) => {
+                "use the cluster.toml and the images of a running node. Disks and cards can be added after the others, but not \
+                 removed or replaced"
+            }
+            OutlineError::Lower(..) => "restore the old value, or choose a higher one",
+            OutlineError::Format => "use the version that the log names",
+        }
+    }
+}
+
+impl fmt::Display for Part {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Part::Disk(number) => write!(to, "disk {number}"),
+            Part::Card(number) => write!(to, "card {number}"),
+        }
+    }
+}
+
+impl Outline {
+    /// `fixed`: the digest of all other settings.
+    #[must_use]
+    pub fn new(
+        fixed: [u8; 32],
+        (disks, added): (&[Disk], &[Added]),
+        macs: &[[u8; 6]],
+        networks: &[NetworkConfig],
+    ) -> Outline {
+        let disk = |disk: &Disk| DiskOutline {
+            digest: disk.digest,
+            read_only: disk.read_only,
+            bytes: disk.image.bytes(),
+            written_bytes_max: disk.written_bytes_max,
+        };
+        let cards = macs.iter().copied().zip(networks.iter().cloned());
+        Outline {
+            fixed,
+            disks: disks.iter().map(disk).collect(),
+            cards: cards.map(|(mac, network)| Card { mac, network }).collect(),
+            added: added.to_vec(),
+        }
+    }
+
+    /// The first one of a log. `None`: the log was begun without, and its guest never changes.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    pub fn first(genesis: &Entry) -> Result<Option<Outline>, OutlineError> {
+        let outline = genesis.inputs.iter().find_map(|input| input.payload.step()?.outline());
+        outline.map(Outline::decode).transpose()
+    }
+
+    /// For the log.
+    ///
+    /// # Panics
+    /// It has more cards, addresses or rules than a guest can have.
+    #[must_use]
+    pub fn encode(&self) -> EncodedOutline {
+        let format = if self.has_first_format() { FORMAT_FIRST } else { FORMAT };
+        let bytes = postcard::to_extend(self, vec![format]).expect("plain data: postcard cannot refuse it");
+        bytes.try_into().expect("the limit has room for the largest guest")
+    }
+
+    /// The reverse of [`Outline::encode`].
+    ///
+    /// # Errors
+    /// These bytes are none.
+    pub fn decode(encoded: &EncodedOutline) -> Result<Outline, OutlineError> {
+        let (format, rest) = encoded.as_bytes().split_first().ok_or(OutlineError::Format)?;
+        match (*format, postcard::take_from_bytes::<Outline>(rest)) {
+            (FORMAT_FIRST, Ok((outline, []))) if outline.has_first_format() => Ok(outline),
+            (FORMAT, Ok((outline, []))) => Ok(outline),
+            _ => Err(OutlineError::Format),
+        }
+    }
+
+    pub(crate) fn has_first_format(&self) -> bool {
+        !self
+            .networks()
+            .any(|network| matches!(network, NetworkConfig::Translated(..)))
+    }
+
+    /// What a program with only the first revision of the translation makes of the same settings.
+    #[must_use]
+    pub fn in_first_revision(mut self) -> Outline {
+        for card in &mut self.cards {
+            card.network = card.network.in_first_revision();
+        }
+        self
+    }
+
+    /// Whether the settings that say this are those that `old` was made from, also by a program with an older translation.
+    #[must_use]
+    pub fn continues(&self, old: &Outline) -> bool {
+        let mut cards = self.cards.iter().zip(&old.cards);
+        (self.fixed, &self.disks, self.cards.len()) == (old.fixed, &old.disks, old.cards.len())
+            && cards.all(|(own, old)| own.mac == old.mac && own.network.continues(&old.network))
+    }
+
+    /// The network of each card.
+    pub fn networks(&self) -> impl Iterator<Item = &NetworkConfig> {
+        self.cards.iter().map(|card| &card.network)
+    }
+
+    /// How many disks and cards it has.
+    #[must_use]
+    pub fn devices(&self) -> usize {
+        self.disks.len() + self.cards.len()
+    }
+
+    /// The added devices of this guest when it has grown to so many `cards` and `disks`, as [`machine::Machine::change`] orders them.
+    pub(crate) fn added_for(&self, cards: usize, disks: usize) -> Vec<Added> {
+        let cards = (self.cards.len()..cards).map(|_| Added::Card);
+        let disks = (self.disks.len()..disks).map(|_| Added::Disk);
+        self.added.iter().copied().chain(cards).chain(disks).collect()
+    }
+
+    pub(crate) fn macs(&self) -> Vec<[u8; 6]> {
+        self.cards.iter().map(|card| card.mac).collect()
+    }
+
+    /// Whether both describe the same guest, in whichever order it got its devices.
+    #[must_use]
+    pub fn says_the_same(&self, other: &Outline) -> bool {
+        (self.fixed, &self.disks, &self.cards) == (other.fixed, &other.disks, &other.cards)
+    }
+
+    /// Checks that a host with `settings` has what this guest needs: its images, and a TAP of the right kind for each card.
+    ///
+    /// # Errors
+    /// It has not.
+    pub fn check_supply(&self, settings: &Outline) -> Result<(), OutlineError> {
+        if self.fixed != settings.fixed {
+            return Err(OutlineError::Fixed);
+        }
+        for (what, guest, settings) in [
+            ("cards", self.cards.len(), settings.cards.len()),
+            ("disks", self.disks.len(), settings.disks.len()),
+        ] {
+            if settings < guest {
+                return Err(OutlineError::Lacks { what, guest, settings });
+            }
+        }
+        for (number, (own, other)) in self.cards.iter().zip(&settings.cards).enumerate() {
+            let part = Part::Card(number);
+            if own.mac != other.mac {
+                return Err(OutlineError::Other(part, "mac"));
+            }
+            if own.link() != other.link() {
+                return Err(OutlineError::Other(part, "mode, guest, gateway or gateway_mac"));
+            }
+        }
+        for (number, (own, other)) in self.disks.iter().zip(&settings.disks).enumerate() {
+            let part = Part::Disk(number);
+            if own.digest != other.digest {
+                return Err(OutlineError::Other(part, "the contents of its image"));
+            }
+            if own.read_only != other.read_only {
+                return Err(OutlineError::Other(part, "read_only"));
+            }
+        }
+        Ok(())
+    }
+
+    /// What changes if the guest goes on with `next`, a line for each thing.
+    ///
+    /// # Errors
+    /// A running guest cannot change like this.
+    pub fn changes_to(&self, next: &Outline) -> Result<Vec<String>, OutlineError> {
+        self.check_supply(next)?;
+        let mut lines = Vec::new();
+        for (number, new) in next.disks.iter().enumerate() {
+            let part = Part::Disk(number);
+            let Some(old) = self.disks.get(number) else {
+                lines.push(format!("{part}: new, {}", mib(new.bytes)));
+                continue;
+            };
+            let quotas = (old.written_bytes_max, new.written_bytes_max);
+            for (key, (old, new)) in [("size_mb", (old.bytes, new.bytes)), ("written_max_mb", quotas)] {
+                if new < old {
+                    return Err(OutlineError::Lower(part, key, mib(old)));
+                }
+                lines.extend((new > old).then(|| format!("{part}: {key} from {} to {}", mib(old), mib(new))));
+            }
+        }
+        for (number, new) in next.cards.iter().enumerate() {
+            let part = Part::Card(number);
+            let Some(old) = self.cards.get(number) else {
+                lines.push(format!("{part}: new, {}", crate::config::Mac(new.mac)));
+                continue;
+            };
+            let changed = old.keys().into_iter().zip(new.keys()).filter(|(old, new)| old != new);
+            lines.extend(changed.map(|((key, old), (_, new))| format!("{part}: {key} from {old} to {new}")));
+        }
+        Ok(lines)
+    }
+
+    /// The guest's disks, over the images of `supply`. [`Outline::check_supply`] has found them there.
+    pub(crate) fn disks_over(&self, supply: &[Disk]) -> Vec<Disk> {
+        let disk = |(own, supplied): (&DiskOutline, &Disk)| Disk {
+            written_bytes_max: own.written_bytes_max,
+            ..supplied.clone().with_length(own.bytes)
+        };
+        self.disks.iter().zip(supply).map(disk).collect()
+    }
+
+    /// What the settings that make `definition` and `networks` say. The caller has compared what cannot change.
+    pub(crate) fn beside(&self, definition: &Definition, networks: &[NetworkConfig]) -> Outline {
+        let disks = (&definition.disks[..], &definition.added[..]);
+        Outline::new(self.fixed, disks, &definition.macs, networks)
+    }
+}
+
+impl Card {
+    /// What the guest knows of its link. It would not learn of a change.
+    fn link(&self) -> Option<impl PartialEq> {
+        let (nat, _) = self.network.translation()?;
+        Some((nat.guest, nat.guest_mac, nat.gateway, nat.gateway_mac))
+    }
+
+    /// The other keys of its `[network]`, with their values.
+    fn keys(&self) -> Vec<(&'static str, String)> {
+        let Some((nat, options)) = self.network.translation() else {
+            return Vec::new();
+        };
+        let forward = shown_rules(nat, options);
+        vec![
+            ("translation", format!("revision {}", options.revision as u8 + 1)),
+            ("external", format!("{:?}", all_external(nat, options))),
+            ("prefix", nat.prefix.map_or("none".into(), |prefix| prefix.to_string())),
+            ("forward", format!("[{}]", forward.join(", "))),
+            ("dns", format!("{:?}", nat.dns)),
+            ("flows_max", nat.flows_max.to_string()),
+            ("mtu", options.mtu_bytes.to_string()),
+        ]
+    }
+}
+
+fn mib(bytes: u64) -> String {
+    match bytes {
+        u64::MAX => "no limit".into(),
+        bytes => format!("{} MiB", bytes.div_ceil(1 << 20)),
+    }
+}

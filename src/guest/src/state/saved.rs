@@ -1,0 +1,301 @@
+//! Saves a guest as bytes and restores it: either complete, or as a description with the blocks of memory and disks stored
+//! separately.
+//!
+//! ```text
+//!  0  4  magic "QGST"
+//!  4  1  format
+//!  5  1  length of the name of the version that executes the next entry; 0: the log names none
+//!  6  .  that name
+//!     .  in formats 2 and 3: postcard of `Outlines`
+//!     .  postcard of `Description`, and of `Stopped` if the machine failed
+//! ```
+//! All formats begin like this up to the name, so that every version can tell which one has to read the rest.
+
+use std::ops::RangeInclusive;
+
+use machine::state::parts::{Assembly, Space};
+use machine::strict::Hal;
+use machine::{Definition, Machine, State, StateError};
+use quorate_protocol::log::{Index, Version};
+use quorate_protocol::replica::roll::Roll;
+use serde::{Deserialize, Serialize};
+
+use super::change::{Changes, Fitted, Outlines};
+use super::network::{Networks, SavedNetwork};
+use super::people::People;
+use super::{Guest, GuestError, NetworkConfig, Stopped};
+
+const MAGIC: [u8; 4] = *b"QGST";
+/// The format of descriptions that is written, that of a guest with outlines of the first format, that of a guest without any, and
+/// those that are read.
+const FORMAT: u8 = 3;
+const FORMAT_FIRST_OUTLINES: u8 = 2;
+const FORMAT_PLAIN: u8 = 1;
+pub(super) const FORMATS: RangeInclusive<u8> = FORMAT_PLAIN..=FORMAT;
+
+/// A saved guest: the data to restore it, given the same definition and settings.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Saved {
+    applied: Index,
+    chain: [u8; 32],
+    machine: Vec<u8>,
+    rest: Rest,
+    stopped: Option<Stopped>,
+    outlines: Option<Outlines>,
+}
+
+/// Everything replicated but the machine, and why it is off.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Rest {
+    pub(super) networks: Vec<SavedNetwork>,
+    pub(super) outputs: [u8; 32],
+    roll: Roll,
+    people: People,
+}
+
+/// A guest without its blocks: what [`Guest::describe`] writes, as postcard. If the machine failed, [`Stopped`] follows.
+#[derive(Serialize, Deserialize)]
+struct Description {
+    applied: Index,
+    chain: [u8; 32],
+    machine: Vec<u8>,
+    rest: Rest,
+}
+
+impl Guest {
+    /// Saves the whole guest. Takes `&mut`, because the saved machine and the running one must be equal afterwards (the
+    /// engine's caches are flushed).
+    pub fn save(&mut self) -> Saved {
+        Saved {
+            applied: self.applied,
+            chain: self.chain,
+            machine: self.machine.save().0,
+            rest: self.rest(),
+            stopped: self.stopped.clone(),
+            outlines: self.changes.as_ref().map(|changes| changes.outlines.clone()),
+        }
+    }
+
+    pub(super) fn rest(&self) -> Rest {
+        Rest {
+            networks: self.networks.save(),
+            outputs: self.outputs,
+            roll: self.roll.clone(),
+            people: self.people.clone(),
+        }
+    }
+
+    /// Restore what was saved from a guest with the same definition and settings.
+    ///
+    /// # Errors
+    /// The definition or the settings differ.
+    pub fn restore(definition: &Definition, networks: &[NetworkConfig], saved: &Saved) -> Result<Guest, GuestError> {
+        let fitted = Fitted::new(definition, networks, saved.outlines.clone())?;
+        let machine = Machine::restore(&fitted.definition, &State(saved.machine.clone()))?;
+        let (at, stopped) = ((saved.applied, saved.chain), saved.stopped.clone());
+        Guest::with(machine, fitted, at, saved.rest.clone(), stopped)
+    }
+
+    /// A guest in strict mode that continues from another guest's saved state, with its machine's registers and memory in
+    /// `hal`; see [`Machine::strict`].
+    ///
+    /// # Errors
+    /// The board has no strict mode, or `saved` is from another guest.
+    pub fn strict(
+        definition: &Definition,
+        networks: &[NetworkConfig],
+        saved: &Saved,
+        hal: Box<dyn Hal>,
+    ) -> Result<Guest, GuestError> {
+        let fitted = Fitted::new(definition, networks, saved.outlines.clone())?;
+        let machine = Machine::strict_from(&fitted.definition, &State(saved.machine.clone()), hal)?;
+        let (at, stopped) = ((saved.applied, saved.chain), saved.stopped.clone());
+        Guest::with(machine, fitted, at, saved.rest.clone(), stopped)
+    }
+
+    fn with(
+        machine: Machine,
+        fitted: Fitted,
+        (applied, chain): (Index, [u8; 32]),
+        rest: Rest,
+        stopped: Option<Stopped>,
+    ) -> Result<Guest, GuestError> {
+        Ok(Guest {
+            machine,
+            networks: Networks::restore(&fitted.networks, rest.networks)?,
+            outputs: rest.outputs,
+            roll: rest.roll,
+            people: rest.people,
+            changes: fitted.changes,
+            stopped,
+            applied,
+            chain,
+        })
+    }
+
+    /// Reads the roll from a description made by [`Guest::describe`].
+    ///
+    /// # Errors
+    /// `description` is malformed.
+    pub fn roll_in(description: &[u8]) -> Result<Roll, GuestError> {
+        Ok(read(description)?.description.rest.roll)
+    }
+
+    /// The version that goes on from a description, whatever its format is.
+    ///
+    /// # Errors
+    /// `description` is none.
+    pub fn version_in(description: &[u8]) -> Result<Option<Version>, GuestError> {
+        Ok(read_head(description).ok_or(GuestError::Format)?.1)
+    }
+
+    /// See [`machine::state::parts::is_of_former_engine`].
+    #[doc(hidden)]
+    pub fn is_of_former_engine(description: &[u8]) -> Result<bool, GuestError> {
+        let machine = read(description)?.description.machine;
+        Ok(machine::state::parts::is_of_former_engine(&machine))
+    }
+
+    /// Everything but the machine's memory and disks, as bytes.
+    #[must_use]
+    pub fn describe(&self) -> Vec<u8> {
+        let description = Description {
+            applied: self.applied,
+            chain: self.chain,
+            machine: self.machine.describe(),
+            rest: self.rest(),
+        };
+        const PLAIN: &str = "plain data: postcard cannot refuse it";
+        let name = self.roll.version().map_or("", Version::as_str).as_bytes();
+        let length = u8::try_from(name.len()).expect("names of versions are short");
+        let head = |format| [&MAGIC[..], &[format, length], name].concat();
+        let head = match &self.changes {
+            Some(Changes { outlines, .. }) => {
+                let format = if outlines.have_first_format() {
+                    FORMAT_FIRST_OUTLINES
+                } else {
+                    FORMAT
+                };
+                postcard::to_extend(outlines, head(format)).expect(PLAIN)
+            }
+            None => head(FORMAT_PLAIN),
+        };
+        let bytes = postcard::to_extend(&description, head).expect(PLAIN);
+        match &self.stopped {
+            Some(stopped) => postcard::to_extend(stopped, bytes).expect(PLAIN),
+            None => bytes,
+        }
+    }
+}
+
+/// Format, version, and the rest.
+fn read_head(description: &[u8]) -> Option<(u8, Option<Version>, &[u8])> {
+    let ([format, length], rest) = description.strip_prefix(&MAGIC)?.split_first_chunk()?;
+    let (name, rest) = rest.split_at_checked(usize::from(*length))?;
+    let version = match name {
+        [] => None,
+        name => Some(std::str::from_utf8(name).ok()?.parse().ok()?),
+    };
+    Some((*format, version, rest))
+}
+
+/// All that [`Guest::describe`] writes.
+struct Described {
+    outlines: Option<Outlines>,
+    description: Description,
+    stopped: Option<Stopped>,
+}
+
+fn read(description: &[u8]) -> Result<Described, GuestError> {
+    let head = read_head(description).filter(|(format, ..)| FORMATS.contains(format));
+    let (format, version, rest) = head.ok_or(GuestError::Format)?;
+    let (outlines, rest) = match format {
+        FORMAT_PLAIN => (None, rest),
+        _ => postcard::take_from_bytes(rest).map(|(outlines, rest)| (Some(outlines), rest))?,
+    };
+    let (description, rest) = postcard::take_from_bytes::<Description>(rest)?;
+    // No digest covers the head.
+    if description.rest.roll.version() != version.as_ref() {
+        return Err(GuestError::Format);
+    }
+    let stopped = (!rest.is_empty()).then(|| postcard::from_bytes(rest)).transpose()?;
+    Ok(Described {
+        outlines,
+        description,
+        stopped,
+    })
+}
+
+/// A guest on its way from its description and blocks.
+pub struct GuestAssembly {
+    machine: Assembly,
+    fitted: Fitted,
+    description: Description,
+    stopped: Option<Stopped>,
+}
+
+impl GuestAssembly {
+    /// The guest that `description` describes, without any blocks. `definition` and `networks` are those of the settings.
+    ///
+    /// # Errors
+    /// `definition` is invalid, or `description` does not fit it.
+    pub fn new(definition: &Definition, networks: &[NetworkConfig], description: &[u8]) -> Result<Self, GuestError> {
+        Self::by(Assembly::new, definition, networks, description)
+    }
+
+    /// The same for a state that another version may have computed: see [`Assembly::of_any_engine`].
+    ///
+    /// # Errors
+    /// Those of [`GuestAssembly::new`].
+    pub fn of_any_version(
+        definition: &Definition,
+        networks: &[NetworkConfig],
+        description: &[u8],
+    ) -> Result<Self, GuestError> {
+        Self::by(Assembly::of_any_engine, definition, networks, description)
+    }
+
+    fn by(
+        begin: fn(&Definition) -> Result<Assembly, StateError>,
+        definition: &Definition,
+        networks: &[NetworkConfig],
+        description: &[u8],
+    ) -> Result<Self, GuestError> {
+        let Described {
+            outlines,
+            description,
+            stopped,
+        } = read(description)?;
+        let fitted = Fitted::new(definition, networks, outlines)?;
+        Ok(GuestAssembly {
+            machine: begin(&fitted.definition)?,
+            fitted,
+            description,
+            stopped,
+        })
+    }
+
+    /// Stores a block at its place.
+    ///
+    /// # Errors
+    /// There is no such block.
+    pub fn put(&mut self, space: Space, number: u64, contents: Option<&[u8; 4096]>) -> Result<(), GuestError> {
+        Ok(self.machine.put(space, number, contents)?)
+    }
+
+    /// The machine's part, to give it blocks that are in a file already.
+    pub(crate) fn machine(&mut self) -> &mut Assembly {
+        &mut self.machine
+    }
+
+    /// Returns the guest after all blocks were stored. Its digest shows whether it is correct.
+    ///
+    /// # Errors
+    /// The description does not fit the machine or the blocks.
+    pub fn finish(self) -> Result<Guest, GuestError> {
+        let description = self.description;
+        let machine = self.machine.finish(&description.machine)?;
+        let at = (description.applied, description.chain);
+        Guest::with(machine, self.fitted, at, description.rest, self.stopped)
+    }
+}

@@ -1,0 +1,122 @@
+//! The node's admin socket. `quorate status`, `console`, `digest` and `capture` connect to it.
+//!
+//! A client connects to a Unix socket, sends one [`Request`] as a JSON line, and gets one JSON line back: `{"ok": ...}` or
+//! `{"error": "..."}`. After the reply to `console` or `capture`, the connection is a plain byte stream: serial output (and
+//! serial input in the other direction), or pcapng. Anyone who can open the socket can send every request, so its mode is
+//! 0600.
+//!
+//! This module contains the protocol, the server and the client. The node's runtime produces the answers
+//! ([`AdminBackend`]), and `cli` prints them.
+
+pub mod client;
+mod feed;
+mod memory;
+mod network;
+mod nodes;
+mod protocol;
+mod server;
+mod upgrade;
+
+#[cfg(test)]
+pub(crate) mod test;
+
+use std::future::Future;
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+pub use client::{Client, Input, Stream};
+pub use feed::{Feed, Listener, Received};
+pub use memory::{HostStatus, MemoryStatus};
+pub use network::{Direction, FLOWS_PAGE, FlowStatus, Speaking};
+pub use nodes::{
+    CheckpointStatus, CheckpointsStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeState, NodeStatus,
+};
+pub use protocol::{
+    Authority, DigestAt, DiskStatus, EdgeStatus, NodeRole, PeerStatus, Readmitted, Reply, Request, Service,
+    SnapshotStatus, Status, StoppedMachine, WebSite, unword, word,
+};
+pub use server::AdminServer;
+pub use upgrade::{Process, TrialStatus, TriedStatus, UpgradeStatus};
+
+use quorate_protocol::log::{Index, Order, Payload};
+
+use crate::screen::Seats;
+
+/// The serial port consoles are joined to.
+pub const CONSOLE_PORT: u8 = 0;
+
+/// The node's interface for the server. Answers may take time; clients do not delay each other.
+pub trait AdminBackend: Send + Sync + 'static {
+    /// How the node is.
+    fn status(&self) -> impl Future<Output = Result<Status, Refusal>> + Send;
+    /// The machine's digest after entry `at`, or after the last entry applied.
+    fn digest(&self, at: Option<Index>) -> impl Future<Output = Result<DigestAt, Refusal>> + Send;
+    /// Who may type at the console, reset the board and readmit nodes.
+    fn operators(&self) -> impl Future<Output = Result<Authority, Refusal>> + Send;
+    /// The guest's disks and cards, if the log names them.
+    fn outline(&self) -> Option<quorate_protocol::log::EncodedOutline> {
+        None
+    }
+    /// A page of the flows that come `after` this NIC and id.
+    fn flows(&self, _after: Option<(u8, u64)>) -> impl Future<Output = Result<Vec<FlowStatus>, Refusal>> + Send {
+        async { Ok(Vec::new()) }
+    }
+    /// Whether the node is the speaker, now and later.
+    fn speaking(&self) -> Option<tokio::sync::watch::Receiver<Speaking>> {
+        None
+    }
+    /// Offer something to the log: console input, a button, or an order. A trial order is only checked.
+    fn offer(&self, payload: Payload) -> impl Future<Output = Result<(), Refusal>> + Send;
+    /// Take this node out of service, for a while or until it is put back.
+    fn drain(&self, back_after: Option<Duration>, force: bool) -> impl Future<Output = Result<(), Refusal>> + Send;
+    /// Put it back into service.
+    fn undrain(&self) -> impl Future<Output = Result<(), Refusal>> + Send;
+    /// Offer to the log that `node` may come back, with an operator's order if there must be one, and wait until it is in.
+    fn readmit(
+        &self,
+        node: String,
+        order: Option<Box<Order>>,
+    ) -> impl Future<Output = Result<Readmitted, Refusal>> + Send;
+    /// The guest's serial output.
+    fn console(&self) -> &Feed;
+    /// Packets as pcapng: a section header and interfaces first, then whole blocks.
+    fn capture(&self) -> &Feed;
+    /// The guest's seats, if it has a screen.
+    fn seats(&self) -> Option<&Seats> {
+        None
+    }
+}
+
+/// The reason why the node refuses a request, for the operator.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Refusal(pub String);
+
+/// What can go wrong between client and server.
+#[derive(Debug, thiserror::Error)]
+pub enum AdminError {
+    /// Another process serves this socket.
+    #[error("{}: another node is already running with this state folder", .0.display())]
+    AlreadyRunning(PathBuf),
+    /// The path is taken by something else.
+    #[error("{}: exists, but is not a socket", .0.display())]
+    NotASocket(PathBuf),
+    /// Nobody serves it.
+    #[error("{}: no node is running here", .0.display())]
+    NotRunning(PathBuf),
+    /// The operating system refused.
+    #[error("{}: {error}", path.display())]
+    Io {
+        /// The socket.
+        path: PathBuf,
+        /// Why.
+        error: io::Error,
+    },
+    /// The node refused.
+    #[error("the node refused: {0}")]
+    Refused(String),
+    /// The answer is no answer: another version.
+    #[error("the node's answer cannot be read: {0}")]
+    Malformed(String),
+}

@@ -1,0 +1,235 @@
+//! Answers ARP and neighbour solicitations on the host's interfaces while the node says that it is the speaker.
+
+use std::io::{self, Read};
+use std::net::IpAddr;
+use std::os::fd::AsFd;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use netbridge::Mac;
+use netbridge::lan::{Announcements, Claim, Heard, Lan};
+use nix::poll::{PollFd, PollFlags, poll};
+use quorate_guest::config::Config;
+use quorate_host::clock::mono_ns;
+use tracing::{info, warn};
+
+use super::{Floating, floating};
+use crate::admin::{Client, Speaking, Stream};
+
+/// How often the interfaces and the settings are looked at.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// A node that has been silent for so long hangs, and does not speak any more, in nanoseconds.
+const SILENT_NS_MAX: u64 = 1_000_000_000;
+/// Between two attempts to reach the node, in nanoseconds. At a switch of versions it is away for a moment.
+const RETRY_NS: u64 = 100_000_000;
+/// A rival is answered by announcements at most so often, and reported so often, in nanoseconds.
+const DEFEND_EVERY_NS: u64 = 1_000_000_000;
+const REPORT_EVERY_NS: u64 = 60_000_000_000;
+/// The node's lines are far shorter.
+const LINE_BYTES_MAX: usize = 64 << 10;
+
+/// The responder of one node.
+pub struct Responder {
+    socket: PathBuf,
+    lans: Vec<(Floating, Lan)>,
+    node: Option<Stream>,
+    /// What the node has sent of its next line.
+    line: Vec<u8>,
+    said: Speaking,
+    /// It follows the node from the first floating address on: the node takes its absence for a failure.
+    is_needed: bool,
+    /// When the node said that, or could not be reached.
+    heard_ns: u64,
+    announcements: Announcements,
+    /// Who has claimed one of the addresses since the node's last line.
+    rival: Option<Mac>,
+    defended_ns: u64,
+    reported_ns: Option<u64>,
+}
+
+/// A responder on a thread of a node. It ends when this is dropped.
+pub struct Beside {
+    _alive: Arc<()>,
+}
+
+impl Beside {
+    /// Starts it. In a process without CAP_NET_RAW it ends as soon as it finds that out: then the service is the responder.
+    ///
+    /// # Errors
+    /// The host cannot make a thread.
+    pub fn start(config: Config) -> io::Result<Beside> {
+        let alive = Arc::new(());
+        let wanted = Arc::downgrade(&alive);
+        std::thread::Builder::new().name("responder".into()).spawn(move || {
+            let mut responder = Responder::new(&config);
+            while wanted.strong_count() > 0 && responder.serve(floating(&config)).is_ok() {}
+        })?;
+        Ok(Beside { _alive: alive })
+    }
+}
+
+impl Responder {
+    /// For the node with these settings, which need not run yet.
+    #[must_use]
+    pub fn new(config: &Config) -> Responder {
+        Responder {
+            socket: config.admin.socket.clone(),
+            lans: Vec::new(),
+            node: None,
+            line: Vec::new(),
+            said: Speaking::default(),
+            is_needed: false,
+            heard_ns: 0,
+            announcements: Announcements::begin(),
+            rival: None,
+            defended_ns: 0,
+            reported_ns: None,
+        }
+    }
+
+    /// Answers for `floating` during one second.
+    ///
+    /// # Errors
+    /// This process may not open packet sockets.
+    pub fn serve(&mut self, floating: Vec<Floating>) -> io::Result<()> {
+        self.open(floating)?;
+        self.is_needed |= !self.lans.is_empty();
+        if !self.is_needed {
+            std::thread::sleep(LOOK_EVERY);
+            return Ok(());
+        }
+        let until_ns = mono_ns() + LOOK_EVERY.as_nanos() as u64;
+        while mono_ns() < until_ns {
+            let has_news = self.wait();
+            self.follow_node(has_news);
+            self.answer();
+            self.announce();
+        }
+        Ok(())
+    }
+
+    /// The external addresses that the log names; none until the node has said so.
+    #[must_use]
+    pub fn agreed(&self) -> &[IpAddr] {
+        &self.said.external
+    }
+
+    /// What it may answer for.
+    fn claim(&self, floating: &Floating) -> Claim {
+        let mut claim = floating.claim.clone();
+        claim.addresses.retain(|address| self.agreed().contains(address));
+        claim
+    }
+
+    fn open(&mut self, floating: Vec<Floating>) -> io::Result<()> {
+        self.lans.retain(|(old, _)| floating.contains(old));
+        for new in floating {
+            if self.lans.iter().any(|(old, _)| *old == new) {
+                continue;
+            }
+            let (interface, claim) = (&new.interface, &new.claim);
+            let has_ipv6 = claim.prefix.is_some() || claim.addresses.iter().any(IpAddr::is_ipv6);
+            match Lan::open(interface.index, interface.mac, has_ipv6) {
+                Ok(lan) => {
+                    info!(interface = interface.name, addresses = ?claim.addresses, "external addresses float on this host's network");
+                    self.lans.push((new, lan));
+                    self.announcements = Announcements::begin();
+                }
+                Err(error) if error.raw_os_error() == Some(libc::ENODEV) => {} // it was removed just now
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    fn speaks(&self) -> bool {
+        self.said.speaks && mono_ns() - self.heard_ns < SILENT_NS_MAX
+    }
+
+    /// Waits for a frame, a line of the node, or the next announcement. Returns whether the node has sent something.
+    fn wait(&self) -> bool {
+        let mut wait_ns = if self.node.is_some() { SILENT_NS_MAX } else { RETRY_NS };
+        if self.speaks() {
+            wait_ns = wait_ns.min(self.announcements.due_ns().saturating_sub(mono_ns()));
+        }
+        let lans = self.lans.iter().flat_map(|(_, lan)| lan.descriptors());
+        let descriptors = self.node.iter().map(Stream::as_fd).chain(lans);
+        let mut descriptors: Vec<PollFd<'_>> = descriptors.map(|one| PollFd::new(one, PollFlags::POLLIN)).collect();
+        let wait_ms = u16::try_from(wait_ns.div_ceil(1_000_000)).expect("a second at most");
+        let _ = poll(&mut descriptors, wait_ms); // a signal only makes this turn shorter
+        self.node.is_some() && descriptors[0].any() == Some(true)
+    }
+
+    fn follow_node(&mut self, has_news: bool) {
+        let Some(node) = &mut self.node else {
+            if mono_ns() - self.heard_ns >= RETRY_NS {
+                self.node = Client::connect(&self.socket).and_then(Client::speaking).ok();
+                self.heard_ns = mono_ns();
+            }
+            return;
+        };
+        if !has_news {
+            return;
+        }
+        let mut bytes = vec![0; LINE_BYTES_MAX];
+        let length = node.read(&mut bytes).unwrap_or(0);
+        self.line.extend_from_slice(&bytes[..length]);
+        if length == 0 || self.line.len() > LINE_BYTES_MAX {
+            (self.node, self.line, self.said.speaks) = (None, Vec::new(), false);
+        }
+        while let Some(end) = self.line.iter().position(|byte| *byte == b'\n') {
+            let line: Vec<u8> = self.line.drain(..=end).collect();
+            let said: Speaking = serde_json::from_slice(&line).unwrap_or_default();
+            if said.speaks && !self.speaks() {
+                self.announcements = match said.relieves {
+                    true => Announcements::after(mono_ns()),
+                    false => Announcements::begin(),
+                };
+            }
+            (self.said, self.heard_ns) = (said, mono_ns());
+            self.defend();
+        }
+    }
+
+    fn answer(&mut self) {
+        let speaks = self.speaks();
+        for (floating, lan) in &self.lans {
+            for heard in lan.hear(&self.claim(floating)).into_iter().filter(|_| speaks) {
+                match heard {
+                    Heard::Question(answer) => lan.send(&answer),
+                    Heard::Rival(mac) => self.rival = Some(mac),
+                }
+            }
+        }
+    }
+
+    /// Answers a rival only when the node has said again that it speaks: if it hangs, the rival is its successor.
+    fn defend(&mut self) {
+        let now_ns = mono_ns();
+        let is_due = self.said.speaks && now_ns - self.defended_ns >= DEFEND_EVERY_NS;
+        let Some(mac) = self.rival.take().filter(|_| is_due) else {
+            return;
+        };
+        // The first claim is usually a late word of the former speaker, or the first one of the next.
+        let is_repeated = now_ns - std::mem::replace(&mut self.defended_ns, now_ns) < REPORT_EVERY_NS;
+        if is_repeated && self.reported_ns.is_none_or(|at_ns| now_ns - at_ns >= REPORT_EVERY_NS) {
+            self.reported_ns = Some(now_ns);
+            warn!(%mac, "another host claims an external address of the guest: `quorate check` says which");
+        }
+        self.announcements = Announcements::after(now_ns);
+    }
+
+    fn announce(&mut self) {
+        if !self.speaks() || !self.announcements.take(mono_ns()) {
+            return;
+        }
+        for (floating, lan) in &self.lans {
+            let claim = self.claim(floating);
+            let is_claimed = |address: &&_| claim.prefix.is_some_and(|prefix| prefix.contains(**address));
+            let in_use = self.said.in_use.iter().filter(is_claimed).copied().map(IpAddr::V6);
+            let addresses = claim.addresses.iter().copied().chain(in_use);
+            addresses.for_each(|address| lan.announce(address));
+        }
+    }
+}

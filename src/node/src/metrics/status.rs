@@ -1,0 +1,309 @@
+//! A [`Status`] as metrics.
+
+use std::fmt;
+
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::Unit;
+use quorate_protocol::replica::Readiness;
+
+use crate::admin::{DigestVerdict, DiskStatus, NodeRole, NodeState, Service, Status};
+
+/// What one request for metrics read.
+#[derive(Debug)]
+pub(super) struct Collected(pub(super) Status);
+
+impl Collector for Collected {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
+        let to = &mut encoder;
+        self.node(to)?;
+        self.cluster(to)?;
+        self.links(to)?;
+        self.log(to)?;
+        self.checkpoints(to)?;
+        self.edge(to)
+    }
+}
+
+impl Collected {
+    fn node(&self, to: &mut DescriptorEncoder) -> fmt::Result {
+        let Collected(status) = self;
+        let of = [("version", status.version.as_str())];
+        labelled(to, "build", "Version of the program", [(of, 1.0)])?;
+        flag(
+            to,
+            "ready",
+            "Whether the node serves",
+            status.readiness == Readiness::Ready,
+        )?;
+        flag(
+            to,
+            "drained",
+            "Whether the node was taken out of service",
+            status.service != Service::In,
+        )?;
+        flag(
+            to,
+            "sequencer",
+            "Whether the node is the sequencer, which appends to the log",
+            status.role == NodeRole::Sequencer,
+        )?;
+        gauge(
+            to,
+            "uptime",
+            "Time since the process started",
+            Some(Unit::Seconds),
+            seconds(status.uptime_ms),
+        )?;
+        let memory = resident_bytes();
+        gauge(
+            to,
+            "memory",
+            "Memory of the process, with the guest's",
+            Some(Unit::Bytes),
+            memory as f64,
+        )?;
+        flag(
+            to,
+            "guest_crashed",
+            "Whether the guest's kernel gave up",
+            status.crash.is_some(),
+        )?;
+        flag(
+            to,
+            "machine_stopped",
+            "Whether the machine itself failed",
+            status.stopped.is_some(),
+        )?;
+        self.disks(to)?;
+        counter(to, "instructions", "Instructions of the guest", status.executed)
+    }
+
+    fn disks(&self, to: &mut DescriptorEncoder) -> fmt::Result {
+        let disks: Vec<_> = (0..)
+            .zip(&self.0.disks)
+            .map(|(number, disk): (u8, _)| (number.to_string(), disk))
+            .collect();
+        let of = |what: fn(&DiskStatus) -> u64| {
+            let values = disks
+                .iter()
+                .map(move |(number, disk)| ([("disk", number.as_str())], what(disk) as f64));
+            values.collect::<Vec<_>>()
+        };
+        let (written, max) = (of(|disk| disk.written_bytes), of(|disk| disk.written_bytes_max));
+        labelled(to, "disk_written_bytes", "What the guest wrote to its disk", written)?;
+        labelled(
+            to,
+            "disk_written_max_bytes",
+            "The most that it may write to the disk",
+            max,
+        )
+    }
+
+    /// As this node sees it.
+    fn cluster(&self, to: &mut DescriptorEncoder) -> fmt::Result {
+        let Collected(status) = self;
+        let nodes = || status.nodes.iter().map(|node| ([("of", node.node.as_str())], node));
+        let ready = nodes().map(|(of, node)| (of, f64::from(node.state == NodeState::Ready)));
+        labelled(to, "node_ready", "Whether a node of the cluster serves", ready)?;
+        let lost = |state| matches!(state, NodeState::Lost | NodeState::LostLink | NodeState::LostDatabase);
+        let lost = nodes().map(|(of, node)| (of, f64::from(lost(node.state))));
+        labelled(
+            to,
+            "node_lost",
+            "Whether a node is lost: no news from it over its link or through the database",
+            lost,
+        )?;
+        let differs = |verdict| matches!(verdict, DigestVerdict::Differs(_));
+        let differs = nodes().map(|(of, node)| (of, f64::from(differs(node.digest))));
+        labelled(
+            to,
+            "node_differs",
+            "Whether a node's state differs from the majority's",
+            differs,
+        )?;
+        let lag = nodes().filter_map(|(of, node)| Some((of, seconds(node.lag_ms?))));
+        labelled(to, "node_lag_seconds", "By how much a node is behind the log", lag)?;
+        flag(
+            to,
+            "split",
+            "Whether the nodes' states differ and none has a majority",
+            status.split.is_some(),
+        )
+    }
+
+    fn links(&self, to: &mut DescriptorEncoder) -> fmt::Result {
+        let Collected(status) = self;
+        let peers = || {
+            status
+                .peers
+                .iter()
+                .map(|peer| ([("of", peer.node.as_str())], peer.traffic))
+        };
+        let round_trips = peers().filter_map(|(of, traffic)| Some((of, traffic.round_trip_us? as f64 / 1e6)));
+        labelled(to, "link_round_trip_seconds", "Round trip to another node", round_trips)?;
+        let sent = peers().map(|(of, traffic)| (of, traffic.bytes_out));
+        counters(to, "link_sent_bytes", "Bytes sent to another node", sent)?;
+        let received = peers().map(|(of, traffic)| (of, traffic.bytes_in));
+        counters(to, "link_received_bytes", "Bytes received from another node", received)?;
+        let help = "How many appends the node may have under way at once";
+        gauge(to, "append_depth", help, None, status.append_depth.into())
+    }
+
+    fn log(&self, to: &mut DescriptorEncoder) -> fmt::Result {
+        let Collected(status) = self;
+        gauge(
+            to,
+            "log_index",
+            "Newest entry that is committed",
+            None,
+            status.committed as f64,
+        )?;
+        gauge(
+            to,
+            "applied_index",
+            "Newest entry that the machine has executed",
+            None,
+            status.applied as f64,
+        )?;
+        gauge(to, "term", "Term of the current sequencer", None, status.term as f64)?;
+        let time = status.agreed_time_ns as f64 / 1e9;
+        gauge(
+            to,
+            "agreed_time",
+            "The guest's clock, since 1970",
+            Some(Unit::Seconds),
+            time,
+        )?;
+        counter(to, "inputs", "Inputs of all nodes that are in the log", status.inputs)?;
+        counter(to, "log_written_bytes", "Bytes of the log's entries", status.log_bytes)?;
+        flag(to, "store_up", "Whether the database answers", status.store_available)?;
+        counter(
+            to,
+            "store_statements",
+            "Statements sent to the database",
+            status.statements,
+        )
+    }
+
+    fn checkpoints(&self, to: &mut DescriptorEncoder) -> fmt::Result {
+        let Collected(status) = self;
+        let help = "Whether the database lacks entries that a node has run";
+        flag(
+            to,
+            "database_behind",
+            help,
+            status.readiness == Readiness::DatabaseBehind,
+        )?;
+        let help = "Whether the node's copy of the machine lacks some of what it has run";
+        flag(to, "copy_incomplete", help, status.copy_fault.is_some())?;
+        if let Some(checkpoint) = status.checkpoint {
+            let help = "Entry of the newest agreed checkpoint";
+            gauge(to, "checkpoint_index", help, None, checkpoint.index as f64)?;
+        }
+        let age_ms = status.checkpoints.map(|all| all.age_ms);
+        if let Some(age_ms) = age_ms.or(status.checkpoint.and_then(|newest| newest.age_ms)) {
+            let help = "Agreed time since the newest agreed checkpoint, or since the log began";
+            gauge(to, "checkpoint_age", help, Some(Unit::Seconds), seconds(age_ms))?;
+        }
+        let Some(all) = status.checkpoints else { return Ok(()) };
+        let help = "Time between two checkpoints, by the settings";
+        gauge(to, "checkpoint_interval", help, Some(Unit::Seconds), all.every_s as f64)?;
+        let help = "What the guest has written to its disks since the newest agreed checkpoint";
+        gauge(
+            to,
+            "checkpoint_backlog",
+            help,
+            Some(Unit::Bytes),
+            all.unstored_bytes as f64,
+        )
+    }
+
+    fn edge(&self, to: &mut DescriptorEncoder) -> fmt::Result {
+        let edge = &self.0.edge;
+        counter(
+            to,
+            "frames_received",
+            "Frames for the guest that were offered to the log",
+            edge.frames_in,
+        )?;
+        counter(
+            to,
+            "frames_sent",
+            "Frames from the guest that this node sent",
+            edge.frames_out,
+        )?;
+        counter(
+            to,
+            "frames_repeated",
+            "Of the frames sent, those repeated in place of a lost node",
+            edge.repeated,
+        )?;
+        let dropped = edge.dropped.iter();
+        let dropped = dropped.map(|(reason, count)| ([("reason", reason.as_str())], *count));
+        counters(to, "frames_dropped", "Frames dropped, by reason", dropped)?;
+        let drops = edge.drops.iter();
+        let drops = drops.map(|(reason, count)| ([("reason", reason.as_str())], *count));
+        counters(to, "drops", "The same frames, each by its exact reason", drops)
+    }
+}
+
+/// Memory that this process has of the host; 0 if that cannot be read.
+fn resident_bytes() -> u64 {
+    kibibytes("/proc/self/status", "VmRSS:").unwrap_or_default() * 1024
+}
+
+/// The line `key` of a file of proc(5) that has sizes in "kB".
+pub fn kibibytes(file: &str, key: &str) -> Option<u64> {
+    let text = std::fs::read_to_string(file).ok()?;
+    let size = text.lines().find_map(|line| line.strip_prefix(key))?;
+    size.trim().strip_suffix(" kB")?.parse().ok()
+}
+
+fn seconds(ms: u64) -> f64 {
+    ms as f64 / 1000.0
+}
+
+fn flag(to: &mut DescriptorEncoder, name: &str, help: &str, on: bool) -> fmt::Result {
+    gauge(to, name, help, None, f64::from(on))
+}
+
+fn gauge(to: &mut DescriptorEncoder, name: &str, help: &str, unit: Option<Unit>, value: f64) -> fmt::Result {
+    let gauge = ConstGauge::new(value);
+    gauge.encode(to.encode_descriptor(name, help, unit.as_ref(), gauge.metric_type())?)
+}
+
+fn counter(to: &mut DescriptorEncoder, name: &str, help: &str, value: u64) -> fmt::Result {
+    let counter = ConstCounter::new(value);
+    counter.encode(to.encode_descriptor(name, help, None, counter.metric_type())?)
+}
+
+/// A counter for each value of a label.
+fn counters<'a>(
+    to: &mut DescriptorEncoder,
+    name: &str,
+    help: &str,
+    values: impl IntoIterator<Item = ([(&'a str, &'a str); 1], u64)>,
+) -> fmt::Result {
+    let mut encoder = to.encode_descriptor(name, help, None, ConstCounter::new(0u64).metric_type())?;
+    for (label, value) in values {
+        ConstCounter::new(value).encode(encoder.encode_family(&label)?)?;
+    }
+    Ok(())
+}
+
+/// A gauge for each value of a label.
+fn labelled<'a>(
+    to: &mut DescriptorEncoder,
+    name: &str,
+    help: &str,
+    values: impl IntoIterator<Item = ([(&'a str, &'a str); 1], f64)>,
+) -> fmt::Result {
+    let mut encoder = to.encode_descriptor(name, help, None, ConstGauge::new(0.0).metric_type())?;
+    for (label, value) in values {
+        ConstGauge::new(value).encode(encoder.encode_family(&label)?)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,528 @@
+//! The node's side of the admin socket: requests become calls to the main loop, which answers between two events.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use machine::board::Board;
+use quorate_guest::config::Config;
+use quorate_guest::state::Stopped;
+use quorate_host::clock;
+use quorate_protocol::log::{Act, Button, EncodedOutline, Index, Log, NodeId, Order, Payload, StateDigest};
+use quorate_protocol::replica::roll::{Deed, Ignored};
+use quorate_protocol::replica::{Activity, Event, Mono, Role};
+use quorate_store::Store;
+use quorate_store::heartbeats::Heartbeats;
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{sleep, timeout};
+use tracing::{error, info, warn};
+
+use super::crash::CrashWatch;
+use super::statistics::Statistics;
+use super::{Node, NodeError, Stop, build, flows, overview, web};
+use crate::admin::{
+    AdminBackend, AdminServer, Authority, CONSOLE_PORT, DigestAt, Feed, FlowStatus, PeerStatus, Readmitted, Refusal,
+    SnapshotStatus, Speaking, Status, StoppedMachine,
+};
+use crate::metrics::{self, Durations};
+use crate::node::capture::Capture;
+use crate::node::executor::{Command, DigestError};
+use crate::screen::Seats;
+use crate::web::{Host, Server, Standing};
+
+/// Calls that wait for the main loop: it answers within one round, so more means it is stuck.
+const CALLS_MAX: usize = 64;
+
+/// How long a client waits for an entry; less than its patience for an answer.
+const COMMIT_MAX: Duration = Duration::from_secs(8);
+
+/// Inputs that do not count are reported no more often.
+const IGNORED_EVERY: Duration = Duration::from_secs(10);
+
+/// How often the order of a viewer is offered while there is no room for it.
+const OFFER_EVERY: Duration = Duration::from_millis(10);
+
+/// A request on its way to the main loop.
+pub(super) enum Call {
+    Status(oneshot::Sender<Status>),
+    Digest(Option<Index>, oneshot::Sender<Result<StateDigest, DigestError>>),
+    Flows(Option<(u8, u64)>, oneshot::Sender<Vec<FlowStatus>>),
+    Operators(oneshot::Sender<Authority>),
+    Standing(String, oneshot::Sender<Standing>),
+    TryOffer(Payload, oneshot::Sender<Result<bool, Refusal>>),
+    Offer(Payload, oneshot::Sender<Result<(), Refusal>>),
+    Drain(Option<Duration>, bool, oneshot::Sender<Result<(), Refusal>>),
+    Undrain,
+    Readmit(String, Option<Box<Order>>, ReadmitReply),
+}
+
+/// The client waits for the log, if the node may be readmitted.
+type ReadmitReply = oneshot::Sender<Result<oneshot::Receiver<Readmitted>, Refusal>>;
+
+impl fmt::Debug for Call {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Call::Status(_) => to.write_str("status"),
+            Call::Digest(at, _) => write!(to, "digest at {at:?}"),
+            Call::Flows(after, _) => write!(to, "flows after {after:?}"),
+            Call::Operators(_) => to.write_str("operators"),
+            Call::Standing(id, _) => write!(to, "the standing of token {id}"),
+            Call::Offer(Payload::Serial { bytes, .. }, _) => write!(to, "{} bytes typed", bytes.len()),
+            Call::Offer(Payload::Order(order), _) => write!(to, "an order of {}", order.operator),
+            Call::Offer(Payload::Button(button), _) => write!(to, "the button {button}"),
+            Call::Offer(..) | Call::TryOffer(..) => to.write_str("an input"),
+            Call::Drain(back_after, ..) => write!(to, "drain, back after {back_after:?}"),
+            Call::Undrain => to.write_str("undrain"),
+            Call::Readmit(node, ..) => write!(to, "readmit {node}"),
+        }
+    }
+}
+
+/// What the admin server holds.
+pub(super) struct Backend {
+    calls: mpsc::Sender<Call>,
+    console: Arc<Feed>,
+    capture: Capture,
+    seats: Option<Seats>,
+    /// The guest's. It stays the same as long as one process is the node.
+    outline: Option<EncodedOutline>,
+    speaking: watch::Sender<Speaking>,
+}
+
+impl Backend {
+    pub(super) async fn call(&self, call: Call) -> Result<(), Refusal> {
+        self.calls.send(call).await.map_err(|_| stopping())
+    }
+}
+
+pub(super) fn stopping() -> Refusal {
+    Refusal("the node is stopping".into())
+}
+
+impl AdminBackend for Backend {
+    async fn status(&self) -> Result<Status, Refusal> {
+        let (reply, answer) = oneshot::channel();
+        self.call(Call::Status(reply)).await?;
+        answer.await.map_err(|_| stopping())
+    }
+
+    async fn digest(&self, at: Option<Index>) -> Result<DigestAt, Refusal> {
+        let (reply, answer) = oneshot::channel();
+        self.call(Call::Digest(at, reply)).await?;
+        let StateDigest { index, digest } = answer
+            .await
+            .map_err(|_| stopping())?
+            .map_err(|error| Refusal(error.to_string()))?;
+        Ok(DigestAt {
+            index: index.0,
+            digest: hex::encode(digest),
+        })
+    }
+
+    async fn flows(&self, after: Option<(u8, u64)>) -> Result<Vec<FlowStatus>, Refusal> {
+        let (reply, answer) = oneshot::channel();
+        self.call(Call::Flows(after, reply)).await?;
+        answer.await.map_err(|_| stopping())
+    }
+
+    fn speaking(&self) -> Option<watch::Receiver<Speaking>> {
+        Some(self.speaking.subscribe())
+    }
+
+    async fn operators(&self) -> Result<Authority, Refusal> {
+        let (reply, answer) = oneshot::channel();
+        self.call(Call::Operators(reply)).await?;
+        answer.await.map_err(|_| stopping())
+    }
+
+    async fn offer(&self, payload: Payload) -> Result<(), Refusal> {
+        // A moving mouse would soon take the room of votes. And after one order that was dropped, no later one counts.
+        if matches!(&payload, Payload::Order(order) if order.count > 0 && matches!(order.act, Act::Seat(_))) {
+            while !self.try_offer(payload.clone()).await? {
+                sleep(OFFER_EVERY).await;
+            }
+            return Ok(());
+        }
+        let (reply, answer) = oneshot::channel();
+        self.call(Call::Offer(payload, reply)).await?;
+        answer.await.map_err(|_| stopping())?
+    }
+
+    async fn drain(&self, back_after: Option<Duration>, force: bool) -> Result<(), Refusal> {
+        let (reply, answer) = oneshot::channel();
+        self.call(Call::Drain(back_after, force, reply)).await?;
+        answer.await.map_err(|_| stopping())?
+    }
+
+    async fn undrain(&self) -> Result<(), Refusal> {
+        self.call(Call::Undrain).await
+    }
+
+    async fn readmit(&self, node: String, order: Option<Box<Order>>) -> Result<Readmitted, Refusal> {
+        let (reply, offered) = oneshot::channel();
+        self.call(Call::Readmit(node, order, reply)).await?;
+        let committed = offered.await.map_err(|_| stopping())??;
+        match timeout(COMMIT_MAX, committed).await {
+            Ok(readmitted) => readmitted.map_err(|_| stopping()),
+            Err(_) => Err(Refusal(format!(
+                "the readmission is not in the log after {} s: there is no sequencer, or the database is not available",
+                COMMIT_MAX.as_secs()
+            ))),
+        }
+    }
+
+    fn outline(&self) -> Option<EncodedOutline> {
+        self.outline.clone()
+    }
+
+    fn console(&self) -> &Feed {
+        &self.console
+    }
+
+    fn seats(&self) -> Option<&Seats> {
+        self.seats.as_ref()
+    }
+
+    fn capture(&self) -> &Feed {
+        self.capture.feed()
+    }
+}
+
+/// The main loop's end.
+pub(super) struct Admin {
+    calls: mpsc::Receiver<Call>,
+    console: Arc<Feed>,
+    config: Config,
+    started: Instant,
+    crashes: CrashWatch,
+    stopped: Option<Stopped>,
+    /// When an input that does not count was last reported.
+    ignored_at: Option<Instant>,
+    /// The browser console, if the settings want one.
+    pub(super) web: Option<Server>,
+    /// What the responders are told.
+    pub(super) speaking: watch::Sender<Speaking>,
+    pub(super) responder: super::network::Presence,
+}
+
+impl Admin {
+    /// Bind the socket and serve it until `stopped` changes or its sender is gone; on `metrics`, too, if it is given.
+    pub(super) fn start(
+        config: &Config,
+        capture: Capture,
+        seats: Option<Seats>,
+        outline: Option<EncodedOutline>,
+        metrics: Option<(TcpListener, Durations)>,
+        mut stopped: watch::Receiver<()>,
+    ) -> Result<Admin, NodeError> {
+        let server = AdminServer::bind(&config.admin.socket)?;
+        let (to, calls) = mpsc::channel(CALLS_MAX);
+        let console = Arc::new(Feed::console());
+        let external = (0..config.taps.len()).flat_map(|nic| crate::lan::external(config, nic));
+        let speaking = watch::Sender::new(Speaking {
+            external: external.collect(),
+            ..Speaking::default()
+        });
+        let backend = Arc::new(Backend {
+            calls: to,
+            console: Arc::clone(&console),
+            capture,
+            seats,
+            outline,
+            speaking: speaking.clone(),
+        });
+        let web = web::start(config, &backend)?;
+        if let Some((listener, durations)) = metrics {
+            let (backend, mut stopped) = (Arc::clone(&backend), stopped.clone());
+            let until = async move { drop(stopped.changed().await) };
+            tokio::spawn(metrics::serve(listener, backend, durations, until));
+        }
+        tokio::spawn(async move {
+            let until = async move { drop(stopped.changed().await) }; // an error: the sender is gone, which is the signal
+            server.serve(backend, until).await;
+        });
+        Ok(Admin {
+            calls,
+            console,
+            config: config.clone(),
+            started: Instant::now(),
+            crashes: CrashWatch::default(),
+            stopped: None,
+            ignored_at: None,
+            web,
+            speaking,
+            responder: super::network::Presence::default(),
+        })
+    }
+
+    /// The next call. Cancel safe.
+    pub(super) async fn next(&mut self) -> Option<Call> {
+        self.calls.recv().await
+    }
+
+    /// Whether a responder follows this node: then some of its addresses float.
+    pub(super) fn has_responder(&self) -> bool {
+        self.speaking.receiver_count() > 0
+    }
+
+    /// This node's settings.
+    pub(super) fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// What the settings call `node`.
+    pub(super) fn node_name(&self, node: NodeId) -> Cow<'_, str> {
+        self.config.cluster.name_of(node)
+    }
+
+    /// Whether the machine failed, after one more entry.
+    pub(super) fn stopped(&mut self, stopped: Option<Stopped>) {
+        if stopped == self.stopped {
+            return;
+        }
+        match &stopped {
+            Some(Stopped { index, why }) => error!(
+                entry = index.0,
+                why, "the machine failed and is off; its disks are unchanged; `quorate reset` starts it again"
+            ),
+            None => info!("the machine was started again"),
+        }
+        self.stopped = stopped;
+    }
+
+    /// An operator did something.
+    pub(super) fn ordered(&self, operator: &str, deed: Deed) {
+        match deed {
+            Deed::Typed => info!(operator, "an operator types at the console"),
+            Deed::Pressed(button) => info!(operator, %button, "an operator presses a button of the guest's board"),
+            Deed::Resized(size) => info!(operator, %size, "an operator changes the guest's size"),
+            Deed::Upgraded => info!(operator, "an operator takes a step of an upgrade"),
+            Deed::Readmitted(node) => info!(operator, node = %self.node_name(node), "an operator readmits a node"),
+        }
+    }
+
+    /// An input does not count. A node that lies can bring many, so not each is reported; `quorate status` counts them.
+    pub(super) fn ignored(&mut self, origin: NodeId, why: Ignored) {
+        if self.ignored_at.is_none_or(|at| at.elapsed() >= IGNORED_EVERY) {
+            self.ignored_at = Some(Instant::now());
+            let node = self.node_name(origin);
+            warn!(%node, %why, "ignored an input that only an operator may give; if nobody typed there, check this node");
+        }
+    }
+
+    /// The guest wrote to its serial ports.
+    pub(super) fn serial(&mut self, written: &[machine::SerialOut]) {
+        for out in written.iter().filter(|out| out.port == CONSOLE_PORT) {
+            if self.crashes.take_in(&out.bytes) {
+                warn!(
+                    console = self.crashes.crash(),
+                    "the guest has crashed; `quorate reset` starts it again"
+                );
+            }
+            self.console.publish(out.bytes.clone());
+        }
+    }
+}
+
+/// Carry out a call; the event it becomes, if it changes anything.
+pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call) -> Result<Option<Event>, Stop> {
+    match call {
+        Call::Status(reply) => drop(reply.send(status(node))), // the client hung up: nobody to tell
+        Call::Digest(at, reply) => node.executor.command(Command::Digest { at, reply })?,
+        Call::Flows(after, reply) => flows::list(node, after, reply)?,
+        Call::Operators(reply) => {
+            let operators = node.replica.roll().operators();
+            let (anchor, operators) = (operators.anchor(), operators.in_force().to_vec());
+            let web = web::site(&node.admin.config, node.replica.roll());
+            drop(reply.send(Authority { operators, anchor, web })); // the client hung up: nobody to tell
+        }
+        Call::TryOffer(order, reply) => return Ok(web::try_offer(node, order, reply)),
+        Call::Standing(id, reply) => drop(reply.send(web::standing(node.replica.roll(), &id))),
+        Call::Offer(payload, reply) => {
+            let allowed = allowed(node, &payload);
+            let is_trial = matches!(&payload, Payload::Order(order) if order.count == 0);
+            let offered = (allowed.is_ok() && !is_trial).then_some(Event::Local(payload));
+            drop(reply.send(allowed)); // the client hung up: nobody to tell
+            return Ok(offered);
+        }
+        Call::Drain(back_after, force, reply) => {
+            let refused = !force && !node.others_serve();
+            let why =
+                "no other node serves, so the guest would become unreachable; use --force to drain this node anyway";
+            drop(reply.send(if refused { Err(Refusal(why.into())) } else { Ok(()) })); // the client hung up: nobody to tell
+            if !refused {
+                node.drain(back_after, force)?;
+            }
+        }
+        Call::Undrain => node.undrain()?,
+        Call::Readmit(name, order, reply) => return Ok(readmit(node, &name, order, reply)),
+    }
+    Ok(None)
+}
+
+/// Whether console input, a button, a readmission or an order would count. All nodes decide that again when it is in the log.
+pub(super) fn allowed<L: Log>(node: &Node<L>, payload: &Payload) -> Result<(), Refusal> {
+    let operators = node.replica.roll().operators();
+    let button = match payload {
+        Payload::Order(order) => match order.act {
+            Act::Press(button) => Some(button),
+            _ => None,
+        },
+        Payload::Button(button) => Some(*button),
+        _ => None,
+    };
+    let name = &node.admin.config.cluster.guest.board;
+    let lacks = |has: fn(&Board) -> bool| Board::find(name).is_some_and(|board| !has(board));
+    match button {
+        Some(Button::Power) if lacks(Board::has_power_button) => {
+            return Err(Refusal(format!("the board {name} has no power button")));
+        }
+        Some(Button::Power) if node.statistics.activity == Some(Activity::Stopped) => {
+            return Err(Refusal("the guest is off; `quorate reset` starts it".into()));
+        }
+        Some(Button::Clear) if lacks(Board::has_flash) => {
+            return Err(Refusal(format!("firmware on the board {name} keeps nothing")));
+        }
+        _ => {}
+    }
+    node.may_switch(payload)?;
+    match payload {
+        Payload::Order(order) => node.replica.roll().check(order).map_err(|why| Refusal(why.to_string())),
+        _ if operators.in_force().is_empty() => Ok(()),
+        _ => Err(Refusal("only an operator may do this, with a signature".into())),
+    }
+}
+
+/// Whether a node may be readmitted; then it is offered to the log.
+fn readmit<L: Log>(node: &mut Node<L>, name: &str, order: Option<Box<Order>>, reply: ReadmitReply) -> Option<Event> {
+    let known = node.admin.config.cluster.node_id(name);
+    let Some(id) = known.filter(|id| node.replica.roll().is_evicted(*id)) else {
+        let why = if known.is_some() {
+            "is not evicted"
+        } else {
+            "is not a node of this cluster"
+        };
+        drop(reply.send(Err(Refusal(format!("{name} {why}"))))); // the client hung up: nobody to tell
+        return None;
+    };
+    let payload = order.map_or(Payload::Readmit { node: id }, Payload::Order);
+    let is_of_another = matches!(&payload, Payload::Order(order) if order.act != Act::Readmit { node: id });
+    let allowed = if is_of_another {
+        Err(Refusal(format!("the order is not to readmit {name}")))
+    } else {
+        allowed(node, &payload)
+    };
+    if let Err(refusal) = allowed {
+        drop(reply.send(Err(refusal)));
+        return None;
+    }
+    let (committed, waiting) = oneshot::channel();
+    node.health.await_readmission(id, committed);
+    drop(reply.send(Ok(waiting)));
+    Some(Event::Local(payload))
+}
+
+fn status<L: Log>(node: &Node<L>) -> Status {
+    let (config, statistics) = (&node.admin.config, &node.statistics);
+    let name = |id| config.cluster.name_of(id).into_owned();
+    let role = node.replica.role();
+    let sequencer = match role {
+        Role::Follower(known) => known,
+        Role::Candidate(_) => None,
+        Role::Sequencer(_) => Some(node.me),
+    };
+    let operators = node.replica.roll().operators().in_force().iter();
+    let lag_ns = statistics.committed_time.0.saturating_sub(statistics.time.0);
+    Status {
+        machine: config.cluster.machine.clone(),
+        node: config.node.clone(),
+        version: build::name().into(),
+        upgrade: node.upgrade_status(),
+        uptime_ms: u64::try_from(node.admin.started.elapsed().as_millis()).unwrap_or(u64::MAX),
+        started_after: node.started_after.0,
+        role: role.into(),
+        sequencer: sequencer.map(name),
+        term: statistics.term.0,
+        readiness: node.replica.readiness(),
+        service: node.drain.service(),
+        committed: statistics.committed.0,
+        applied: statistics.applied.0,
+        agreed_time_ns: statistics.time.0,
+        lag_ms: lag_ns / 1_000_000,
+        activity: activity(statistics.activity).into(),
+        crash: node.admin.crashes.crash().map(str::to_owned),
+        stopped: node
+            .admin
+            .stopped
+            .clone()
+            .map(|Stopped { index, why }| StoppedMachine { index: index.0, why }),
+        disks: statistics.disks.clone(),
+        cpus: statistics.cpus,
+        memory: node.memory(),
+        pending_inputs: node.replica.pending() as u64,
+        append_p50_us: statistics.append_ns.percentile_us(50).unwrap_or_default(),
+        append_p99_us: statistics.append_ns.percentile_us(99).unwrap_or_default(),
+        append_depth: node.replica.depth(),
+        write_us: node.replica.write_us(),
+        longest_entry_us: statistics.longest_ns / 1000,
+        snapshots: snapshots(statistics),
+        statements: statistics.statements,
+        inputs: statistics.inputs,
+        log_bytes: statistics.log_bytes,
+        executed: statistics.executed,
+        speaker: node.speaker().map(name),
+        edge: node.edge_status(),
+        peers: peers(node),
+        nodes: overview::nodes(node),
+        checkpoint: overview::checkpoint(node),
+        checkpoints: node.checkpoints_status(),
+        behind: None,
+        copy_fault: node.copy_fault(),
+        evicted: overview::evicted(node),
+        split: node.replica.roll().split().map(|index| index.0),
+        operators: operators.map(|operator| operator.name.clone()).collect(),
+        ignored: statistics.ignored,
+        links: node.peers.counters(),
+        digest: None,
+        store: config.cluster.store.to_string(),
+        store_available: statistics.last_log_error.is_none(),
+    }
+}
+
+fn snapshots(statistics: &Statistics) -> SnapshotStatus {
+    let (stored, stored_blocks, stored_ms) = statistics.stored.unwrap_or_default();
+    SnapshotStatus {
+        pause_p50_us: statistics.snapshot_ns.percentile_us(50).unwrap_or_default(),
+        pause_max_us: statistics.snapshot_ns.percentile_us(100).unwrap_or_default(),
+        stored: stored.0,
+        stored_blocks,
+        stored_ms,
+    }
+}
+
+fn activity(of: Option<Activity>) -> &'static str {
+    match of {
+        None => "off",
+        Some(Activity::Busy) => "busy",
+        Some(Activity::Idle { .. }) => "idle",
+        Some(Activity::Stopped) => "stopped",
+    }
+}
+
+fn peers<L: Log>(node: &Node<L>) -> Vec<PeerStatus> {
+    let name = |id| node.admin.node_name(id).into_owned();
+    node.replica
+        .peers(Mono(clock::mono_ns()))
+        .map(|view| PeerStatus {
+            node: name(view.node),
+            link_up: view.linked,
+            readiness: view.status.map(|said| said.readiness),
+            applied: view.status.map(|said| said.applied.0),
+            known: view.status.map(|said| said.known.0),
+            write_us: view.status.and_then(|said| said.placement.write_us),
+            traffic: node.peers.traffic(view.node),
+        })
+        .collect()
+}

@@ -1,0 +1,182 @@
+//! The main loop's part in checkpoints: votes on snapshots, what the uploader says, and the checkpoint that the last node leaves.
+//!
+//! A node that ends while no other one serves **parts**: it lets no more time pass, and stores a snapshot of the log's end. Whoever
+//! starts next then need not execute anything, which a later version with another CPU engine could not do.
+
+use std::time::{Duration, Instant};
+
+use quorate_guest::copy::{Condition, Copier};
+use quorate_protocol::log::{AgreedTime, Index, Log, Payload};
+use quorate_protocol::replica::{Event, Readiness, Written};
+use quorate_store::heartbeats::Heartbeats;
+use quorate_store::{AGREED, Store};
+use tracing::{error, info, warn};
+
+use super::executor::{Command, Report};
+use super::uploader::Uploaded;
+use super::{Node, Stop, watched};
+use crate::admin::CheckpointsStatus;
+
+/// A node that parts waits so long for a sequencer that parts, too, or until it is one itself.
+const SNAPSHOT_WITHIN: Duration = Duration::from_secs(3);
+/// Then for each sign that the checkpoint is being stored,
+const GETS_ON_WITHIN: Duration = Duration::from_secs(15);
+/// and at last for the votes of others.
+const VOTES_WITHIN: Duration = Duration::from_secs(1);
+
+/// What the main loop knows of checkpoints beside the roll.
+#[derive(Debug)]
+pub(super) struct Checkpoints {
+    written: Written,
+    /// Agreed time of the newest one that counts, or of the log's first entry.
+    pub(super) newest_at: AgreedTime,
+    /// The node parts, and last got on with that then.
+    parts_since: Option<Instant>,
+    uploaded_at: Option<Instant>,
+}
+
+impl Checkpoints {
+    /// Of a node that starts from the state of this time.
+    pub(super) fn new(newest_at: AgreedTime) -> Checkpoints {
+        Checkpoints {
+            written: Written::default(),
+            newest_at,
+            parts_since: None,
+            uploaded_at: None,
+        }
+    }
+
+    pub(super) fn is_parting(&self) -> bool {
+        self.parts_since.is_some()
+    }
+}
+
+impl<L: Log> Node<L> {
+    /// Why the node's copy of the machine is incomplete.
+    pub(super) fn copy_fault(&self) -> Option<String> {
+        match self.copier.as_ref().map(Copier::condition)? {
+            Condition::Incomplete(why) => Some(why),
+            Condition::Whole | Condition::Removed => None,
+        }
+    }
+
+    pub(super) fn look_at_copy(&self) -> Result<(), Stop> {
+        match self.copier.as_ref().map(Copier::condition) {
+            Some(Condition::Removed) => Err(Stop::CopyRemoved),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn checkpoints_status(&self) -> Option<CheckpointsStatus> {
+        let every = self.admin.config().cluster.checkpoint.every()?;
+        let age_ns = self
+            .statistics
+            .committed_time
+            .0
+            .saturating_sub(self.checkpoints.newest_at.0);
+        let copy = self.copier.as_ref().and_then(|copier| copier.copy().checkpoint());
+        Some(CheckpointsStatus {
+            every_s: every.as_secs(),
+            age_ms: age_ns / 1_000_000,
+            unstored_bytes: self.checkpoints.written.unstored_bytes,
+            copy: copy.map(|index| index.0),
+        })
+    }
+}
+
+impl<L: Log + Store + Heartbeats> Node<L> {
+    /// Takes from the executor's `report` what is for checkpoints.
+    pub(super) fn follow_checkpoints(&mut self, report: &mut Report) -> Result<(), Stop> {
+        if let (Some(snapshot), Some(uploader)) = (report.snapshot.take(), &self.uploader) {
+            uploader.store(snapshot);
+        }
+        match std::mem::replace(&mut self.checkpoints.written, report.written) == report.written {
+            true => Ok(()),
+            false => self.handle(Event::Written(report.written)),
+        }
+    }
+
+    /// A node that is catching up does not vote on the past. But a checkpoint waits for this vote.
+    pub(super) fn vote_on_snapshot(&mut self, index: Index, digest: [u8; 32]) -> Result<(), Stop> {
+        match self.replica.vote_on_snapshot(index, digest) {
+            Some(vote) => self.handle(Event::Local(vote)),
+            None => Ok(()),
+        }
+    }
+
+    /// More of a checkpoint is in the database, or all, or it will not be.
+    pub(super) fn uploaded(&mut self, uploaded: Uploaded) -> Result<(), Stop> {
+        match uploaded {
+            // Perhaps of an earlier snapshot, whose contents the newest one needs, too.
+            Uploaded::More => {
+                self.gets_on();
+                let requested = self.replica.roll().requested();
+                requested.map_or(Ok(()), |newest| self.handle(Event::Storing(newest.index)))
+            }
+            Uploaded::Whole {
+                index,
+                digest,
+                blocks,
+                ms,
+            } => {
+                self.statistics.stored(index, blocks, ms);
+                self.vote_on_snapshot(index, digest)?; // in case the first vote was lost
+                self.handle(Event::Local(Payload::Stored { index, digest }))
+            }
+            Uploaded::GivenUp(_) => Ok(()), // said already; the sequencer asks for another one
+            Uploaded::BaseLost(index) => {
+                error!(
+                    entry = index.0,
+                    "the last checkpoint is not in the database any more: this node stores everything with the next one"
+                );
+                Ok(self.executor.command(Command::SnapshotAll)?)
+            }
+        }
+    }
+
+    /// Somebody has stored more of a checkpoint.
+    pub(super) fn gets_on(&mut self) {
+        if let Some(since) = &mut self.checkpoints.parts_since {
+            *since = Instant::now();
+            watched::ends_within(GETS_ON_WITHIN);
+        }
+    }
+
+    /// This node is about to end. True: it can, because it has left a checkpoint, or need not, or cannot.
+    pub(super) fn part(&mut self) -> Result<bool, Stop> {
+        let readiness = self.replica.readiness();
+        let can = readiness.votes() || readiness == Readiness::CatchingUp;
+        let (Some(uploader), true) = (&self.uploader, can && !self.others_serve()) else {
+            return Ok(true);
+        };
+        let Some(since) = self.checkpoints.parts_since else {
+            info!("no other node serves: leaving a checkpoint");
+            uploader.hurry();
+            self.checkpoints.parts_since = Some(Instant::now());
+            self.gets_on();
+            return self.handle(Event::Part).map(|()| false);
+        };
+        let (roll, is_last) = (self.replica.roll(), self.replica.is_snapshot_last());
+        if is_last && roll.is_uploaded() {
+            let counts = roll.stored() == roll.requested().map(|last| last.index);
+            let may_count = 2 * roll.present().count() >= usize::from(roll.nodes());
+            let waits = self.checkpoints.uploaded_at.get_or_insert_with(Instant::now).elapsed() < VOTES_WITHIN;
+            let has_all = self.replica.applied() == self.replica.committed();
+            return Ok(!waits || has_all && (counts || !may_count));
+        }
+        let gives_up = since.elapsed() > if is_last { GETS_ON_WITHIN } else { SNAPSHOT_WITHIN };
+        if gives_up && (is_last || roll.present().all(|node| node == self.me)) {
+            warn!("this node ends without a checkpoint of its last entry");
+        }
+        Ok(gives_up)
+    }
+
+    /// The main loop has ended. The uploader may not get to this.
+    pub(super) async fn finish_parting(&mut self) {
+        self.peers.flush();
+        if let Some(stored) = self.replica.roll().stored().filter(|_| self.checkpoints.is_parting()) {
+            // If that fails, the next checkpoint does it.
+            let _ = tokio::time::timeout(VOTES_WITHIN, self.log.raise(stored, AGREED)).await;
+        }
+    }
+}

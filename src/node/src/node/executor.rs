@@ -1,0 +1,529 @@
+//! The thread that owns the guest: it applies committed entries in order and passes on the outputs.
+//!
+//! Entries arrive over a bounded channel. The replica ensures that they are committed and in index order. Each entry is
+//! applied to the guest; its effects go to the [`Egress`] at once, on this thread, and a [`Report`] goes back to the
+//! node. Digests are also computed here, between two entries, because only here is the state at rest.
+
+mod warm;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::time::Instant;
+
+use machine::disk::Overlay;
+use quorate_guest::checkpoint::{Record, Snapshot};
+use quorate_guest::config::Release;
+use quorate_guest::state::{Effect, Outcome, Output, Stopped};
+use quorate_host::clock::mono_ns;
+use quorate_protocol::log::{AgreedTime, Entry, Index, NodeId, Payload, StateDigest};
+use quorate_protocol::replica::roll::Turn;
+use quorate_protocol::replica::{Applied, Written};
+use tokio::sync::oneshot;
+
+use crate::admin::{DiskStatus, MemoryStatus};
+use crate::node::confine;
+use crate::node::courtesy::{Duty, Polite, Yields};
+use crate::node::egress::Egress;
+use crate::node::flows::Listed;
+use crate::screen::Camera;
+
+pub use warm::Warm;
+
+/// Commands that may wait in front of the executor. The replica hands out at most 64 entries ahead (its flow control);
+/// the rest is room for digest requests.
+const QUEUE_MAX: usize = 256;
+/// Outputs that wait for a majority at most: a second of a fast network.
+const HELD_MAX: usize = 65_536;
+/// Own digests that are remembered: as many as indexes can be voted on.
+const OWN_MAX: usize = 64;
+/// Digest requests that may wait for a later index: consoles and tests ask for a few, never for many.
+const DIGESTS_WAITING_MAX: usize = 32;
+
+/// Where a digest goes. The client may have hung up: then there is nobody to tell.
+type DigestReply = oneshot::Sender<Result<StateDigest, DigestError>>;
+
+/// The node's commands for the executor.
+pub enum Command {
+    /// Apply this entry. `received` is the node's monotonic clock (ns) when it learned of the commit.
+    Apply {
+        /// The entry.
+        entry: Arc<Entry>,
+        /// When the node learned of it, in ns of the node's monotonic clock.
+        received: u64,
+    },
+    /// The whole state as it is now: a node that was put out leaves it behind.
+    Evidence {
+        /// Where it goes.
+        reply: oneshot::Sender<Box<Snapshot>>,
+    },
+    /// The flows that come after this one, by NIC and id; at most a page.
+    Flows {
+        /// `None`: from the first one.
+        after: Option<(u8, u64)>,
+        /// Where they go.
+        reply: oneshot::Sender<Listed>,
+    },
+    /// The last stored checkpoint is lost: snapshots contain everything until another one is stored.
+    SnapshotAll,
+    /// Take the pictures that are due, as after every command.
+    Pictures,
+    /// Digest of the state at `at`, or as it is now. Answered when that index is applied.
+    Digest {
+        /// The index asked for; `None`: the present one.
+        at: Option<Index>,
+        /// Where the answer goes.
+        reply: DigestReply,
+    },
+}
+
+/// Why there is no digest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum DigestError {
+    /// The state has moved on; states of the past are not kept here.
+    #[error("index {} has passed, the machine is at {}; ask for a later index", asked.0, applied.0)]
+    Passed {
+        /// What was asked.
+        asked: Index,
+        /// Where the machine is.
+        applied: Index,
+    },
+    /// Too many requests wait for a later index.
+    #[error("too many digest requests are waiting")]
+    Busy,
+}
+
+/// The results of one applied entry, for the node.
+#[derive(Debug)]
+pub struct Report {
+    /// For the replica.
+    pub applied: Applied,
+    /// Guest time now.
+    pub time: AgreedTime,
+    /// Bytes the guest wrote to its serial ports.
+    pub serial: Vec<machine::SerialOut>,
+    /// Packets and frames dropped by translation, in and out.
+    pub dropped: u32,
+    /// Their reasons.
+    pub drops: Vec<nat::Discard>,
+    /// See [`Outcome::wrong_source`].
+    pub wrong_source: Option<(u8, std::net::IpAddr)>,
+    /// When the node learned of the entry, in ns of its monotonic clock.
+    pub received: u64,
+    /// The new ingress filters, for the network cards whose filter changed.
+    pub views: Vec<(u8, nat::View)>,
+    /// The digest of the state after this entry, if it is voted on.
+    pub vote: Option<StateDigest>,
+    /// How long the guest stood still for a snapshot, ns, if the entry asked for one.
+    pub snapshot_ns: Option<u64>,
+    /// The state, if this node is to store it.
+    pub snapshot: Option<Arc<Snapshot>>,
+    /// This node was evicted because its state at this index differed from the majority's.
+    pub differs: Option<Index>,
+    /// The machine failed, and is off.
+    pub stopped: Option<Stopped>,
+    /// What the guest wrote to its disks.
+    pub disks: Vec<DiskStatus>,
+    /// How much of that no checkpoint has.
+    pub written: Written,
+    /// Its processors, if it can have several.
+    pub cpus: Option<machine::CpuCount>,
+    /// Its memory, if that can change.
+    pub memory: Option<MemoryStatus>,
+    /// The translation failed in this entry, and has forgotten its flows: why.
+    pub network_failure: Option<String>,
+    /// The entry is a switch of versions: no other follows.
+    pub is_switch: bool,
+}
+
+/// The handle the node keeps.
+pub struct Executor {
+    commands: Option<SyncSender<Command>>,
+    thread: Option<Polite>,
+    /// The guest, when the thread has ended.
+    left: Receiver<Warm>,
+    /// Entries that were handed over and not reported, and when the node learned of them.
+    under_way: VecDeque<(Index, u64)>,
+}
+
+/// The executor's thread ended by itself.
+#[derive(Debug, Clone, Copy, thiserror::Error)]
+#[error("the executor stopped")]
+pub struct ExecutorGone;
+
+impl Executor {
+    /// Start the thread. `report` is called on it after every entry and must not block.
+    ///
+    /// # Errors
+    /// The host cannot make a thread.
+    pub fn start(
+        me: NodeId,
+        mut warm: Warm,
+        mut egress: Egress,
+        release: Release,
+        camera: Camera,
+        report: impl Fn(Report) + Send + 'static,
+    ) -> std::io::Result<Executor> {
+        let (commands, queue) = sync_channel(QUEUE_MAX);
+        let (guest, helpers) = (&warm.guest, std::mem::take(&mut warm.helpers));
+        guest.vlans().for_each(|(nic, vlans)| egress.speaks_in(nic, vlans));
+        // A checkpoint's members may be those of the log's end: then no entry says so again.
+        egress.membership(guest.roll().ready(), guest.roll().leader(), mono_ns());
+        let mut work = Work {
+            me,
+            warm,
+            egress,
+            camera,
+            views: BTreeMap::new(),
+            waiting: Vec::new(),
+            record: Record::default(),
+            held: (release == Release::Vote).then(Held::default),
+            own: OwnDigests::default(),
+        };
+        let yields = Yields::default();
+        let (seen, (leave, left)) = (yields.clone(), sync_channel(1));
+        let thread = std::thread::Builder::new().name("executor".into()).spawn(move || {
+            confine_this_thread();
+            work.run(&queue, &seen, &report);
+            let _ = leave.send(work.warm); // the node has ended
+        })?;
+        Ok(Executor {
+            commands: Some(commands),
+            thread: Some(Polite::new(thread, helpers, yields, mono_ns())),
+            left,
+            under_way: VecDeque::new(),
+        })
+    }
+
+    /// Hand over a command. Blocks when the queue is full, which the replica's flow control prevents.
+    ///
+    /// # Errors
+    /// The thread is gone: it panicked on a broken invariant. The node must stop.
+    pub fn command(&mut self, command: Command) -> Result<(), ExecutorGone> {
+        match &command {
+            Command::Apply { entry, received } => self.under_way.push_back((entry.index, *received)),
+            Command::Evidence { .. } | Command::Digest { .. } | Command::Flows { .. } => self.hurry(),
+            Command::SnapshotAll | Command::Pictures => {}
+        }
+        self.commands
+            .as_ref()
+            .ok_or(ExecutorGone)?
+            .send(command)
+            .map_err(|_| ExecutorGone)
+    }
+
+    /// Ends the thread, and returns its guest; `None`: it panicked.
+    pub fn leave(&mut self) -> Option<Warm> {
+        self.commands = None; // the thread ends when the last sender is gone
+        let helpers = self.thread.take()?.join();
+        let mut warm = self.left.try_recv().ok()?;
+        warm.helpers = helpers;
+        Some(warm)
+    }
+
+    /// A new viewer waits for a picture. Never blocks: an executor that has work takes pictures afterwards anyway.
+    pub fn wake(&self) {
+        if let (Some(commands), true) = (&self.commands, self.under_way.is_empty()) {
+            let _ = commands.try_send(Command::Pictures);
+        }
+    }
+
+    /// The entry at `index` was reported.
+    pub fn reported(&mut self, index: Index) {
+        let reported = self.under_way.partition_point(|(under_way, _)| *under_way <= index);
+        self.under_way.drain(..reported);
+    }
+
+    /// Decides whether other threads run before the executor's. This depends on the number of outputs that this node has
+    /// `sent`, and on whether its sequencer `leads`. Call this often: it also raises the priority of a starved executor.
+    pub fn look(&mut self, sent: u64, leads: bool) {
+        let oldest = self.under_way.front().map(|(_, received)| *received);
+        if let Some(thread) = &mut self.thread {
+            thread.look(Duty { sent, leads, oldest }, mono_ns());
+        }
+    }
+
+    /// Somebody may wait for the executor's current work.
+    pub fn hurry(&mut self) {
+        if let Some(thread) = &mut self.thread {
+            thread.hurry(mono_ns());
+        }
+    }
+}
+
+/// For each thread that runs a guest.
+pub(super) fn confine_this_thread() {
+    if let Err(error) = confine::to_what_is_open() {
+        tracing::warn!(%error, "a thread that runs the guest is not confined: it keeps all permissions of this process");
+    }
+}
+
+impl Drop for Executor {
+    fn drop(&mut self) {
+        self.leave();
+    }
+}
+
+/// Outputs that wait for a majority, in order.
+#[derive(Debug, Default)]
+struct Held {
+    outputs: VecDeque<(Index, u64, Output)>,
+}
+
+impl Held {
+    /// Too many wait only while there is no majority: what is older than the newest of them is stale by then.
+    fn push(&mut self, index: Index, received: u64, output: &Output) {
+        if self.outputs.len() >= HELD_MAX {
+            self.outputs.pop_front();
+        }
+        self.outputs.push_back((index, received, output.clone()));
+    }
+
+    fn newest(&self) -> Option<Index> {
+        self.outputs.back().map(|(index, ..)| *index)
+    }
+
+    /// Takes those up to the entry at `agreed`: when the node learned of their entry, and what they are.
+    fn until(&mut self, agreed: Index) -> Vec<(u64, Output)> {
+        let count = self.outputs.partition_point(|(index, ..)| *index <= agreed);
+        let released = self.outputs.drain(..count);
+        released.map(|(_, received, output)| (received, output)).collect()
+    }
+}
+
+/// Digests of this node's last states that were voted on.
+#[derive(Debug, Default)]
+struct OwnDigests(BTreeMap<Index, [u8; 32]>);
+
+impl OwnDigests {
+    fn note(&mut self, state: StateDigest) {
+        self.0.insert(state.index, state.digest);
+        while self.0.len() > OWN_MAX {
+            self.0.pop_first();
+        }
+    }
+
+    /// Whether this node's state was the one with `digest`; `None`: that is not known any more.
+    fn is(&self, index: Index, digest: [u8; 32]) -> Option<bool> {
+        self.0.get(&index).map(|own| *own == digest)
+    }
+}
+
+/// What an entry says of the cluster, for the node; see [`Report`].
+struct Concluded {
+    snapshot: Option<Arc<Snapshot>>,
+    snapshot_ns: Option<u64>,
+    differs: Option<Index>,
+}
+
+/// Everything the thread owns.
+struct Work {
+    me: NodeId,
+    warm: Warm,
+    egress: Egress,
+    camera: Camera,
+    /// Generations of the views the node has, by network card.
+    views: BTreeMap<u8, u64>,
+    waiting: Vec<(Index, DigestReply)>,
+    /// Output that waits for the next checkpoint.
+    record: Record,
+    /// Outputs that wait for a majority; `None`: they need none.
+    held: Option<Held>,
+    own: OwnDigests,
+}
+
+impl Work {
+    fn run(&mut self, queue: &Receiver<Command>, yields: &Yields, report: &impl Fn(Report)) {
+        while let Some(command) = self.next(queue) {
+            match command {
+                Command::Apply { entry, received } => {
+                    report(self.apply(&entry, received, yields));
+                    self.answer_digests();
+                    self.camera.ran(entry.seats_used());
+                }
+                Command::Evidence { reply } => {
+                    let digest = self.warm.guest.current_digest();
+                    let snapshot = Snapshot::take(&self.warm.guest, digest, None, &mut self.record);
+                    let _ = reply.send(Box::new(snapshot)); // the node gave up waiting
+                }
+                Command::Flows { after, reply } => drop(reply.send(Listed::of(&self.warm.guest, after))),
+                Command::SnapshotAll => self.warm.base_lost = true,
+                Command::Pictures => {}
+                Command::Digest { at, reply } => self.digest(at, reply),
+            }
+        }
+    }
+
+    /// Takes the pictures that are due, and waits for the next command.
+    fn next(&mut self, queue: &Receiver<Command>) -> Option<Command> {
+        let Some(due) = self.camera.look(self.warm.guest.machine()) else {
+            return queue.recv().ok();
+        };
+        match queue.recv_timeout(due.saturating_duration_since(Instant::now())) {
+            Err(RecvTimeoutError::Timeout) => Some(Command::Pictures),
+            command => command.ok(),
+        }
+    }
+
+    fn apply(&mut self, entry: &Entry, received: u64, yields: &Yields) -> Report {
+        let (start, yielded) = (Instant::now(), yields.now());
+        let Work { warm, egress, held, .. } = self;
+        warm.keeping.iter().for_each(|keeping| keeping.runs(entry));
+        egress.begin(received);
+        egress.follow(entry, mono_ns());
+        let outcome = warm.guest.apply_with(entry, &mut |effect| match (effect, &mut *held) {
+            (Effect::Emit(output), Some(held)) => held.push(entry.index, received, output),
+            (Effect::Emit(output), None) => egress.emit(output, mono_ns()),
+            (Effect::Moved { nic, flow, node }, _) => egress.inherit(*nic, *flow, *node, mono_ns()),
+            (Effect::Acknowledged { nic, flow, number }, _) => egress.acknowledged(*nic, *flow, *number),
+            (Effect::Membership { ready, leader }, _) => egress.membership(ready, *leader, mono_ns()),
+        });
+        let ran_ns = u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX);
+        let yielded = yielded || yields.now();
+        self.record(entry, &outcome);
+        outcome.drops.iter().for_each(|dropped| self.egress.dropped(dropped));
+        // What waits for a majority is voted on.
+        let waits = self
+            .held
+            .as_ref()
+            .is_some_and(|held| held.newest() == Some(entry.index));
+        let stands = Instant::now();
+        let vote = (outcome.vote || waits).then(|| self.warm.guest.current_digest());
+        vote.into_iter().for_each(|vote| self.own.note(vote));
+        let Concluded {
+            snapshot,
+            snapshot_ns,
+            differs,
+        } = self.conclude(entry, &outcome.turns, vote, stands);
+        if vote.is_some() && snapshot_ns.is_none() {
+            self.warm.look_ahead();
+        }
+        let views = self.warm.guest.views_since(&self.views);
+        let generations = views.iter().map(|(nic, view)| (*nic, view.generation()));
+        self.views.extend(generations);
+        Report {
+            applied: Applied {
+                index: entry.index,
+                activity: outcome.activity,
+                gateway_pending: self.warm.guest.gateway_pending(),
+                executed: outcome.executed,
+                ran_ns,
+                yielded,
+            },
+            time: self.warm.guest.time(),
+            serial: outcome.serial,
+            dropped: outcome.dropped,
+            drops: outcome.drops.iter().map(|dropped| dropped.why).collect(),
+            wrong_source: outcome.wrong_source,
+            received,
+            views,
+            vote,
+            snapshot_ns,
+            snapshot,
+            differs,
+            stopped: self.warm.guest.stopped().cloned(),
+            disks: self.warm.guest.machine().disks().map(disk_status).collect(),
+            written: self.warm.written(),
+            cpus: self.warm.guest.machine().cpu_count(),
+            memory: MemoryStatus::of(self.warm.guest.machine()),
+            network_failure: outcome.network_failure,
+            is_switch: outcome.turns.contains(&Turn::Switched),
+        }
+    }
+
+    /// What follows here from what an entry says of the cluster. `vote`: the digest after it; the guest `stands` still since then.
+    fn conclude(&mut self, entry: &Entry, turns: &[Turn], vote: Option<StateDigest>, stands: Instant) -> Concluded {
+        let (mut snapshot, mut snapshot_ns) = (None, None);
+        let (mut wrong, mut differs) = (None, None);
+        for turn in turns {
+            match turn {
+                Turn::Snapshot(uploader) => {
+                    let digest = vote.expect("a snapshot is voted on");
+                    snapshot = self
+                        .warm
+                        .snapshot((entry, digest), *uploader == self.me, &mut self.record);
+                    snapshot_ns = Some(u64::try_from(stands.elapsed().as_nanos()).unwrap_or(u64::MAX));
+                }
+                Turn::Stored(index, _) => self.forget_before(*index),
+                // Others may agree before this node's vote is in the log.
+                Turn::Agreed(index, digest) | Turn::Unopposed(index, digest) => match self.own.is(*index, *digest) {
+                    Some(true) => self.release(*index),
+                    Some(false) => wrong = Some(*index),
+                    None => {}
+                },
+                // Not for the vote of an earlier start, and also if it was let in again since.
+                Turn::Evicted(node, index) if *node == self.me => differs = wrong.filter(|wrong| wrong == index),
+                _ => {}
+            }
+        }
+        Concluded {
+            snapshot,
+            snapshot_ns,
+            differs,
+        }
+    }
+
+    /// Most nodes, or all that are there, have the same state after the entry at `agreed`: what it and earlier ones sent may leave.
+    fn release(&mut self, agreed: Index) {
+        let Some(held) = &mut self.held else { return };
+        for (received, output) in held.until(agreed) {
+            self.egress.begin(received);
+            self.egress.emit(&output, mono_ns());
+        }
+    }
+
+    /// Note what the next checkpoint shows to people.
+    fn record(&mut self, entry: &Entry, outcome: &Outcome) {
+        let (index, at) = (entry.index, entry.grant.until);
+        for input in &entry.inputs {
+            if let Payload::Frame { nic, bytes, .. } = &input.payload {
+                self.record.frame(index, at, true, (*nic, bytes));
+            }
+        }
+        for effect in &outcome.effects {
+            if let Effect::Emit(output) = effect {
+                self.record.frame(index, at, false, (output.nic, &output.bytes));
+            }
+        }
+        for out in &outcome.serial {
+            self.record.print(index, at, out.port, &out.bytes);
+        }
+    }
+
+    fn forget_before(&mut self, stored: Index) {
+        self.warm.forget_before(stored);
+        self.record.forget(stored);
+    }
+
+    fn digest(&mut self, at: Option<Index>, reply: DigestReply) {
+        let applied = self.warm.guest.applied();
+        let answer = match at {
+            Some(asked) if asked < applied => Err(DigestError::Passed { asked, applied }),
+            Some(asked) if asked > applied && self.waiting.len() >= DIGESTS_WAITING_MAX => Err(DigestError::Busy),
+            Some(asked) if asked > applied => return self.waiting.push((asked, reply)),
+            _ => Ok(self.warm.guest.current_digest()),
+        };
+        let _ = reply.send(answer);
+    }
+
+    fn answer_digests(&mut self) {
+        let applied = self.warm.guest.applied();
+        if self.waiting.iter().all(|(at, _)| *at > applied) {
+            return;
+        }
+        let digest = self.warm.guest.current_digest();
+        for (_, reply) in self.waiting.extract_if(.., |(at, _)| *at <= applied) {
+            let _ = reply.send(Ok(digest));
+        }
+    }
+}
+
+fn disk_status(disk: &Overlay) -> DiskStatus {
+    DiskStatus {
+        written_bytes: disk.written_bytes(),
+        written_bytes_max: disk.written_bytes_max(),
+    }
+}
+
+#[cfg(test)]
+mod test;

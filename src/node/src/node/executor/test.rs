@@ -1,0 +1,110 @@
+//! What the executor remembers, and what it does about a machine that fails.
+
+#[path = "../../../../guest/src/state/test/story.rs"]
+mod story;
+
+use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
+
+use netbridge::ingress::{Ingress, Mode};
+use netbridge::limits::Limits;
+use netbridge::{Mac, Tap};
+use nix::sched::{CloneFlags, unshare};
+use quorate_guest::state::Guest;
+use quorate_guest::state::NetworkConfig;
+use quorate_protocol::log::Button;
+
+use super::*;
+use crate::node::capture::Capture;
+use crate::node::edge::{Edge, Uplinks};
+use crate::node::egress::{Gate, Sent};
+use story::{Story, definition, make_fragile, typed};
+
+#[test]
+fn what_most_nodes_have_is_compared_with_the_own_state() {
+    let mut own = OwnDigests::default();
+    let state = |index, digest| StateDigest {
+        index: Index(index),
+        digest: [digest; 32],
+    };
+    own.note(state(5, 1));
+    assert_eq!(own.is(Index(5), [1; 32]), Some(true));
+    assert_eq!(own.is(Index(5), [2; 32]), Some(false));
+    assert_eq!(own.is(Index(6), [1; 32]), None);
+    (6..1000).for_each(|index| own.note(state(index, 1)));
+    assert_eq!((own.is(Index(5), [1; 32]), own.0.len()), (None, OWN_MAX));
+}
+
+/// An executor with a fragile guest, and a TAP in a network of its own; `None` where that may not be made, which is said.
+fn executor(genesis: &Entry) -> Option<(Executor, Receiver<Report>)> {
+    if let Err(error) = unshare(CloneFlags::CLONE_NEWNET) {
+        let required = std::env::var_os("QUORATE_REQUIRE").is_some_and(|value| value == "1");
+        assert!(!required, "must not be skipped: {error}");
+        eprintln!("skipped: a network namespace: {error}");
+        return None;
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
+    let _entered = runtime.enter();
+    let mode = Mode::L2 {
+        guest: Mac([2, 0, 0, 0, 0, 1]),
+        ipv6_multicast: false,
+        promiscuous: false,
+    };
+    let tap = Tap::open("quorate0", Default::default()).unwrap();
+    let edge = Edge::new(
+        tap,
+        Ingress::new(mode, Limits::default()),
+        true,
+        Uplinks::default(),
+        None,
+        (Capture::of(&["quorate0"]).remove(0), None),
+        nat::Cookies::new([0; 32]),
+    )
+    .unwrap();
+    let gate = Arc::new(Gate::new(Duration::from_secs(1)));
+    let egress = Egress::new(
+        NodeId(0),
+        [(netbridge::egress::Policy::All, edge.wire())],
+        gate,
+        Arc::new(Sent::default()),
+        Duration::from_secs(1),
+    );
+    let mut guest = Guest::new(&definition(), &[NetworkConfig::L2], None, genesis).unwrap();
+    make_fragile(guest.machine_mut());
+    let (to, reports) = channel();
+    let report = move |report| drop(to.send(report));
+    let camera = Camera::new(crate::screen::Seats::new("test", 0).0);
+    let executor = Executor::start(NodeId(0), Warm::new(guest), egress, Release::Commit, camera, report).unwrap();
+    Some((executor, reports))
+}
+
+#[test]
+fn the_thread_survives_a_machine_that_fails() {
+    let mut story = Story::new();
+    let Some((mut executor, reports)) = executor(&story.last) else {
+        return;
+    };
+    let mut apply = |executor: &mut Executor, payloads: Vec<Payload>| {
+        let payloads = payloads.into_iter().map(|payload| (0, payload)).collect();
+        let (entry, received) = (Arc::new(story.entry(payloads)), mono_ns());
+        executor.command(Command::Apply { entry, received }).unwrap();
+        reports.recv().unwrap()
+    };
+    let digest = |executor: &mut Executor| {
+        let (reply, answer) = oneshot::channel();
+        executor.command(Command::Digest { at: None, reply }).unwrap();
+        answer.blocking_recv().unwrap().unwrap()
+    };
+    assert_eq!(apply(&mut executor, vec![]).stopped, None);
+    let report = apply(&mut executor, vec![typed("oh!")]);
+    assert_eq!(report.stopped.map(|stopped| stopped.index), Some(Index(2)));
+    assert_eq!(report.vote, Some(digest(&mut executor)));
+    let report = apply(&mut executor, vec![Payload::Snapshot { uploader: NodeId(0) }]);
+    assert!(report.stopped.is_some() && report.snapshot.is_some());
+    let report = apply(&mut executor, vec![Payload::Button(Button::Reset), typed("well")]);
+    assert_eq!((report.stopped, &*report.serial[0].bytes), (None, &b"well"[..]));
+    assert_eq!(digest(&mut executor).index, Index(4));
+}

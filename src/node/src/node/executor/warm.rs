@@ -1,0 +1,166 @@
+//! A guest with all that an executor needs beside it. It can pass from a shadow to an executor, and from one executor to the next.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use machine::state::parts::{BLOCK_BYTES, Mark};
+use quorate_guest::checkpoint::{Record, Snapshot};
+use quorate_guest::copy::{Ahead, Keeping, LocalCopy, Taken};
+use quorate_guest::files::helpers;
+use quorate_guest::state::Guest;
+use quorate_protocol::log::{AgreedTime, Entry, Index, StateDigest};
+use quorate_protocol::replica::Written;
+
+use super::confine_this_thread;
+
+/// Snapshots that are remembered until a later one is stored.
+const MARKS_MAX: usize = 16;
+
+/// A guest that is ready to run.
+pub struct Warm {
+    /// The guest.
+    pub guest: Guest,
+    /// Where memory and disks were at snapshots that a later one may build on.
+    marks: BTreeMap<Index, Mark>,
+    /// The threads of its further processors.
+    pub(super) helpers: Vec<JoinHandle<()>>,
+    /// The copy that its disks write into.
+    pub(in crate::node) copy: Option<Arc<LocalCopy>>,
+    /// The way to the thread of that copy, while this process is the node.
+    pub(in crate::node) keeping: Option<Keeping>,
+    ahead: Ahead,
+    /// The newest snapshot, until the nodes confirm it.
+    taken: Option<Taken>,
+    /// It is for this node to store.
+    uploads: bool,
+    /// The checkpoint that the next snapshot should build on is not in the database.
+    pub(in crate::node) base_lost: bool,
+    /// The entry of the state that it began with.
+    start: Index,
+    /// Agreed time of the newest checkpoint that counts, or of that state.
+    stored_at: AgreedTime,
+}
+
+impl Warm {
+    /// Call this on a thread that is not confined.
+    #[must_use]
+    pub fn new(mut guest: Guest) -> Warm {
+        // The first digest reads all memory: now, not while a client waits. A guest from a checkpoint is what is stored.
+        let start = guest.current_digest().index;
+        Warm {
+            marks: BTreeMap::from([(start, guest.mark())]),
+            start,
+            stored_at: guest.time(),
+            helpers: helpers::start(guest.machine(), confine_this_thread),
+            guest,
+            copy: None,
+            keeping: None,
+            ahead: Ahead::default(),
+            taken: None,
+            uploads: false,
+            base_lost: false,
+        }
+    }
+
+    /// The same for a guest whose disks write into `copy`.
+    #[must_use]
+    pub fn with_copy(guest: Guest, copy: Arc<LocalCopy>) -> Warm {
+        let copy = Some(copy);
+        Warm {
+            copy,
+            ..Warm::new(guest)
+        }
+    }
+
+    /// The last entry asked for a snapshot, and the digest after it is computed.
+    pub fn mark(&mut self) {
+        self.marks.insert(self.guest.applied(), self.guest.mark());
+        let needed = [self.guest.roll().stored(), self.kept()];
+        while self.marks.len() > MARKS_MAX {
+            let oldest = self.marks.keys().copied().find(|index| !needed.contains(&Some(*index)));
+            self.marks.remove(&oldest.expect("more than two"));
+        }
+    }
+
+    /// The checkpoint at `stored` counts.
+    pub fn forget_before(&mut self, stored: Index) {
+        let oldest = self.kept().map_or(stored, |kept| kept.min(stored));
+        self.marks.retain(|index, _| *index >= oldest);
+        self.base_lost &= stored <= self.start;
+        let requested = self
+            .guest
+            .roll()
+            .requested()
+            .filter(|requested| requested.index == stored);
+        self.stored_at = requested.map_or(self.stored_at, |requested| requested.at);
+        let is_confirmed = |taken: &Taken| self.guest.roll().sealed() == Some((stored, taken.snapshot.digest));
+        if let (Some(taken), Some(keeping)) = (self.taken.take_if(|taken| is_confirmed(taken)), &self.keeping) {
+            keeping.keep(taken);
+        }
+    }
+
+    /// A digest was just computed: see [`Ahead::look`].
+    pub fn look_ahead(&mut self) {
+        if let (Some(copy), Some(_)) = (&self.copy, self.guest.roll().requested()) {
+            let since = self.kept().map(|kept| &self.marks[&kept]);
+            self.ahead.look(copy, &self.guest, since);
+        }
+    }
+
+    /// `entry` asks every node for its state, which has this `digest`. Returns the snapshot if it `is_mine` to store, and can be.
+    pub(super) fn snapshot(
+        &mut self,
+        (entry, digest): (&Entry, StateDigest),
+        is_mine: bool,
+        record: &mut Record,
+    ) -> Option<Arc<Snapshot>> {
+        let stored = self.guest.roll().stored();
+        let base = stored.filter(|stored| self.marks.contains_key(stored) && !self.base_lost);
+        // Without a mark where the last one is, this node leaves it to others: everything is a lot.
+        // But after a switch at which all nodes took over a whole state, none has such a mark.
+        let is_newer = stored < self.marks.keys().next().copied();
+        let uploads = is_mine && (self.base_lost || is_newer || base.is_some() == stored.is_some());
+        let marked = |index: Index| (index, &self.marks[&index]);
+        let snapshot = match &self.copy {
+            None => uploads.then(|| Arc::new(Snapshot::take(&self.guest, digest, base.map(marked), record))),
+            Some(copy) => {
+                // One snapshot serves both: what changed since an earlier mark includes what changed since a later one.
+                let base = if uploads { base } else { self.kept() };
+                let since = base.zip(self.kept().min(base).map(|since| marked(since).1));
+                let taken = self.ahead.take(copy, (&mut self.guest, entry), digest, since, record);
+                Some(Arc::clone(&self.taken.insert(taken).snapshot)).filter(|_| uploads)
+            }
+        };
+        self.uploads = uploads;
+        self.mark();
+        snapshot
+    }
+
+    /// The snapshot that this node was storing when its last main loop ended.
+    pub(in crate::node) fn unfinished(&self) -> Option<Arc<Snapshot>> {
+        let taken = self.taken.as_ref().filter(|_| self.uploads)?;
+        Some(Arc::clone(&taken.snapshot))
+    }
+
+    pub(in crate::node) fn stored_at(&self) -> AgreedTime {
+        self.stored_at
+    }
+
+    /// What the guest has written to its disks.
+    pub(super) fn written(&self) -> Written {
+        let (stored, changes) = (self.guest.roll().stored(), self.guest.machine().disk_changes());
+        let since = self.marks.range(stored.unwrap_or_default()..).next();
+        Written {
+            bytes: changes * BLOCK_BYTES as u64,
+            unstored_bytes: since.map_or(0, |(_, mark)| changes - mark.disk_changes()) * BLOCK_BYTES as u64,
+            stored,
+        }
+    }
+
+    /// The newest mark that is not after the copy's checkpoint.
+    fn kept(&self) -> Option<Index> {
+        let kept = self.copy.as_ref()?.checkpoint()?;
+        self.marks.range(..=kept).next_back().map(|(index, _)| *index)
+    }
+}

@@ -1,0 +1,547 @@
+//! The main loop of a node: it connects the replica with the store, the peers, the TAPs and the executor.
+//!
+//! Everything here runs on one thread (a tokio current-thread runtime). Each event becomes a
+//! [`replica::Event`](quorate_protocol::replica::Event), the replica returns actions, and the main loop carries them out in order. The
+//! executor has its own thread; the two threads share only the [`Gate`] and the [`Wire`](crate::node::edge::Wire).
+//!
+//! ```text
+//!   TAPs ---> Edges -Local--> +---------+ --Log-----> store
+//!   console --------Local---> | Replica | --Send----> peers
+//!   peers ------------Peer--> |         | --Execute-> executor --> Egress --> TAP
+//!   store -------------Log--> +---------+ --Readiness-> Gate, carrier
+//!   executor -------Applied------^
+//! ```
+
+mod admission;
+mod backend;
+pub mod capture;
+mod checkpoints;
+pub mod courtesy;
+mod crash;
+mod drain;
+pub mod edge;
+mod edges;
+pub mod egress;
+mod error;
+pub mod executor;
+pub mod flows;
+mod health;
+mod hook;
+pub mod log_id;
+mod network;
+mod overview;
+mod refused;
+mod room;
+mod start;
+mod statistics;
+mod upgrade;
+mod uplinks;
+pub mod uploader;
+mod viewers;
+mod waiting;
+mod watched;
+mod web;
+mod wire;
+
+pub use quorate_host::{build, confine, lifetime};
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use quorate_guest::copy::Copier;
+use quorate_host::clock;
+use quorate_protocol::log::{Index, Log, LogError, NodeId, Row, StateDigest};
+use quorate_protocol::replica::roll::Ignored;
+use quorate_protocol::replica::{
+    Action, Event, LogReply, LogRequest, Mono, Now, PeerMessage, Readiness, ReloadCause, Replica, Role, Votes,
+};
+use quorate_store::Store;
+use quorate_store::heartbeats::Heartbeats;
+use tokio::sync::mpsc;
+use tokio::task::yield_now;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
+use tracing::{debug, error, info, warn};
+
+use crate::admin::NodeState;
+use crate::node::egress::{Gate, Sent};
+use crate::node::executor::{Command, Executor, ExecutorGone, Report};
+use crate::node::uploader::{Uploaded, Uploader};
+use crate::peers::{PeerEvent, PeersHandle};
+
+pub use error::NodeError;
+pub use hook::check_hooks;
+pub use room::free_bytes;
+pub use start::run;
+pub use upgrade::Launch;
+pub use watched::HANGS_AFTER;
+
+/// How often the uplinks and the executor are looked at.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// Longer entries are sent to the other nodes only after the next append has begun.
+const DOORBELL_BYTES_MAX: usize = 32 << 10;
+/// Frames taken from the TAP before anything else is looked at again.
+const FRAMES_AT_ONCE: usize = 64;
+
+/// How a node is told to end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Shutdown {
+    /// When the others have what it did for the world.
+    Drained,
+    /// At once.
+    Now,
+}
+
+type Answer = (u64, u64, Result<LogReply, LogError>);
+
+/// The node's parts, opened by [`start`] and owned by the loop.
+struct Node<L> {
+    me: NodeId,
+    incarnation: u64,
+    /// The entry of the state that it loaded.
+    started_after: Index,
+    log: Arc<L>,
+    /// For how many appends at once it has sessions, as the replica was told.
+    sessions: u8,
+    answers: FuturesUnordered<Pin<Box<dyn Future<Output = Answer> + Send>>>,
+    replica: Replica,
+    executor: Executor,
+    reports: mpsc::UnboundedReceiver<Report>,
+    peers: PeersHandle,
+    peer_events: mpsc::Receiver<PeerEvent>,
+    edges: edges::Edges,
+    edge_fit: bool,
+    gate: Arc<Gate>,
+    sent: Arc<Sent>,
+    admin: backend::Admin,
+    health: health::Health,
+    rooms: room::Rooms,
+    statistics: statistics::Statistics,
+    /// `None`: no checkpoints.
+    uploader: Option<Uploader>,
+    uploads: mpsc::UnboundedReceiver<Uploaded>,
+    checkpoints: checkpoints::Checkpoints,
+    /// `None`: the node is ending.
+    copier: Option<Copier>,
+    votes: Votes,
+    drain: drain::Drain,
+    watched: watched::Watched,
+    actions: Vec<Action>,
+    /// Large entries for other nodes: the next append begins first.
+    doorbells: Vec<(NodeId, PeerMessage)>,
+    /// To whom the guest may not begin to talk.
+    known: Arc<refused::Known>,
+    _responder: crate::lan::Beside,
+    viewers: viewers::Viewers,
+    upgrade: upgrade::Upgrade,
+}
+
+/// Read the log's tail; an end that is none, because the rest was removed, is an error.
+async fn tail(log: &(impl Log + Store), from: Index, limit: u32) -> Result<Vec<Row>, LogError> {
+    let rows = log.tail(from, limit).await?;
+    if rows.is_empty()
+        && log.head().await?.index >= from
+        && let Some(oldest) = log.agreed().await?.first()
+        && oldest.index > from
+    {
+        let (asked, oldest) = (from, oldest.index);
+        return Err(LogError::Trimmed { asked, oldest });
+    }
+    Ok(rows)
+}
+
+/// Why the main loop ended by itself.
+#[derive(Debug, thiserror::Error)]
+enum Stop {
+    #[error("{0}")]
+    Fatal(String),
+    #[error("this node's state differed from the majority's at entry {}", .0.0)]
+    Evicted(Index),
+    #[error("{0}")]
+    Reload(ReloadCause),
+    #[error(transparent)]
+    Trimmed(LogError),
+    #[error(transparent)]
+    Missing(LogError),
+    #[error("the TAP is gone")]
+    Tap,
+    #[error("files of the node's copy of the machine were removed")]
+    CopyRemoved,
+    #[error("{0} runs another build")]
+    OtherBuild(String),
+    #[error("the log names another process from here on")]
+    Switched,
+    #[error(transparent)]
+    Executor(#[from] ExecutorGone),
+}
+
+impl<L: Log + Store + Heartbeats> Node<L> {
+    /// Run until `shutdown`, or until an invariant breaks.
+    async fn run(&mut self, shutdown: &mut mpsc::Receiver<Shutdown>) -> Result<(), Stop> {
+        let mut looks = interval(LOOK_EVERY);
+        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        self.handle(Event::Drain(!self.drain.announces()))?;
+        loop {
+            if !self.doorbells.is_empty() {
+                self.ring().await?;
+            }
+            let wake = self.replica.deadline().map_or(Duration::from_secs(1), |deadline| {
+                Duration::from_nanos(deadline.since(Mono(clock::mono_ns())))
+            });
+            tokio::select! {
+                biased;
+                Some(how) = shutdown.recv() => {
+                    watched::say(&[sd_notify::NotifyState::Stopping]);
+                    if how == Shutdown::Now || self.drain_to_end()? {
+                        return Ok(());
+                    }
+                }
+                Some(report) = self.reports.recv() => self.applied(report)?,
+                Some((tag, started, answer)) = self.answers.next() => self.answered(tag, started, answer)?,
+                Some(event) = self.peer_events.recv() => self.peer(event)?,
+                Some(call) = self.admin.next() => self.call(call)?,
+                Some(uploaded) = self.uploads.recv() => self.uploaded(uploaded)?,
+                happened = self.health.next() => self.health(happened)?,
+                _ = looks.tick() => {
+                    if self.look_around()? {
+                        return Ok(());
+                    }
+                }
+                () = sleep_until(Instant::now() + wake) => self.handle(Event::Tick)?,
+                input = self.viewers.next(self.replica.pending_control()) => {
+                    self.handle(self.viewers.take(input, &self.executor))?;
+                }
+                // Last: under a flood there is always something.
+                result = self.edges.readable(), if !self.checkpoints.is_parting() => self.frames(result)?,
+            }
+        }
+    }
+
+    /// Send large entries to the other nodes. Encrypting them takes a millisecond, in which the database can be at work.
+    async fn ring(&mut self) -> Result<(), Stop> {
+        let answers = &mut self.answers;
+        let answer = poll_fn(|context| Poll::Ready(answers.poll_next_unpin(context))).await;
+        yield_now().await; // the database's connection sends what was just asked
+        for (to, message) in self.doorbells.drain(..) {
+            self.peers.send(to, &message);
+        }
+        match answer {
+            Poll::Ready(Some((tag, started, answer))) => self.answered(tag, started, answer),
+            _ => Ok(()),
+        }
+    }
+
+    /// Tell the replica, and do what it says; vote again where the log does not know who is right.
+    fn handle(&mut self, event: Event) -> Result<(), Stop> {
+        self.tell(event)?;
+        match self.votes.answer(self.replica.roll().split()) {
+            Some(vote) => self.tell(Event::Local(vote)),
+            None => Ok(()),
+        }
+    }
+
+    fn tell(&mut self, event: Event) -> Result<(), Stop> {
+        let mut actions = std::mem::take(&mut self.actions);
+        let now = Now {
+            mono: Mono(clock::mono_ns()),
+            wall: clock::wall_ns(),
+        };
+        self.replica.handle(event, now, &mut actions);
+        for action in actions.drain(..) {
+            self.act(action)?;
+        }
+        self.actions = actions;
+        self.look_at_speaker();
+        Ok(())
+    }
+
+    fn act(&mut self, action: Action) -> Result<(), Stop> {
+        match action {
+            Action::Log(tag, request) => self.ask(tag, request),
+            Action::Send(to, message) => {
+                // A short doorbell must not overtake a long one: its receiver would read the store for the gap.
+                let is_doorbell = matches!(
+                    message,
+                    PeerMessage::Committed { .. } | PeerMessage::Abridged(_) | PeerMessage::Bare { .. }
+                );
+                if is_doorbell && (message.carried_bytes() > DOORBELL_BYTES_MAX || !self.doorbells.is_empty()) {
+                    self.doorbells.push((to, message));
+                } else {
+                    self.peers.send(to, &message);
+                }
+            }
+            Action::Execute(entry) => {
+                self.statistics.committed(&entry);
+                self.viewers.committed(&entry, self.replica.roll(), &mut self.executor);
+                let is_out = |node| self.replica.roll().is_evicted(node);
+                self.health.committed(&entry, |node| self.admin.node_name(node), is_out);
+                self.executor.command(Command::Apply {
+                    entry,
+                    received: clock::mono_ns(),
+                })?;
+            }
+            Action::Refused(input) => {
+                self.statistics.refused += 1;
+                self.edges.note_refused(&input);
+            }
+            Action::Acknowledged(..) => self.statistics.acknowledged += 1,
+            Action::Readiness(readiness) => self.readiness(readiness),
+            Action::Stored(index) => {
+                if let Some(uploader) = &self.uploader {
+                    uploader.agree(index, self.replica.roll().evicted().values().copied().collect());
+                }
+            }
+            Action::Role(role, cause) => {
+                info!(?role, ?cause, "role");
+                self.look_at_executor();
+            }
+            Action::Evicted(index) => return Err(Stop::Evicted(index)),
+            Action::PeerEvicted(node, index) => self.peer_evicted(node, index),
+            Action::Ordered(operator, deed) => self.admin.ordered(&operator, deed),
+            Action::Ignored(_, Ignored::Repeated) => {}
+            Action::Ignored(origin, why) => {
+                self.statistics.ignored += 1;
+                self.admin.ignored(origin, why);
+            }
+            Action::Reload(cause) => return Err(Stop::Reload(cause)),
+            Action::Fatal(why) => return Err(Stop::Fatal(why)),
+        }
+        Ok(())
+    }
+
+    /// Send a request to the store; its answer comes back through `answers`.
+    fn ask(&mut self, tag: u64, request: LogRequest) {
+        let (log, me, incarnation) = (Arc::clone(&self.log), self.me, self.incarnation);
+        self.statistics.asked(&request);
+        let started = clock::mono_ns();
+        self.answers.push(Box::pin(async move {
+            let answer = match request {
+                LogRequest::Tail { from, limit } => tail(&*log, from, limit).await.map(LogReply::Tail),
+                LogRequest::Watch => log.watch().await.map(|(lease, head)| LogReply::Watch(lease, head)),
+                LogRequest::Take { seen, lease } => log.take(seen, me, incarnation, lease).await.map(LogReply::Take),
+                LogRequest::Renew { term, lease } => log.renew(term, me, lease).await.map(LogReply::Renew),
+                LogRequest::Barrier(row) => log.barrier(row).await.map(LogReply::Appended),
+                LogRequest::Append { row, ahead } => log.append_ahead(row, ahead).await.map(LogReply::Appended),
+            };
+            (tag, started, answer)
+        }));
+    }
+
+    fn answered(&mut self, tag: u64, started: u64, answer: Result<LogReply, LogError>) -> Result<(), Stop> {
+        if answer.is_ok() {
+            self.statistics.last_log_error = None;
+        }
+        match &answer {
+            Ok(LogReply::Appended(_)) => {
+                self.gate.confirm(started);
+                self.statistics.appended(clock::mono_ns() - started);
+            }
+            Ok(_) => self.gate.confirm(started),
+            Err(error @ LogError::Trimmed { .. }) => return Err(Stop::Trimmed(error.clone())),
+            Err(error) if error.is_missing() => return Err(Stop::Missing(error.clone())),
+            Err(error) => self.statistics.log_failed(error),
+        }
+        self.handle(Event::Log(tag, answer))
+    }
+
+    fn applied(&mut self, mut report: Report) -> Result<(), Stop> {
+        self.executor.reported(report.applied.index);
+        self.look_at_executor();
+        self.statistics.applied(&report);
+        if let Some(index) = report.differs {
+            return Err(Stop::Evicted(index));
+        }
+        self.admin.serial(&report.serial);
+        web::applied(self.admin.web.as_ref(), &report);
+        self.follow_networks(&mut report);
+        self.admin.stopped(report.stopped.take());
+        self.follow_checkpoints(&mut report)?;
+        self.handle(Event::Applied(report.applied))?;
+        self.note_checkpoint();
+        match report.vote {
+            _ if report.is_switch => Err(Stop::Switched),
+            Some(vote) => self.vote(vote),
+            None => Ok(()),
+        }
+    }
+
+    /// Put the digest of this node's state into the log, for all to compare, unless it is of the past.
+    fn vote(&mut self, vote: StateDigest) -> Result<(), Stop> {
+        let split = self.replica.roll().split();
+        match self.votes.note(vote, self.replica.readiness(), split) {
+            Some(vote) => self.handle(Event::Local(vote)),
+            None => self.vote_on_snapshot(vote.index, vote.digest),
+        }
+    }
+
+    fn peer(&mut self, event: PeerEvent) -> Result<(), Stop> {
+        let event = match event {
+            PeerEvent::Up(node) => {
+                info!(node = node.0, "peer link up");
+                self.known.hear(self.peers.addresses());
+                Event::PeerUp(node)
+            }
+            PeerEvent::Down(node) => {
+                warn!(node = node.0, "peer link down");
+                self.executor.hurry(); // its connections may come here
+                Event::PeerDown(node)
+            }
+            PeerEvent::Message(node, PeerMessage::Room(room)) => {
+                self.rooms.hear(node, room);
+                return Ok(());
+            }
+            PeerEvent::Message(node, message @ PeerMessage::Storing(_)) => {
+                self.gets_on();
+                Event::Peer(node, message)
+            }
+            PeerEvent::Message(node, message) => Event::Peer(node, message),
+        };
+        self.handle(event)
+    }
+
+    fn frames(&mut self, readable: std::io::Result<()>) -> Result<(), Stop> {
+        if let Err(error) = readable {
+            warn!(%error, "a TAP cannot be read");
+            return self.set_edge_fit(false);
+        }
+        let (mut frames_left, mut some) = (FRAMES_AT_ONCE, false);
+        while let Some(payload) = {
+            let queue_left_permille = self.replica.frames_left_permille();
+            self.edges
+                .receive(clock::mono_ns(), queue_left_permille, &mut frames_left)
+        } {
+            self.tell(Event::Frame(payload))?;
+            some = true;
+        }
+        if some { self.handle(Event::Tick) } else { Ok(()) }
+    }
+
+    /// True: it was told to end, and can.
+    fn look_around(&mut self) -> Result<bool, Stop> {
+        if self.watched.beat(self.edges.announcing()) {
+            self.handle(Event::Tick)?; // after a pause, it may not be ready any more
+            self.set_carrier(self.is_ready());
+        }
+        self.look_at_executor();
+        if !self.edges.are_there() {
+            return Err(Stop::Tap);
+        }
+        self.look_at_copy()?;
+        self.look_at_log();
+        self.look_at_networks();
+        self.look_at_room();
+        self.look_at_upgrade()?;
+        let sessions = self.log.keep_sessions(self.replica.sessions_wanted());
+        if std::mem::replace(&mut self.sessions, sessions) != sessions {
+            self.handle(Event::Sessions(sessions))?;
+        }
+        let fit = self.can_be_found();
+        self.set_edge_fit(fit)?;
+        self.look_at_drain()
+    }
+
+    /// Strangers are refused first when the database may run full.
+    fn look_at_log(&mut self) {
+        let bytes = self.replica.roll().uncovered_bytes();
+        let close = self.admin.config().cluster.checkpoint.is_log_too_long(bytes);
+        if self.edges.close_to_strangers(close) {
+            let log_mb = bytes / 1_000_000;
+            match close {
+                true => error!(
+                    log_mb,
+                    "new clients are refused: no checkpoint counts since so much of the log, and the database may run full"
+                ),
+                false => info!(log_mb, "new clients are served again"),
+            }
+        }
+    }
+
+    /// The executor goes first when somebody waits for it, and when it does not get on.
+    fn look_at_executor(&mut self) {
+        let leads = matches!(self.replica.role(), Role::Sequencer(_));
+        self.executor.look(self.sent.emitted.load(Ordering::Relaxed), leads);
+    }
+
+    fn set_edge_fit(&mut self, fit: bool) -> Result<(), Stop> {
+        if fit == self.edge_fit {
+            return Ok(());
+        }
+        self.edge_fit = fit;
+        info!(fit, "edge");
+        self.handle(Event::Edge { fit })
+    }
+
+    /// The carrier is the node's readiness as routing daemons see it.
+    fn readiness(&mut self, readiness: Readiness) {
+        let (own, readiness) = (readiness, self.upgrade.excuse(readiness));
+        if !readiness.may_emit() {
+            self.gate.set_ready(false); // first the gate: nothing leaves after this line
+        }
+        self.set_carrier(readiness == Readiness::Ready);
+        if readiness.may_emit() {
+            self.gate.set_ready(true);
+        }
+        info!(readiness = ?own, "readiness");
+        let state = NodeState::from(readiness);
+        self.watched.tell(readiness == Readiness::Ready, &state.to_string());
+        match readiness {
+            Readiness::Split => self.split(),
+            Readiness::DatabaseBehind => {
+                error!("another node has run entries that the database lacks: this one serves nothing")
+            }
+            _ => {}
+        }
+    }
+
+    fn is_ready(&self) -> bool {
+        self.upgrade.excuse(self.replica.readiness()) == Readiness::Ready
+    }
+
+    /// Raise or drop the carriers of a node that is ready, or not.
+    fn set_carrier(&mut self, ready: bool) {
+        let takes_in = ready || self.drain.still_serves();
+        match self.edges.set_carrier(takes_in, ready && self.drain.announces()) {
+            Ok(()) => self.health.carrier = ready,
+            Err(error) => warn!(%error, "the TAP's carrier cannot be set"),
+        }
+    }
+
+    /// Nobody knows whose state is right.
+    fn split(&self) {
+        error!(
+            "the nodes' states differ and none has a majority: the guest is paused and sends nothing until the nodes have \
+             recomputed their states"
+        );
+        let config = self.admin.config();
+        if let (Some(program), Some(index)) = (&config.hooks.split, self.replica.roll().split()) {
+            hook::Run::split(program, &config.cluster.machine, &config.node, index.0).start();
+        }
+    }
+
+    /// Another node's state is wrong: it is out.
+    fn peer_evicted(&self, node: NodeId, index: Index) {
+        let name = self.admin.node_name(node);
+        warn!(
+            node = %name,
+            index = index.0,
+            "another node was evicted: its state differs from the majority's"
+        );
+        let config = self.admin.config();
+        if let Some(program) = &config.hooks.evicted {
+            hook::Run::evicted(program, &config.cluster.machine, &config.node, &name, index.0).start();
+        }
+    }
+
+    fn call(&mut self, call: backend::Call) -> Result<(), Stop> {
+        debug!(?call, "admin");
+        match backend::answer(self, call)? {
+            Some(event) => self.handle(event),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! How much memory the hosts have left. The nodes of a guest that can grow tell each other once a second, so that any of them can
+//! show it to `quorate guest set`. It is advice for an operator: nothing replicated depends on it.
+
+use std::collections::BTreeMap;
+use std::fs::read_to_string;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use quorate_protocol::log::{Log, NodeId};
+use quorate_protocol::replica::{PeerMessage, Room};
+
+use super::Node;
+use crate::admin::{HostStatus, MemoryStatus};
+
+/// A node looks at its host this often.
+const TELL_EVERY: Duration = Duration::from_secs(1);
+/// What it said counts for this long.
+const COUNTS: Duration = Duration::from_secs(5);
+
+/// What each node said last, and when.
+#[derive(Default)]
+pub(super) struct Rooms {
+    said: BTreeMap<NodeId, (Instant, Room)>,
+    looked_at: Option<Instant>,
+}
+
+impl Rooms {
+    /// `node` says what it has left.
+    pub(super) fn hear(&mut self, node: NodeId, room: Room) {
+        self.said.insert(node, (Instant::now(), room));
+    }
+}
+
+impl<L: Log> Node<L> {
+    /// Tells the other nodes, if that is due.
+    pub(super) fn look_at_room(&mut self) {
+        if self.statistics.memory.is_none() || self.rooms.looked_at.is_some_and(|at| at.elapsed() < TELL_EVERY) {
+            return;
+        }
+        self.rooms.looked_at = Some(Instant::now());
+        if let Some(room) = measure(Path::new("/")) {
+            self.rooms.hear(self.me, room);
+            self.peers.broadcast(&PeerMessage::Room(room));
+        }
+    }
+
+    /// The guest's memory and that of all hosts, if the guest can grow.
+    pub(super) fn memory(&self) -> Option<MemoryStatus> {
+        let mut memory = self.statistics.memory.clone()?;
+        for (id, _) in (0..).map(NodeId).zip(&self.admin.config().cluster.nodes) {
+            let said = self.rooms.said.get(&id).filter(|(at, _)| at.elapsed() < COUNTS);
+            memory.hosts.push(HostStatus {
+                node: self.admin.node_name(id).into_owned(),
+                room: said.map(|(_, room)| *room),
+            });
+        }
+        Some(memory)
+    }
+}
+
+/// How much more memory this process can get; `None`: the kernel does not say.
+#[must_use]
+pub fn free_bytes() -> Option<u64> {
+    measure(Path::new("/")).map(|room| room.free_bytes.min(room.allowed_bytes.unwrap_or(u64::MAX)))
+}
+
+/// What the kernel's files below `root` say; `None`: they are hidden.
+fn measure(root: &Path) -> Option<Room> {
+    let boot = read_to_string(root.join("proc/sys/kernel/random/boot_id")).ok()?;
+    Some(Room {
+        host: u32::from_str_radix(boot.get(..8)?, 16).ok()?,
+        free_bytes: number(&root.join("proc/meminfo"), "MemAvailable:")? << 10,
+        allowed_bytes: allowed(root),
+    })
+}
+
+/// The least that this process's control group, or one above it, may still take (Linux' Documentation/admin-guide/cgroup-v2.rst).
+fn allowed(root: &Path) -> Option<u64> {
+    let groups = read_to_string(root.join("proc/self/cgroup")).ok()?;
+    let own = Path::new(groups.lines().find_map(|line| line.strip_prefix("0::/"))?);
+    let left = own.ancestors().filter_map(|group| {
+        let read = |file, name| number(&root.join("sys/fs/cgroup").join(group).join(file), name);
+        let limit = read("memory.max", "")
+            .into_iter()
+            .chain(read("memory.high", ""))
+            .min()?;
+        // The kernel drops cached files to make room.
+        let cached = read("memory.stat", "active_file ")? + read("memory.stat", "inactive_file ")?;
+        Some(limit.saturating_sub(read("memory.current", "")?.saturating_sub(cached)))
+    });
+    left.min()
+}
+
+/// The number after `name` at the start of a line.
+fn number(file: &Path, name: &str) -> Option<u64> {
+    let text = read_to_string(file).ok()?;
+    let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
+    rest.split_whitespace().next()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_host_and_the_tightest_control_group_are_read() {
+        assert!(measure(Path::new("/")).unwrap().free_bytes > 0);
+        let root = tempfile::tempdir().unwrap();
+        let write = |file: &str, text: &str| {
+            let file = root.path().join(file);
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::write(file, text).unwrap();
+            measure(root.path()).map(|room| (room.free_bytes, room.allowed_bytes))
+        };
+        write("proc/sys/kernel/random/boot_id", "5c0ffee5-0000\n");
+        assert_eq!(write("proc/self/cgroup", "0::/a/b\n"), None);
+        write("proc/meminfo", "MemFree: 1 kB\nMemAvailable:    2 kB\n");
+        for group in ["sys/fs/cgroup/a", "sys/fs/cgroup/a/b"] {
+            write(&format!("{group}/memory.stat"), "inactive_file 30\nactive_file 70\n");
+            write(&format!("{group}/memory.current"), "500\n");
+            assert_eq!(write(&format!("{group}/memory.max"), "max\n"), Some((2048, None)));
+        }
+        assert_eq!(write("sys/fs/cgroup/a/b/memory.max", "1000\n"), Some((2048, Some(600))));
+        assert_eq!(write("sys/fs/cgroup/a/memory.high", "300\n"), Some((2048, Some(0))));
+    }
+}

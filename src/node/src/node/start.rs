@@ -1,0 +1,564 @@
+//! Starts a node from a [`Config`]: opens everything, in the order in which a failure costs least; waits for the database
+//! if it is unreachable; then runs until told to stop.
+
+mod beginning;
+mod behind;
+mod cards;
+mod loading;
+mod parts;
+mod succession;
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use machine::board::Board;
+use netbridge::tap::Options;
+use netbridge::{Tap, TapError};
+use quorate_guest::checkpoint::{LoadError, Trust, evidence};
+use quorate_guest::config::Config;
+use quorate_guest::copy::{Copier, Reached};
+use quorate_guest::files::images::follow_networks;
+use quorate_guest::state::{Guest, GuestError, Outline};
+use quorate_protocol::log::{Entry, Index, Keys, Log, LogError};
+use quorate_protocol::replica::{Readiness, ReloadCause, Replica, Start, Votes};
+use quorate_store::heartbeats::Heartbeats;
+use quorate_store::{AnyLog, Restore};
+use tokio::sync::{mpsc, oneshot, watch};
+use tracing::{error, info, warn};
+
+use super::checkpoints::Checkpoints;
+use super::statistics::Statistics;
+use super::upgrade::{Inherited, Launch, Line, Predecessor, Upgrade};
+use super::viewers::Viewers;
+use super::watched::{self, Watched};
+use super::{Node, NodeError, Shutdown, Stop, backend, build as program, check_hooks, drain, health};
+use crate::lan::Beside;
+use crate::node::egress::Sent;
+use crate::node::executor::{Command, Warm};
+use crate::node::refused;
+use beginning::Makings;
+use behind::Waited;
+use cards::{hosts, open_edges};
+use parts::{copier, executor, gate, listen_for_metrics, peers, uploader, way_out};
+use succession::Handed;
+
+/// How long a call to the store keeps trying by itself. The replica repeats what failed, so this only bounds how late it
+/// learns of it.
+pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+/// An evicted node's state is some 100 MB; it must not hold up the end for longer.
+const EVIDENCE_WITHIN: Duration = Duration::from_secs(60);
+/// Time between two attempts to reach the database at start.
+const DATABASE_RETRY: Duration = Duration::from_millis(500);
+/// Time between two attempts to open the TAP, and how long one that another process holds is waited for: the guard of a node that
+/// died needs some milliseconds to notice.
+const TAP_RETRY: Duration = Duration::from_millis(100);
+const TAP_HELD_MAX: Duration = Duration::from_secs(1);
+/// A node that is told to stop during a handover leaves that to its successor, unless it takes longer: the database may be away.
+const HANDOVER_MAX: Duration = Duration::from_secs(2);
+/// systemd's watchdog waits this long for a node that loads its state again, or leaves it behind.
+const LOADING_MAX: Duration = Duration::from_secs(600);
+
+/// Run a node until `shutdown` says so. Must be called in a tokio runtime of one thread.
+///
+/// # Errors
+/// The node cannot start, or an invariant is violated while it runs. An unreachable database is not an error: the node
+/// waits for it.
+pub async fn run(config: Config, launch: Launch, mut shutdown: mpsc::Receiver<Shutdown>) -> Result<(), NodeError> {
+    let (mut line, predecessor) = Line::new(launch).map_err(io_error("reach the node's other processes".into()))?;
+    let link = predecessor.as_ref().map(Predecessor::hold);
+    // A node kills a successor whose link has closed. This one has yet to say why it fails.
+    let served = serve(config, &mut line, predecessor, &mut shutdown).await;
+    let Some(successor) = served.inspect_err(|_| std::mem::forget(link))? else {
+        return Ok(());
+    };
+    let left = line.leave_to(successor, &mut shutdown).await;
+    left.map_err(io_error("keep the node's process".into()))
+}
+
+/// Be the node. Returns the process that is it afterwards, if there is one.
+async fn serve(
+    config: Config,
+    line: &mut Line,
+    predecessor: Option<Predecessor>,
+    shutdown: &mut mpsc::Receiver<Shutdown>,
+) -> Result<Option<u32>, NodeError> {
+    if predecessor.is_none() {
+        tokio::select! {
+            Some(_) = shutdown.recv() => return Ok(None),
+            () = super::waiting::for_mounts(&config) => {}
+        }
+    }
+    check_hooks(&config.hooks)?;
+    config.cluster.web.as_ref().map(crate::web::acceptor).transpose()?;
+    let makings = Makings::open(config)?;
+    let (mut before, mut again, mut drain) = (None, false, drain::Drain::new());
+    let mut left = None;
+    let mut next = match predecessor {
+        Some(predecessor) => Some(succession::succeed(&makings, predecessor).await?),
+        None => None,
+    };
+    loop {
+        let prepared = match next.take() {
+            Some(prepared) => prepared,
+            None => tokio::select! {
+                Some(_) = shutdown.recv() => return Ok(None),
+                prepared = prepare(&makings, line, again, left.take()) => prepared?,
+            },
+        };
+        let (ended, drained) = run_once(&makings, prepared, line, drain, shutdown).await?;
+        let Some(drained) = drained else {
+            return Ok(None);
+        };
+        drain = drained;
+        match ended {
+            Ended::Told => return Ok(None),
+            Ended::Handed(Handed::To(successor)) => return Ok(Some(successor)),
+            Ended::Handed(Handed::Back(prepared)) => next = Some(*prepared),
+            Ended::Reload(cause, warm) => {
+                if matches!(cause, ReloadCause::Misfit { .. }) && before.as_ref() == Some(&cause) {
+                    return Err(NodeError::Stopped(format!("the log is damaged: {cause}")));
+                }
+                left = Left::after(&cause, warm);
+                before = Some(cause);
+            }
+            Ended::Missing(why, warm) => {
+                error!("the database has lost the machine: {why}");
+                left = warm.map(|warm| Left::of_missing(*warm));
+            }
+            Ended::TapGone => error!("the TAP was removed: waiting for it"),
+            Ended::CopyRemoved => error!("files of this node's copy were removed: loading the machine again"),
+            Ended::OtherBuild(node) => error!("{node} runs another build: this node makes way"),
+        }
+        again = true;
+        watched::wait_for("loading the last agreed state again");
+    }
+}
+
+/// Opens the TAPs, and gets the guest. `again`: this process has been the node before, and has perhaps `left` one.
+async fn prepare(makings: &Makings, line: &Line, again: bool, left: Option<Left>) -> Result<Prepared, NodeError> {
+    let taps = open_taps(&makings.config, &makings.config.taps, again).await?;
+    let waited = behind::until_whole(makings, left.as_ref().is_some_and(|left| left.may_mend)).await?;
+    let warm = left.filter(|left| waited == Waited::Yes || waited == Waited::No && !left.is_doubted);
+    let begun = patiently(async || begin(makings).await).await?;
+    let built = match loading::resume(warm.map(|left| left.warm), &begun, line).await? {
+        Some(built) => built,
+        None => patiently(async || loading::build(makings, &begun, line).await).await?,
+    };
+    patiently(async || makings.follow(&begun.log, &begun.genesis, &built.0.guest).await).await?;
+    super::waiting::for_addresses(&makings.config).await;
+    let inherited = None;
+    Ok(Prepared {
+        begun,
+        built,
+        taps,
+        inherited,
+    })
+}
+
+/// The guest of a main loop that has ended because of the database.
+struct Left {
+    warm: Warm,
+    /// See [`behind::until_whole`].
+    may_mend: bool,
+    /// If the database lacks nothing, this state may be what is wrong.
+    is_doubted: bool,
+}
+
+impl Left {
+    fn after(cause: &ReloadCause, warm: Option<Box<Warm>>) -> Option<Left> {
+        let is_doubted = matches!(cause, ReloadCause::Split(_) | ReloadCause::Misfit { .. });
+        match is_doubted {
+            true => error!("loading the last agreed state again: {cause}"),
+            false => error!("{cause}"),
+        }
+        Some(Left {
+            warm: *warm.filter(|_| !matches!(cause, ReloadCause::Split(_)))?,
+            may_mend: *cause != ReloadCause::Recovering,
+            is_doubted,
+        })
+    }
+
+    fn of_missing(warm: Warm) -> Left {
+        Left {
+            warm,
+            may_mend: false,
+            is_doubted: false,
+        }
+    }
+}
+
+/// The TAP of a network card, and the one that announces the route.
+struct Taps {
+    guest: Tap,
+    announcing: Option<Tap>,
+}
+
+/// Open the TAPs of these network cards. One that is not there is waited for if it was (`again`); otherwise whoever started the
+/// node is told what to do.
+async fn open_taps(
+    config: &Config,
+    settings: &[quorate_guest::config::Tap],
+    again: bool,
+) -> Result<Vec<Taps>, TapError> {
+    let (started, board) = (Instant::now(), Board::find(&config.cluster.guest.board));
+    let options = Options {
+        large_segments: board.is_some_and(Board::takes_large_segments),
+        ..Options::default()
+    };
+    let open = |name: &str| Tap::open(name, options);
+    let open_both = |of_card: &quorate_guest::config::Tap| {
+        let guest = open(&of_card.name)?;
+        let announcing = of_card.announce.as_deref().map(open).transpose()?;
+        Ok(Taps { guest, announcing })
+    };
+    loop {
+        match settings.iter().map(open_both).collect() {
+            Err(TapError::InUse { .. }) if started.elapsed() < TAP_HELD_MAX => {}
+            Err(TapError::MayNotCreate { .. }) if again => watched::wait_for("waiting for its TAP"),
+            result => return result,
+        }
+        tokio::time::sleep(TAP_RETRY).await;
+    }
+}
+
+/// How a node's run ended that did not fail.
+enum Ended {
+    /// It was told to stop.
+    Told,
+    /// To compare its state with the database, or compute it again.
+    Reload(ReloadCause, Option<Box<Warm>>),
+    /// The database does not have the machine any more.
+    Missing(LogError, Option<Box<Warm>>),
+    /// Somebody removed its TAP.
+    TapGone,
+    /// Or files of its copy.
+    CopyRemoved,
+    /// Another node runs another build: wait for it.
+    OtherBuild(String),
+    /// It has executed a switch of versions.
+    Handed(Handed),
+}
+
+/// What a node needs before it opens its sockets.
+struct Prepared {
+    begun: Begun,
+    built: (Warm, Start),
+    taps: Vec<Taps>,
+    /// From the process that was the node a moment ago.
+    inherited: Option<Inherited>,
+}
+
+/// From opening everything to the end of the main loop. All that was opened is closed then. Without a drain, the process ends.
+async fn run_once(
+    makings: &Makings,
+    prepared: Prepared,
+    line: &mut Line,
+    drain: drain::Drain,
+    shutdown: &mut mpsc::Receiver<Shutdown>,
+) -> Result<(Ended, Option<drain::Drain>), NodeError> {
+    let Prepared {
+        begun,
+        built,
+        taps,
+        inherited,
+    } = prepared;
+    let config = &agreed_settings(&makings.config, &built.0.guest)?;
+    let (stop, stopped) = watch::channel(());
+    let mut node = open(config, begun, built, taps, stopped, Upgrade::new(line.clone())).await?;
+    node.drain = inherited
+        .as_ref()
+        .map_or(drain, |inherited| drain::Drain::inherited(inherited.duties));
+    info!(
+        node = config.node,
+        machine = config.cluster.machine,
+        incarnation = node.incarnation,
+        version = program::name(),
+        "started"
+    );
+    watched::busy_no_more();
+    let mut result = match inherited.map_or(Ok(()), |inherited| node.inherit(inherited)) {
+        Ok(()) => node.run(shutdown).await,
+        stopped => stopped,
+    };
+    watched::busy_for(LOADING_MAX);
+    if !matches!(result, Err(Stop::Fatal(_) | Stop::Executor(_))) {
+        node.upgrade.release_predecessor();
+    }
+    let leaving = matches!(result, Err(Stop::Switched)).then(|| node.leave());
+    let drain = std::mem::replace(&mut node.drain, drain::Drain::new()).resumed();
+    match leaving {
+        Some(Ok(leaving)) if drain.is_some() => {
+            let ended = tokio::select! {
+                handed = succession::hand_over(makings, (node, stop), leaving, line) => Ended::Handed(handed?),
+                Some(_) = async { tokio::time::sleep(HANDOVER_MAX).await; shutdown.recv().await } => Ended::Told,
+            };
+            return Ok((ended, drain));
+        }
+        Some(Err(stop)) => result = Err(stop),
+        _ => {}
+    }
+    node.finish_parting().await;
+    drop(stop);
+    if let Err(Stop::Evicted(index)) = result {
+        node.readiness(Readiness::Evicted); // silent, and no carrier, however it was found
+        leave_evidence(config, &mut node, index).await;
+    }
+    node.gate.set_ready(false);
+    node.set_carrier(false);
+    let warm = node.executor.leave().map(Box::new);
+    node.copier.take().into_iter().for_each(Copier::close);
+    match result {
+        Ok(()) | Err(Stop::Switched) => Ok((Ended::Told, drain)),
+        Err(Stop::Reload(cause)) => Ok((Ended::Reload(cause, warm), drain)),
+        Err(Stop::Missing(why)) => Ok((Ended::Missing(why, warm), drain)),
+        Err(Stop::Tap) => Ok((Ended::TapGone, drain)),
+        Err(Stop::CopyRemoved) => Ok((Ended::CopyRemoved, drain)),
+        Err(Stop::OtherBuild(node)) => Ok((Ended::OtherBuild(node), drain)),
+        Err(Stop::Fatal(why)) => Err(NodeError::Stopped(why)),
+        Err(Stop::Evicted(index)) => Err(NodeError::Evicted(index)),
+        Err(Stop::Trimmed(error)) => Err(NodeError::Log(error)),
+        Err(Stop::Executor(gone)) => Err(NodeError::Stopped(gone.to_string())),
+    }
+}
+
+/// `config` with the networks that the log names: what the operator has edited counts only after `quorate guest apply`.
+fn agreed_settings(config: &Config, guest: &Guest) -> Result<Config, GuestError> {
+    guest.check_supply()?;
+    let mut config = config.clone();
+    if let (Some(outline), Some(own)) = (guest.outline(), guest.other_settings()) {
+        match own.continues(outline) {
+            true => warn!(
+                "the machine has an older address translation, which drops IP fragments: `quorate guest apply` renews it"
+            ),
+            false => warn!(
+                "cluster.toml describes other disks or networks than the log, which counts: `quorate guest apply --dry-run` compares them"
+            ),
+        }
+        follow_networks(&mut config.cluster, outline);
+    }
+    Ok(config)
+}
+
+/// An evicted node's state, for `quorate digest diff`. Whatever goes wrong here, the node ends as it would have.
+async fn leave_evidence(config: &Config, node: &mut Node<AnyLog>, index: Index) {
+    let (reply, answer) = oneshot::channel();
+    if node.executor.command(Command::Evidence { reply }).is_err() {
+        return;
+    }
+    let name = evidence::name(&config.cluster.machine, &config.node, index);
+    let kept = async {
+        let snapshot = answer.await.ok()?;
+        Some(evidence::keep(&config.cluster.store.url(), &name, config.me, &snapshot).await)
+    };
+    match tokio::time::timeout(EVIDENCE_WITHIN, kept).await {
+        Ok(Some(Ok(()))) => info!(name, "this node's state was saved in the database"),
+        Ok(Some(Err(error))) => warn!(%error, "this node's state could not be saved"),
+        Ok(None) | Err(_) => warn!("this node's state could not be saved in time"),
+    }
+}
+
+/// What the database knows at the start.
+struct Begun {
+    log: AnyLog,
+    genesis: Entry,
+    keys: Keys,
+    incarnation: u64,
+    /// What earlier processes of the node have run.
+    reached: Option<Reached>,
+}
+
+/// What needs the database, however long that is away.
+async fn patiently<T>(attempt: impl AsyncFn() -> Result<T, NodeError>) -> Result<T, NodeError> {
+    let mut said = false;
+    loop {
+        match attempt().await {
+            Err(
+                NodeError::Log(LogError::Unavailable(why))
+                | NodeError::Checkpoint(LoadError::Log(LogError::Unavailable(why))),
+            ) => {
+                // Before the node was ready, the first sign of life starts systemd's watchdog.
+                watched::busy_for(LOADING_MAX);
+                watched::wait_for("waiting for the database");
+                if !said {
+                    warn!(why, "waiting for the database");
+                    said = true;
+                }
+                tokio::time::sleep(DATABASE_RETRY).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+/// Reach the database, and count this start.
+async fn begin(makings: &Makings) -> Result<Begun, NodeError> {
+    let (config, (log, genesis, keys)) = (&makings.config, makings.reach().await?);
+    check_order(config, &log).await?;
+    wait_for_one_build(config, &log).await?;
+    // A database that was restored may have counted fewer starts.
+    let reached = Reached::read(&makings.directory);
+    if let Some(reached) = reached {
+        log.raise_incarnation(config.me, reached.incarnation).await?;
+    }
+    let incarnation = log.incarnate(config.me).await?;
+    Ok(Begun {
+        log,
+        genesis,
+        keys,
+        incarnation,
+        reached,
+    })
+}
+
+/// A node's number is its place in the list of nodes. If two hosts have different lists, two nodes may run under the same
+/// number, and each would end the links of the other. The heartbeat of that number must not be another node's, unless it
+/// stands still: then the node was renamed.
+async fn check_order(config: &Config, log: &AnyLog) -> Result<(), NodeError> {
+    let of_another = async || {
+        let rows = log.heartbeats().await?.into_iter();
+        let mut mine = rows.filter(|seen| seen.heartbeat.node == config.me && seen.heartbeat.name != config.node);
+        Ok::<_, NodeError>(mine.next())
+    };
+    let Some(before) = of_another().await? else {
+        return Ok(());
+    };
+    tokio::time::sleep(3 * Duration::from_millis(config.cluster.detect.heartbeat_ms.get())).await;
+    match of_another().await? {
+        Some(seen) if seen.wrote_since(&[before]) => Err(NodeError::Order {
+            other: seen.heartbeat.name,
+            me: config.node.clone(),
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// Two builds may compute different states, and this node would be evicted. While others run another build, it waits: they are
+/// being upgraded.
+async fn wait_for_one_build(config: &Config, log: &AnyLog) -> Result<(), NodeError> {
+    let mut said = false;
+    let differing = async || {
+        let mut rows = log.heartbeats().await?;
+        rows.retain(|seen| {
+            let node = seen.heartbeat.node;
+            let is_another = node != config.me && usize::from(node.0) < config.cluster.nodes.len();
+            is_another && program::differs(program::name(), &seen.heartbeat.version)
+        });
+        Ok::<_, NodeError>(rows)
+    };
+    loop {
+        let before = differing().await?;
+        if before.is_empty() {
+            return Ok(());
+        }
+        tokio::time::sleep(3 * Duration::from_millis(config.cluster.detect.heartbeat_ms.get())).await;
+        let now = differing().await?;
+        let Some(other) = now.iter().find(|seen| seen.wrote_since(&before)) else {
+            return Ok(());
+        };
+        watched::busy_for(LOADING_MAX);
+        watched::is_ready(); // or whoever restarts one node after the other would wait for this one
+        watched::wait_for("waiting until all nodes run the same build");
+        if !said {
+            warn!(
+                other = other.heartbeat.name,
+                runs = other.heartbeat.version,
+                here = program::name(),
+                "another node runs another build: this one waits until all others are stopped or upgraded"
+            );
+            said = true;
+        }
+    }
+}
+
+fn trust<'a>(config: &Config, keys: &'a Keys) -> Trust<'a> {
+    let inviter = config.invited_by.as_deref();
+    let inviter = inviter.and_then(|name| config.cluster.node_id(name));
+    Trust { keys, inviter }
+}
+
+async fn open(
+    config: &Config,
+    begun: Begun,
+    (mut warm, start): (Warm, Start),
+    taps: Vec<Taps>,
+    stopped: watch::Receiver<()>,
+    upgrade: Upgrade,
+) -> Result<Node<AnyLog>, NodeError> {
+    let (genesis, incarnation) = (&begun.genesis, begun.incarnation);
+    let known = refused::watch(hosts(config)).map_err(io_error("start the thread that looks for addresses".into()))?;
+    let (capture, edges) = open_edges(config, taps, &known, &warm.guest)?;
+    let (gate, sent) = (gate(config), Arc::new(Sent::default()));
+    let egress = way_out(config, &edges, &gate, &sent);
+    let viewers = Viewers::start(config, warm.guest.roll()).await?;
+    let outline = warm.guest.outline().map(Outline::encode);
+    let copier = Some(copier(config, &mut warm, &start.end, incarnation)?);
+    let checkpoints = Checkpoints::new(warm.stored_at());
+    let (uploader, uploads) = uploader(config, &warm)?;
+    let (executor, reports) = executor(config, warm, egress, &viewers)?;
+    let (peers, peer_events) = peers(config, incarnation, genesis, &begun.keys, stopped.clone()).await?;
+    let statistics = Statistics::default();
+    let metrics = listen_for_metrics(config, &statistics).await?;
+    let admin = backend::Admin::start(config, capture, viewers.seats(), outline, metrics, stopped)?;
+    let mut replica = Replica::new(config.replica(incarnation, random_seed()?, begun.keys), &start);
+    if let Some(reached) = begun.reached {
+        replica = replica.having_run(reached.index, reached.chain);
+    }
+    let responder = Beside::start(config.clone()).map_err(io_error("start the responder's thread".into()))?;
+    let watched = Watched::new(edges.announcing());
+    Ok(Node {
+        me: config.me,
+        incarnation,
+        started_after: start.end.index,
+        log: Arc::new(begun.log),
+        sessions: 1,
+        answers: Default::default(),
+        replica,
+        executor,
+        reports,
+        peers,
+        peer_events,
+        edges,
+        edge_fit: false, // as the replica assumes until the first look at the links
+        gate,
+        sent,
+        admin,
+        rooms: Default::default(),
+        health: health::Health::new(
+            Duration::from_millis(config.cluster.detect.heartbeat_ms.get()),
+            Duration::from_millis(config.cluster.detect.heartbeat_max_ms.get()),
+        ),
+        statistics,
+        uploader,
+        uploads,
+        checkpoints,
+        copier,
+        votes: Votes::default(),
+        drain: drain::Drain::new(),
+        watched,
+        actions: Vec::new(),
+        doorbells: Vec::new(),
+        known,
+        _responder: responder,
+        viewers,
+        upgrade,
+    })
+}
+
+fn random_seed() -> Result<u64, NodeError> {
+    getrandom::u64().map_err(no_random)
+}
+
+fn random_id() -> Result<u128, NodeError> {
+    let mut id = [0; 16];
+    getrandom::fill(&mut id).map_err(no_random)?;
+    Ok(u128::from_le_bytes(id))
+}
+
+fn no_random(error: getrandom::Error) -> NodeError {
+    io_error("read random bytes".into())(io::Error::other(error))
+}
+
+fn io_error(what: String) -> impl FnOnce(io::Error) -> NodeError {
+    move |error| NodeError::Io { what, error }
+}

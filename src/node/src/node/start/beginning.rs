@@ -1,0 +1,131 @@
+//! Finds the log that a node follows, or begins it.
+
+use machine::StateError;
+use quorate_guest::config::{Config, ConfigError};
+use quorate_guest::copy::Directory;
+use quorate_guest::files::images::{GuestFiles, networks};
+use quorate_guest::state::{Guest, GuestError, Outline};
+use quorate_host::clock;
+use quorate_protocol::log::{AgreedTime, Entry, Index, Input, Keys, Log, LogError};
+use quorate_store::{self as store, AnyLog, Missing};
+use tracing::warn;
+
+use super::{PATIENCE, io_error, random_id};
+use crate::node::{NodeError, build, log_id};
+
+/// A node's settings, with the guest's files.
+pub(super) struct Makings {
+    pub config: Config,
+    pub files: GuestFiles,
+    /// Of the node's copy of the machine.
+    pub directory: Directory,
+    /// The saved machine that they name has other disks or cards. They may be those of a guest that has changed since its log began.
+    is_saved_other: bool,
+}
+
+/// Rows in one read.
+const PAGE: u32 = 256;
+/// A saved machine that does not fit the settings.
+const SAVED_OTHER: GuestError = GuestError::MachineState(StateError::OtherDefinition);
+
+impl Makings {
+    /// Before anything else is touched: a wrong file is found at once.
+    pub(super) fn open(config: Config) -> Result<Makings, NodeError> {
+        let cluster = &config.cluster;
+        let files = GuestFiles::open_with(cluster, &config.state_dir)?;
+        let definition = files.definition(cluster, &Entry::genesis([0; 32], AgreedTime::default()));
+        let is_saved_other = match Guest::check(&definition, &networks(cluster), files.saved()) {
+            Err(GuestError::MachineState(StateError::OtherDefinition)) => true,
+            checked => checked.map(|()| false)?,
+        };
+        Ok(Makings {
+            directory: Directory::of(&config.state_dir, &cluster.machine),
+            config,
+            files,
+            is_saved_other,
+        })
+    }
+
+    /// Reaches the database, and reads the first entry. Only a node that never followed a log may write it.
+    pub(super) async fn reach(&self) -> Result<(AnyLog, Entry, Keys), NodeError> {
+        let _ = build::name(); // reads the whole program: not in the main loop
+        let config = &self.config;
+        let machine = &config.cluster.machine;
+        let file = log_id::file(&config.state_dir, machine);
+        let known = log_id::read(&file).map_err(io_error(format!("read {}", file.display())))?;
+        let other = |what: String| match known {
+            Some(_) => NodeError::OtherLog {
+                what,
+                file: file.clone(),
+            },
+            None => SAVED_OTHER.into(),
+        };
+        let may_begin = known.is_none() && !self.is_saved_other;
+        let missing = if may_begin { Missing::Create } else { Missing::Refuse };
+        let log = match store::open(&config.cluster.store.url(), machine, PATIENCE, missing).await {
+            Err(LogError::Machine(what)) if !may_begin => return Err(other(what)),
+            opened => opened?,
+        };
+        let first = match may_begin {
+            true => {
+                let (start, version) = (AgreedTime(clock::wall_ns()), build::version().clone());
+                let first = self.files.genesis(&config.cluster, version, start, random_id()?);
+                Some(log.genesis(first.to_row()).await?)
+            }
+            false => log.tail(Index(0), 1).await?.pop(),
+        };
+        let genesis = Entry::decode(&first.ok_or_else(|| other("the machine's log is empty".into()))?)?;
+        if known.is_some_and(|id| id != genesis.chain.0) {
+            return Err(other("the machine's log has another first entry".into()));
+        }
+        let begun = self.directory.begin(&genesis);
+        begun.map_err(io_error(format!("write in {}", self.directory.path().display())))?;
+        let keys = config.keys(genesis.chain.0)?;
+        Ok((log, genesis, keys))
+    }
+
+    /// Remembers the log of `genesis`, in which this node has loaded `guest`.
+    ///
+    /// # Errors
+    /// It is the node's first start, and nobody has asked for the disks and networks of its settings. Otherwise whoever began the log
+    /// would decide alone what the guest has.
+    pub(super) async fn follow(&self, log: &AnyLog, genesis: &Entry, guest: &Guest) -> Result<(), NodeError> {
+        let file = log_id::file(&self.config.state_dir, &self.config.cluster.machine);
+        if log_id::read(&file).is_ok_and(|known| known.is_some()) {
+            return Ok(());
+        }
+        if let (Some(outline), Some(own)) = (guest.outline(), guest.other_settings())
+            && !own.continues(outline)
+            && !is_proposed(log, guest.applied(), own).await?
+        {
+            let changes = outline
+                .changes_to(own)
+                .map_or_else(|error| error.to_string(), |lines| lines.join("; "));
+            let what = format!("a new node must have the settings of the log, but these would change {changes}");
+            let fix = "use the cluster.toml of a running node; `quorate guest apply` changes it later";
+            return Err(ConfigError::Misfit { what, fix }.into());
+        }
+        if let Err(error) = log_id::write(&file, &genesis.chain.0) {
+            warn!(%error, file = %file.display(), "cannot remember the log: a wrong `store` would go unnoticed");
+        }
+        Ok(())
+    }
+}
+
+/// Whether an entry after `last` begins a trial of `wanted`.
+async fn is_proposed(log: &AnyLog, mut last: Index, wanted: &Outline) -> Result<bool, LogError> {
+    let end = log.head().await?.index;
+    loop {
+        let rows = log.tail(last.next(), PAGE).await?;
+        let entries = rows.iter().filter_map(|row| Entry::decode(row).ok());
+        let mut inputs = entries.flat_map(|entry| entry.inputs);
+        let outline = |input: Input| Outline::decode(input.payload.step()?.outline()?).ok();
+        if inputs.any(|input| outline(input).is_some_and(|proposed| proposed.says_the_same(wanted))) {
+            return Ok(true);
+        }
+        match rows.last() {
+            Some(row) if row.index < end => last = row.index,
+            _ => return Ok(false),
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Gets the guest with which a node starts.
+
+use quorate_guest::checkpoint::{LoadError, Loaded, is_lost, load};
+use quorate_guest::copy::LocalCopy;
+use quorate_guest::copy::load::Loader;
+use quorate_guest::files::images::networks;
+use quorate_guest::state::Guest;
+use quorate_protocol::log::{Entry, Log, LogError};
+use quorate_protocol::replica::Start;
+
+use super::beginning::Makings;
+use super::{Begun, patiently, trust};
+use crate::node::NodeError;
+use crate::node::build::replace_former;
+use crate::node::executor::Warm;
+use crate::node::upgrade::Line;
+use crate::node::upgrade::former::{self, Runner, Verdict};
+
+/// The guest that this process had when its main loop ended, if the log has the entry that it ran last.
+pub(super) async fn resume(warm: Option<Warm>, begun: &Begun, line: &Line) -> Result<Option<(Warm, Start)>, NodeError> {
+    let Some(mut warm) = warm else { return Ok(None) };
+    let (applied, chain) = (warm.guest.applied(), warm.guest.chain());
+    let rows = patiently(async || Ok(begun.log.tail(applied, 1).await?)).await?;
+    let end = rows.first().and_then(|row| Entry::decode(row).ok());
+    let Some(end) = end.filter(|end| end.chain.0 == chain) else {
+        return Ok(None);
+    };
+    let roll = warm.guest.roll().clone();
+    line.run_as(roll.version())?;
+    warm.base_lost = patiently(async || Ok(is_lost(&begun.log, roll.stored()).await?)).await?;
+    Ok(Some((warm, Start { end, roll })))
+}
+
+/// The guest as it is at the newest checkpoint, or after `genesis`. If the log names another version there, this process becomes that
+/// version's program instead.
+pub(super) async fn build(makings: &Makings, begun: &Begun, line: &Line) -> Result<(Warm, Start), NodeError> {
+    let Begun { log, keys, genesis, .. } = begun;
+    let runner = former::runner(log, trust(&makings.config, keys), genesis).await?;
+    replace_former(!matches!(runner, Runner::Named));
+    let built = newest(makings, begun, line).await?;
+    if !former::has_computed(log, &built.1).await? {
+        return Ok(built);
+    }
+    match (runner, former::try_log(log, keys, built).await?) {
+        (Runner::Unknown, Verdict::Harmless(_) | Verdict::Doubtful(_)) => replace_former(false),
+        (_, verdict) => verdict.go_on()?,
+    }
+    newest(makings, begun, line).await
+}
+
+async fn newest(makings: &Makings, begun: &Begun, line: &Line) -> Result<(Warm, Start), NodeError> {
+    let (Makings { files, directory, .. }, Begun { log, genesis, .. }) = (makings, begun);
+    let (cluster, trust) = (&makings.config.cluster, trust(&makings.config, &begun.keys));
+    if line.chooses() {
+        line.run_as(load::version(log, trust).await?.as_ref())?;
+    }
+    files.check(cluster, genesis)?;
+    let (definition, networks) = (&files.definition(cluster, genesis), &networks(cluster));
+    let loader = Loader {
+        directory,
+        store: log,
+        definition,
+        networks,
+        trust,
+    };
+    if let Some((Loaded { guest, start }, copy)) = loader.newest().await? {
+        line.run_as(start.roll.version())?;
+        let mut warm = Warm::with_copy(guest, copy);
+        warm.base_lost = is_lost(log, Some(start.end.index)).await?;
+        return Ok((warm, start));
+    }
+    if log.head().await?.index > genesis.index && log.tail(genesis.index.next(), 1).await?.is_empty() {
+        let why = "the log's first entries were removed, and there is no checkpoint to start from: start the other nodes, which store \
+                   one from their own copies while they are most; docs/recovery.md says more";
+        return Err(LogError::Unavailable(why.into()).into());
+    }
+    let start = Start::at(genesis);
+    line.run_as(start.roll.version())?;
+    directory.forget_checkpoint().map_err(LoadError::Copy)?;
+    let copy = LocalCopy::empty(directory).map_err(LoadError::Copy)?;
+    let guest = Guest::new(&copy.fit(definition), networks, files.saved(), genesis)?;
+    Ok((Warm::with_copy(guest, copy), start))
+}

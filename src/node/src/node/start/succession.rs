@@ -1,0 +1,173 @@
+//! The start of a node at a switch of versions: in the successor, or in the old process again if the successor fails.
+
+use std::os::fd::AsFd;
+
+use netbridge::Tap;
+use quorate_guest::copy::Copier;
+use quorate_guest::files::images::networks;
+use quorate_guest::state::GuestError;
+use quorate_host::clock;
+use quorate_protocol::log::{Log, LogError};
+use quorate_protocol::replica::Start;
+use quorate_store::AnyLog;
+use tokio::sync::watch;
+use tracing::{error, info};
+
+use super::{Begun, DATABASE_RETRY, Makings, Prepared, Taps, begin, io_error, open_taps, patiently, trust};
+use crate::node::upgrade::{Inherited, Leaving, Line, Origin, Predecessor, Successor};
+use crate::node::{Node, NodeError, build};
+
+/// Turns of the runtime in which tasks write what they were given, or end: each wakes the next, a few deep.
+const TURNS: usize = 8;
+
+/// How a handover has ended.
+pub(super) enum Handed {
+    /// This process is the node now.
+    To(u32),
+    /// This one goes on.
+    Back(Box<Prepared>),
+}
+
+/// As a successor: from the shadow to the moment at which the predecessor has closed its sockets.
+pub(super) async fn succeed(makings: &Makings, predecessor: Predecessor) -> Result<Prepared, NodeError> {
+    let Makings { config, files, .. } = makings;
+    let (log, genesis, keys) = quietly(async || makings.reach().await).await?;
+    files.check(&config.cluster, &genesis)?;
+    // Now, so that the trial fails if they are missing. They have no carrier until the switch.
+    let (kept, new) = config.taps.split_at(predecessor.cards(config)?);
+    let new_taps = open_taps(config, new, false).await?;
+    let origin = Origin {
+        config,
+        log: &log,
+        directory: &makings.directory,
+        trust: trust(config, &keys),
+        genesis: &genesis,
+        definition: files.definition(&config.cluster, &genesis),
+        networks: networks(&config.cluster),
+        saved: files.saved(),
+    };
+    let (warm, start) = predecessor.shadow(&origin).await?;
+    let incarnate = async || {
+        predecessor.keep_waiting()?;
+        Ok((clock::mono_ns(), log.incarnate(config.me).await?))
+    };
+    let (asked_at, incarnation) = quietly(incarnate).await?;
+    let mut inherited = predecessor.take_over(kept, asked_at)?;
+    let mut taps = adopt(kept, &mut inherited)?;
+    taps.extend(new_taps);
+    Ok(Prepared {
+        begun: Begun {
+            log,
+            genesis,
+            keys,
+            incarnation,
+            reached: None,
+        },
+        built: (warm, start),
+        taps,
+        inherited: Some(inherited),
+    })
+}
+
+/// Like [`patiently`], but tells systemd nothing: another process is still the node.
+async fn quietly<T>(attempt: impl AsyncFn() -> Result<T, NodeError>) -> Result<T, NodeError> {
+    loop {
+        match attempt().await {
+            Err(NodeError::Log(LogError::Unavailable(_))) => tokio::time::sleep(DATABASE_RETRY).await,
+            result => return result,
+        }
+    }
+}
+
+fn adopt(cards: &[quorate_guest::config::Tap], inherited: &mut Inherited) -> Result<Vec<Taps>, NodeError> {
+    let mut descriptors = inherited.taps.drain(..);
+    let mut next = |name: &str| Tap::adopt(name, descriptors.next().expect("one was taken for each name"));
+    let both = |of_card: &quorate_guest::config::Tap| {
+        let guest = next(&of_card.name)?;
+        let announcing = of_card.announce.as_deref().map(&mut next).transpose()?;
+        Ok(Taps { guest, announcing })
+    };
+    cards.iter().map(both).collect()
+}
+
+/// As the old process: closes `node`, whose sockets end with `stop`, and lets the version that the log names take over.
+pub(super) async fn hand_over(
+    makings: &Makings,
+    (mut node, stop): (Node<AnyLog>, watch::Sender<()>),
+    mut leaving: Leaving,
+    line: &mut Line,
+) -> Result<Handed, NodeError> {
+    let version = leaving.warm.guest.roll().version().cloned();
+    let version = version.expect("a switch names a version");
+    info!(%version, entry = leaving.end.index.0, "switching");
+    // The other nodes need the doorbell of the switch.
+    node.doorbells
+        .drain(..)
+        .for_each(|(to, message)| node.peers.send(to, &message));
+    node.peers.flush();
+    turn().await;
+    let program = build::installed(&version)?;
+    let successor = match node.upgrade.successor(&program) {
+        Some(shadow) => Ok(shadow),
+        None => Successor::start(&program, line, &makings.config, None),
+    };
+    let digest = leaving.warm.guest.current_digest().digest;
+    let successor = successor.and_then(|successor| successor.go(&leaving.end, digest).map(|()| successor));
+    // These take long to end, and are in nobody's way.
+    let slow = (
+        node.uploader.take().map(|uploader| uploader.give_up()),
+        node.copier.take().inspect(Copier::give_up),
+        node.log.clone(),
+    );
+    leaving.guards = Some(node.watched.take());
+    drop(node);
+    stop.send_replace(());
+    stop.closed().await;
+    turn().await;
+    let taken = async { successor?.take_over(&mut leaving, line).await }.await;
+    drop(slow);
+    match taken {
+        Ok(process) => Ok(Handed::To(process)),
+        Err(error) => {
+            if let Err(lack) = leaving.warm.guest.check_supply() {
+                // Settings that were edited since this process started may have it.
+                return Err(match line.has_settings(&makings.config) {
+                    true => GuestError::from(lack).into(),
+                    false => NodeError::Outgrown(lack),
+                });
+            }
+            error!(%version, %error, "the new version has failed to take over: this program goes on in its place; roll back");
+            line.stands_in_for = Some(version);
+            Ok(Handed::Back(Box::new(stand_in(makings, leaving).await?)))
+        }
+    }
+}
+
+pub(super) async fn turn() {
+    for _ in 0..TURNS {
+        tokio::task::yield_now().await;
+    }
+}
+
+async fn stand_in(makings: &Makings, leaving: Leaving) -> Result<Prepared, NodeError> {
+    let confirmed_at = clock::mono_ns();
+    let begun = patiently(async || begin(makings).await).await?;
+    let taps = leaving.taps.iter().map(|tap| tap.as_fd().try_clone_to_owned());
+    let taps = taps
+        .collect::<Result<_, _>>()
+        .map_err(io_error("keep the TAPs".into()))?;
+    let mut inherited = Inherited {
+        duties: leaving.duties(),
+        inputs: leaving.inputs,
+        confirmed_at,
+        taps,
+        predecessor: None,
+    };
+    let (end, roll) = (leaving.end, leaving.warm.guest.roll().clone());
+    Ok(Prepared {
+        begun,
+        built: (leaving.warm, Start { end, roll }),
+        taps: adopt(&makings.config.taps, &mut inherited)?,
+        inherited: Some(inherited),
+    })
+}

@@ -1,0 +1,81 @@
+//! Whether an edge has a way to the world.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use netbridge::LinkWatch;
+use quorate_guest::config::NeedLinks;
+use tracing::{info, warn};
+
+/// How often the uplinks are looked at.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+
+/// The interfaces through which the world is reached.
+#[derive(Debug, Clone, Default)]
+pub struct Uplinks {
+    /// Their names.
+    pub names: Vec<String>,
+    /// How many of them must have a carrier.
+    pub need: NeedLinks,
+    /// The guest's TAP, which must be up.
+    pub tap: Option<String>,
+    /// Mode `l2`: the TAP leads nowhere unless it is in a bridge, or the host has an address on it.
+    pub is_port: bool,
+}
+
+impl Uplinks {
+    /// Looks at them on a thread of its own: the kernel lets who asks for a link wait while any other of the host is changed, for a
+    /// second if containers end. Without any there is nothing to look at.
+    pub(super) fn watch(self) -> io::Result<Arc<AtomicBool>> {
+        let watch = LinkWatch::new()?;
+        let mut was_joined = true;
+        let up = Arc::new(AtomicBool::new(
+            self.is_joined(&watch, &mut was_joined) && self.are_up(&watch),
+        ));
+        if self.names.is_empty() && self.tap.is_none() {
+            return Ok(up);
+        }
+        let told = Arc::downgrade(&up);
+        std::thread::Builder::new().name("uplinks".into()).spawn(move || {
+            while let Some(up) = told.upgrade() {
+                up.store(
+                    self.is_joined(&watch, &mut was_joined) && self.are_up(&watch),
+                    Ordering::Relaxed,
+                );
+                drop(up);
+                std::thread::sleep(LOOK_EVERY);
+            }
+        })?;
+        Ok(up)
+    }
+
+    /// Whether the TAP leads anywhere. A change is logged.
+    fn is_joined(&self, watch: &LinkWatch, was_joined: &mut bool) -> bool {
+        let Some(tap) = &self.tap else { return true };
+        let is_bridged = || watch.bridge_of(tap).is_ok_and(|bridge| bridge.is_some()) || watch.has_address(tap);
+        let fault = match watch.is_enabled(tap) {
+            false => Some("down"),
+            true => (self.is_port && !is_bridged()).then_some("in no bridge that is up"),
+        };
+        match (std::mem::replace(was_joined, fault.is_none()), fault) {
+            (true, Some(fault)) => warn!(
+                tap,
+                "the TAP is {fault}, so this node is not ready: `quorate check` says what to do"
+            ),
+            (false, None) => info!(tap, "the TAP works again"),
+            _ => {}
+        }
+        fault.is_none()
+    }
+
+    /// Whether as many have a carrier as are needed. One that is gone has none.
+    fn are_up(&self, watch: &LinkWatch) -> bool {
+        let mut up = self.names.iter().map(|link| watch.is_up(link).unwrap_or(false));
+        match self.need {
+            NeedLinks::All => up.all(|up| up),
+            NeedLinks::Any => self.names.is_empty() || up.any(|up| up),
+        }
+    }
+}

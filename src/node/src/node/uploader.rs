@@ -1,0 +1,297 @@
+//! Stores snapshots in the background, on a separate thread with its own connection.
+//!
+//! One snapshot is stored at a time, in small statements. After each statement, the thread pauses for as long as the
+//! statement took. So appends get at least half of the database's time, and the executor never waits long for a processor.
+//! Of the snapshots that come meanwhile, only the newest one waits.
+
+use std::cell::Cell;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use quorate_guest::checkpoint::{Snapshot, is_base_lost, retire, store_at_pace};
+use quorate_protocol::log::{Index, LogError, NodeId};
+use quorate_store::checkpoints::{AGREED, Store};
+use quorate_store::{self as store, AnyLog, Missing, Removal, Retention};
+use tokio::sync::mpsc::error::TryRecvError;
+use tokio::sync::{mpsc, oneshot};
+use tracing::{debug, info, warn};
+
+use crate::node::courtesy::yield_to_others;
+
+/// How long a statement of the upload is tried.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// What is not needed any more is removed at most this often, once all of it is gone.
+const RETIRE_EVERY: Duration = Duration::from_secs(30);
+/// Pages removed before a job is looked for.
+const PAGES_AT_ONCE: usize = 2;
+/// An upload says this often that it gets on.
+const SAY_EVERY: Duration = Duration::from_secs(1);
+
+/// How storing a snapshot goes, or ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Uploaded {
+    /// It is in the database, whole.
+    Whole {
+        /// At this entry.
+        index: Index,
+        /// Its digest.
+        digest: [u8; 32],
+        /// Blocks it brought.
+        blocks: u64,
+        /// How long that took, in milliseconds.
+        ms: u64,
+    },
+    /// It is not: another one is being stored, or the database failed.
+    GivenUp(Index),
+    /// It is not: the checkpoint that it builds on is lost. The next snapshot must contain everything.
+    BaseLost(Index),
+    /// More of it is in the database.
+    More,
+}
+
+/// Where checkpoints go.
+#[derive(Debug, Clone)]
+pub struct Target {
+    /// The database.
+    pub url: String,
+    /// The machine's name there.
+    pub machine: String,
+    /// This node.
+    pub me: NodeId,
+    /// Which checkpoints are kept.
+    pub retention: Retention,
+}
+
+/// Removing what is old.
+struct Clearing {
+    removal: Removal,
+    /// Where nodes that are out were found wrong; `None`: there is nothing to remove now.
+    evicted: Option<Vec<Index>>,
+    next: Instant,
+}
+
+impl Clearing {
+    fn new() -> Clearing {
+        Clearing {
+            removal: Removal::default(),
+            evicted: None,
+            next: Instant::now() + RETIRE_EVERY,
+        }
+    }
+
+    /// Another checkpoint counts: older ones can go. `evicted`: see [`Retention::oldest`].
+    fn begin(&mut self, evicted: Vec<Index>) {
+        if Instant::now() >= self.next {
+            self.evicted = Some(evicted);
+        }
+    }
+
+    /// Remove a little more of it.
+    async fn go_on(&mut self, store: &AnyLog, retention: Retention) {
+        let evicted = self.evicted.as_deref().unwrap_or_default();
+        let sleep = tokio::time::sleep;
+        let done = retire(store, retention, evicted, &mut self.removal, PAGES_AT_ONCE, sleep).await;
+        if let Err(error) = &done {
+            warn!(%error, "old checkpoints and entries could not be removed; trying again later");
+        }
+        if done != Ok(false) {
+            self.evicted = None;
+            self.next = Instant::now() + RETIRE_EVERY;
+        }
+    }
+}
+
+enum Job {
+    /// See [`Shared::next`].
+    Store,
+    Agree(Index, Vec<Index>),
+}
+
+#[derive(Default)]
+struct Shared {
+    /// The snapshot to be stored next.
+    next: Mutex<Option<Arc<Snapshot>>>,
+    /// There are no pauses.
+    hurries: AtomicBool,
+}
+
+impl Shared {
+    fn next(&self) -> MutexGuard<'_, Option<Arc<Snapshot>>> {
+        self.next.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The thread's handle.
+pub struct Uploader {
+    jobs: mpsc::Sender<Job>,
+    shared: Arc<Shared>,
+    /// Dropped: the thread ends at once.
+    stop: Option<oneshot::Sender<()>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Uploader {
+    /// Start the thread. `report` is called on it.
+    ///
+    /// # Errors
+    /// The host cannot make a thread.
+    pub fn start(target: Target, report: impl Fn(Uploaded) + Send + 'static) -> std::io::Result<Uploader> {
+        let (jobs, queue) = mpsc::channel(2);
+        let shared = Arc::new(Shared::default());
+        let seen = Arc::clone(&shared);
+        let (stop, stopped) = oneshot::channel::<()>();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let thread = std::thread::Builder::new().name("checkpoint".into()).spawn(move || {
+            yield_to_others();
+            runtime.block_on(async {
+                tokio::select! {
+                    () = work(&target, queue, &seen, &report) => {}
+                    _ = stopped => {} // an error: the sender is gone, which is the signal
+                }
+            });
+        })?;
+        Ok(Uploader {
+            jobs,
+            shared,
+            stop: Some(stop),
+            thread: Some(thread),
+        })
+    }
+
+    /// Gives up what is being stored, without waiting for the thread: dropping does that.
+    #[must_use]
+    pub fn give_up(mut self) -> Uploader {
+        self.stop = None;
+        self
+    }
+
+    /// Store `snapshot`. False: it takes the place of an earlier one that has not been begun.
+    pub fn store(&self, snapshot: impl Into<Arc<Snapshot>>) -> bool {
+        let earlier = self.shared.next().replace(snapshot.into());
+        self.try_send(Job::Store); // if the queue is full, the thread looks after its next job
+        earlier.is_none()
+    }
+
+    /// No guest runs any more that the pauses would be for.
+    pub fn hurry(&self) {
+        self.shared.hurries.store(true, Ordering::Relaxed);
+    }
+
+    /// According to the log, more than half of the nodes agree with the checkpoint at `index`. If the thread is busy, this
+    /// is recorded later, when the next checkpoint begins. `evicted`: see [`Retention::oldest`].
+    pub fn agree(&self, index: Index, evicted: Vec<Index>) {
+        self.try_send(Job::Agree(index, evicted));
+    }
+
+    fn try_send(&self, job: Job) -> bool {
+        self.jobs.try_send(job).is_ok()
+    }
+}
+
+impl Drop for Uploader {
+    fn drop(&mut self) {
+        // A checkpoint that is being stored is given up, as if the node had died.
+        self.stop = None;
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join(); // a panic was reported by the panic hook already
+        }
+    }
+}
+
+async fn work(target: &Target, mut queue: mpsc::Receiver<Job>, shared: &Shared, report: &impl Fn(Uploaded)) {
+    let mut store = None;
+    let mut clearing = Clearing::new();
+    loop {
+        // Jobs first; what is old is removed while there are none.
+        let job = match queue.try_recv() {
+            Ok(job) => Some(job),
+            Err(TryRecvError::Empty) if shared.next().is_some() => Some(Job::Store),
+            Err(TryRecvError::Empty) if clearing.evicted.is_some() => None,
+            Err(TryRecvError::Empty) => match queue.recv().await {
+                Some(job) => Some(job),
+                None => return,
+            },
+            Err(TryRecvError::Disconnected) => return,
+        };
+        let snapshot = matches!(job, Some(Job::Store)).then(|| shared.next().take()).flatten();
+        let store = match opened(target, &mut store).await {
+            Ok(store) => store,
+            Err(error) => {
+                warn!(%error, "no checkpoint: the database cannot be opened");
+                if let Some(snapshot) = snapshot {
+                    report(Uploaded::GivenUp(snapshot.index));
+                }
+                clearing.evicted = None;
+                continue;
+            }
+        };
+        match job {
+            Some(Job::Store) => {
+                if let Some(snapshot) = snapshot {
+                    report(store_logged(store, target.me, &snapshot, shared, report).await);
+                }
+            }
+            Some(Job::Agree(index, evicted)) => match store.raise(index, AGREED).await {
+                Ok(_) => clearing.begin(evicted),
+                Err(error) => warn!(%error, "the database could not mark the checkpoint as agreed"),
+            },
+            None => clearing.go_on(store, target.retention).await,
+        }
+    }
+}
+
+async fn opened<'a>(target: &Target, store: &'a mut Option<AnyLog>) -> Result<&'a AnyLog, LogError> {
+    if store.is_none() {
+        *store = Some(store::open(&target.url, &target.machine, PATIENCE, Missing::Refuse).await?);
+    }
+    Ok(store.as_ref().expect("opened above"))
+}
+
+async fn store_logged(
+    store: &AnyLog,
+    me: NodeId,
+    snapshot: &Snapshot,
+    shared: &Shared,
+    report: &impl Fn(Uploaded),
+) -> Uploaded {
+    let (index, begun) = (snapshot.index, Instant::now());
+    let (blocks, bytes) = (snapshot.places().count(), snapshot.bytes());
+    let ms = || begun.elapsed().as_millis();
+    let said_at = Cell::new(begun);
+    let rest = |took: Duration| {
+        if said_at.get().elapsed() >= SAY_EVERY {
+            said_at.set(Instant::now());
+            report(Uploaded::More);
+        }
+        tokio::time::sleep(if shared.hurries.load(Ordering::Relaxed) {
+            Duration::ZERO
+        } else {
+            took
+        })
+    };
+    match store_at_pace(store, me, snapshot, rest).await {
+        Ok(true) => {
+            debug!(entry = index.0, blocks, bytes, ms = ms(), "checkpoint stored");
+            Uploaded::Whole {
+                index,
+                digest: snapshot.digest,
+                blocks: blocks as u64,
+                ms: u64::try_from(ms()).unwrap_or(u64::MAX),
+            }
+        }
+        Ok(false) if is_base_lost(store, snapshot).await == Ok(true) => Uploaded::BaseLost(index),
+        Ok(false) => {
+            info!(
+                entry = index.0,
+                "checkpoint abandoned: another checkpoint is stored instead"
+            );
+            Uploaded::GivenUp(index)
+        }
+        Err(error) => {
+            warn!(entry = index.0, %error, "checkpoint abandoned");
+            Uploaded::GivenUp(index)
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The node's side of the browser console.
+
+use std::sync::Arc;
+
+use quorate_guest::config::Config;
+use quorate_protocol::log::{Log, Payload};
+use quorate_protocol::replica::Event;
+use quorate_protocol::replica::roll::Roll;
+use tokio::sync::oneshot;
+
+use super::backend::{Backend, Call, allowed, stopping};
+use super::executor::Report;
+use super::{Node, NodeError};
+use crate::admin::{CONSOLE_PORT, Refusal, WebSite};
+use crate::web::{Host, Server, Standing, WebError, page};
+
+impl Host for Backend {
+    async fn standing(&self, id: String) -> Result<Standing, Refusal> {
+        let (reply, answer) = oneshot::channel();
+        self.call(Call::Standing(id, reply)).await?;
+        answer.await.map_err(|_| stopping())
+    }
+
+    async fn try_offer(&self, order: Payload) -> Result<bool, Refusal> {
+        let (reply, answer) = oneshot::channel();
+        self.call(Call::TryOffer(order, reply)).await?;
+        answer.await.map_err(|_| stopping())?
+    }
+}
+
+/// The main loop's part of [`Host::try_offer`].
+pub(super) fn try_offer<L: Log>(
+    node: &mut Node<L>,
+    order: Payload,
+    reply: oneshot::Sender<Result<bool, Refusal>>,
+) -> Option<Event> {
+    let roll = node.replica.roll();
+    let has_counted = matches!(&order, Payload::Order(order) if roll.visitors().has_counted(order));
+    let is_full = node
+        .admin
+        .config()
+        .cluster
+        .checkpoint
+        .is_log_too_long(roll.uncovered_bytes());
+    let offered = match node.viewers.has_room(node.replica.pending_control()) {
+        _ if has_counted => Ok(true),
+        _ if is_full => Err(Refusal(
+            "the log is longer than log_max_mb; `quorate console` still works".into(),
+        )),
+        true => allowed(node, &order).map(|()| true),
+        false => Ok(false),
+    };
+    let event = (offered == Ok(true) && !has_counted).then_some(Event::Local(order));
+    drop(reply.send(offered)); // the page is gone: nobody to tell
+    event.inspect(|_| node.executor.hurry()) // somebody waits for the echo
+}
+
+/// Starts the server, if the settings want one.
+pub(super) fn start(config: &Config, backend: &Arc<Backend>) -> Result<Option<Server>, NodeError> {
+    let Some(settings) = &config.cluster.web else {
+        return Ok(None);
+    };
+    match Server::start(config, settings, Arc::clone(backend)) {
+        Ok(server) => Ok(Some(server)),
+        Err(WebError::Config(error)) => Err(error.into()),
+        Err(WebError::Io(error)) => {
+            let what = format!("listen on {} for [web]", settings.nodes[&config.node].listen);
+            Err(NodeError::Io { what, error })
+        }
+    }
+}
+
+/// Tells the `server` of an applied entry.
+pub(super) fn applied(server: Option<&Server>, report: &Report) {
+    let Some(server) = server else { return };
+    let console = report.serial.iter().filter(|out| out.port == CONSOLE_PORT);
+    let bytes: Vec<u8> = console.flat_map(|out| &out.bytes).copied().collect();
+    server.applied(report.applied.index, report.time, &bytes);
+}
+
+pub(super) fn standing(roll: &Roll, id: &str) -> Standing {
+    Standing {
+        log: roll.visitors().log(),
+        began: roll.visitors().began(),
+        operators: roll.operators().in_force().to_vec(),
+        anchor: roll.visitors().anchor(),
+        sessions: roll.visitors().sessions(id).collect(),
+    }
+}
+
+pub(super) fn site(config: &Config, roll: &Roll) -> Option<WebSite> {
+    Some(WebSite {
+        urls: config.cluster.web.as_ref()?.urls(),
+        log: roll.visitors().log(),
+        has_page: page::is_built(),
+    })
+}

@@ -1,0 +1,143 @@
+//! Links between nodes: authenticated, encrypted, ordered; one for each pair of nodes.
+//!
+//! This module contains the sockets, the handshake, framing, reconnecting, and the detection of lost peers. The meaning of
+//! the messages is defined in `replica`. Messages are sent through [`PeersHandle`] without waiting, and received as
+//! [`PeerEvent`]s on one bounded queue. When a link breaks, messages in transit may or may not have arrived. After `Down`,
+//! none of them arrives any more. Between an `Up` and its `Down`, messages arrive in order.
+//!
+//! Of two nodes, the one that is listed first dials. A node that starts *knocks* at the nodes listed before it, so that
+//! they dial at once instead of waiting for their backoff to end. If such a node is not running yet, it will dial when it
+//! starts.
+//!
+//! Invariants: a node acts on nothing before authentication; each peer has at most one open link; the events of each peer
+//! are `Up, Message*, Down, Up, ...`; once a newer process of a node has connected, its older process is not accepted
+//! again.
+
+mod connect;
+mod counters;
+mod datagram;
+mod handshake;
+mod link;
+mod wire;
+
+#[cfg(test)]
+mod test;
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use quorate_protocol::log::NodeId;
+use quorate_protocol::replica::PeerMessage;
+use tokio::net::TcpListener;
+use tokio::sync::mpsc;
+
+use connect::Shared;
+use wire::Frame;
+
+pub use counters::{PeerCounters, Traffic};
+pub use quorate_guest::config::{ClusterKey, PeersConfig};
+pub use wire::WireError;
+
+/// Events that may wait for the node's loop; the links stop reading while it is full, so a slow node slows its peers'
+/// queues and not its own memory.
+const EVENTS_MAX: usize = 1024;
+
+/// What happens on the links.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PeerEvent {
+    /// An authenticated link to this node is up.
+    Up(NodeId),
+    /// It is no longer: closed, reset, silent, or its queue was full.
+    Down(NodeId),
+    /// A message came in.
+    Message(NodeId, PeerMessage),
+}
+
+/// The links of a node.
+#[derive(Debug)]
+pub struct Peers;
+
+impl Peers {
+    /// Starts listening and dialing, until `shutdown` is ready or the receiver is dropped. Must be called in a tokio
+    /// runtime.
+    ///
+    /// # Errors
+    /// If the listen address cannot be bound.
+    pub async fn start(
+        config: PeersConfig,
+        shutdown: impl Future<Output = ()> + Send + 'static,
+    ) -> io::Result<(PeersHandle, mpsc::Receiver<PeerEvent>)> {
+        let listener = TcpListener::bind(config.listen).await?;
+        let (events, receiver) = mpsc::channel(EVENTS_MAX);
+        let udp = connect::bind_udp(config.listen);
+        let shared = Arc::new(Shared::new(config, udp.as_ref()));
+        tokio::spawn(connect::run(Arc::clone(&shared), (listener, udp), events, shutdown));
+        Ok((PeersHandle { shared }, receiver))
+    }
+}
+
+/// Sends to peers; cheap to clone.
+#[derive(Clone)]
+pub struct PeersHandle {
+    shared: Arc<Shared>,
+}
+
+impl PeersHandle {
+    /// Sends to one peer. Without a link, the message is silently lost. Never waits: a link whose queue is full is dropped
+    /// and counted.
+    pub fn send(&self, to: NodeId, message: &PeerMessage) {
+        if let Some(frame) = self.encode(message) {
+            self.shared.send(to, &frame);
+        }
+    }
+
+    /// Sends to every peer with a link, like [`PeersHandle::send`]; the message is encoded once.
+    pub fn broadcast(&self, message: &PeerMessage) {
+        if let Some(frame) = self.encode(message) {
+            for (node, _) in &self.shared.config.nodes {
+                self.shared.send(*node, &frame);
+            }
+        }
+    }
+
+    /// Hands all that was sent to the kernel, as far as it takes it: for a caller that will not let the links' tasks run soon.
+    pub fn flush(&self) {
+        self.shared.flush();
+    }
+
+    /// Which peers have a link; this node itself is not among them.
+    #[must_use]
+    pub fn links(&self) -> BTreeMap<NodeId, bool> {
+        self.shared.links()
+    }
+
+    /// The addresses of the other nodes' hosts, as far as they have had a link.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<IpAddr> {
+        self.shared.addresses()
+    }
+
+    /// What passes between this node and `node`.
+    #[must_use]
+    pub fn traffic(&self, node: NodeId) -> Traffic {
+        self.shared.traffic(node)
+    }
+
+    /// What was counted so far.
+    #[must_use]
+    pub fn counters(&self) -> PeerCounters {
+        self.shared.counters.read()
+    }
+
+    fn encode(&self, message: &PeerMessage) -> Option<Frame> {
+        Frame::new(message)
+            .inspect_err(|error| {
+                counters::count(&self.shared.counters.messages_too_long);
+                tracing::error!(%error, "a message for the peers was not sent");
+            })
+            .ok()
+    }
+}

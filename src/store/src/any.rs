@@ -1,0 +1,248 @@
+//! Opens the store that a URL selects.
+
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_protocol::log::{Appended, Head, Index, Lease, Log, LogError, NewRow, NodeId, Row, Term};
+
+use crate::heartbeats::{Heartbeat, Heartbeats, Seen};
+use crate::postgres::url::shown;
+use crate::schema::{self, Migrated};
+use crate::{Content, Header, Memory, Page, Place, Postgres, ReadableState, Sqlite, Store, StoredBlock};
+
+/// How long a call keeps trying before it answers [`LogError::Unavailable`]: CockroachDB moves the leases of a dead node
+/// within 13 s at worst.
+pub const PATIENCE: Duration = Duration::from_secs(20);
+
+/// What to do if the database does not contain the requested machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Missing {
+    /// Add it: a node starts a cluster.
+    Create,
+    /// Refuse and name those there are: somebody wants to look at a log.
+    Refuse,
+}
+
+/// One machine's log in whichever store its URL names.
+#[derive(Debug)]
+pub enum AnyLog {
+    /// `memory:`
+    Memory(Memory),
+    /// `sqlite:PATH`
+    Sqlite(Sqlite),
+    /// `postgresql://...`
+    Postgres(Box<Postgres>),
+}
+
+enum Url<'a> {
+    Memory,
+    Sqlite(&'a Path),
+    Postgres,
+}
+
+impl Url<'_> {
+    fn parse(url: &str) -> Result<Url<'_>, LogError> {
+        match url.split_once(':') {
+            Some(("memory", "")) => Ok(Url::Memory),
+            Some(("sqlite", path)) if !path.is_empty() => Ok(Url::Sqlite(Path::new(path))),
+            Some(("postgresql" | "postgres", _)) => Ok(Url::Postgres),
+            _ => Err(LogError::Url(format!(
+                "{}: a database URL is sqlite:PATH or postgresql://USER@HOST[,HOST...]/DATABASE",
+                shown(url)
+            ))),
+        }
+    }
+}
+
+/// Names or addresses of the hosts that a store's URL names; none if it is on this host.
+#[must_use]
+pub fn hosts(url: &str) -> Vec<String> {
+    match Url::parse(url) {
+        Ok(Url::Postgres) => super::postgres::url::hosts(url),
+        _ => Vec::new(),
+    }
+}
+
+/// Open the log of the machine named `machine` in the database at `url`. Each call gives up after `patience` (usually
+/// [`PATIENCE`]), this one too.
+///
+/// # Errors
+/// See [`LogError`]. `Unavailable` may be tried again.
+pub async fn open(url: &str, machine: &str, patience: Duration, missing: Missing) -> Result<AnyLog, LogError> {
+    Ok(match Url::parse(url)? {
+        Url::Memory => AnyLog::Memory(Memory::new()),
+        Url::Sqlite(path) => AnyLog::Sqlite(Sqlite::open(path, machine, patience, missing).await?),
+        Url::Postgres => AnyLog::Postgres(Box::new(Postgres::open(url, machine, patience, missing).await?)),
+    })
+}
+
+/// Bring the tables of the database at `url` to this program's version. Harmless if they are; may be run by several
+/// programs at once. Blocks the thread shortly in the case of SQLite.
+///
+/// # Errors
+/// See [`LogError`]; `Schema` if the old tables hold a machine that `convert` must read first.
+pub async fn migrate(url: &str, patience: Duration) -> Result<Migrated, LogError> {
+    super::old::none_is_locked_out(url, patience).await?;
+    migrate_tables(url, patience).await
+}
+
+/// The same, whatever machines the tables hold.
+pub async fn migrate_tables(url: &str, patience: Duration) -> Result<Migrated, LogError> {
+    match Url::parse(url)? {
+        Url::Memory => Ok(Migrated {
+            from: schema::SCHEMA_VERSION,
+            to: schema::SCHEMA_VERSION,
+        }),
+        Url::Sqlite(path) => Sqlite::migrate(path, patience),
+        Url::Postgres => Postgres::migrate(url, patience).await,
+    }
+}
+
+/// Permanently removes the machine `name` from the database at `url`, with everything that belongs to it (states of evicted
+/// nodes, its files on their way to other hosts). Returns the removed names. If it was interrupted, run it again.
+///
+/// # Errors
+/// See [`LogError`]; `Refused` while one of its nodes runs.
+pub async fn remove(url: &str, name: &str, patience: Duration) -> Result<Vec<String>, LogError> {
+    match Url::parse(url)? {
+        Url::Memory => Err(crate::no_machine(name, &[])),
+        Url::Sqlite(path) => Sqlite::remove_machine(path, name, patience),
+        Url::Postgres => Postgres::remove_machine(url, name, patience).await,
+    }
+}
+
+impl AnyLog {
+    /// Rows from `from` on, at most `limit`, unchanged and with gaps: for inspecting a log. (To execute entries, use
+    /// [`Log::tail`].)
+    ///
+    /// # Errors
+    /// See [`LogError`].
+    pub async fn read_range(&self, from: Index, limit: u32) -> Result<Vec<Row>, LogError> {
+        match self {
+            AnyLog::Memory(log) => Ok(log.range(from, limit)),
+            AnyLog::Sqlite(log) => log.range(from, limit).await,
+            AnyLog::Postgres(log) => log.range(from, limit).await,
+        }
+    }
+}
+
+/// The same call on whichever store it is.
+macro_rules! each {
+    ($self:ident, $log:ident => $call:expr) => {
+        match $self {
+            AnyLog::Memory($log) => $call.await,
+            AnyLog::Sqlite($log) => $call.await,
+            AnyLog::Postgres($log) => $call.await,
+        }
+    };
+}
+
+pub(super) use each;
+
+impl Store for AnyLog {
+    async fn begin(&self, header: &Header, base: Option<Index>) -> Result<bool, LogError> {
+        each!(self, log => log.begin(header, base))
+    }
+
+    async fn put_contents(&self, index: Index, contents: Vec<Content>) -> Result<bool, LogError> {
+        each!(self, log => log.put_contents(index, contents))
+    }
+
+    async fn reuse(&self, index: Index, hashes: Vec<[u8; 32]>) -> Result<Vec<[u8; 32]>, LogError> {
+        each!(self, log => log.reuse(index, hashes))
+    }
+
+    async fn put_places(&self, index: Index, digest: [u8; 32], places: Vec<Place>) -> Result<bool, LogError> {
+        each!(self, log => log.put_places(index, digest, places))
+    }
+
+    async fn put_readable(&self, index: Index, readable: ReadableState) -> Result<(), LogError> {
+        each!(self, log => log.put_readable(index, readable))
+    }
+
+    async fn raise(&self, index: Index, state: i64) -> Result<bool, LogError> {
+        each!(self, log => log.raise(index, state))
+    }
+
+    async fn agreed(&self) -> Result<Vec<Header>, LogError> {
+        each!(self, log => log.agreed())
+    }
+
+    async fn header(&self, index: Index) -> Result<Option<Header>, LogError> {
+        each!(self, log => log.header(index))
+    }
+
+    async fn blocks(&self, index: Index, after: Option<(i64, i64)>, limit: u32) -> Result<Vec<StoredBlock>, LogError> {
+        each!(self, log => log.blocks(index, after, limit))
+    }
+
+    async fn remove(&self, page: Page, oldest: Index, rows: u32) -> Result<Option<Page>, LogError> {
+        each!(self, log => log.remove(page, oldest, rows))
+    }
+}
+
+impl Heartbeats for AnyLog {
+    async fn beat(&self, heartbeat: &Heartbeat) -> Result<(), LogError> {
+        each!(self, log => log.beat(heartbeat))
+    }
+
+    async fn heartbeats(&self) -> Result<Vec<Seen>, LogError> {
+        each!(self, log => log.heartbeats())
+    }
+}
+
+impl Log for AnyLog {
+    async fn genesis(&self, row: NewRow) -> Result<Row, LogError> {
+        each!(self, log => log.genesis(row))
+    }
+
+    async fn tail(&self, from: Index, limit: u32) -> Result<Vec<Row>, LogError> {
+        each!(self, log => log.tail(from, limit))
+    }
+
+    async fn head(&self) -> Result<Head, LogError> {
+        each!(self, log => log.head())
+    }
+
+    async fn watch(&self) -> Result<(Lease, Head), LogError> {
+        each!(self, log => log.watch())
+    }
+
+    async fn take(
+        &self,
+        seen: Lease,
+        holder: NodeId,
+        incarnation: u64,
+        lease: Duration,
+    ) -> Result<Option<Term>, LogError> {
+        each!(self, log => log.take(seen, holder, incarnation, lease))
+    }
+
+    async fn renew(&self, term: Term, holder: NodeId, lease: Duration) -> Result<Option<u64>, LogError> {
+        each!(self, log => log.renew(term, holder, lease))
+    }
+
+    async fn barrier(&self, row: NewRow) -> Result<Appended, LogError> {
+        each!(self, log => log.barrier(row))
+    }
+
+    async fn append(&self, row: NewRow) -> Result<Appended, LogError> {
+        each!(self, log => log.append(row))
+    }
+
+    async fn append_ahead(&self, row: NewRow, ahead: u8) -> Result<Appended, LogError> {
+        each!(self, log => log.append_ahead(row, ahead))
+    }
+
+    fn keep_sessions(&self, wanted: u8) -> u8 {
+        match self {
+            AnyLog::Memory(log) => log.keep_sessions(wanted),
+            AnyLog::Sqlite(log) => log.keep_sessions(wanted),
+            AnyLog::Postgres(log) => log.keep_sessions(wanted),
+        }
+    }
+
+    async fn incarnate(&self, node: NodeId) -> Result<u64, LogError> {
+        each!(self, log => log.incarnate(node))
+    }
+}

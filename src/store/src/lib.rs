@@ -1,0 +1,52 @@
+//! The databases that hold a machine: its log, its checkpoints and the heartbeats of its nodes.
+//!
+//! [`AnyLog`] is the store that a URL selects: memory (tests), an SQLite file (one host), PostgreSQL or CockroachDB. The
+//! traits [`Log`](quorate_protocol::log::Log), [`Store`] and [`Heartbeats`](heartbeats::Heartbeats) define their contract. One test
+//! suite runs on all of them (`tests/log`). The tables are described in [`schema`].
+
+mod any;
+mod changes;
+mod check;
+pub mod checkpoints;
+mod column;
+mod damage;
+pub mod heartbeats;
+pub mod memory;
+#[doc(hidden)]
+pub mod old;
+pub mod postgres;
+pub mod removal;
+mod restore;
+mod retention;
+pub mod schema;
+pub mod sqlite;
+mod survey;
+
+#[doc(hidden)]
+pub use any::migrate_tables;
+pub use any::{AnyLog, Missing, PATIENCE, hosts, migrate, open, remove};
+pub use changes::{ChangeKey, Changes};
+pub use check::{CheckReport, Damage, check, check_log};
+pub use checkpoints::{
+    AGREED, Content, Frame, Header, Place, ReadableState, STORING, Serial, Store, StoredBlock, WHOLE, space_number,
+    space_of,
+};
+pub use damage::damage;
+pub use memory::Memory;
+pub use postgres::Postgres;
+pub use removal::{Page, Removal};
+pub use restore::Restore;
+pub use retention::Retention;
+pub use schema::{Migrated, SCHEMA_VERSION};
+pub use sqlite::Sqlite;
+pub use survey::{Finding, Verdict, survey};
+
+use quorate_protocol::log::LogError;
+use quorate_protocol::log::rows::{before_hole, check_size, no_genesis};
+
+fn no_machine(name: &str, there_are: &[String]) -> LogError {
+    LogError::Machine(match there_are {
+        [] => format!("no machine {name:?}: the database has no machines yet"),
+        names => format!("no machine {name:?}; there are: {}", names.join(", ")),
+    })
+}

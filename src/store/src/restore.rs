@@ -1,0 +1,44 @@
+//! What a store must offer so that nodes can write their machine into it again. None of it is fenced, and all of it may be repeated.
+
+use std::future::Future;
+
+use quorate_protocol::log::{Log, LogError, NodeId, Row, Term};
+
+use super::AnyLog;
+use super::any::each;
+
+/// A log whose past can be put back.
+pub trait Restore: Log {
+    /// From now on, the lease gives only terms above `term`.
+    fn raise_term(&self, term: Term) -> impl Future<Output = Result<(), LogError>> + Send;
+    /// From now on, `node` gets only incarnations above this one.
+    fn raise_incarnation(&self, node: NodeId, incarnation: u64) -> impl Future<Output = Result<(), LogError>> + Send;
+    /// Removes all checkpoints, and all entries but the first, page by page. Contents stay: the next checkpoint has most of them.
+    fn clear(&self) -> impl Future<Output = Result<(), LogError>> + Send;
+    /// Removes the contents from a cleared log, too.
+    fn clear_contents(&self) -> impl Future<Output = Result<(), LogError>> + Send;
+    /// Puts a row into a cleared log, without its predecessor.
+    fn put_row(&self, row: Row) -> impl Future<Output = Result<(), LogError>> + Send;
+}
+
+impl Restore for AnyLog {
+    async fn raise_term(&self, term: Term) -> Result<(), LogError> {
+        each!(self, log => log.raise_term(term))
+    }
+
+    async fn raise_incarnation(&self, node: NodeId, incarnation: u64) -> Result<(), LogError> {
+        each!(self, log => log.raise_incarnation(node, incarnation))
+    }
+
+    async fn clear(&self) -> Result<(), LogError> {
+        each!(self, log => log.clear())
+    }
+
+    async fn clear_contents(&self) -> Result<(), LogError> {
+        each!(self, log => log.clear_contents())
+    }
+
+    async fn put_row(&self, row: Row) -> Result<(), LogError> {
+        each!(self, log => log.put_row(row))
+    }
+}

@@ -1,0 +1,136 @@
+//! Findings about the database that an operator must know, each with a verdict and a fix: the first half of
+//! `quorate db check`.
+
+use std::time::Duration;
+
+use quorate_protocol::log::{Entry, Index, Log, LogError, Row};
+use serde::Serialize;
+
+use crate::{AnyLog, Missing, Store, postgres};
+
+/// Entries by which the log's growth is told.
+const SAMPLE: u32 = 256;
+const DAY_NS: f64 = 86_400e9;
+/// Thirty times the default interval.
+const CHECKPOINT_AGE_S_MAX: u64 = 300;
+
+/// How a finding is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Verdict {
+    /// As it should be.
+    Good,
+    /// It works, and may not be what you want.
+    Look,
+    /// Entries can be lost, or nodes cannot work.
+    Wrong,
+    /// It could not be found out.
+    Unknown,
+}
+
+/// One thing that was looked at.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    /// The subject of the check.
+    pub about: String,
+    /// The result.
+    pub found: String,
+    /// The severity of the result.
+    pub verdict: Verdict,
+    /// The fix: a command, or a document to read; empty if nothing needs to be done.
+    pub remedy: String,
+}
+
+impl Finding {
+    /// A finding. A good result needs no remedy.
+    #[must_use]
+    pub fn new(about: &str, found: impl Into<String>, verdict: Verdict, remedy: &str) -> Finding {
+        Finding {
+            about: about.to_owned(),
+            found: found.into(),
+            verdict,
+            remedy: if verdict == Verdict::Good { "" } else { remedy }.to_owned(),
+        }
+    }
+
+    /// All is well.
+    #[must_use]
+    pub fn good(about: &str, found: impl Into<String>) -> Finding {
+        Finding::new(about, found, Verdict::Good, "")
+    }
+}
+
+/// Checks the database at `url` from this host, and how fast the log of `machine` grows, if it exists.
+///
+/// # Errors
+/// No host of the database lets us in.
+pub async fn survey(url: &str, machine: &str, patience: Duration) -> Result<Vec<Finding>, LogError> {
+    let mut findings = match url.split_once(':') {
+        Some(("postgresql" | "postgres", _)) => postgres::survey(url, patience).await?,
+        Some((scheme, _)) if scheme != "sqlite" && scheme != "memory" => {
+            return crate::open(url, machine, patience, Missing::Refuse)
+                .await
+                .map(|_| Vec::new());
+        }
+        _ => vec![Finding::new(
+            "server",
+            "SQLite, a file on this host",
+            Verdict::Look,
+            "the log survives a crash, but not the loss of this host: use CockroachDB or PostgreSQL",
+        )],
+    };
+    if let Ok(log) = crate::open(url, machine, patience, Missing::Refuse).await {
+        findings.extend(growth(&log).await?);
+    }
+    Ok(findings)
+}
+
+/// How much is written a day, at the present pace; `None`: the log is too young to tell.
+async fn growth(log: &AnyLog) -> Result<Option<Finding>, LogError> {
+    let head = match log.head().await {
+        Err(LogError::Schema(_)) => return Ok(None), // it has no first entry yet
+        head => head?.index,
+    };
+    let rows = log
+        .tail(Index(head.0.saturating_sub(u64::from(SAMPLE) - 1)), SAMPLE)
+        .await?;
+    let time = |row: &Row| Entry::decode(row).map(|entry| entry.grant.until.0).unwrap_or_default();
+    let [first, .., last] = &rows[..] else { return Ok(None) };
+    let per_day = |bytes: u64, ns: u64| bytes as f64 / ns.max(1) as f64 * DAY_NS;
+    let entries = rows.iter().map(|row| row.entry.len() as u64).sum();
+    let log_bytes = per_day(entries, time(last).saturating_sub(time(first)));
+    let stored = log.agreed().await?;
+    let stored_bytes = match &stored[..] {
+        [first, later @ .., last] => {
+            let brought = later.iter().chain([last]).map(|header| header.bytes).sum();
+            per_day(brought, last.at_ns.saturating_sub(first.at_ns))
+        }
+        _ => 0.0,
+    };
+    let found = format!(
+        "log {}, checkpoints {} a day before compression; {} checkpoints are kept, and the log since the oldest of them",
+        megabytes(log_bytes),
+        megabytes(stored_bytes),
+        stored.len()
+    );
+    let newest_ns = match stored.last() {
+        Some(newest) => newest.at_ns,
+        None => log.tail(Index(0), 1).await?.first().map_or(0, time),
+    };
+    let age_s = time(last).saturating_sub(newest_ns) / 1_000_000_000;
+    if age_s <= CHECKPOINT_AGE_S_MAX {
+        return Ok(Some(Finding::good("written", found)));
+    }
+    let found = format!("{found}; none was confirmed in the last {age_s} s");
+    let remedy = "unless `every_s` in [checkpoint] wants that, see `quorate check`";
+    Ok(Some(Finding::new("written", found, Verdict::Look, remedy)))
+}
+
+/// A size for people.
+pub(super) fn megabytes(bytes: f64) -> String {
+    match bytes / 1e6 {
+        many if many >= 10_000.0 => format!("{:.0} GB", many / 1e3),
+        few if few < 10.0 => format!("{few:.1} MB"),
+        some => format!("{some:.0} MB"),
+    }
+}

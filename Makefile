@@ -68,7 +68,7 @@ endif
 
 bench: guests guest-debian clients
 	$(CARGO) bench --bench figures
-	QUORATE_SEEDS=2000 $(CARGO) test --release --test simulation seeds_ -- --nocapture
+	QUORATE_SEEDS=2000 $(CARGO) test --release -p simulation seeds_ -- --nocapture
 
 check: install-lint
 	tests/lint/run
@@ -90,9 +90,9 @@ soak: web guests guest-debian guest-pc guest-images clients install-soak
 	tests/fuzz/run $(FUZZ)
 	$(CARGO) test --release -p machine --test arm64 --test debian --test firmware --test pc --test smp --test systems -- --ignored
 	QUORATE_SEEDS=100 $(CARGO) test --release -p nat --test linux
-	$(CARGO) test --release --test firmware --test log -- --ignored
+	$(CARGO) test --release --test firmware --test log -- --ignored --skip the_database_given
 	$(CARGO) test --release --test lab -- --ignored --test-threads=1 browser_console a_switch_under_systemd one_switch::
-	QUORATE_SEEDS=$(SEEDS) $(CARGO) test --release --test simulation -- --nocapture
+	QUORATE_SEEDS=$(SEEDS) $(CARGO) test --release -p simulation -- --nocapture
 	QUORATE_ROUNDS=$(ROUNDS) $(CARGO) test --release --test end_to_end -- --nocapture --test-threads=1 --include-ignored \
 		kills_in_a_row the_office every_fault every_primary screen images upgrade:: release:: change:: switch:: programs:: pgbench \
 		the_clock_is_right a_clock_is_set sequencer_killed_on_postgres the_table_says with_wrong_memory

@@ -2,15 +2,13 @@
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
-mod common;
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use common::guest::{CLIENT, EXTERNAL, Run};
-use common::postgres::{Options, Postgres};
+use harness::guest::{CLIENT, EXTERNAL, Run};
+use harness::postgres::{Options, Postgres};
 use quorate::config::Config;
 use quorate::log::Payload;
 use quorate::store::{Missing, migrate, open};
@@ -78,7 +76,7 @@ fn the_table_of_commands_has_those_of_the_program() {
 fn every_alert_fires_when_it_should() {
     let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/alerts.yml");
     let Ok(output) = Command::new("promtool").args(["test", "rules", tests]).output() else {
-        return common::skip("there is no promtool (Debian: prometheus)");
+        return harness::skip("there is no promtool (Debian: prometheus)");
     };
     let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{said}");
@@ -96,7 +94,7 @@ fn every_alert_fires_when_it_should() {
 fn needrestart_leaves_our_services_alone() {
     const SETTINGS: &str = "/etc/needrestart/needrestart.conf";
     if !std::path::Path::new(SETTINGS).exists() {
-        return common::skip("there is no needrestart (Debian: needrestart)");
+        return harness::skip("there is no needrestart (Debian: needrestart)");
     }
     let script = "our %nrconf = (verbosity => 0); for my $file (splice @ARGV, 0, 2) { do $file; die $@ if $@ }
         my $rules = $nrconf{override_rc};
@@ -127,7 +125,7 @@ fn ping() -> Vec<u8> {
 
 /// The machine that the document speaks of.
 async fn door(postgres: &Postgres) -> Option<()> {
-    let definition = common::guest::definition()?;
+    let definition = harness::guest::definition()?;
     migrate(&postgres.url(), PATIENCE).await.unwrap();
     let log = open(&postgres.url(), "door", PATIENCE, Missing::Create).await.unwrap();
     let mut run = Run::begin(log, &definition).await;

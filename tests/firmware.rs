@@ -4,9 +4,6 @@
 
 use std::process::Command;
 
-#[path = "common/mod.rs"]
-mod common;
-
 #[test]
 fn every_service_of_freertos_works_on_qemu() {
     every_service_works("freertos", &["qemu-system-arm", "python3", "arm-none-eabi-gcc"]);
@@ -22,7 +19,7 @@ fn every_service_of_debian_works_on_qemu() {
 fn every_service_works(guest: &str, programs: &[&str]) {
     for program in programs {
         if Command::new(program).arg("--version").output().is_err() {
-            return common::skip(&format!("{program} is not installed"));
+            return harness::skip(&format!("{program} is not installed"));
         }
     }
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/guests");

@@ -12,7 +12,6 @@
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
-mod common;
 #[path = "released/machines.rs"]
 mod machines;
 #[path = "released/offers.rs"]

@@ -6,15 +6,11 @@
 
 #![allow(clippy::unwrap_used)] // whatever goes wrong here is a failed test
 
-mod common;
-#[path = "common/conversation.rs"]
-mod conversation;
-
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use conversation::{EXTERNAL, firmware, record};
+use harness::conversation::{EXTERNAL, firmware, record};
 use machine::Definition;
 use quorate::guest::{Effect, Guest, NetworkConfig};
 use quorate::log::{AgreedTime, Entry, StateDigest};
@@ -22,7 +18,7 @@ use quorate::log::{AgreedTime, Entry, StateDigest};
 const MAC: [u8; 6] = [2, 0, 0, 0, 0, 1];
 
 fn definition() -> Option<Definition> {
-    let firmware = firmware().map_err(|reason| common::skip(&reason)).ok()?;
+    let firmware = firmware().map_err(|reason| harness::skip(&reason)).ok()?;
     Some(Definition {
         board: "mps2-an385".into(),
         boot: machine::Boot::Firmware(std::fs::read(firmware).unwrap()),

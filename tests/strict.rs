@@ -2,14 +2,12 @@
 
 #![allow(clippy::unwrap_used)] // whatever goes wrong here is a failed test
 
-mod common;
-
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use common::postgres::{Options, Postgres};
+use harness::postgres::{Options, Postgres};
 use machine::strict::{Operation, Register, Resource};
 use machine::{AgreedTime, Boot, Definition, Entry, Grant, Input, Machine, Ticks};
 use quorate::strict::open;
@@ -25,7 +23,7 @@ fn firmware() -> Option<String> {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/guests/freertos/build");
     let output = Command::new(script).output().unwrap();
     if !output.status.success() {
-        common::skip(&String::from_utf8_lossy(&output.stderr));
+        harness::skip(&String::from_utf8_lossy(&output.stderr));
         return None;
     }
     let path = String::from_utf8(output.stdout).unwrap();
@@ -158,9 +156,10 @@ fn on_postgresql() {
 
 /// CockroachDB, say.
 #[test]
+#[ignore = "needs QUORATE_TEST_DATABASE_URL"]
 fn on_the_database_named() {
     let Ok(url) = std::env::var("QUORATE_TEST_DATABASE_URL") else {
-        return eprintln!("skipped: QUORATE_TEST_DATABASE_URL is not set");
+        return harness::skip("QUORATE_TEST_DATABASE_URL is not set");
     };
     rows_hold_what_is_written(&url);
     a_new_run_ends_the_old_one(&url);

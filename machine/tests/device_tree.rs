@@ -91,7 +91,7 @@ fn decompiled() {
     std::fs::write(&blob, tree).unwrap();
     let output = match Command::new("dtc").args(["-I", "dtb", "-O", "dts", &blob]).output() {
         Ok(output) => output,
-        Err(error) => return eprintln!("skipped: dtc does not start: {error}"),
+        Err(error) => return skip::skip(&format!("dtc does not start: {error}")),
     };
     let complaints = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.success() && complaints.is_empty(), "{complaints}");

@@ -328,14 +328,14 @@ fn check(seen: &Seen) {
 fn the_firmware_serves_a_visitor_as_on_qemu() {
     let firmware = match firmware() {
         Ok(path) => path,
-        Err(reason) => return eprintln!("skipped: {reason}"),
+        Err(reason) => return skip::skip(&reason),
     };
     let ours = visit(&mut Ours::start(&firmware));
     check(&ours);
     assert_eq!(ours, visit(&mut Ours::start(&firmware)), "the same twice");
     let mut qemu = match Qemu::start(&firmware) {
         Ok(qemu) => qemu,
-        Err(error) => return eprintln!("skipped: qemu-system-arm does not start: {error}"),
+        Err(error) => return skip::skip(&format!("qemu-system-arm does not start: {error}")),
     };
     let theirs = visit(&mut qemu);
     check(&theirs);

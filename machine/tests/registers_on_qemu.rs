@@ -125,7 +125,7 @@ impl Qemu {
         let mut process = match started {
             Ok(process) => process,
             Err(error) => {
-                eprintln!("skipped: qemu-system-arm does not start: {error}");
+                skip::skip(&format!("qemu-system-arm does not start: {error}"));
                 return None;
             }
         };

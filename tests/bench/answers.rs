@@ -1,7 +1,8 @@
 //! Whether the answers of a server next door reach the guest, through whichever of three nodes they enter.
 
-use crate::lab::{Lab, Setup, StoreKind};
-use crate::traffic::Guest;
+use harness::lab::{Lab, Setup, StoreKind};
+use harness::traffic::Guest;
+
 use crate::{Bound, Figures};
 
 /// UDP exchanges, each from a new socket of the guest.

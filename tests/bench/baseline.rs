@@ -5,7 +5,8 @@
 
 use std::path::PathBuf;
 
-use crate::lab::{Setup, StoreKind};
+use harness::lab::{Setup, StoreKind};
+
 use crate::{Bound, Figures, apart, echo, flood};
 
 const ROUNDS: usize = 5;

@@ -4,7 +4,8 @@ use std::hint::black_box;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::lab::{Lab, Setup, StoreKind};
+use harness::lab::{Lab, Setup, StoreKind};
+
 use crate::{Bound, Figures};
 
 /// How long it is watched, in seconds; `QUORATE_BENCH_BUSY_S` says otherwise.

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
+use harness::flip::flip_bits;
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind};
+use harness::terminal::Terminal;
 use quorate::admin::Status;
 
-use crate::flip::flip_bits;
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind};
 use crate::services::{search, search_at_most, serve};
-use crate::terminal::Terminal;
 use crate::{Bound, Figures, apart};
 
 /// One checkpoint in 10 s is what the bounds are about; more in the same time show more of them.
@@ -62,7 +62,7 @@ pub fn measure(figures: &mut Figures) {
 
 /// The directory's address.
 fn directory() -> Ipv4Addr {
-    crate::lab::guest(389).ip().to_string().parse().expect("an address")
+    harness::lab::guest(389).ip().to_string().parse().expect("an address")
 }
 
 fn debian(cluster_extra: &'static str) -> Lab {

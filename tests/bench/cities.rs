@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, guest};
 use quorate::demo::client::{Conversation, Pace};
 use quorate::demo::topology::EXTERNAL;
 
-use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, guest};
 use crate::throughput::{CUBIC, NO_CHECKPOINTS, SINKS, listen, median, push, put_into_use};
 use crate::{Bound, Figures, apart, clock};
 

@@ -6,11 +6,11 @@
 use std::io::Write;
 use std::time::{Duration, Instant};
 
+use harness::lab::guests::firmware;
+use harness::lab::{Lab, Setup, StoreKind};
 use machine::{AgreedTime, Boot, Definition, Entry, Grant, Input, Machine, Ticks};
 use quorate::admin::Client;
 
-use crate::lab::guests::firmware;
-use crate::lab::{Lab, Setup, StoreKind};
 use crate::noise::Noise;
 use crate::{Bound, Figures};
 

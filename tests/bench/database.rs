@@ -3,12 +3,12 @@
 use std::future::ready;
 use std::time::{Duration, Instant};
 
+use harness::lab::{Lab, PATIENCE as LAB_PATIENCE, Setup, StoreKind};
+use harness::large::{self, CHECKPOINTS, CONTENT_BYTES, ENTRY_BYTES, Size};
+use harness::postgres::{Options, Postgres};
 use quorate::log::{Appended, Entry, Grant, Index, Log, Term};
 use quorate::store::{AnyLog, Missing, PATIENCE, Removal, migrate, open};
 
-use crate::common::large::{self, CHECKPOINTS, CONTENT_BYTES, ENTRY_BYTES, Size};
-use crate::common::postgres::{Options, Postgres};
-use crate::lab::{Lab, PATIENCE as LAB_PATIENCE, Setup, StoreKind};
 use crate::{Bound, Figures, apart};
 
 /// Each host that is used hangs this often; the longest gap counts.

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use harness::lab::{Lab, Setup, StoreKind, guest};
 use quorate::demo::client::{Conversation, Pace};
 
-use crate::lab::{Lab, Setup, StoreKind, guest};
 use crate::{Bound, Figures, apart, key};
 
 /// A small message, and how many.

@@ -9,26 +9,6 @@
 //! compares with. `sizes` needs 40 GB of disk space; `QUORATE_BENCH_GB=3` lets its guest write 3 GiB instead of 10.
 #![allow(clippy::unwrap_used)] // in the helpers it shares with the tests
 
-#[path = "../common/mod.rs"]
-mod common;
-#[path = "../end_to_end/flip.rs"]
-mod flip;
-#[path = "../lab/hosts.rs"]
-#[allow(dead_code)] // some of it only the tests need
-mod hosts;
-#[path = "../end_to_end/lab.rs"]
-#[allow(dead_code)] // some of it only the tests need
-mod lab;
-#[path = "../lab/network.rs"]
-#[allow(dead_code)] // some of it only the tests need
-mod network;
-#[path = "../end_to_end/terminal.rs"]
-#[allow(dead_code)] // some of it only the tests need
-mod terminal;
-#[path = "../end_to_end/traffic.rs"]
-#[allow(dead_code)] // some of it only the tests need
-mod traffic;
-
 mod answers;
 mod baseline;
 mod busy;
@@ -63,8 +43,7 @@ use std::collections::BTreeMap;
 
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use comfy_table::{CellAlignment, Table};
-
-use lab::StoreKind;
+use harness::lab::StoreKind;
 
 /// What is said about a figure in the table.
 #[derive(Debug, Clone, Copy)]

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use harness::flood::{forged_syns, station};
+use harness::lab::{Lab, Setup, StoreKind, guest};
 use quorate::demo::client::{Conversation, Pace};
 use quorate::demo::topology::{TAP, node};
 
-use crate::common::flood::{forged_syns, station};
-use crate::lab::{Lab, Setup, StoreKind, guest};
 use crate::{Bound, Figures};
 
 const PER_S: u32 = 100_000;

@@ -4,9 +4,9 @@ use std::net::UdpSocket;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use harness::lab::{Lab, Setup, StoreKind, guest};
 use quorate::demo::topology::inside;
 
-use crate::lab::{Lab, Setup, StoreKind, guest};
 use crate::{Bound, Figures, apart, key};
 
 /// Offered: twice the bound, so that the log and not the client is what is measured.

@@ -13,9 +13,9 @@
 
 use std::time::{Duration, Instant};
 
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind, guest};
 use quorate::demo::client::{Conversation, Pace, Transcript};
 
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind, guest};
 use crate::{Bound, Figures, apart, key};
 
 /// Each fault this often; the longest gap counts.

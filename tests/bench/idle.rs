@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::lab::{Lab, Setup, StoreKind};
+use harness::lab::{Lab, Setup, StoreKind};
+
 use crate::noise::process_times;
 use crate::{Bound, Figures, apart, key};
 

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use crate::hosts::Lab;
-use crate::network::{ANYCAST, HOSTS, Layout};
+use harness::hosts::Lab;
+use harness::network::{ANYCAST, HOSTS, Layout};
+
 use crate::{Bound, Figures};
 
 /// What happens, how often, and the longest wait that we allow ourselves.

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::common::postgres::{Options, Postgres};
+use harness::postgres::{Options, Postgres};
+
 use crate::{Bound, Figures};
 
 /// Long enough for some thousand accesses.

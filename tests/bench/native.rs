@@ -4,8 +4,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::lab::debian;
-use crate::lab::guests::built_with;
+use harness::lab::debian;
+use harness::lab::guests::built_with;
+
 use crate::shell::Shell;
 use crate::{Bound, Figures};
 

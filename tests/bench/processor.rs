@@ -5,14 +5,14 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use harness::lab::guests::debian_on;
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, built, debian};
+use harness::terminal::Terminal;
 use quorate::demo::debian::{Boot, First, Parts};
 use quorate::demo::topology::{Topology, isolate};
 
-use crate::lab::guests::debian_on;
-use crate::lab::{GuestKind, Lab, Setup, StoreKind, built, debian};
 use crate::noise::process_times;
 use crate::qemu::{ARM64, Model, PC, Qemu};
-use crate::terminal::Terminal;
 use crate::throughput::median;
 use crate::turns::{Turn, in_turns};
 use crate::{Bound, Figures, apart};

@@ -3,10 +3,9 @@
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use harness::terminal::Terminal;
 use quorate::demo::debian::{First, Parts};
 use quorate::demo::topology::{TAP, node, spawn};
-
-use crate::terminal::Terminal;
 
 /// What QEMU has for one of our boards: the same processor, interrupt controller and kinds of devices.
 #[derive(Debug, Clone, Copy)]

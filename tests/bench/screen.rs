@@ -3,11 +3,11 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use harness::lab::{GuestKind, Lab, Setup, StoreKind};
+use harness::terminal::Terminal;
+use harness::viewer::Viewer;
 use quorate::screen::socket_path;
 
-use crate::common::viewer::Viewer;
-use crate::lab::{GuestKind, Lab, Setup, StoreKind};
-use crate::terminal::Terminal;
 use crate::{Bound, Figures, apart};
 
 const KEYS: usize = 60;

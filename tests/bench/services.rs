@@ -4,12 +4,12 @@ use std::net::Ipv4Addr;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
+use harness::lab::{Lab, Setup, StoreKind, debian, python};
 use quorate::demo::debian::Boot;
 use quorate::demo::s3::S3;
 use quorate::demo::topology::{EXTERNAL, TAP, Topology, inside, isolate, node, output, spawn, uplink_address};
 use quorate::demo::transactions::{Client, MAIL};
 
-use crate::lab::{Lab, Setup, StoreKind, debian, python};
 use crate::qemu::{ARM64, Qemu};
 use crate::{Bound, Figures, apart};
 

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use harness::lab::{GuestKind, Lab, Setup, StoreKind};
+use harness::traffic::Guest;
 use quorate::demo::client::connect;
 
-use crate::lab::{GuestKind, Lab, Setup, StoreKind};
-use crate::traffic::Guest;
 use crate::{Bound, Figures, apart};
 
 /// GiB, unless `QUORATE_BENCH_GB` names another large size.

@@ -7,8 +7,9 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::lab::debian;
-use crate::lab::guests::built_with;
+use harness::lab::debian;
+use harness::lab::guests::built_with;
+
 use crate::native::PREPARE;
 use crate::shell::Shell;
 use crate::throughput::median;

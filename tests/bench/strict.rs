@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use harness::lab::guests::firmware;
+use harness::postgres::{Options, Postgres};
 use quorate::config::Cluster;
 use quorate::guest::images::GuestFiles;
 use quorate::strict;
 use quorate::strict::compare::Comparison;
 
-use crate::common::postgres::{Options, Postgres};
-use crate::lab::guests::firmware;
 use crate::{Bound, Figures};
 
 /// Long enough for some thousand accesses.

@@ -8,10 +8,10 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind};
 use quorate::demo::topology::inside;
 use socket2::{Domain, Socket, Type};
 
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind};
 use crate::{Bound, Figures};
 
 /// Each fault this often for each client; the longest gap counts.

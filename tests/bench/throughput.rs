@@ -7,6 +7,7 @@ use std::io::{Read, Seek, Write};
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr};
 use std::time::{Duration, Instant};
 
+use harness::lab::{Lab, Setup, StoreKind, debian, python};
 use quorate::demo::client::{Conversation, Pace, connect};
 use quorate::demo::s3::S3;
 use quorate::demo::ssh;
@@ -14,7 +15,6 @@ use quorate::demo::topology::EXTERNAL;
 use quorate::demo::transactions::{Client, MAIL};
 use rand::Rng;
 
-use crate::lab::{Lab, Setup, StoreKind, debian, python};
 use crate::services::{GUEST, beside_qemu};
 use crate::{Bound, Figures, apart};
 

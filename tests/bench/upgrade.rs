@@ -4,10 +4,10 @@
 
 use std::time::{Duration, Instant};
 
+use harness::flip::flip_bits;
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind, rounds};
 use quorate::demo::topology::EXTERNAL;
 
-use crate::flip::flip_bits;
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind, rounds};
 use crate::services::search_at_most;
 use crate::{Bound, Figures};
 

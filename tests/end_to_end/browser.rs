@@ -8,10 +8,9 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 use base64::Engine;
+use harness::lab::PATIENCE;
 use quorate::demo::topology::{PEERS, spawn};
 use serde_json::{Value, json};
-
-use crate::lab::PATIENCE;
 
 /// It trusts only the key of the certificate `$1`. As root it runs only without its sandbox.
 const START: &str = "key=$(openssl x509 -in \"$1\" -pubkey -noout | openssl pkey -pubin -outform der \

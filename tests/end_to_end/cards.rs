@@ -5,13 +5,12 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use etherparse::PacketBuilder;
+use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
+use harness::terminal::Terminal;
 use netbridge::tap::Options;
 use netbridge::{Mac, Port, Tap, vlan};
 use quorate::config;
 use quorate::demo::topology::{EXTERNAL, SEGMENT, inside, output};
-
-use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
-use crate::terminal::Terminal;
 
 const VLAN: u16 = 7;
 const GUEST: Ipv4Addr = Ipv4Addr::new(192, 168, 7, 2);

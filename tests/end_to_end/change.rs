@@ -4,13 +4,13 @@ use std::fs;
 use std::io::{Read, Write};
 use std::time::Duration;
 
+use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, guest};
+use harness::terminal::Terminal;
 use quorate::config::Config;
 use quorate::demo::client::{connect, get};
 use quorate::demo::topology::{SECOND_TAP, node, output};
 
 use crate::checkpoints::{OFTEN, wait_for_checkpoints};
-use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, guest};
-use crate::terminal::Terminal;
 
 fn restart(lab: &mut Lab, index: usize) {
     lab.cluster.kill(index);

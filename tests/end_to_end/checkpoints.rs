@@ -2,9 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind, debian, guest, python};
 use quorate::demo::transactions::{Client, LDAP};
-
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind, debian, guest, python};
 
 /// A checkpoint a second; few are kept.
 pub const OFTEN: &str = "\n[checkpoint]\nevery_s = 1\nkeep = 2\nkeep_s = 0\n";

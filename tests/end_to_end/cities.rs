@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use etherparse::{SlicedPacket, TransportSlice};
+use harness::lab::{Lab, PATIENCE, Setup, guest};
 use quorate::demo::client::{Conversation, Pace};
 
 use crate::demo;
-use crate::lab::{Lab, PATIENCE, Setup, guest};
 
 /// The sequencer moves, and is killed while it has several appends under way.
 #[test]

@@ -3,10 +3,9 @@
 
 use std::time::{Duration, Instant};
 
+use harness::gateway::Fault;
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind};
 use quorate::demo::client::Transcript;
-
-use crate::common::gateway::Fault;
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind};
 
 /// An append, as the gateways see it.
 const APPEND: &[u8] = b"INSERT INTO log";

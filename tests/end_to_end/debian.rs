@@ -3,6 +3,8 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind, debian, guest, python, rounds};
+use harness::terminal::Terminal;
 use quorate::demo::mail::{BUCKET, maildir, once};
 use quorate::demo::s3::{self, S3};
 use quorate::demo::ssh;
@@ -11,8 +13,6 @@ use quorate::demo::transactions::{Client, MAIL, Transcript};
 use quorate::replica::Readiness;
 
 use crate::checkpoints::directory_client;
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind, debian, guest, python, rounds};
-use crate::terminal::Terminal;
 
 /// Transactions that must be acknowledged between two faults: the guest really works again.
 const BETWEEN_LDAP: usize = 20;

@@ -4,11 +4,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use harness::lab::PATIENCE;
+use harness::skip;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-
-use crate::common::skip;
-use crate::lab::PATIENCE;
 
 /// Starts the demo, whose files go to `directory`. `None`: it cannot run here (said so).
 pub fn start(directory: &Path, arguments: &[&str]) -> Option<Child> {

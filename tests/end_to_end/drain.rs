@@ -4,11 +4,10 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind};
 use netbridge::LinkWatch;
 use quorate::demo::topology::{ANNOUNCE, TAP, inside, node, remove_tap, route_guest};
 use quorate::replica::Readiness;
-
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind};
 
 pub const METRICS: &str = "\n[metrics]\nlisten = \"127.0.0.1:9464\"\n";
 

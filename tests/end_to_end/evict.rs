@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use harness::flip::flip_bits;
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind};
 use quorate::demo::client::Transcript;
 
 use crate::checkpoints::{debian_stored_often, directory_client, ended_well, goes_on, wait_for_checkpoints};
-use crate::flip::flip_bits;
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind};
 
 /// Exit code of a node whose state differs.
 const DIVERGENCE: i32 = 70;

@@ -4,14 +4,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::scope;
 use std::time::{Duration, Instant};
 
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind, guest, rounds};
 use quorate::admin::NodeRole;
-
 use quorate::demo::client::{Conversation, Transcript};
 use quorate::demo::topology::{inside, node};
 use quorate::replica::Readiness;
 
 use crate::bulk;
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind, guest, rounds};
 
 /// Transfers under way when the fault strikes: long enough to last beyond it. At some 5 MB/s each they take seconds.
 const LARGE: usize = 50 << 20;

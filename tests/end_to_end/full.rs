@@ -3,8 +3,9 @@
 use std::net::TcpStream;
 use std::time::Duration;
 
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind, guest};
+
 use crate::bulk;
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind, guest};
 
 #[test]
 fn strangers_are_refused_before_the_database_is_full() {

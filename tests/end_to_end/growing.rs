@@ -1,8 +1,9 @@
 //! A running guest gets memory and gives it back, and hears of a node that is lost.
 
+use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
+use harness::terminal::Terminal;
+
 use crate::checkpoints::{OFTEN, wait_for_checkpoints};
-use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
-use crate::terminal::Terminal;
 
 /// The size of the region of pluggable memory. No other mapping of a node is so large.
 const REGION_KIB: u64 = (4096 - 512) << 10;

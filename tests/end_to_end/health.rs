@@ -3,12 +3,12 @@
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
+use harness::flip::flip_bits;
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind};
 use quorate::admin::{AdminError, Client, DatabaseStatus, DigestVerdict, NodeState, NodeStatus};
 use quorate::demo::topology::node;
 
 use crate::checkpoints::{OFTEN, wait_for_checkpoints};
-use crate::flip::flip_bits;
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind};
 
 /// What `[detect]` says by default.
 const HEARTBEAT_MAX: Duration = Duration::from_secs(5);

@@ -7,12 +7,12 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use harness::flood;
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind, guest};
 use quorate::demo::topology::{self, TAP, inside, node, peer_address};
 use quorate::replica::Readiness;
 
 use crate::bulk;
-use crate::common::flood;
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind, guest};
 
 /// Puts frames onto a device as they are: hex on its input, one a line. Python has packet sockets, the standard library
 /// here has none.

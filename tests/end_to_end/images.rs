@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::time::Duration;
 
+use harness::lab::guests::built_with;
+use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, built, debian};
+use harness::skip;
 use quorate::demo::ssh;
 
-use crate::common::skip;
 use crate::demo::start;
-use crate::lab::guests::built_with;
-use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, built, debian};
 
 /// `quorate demo --guest FILE` with further arguments; what it says of the guest, and the last line of the guest, which then waits.
 fn boots(file: &Path, arguments: &[&str]) -> Option<(String, String)> {

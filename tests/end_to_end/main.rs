@@ -3,9 +3,6 @@
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
-#[path = "../common/mod.rs"]
-mod common;
-
 mod browser;
 mod bulk;
 mod cards;
@@ -18,14 +15,11 @@ mod demo;
 mod drain;
 mod evict;
 mod faults;
-mod flip;
 mod full;
 mod growing;
 mod health;
 mod hostile;
 mod images;
-#[allow(dead_code)] // some of it only the benchmarks need
-mod lab;
 mod networks;
 mod operator;
 mod patroni;
@@ -38,7 +32,5 @@ mod screen;
 mod services;
 mod sniffer;
 mod switch;
-mod terminal;
-mod traffic;
 mod upgrade;
 mod web;

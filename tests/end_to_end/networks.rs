@@ -3,13 +3,13 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind, guest};
+use harness::skip;
 use quorate::demo::client::{Conversation, Pace, get};
 use quorate::demo::cluster::FIRMWARE_IPV6;
 use quorate::demo::topology::{SEGMENT, has_ipv6, inside, own_address};
 
 use crate::bulk;
-use crate::common::skip;
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind, guest};
 
 /// Where the guest is on a segment without a DHCP server.
 pub const FALLBACK: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 2);

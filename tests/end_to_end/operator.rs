@@ -4,12 +4,12 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind, guest};
+use harness::terminal::Terminal;
 use quorate::admin::{AdminError, Client};
 use quorate::log::Button;
 
 use crate::bulk;
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind, guest};
-use crate::terminal::Terminal;
 
 /// `quorate console` with open ends; killed when dropped.
 struct Console {

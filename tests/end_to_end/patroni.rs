@@ -3,11 +3,11 @@
 
 use std::time::{Duration, Instant};
 
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind, rounds};
+use harness::patroni::name;
 use quorate::demo::transactions::{Client, Transcript};
 
 use crate::checkpoints::{OFTEN, directory_client, ended_well, goes_on, wait_for_checkpoints};
-use crate::common::patroni::name;
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind, rounds};
 
 /// Transactions that must be acknowledged before and after each fault.
 const BETWEEN: usize = 20;

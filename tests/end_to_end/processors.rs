@@ -1,8 +1,9 @@
 //! A running guest gets processors, and keeps them busy while a node dies.
 
+use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
+use harness::terminal::Terminal;
+
 use crate::checkpoints::{OFTEN, wait_for_checkpoints};
-use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
-use crate::terminal::Terminal;
 
 /// The numbers of seccomp filters of the threads with that name.
 fn filters(pid: u32, name: &str) -> Vec<String> {

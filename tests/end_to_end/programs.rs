@@ -9,15 +9,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind, built, guest};
+use harness::shell::{self, sh};
+use harness::skip;
+use harness::traffic::Guest;
 use quorate::demo::client::{Conversation, Pace, connect};
 use quorate::demo::s3::ADDRESS as CLIENT;
 use quorate::demo::topology::{EXTERNAL, has_ipv6, inside, node, output, spawn, uplink_address};
 use socket2::{Domain, Socket, Type};
-
-use crate::common::shell::{self, sh};
-use crate::common::skip;
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind, built, guest};
-use crate::traffic::Guest;
 
 /// The client's IPv6 address, and what the guest makes of its MAC address (RFC 4291 appendix A).
 const CLIENT_IPV6: &str = "2001:db8:1::2";

@@ -5,16 +5,16 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, built};
+use harness::shell;
+use harness::traffic::Guest;
 use quorate::demo::client::Conversation;
 use quorate::demo::postgres::find_programs;
 use quorate::demo::topology::{EXTERNAL, output, spawn};
 use quorate::replica::Readiness;
 
 use crate::checkpoints::{OFTEN, directory_client, ended_well, goes_on, wait_for_checkpoints};
-use crate::common::shell;
 use crate::drain::{METRICS, page};
-use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, built};
-use crate::traffic::Guest;
 
 const DESTROY: &str = "DROP SCHEMA public CASCADE; CREATE SCHEMA public";
 

@@ -6,11 +6,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use harness::lab::guests::built_with;
+use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
+use harness::terminal::Terminal;
 use quorate::demo::client::{Conversation, Pace, connect};
-
-use crate::lab::guests::built_with;
-use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
-use crate::terminal::Terminal;
 
 const OLD: &str = "0.1.0";
 const NEW: &str = env!("CARGO_PKG_VERSION");

@@ -4,14 +4,14 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind};
+use harness::shell::sh;
 use quorate::demo::client::{connect, get};
 use quorate::demo::topology::switch::{CLIENT, CLIENT_NIC, FLOATING};
 use quorate::demo::topology::{inside, node};
 use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::bulk;
-use crate::common::shell::sh;
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind};
 use crate::sniffer::Sniffer;
 
 /// The guest's second address, and the client's.

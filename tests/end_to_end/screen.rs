@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use harness::certificates::Certificates;
+use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
+use harness::terminal::Terminal;
+use harness::viewer::Viewer;
 use quorate::demo::topology::{self, node};
 use quorate::screen::socket_path;
 
 use crate::checkpoints::{OFTEN, wait_for_checkpoints};
-use crate::common::certificates::Certificates;
-use crate::common::viewer::Viewer;
-use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
-use crate::terminal::Terminal;
 
 const PASSWORD: &str = "a long password";
 const WIDTH: usize = 648;

@@ -1,7 +1,8 @@
 //! Stock clients talk to the guest's services, on every store.
 
+use harness::lab::{Lab, Setup, StoreKind, guest};
+
 use crate::bulk;
-use crate::lab::{Lab, Setup, StoreKind, guest};
 
 fn stock_clients(store: StoreKind) {
     let Some(lab) = Lab::start(&Setup::on(store)) else {

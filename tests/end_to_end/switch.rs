@@ -3,17 +3,17 @@
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6, UdpSocket};
 
+use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, rounds};
+use harness::shell::sh;
+use harness::skip;
+use harness::terminal::Terminal;
 use quorate::demo::client::{Conversation, Pace, connect_from, get};
 use quorate::demo::topology::switch::{Attachment, BRIDGE, CLIENT_NIC, FLOATING, FLOATING_IPV6};
 use quorate::demo::topology::{TAP, UPLINK, has_ipv6, inside, node, output};
 use quorate::replica::Readiness;
 
-use crate::common::shell::sh;
-use crate::common::skip;
-use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, rounds};
 use crate::networks::{FALLBACK, udp_echo, udp_echo_of};
 use crate::sniffer::{Mac, Sniffer, mac};
-use crate::terminal::Terminal;
 
 const ADDRESSES: [IpAddr; 2] = [IpAddr::V4(FLOATING), IpAddr::V6(FLOATING_IPV6)];
 

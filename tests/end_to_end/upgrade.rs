@@ -4,6 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
+use harness::flip::flip_bits;
+use harness::lab::{Lab, PATIENCE, Setup, StoreKind};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use quorate::admin::{Process, Service, UpgradeStatus};
@@ -11,9 +13,6 @@ use quorate::config::{create_key_file, read_operator_key};
 use quorate::demo::client::Conversation;
 use quorate::demo::topology::{inside, node};
 use quorate::log::Finding;
-
-use crate::flip::flip_bits;
-use crate::lab::{Lab, PATIENCE, Setup, StoreKind};
 
 const EVERY_SECOND: &str = "[checkpoint]\nevery_s = 1\n";
 const NEVER: &str = "[checkpoint]\nevery_s = 0\n";

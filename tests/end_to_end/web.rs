@@ -5,14 +5,14 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use harness::certificates::Certificates;
+use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
+use harness::terminal::Terminal;
 use quorate::config::{create_key_file, read_operator_key};
 use quorate::demo::topology::{PEERS, inside, node, output, peer_address};
 use serde_json::json;
 
 use crate::browser::{Browser, Page};
-use crate::common::certificates::Certificates;
-use crate::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
-use crate::terminal::Terminal;
 
 const LETTERS: &str = "abcdefghijklmnopqrstuvwxyz";
 const DIGITS: &str = "01234567890123456789012345";

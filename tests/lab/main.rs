@@ -3,18 +3,14 @@
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
-#[path = "../common/mod.rs"]
-mod common;
-mod hosts;
-mod network;
 mod one_switch;
 
 use std::process::Command;
 
-use common::certificates::Certificates;
-use common::shell::sh;
-use hosts::Lab;
-use network::Layout;
+use harness::certificates::Certificates;
+use harness::hosts::Lab;
+use harness::network::Layout;
+use harness::shell::sh;
 
 /// What the guest makes of its station address (RFC 4291 appendix A).
 const IPV6: &str = "2001:db8:77:0:77:ff:fe00:2";
@@ -58,42 +54,42 @@ fn what_happens_to_hosts() {
     let found = lab.on("c", "journalctl -u quorate@door -o cat QUORATE_MACHINE=door");
     assert_eq!(found.trim(), "started");
 
-    lab.survives(network::ANYCAST, "drained", |lab, host, _| {
+    lab.survives(harness::network::ANYCAST, "drained", |lab, host, _| {
         drop(lab.on(host, "quorate node drain --for 3s"))
     });
     lab.settle();
-    lab.survives(network::ANYCAST, "stopped", |lab, host, _| {
+    lab.survives(harness::network::ANYCAST, "stopped", |lab, host, _| {
         drop(lab.on(host, "systemctl stop quorate@door"))
     });
     start_all(&lab);
-    lab.survives(network::ANYCAST, "killed", |lab, host, _| {
+    lab.survives(harness::network::ANYCAST, "killed", |lab, host, _| {
         drop(lab.on(host, "systemctl kill --kill-whom=main -s KILL quorate@door"))
     });
     lab.settle(); // systemd starts it again
-    lab.survives(network::ANYCAST, "hangs", |lab, host, _| {
+    lab.survives(harness::network::ANYCAST, "hangs", |lab, host, _| {
         drop(lab.on(host, "systemctl kill --kill-whom=main -s STOP quorate@door"))
     });
     lab.settle(); // its watchdog ends it
-    lab.survives(network::ANYCAST, "uplink cut", |_, host, card| {
-        network::set_cables(host, &[card], false)
+    lab.survives(harness::network::ANYCAST, "uplink cut", |_, host, card| {
+        harness::network::set_cables(host, &[card], false)
     });
-    network::HOSTS
+    harness::network::HOSTS
         .iter()
-        .for_each(|host| network::set_cables(host, &["up1", "up2"], true));
+        .for_each(|host| harness::network::set_cables(host, &["up1", "up2"], true));
     lab.settle();
-    lab.survives(network::ANYCAST, "rebooted", |lab, host, _| {
+    lab.survives(harness::network::ANYCAST, "rebooted", |lab, host, _| {
         drop(lab.try_on(host, "systemctl reboot"))
     });
     lab.settle();
     let mut off = None;
-    lab.survives(network::ANYCAST, "powered off", |lab, host, _| {
+    lab.survives(harness::network::ANYCAST, "powered off", |lab, host, _| {
         lab.power_off(host);
         off = Some(host);
     });
     lab.power_on(off.unwrap());
     lab.settle();
     // Each provider routes an address of its own, and what is sent from it must leave there.
-    for address in [network::OF_PROVIDER[0], network::OF_PROVIDER[1], IPV6] {
+    for address in [harness::network::OF_PROVIDER[0], harness::network::OF_PROVIDER[1], IPV6] {
         lab.survives(address, &format!("{address}: drained"), |lab, host, _| {
             lab.on(host, "quorate node drain --for 3s");
         });
@@ -103,13 +99,13 @@ fn what_happens_to_hosts() {
         lab.on(host, "systemctl kill --kill-whom=main -s KILL quorate@door");
     });
     lab.settle();
-    lab.survives(network::ANYCAST, "router lost", |lab, _, _| lab.lose_router(1));
+    lab.survives(harness::network::ANYCAST, "router lost", |lab, _, _| lab.lose_router(1));
     lab.mend_router(1);
     lab.settle();
 }
 
 fn start_all(lab: &Lab) {
-    for host in network::HOSTS {
+    for host in harness::network::HOSTS {
         lab.on(host, "systemctl start quorate@door");
     }
     lab.settle();
@@ -163,12 +159,12 @@ fn a_switch_under_systemd() {
     lab.settle();
     assert!(runs(&lab, "b", env!("CARGO_PKG_VERSION")));
     lab.on("a", "quorate upgrade --try");
-    lab.survives(network::ANYCAST, "upgraded", |lab, host, _| {
+    lab.survives(harness::network::ANYCAST, "upgraded", |lab, host, _| {
         drop(lab.on(host, "quorate upgrade"))
     });
     // Longer than the watchdog waits.
     lab.on("a", "sleep 11");
-    assert!(network::HOSTS.iter().all(|host| runs(&lab, host, "9.9")));
+    assert!(harness::network::HOSTS.iter().all(|host| runs(&lab, host, "9.9")));
     assert_eq!(process(&lab), before);
     lab.on("a", "systemctl stop quorate@door");
     assert_eq!(
@@ -220,7 +216,7 @@ fn play() {
     let Some(lab) = Lab::start(layout) else { return };
     let bin = lab.folder.path().join("bin");
     std::fs::create_dir(&bin).unwrap();
-    for host in network::HOSTS {
+    for host in harness::network::HOSTS {
         let file = bin.join(host);
         let script = format!(
             "#!/bin/sh\n# A command on host {host}, or a shell.\n\

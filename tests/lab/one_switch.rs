@@ -1,8 +1,8 @@
 //! Three hosts on one switch, set up with `quorate init` and `quorate join` and nothing else.
 
-use crate::common::shell::sh;
-use crate::hosts::Lab;
-use crate::network::{BRIDGED, FLOATING, HOSTS, Layout};
+use harness::hosts::Lab;
+use harness::network::{BRIDGED, FLOATING, HOSTS, Layout};
+use harness::shell::sh;
 
 /// `quorate check` finds nothing wrong on any host, and each of them reaches the guest at `addresses`.
 fn assert_hosts_well(lab: &Lab, addresses: &[&str]) {

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use harness::gateway::{Fault, Gateway};
+use harness::guest::{self, Run};
+use harness::postgres::{Options, Postgres};
 use quorate::checkpoint::load::{self, LoadError};
 use quorate::log::Index;
 use quorate::store::{Missing, Removal, check, migrate, open};
 use rusqlite::Connection;
 
 use crate::checkpoints::remove;
-use crate::common::gateway::{Fault, Gateway};
-use crate::common::guest::{self, Run};
-use crate::common::postgres::{Options, Postgres};
 use crate::suite::PATIENCE;
 
 /// What is done to the database, what is said about it, and whether that can be seen without the guest.

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use harness::large::{CHECKPOINTS, CONTENT_BYTES, Size, fill, settings};
+use harness::postgres::{Options, Postgres};
 use quorate::log::{Index, Log};
 use quorate::store::{Removal, Store, migrate};
 
-use crate::common::large::{CHECKPOINTS, CONTENT_BYTES, Size, fill, settings};
-use crate::common::postgres::{Options, Postgres};
 use crate::suite::{PATIENCE, Place};
 
 /// A statement is taken for lost after 5 s.

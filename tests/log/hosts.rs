@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use harness::gateway::{Fault, Gateway};
+use harness::postgres::{Options, Postgres};
+use harness::skip;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use quorate::log::{Appended, Index, Log, LogError};
 use quorate::store::{AGREED, Missing, Removal, Store, WHOLE, migrate, open};
 
 use crate::checkpoints::{header, put, read, remove, store_agreed};
-use crate::common::gateway::{Fault, Gateway};
-use crate::common::postgres::{Options, Postgres};
-use crate::common::skip;
 use crate::suite::{PATIENCE, Place, row};
 
 async fn started() -> Option<Postgres> {

@@ -5,12 +5,12 @@ use std::os::unix::net::UnixDatagram;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
+use harness::postgres::signal;
+use harness::{guest, skip};
 use quorate::config::create_key_file;
 use quorate::store::migrate;
 use tempfile::TempDir;
 
-use crate::common::postgres::signal;
-use crate::common::{guest, skip};
 use crate::suite::PATIENCE;
 
 const NODE: &str = "node = 'a'\nstate_dir = 'state'\n[tap]\nname = 'tap0'\n[metrics]\nlisten = '[2001:db8::1]:9464'\n";

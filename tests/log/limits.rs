@@ -5,15 +5,15 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use harness::gateway::{Fault, Gateway};
+use harness::large::settings;
+use harness::postgres::{Options, Postgres, give};
 use quorate::log::{Appended, Index, Log, LogError};
 use quorate::store::{self, AGREED, Finding, Missing, Removal, Store, Verdict, migrate, open, survey};
 use tempfile::TempDir;
 
 use crate::checkpoints::large::{described_at_length, talkative};
 use crate::checkpoints::{self, header, put, read, remove, store_agreed};
-use crate::common::gateway::{Fault, Gateway};
-use crate::common::large::settings;
-use crate::common::postgres::{Options, Postgres, give};
 use crate::suite::{PATIENCE, Place, row};
 
 const PGBOUNCER: &str = "/usr/sbin/pgbouncer";
@@ -229,7 +229,7 @@ impl Drop for Pooler {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pooler_that_shares_sessions_is_refused_by_name() {
     if !std::path::Path::new(PGBOUNCER).exists() {
-        return crate::common::skip("there is no PgBouncer (Debian: pgbouncer)");
+        return harness::skip("there is no PgBouncer (Debian: pgbouncer)");
     }
     let Some(postgres) = started(&[]).await else { return };
     let is_refused = |error: LogError| assert!(error.to_string().contains("PgBouncer"), "{error}");

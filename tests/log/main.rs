@@ -7,8 +7,6 @@
 
 mod ahead;
 mod checkpoints;
-#[path = "../common/mod.rs"]
-mod common;
 mod contest;
 mod damage;
 mod fencing;

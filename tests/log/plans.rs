@@ -1,13 +1,13 @@
 //! What a statement costs does not depend on what PostgreSQL believes about its tables. The server itself counts the buffers that each
 //! of our statements touches (`pg_stat_statements`).
 
+use harness::large::settings;
+use harness::postgres::{Options, Postgres};
 use quorate::log::{Appended, Index, Log, NodeId};
 use quorate::store::heartbeats::Heartbeats;
 use quorate::store::{self, AnyLog, Changes, Page, Store, migrate};
 
 use crate::checkpoints::{header, put, store_agreed};
-use crate::common::large::settings;
-use crate::common::postgres::{Options, Postgres};
 use crate::heartbeats::heartbeat;
 use crate::suite::{LEASE, PATIENCE, Place, row};
 

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use harness::gateway::{Fault, Gateway};
+use harness::postgres::{Options, Postgres, signal};
 use quorate::log::{Appended, Index, Lease, Log, LogError, NodeId, Term};
 use quorate::store::{Migrated, Missing, SCHEMA_VERSION, Verdict, migrate, open, survey};
 
 use crate::checkpoints::large;
-use crate::common::gateway::{Fault, Gateway};
-use crate::common::postgres::{Options, Postgres, signal};
 use crate::suite::{self, LEASE, PATIENCE, Place, names, row};
 
 async fn started() -> Option<Postgres> {
@@ -64,9 +64,10 @@ async fn conforms_where_conversions_must_be_said() {
 
 /// For operators: the same on their own database.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs QUORATE_TEST_DATABASE_URL"]
 async fn conforms_on_the_database_given() {
     let Ok(url) = std::env::var("QUORATE_TEST_DATABASE_URL") else {
-        eprintln!("skipped: QUORATE_TEST_DATABASE_URL is not set");
+        harness::skip("QUORATE_TEST_DATABASE_URL is not set");
         return;
     };
     migrate(&url, PATIENCE).await.unwrap();

@@ -1,9 +1,9 @@
 //! The store in PostgreSQL over TLS, and what is refused.
 
+use harness::postgres::{Options, Postgres};
 use quorate::log::LogError;
 use quorate::store::{Missing, migrate, open};
 
-use crate::common::postgres::{Options, Postgres};
 use crate::suite::{self, PATIENCE, Place};
 
 /// A server at 127.0.0.1, whose certificate is for that address. Who comes without TLS and a certificate is sent away.

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
+use harness::certificates::Certificates;
 use serde_json::Value;
 
-use crate::common::certificates::Certificates;
+use crate::FOLDER;
 use crate::site::{Database, RELEASES, Site, said, until};
-use crate::{FOLDER, common};
 
 pub type Offered = BTreeSet<String>;
 
@@ -257,7 +257,7 @@ fn json_keys_metrics_and_routes_stay() {
     nodes.checkpoint();
     let mut offered = of_nodes(&site, true);
     if offered.contains(&format!("route {WEB}/ 503")) {
-        common::skip("the routes of the browser console: the program was built without its page");
+        harness::skip("the routes of the browser console: the program was built without its page");
         released.retain(|line| !line.contains(WEB));
     }
     // Some keys appear only with a vote, or with the next heartbeat.

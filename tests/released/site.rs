@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use harness::postgres::{Options, Postgres, signal};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::common::postgres::{Options, Postgres, signal};
-use crate::{FOLDER, common};
+use crate::FOLDER;
 
 pub const RELEASES: [&str; 2] = ["9885944", "d552e9f"];
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
@@ -79,7 +79,7 @@ impl Site {
     /// An empty folder and an empty database, or `None` where that is not possible.
     pub fn empty(program: &Path, database: Database) -> Option<Site> {
         quorate::demo::topology::isolate()
-            .map_err(|error| common::skip(&error.to_string()))
+            .map_err(|error| harness::skip(&error.to_string()))
             .ok()?;
         tool(Path::new("/"), "ip link set lo up");
         for node in nodes_of("tiny") {

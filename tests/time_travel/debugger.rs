@@ -4,7 +4,6 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use crate::common;
 use crate::site::{Site, Store};
 
 /// A `quorate replay --gdb` that waits.
@@ -77,7 +76,7 @@ fn has_gdb() -> bool {
         .stdout(Stdio::null())
         .status();
     found
-        .map_err(|error| common::skip(&format!("gdb-multiarch: {error}")))
+        .map_err(|error| harness::skip(&format!("gdb-multiarch: {error}")))
         .is_ok()
 }
 
@@ -114,7 +113,7 @@ pub fn arm64_program(name: &str, folder: &Path) -> Option<(PathBuf, PathBuf)> {
         match step.status() {
             Ok(status) => assert!(status.success(), "{step:?}"),
             Err(error) => {
-                common::skip(&format!("aarch64-linux-gnu-gcc: {error}"));
+                harness::skip(&format!("aarch64-linux-gnu-gcc: {error}"));
                 return None;
             }
         }
@@ -139,7 +138,7 @@ fn gdb_looks_at_a_cortex_m0() {
     let before = site.rows();
     let middle = site.entries.len() / 2;
     let last = site.entries.len() - 1;
-    let elf = crate::conversation::firmware().unwrap();
+    let elf = harness::conversation::firmware().unwrap();
     let digest = |index: usize| hex::encode(site.seen[index].digest);
     let forth = format!("monitor entry {}", middle + 3);
     let text = Server::start(&site, middle).gdb(
@@ -216,7 +215,7 @@ fn gdb_goes_back() {
     };
     let middle = site.entries.len() / 2;
     let last = site.entries.len() - 1;
-    let elf = crate::conversation::firmware().unwrap();
+    let elf = harness::conversation::firmware().unwrap();
     let text = Server::start(&site, middle).gdb(
         &format!("file {}", elf.display()),
         &[

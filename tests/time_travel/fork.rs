@@ -11,7 +11,6 @@ use quorate::log::{AgreedTime, Entry, Grant, Input, InputId, NodeId, Payload, Te
 use quorate::replay::{Source, Wanted, begin};
 use quorate::store::PATIENCE;
 
-use crate::common;
 use crate::site::{Site, Store, rows};
 
 /// Everything the guest holds: its own clock counts from the log's time, which both have in common.
@@ -189,10 +188,10 @@ fn a_fork_is_run_by_a_node() {
         .output();
     let output = match run {
         Ok(output) if String::from_utf8_lossy(&output.stderr).contains("not permitted") => {
-            return common::skip("a network namespace needs root");
+            return harness::skip("a network namespace needs root");
         }
         Ok(output) => output,
-        Err(error) => return common::skip(&format!("unshare: {error}")),
+        Err(error) => return harness::skip(&format!("unshare: {error}")),
     };
     let text = String::from_utf8_lossy(&output.stdout);
     let log = fs::read_to_string(site.path("run.log")).unwrap_or_default();

@@ -2,10 +2,6 @@
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
-#[path = "../common/mod.rs"]
-mod common;
-#[path = "../common/conversation.rs"]
-mod conversation;
 mod debugger;
 mod errors;
 mod fork;
@@ -254,7 +250,7 @@ fn the_program_writes_a_capture() {
     );
     let output = match Command::new("tcpdump").args(["-nttXr"]).arg(&file).output() {
         Ok(output) => output,
-        Err(error) => return common::skip(&format!("tcpdump: {error}")),
+        Err(error) => return harness::skip(&format!("tcpdump: {error}")),
     };
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -4,6 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
+use harness::conversation::{emitted, firmware, record};
+use harness::postgres::{Options, Postgres};
 use quorate::config::Config;
 use quorate::guest::Guest;
 use quorate::guest::images::{GuestFiles, networks};
@@ -11,10 +13,6 @@ use quorate::log::{AgreedTime, Entry, Grant, Log, Term};
 use quorate::replay::Source;
 use quorate::store::{Missing, PATIENCE, migrate, open};
 use tempfile::TempDir;
-
-use crate::common;
-use crate::common::postgres::{Options, Postgres};
-use crate::conversation::{emitted, firmware, record};
 
 /// 2026-11-28T07:00:00Z.
 pub const START: AgreedTime = AgreedTime(1_795_849_200_000_000_000);
@@ -54,7 +52,7 @@ pub enum Store {
 impl Site {
     /// The conversation with the FreeRTOS guest, or `None` where it cannot run.
     pub fn conversation(store: Store) -> Option<Site> {
-        let firmware = firmware().map_err(|reason| common::skip(&reason)).ok()?;
+        let firmware = firmware().map_err(|reason| harness::skip(&reason)).ok()?;
         let guest = format!("board = \"mps2-an385\"\nfirmware = \"{}\"", firmware.display());
         let mut site = Site::new(store, &guest)?;
         let (genesis, mut original) = site.switched_on();

@@ -24,8 +24,7 @@ fn tool(folder: &Path, line: &str, input: &str) -> Option<String> {
     let mut child = match child {
         Ok(child) => child,
         Err(error) => {
-            assert!(std::env::var_os("QUORATE_REQUIRE").is_none(), "{program}: {error}");
-            eprintln!("skipped: {program} does not start: {error}");
+            skip::skip(&format!("{program} does not start: {error}"));
             return None;
         }
     };

@@ -22,8 +22,7 @@ fn tool(folder: &Path, line: &[&str]) {
 /// A folder with `disk.raw`; `None`: this host has no such tools.
 fn folder() -> Option<TempDir> {
     if let Err(error) = Command::new("qemu-img").arg("--version").output() {
-        assert!(std::env::var_os("QUORATE_REQUIRE").is_none(), "qemu-img: {error}");
-        eprintln!("skipped: qemu-img does not start: {error} (Debian: qemu-utils)");
+        skip::skip(&format!("qemu-img does not start: {error} (Debian: qemu-utils)"));
         return None;
     }
     let folder = tempfile::tempdir().unwrap();

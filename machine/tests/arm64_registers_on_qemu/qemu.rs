@@ -47,7 +47,7 @@ impl Qemu {
         let mut process = match started {
             Ok(process) => process,
             Err(error) => {
-                eprintln!("skipped: qemu-system-aarch64 does not start: {error}");
+                skip::skip(&format!("qemu-system-aarch64 does not start: {error}"));
                 return None;
             }
         };

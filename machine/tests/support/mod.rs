@@ -244,12 +244,8 @@ pub fn another_host() -> Option<Command> {
     Some(command)
 }
 
-/// Says that a test cannot run here; where that is not allowed (CI sets QUORATE_REQUIRE) it fails.
-#[allow(clippy::disallowed_methods)] // a setting of the test run, not of the machine
-pub fn skip(reason: &str) {
-    assert!(std::env::var_os("QUORATE_REQUIRE").is_none(), "cannot run: {reason}");
-    eprintln!("skipped: {reason}");
-}
+#[allow(unused_imports)] // each test program uses a part of this module
+pub use skip::skip;
 
 /// A grant that lets `ns` nanoseconds pass, at one instruction each.
 pub fn grant(machine: &Machine, ns: u64) -> Grant {

@@ -25,8 +25,6 @@ mod run;
 mod script;
 mod wire;
 
-use std::io::Write;
-
 use compare::Difference;
 use netfilter::Netfilter;
 use network::Ipv6;
@@ -46,10 +44,7 @@ fn with_translated_ipv6_we_deliver_what_linux_delivers() {
 
 fn check(mode: Ipv6) {
     if let Some(reason) = Netfilter::obstacle() {
-        assert!(std::env::var_os("QUORATE_REQUIRE").is_none(), "cannot run: {reason}");
-        // The test harness would hide the output of `eprintln!`.
-        writeln!(std::io::stderr(), "skipped: {reason}").expect("standard error is open");
-        return;
+        return skip::skip(&reason.to_string());
     }
     let seeds = match number("SEED") {
         Some(seed) => seed..=seed,

@@ -161,8 +161,7 @@ fn tcpdump_reads_it() {
         .stdout(Stdio::piped())
         .spawn();
     let Ok(mut tcpdump) = tcpdump else {
-        let _ = writeln!(io::stderr(), "skipped: tcpdump is not installed"); // past the harness, which hides it
-        return;
+        return skip::skip("tcpdump is not installed");
     };
     tcpdump.stdin.take().unwrap().write_all(&file).unwrap();
     let output = String::from_utf8(tcpdump.wait_with_output().unwrap().stdout).unwrap();

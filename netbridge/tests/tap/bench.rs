@@ -1,6 +1,5 @@
 //! A network namespace for one test, removed with it.
 
-use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -150,9 +149,8 @@ impl Drop for Bench {
     }
 }
 
-/// Past the test harness, which hides what passing tests print.
 pub fn skip<T>(reason: &str) -> Option<T> {
-    let _ = writeln!(std::io::stderr(), "skipped: {reason}");
+    skip::skip(reason);
     None
 }
 

@@ -297,7 +297,7 @@ mod test {
             let mut compiler = Command::new("iasl");
             match compiler.current_dir(folder.path()).args(["-d", "dsdt.aml"]).output() {
                 Ok(output) => assert!(output.status.success(), "{output:?}"),
-                Err(error) => return eprintln!("skipped: iasl does not start: {error} (Debian: acpica-tools)"),
+                Err(error) => return skip::skip(&format!("iasl does not start: {error} (Debian: acpica-tools)")),
             }
             let source = std::fs::read_to_string(file.with_extension("dsl")).unwrap();
             assert!(

@@ -24,12 +24,11 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use tokio::sync::oneshot;
-use tokio_rustls::TlsAcceptor;
-
 use quorate_guest::config::{Config, ConfigError, Web};
 use quorate_protocol::log::{AgreedTime, Anchor, Chain, Index, Operator, Payload};
 pub use tls::acceptor;
+use tokio::sync::oneshot;
+use tokio_rustls::TlsAcceptor;
 
 use crate::admin::{AdminBackend, Refusal};
 use transcript::Transcript;

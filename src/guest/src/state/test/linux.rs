@@ -103,10 +103,10 @@ fn configure_and_ping() {
 #[test]
 fn linux_takes_the_gateway_for_its_router_and_an_address_of_the_prefix() {
     if !nix::unistd::Uid::effective().is_root() {
-        return eprintln!("skipped: a TAP needs root");
+        return skip::skip("a TAP needs root");
     }
     if !std::path::Path::new("/proc/sys/net/ipv6").is_dir() {
-        return eprintln!("skipped: this kernel has no IPv6");
+        return skip::skip("this kernel has no IPv6");
     }
     std::thread::spawn(configure_and_ping).join().unwrap();
 }

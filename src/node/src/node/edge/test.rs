@@ -97,7 +97,7 @@ fn longest_look_at_the_tap() -> (Duration, u64) {
 #[test]
 fn a_flood_does_not_hold_the_main_loop_up() {
     if !nix::unistd::Uid::effective().is_root() {
-        return eprintln!("skipped: a TAP needs root");
+        return skip::skip("a TAP needs root");
     }
     let (longest, frames) = std::thread::spawn(longest_look_at_the_tap).join().unwrap();
     println!("{longest:?} at most, for {frames} frames");

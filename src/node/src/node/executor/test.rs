@@ -38,9 +38,7 @@ fn what_most_nodes_have_is_compared_with_the_own_state() {
 /// An executor with a fragile guest, and a TAP in a network of its own; `None` where that may not be made, which is said.
 fn executor(genesis: &Entry) -> Option<(Executor, Receiver<Report>)> {
     if let Err(error) = unshare(CloneFlags::CLONE_NEWNET) {
-        let required = std::env::var_os("QUORATE_REQUIRE").is_some_and(|value| value == "1");
-        assert!(!required, "must not be skipped: {error}");
-        eprintln!("skipped: a network namespace: {error}");
+        skip::skip(&format!("a network namespace: {error}"));
         return None;
     }
     let runtime = tokio::runtime::Builder::new_current_thread()

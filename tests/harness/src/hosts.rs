@@ -1,0 +1,434 @@
+//! Three hosts, each with a systemd of its own, on which the package is installed as docs/install.md says.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use quorate::admin::Status;
+
+use quorate::demo::client::{Conversation, Pace};
+use quorate::demo::topology::isolate;
+use quorate::replica::Readiness;
+
+use crate::network::{self, ANYCAST, FLOATING, HOSTS, Layout, OF_PROVIDER, PREFIX};
+use crate::postgres::{Options, Postgres};
+use crate::shell::{output, sh};
+use crate::skip;
+
+/// Patience for what takes seconds at most on two busy cores.
+pub const PATIENCE: Duration = Duration::from_secs(90);
+
+/// Trees of control groups, by how the outer system mounts them.
+const CGROUPS: [&str; 2] = ["/sys/fs/cgroup/systemd", "/sys/fs/cgroup/unified"];
+
+/// The lab; dropped, nothing of it is left.
+pub struct Lab {
+    pub folder: tempfile::TempDir,
+    layout: Layout,
+    postgres: Postgres,
+    hosts: Vec<Option<Child>>,
+    routers: Vec<Child>,
+    package: PathBuf,
+    /// The hosts' root folder, as they are made from it.
+    image: String,
+    /// From `dpkg -i` on the first host to the first answer of the guest.
+    pub installed_after: Duration,
+}
+
+impl Lab {
+    /// Everything, from nothing; `None`: not possible here, and said so.
+    pub fn start(layout: Layout) -> Option<Lab> {
+        if !nix::unistd::Uid::effective().is_root() {
+            skip("containers need root");
+            return None;
+        }
+        // While there is a way to Debian's packages.
+        let image = output(&mut Command::new(crate::source("tests/lab/image"))).unwrap();
+        isolate().unwrap();
+        let folder = tempfile::Builder::new()
+            .prefix("quorate-lab-")
+            .tempdir_in("/var/tmp")
+            .unwrap();
+        let mut routers = Vec::new();
+        if layout == Layout::Anycast {
+            network::build(folder.path());
+            routers.extend([1, 2].map(|n| network::start_router(folder.path(), n)));
+            HOSTS.into_iter().for_each(network::add_host);
+        } else {
+            network::build_switch(layout);
+        }
+        // As udev makes it on a host; here it may be root's alone.
+        sh(&format!("mknod -m 666 {}/tun c 10 200", folder.path().display()));
+        let options = Options {
+            listen: vec!["10.9.0.254".into()],
+            prefix: ["ip", "netns", "exec", "switch"].map(String::from).to_vec(),
+            ..Options::default()
+        };
+        let postgres = Postgres::start_or_skip(options)?;
+        let package = package(folder.path(), None);
+        let mut lab = Lab {
+            folder,
+            layout,
+            postgres,
+            hosts: HOSTS.map(|_| None).into(),
+            routers,
+            package,
+            image: image.trim().to_owned(),
+            installed_after: Duration::ZERO,
+        };
+        for host in HOSTS {
+            lab.boot(host);
+        }
+        let unit = if layout == Layout::Anycast {
+            "bird"
+        } else {
+            "multi-user.target"
+        };
+        HOSTS.iter().for_each(|host| {
+            lab.wait(&format!("{host} to boot"), |lab| {
+                lab.try_on(host, &format!("systemctl is-active -q {unit}")).is_ok()
+            })
+        });
+        lab.install();
+        Some(lab)
+    }
+
+    /// What an operator does.
+    fn install(&mut self) {
+        let begun = Instant::now();
+        for host in HOSTS {
+            self.copy(host, &self.package.clone(), "quorate.deb");
+        }
+        let firmware = output(&mut Command::new(crate::source("tests/guests/freertos/build"))).unwrap();
+        self.copy("a", Path::new(firmware.lines().last().unwrap()), "freertos.elf");
+        let guest = "board = 'mps2-an385'\nfirmware = 'freertos.elf'\nmac = '02:77:00:00:00:02'\n";
+        std::fs::write(self.root("a").join("root/guest.toml"), guest).unwrap();
+        self.on("a", "dpkg -i /root/quorate.deb");
+        let store = format!(
+            "postgresql://postgres@10.9.0.254:{}/postgres?sslmode=disable",
+            self.postgres.port()
+        );
+        let nodes: String = HOSTS
+            .iter()
+            .map(|host| format!(" --node {host}=10.9.0.{}", network::number(host)))
+            .collect();
+        let network = match self.layout {
+            Layout::Floating => format!("--external {} --external {} --forward all", FLOATING[0], FLOATING[1]),
+            Layout::Bridged => "--bridge br0".to_owned(),
+            Layout::Anycast => format!(
+                "--external {ANYCAST} --external {} --external {} --prefix {PREFIX} --forward all",
+                OF_PROVIDER[0], OF_PROVIDER[1]
+            ),
+        };
+        let init = format!("quorate init door{nodes} --store '{store}' {network} --guest /root/guest.toml");
+        let said = self.on("a", &init);
+        let mut invitations = said
+            .lines()
+            .filter_map(|line| Some(line).filter(|line| line.starts_with("quorate1-")));
+        for host in ["b", "c"] {
+            let invitation = invitations
+                .next()
+                .unwrap_or_else(|| panic!("no invitation for {host}:\n{said}"));
+            self.on(
+                host,
+                &format!("dpkg -i /root/quorate.deb && echo {invitation} | quorate join"),
+            );
+        }
+        self.wait_answering(self.layout.address());
+        self.installed_after = begun.elapsed();
+        if self.layout == Layout::Anycast {
+            self.name_providers();
+        }
+        self.settle();
+    }
+
+    /// Wait until the guest answers the client's ping at `address`.
+    pub fn wait_answering(&self, address: &str) {
+        let ping = "netns exec client ping -c 1 -W 1".split(' ').chain([address]);
+        self.wait("the guest to answer", |_| {
+            output(Command::new("ip").args(ping.clone())).is_ok()
+        });
+    }
+
+    fn name_providers(&self) {
+        for host in HOSTS {
+            let uplink = |n: usize| {
+                format!(
+                    "[[uplink]]\nlink = 'up{n}'\ngateway = '10.1.{n}.1'\nexternal = ['{}']\n",
+                    OF_PROVIDER[n - 1]
+                )
+            };
+            let uplinks = format!(
+                "cat >>/etc/quorate/door/node.toml <<'END'\n{}{}END\n",
+                uplink(1),
+                uplink(2)
+            );
+            self.on(host, &format!("{uplinks}systemctl restart quorate-uplinks@door"));
+        }
+    }
+
+    fn root(&self, host: &str) -> PathBuf {
+        self.folder.path().join(host).join("root")
+    }
+
+    /// Put a file into a host's /root.
+    pub fn copy(&self, host: &str, file: &Path, name: &str) {
+        std::fs::copy(file, self.root(host).join("root").join(name)).unwrap();
+    }
+
+    fn index(host: &str) -> usize {
+        HOSTS.iter().position(|name| *name == host).unwrap()
+    }
+
+    /// Switch a host on. One that reboots comes back by itself.
+    pub fn boot(&mut self, host: &str) {
+        let folder = self.folder.path().join(host);
+        let root = self.root(host);
+        if !root.join("usr").exists() {
+            let (image, folder) = (&self.image, folder.display());
+            sh(&format!(
+                "mkdir -p {folder}/up {folder}/work {folder}/root
+                 mount -t overlay overlay -o lowerdir={image},upperdir={folder}/up,workdir={folder}/work {folder}/root"
+            ));
+            match self.layout {
+                Layout::Anycast => configure_bird(host, &root),
+                _ => sh(&format!(
+                    "cd {folder}/root; rm -r etc/bird; ln -s /dev/null etc/systemd/system/bird.service"
+                )),
+            }
+        }
+        // The network namespace outlives a boot, which TAPs do not. BIRD's hosts keep theirs.
+        let forget_taps = match self.layout {
+            Layout::Anycast => String::new(),
+            _ => format!("for tap in door door-up; do ip -n {host} link del $tap 2>/dev/null; done"),
+        };
+        // Without a systemd outside, all containers would share one control group: each gets a parent of its own. With
+        // --keep-unit, nspawn ends with 133 when the host inside reboots, and wants to be started again.
+        let script = format!(
+            "for tree in {}; do [ ! -d $tree ] || {{ mkdir -p $tree/quorate-lab-{host}; echo $$ >$tree/quorate-lab-{host}/cgroup.procs; }}; done
+             export SYSTEMD_NSPAWN_API_VFS_WRITABLE=network
+             while
+               {forget_taps}
+               systemd-nspawn --quiet --boot --machine={host} --directory={} --register=no --keep-unit --console=pipe \
+                 --network-namespace-path=/run/netns/{host} --capability=CAP_NET_ADMIN --bind={}:/dev/net/tun
+               [ $? = 133 ]
+             do :; done",
+            CGROUPS.join(" "),
+            root.display(),
+            self.folder.path().join("tun").display()
+        );
+        let console = std::fs::File::options()
+            .create(true)
+            .append(true)
+            .open(folder.join("console"))
+            .unwrap();
+        // Its processes are a family of their own, which dies with the first one, and that with the test.
+        let mut command = Command::new("setpriv");
+        command.args("--pdeathsig KILL unshare --pid --mount --mount-proc --fork --kill-child bash -c".split(' '));
+        command.arg(&script).stdin(Stdio::null());
+        command.stdout(console.try_clone().unwrap()).stderr(console);
+        self.hosts[Self::index(host)] = Some(command.spawn().unwrap());
+    }
+
+    /// PID 1 of a host, as seen from outside.
+    fn leader(&self, host: &str) -> Option<String> {
+        let outer = self.hosts[Self::index(host)].as_ref()?.id();
+        let child = |of: String| {
+            output(Command::new("pgrep").args(["-P", &of]))
+                .ok()
+                .map(|text| text.trim().to_owned())
+        };
+        (0..3).try_fold(outer.to_string(), |process, _| child(process))
+    }
+
+    /// Reboot a host, and wait until it has another PID 1. No command runs on it meanwhile: systemd-shutdown would wait in vain to be told
+    /// of the end of a process that is not its child.
+    pub fn reboot(&self, host: &str) {
+        let before = self.leader(host);
+        drop(self.try_on(host, "systemctl reboot"));
+        let is_new = |lab: &Lab| lab.leader(host).is_some_and(|leader| Some(leader) != before);
+        self.wait(&format!("{host} to reboot"), is_new);
+    }
+
+    /// Pull a host's plug: nothing of it is heard any more, and no process of it ends in order.
+    pub fn power_off(&mut self, host: &str) {
+        network::set_silent(self.layout, host, true);
+        self.end(host);
+    }
+
+    fn end(&mut self, host: &str) {
+        if let Some(mut outer) = self.hosts[Self::index(host)].take() {
+            let _ = outer.kill();
+            let _ = outer.wait();
+        }
+    }
+
+    /// Router `n` loses its power.
+    pub fn lose_router(&mut self, n: usize) {
+        network::set_router(n, false);
+        let router = &mut self.routers[n - 1];
+        router.kill().unwrap();
+        router.wait().unwrap();
+    }
+
+    /// And has it again.
+    pub fn mend_router(&mut self, n: usize) {
+        network::set_router(n, true);
+        self.routers[n - 1] = network::start_router(self.folder.path(), n);
+    }
+
+    /// Plug it in again.
+    pub fn power_on(&mut self, host: &str) {
+        network::set_silent(self.layout, host, false);
+        self.boot(host);
+    }
+
+    /// What a command on a host prints; why it did not succeed.
+    pub fn try_on(&self, host: &str, command: &str) -> Result<String, String> {
+        let leader = self.leader(host).ok_or("the host is off")?;
+        let mut enter = Command::new("timeout");
+        enter
+            .args(["60", "nsenter", "-t", &leader])
+            .args("-m -u -i -n -p -r -w -- env -i PATH=/usr/sbin:/usr/bin HOME=/root sh -c".split(' '));
+        output(enter.arg(command).stdin(Stdio::null()))
+    }
+
+    /// The same, where it must.
+    pub fn on(&self, host: &str, command: &str) -> String {
+        self.try_on(host, command)
+            .unwrap_or_else(|why| panic!("on {host}: {command}: {why}\n{}", self.describe()))
+    }
+
+    /// What a host's node says of itself.
+    pub fn status(&self, host: &str) -> Option<Status> {
+        let text = self.try_on(host, "quorate status --json").ok()?;
+        serde_json::from_str(&text).ok()
+    }
+
+    /// Wait until `condition` holds.
+    pub fn wait(&self, what: &str, condition: impl Fn(&Lab) -> bool) {
+        let begun = Instant::now();
+        while !condition(self) {
+            assert!(begun.elapsed() < PATIENCE, "waited for {what}\n{}", self.describe());
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    /// Wait until all three nodes serve, and the routers, if any, send to all of them.
+    pub fn settle(&self) {
+        let routes = |router: &str, to: &str| {
+            let family = if to.contains(':') { "-6" } else { "-4" };
+            let routes = output(Command::new("ip").args([family, "-n", router, "route", "show", to]));
+            routes.is_ok_and(|text| text.matches("nexthop").count() == HOSTS.len())
+        };
+        let all = |router: &str, of_provider| [ANYCAST, of_provider, PREFIX].iter().all(|to| routes(router, to));
+        let both = |_: &Lab| all("r1", OF_PROVIDER[0]) && all("r2", OF_PROVIDER[1]);
+        if self.layout == Layout::Anycast {
+            self.wait("both routers to send to all hosts", both);
+        }
+        for host in HOSTS {
+            let ready = |lab: &Lab| {
+                lab.status(host)
+                    .is_some_and(|status| status.readiness == Readiness::Ready)
+            };
+            self.wait(&format!("{host} to serve"), ready);
+        }
+    }
+
+    /// A client asks the guest at `address`, and waits for each answer, while something happens to the host that it reaches, by
+    /// this card: the longest that it waited.
+    pub fn survives(
+        &mut self,
+        address: &str,
+        what: &str,
+        strike: impl FnOnce(&mut Lab, &'static str, &'static str),
+    ) -> Duration {
+        let echo = SocketAddr::new(address.parse().unwrap(), 7);
+        let conversation = Conversation::start(echo, 256, Pace::WhenBack).unwrap();
+        let (host, card) = self.path();
+        let begun = Instant::now();
+        strike(self, host, card);
+        let (heard, until) = (conversation.echoes(), Instant::now() + PATIENCE);
+        while conversation.echoes() < heard + 200 {
+            let lives = conversation.alive() && Instant::now() < until;
+            assert!(lives, "{what}: the connection is lost\n{}", self.describe());
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        let transcript = conversation.finish();
+        assert_eq!((transcript.bytes_lost(), &transcript.broken), (0, &None), "{what}");
+        let gap = transcript.longest_gap(Some(begun));
+        eprintln!("{what} ({host}): longest gap {gap:?}");
+        gap
+    }
+
+    /// The host, and its NIC, through which the client reaches the guest now.
+    fn path(&self) -> (&'static str, &'static str) {
+        let role = match self.layout {
+            Layout::Anycast => return network::path(),
+            Layout::Floating => "speaker",
+            Layout::Bridged => "sequencer",
+        };
+        let status: serde_json::Value = serde_json::from_str(&self.on("a", "quorate status --json")).unwrap();
+        let host = HOSTS.into_iter().find(|host| status[role] == *host);
+        (host.unwrap_or_else(|| panic!("no {role}: {status}")), "m0")
+    }
+
+    /// Another version of the package.
+    pub fn next_package(&self) -> PathBuf {
+        package(self.folder.path(), Some("9.9"))
+    }
+
+    /// What the hosts say.
+    fn describe(&self) -> String {
+        let say = |host: &&str| {
+            let log = "systemctl --no-pager status 'quorate*' | tail -n 40; journalctl --no-pager -n 15 -u bird
+                       systemctl --no-pager list-jobs; ps -e -o pid,stat,args";
+            format!("--- {host}\n{}\n", self.try_on(host, log).unwrap_or_else(|why| why))
+        };
+        HOSTS.iter().map(say).collect()
+    }
+}
+
+impl Drop for Lab {
+    fn drop(&mut self) {
+        for host in HOSTS {
+            self.end(host);
+            let root = self.root(host);
+            let _ = output(Command::new("umount").arg(&root));
+            for tree in CGROUPS {
+                let groups = format!(
+                    "[ ! -d {tree}/quorate-lab-{host} ] || find {tree}/quorate-lab-{host} -depth -type d -exec rmdir {{}} \\;"
+                );
+                let _ = output(Command::new("sh").args(["-c", &groups]));
+            }
+        }
+        for router in &mut self.routers {
+            let _ = router.kill();
+            let _ = router.wait();
+        }
+    }
+}
+
+/// The example's settings, and the addresses that only one provider routes.
+fn configure_bird(host: &str, root: &Path) {
+    let number = network::number(host);
+    let id = format!(
+        "router id 10.9.0.{number};\ndefine R1 = 10.1.1.1;\ndefine R2 = 10.1.2.1;\n\
+         define R1V6 = 2001:db8:1:1::1;\ndefine R2V6 = 2001:db8:1:2::1;\n"
+    );
+    std::fs::write(root.join("etc/bird/id.conf"), id).unwrap();
+    let route = |address: &str| format!("route {address}/32 via \"door-up\";");
+    let routes = [ANYCAST, OF_PROVIDER[0], OF_PROVIDER[1]].map(route).join(" ");
+    let settings = include_str!("../../../systemd/examples/bird.conf").replace(&route(ANYCAST), &routes);
+    std::fs::write(root.join("etc/bird/bird.conf"), settings).unwrap();
+}
+
+fn package(folder: &Path, version: Option<&str>) -> PathBuf {
+    let out = folder.join(version.unwrap_or("package"));
+    let mut command = Command::new(crate::source("systemd/build-deb"));
+    command.arg(crate::program()).arg(&out);
+    output(command.envs(version.map(|version| ("VERSION", version)))).unwrap();
+    let mut files = std::fs::read_dir(out).unwrap();
+    files.next().unwrap().unwrap().path()
+}

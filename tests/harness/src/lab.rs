@@ -1,0 +1,538 @@
+//! A cluster under test: namespaces, nodes, router, client, and a real store whose wire to each node can be cut.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use quorate::admin::Process;
+use quorate::demo::cities::Distances;
+use quorate::demo::client::{Conversation, Pace, connect, get};
+use quorate::demo::cluster::{Cluster, Spec};
+use quorate::demo::topology::switch::{self, Attachment, FLOATING};
+use quorate::demo::topology::{self, EXTERNAL, PEERS, Topology, isolate, node, output};
+use quorate::replica::Readiness;
+
+use crate::gateway::Gateway;
+use crate::patroni::Patroni;
+use crate::postgres::{Options, Postgres};
+use crate::skip;
+
+pub mod guests;
+pub use guests::{GuestKind, built, debian, python};
+
+/// Patience for what takes seconds at most on two busy cores.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Hosts of the database with [`StoreKind::Hosts`].
+const HOSTS: usize = 3;
+/// The switch's own address, where its database listens.
+const DATABASE: &str = "10.9.0.254";
+
+/// Which store the log is in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StoreKind {
+    /// One SQLite file that all nodes share.
+    Sqlite,
+    /// A PostgreSQL server of the test's own, a gateway in front of it for each node: its wire to the database.
+    Postgres,
+    /// The same behind three gateways that all nodes name as the database's hosts, as CockroachDB's.
+    Hosts,
+    /// Three PostgreSQL servers with quorum commit and Patroni, on the network between the nodes.
+    Quorum,
+}
+
+/// What differs from the usual cluster.
+#[derive(Debug, Clone)]
+pub struct Setup {
+    /// Which guest.
+    pub guest: GuestKind,
+    /// Further lines of `[guest]`.
+    pub guest_extra: &'static str,
+    /// Further lines of `[network]`.
+    pub network_extra: &'static str,
+    /// Where the log is.
+    pub store: StoreKind,
+    /// How many nodes.
+    pub nodes: usize,
+    /// `nat` or `l2`.
+    pub mode: &'static str,
+    /// Egress policy.
+    pub egress: &'static str,
+    /// Further lines of cluster.toml.
+    pub cluster_extra: &'static str,
+    /// Further lines of every node.toml.
+    pub node_extra: &'static str,
+    /// The guest has a second network card, on a segment of its own as it is.
+    pub second_card: bool,
+    /// Every node has an external address of its own, too.
+    pub own_addresses: bool,
+    /// Start with every node's wire to the database cut (PostgreSQL only).
+    pub database_down: bool,
+    /// The nodes reach PostgreSQL without gateways, which read each statement whole before they pass it on.
+    pub direct: bool,
+    /// The nodes are in different cities (PostgreSQL only, and without gateways).
+    pub distances: Option<Distances>,
+    /// The nodes are started as this version, beside which [`Lab::install`] puts others.
+    pub version: Option<&'static str>,
+    /// The nodes run this program instead of the one under test.
+    pub program: Option<PathBuf>,
+    /// Hosts, client and database are on one switch, without a router. `network_extra` has all addresses and rules then.
+    pub switch: Option<Attachment>,
+}
+
+impl Setup {
+    /// Three nodes, translated, answers leave where questions came in.
+    pub fn on(store: StoreKind) -> Setup {
+        Setup {
+            guest: GuestKind::Freertos,
+            guest_extra: "",
+            network_extra: "",
+            store,
+            nodes: 3,
+            mode: "nat",
+            egress: "ingress-owner",
+            cluster_extra: "",
+            node_extra: "",
+            second_card: false,
+            own_addresses: false,
+            database_down: false,
+            direct: false,
+            version: None,
+            distances: None,
+            program: None,
+            switch: None,
+        }
+    }
+
+    /// Three nodes on one switch; the guest has the addresses [`FLOATING`] and [`switch::FLOATING_IPV6`].
+    pub fn floating(store: StoreKind) -> Setup {
+        Setup {
+            switch: Some(Attachment::Plain),
+            network_extra: "guest = '10.77.0.2/24'\ngateway = '10.77.0.1'\n\
+                 external = ['10.9.0.150', '2001:db8:a::150']\nforward = ['all']\n",
+            ..Setup::on(store)
+        }
+    }
+
+    /// The same on PostgreSQL, in cities that are so many milliseconds apart; a commit takes as long from each.
+    pub fn apart(ms: u64) -> Setup {
+        let between = Duration::from_millis(ms);
+        let database = vec![between; 3];
+        Setup {
+            distances: Some(Distances { between, database }),
+            ..Setup::on(StoreKind::Postgres)
+        }
+    }
+
+    /// The same with Debian as the guest.
+    pub fn debian_on(store: StoreKind) -> Setup {
+        Setup {
+            guest: GuestKind::Debian,
+            ..Setup::on(store)
+        }
+    }
+}
+
+/// The cluster and what it stands on. Fields are dropped in this order.
+pub struct Lab {
+    pub cluster: Cluster,
+    /// Of each node ([`StoreKind::Postgres`]), or the database's hosts ([`StoreKind::Hosts`]).
+    pub gateways: Vec<Gateway>,
+    guest: GuestKind,
+    /// Where clients reach a translated guest.
+    external: IpAddr,
+    postgres: Option<Postgres>,
+    quorum: Option<Patroni>,
+    directory: tempfile::TempDir,
+}
+
+impl Lab {
+    /// Start nodes and wait until they are ready and the guest answers. `None`: cannot run here (said so).
+    pub fn start(setup: &Setup) -> Option<Lab> {
+        let lab = Lab::start_nodes(setup)?;
+        lab.wait_answering();
+        Some(lab)
+    }
+
+    /// Start nodes and wait for nothing.
+    pub fn start_nodes(setup: &Setup) -> Option<Lab> {
+        if !nix::unistd::geteuid().is_root() {
+            skip("network namespaces need root");
+            return None;
+        }
+        let directory = tempfile::Builder::new().prefix("quorate-test-").tempdir().unwrap();
+        isolate().unwrap();
+        let (topology, options) = match setup.switch {
+            None => (Topology::build(setup.nodes), Options::default()),
+            Some(attachment) => (switch::build(setup.nodes, attachment), on_the_switch()),
+        };
+        let topology = topology.unwrap();
+        let postgres = match setup.store {
+            StoreKind::Sqlite | StoreKind::Quorum => None,
+            StoreKind::Postgres | StoreKind::Hosts => Some(Postgres::start_or_skip(options)?),
+        };
+        let quorum = (setup.store == StoreKind::Quorum).then(|| Patroni::start(&topology));
+        let count = match setup.store {
+            StoreKind::Hosts => HOSTS,
+            _ if setup.direct || setup.switch.is_some() => 0,
+            _ => setup.nodes,
+        };
+        let gateway = |postgres: &Postgres, index| {
+            let gateway = Gateway::start(&directory.path().join(format!("db{index}")), &postgres.socket());
+            gateway.set_cut(setup.database_down);
+            gateway
+        };
+        let gateways: Vec<Gateway> = match &postgres {
+            None => Vec::new(),
+            Some(postgres) => (0..count).map(|index| gateway(postgres, index)).collect(),
+        };
+        let stores = match setup.store {
+            StoreKind::Hosts => vec![Gateway::url(&gateways); setup.nodes],
+            _ => gateways.iter().map(|gateway| Gateway::url([gateway])).collect(),
+        };
+        let (guest, network_extra) = setup.guest.settings();
+        let spec = Spec {
+            program: match (setup.version, &setup.program) {
+                (Some(version), _) => install(directory.path(), version),
+                (None, Some(program)) => program.clone(),
+                (None, None) => crate::program(),
+            },
+            nodes: setup.nodes,
+            machine: "test".into(),
+            store: match (&postgres, &quorum) {
+                (Some(postgres), _) if setup.switch.is_some() => postgres.tcp_url(DATABASE) + "?sslmode=disable",
+                (Some(postgres), _) => postgres.url(),
+                (None, Some(quorum)) => quorum.url(),
+                (None, None) => format!("sqlite:{}", directory.path().join("log.sqlite").display()),
+            },
+            stores,
+            guest: format!("{}{guest}", setup.guest_extra),
+            network_extra: match setup.mode {
+                "nat" => network_extra + setup.network_extra,
+                _ => setup.network_extra.into(),
+            },
+            mode: setup.mode,
+            egress: setup.egress,
+            cluster_extra: setup.cluster_extra.into(),
+            node_extra: setup.node_extra.into(),
+            second_card: setup.second_card,
+            own_addresses: setup.own_addresses,
+            distances: setup.distances.clone(),
+        };
+        let (cluster, external) = match setup.switch {
+            None => (Cluster::start_on(topology, spec, directory.path()), EXTERNAL),
+            Some(_) => (Cluster::start_on_switch(topology, spec, directory.path()), FLOATING),
+        };
+        Some(Lab {
+            cluster: cluster.unwrap(),
+            external: external.into(),
+            gateways,
+            guest: setup.guest,
+            postgres,
+            quorum,
+            directory,
+        })
+    }
+
+    /// Wait until every running node is ready and the guest answers the client.
+    pub fn wait_answering(&self) {
+        match self.guest {
+            GuestKind::Freertos => self.wait_answering_at(self.guest(80)),
+            GuestKind::Debian | GuestKind::DebianWith(_) => {
+                self.cluster.wait_ready(PATIENCE).unwrap();
+                let answers = || connect(self.guest(389)).is_ok();
+                self.cluster
+                    .wait_for("the directory to answer", PATIENCE, answers)
+                    .unwrap();
+            }
+            GuestKind::Shell | GuestKind::PcShell | GuestKind::Uefi | GuestKind::Cloud => {
+                self.cluster.wait_ready(PATIENCE).unwrap()
+            }
+        }
+    }
+
+    /// The same, through one of its addresses.
+    pub fn wait_answering_at(&self, address: SocketAddr) {
+        self.cluster.wait_ready(PATIENCE).unwrap();
+        self.cluster
+            .wait_for("the guest to answer", PATIENCE, || get(address, "/status.json").is_ok())
+            .unwrap();
+    }
+
+    /// A port of the guest, as this lab's client knows it.
+    pub fn guest(&self, port: u16) -> SocketAddr {
+        SocketAddr::new(self.external, port)
+    }
+
+    /// Wait until `condition` holds.
+    pub fn wait(&self, what: &str, condition: impl FnMut() -> bool) {
+        if let Err(error) = self.cluster.wait_for(what, PATIENCE, condition) {
+            panic!("{error}");
+        }
+    }
+
+    /// Wait until `conversation` has had a hundred more echoes.
+    pub fn goes_on(&self, conversation: &Conversation) {
+        let heard = conversation.echoes();
+        self.wait("the conversation to go on", || conversation.echoes() > heard + 100);
+    }
+
+    /// What `quorate ... --json` prints about node `index`.
+    pub fn json(&self, index: usize, command: &str) -> serde_json::Value {
+        serde_json::from_str(&self.prints(index, &[command, "--json"])).unwrap()
+    }
+
+    /// The node that answers ARP for the guest; waits until all running nodes name the same one of them.
+    pub fn speaker(&self) -> usize {
+        let mut agreed = None;
+        self.wait("the nodes to name one speaker", || {
+            let running = self.cluster.running();
+            let named: Vec<_> = running.iter().map(|&index| self.json(index, "status")).collect();
+            let is_named = |index: &usize| named.iter().all(|status| status["speaker"] == node(*index));
+            agreed = running.into_iter().find(is_named);
+            agreed.is_some()
+        });
+        agreed.unwrap()
+    }
+
+    /// Packets that the running nodes have dropped for `reason`, together.
+    pub fn drops(&self, reason: &str) -> u64 {
+        let of = |index| self.json(index, "status")["edge"]["drops"][reason].as_u64();
+        self.cluster.running().into_iter().filter_map(of).sum()
+    }
+
+    /// Node `index`'s host on the switch loses its power: nobody gets a FIN, and no carrier changes.
+    pub fn power_off(&mut self, index: usize) {
+        switch::set_silent(index, true).unwrap();
+        self.cluster.kill(index);
+    }
+
+    /// And has it again.
+    pub fn power_on(&mut self, index: usize) {
+        switch::set_silent(index, false).unwrap();
+        self.cluster.prepare_host(index).unwrap();
+        self.cluster.start_node(index).unwrap();
+    }
+
+    /// Change one of node `index`'s settings files.
+    pub fn edit(&self, index: usize, file: &str, change: impl Fn(String) -> String) {
+        let file = self.cluster.node_directory(index).join(file);
+        std::fs::write(&file, change(std::fs::read_to_string(&file).unwrap())).unwrap();
+    }
+
+    /// What `quorate guest apply` prints, when all nodes have switched.
+    pub fn apply(&self) -> String {
+        let first = self.cluster.running()[0];
+        let said = self.prints(first, &["guest", "apply", "--wait", "120"]);
+        let has_switched = |index| {
+            let status = self.cluster.status(index).map(|status| status.upgrade);
+            status.is_some_and(|status| status.trial.is_none() && status.process == Process::Running)
+        };
+        self.wait("all to switch", || self.cluster.running().into_iter().all(has_switched));
+        self.cluster.wait_ready(PATIENCE).unwrap();
+        said
+    }
+
+    /// Send the client's traffic through `first` while it can take it.
+    pub fn prefer(&self, first: usize) {
+        let others = self.cluster.running().into_iter().filter(|&index| index != first);
+        self.cluster
+            .router
+            .prefer(std::iter::once(first).chain(others).collect());
+        self.cluster
+            .wait_for("the route to move", PATIENCE, || {
+                self.cluster.router.route().node == Some(first)
+            })
+            .unwrap();
+    }
+
+    /// The `quorate` program under test, about node `index`.
+    pub fn quorate(&self, index: usize, arguments: &[&str]) -> Command {
+        let mut command = Command::new(crate::program());
+        let config = self.cluster.node_directory(index).join("node.toml");
+        command.arg("--config").arg(config).args(arguments);
+        command
+    }
+
+    /// What `quorate ...` prints about node `index`, and on its host; it must succeed.
+    pub fn prints(&self, index: usize, arguments: &[&str]) -> String {
+        let output = topology::output(&node(index), &mut self.quorate(index, arguments)).unwrap();
+        let (out, err) = (
+            String::from_utf8_lossy(&output.stdout),
+            String::from_utf8_lossy(&output.stderr),
+        );
+        assert!(
+            output.status.success(),
+            "{arguments:?}: {}\n{out}\n{err}",
+            output.status
+        );
+        out.into_owned()
+    }
+
+    /// Installs the program under test as `version`, and returns its path.
+    pub fn install(&self, version: &str) -> PathBuf {
+        install(self.directory.path(), version)
+    }
+
+    /// Tries `version`, and switches to it.
+    pub fn upgrade(&self, version: &str) {
+        self.prints(0, &["upgrade", "--try", version, "--wait", "60"]);
+        self.prints(0, &["upgrade", version, "--wait", "60"]);
+    }
+
+    /// The process that runs in the shadow of node `index`.
+    pub fn shadow(&self, index: usize) -> u32 {
+        let pid = self.cluster.status(index).unwrap().upgrade.pid;
+        let read = |file: String| std::fs::read_to_string(file).unwrap_or_default();
+        let children = read(format!("/proc/{pid}/task/{pid}/children"));
+        let is_shadow = |child: &&str| read(format!("/proc/{child}/cmdline")).contains("--successor");
+        children.split_whitespace().find(is_shadow).unwrap().parse().unwrap()
+    }
+
+    /// What node `index` logged.
+    pub fn log(&self, index: usize) -> String {
+        std::fs::read_to_string(self.cluster.node_directory(index).join("log")).unwrap_or_default()
+    }
+
+    /// A number in the guest's own status.
+    pub fn guest_counter(&self, name: &str) -> u64 {
+        let (_, body) = get(self.guest(80), "/status.json").unwrap();
+        let status: serde_json::Value = serde_json::from_slice(&body).unwrap();
+        status[name]
+            .as_u64()
+            .unwrap_or_else(|| panic!("no number {name}: {status}"))
+    }
+
+    /// Wait until node `index` says that it is so.
+    pub fn wait_readiness(&self, index: usize, readiness: Readiness) {
+        let what = format!("node {index} to be {readiness:?}");
+        let is_so = || {
+            self.cluster
+                .status(index)
+                .is_some_and(|status| status.readiness == readiness)
+        };
+        self.cluster.wait_for(&what, PATIENCE, is_so).unwrap();
+    }
+
+    /// The node that sequences now; waits for one.
+    pub fn sequencer(&self) -> usize {
+        self.cluster
+            .wait_for("a sequencer", PATIENCE, || self.cluster.sequencer().is_some())
+            .unwrap();
+        self.cluster.sequencer().unwrap()
+    }
+
+    /// A running node that does not sequence, and is not `but`.
+    pub fn follower(&self, but: Option<usize>) -> usize {
+        let sequencer = self.sequencer();
+        self.cluster
+            .running()
+            .into_iter()
+            .find(|&index| index != sequencer && Some(index) != but)
+            .unwrap()
+    }
+
+    /// All running nodes hold the same machine.
+    pub fn assert_digests_equal(&self) {
+        let running = self.cluster.running();
+        let digests = self
+            .cluster
+            .digests(&running)
+            .unwrap_or_else(|error| panic!("{error}\n{}", self.cluster.describe()));
+        let same = digests.windows(2).all(|pair| pair[0] == pair[1]);
+        assert!(same, "digests differ: {digests:?}\n{}", self.cluster.describe());
+    }
+
+    /// `quorate ...` at node `index` ends with `code`, and says `what`.
+    pub fn fails(&self, index: usize, arguments: &[&str], code: i32, what: &str) {
+        let done = output(&node(index), &mut self.quorate(index, arguments)).unwrap();
+        let said = String::from_utf8_lossy(&done.stdout) + String::from_utf8_lossy(&done.stderr);
+        let is_right = done.status.code() == Some(code) && said.contains(what);
+        let status = done.status;
+        assert!(is_right, "{arguments:?}: {status}\n{said}\n{}", self.cluster.describe());
+    }
+
+    /// A conversation with the guest's echo service that goes on while a test does something.
+    pub fn converse(&self) -> Conversation {
+        Conversation::start(self.guest(7), 256, Pace::Every(Duration::from_millis(5))).unwrap()
+    }
+
+    /// The host of the database that most statements go through ([`StoreKind::Hosts`] only).
+    pub fn busiest_host(&self) -> usize {
+        let passed = || self.gateways.iter().map(Gateway::passed).collect::<Vec<_>>();
+        let before = passed();
+        std::thread::sleep(Duration::from_millis(300));
+        let through = passed().into_iter().zip(before).map(|(after, before)| after - before);
+        let (host, _) = through.enumerate().max_by_key(|(_, statements)| *statements).unwrap();
+        host
+    }
+
+    /// The database's servers ([`StoreKind::Quorum`] only).
+    pub fn quorum(&mut self) -> &mut Patroni {
+        self.quorum.as_mut().unwrap()
+    }
+
+    /// What the store's server answers to `sql` (PostgreSQL only).
+    pub fn sql(&self, sql: &str) -> String {
+        let answer = match &self.quorum {
+            Some(quorum) => quorum.psql(sql),
+            None => self.postgres.as_ref().unwrap().psql(sql),
+        };
+        answer.unwrap()
+    }
+
+    /// The server of the store ([`StoreKind::Postgres`] only).
+    pub fn postgres(&self) -> &Postgres {
+        self.postgres.as_ref().unwrap()
+    }
+
+    /// Run a client program in the client's namespace and return what it prints; it must succeed.
+    pub fn client(&self, program: &str, arguments: &[&str]) -> String {
+        let output = topology::output("client", Command::new(program).args(arguments)).unwrap();
+        let (out, err) = (
+            String::from_utf8_lossy(&output.stdout),
+            String::from_utf8_lossy(&output.stderr),
+        );
+        assert!(
+            output.status.success(),
+            "{program} {arguments:?}: {}\n{out}\n{err}",
+            output.status
+        );
+        out.into_owned()
+    }
+}
+
+/// A database that the nodes reach through their switch ports, so that a silent port cuts it off, too.
+fn on_the_switch() -> Options {
+    Options {
+        listen: vec![DATABASE.into()],
+        prefix: ["ip", "netns", "exec", PEERS].map(String::from).to_vec(),
+        ..Options::default()
+    }
+}
+
+fn install(directory: &Path, version: &str) -> PathBuf {
+    use std::os::unix::fs::DirBuilderExt;
+    let folder = directory.join("versions").join(version);
+    std::fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o755)
+        .create(&folder)
+        .unwrap();
+    // By another process: a file that this one has open for writing cannot be executed.
+    let mut copy = Command::new("install");
+    assert!(copy.arg(crate::program()).arg(&folder).status().unwrap().success());
+    folder.join("quorate")
+}
+
+/// How often a test of faults in a row goes round: `usual` times, or as `make soak` says.
+pub fn rounds(usual: usize) -> usize {
+    let rounds = std::env::var("QUORATE_ROUNDS").ok();
+    rounds.and_then(|text| text.parse().ok()).unwrap_or(usual)
+}
+
+/// The guest as the world knows it.
+pub fn guest(port: u16) -> SocketAddr {
+    SocketAddr::new(IpAddr::V4(EXTERNAL), port)
+}

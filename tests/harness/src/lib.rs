@@ -1,0 +1,46 @@
+//! What the test programs and the benchmarks share: real servers, clusters, clients and guests.
+
+// A broken assumption is a failed test.
+#![allow(clippy::unwrap_used, missing_docs)]
+
+#[path = "../../../machine/tests/support/cable.rs"]
+mod cable;
+pub mod certificates;
+pub mod conversation;
+pub mod flip;
+pub mod flood;
+pub mod gateway;
+pub mod guest;
+pub mod hosts;
+pub mod lab;
+pub mod large;
+pub mod network;
+pub mod patroni;
+pub mod postgres;
+pub mod shell;
+pub mod terminal;
+pub mod traffic;
+pub mod viewer;
+
+use std::path::{Path, PathBuf};
+
+pub use skip::skip;
+
+/// A file of the source tree.
+pub fn source(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .nth(2)
+        .unwrap()
+        .join(path)
+}
+
+/// The program `quorate` that was built with the running test. Cargo puts tests into the directory `deps` beside it.
+pub fn program() -> PathBuf {
+    std::env::current_exe()
+        .unwrap()
+        .ancestors()
+        .nth(2)
+        .unwrap()
+        .join("quorate")
+}

@@ -1,0 +1,86 @@
+//! Agreed time never goes backwards, terms do not either, and a guest never lives through a pause at once: over any span,
+//! agreed time passes at most a tenth faster than true time, and a little.
+
+use quorate_protocol::log::{AgreedTime, Term};
+
+use super::Invariant;
+use crate::facts::Fact;
+
+/// An entry that comes late lets 100 ms pass; before and after it, an idle guest's leads by up to 50 ms and its append's time.
+const AT_ONCE_NS: i64 = 250_000_000;
+/// A new sequencer's clock starts where the log ends, which an idle guest's last entry leads by as much.
+const TAKEOVER_NS: i64 = 50_000_000;
+
+#[derive(Default)]
+pub struct AgreedTimes {
+    last: Option<(Term, AgreedTime)>,
+    /// The least that agreed time was ahead of true time, were that a tenth faster.
+    least_ns: Option<i64>,
+}
+
+impl Invariant for AgreedTimes {
+    fn name(&self) -> &'static str {
+        "agreed time"
+    }
+
+    fn observe(&mut self, fact: &Fact) -> Result<(), String> {
+        let Fact::Committed { entry, at } = fact else {
+            return Ok(());
+        };
+        let now = (entry.term, entry.grant.until);
+        if let Some(last) = self.last.replace(now) {
+            if now.0 < last.0 || now.1 < last.1 {
+                return Err(format!("{now:?} after {last:?} at {}", entry.index.0));
+            }
+            if now.0 > last.0 {
+                self.least_ns = self.least_ns.map(|least| least + TAKEOVER_NS);
+            }
+        }
+        // The hosts' clocks drift by 200 ppm, and the agreed one leans by as much.
+        let ahead_ns = now.1.0 as i64 - (at + at / 10 + at / 2_000) as i64;
+        let least_ns = self.least_ns.map_or(ahead_ns, |least| least.min(ahead_ns));
+        self.least_ns = Some(least_ns);
+        if ahead_ns - least_ns > AT_ONCE_NS {
+            return Err(format!(
+                "{} ns pass at once before {}",
+                ahead_ns - least_ns,
+                entry.index.0
+            ));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use quorate_protocol::log::{Entry, Grant, Index};
+
+    use super::*;
+    use crate::dice::MS;
+
+    /// What a clock would break that made a pause up at once: each entry lets no more than 100 ms pass.
+    #[test]
+    fn it_can_fail() {
+        let genesis = Entry::genesis([0; 32], AgreedTime(0));
+        let mut times = AgreedTimes::default();
+        let mut observe = |at_ms: u64, until_ms: u64| {
+            let until = AgreedTime(until_ms * MS);
+            let previous = (Index(0), genesis.chain);
+            let entry = Arc::new(Entry::after(previous, Term(1), 1, vec![], Grant { ticks: 0, until }));
+            times.observe(&Fact::Committed { entry, at: at_ms * MS })
+        };
+        for (at_ms, until_ms) in [
+            (0, 50),
+            (50, 100),
+            (5_000, 200),
+            (5_100, 310),
+            (5_101, 410),
+            (5_102, 510),
+        ] {
+            assert_eq!(observe(at_ms, until_ms), Ok(()));
+        }
+        assert!(observe(5_103, 610).is_err());
+    }
+}

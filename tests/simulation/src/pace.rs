@@ -1,0 +1,141 @@
+//! One host is slow, or says what is not so: the guest runs as fast as most hosts can.
+
+use quorate_protocol::log::{Index, NodeId, Term};
+use quorate_protocol::replica::{Event, PeerMessage, Readiness, Replica};
+
+use crate::dice::{MS, US};
+use crate::world::{Mutation, World};
+
+const FAST: u64 = 400_000_000;
+
+/// Three fast hosts with a store that answers in about 0.6 ms.
+fn fast(seed: u64) -> World {
+    let mut world = World::new(seed, 3, Mutation::None, true);
+    world.log.heal();
+    world.log.latency_ns = 600 * US;
+    world.healed = true;
+    for node in world.nodes() {
+        world.set_speed(node, FAST);
+    }
+    run(&mut world, 5_000);
+    world
+}
+
+fn run(world: &mut World, ms: u64) {
+    let until = world.now + ms * MS;
+    world
+        .run_until(until)
+        .unwrap_or_else(|violation| panic!("{violation:?}"));
+}
+
+/// Instructions a second that a busy guest is granted, over so many seconds; `each` is called every 5 ms.
+fn granted(world: &mut World, seconds: u64, each: impl Fn(&mut World)) -> u64 {
+    let (before, end) = (world.granted, world.now + seconds * 1_000 * MS);
+    while world.now < end {
+        for node in world.nodes() {
+            for _ in 0..8 {
+                world.input(node);
+            }
+        }
+        each(world);
+        run(world, 5);
+    }
+    (world.granted - before) / seconds
+}
+
+#[test]
+fn one_slow_host_does_not_slow_the_guest() {
+    for factor in [10] {
+        for sequences in [false, true] {
+            let mut world = fast(6);
+            let before = granted(&mut world, 5, |_| ());
+            let sequencer = world.sequencer().expect("one sequences");
+            let slow = if sequences {
+                sequencer
+            } else {
+                NodeId((sequencer.0 + 1) % 3)
+            };
+            world.set_speed(slow, FAST / factor);
+            world.longest_pause_ns = 0;
+            granted(&mut world, 5, |_| ());
+            let after = granted(&mut world, 20, |_| ());
+            let what = format!("{factor} times slower, sequencer: {sequences}");
+            println!(
+                "{what}: {} of {} M instructions/s",
+                after / 1_000_000,
+                before / 1_000_000
+            );
+            assert!(after >= before * 3 / 4, "{what}: {after} of {before} instructions/s");
+            assert_ne!(world.sequencer(), Some(slow), "{what}");
+            // It is noticed within a lease; handing over takes milliseconds.
+            let commits = world.longest_pause_ns / MS;
+            assert!(commits <= 300, "{what}: nothing was committed for {commits} ms");
+            // It comes back when it can.
+            world.set_speed(slow, FAST);
+            run(&mut world, 30_000);
+            let readiness = world.replica(slow).map(Replica::readiness);
+            assert_eq!(readiness, Some(Readiness::Ready), "{what}");
+        }
+    }
+}
+
+/// One instruction a second, and an entry that does not exist.
+#[test]
+fn what_one_node_claims_changes_nothing() {
+    let mut world = fast(6);
+    let before = granted(&mut world, 5, |_| ());
+    let reigns = world.reigns.len();
+    let liar = NodeId((world.sequencer().expect("one sequences").0 + 1) % 3);
+    let lies = |world: &mut World| {
+        let claim = PeerMessage::Status {
+            applied: Index(1 << 63),
+            known: Index(1 << 63),
+            placement: Default::default(),
+            readiness: Readiness::Ready,
+            ticks_per_s: 1,
+            sequencing: None,
+            hears: None,
+            suspects: None,
+            links: Vec::new(),
+        };
+        for node in world.nodes().into_iter().filter(|node| *node != liar) {
+            world.tell(node, Event::Peer(liar, claim.clone()));
+        }
+    };
+    let after = granted(&mut world, 20, lies);
+    assert!(after >= before * 3 / 4, "{after} of {before} instructions/s");
+    assert_eq!(world.reigns.len(), reigns);
+    let ready = |node: &NodeId| world.replica(*node).map(Replica::readiness) == Some(Readiness::Ready);
+    assert!(world.nodes().iter().all(ready));
+}
+
+/// One node says that it holds the last term there can be, once or all the time: nobody could take a later one.
+#[test]
+fn a_node_that_claims_the_last_term_does_not_stop_the_machine() {
+    for times in [1, 200] {
+        let mut world = fast(6);
+        let liar = NodeId((world.sequencer().expect("one sequences").0 + 1) % 3);
+        for _ in 0..times {
+            let claim = PeerMessage::Status {
+                applied: Index(1),
+                known: Index(1),
+                placement: Default::default(),
+                readiness: Readiness::Ready,
+                ticks_per_s: 0,
+                sequencing: Some(Term(u64::MAX)),
+                hears: None,
+                suspects: None,
+                links: Vec::new(),
+            };
+            for node in world.nodes().into_iter().filter(|node| *node != liar) {
+                world.tell(node, Event::Peer(liar, claim.clone()));
+            }
+            run(&mut world, 50);
+        }
+        run(&mut world, 3_000);
+        let before = world.log.end().0;
+        run(&mut world, 5_000);
+        let entries = world.log.end().0 - before;
+        assert!(entries >= 50, "{entries} entries in 5 s after {times} claims");
+    }
+}

@@ -11,7 +11,7 @@ use std::time::Duration;
 use quorate::admin::{AdminBackend, AdminServer, Authority, DigestAt, Feed, Readmitted, Refusal, Status};
 use quorate::config::{Config, create_key_file};
 use quorate::log::{AgreedTime, Appended, Entry, Grant, Index, Log, Order, Payload, Term};
-use quorate::store::{Missing, PATIENCE, migrate, open};
+use quorate::store::{Missing, TIMEOUT, migrate, open};
 
 const NODE: &str = "node = \"a\"\nstate_dir = \"state\"\n[tap]\nname = \"tap0\"\n";
 const CLUSTER: &str = r#"machine = "door"
@@ -227,8 +227,8 @@ fn the_log_is_made_shown_and_verified() {
         .build()
         .expect("a runtime");
     runtime.block_on(async {
-        migrate(&url, PATIENCE).await.expect("migrated");
-        let log = open(&url, "door", PATIENCE, Missing::Create).await.expect("open");
+        migrate(&url, TIMEOUT).await.expect("migrated");
+        let log = open(&url, "door", TIMEOUT, Missing::Create).await.expect("open");
         let genesis = Entry::genesis([1; 32], AgreedTime(5_000));
         log.genesis(genesis.to_row()).await.expect("stored");
         let keys = Config::load(&folder.path().join("node.toml")).expect("settings");
@@ -277,7 +277,7 @@ fn the_log_is_made_shown_and_verified() {
 
     // Somebody who can write to the database adds an entry.
     let forged = runtime.block_on(async {
-        let log = open(&url, "door", PATIENCE, Missing::Refuse).await.expect("open");
+        let log = open(&url, "door", TIMEOUT, Missing::Refuse).await.expect("open");
         let last = log.tail(Index(20), 1).await.expect("read");
         let last = Entry::decode(&last[0]).expect("an entry");
         let forged = Entry::after(&last, Term(1), 99, vec![], last.grant);

@@ -16,7 +16,7 @@ use quorate::store::{Missing, migrate, open};
 const CONFIGURATION: &str = include_str!("../docs/configuration.md");
 const COMMANDS: &str = include_str!("../docs/commands.md");
 const SQL: &str = include_str!("../docs/sql.md");
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The fenced blocks of `language`, without the indentation of a list.
 fn blocks(document: &str, language: &str) -> Vec<String> {
@@ -126,8 +126,8 @@ fn ping() -> Vec<u8> {
 /// The machine that the document speaks of.
 async fn door(postgres: &Postgres) -> Option<()> {
     let definition = harness::guest::definition()?;
-    migrate(&postgres.url(), PATIENCE).await.unwrap();
-    let log = open(&postgres.url(), "door", PATIENCE, Missing::Create).await.unwrap();
+    migrate(&postgres.url(), TIMEOUT).await.unwrap();
+    let log = open(&postgres.url(), "door", TIMEOUT, Missing::Create).await.unwrap();
     let mut run = Run::begin(log, &definition).await;
     run.entries(60).await;
     run.checkpoint().await;

@@ -27,7 +27,7 @@ use std::fs;
 use machine::{Definition, Machine, State};
 use quorate::config::Cluster;
 use quorate::guest::images::{GuestFiles, networks};
-use quorate::guest::{Guest, GuestAssembly, NetworkConfig, Outline};
+use quorate::guest::{DeviceConfig, Guest, GuestAssembly, NetworkConfig};
 use quorate::log::order::Session;
 use quorate::log::signing::{NodeKey, PublicKeys};
 use quorate::log::{
@@ -202,7 +202,7 @@ fn what_each_released_version_wrote_is_read_and_replayed() {
 }
 
 /// The inputs of the entry at `index`: every kind of input comes once.
-fn story(index: u64, guest: &Guest, version: &Version, next: &Outline) -> Option<Vec<Payload>> {
+fn story(index: u64, guest: &Guest, version: &Version, next: &DeviceConfig) -> Option<Vec<Payload>> {
     let (me, alice) = (NodeId(0), || NodeKey::new([2; 32]));
     let typed = |text: &str| Payload::Serial {
         port: 0,
@@ -219,7 +219,7 @@ fn story(index: u64, guest: &Guest, version: &Version, next: &Outline) -> Option
         may_differ: false,
     };
     let order = |number, act| {
-        let anchor = guest.roll().operators().anchor().unwrap();
+        let anchor = guest.cluster_state().operators().anchor().unwrap();
         Payload::Order(Box::new(
             Session::new("alice".into(), alice(), number).sign(anchor, act),
         ))
@@ -304,7 +304,7 @@ fn record() {
     let start = AgreedTime(1_700_000_000_000_000_000);
     let mut last = opened.files.genesis(&opened.cluster, version.clone(), start, 1);
     let changed = Opened::new(&SETTINGS.replace("\"all\"", "\"tcp/7\""), &kernel);
-    let next = changed.files.outline(&changed.cluster, None);
+    let next = changed.files.device_config(&changed.cluster, None);
     let ((definition, networks), keys) = (opened.guest(&last), keys(&last));
     let mut guest = Guest::new(&definition, &networks, None, &last).unwrap();
     let (mut id, mut printed) = (
@@ -323,7 +323,7 @@ fn record() {
         )
         .unwrap();
         if guest
-            .roll()
+            .cluster_state()
             .requested()
             .is_some_and(|snapshot| snapshot.index == last.index)
         {
@@ -356,6 +356,9 @@ fn record() {
         printed.extend(guest.apply(&last).serial.into_iter().flat_map(|out| out.bytes));
     }
     assert_eq!(String::from_utf8_lossy(&printed), "beforeafter");
-    assert_eq!((guest.roll().stored(), guest.roll().trial()), (Some(Index(6)), None));
+    assert_eq!(
+        (guest.cluster_state().stored(), guest.cluster_state().trial()),
+        (Some(Index(6)), None)
+    );
     fs::write(format!("{FOLDER}/{version}.txt"), text).unwrap();
 }

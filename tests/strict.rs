@@ -12,7 +12,7 @@ use machine::strict::{Operation, Register, Resource};
 use machine::{AgreedTime, Boot, Definition, Entry, Grant, Input, Machine, Ticks};
 use quorate::strict::open;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Instructions of an entry.
 const ENTRY_TICKS: u64 = 150;
 /// What the board's clock passes in an instruction.
@@ -57,7 +57,7 @@ fn digests_are_equal(url: &str) {
     let Some(firmware) = firmware() else { return };
     let definition = definition(&firmware);
     let mut fast = Machine::new(&definition).unwrap();
-    let mut strict = Machine::strict(&definition, open(url, "m", PATIENCE).unwrap()).unwrap();
+    let mut strict = Machine::strict(&definition, open(url, "m", TIMEOUT).unwrap()).unwrap();
     assert_eq!(strict.hal_failure(), None);
     both(&mut fast, &mut strict, 3);
 
@@ -65,7 +65,7 @@ fn digests_are_equal(url: &str) {
         let entry = entry(&fast, 1_000_000, Vec::new());
         fast.apply(&entry);
     }
-    let hal = open(url, "m", PATIENCE).unwrap();
+    let hal = open(url, "m", TIMEOUT).unwrap();
     let mut strict = Machine::strict_from(&definition, &fast.save(), hal).unwrap();
     let before = strict.accesses().unwrap();
     let typed = Input::Serial {
@@ -96,7 +96,7 @@ fn both(fast: &mut Machine, strict: &mut Machine, entries: u64) -> u64 {
 
 /// Every kind of access, one after the other.
 fn rows_hold_what_is_written(url: &str) {
-    let mut hal = open(url, "rows", PATIENCE).unwrap();
+    let mut hal = open(url, "rows", TIMEOUT).unwrap();
     let memory = |address, size| Resource::Memory { address, size };
     let mut access = |resource, operation| hal.access(resource, operation).unwrap();
     let read = Operation::Read;
@@ -123,10 +123,10 @@ fn rows_hold_what_is_written(url: &str) {
 /// Two runs of one machine: the older one stops, it does not go on with the other's rows.
 fn a_new_run_ends_the_old_one(url: &str) {
     let register = Resource::Register(Register::Lr);
-    let mut old = open(url, "twice", PATIENCE).unwrap();
+    let mut old = open(url, "twice", TIMEOUT).unwrap();
     old.access(register, Operation::Write(1)).unwrap();
-    let mut other = open(url, "other", PATIENCE).unwrap();
-    let mut new = open(url, "twice", PATIENCE).unwrap();
+    let mut other = open(url, "other", TIMEOUT).unwrap();
+    let mut new = open(url, "twice", TIMEOUT).unwrap();
     assert_eq!(new.access(register, Operation::Read), Ok(0));
     for operation in [Operation::Read, Operation::Write(2)] {
         let error = old.access(register, operation).unwrap_err();
@@ -168,13 +168,13 @@ fn on_the_database_named() {
 
 #[test]
 fn a_database_that_is_not_there_is_an_error() {
-    let patience = Duration::from_millis(50);
+    let time_limit = Duration::from_millis(50);
     for url in [
         "postgresql://nobody@/none?host=/nowhere",
         "mysql://host/db",
         "sqlite:/nowhere/at/all",
     ] {
-        assert!(open(url, "m", patience).is_err(), "{url}");
+        assert!(open(url, "m", time_limit).is_err(), "{url}");
     }
 }
 
@@ -277,7 +277,7 @@ fn a_difference_is_told_with_70() {
         open(
             &format!("sqlite:{}", folder.path().join("door.db").display()),
             "x",
-            PATIENCE,
+            TIMEOUT,
         )
         .unwrap(),
     );

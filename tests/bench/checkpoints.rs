@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use harness::flip::flip_bits;
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
 use harness::terminal::Terminal;
 use quorate::admin::Status;
 
@@ -142,7 +142,7 @@ fn pauses_and_returns(figures: &mut Figures) {
     std::thread::sleep(Duration::from_secs(5));
     let start = Instant::now();
     lab.cluster.start_node(victim).expect("it started before");
-    lab.cluster.wait_ready(PATIENCE).expect("it comes back");
+    lab.cluster.wait_ready(TIMEOUT).expect("it comes back");
     figures.add(
         "rejoin_s",
         start.elapsed().as_secs_f64(),
@@ -245,7 +245,7 @@ fn eviction_s() -> f64 {
     flip_bits(lab.cluster.pid(victim).expect("it runs"));
     let start = Instant::now();
     lab.cluster
-        .wait_for("the node to be put out", PATIENCE, || {
+        .wait_for("the node to be put out", TIMEOUT, || {
             lab.log(witness).contains("evicted")
         })
         .expect("it is found");

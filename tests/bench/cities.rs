@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, guest};
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, guest};
 use quorate::demo::client::{Conversation, Pace};
 use quorate::demo::topology::EXTERNAL;
 
@@ -59,7 +59,7 @@ fn echo_over_append(setup: &Setup) -> [f64; 2] {
         let conversation = Conversation::start(guest(7), MESSAGE_BYTES, Pace::WhenBack).expect("the guest answers");
         let done = lab
             .cluster
-            .wait_for("echoes", PATIENCE, || conversation.echoes() > MESSAGES);
+            .wait_for("echoes", TIMEOUT, || conversation.echoes() > MESSAGES);
         done.expect("a message takes some appends at most");
         let (p50, _) = conversation.finish().round_trips(None).expect("messages came back");
         let append_us = lab.cluster.status(sequencer).expect("it answers").append_p50_us;

@@ -3,11 +3,11 @@
 use std::future::ready;
 use std::time::{Duration, Instant};
 
-use harness::lab::{Lab, PATIENCE as LAB_PATIENCE, Setup, StoreKind};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT as LAB_TIMEOUT};
 use harness::large::{self, CHECKPOINTS, CONTENT_BYTES, ENTRY_BYTES, Size};
 use harness::postgres::{Options, Postgres};
 use quorate::log::{Appended, Entry, Grant, Index, Log, Term};
-use quorate::store::{AnyLog, Missing, PATIENCE, Removal, migrate, open};
+use quorate::store::{AnyLog, Missing, Removal, TIMEOUT, migrate, open};
 
 use crate::{Bound, Figures, apart};
 
@@ -53,7 +53,7 @@ fn gateway_hangs() -> f64 {
         lab.gateways[host].set_silent(true);
         std::thread::sleep(HANGS);
         lab.gateways[host].set_silent(false);
-        lab.cluster.wait_ready(LAB_PATIENCE).expect("the cluster mends");
+        lab.cluster.wait_ready(LAB_TIMEOUT).expect("the cluster mends");
     }
     let transcript = conversation.finish();
     assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
@@ -91,12 +91,12 @@ async fn appends() -> [f64; 2] {
     };
     let postgres = Postgres::start_or_skip(options).expect("the benchmarks need PostgreSQL");
     postgres.psql("CREATE ROLE plain SUPERUSER LOGIN").expect("we may");
-    migrate(&postgres.url(), PATIENCE).await.expect("it answers");
+    migrate(&postgres.url(), TIMEOUT).await.expect("it answers");
     let plain = postgres.tcp_url("127.0.0.1").replace("postgres@", "plain@");
     let encrypted = format!("{}&sslmode=verify-full", postgres.tls_url("127.0.0.1"));
     let mut ways = Vec::new();
     for (url, name) in [(plain, "plain"), (encrypted, "encrypted")] {
-        let log = open(&url, name, PATIENCE, Missing::Create).await.expect("it answers");
+        let log = open(&url, name, TIMEOUT, Missing::Create).await.expect("it answers");
         let first = genesis();
         log.genesis(first.to_row()).await.expect("it answers");
         let barrier = Entry::after(&first, Term(1), 1, vec![], first.grant);
@@ -123,8 +123,8 @@ async fn removal() -> f64 {
         ..Options::default()
     };
     let postgres = Postgres::start_or_skip(options).expect("the benchmarks need PostgreSQL");
-    migrate(&postgres.url(), PATIENCE).await.expect("it answers");
-    let log = open(&postgres.url(), "large", PATIENCE, Missing::Create)
+    migrate(&postgres.url(), TIMEOUT).await.expect("it answers");
+    let log = open(&postgres.url(), "large", TIMEOUT, Missing::Create)
         .await
         .expect("it answers");
     log.genesis(genesis().to_row()).await.expect("it answers");

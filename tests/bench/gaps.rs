@@ -13,7 +13,7 @@
 
 use std::time::{Duration, Instant};
 
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind, guest};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
 use quorate::demo::client::{Conversation, Pace, Transcript};
 
 use crate::{Bound, Figures, apart, key};
@@ -181,7 +181,7 @@ struct Gaps {
 }
 
 fn round(lab: &mut Lab, fault: &Fault) -> Gaps {
-    lab.cluster.wait_ready(PATIENCE).expect("the cluster mends");
+    lab.cluster.wait_ready(TIMEOUT).expect("the cluster mends");
     let (sequencer, follower) = (lab.sequencer(), lab.follower(None));
     let victim = if fault.sequencer { sequencer } else { follower };
     let through = if fault.silent { follower } else { victim };
@@ -190,7 +190,7 @@ fn round(lab: &mut Lab, fault: &Fault) -> Gaps {
         .router
         .prefer(std::iter::once(through).chain(others).collect());
     let moved = || lab.cluster.router.route().node == Some(through);
-    lab.cluster.wait_for("the route", PATIENCE, moved).expect("it is ready");
+    lab.cluster.wait_for("the route", TIMEOUT, moved).expect("it is ready");
     let [streaming, asking] =
         [PACE, Pace::WhenBack].map(|pace| Conversation::start(guest(7), MESSAGE_BYTES, pace).expect("it answers"));
     std::thread::sleep(BEFORE);

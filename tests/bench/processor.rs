@@ -25,7 +25,7 @@ type Spent = [f64; WORKS.len()];
 const ROUNDS: usize = 5;
 const PROMPT: &str = "quorate# ";
 /// A server's disk on three machines that share two cores.
-const BOOT_PATIENCE: Duration = Duration::from_secs(600);
+const BOOT_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub fn measure(figures: &mut Figures) {
     let parts = debian().parts(Boot::Shell);
@@ -137,7 +137,7 @@ fn seconds(pids: &[u32]) -> f64 {
 /// The same until each terminal shows `prompt`.
 fn boot(pids: &[u32], terminals: &mut [&mut Terminal], prompt: &str) -> f64 {
     for terminal in terminals {
-        terminal.wait_for(prompt, BOOT_PATIENCE);
+        terminal.wait_for(prompt, BOOT_TIMEOUT);
     }
     seconds(pids)
 }

@@ -14,7 +14,7 @@ const LARGE: u64 = 10;
 const GUEST_MB: f64 = 512.0;
 const RESTARTS: usize = 3;
 /// For one checkpoint.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 /// Each block differs from all others, and none can be compressed.
 const WRITE: &str = "import os, sys
 disk, block = os.open('/dev/vdb', os.O_WRONLY), bytearray(os.urandom(1 << 20))
@@ -65,14 +65,14 @@ fn write(gb: u64) -> Measured {
     let written = lab.cluster.status(0).unwrap().applied;
     let kept = |lab: &Lab| lab.cluster.status(0)?.checkpoints?.copy;
     lab.cluster
-        .wait_for("a checkpoint", PATIENCE, || kept(&lab) >= Some(written))
+        .wait_for("a checkpoint", TIMEOUT, || kept(&lab) >= Some(written))
         .unwrap();
     let (confirmed_s, mut peak_mb) = (begun.elapsed().as_secs_f64(), peak_mb_of(&lab));
     let mut restarts_s = [0.0; RESTARTS].map(|_| {
         lab.cluster.kill(0);
         let begun = Instant::now();
         lab.cluster.start_node(0).unwrap();
-        lab.cluster.wait_ready(PATIENCE).unwrap();
+        lab.cluster.wait_ready(TIMEOUT).unwrap();
         peak_mb = peak_mb.max(peak_mb_of(&lab));
         begun.elapsed().as_secs_f64()
     });

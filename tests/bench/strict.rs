@@ -16,7 +16,7 @@ use crate::{Bound, Figures};
 const SECONDS: f64 = 4.0;
 /// Instructions between two looks at the digests.
 const ENTRY_TICKS: u64 = 100;
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub fn measure(figures: &mut Figures) {
     let postgres = Postgres::start_or_skip(Options::default()).expect("the benchmarks need PostgreSQL");
@@ -25,7 +25,7 @@ pub fn measure(figures: &mut Figures) {
     std::fs::write(&settings, settings_of(&firmware())).expect("the settings can be written");
     let cluster = Cluster::load(&settings).expect("the settings are right");
     let files = GuestFiles::open(&cluster).expect("the firmware can be read");
-    let hal = || strict::open(&postgres.url(), &cluster.machine, PATIENCE);
+    let hal = || strict::open(&postgres.url(), &cluster.machine, TIMEOUT);
     let mut comparison = Comparison::new(&cluster, &files, 0, hal).expect("the guest can be made");
     let mut checkpoint = comparison.checkpoint().expect("the database answers");
     while checkpoint.seconds < SECONDS {

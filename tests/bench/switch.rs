@@ -8,7 +8,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
 use quorate::demo::topology::inside;
 use socket2::{Domain, Socket, Type};
 
@@ -100,8 +100,8 @@ fn receiving(lab: &mut Lab, fault: &Fault, speaker: usize) -> Duration {
 fn download(from: SocketAddr, time: Duration) -> Vec<Instant> {
     let socket = inside("client", || Socket::new(Domain::IPV4, Type::STREAM, None)).unwrap();
     socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
-    socket.connect_timeout(&from.into(), PATIENCE).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    socket.connect_timeout(&from.into(), TIMEOUT).unwrap();
     let mut stream = TcpStream::from(socket);
     stream
         .write_all(b"GET /stream?bytes=1000000000 HTTP/1.1\r\nHost: guest\r\n\r\n")

@@ -39,7 +39,7 @@ const SEGMENT: usize = 1448;
 const MAILS_COLD: usize = 3;
 /// Those after them; the median counts.
 const MAILS_WARM: usize = 9;
-const MAILS_PATIENCE: Duration = Duration::from_secs(180);
+const MAILS_TIMEOUT: Duration = Duration::from_secs(180);
 const ONE_NODE: Bound = Bound::Note("one node and PostgreSQL, which have the host to themselves");
 
 /// Congestion controls of the client (Linux' names).
@@ -354,7 +354,7 @@ fn mails_ms(nodes: usize) -> Vec<f64> {
     let arguments = [&host, "25", "a@client.example", "b@example.org", MESSAGE_BYTES];
     let client = Client::start(&python(), &client, &arguments).expect("the client starts");
     let is_over = || client.done() >= MAILS_COLD + MAILS_WARM || !client.alive();
-    lab.cluster.wait_for("the mails", MAILS_PATIENCE, is_over).unwrap();
+    lab.cluster.wait_for("the mails", MAILS_TIMEOUT, is_over).unwrap();
     let transcript = client.finish();
     assert!(transcript.broken().is_none(), "the client broke: {transcript:?}");
     transcript.done().map(|(_, ms)| ms).collect()

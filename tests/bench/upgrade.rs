@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use harness::flip::flip_bits;
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind, rounds};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, rounds};
 use quorate::demo::topology::EXTERNAL;
 
 use crate::services::search_at_most;
@@ -24,7 +24,7 @@ pub fn measure(figures: &mut Figures) {
     // A shadow that starts from the first entry would replay the whole run.
     let is_stored = || lab.cluster.status(0).is_some_and(|status| status.checkpoint.is_some());
     lab.cluster
-        .wait_for("a checkpoint", PATIENCE, is_stored)
+        .wait_for("a checkpoint", TIMEOUT, is_stored)
         .expect("nodes store one");
     let client = search_at_most(PER_S, EXTERNAL);
     std::thread::sleep(Duration::from_secs(3));
@@ -34,7 +34,7 @@ pub fn measure(figures: &mut Figures) {
         lab.prints(0, &["upgrade", "--try", version]);
         let tried = Instant::now();
         lab.prints(0, &["upgrade", version]);
-        lab.cluster.wait_ready(PATIENCE).expect("all nodes go on");
+        lab.cluster.wait_ready(TIMEOUT).expect("all nodes go on");
         times.push((began, tried, Instant::now()));
     }
     let (copying, copied) = switch_with_differences(&lab);
@@ -83,10 +83,10 @@ fn switch_with_differences(lab: &Lab) -> (Instant, Instant) {
     (0..3).for_each(|index| flip_bits(lab.shadow(index)));
     let all_differ = || lab.prints(0, &["status"]).matches("first difference").count() == 3;
     lab.cluster
-        .wait_for("the differences", PATIENCE, all_differ)
+        .wait_for("the differences", TIMEOUT, all_differ)
         .expect("votes show them");
     let began = Instant::now();
     lab.prints(0, &["upgrade", "2.0", "--may-differ"]);
-    lab.cluster.wait_ready(PATIENCE).expect("all nodes go on");
+    lab.cluster.wait_ready(TIMEOUT).expect("all nodes go on");
     (began, Instant::now())
 }

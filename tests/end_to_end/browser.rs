@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 use base64::Engine;
-use harness::lab::PATIENCE;
+use harness::lab::TIMEOUT;
 use quorate::demo::topology::{PEERS, spawn};
 use serde_json::{Value, json};
 
@@ -84,7 +84,7 @@ impl Browser {
         let mut pipe = self.process.stdin.as_ref().unwrap();
         pipe.write_all(format!("{call}\0").as_bytes()).unwrap();
         loop {
-            let message = self.messages.recv_timeout(PATIENCE);
+            let message = self.messages.recv_timeout(TIMEOUT);
             let message = message.unwrap_or_else(|error| panic!("Chromium (tests/install test), {call}: {error}"));
             if message["id"] == call["id"] {
                 return message["result"].clone();
@@ -128,7 +128,7 @@ impl Page<'_> {
     pub fn wait_for(&self, what: &str, mut condition: impl FnMut() -> bool) {
         let start = Instant::now();
         while !condition() {
-            if start.elapsed() > PATIENCE {
+            if start.elapsed() > TIMEOUT {
                 self.photograph("failure");
                 panic!(
                     "waited for {what}\n{}\n{:?}",

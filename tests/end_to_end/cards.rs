@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use etherparse::PacketBuilder;
-use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
 use harness::terminal::Terminal;
 use netbridge::tap::Options;
 use netbridge::{Mac, Port, Tap, vlan};
@@ -15,7 +15,7 @@ use quorate::demo::topology::{EXTERNAL, SEGMENT, inside, output};
 const VLAN: u16 = 7;
 const GUEST: Ipv4Addr = Ipv4Addr::new(192, 168, 7, 2);
 const STATION: Ipv4Addr = Ipv4Addr::new(192, 168, 7, 9);
-const STATION_MAC: Mac = Mac([2, 0, 0, 0, 0, 9]);
+const HOST_MAC: Mac = Mac([2, 0, 0, 0, 0, 9]);
 /// What fits behind the headers of IPv4 and ICMP with an MTU of 1500.
 const LARGEST_PING: usize = 1472;
 /// A question is repeated after this.
@@ -51,7 +51,7 @@ impl Station {
         let question = vlan::tagged(question, VLAN);
         let (start, mut asked) = (Instant::now(), None::<Instant>);
         let mut frame = [0; 2048];
-        while start.elapsed() < PATIENCE {
+        while start.elapsed() < TIMEOUT {
             if asked.is_none_or(|at| at.elapsed() > AGAIN) {
                 self.tap.send(&question).unwrap();
                 asked = Some(Instant::now());
@@ -70,9 +70,9 @@ impl Station {
     /// Asks for the guest's station address, as everybody does first.
     fn resolve(&self) {
         let mut question = Mac::BROADCAST.0.to_vec();
-        question.extend(STATION_MAC.0);
+        question.extend(HOST_MAC.0);
         question.extend([8, 6, 0, 1, 8, 0, 6, 4, 0, 1]); // ARP: who has
-        question.extend(STATION_MAC.0.into_iter().chain(STATION.octets()));
+        question.extend(HOST_MAC.0.into_iter().chain(STATION.octets()));
         question.extend([0; 6].into_iter().chain(GUEST.octets()));
         let guest = self.guest.0;
         self.ask(&question, |frame| frame[6..12] == guest && frame[16..18] == [8, 6]);
@@ -80,7 +80,7 @@ impl Station {
 
     fn ping(&self, number: u16, bytes: usize) -> Duration {
         let mut question = Vec::new();
-        let builder = PacketBuilder::ethernet2(STATION_MAC.0, self.guest.0);
+        let builder = PacketBuilder::ethernet2(HOST_MAC.0, self.guest.0);
         let builder = builder.ipv4(STATION.octets(), GUEST.octets(), 64);
         let payload = crate::bulk::payload(bytes);
         builder

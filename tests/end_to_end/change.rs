@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{Read, Write};
 use std::time::Duration;
 
-use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, guest};
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, guest};
 use harness::terminal::Terminal;
 use quorate::config::Config;
 use quorate::demo::client::{connect, get};
@@ -15,7 +15,7 @@ use crate::checkpoints::{OFTEN, wait_for_checkpoints};
 fn restart(lab: &mut Lab, index: usize) {
     lab.cluster.kill(index);
     lab.cluster.start_node(index).unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     lab.edit(1, "cluster.toml", only_echo);
     lab.cluster.kill(2);
     let is_unlisted = || lab.prints(0, &["status"]).contains("lost");
-    lab.cluster.wait_for("its loss", PATIENCE, is_unlisted).unwrap();
+    lab.cluster.wait_for("its loss", TIMEOUT, is_unlisted).unwrap();
     let mut web = connect(guest(80)).unwrap();
     assert!(lab.apply().contains(line));
     web.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
@@ -57,7 +57,7 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     assert!(web.read(&mut [0]).is_err(), "also for who is connected");
     // Also for a node that has missed the change, and has the old file.
     lab.cluster.start_node(2).unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     lab.prefer(2);
     assert!(get(guest(80), "/status.json").is_err());
 
@@ -76,7 +76,7 @@ fn linux_gets_a_disk_and_a_card(kind: GuestKind, guest_extra: &'static str) {
         ..Setup::on(StoreKind::Postgres)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
-    Terminal::open(&lab, 0).wait_for("quorate# ", 5 * PATIENCE);
+    Terminal::open(&lab, 0).wait_for("quorate# ", 5 * TIMEOUT);
     let before = lab.cluster.status(0).unwrap().committed.to_string();
     let image = lab.cluster.node_directory(0).join("../data.img");
     fs::write(&image, "new disk".repeat(128)).unwrap();

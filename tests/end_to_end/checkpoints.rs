@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind, debian, guest, python};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, debian, guest, python};
 use quorate::demo::transactions::{Client, LDAP};
 
 /// A checkpoint a second; few are kept.
@@ -45,14 +45,14 @@ pub fn wait_for_checkpoints(lab: &Lab, more: u64) {
     for _ in 0..more {
         let before = newest();
         let what = "another checkpoint to be agreed on";
-        lab.cluster.wait_for(what, PATIENCE, || newest() != before).unwrap();
+        lab.cluster.wait_for(what, TIMEOUT, || newest() != before).unwrap();
     }
 }
 
 pub fn goes_on(lab: &Lab, client: &Client, more: usize) {
     let before = client.done();
     lab.cluster
-        .wait_for("the directory's client to go on", PATIENCE, || {
+        .wait_for("the directory's client to go on", TIMEOUT, || {
             assert!(client.alive(), "the client ended: {:?}", client.said().last());
             client.done() >= before + more
         })
@@ -88,7 +88,7 @@ fn lose_all(lab: &mut Lab, pause: Duration) {
     for &index in &nodes {
         lab.cluster.start_node(index).unwrap();
     }
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     eprintln!("ready after {:.1?}", start.elapsed());
 }
 
@@ -104,7 +104,7 @@ fn a_node_that_lost_everything_comes_back_under_load() {
         goes_on(&lab, &client, 20);
         let start = Instant::now();
         lab.cluster.start_node(victim).unwrap();
-        lab.cluster.wait_ready(PATIENCE).unwrap();
+        lab.cluster.wait_ready(TIMEOUT).unwrap();
         eprintln!("ready after {:.1?}", start.elapsed());
         let log = lab.log(victim);
         assert!(log.contains("checkpoint loaded"), "{log}");

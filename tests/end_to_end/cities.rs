@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use etherparse::{SlicedPacket, TransportSlice};
-use harness::lab::{Lab, PATIENCE, Setup, guest};
+use harness::lab::{Lab, Setup, TIMEOUT, guest};
 use quorate::demo::client::{Conversation, Pace};
 
 use crate::demo;
@@ -51,9 +51,9 @@ fn a_packet_that_is_lost_between_two_cities_holds_nothing_up() {
             .iter()
             .all(|peer| peer.traffic.round_trip_us >= Some(APART_MS * 1000))
     };
-    lab.cluster.wait_for("round trips", PATIENCE, is_measured).unwrap();
+    lab.cluster.wait_for("round trips", TIMEOUT, is_measured).unwrap();
     let is_deep = || lab.cluster.status(sequencer).unwrap().append_depth == 16;
-    lab.cluster.wait_for("sessions", PATIENCE, is_deep).unwrap();
+    lab.cluster.wait_for("sessions", TIMEOUT, is_deep).unwrap();
     let status = lab.prints(follower, &["status"]);
     assert!(
         status.contains("round trip 4") && status.contains("Mbit/s out"),
@@ -76,7 +76,7 @@ fn a_packet_that_is_lost_between_two_cities_holds_nothing_up() {
         );
         let conversation = Conversation::start(guest(7), 64, Pace::WhenBack).unwrap();
         lab.cluster
-            .wait_for("echoes", PATIENCE, || conversation.echoes() >= ECHOES)
+            .wait_for("echoes", TIMEOUT, || conversation.echoes() >= ECHOES)
             .unwrap();
         let transcript = conversation.finish();
         assert_eq!((&transcript.broken, transcript.bytes_lost()), (&None, 0));

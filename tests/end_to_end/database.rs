@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use harness::gateway::Fault;
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
 use quorate::demo::client::Transcript;
 
 /// An append, as the gateways see it.
@@ -83,7 +83,7 @@ fn a_client_does_not_notice_a_sick_host_of_the_database() {
         std::thread::sleep(ILL);
         let struck = lab.gateways[host].struck() - struck;
         (illness.end)(&mut lab, host);
-        lab.cluster.wait_ready(PATIENCE).unwrap();
+        lab.cluster.wait_ready(TIMEOUT).unwrap();
         phases.push((illness.name, host, struck, start, Instant::now()));
     }
     let transcript = conversation.finish();
@@ -120,11 +120,11 @@ fn nodes_talk_to_the_nearest_host_of_the_database() {
     }
     let moved = |to: usize| {
         lab.cluster
-            .wait_for("the nearest host", PATIENCE, || lab.busiest_host() == to)
+            .wait_for("the nearest host", TIMEOUT, || lab.busiest_host() == to)
     };
     moved(nearest).unwrap();
     lab.gateways[nearest].set_cut(true);
     moved((nearest + 1) % 3).unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     lab.assert_digests_equal();
 }

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind, debian, guest, python, rounds};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, debian, guest, python, rounds};
 use harness::terminal::Terminal;
 use quorate::demo::mail::{BUCKET, maildir, once};
 use quorate::demo::s3::{self, S3};
@@ -24,9 +24,9 @@ const LARGEST_MESSAGE_BYTES: usize = 300_000;
 /// Wait until `client` has done `more` further transactions.
 fn goes_on(lab: &Lab, client: &Client, more: usize) {
     let before = client.done();
-    let patience = Duration::from_secs(120); // a message of a megabyte on a busy host
+    let time_limit = Duration::from_secs(120); // a message of a megabyte on a busy host
     lab.cluster
-        .wait_for("the transactions to go on", patience, || {
+        .wait_for("the transactions to go on", time_limit, || {
             assert!(client.alive(), "the client ended: {:?}", client.said().last());
             client.done() >= before + more
         })
@@ -39,7 +39,7 @@ fn faults(lab: &mut Lab, client: &Client, between: usize) {
         let start = Instant::now();
         goes_on(lab, client, between);
         fault(lab, client, between);
-        lab.cluster.wait_ready(PATIENCE).unwrap();
+        lab.cluster.wait_ready(TIMEOUT).unwrap();
         lab.assert_digests_equal();
         eprintln!("{name}: {:.1?}, {} transactions so far", start.elapsed(), client.done());
     }
@@ -219,8 +219,10 @@ fn behind_s() -> f64 {
 
 fn wait_right(lab: &Lab) {
     let what = "the guest's clock to be right";
-    let patience = Duration::from_secs(180); // the client steps after some answers, one in 16 s
-    lab.cluster.wait_for(what, patience, || behind_s().abs() < 1.0).unwrap();
+    let time_limit = Duration::from_secs(180); // the client steps after some answers, one in 16 s
+    lab.cluster
+        .wait_for(what, time_limit, || behind_s().abs() < 1.0)
+        .unwrap();
 }
 
 /// Its NTP client is Debian's chrony; DHCP told it whom to ask.
@@ -236,7 +238,7 @@ fn the_clock_is_right_after_an_outage_of_the_database() {
     cut(true);
     std::thread::sleep(OUTAGE);
     cut(false);
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     lab.wait_answering();
     let missed_s = behind_s();
     assert!(missed_s > 10.0, "only {missed_s} s behind: nothing to correct");
@@ -270,7 +272,7 @@ fn a_panic_is_shown_by_every_node_and_a_reset_starts_it_again() {
     let crash = |index| lab.cluster.status(index).and_then(|status| status.crash);
     let all = |lab: &Lab| lab.cluster.running().into_iter().all(|index| crash(index).is_some());
     lab.cluster
-        .wait_for("every node to say that the guest has crashed", PATIENCE, || all(&lab))
+        .wait_for("every node to say that the guest has crashed", TIMEOUT, || all(&lab))
         .unwrap();
     assert!(crash(2).unwrap().contains("Kernel panic"), "{:?}", crash(2));
     assert!(lab.prints(1, &["status"]).contains("Kernel panic"));
@@ -300,7 +302,7 @@ fn it_reboots_and_powers_off_on_all_nodes_at_once() {
     };
     shell.wait("quorate: root file system is read-only");
     lab.cluster
-        .wait_for("every node to say that the guest has stopped", PATIENCE, || {
+        .wait_for("every node to say that the guest has stopped", TIMEOUT, || {
             (0..3).all(stopped)
         })
         .unwrap();

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use harness::lab::PATIENCE;
+use harness::lab::TIMEOUT;
 use harness::skip;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -113,7 +113,7 @@ fn interrupted_it_leaves_no_process_and_no_file() {
     };
     let start = Instant::now();
     while nodes_of(directory.path()) < 3 {
-        assert!(start.elapsed() < PATIENCE, "three nodes start");
+        assert!(start.elapsed() < TIMEOUT, "three nodes start");
         std::thread::sleep(Duration::from_millis(10));
     }
     kill(Pid::from_raw(i32::try_from(child.id()).unwrap()), Signal::SIGINT).unwrap();

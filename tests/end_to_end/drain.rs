@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
 use netbridge::LinkWatch;
 use quorate::demo::topology::{ANNOUNCE, TAP, inside, node, remove_tap, route_guest};
 use quorate::replica::Readiness;
@@ -55,11 +55,11 @@ fn a_drained_node_hands_over_and_comes_back() {
     let heard = conversation.echoes();
     let goes_on = || conversation.echoes() > heard + 100;
     lab.cluster
-        .wait_for("the conversation to go on", PATIENCE, goes_on)
+        .wait_for("the conversation to go on", TIMEOUT, goes_on)
         .unwrap();
 
     lab.prints(victim, &["node", "undrain"]);
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     assert!(announced(victim));
     lab.prints(victim, &["node", "drain", "--for", "1s"]);
     lab.wait_readiness(victim, Readiness::Ready);
@@ -82,7 +82,7 @@ fn a_node_that_is_told_to_end_leaves_its_share_to_the_others() {
             if let Some(status) = lab.cluster.ended(victim) {
                 break status;
             }
-            assert!(start.elapsed() < PATIENCE, "{}", lab.cluster.describe());
+            assert!(start.elapsed() < TIMEOUT, "{}", lab.cluster.describe());
             std::thread::sleep(Duration::from_millis(5));
         };
         assert!(ended.success(), "{ended}");
@@ -91,7 +91,7 @@ fn a_node_that_is_told_to_end_leaves_its_share_to_the_others() {
         assert_eq!((transcript.bytes_lost(), &transcript.broken), (0, &None));
         eprintln!("longest gap: {:?}", transcript.longest_gap(None));
         lab.cluster.start_node(victim).unwrap();
-        lab.cluster.wait_ready(PATIENCE).unwrap();
+        lab.cluster.wait_ready(TIMEOUT).unwrap();
     }
     lab.assert_digests_equal();
 }
@@ -117,12 +117,12 @@ fn a_node_that_hangs_is_not_announced() {
     assert!(announced(victim));
     let hangs = lab.cluster.pause(victim);
     let gone = || !announced(victim);
-    lab.cluster.wait_for("its route to go", PATIENCE, gone).unwrap();
+    lab.cluster.wait_for("its route to go", TIMEOUT, gone).unwrap();
     eprintln!("not announced after {:?}", hangs.elapsed());
     lab.cluster.resume(victim);
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     lab.cluster
-        .wait_for("its route to come back", PATIENCE, || announced(victim))
+        .wait_for("its route to come back", TIMEOUT, || announced(victim))
         .unwrap();
 }
 
@@ -132,11 +132,11 @@ fn a_tap_that_vanishes_is_opened_again() {
     let victim = lab.follower(None);
     remove_tap(victim, TAP).unwrap();
     let noticed = || lab.log(victim).contains("the TAP was removed");
-    lab.cluster.wait_for("the node to notice", PATIENCE, noticed).unwrap();
+    lab.cluster.wait_for("the node to notice", TIMEOUT, noticed).unwrap();
     // This node is root, and makes the next one itself; others wait for it.
     let back = || route_guest(victim).is_ok();
-    lab.cluster.wait_for("a TAP to be there", PATIENCE, back).unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_for("a TAP to be there", TIMEOUT, back).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     lab.prefer(victim);
     lab.wait_answering();
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use harness::flip::flip_bits;
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
 use quorate::demo::client::Transcript;
 
 use crate::checkpoints::{debian_stored_often, directory_client, ended_well, goes_on, wait_for_checkpoints};
@@ -14,7 +14,7 @@ const DIVERGENCE: i32 = 70;
 /// Waits until node `victim` has stopped by itself; how, and after which time.
 fn wait_for_end(lab: &mut Lab, victim: usize) -> (Option<i32>, Duration) {
     let start = Instant::now();
-    while start.elapsed() < PATIENCE {
+    while start.elapsed() < TIMEOUT {
         if let Some(status) = lab.cluster.ended(victim) {
             return (status.code(), start.elapsed());
         }
@@ -89,7 +89,7 @@ fn one_node_down_and_wrong_memory_need_no_person() {
     let since = Instant::now();
     let loads_again = |index: &usize| lab.log(*index).contains("loading the last agreed state again");
     lab.cluster
-        .wait_for("a node to go back", PATIENCE, || {
+        .wait_for("a node to go back", TIMEOUT, || {
             lab.cluster.running().iter().any(loads_again)
         })
         .unwrap();

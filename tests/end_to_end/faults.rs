@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::scope;
 use std::time::{Duration, Instant};
 
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind, guest, rounds};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest, rounds};
 use quorate::admin::NodeRole;
 use quorate::demo::client::{Conversation, Transcript};
 use quorate::demo::topology::{inside, node};
@@ -37,7 +37,7 @@ fn transfers_survive(lab: &mut Lab, bytes: usize, strike: impl FnOnce(&mut Lab))
             ("echo", scope.spawn(|| bulk::echo_counted(guest(7), &data, back))),
         ];
         lab.cluster
-            .wait_for("the transfers to be under way", PATIENCE, || {
+            .wait_for("the transfers to be under way", TIMEOUT, || {
                 moved
                     .iter()
                     .all(|moved| moved.load(Ordering::Relaxed) > bytes as u64 / UNDER_WAY)
@@ -131,7 +131,7 @@ fn follower_killed(store: StoreKind, bytes: usize) {
     let applied = lab.cluster.status(lab.sequencer()).unwrap().applied;
     let start = Instant::now();
     lab.cluster.start_node(victim).unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     eprintln!("replayed {applied} entries in {:.1?}", start.elapsed());
     lab.assert_digests_equal();
 }
@@ -158,7 +158,7 @@ fn uplink_cut_and_mended() {
     });
     lab.wait_readiness(victim, Readiness::EdgeUnfit);
     lab.cluster.topology.set_uplink(victim, true).unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     lab.assert_digests_equal();
 }
 
@@ -191,7 +191,7 @@ fn sequencer_paused() -> Option<(Lab, usize, Conversation, u64)> {
     let conversation = lab.converse();
     let emitted = |lab: &Lab| lab.cluster.status(victim).map(|status| status.edge.frames_out);
     lab.cluster
-        .wait_for("the sequencer to emit", PATIENCE, || {
+        .wait_for("the sequencer to emit", TIMEOUT, || {
             emitted(&lab).is_some_and(|count| count > 100)
         })
         .unwrap();
@@ -200,7 +200,7 @@ fn sequencer_paused() -> Option<(Lab, usize, Conversation, u64)> {
     lab.sequencer(); // another one
     let heard = conversation.echoes();
     lab.cluster
-        .wait_for("the conversation to go on", PATIENCE, || {
+        .wait_for("the conversation to go on", TIMEOUT, || {
             conversation.echoes() > heard + 20
         })
         .unwrap();
@@ -208,7 +208,7 @@ fn sequencer_paused() -> Option<(Lab, usize, Conversation, u64)> {
 }
 
 fn ends_well(lab: &Lab, conversation: Conversation) {
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     let transcript = conversation.finish();
     assert_eq!((transcript.broken.clone(), transcript.bytes_lost()), (None, 0));
     lab.assert_digests_equal();
@@ -226,7 +226,7 @@ fn sequencer_paused_past_its_lease_stays_silent() {
     lab.wait_readiness(victim, Readiness::Unconfirmed);
     let heard = conversation.echoes();
     lab.cluster
-        .wait_for("more conversation", PATIENCE, || conversation.echoes() > heard + 100)
+        .wait_for("more conversation", TIMEOUT, || conversation.echoes() > heard + 100)
         .unwrap();
     assert_eq!(
         frames_out(victim),
@@ -248,10 +248,10 @@ fn sequencer_paused_past_its_lease_appends_nothing() {
         return;
     };
     lab.cluster.resume(victim);
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     let heard = conversation.echoes();
     lab.cluster
-        .wait_for("more conversation", PATIENCE, || conversation.echoes() > heard + 100)
+        .wait_for("more conversation", TIMEOUT, || conversation.echoes() > heard + 100)
         .unwrap();
     let log = lab.prints(victim, &["log", "tail", "-n", "1000000", "--json"]);
     let entries = log
@@ -286,7 +286,7 @@ fn a_node_that_cannot_confirm_the_log_applies_and_stays_silent() {
     let (emitted, before) = (frames_out(victim), lab.cluster.status(victim).unwrap());
     let withheld = |lab: &Lab| lab.cluster.status(victim).unwrap().edge.withheld;
     lab.cluster
-        .wait_for("outputs to withhold", PATIENCE, || {
+        .wait_for("outputs to withhold", TIMEOUT, || {
             withheld(&lab) > before.edge.withheld + 100
         })
         .unwrap();
@@ -306,7 +306,7 @@ fn one_node_loses_its_database() {
     lab.wait_readiness(victim, Readiness::Unconfirmed);
     assert_ne!(lab.sequencer(), victim);
     lab.gateways[victim].set_cut(false);
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     lab.assert_digests_equal();
 }
 
@@ -325,7 +325,7 @@ fn everybody_loses_the_database() {
                 .all(|status| status.readiness == Readiness::Unconfirmed)
         };
         lab.cluster
-            .wait_for("every node to notice", PATIENCE, || unready(lab))
+            .wait_for("every node to notice", TIMEOUT, || unready(lab))
             .unwrap();
         let applied = |lab: &Lab| (0..3).map(|index| lab.cluster.status(index).unwrap().applied).max();
         let stood_at = applied(lab);
@@ -333,7 +333,7 @@ fn everybody_loses_the_database() {
         assert_eq!(applied(lab), stood_at, "the guest went on without the database");
         lab.gateways.iter().for_each(|gateway| gateway.set_cut(false));
     });
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     lab.assert_digests_equal();
 }
 
@@ -348,7 +348,7 @@ fn database_down_at_the_start() {
     };
     let waiting = |index| lab.log(index).contains("waiting for the database");
     lab.cluster
-        .wait_for("the nodes to say that they wait", PATIENCE, || (0..3).all(waiting))
+        .wait_for("the nodes to say that they wait", TIMEOUT, || (0..3).all(waiting))
         .unwrap();
     for index in 0..3 {
         assert_eq!(lab.cluster.ended(index), None, "a node gave up");
@@ -385,7 +385,7 @@ fn alone_on_the_peer_network(lab: &mut Lab, victim: usize) {
     });
     lab.wait_readiness(victim, Readiness::Unlisted);
     lab.cluster.topology.set_peer_link(victim, true).unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     lab.assert_digests_equal();
 }
 
@@ -415,7 +415,7 @@ fn kills_in_a_row() {
         );
         lab.assert_digests_equal();
         lab.cluster.start_node(victim).unwrap();
-        lab.cluster.wait_ready(PATIENCE).unwrap();
+        lab.cluster.wait_ready(TIMEOUT).unwrap();
         eprintln!(
             "round {round}: {} killed and back, {:.1?}",
             node(victim),

@@ -3,7 +3,7 @@
 use std::net::TcpStream;
 use std::time::Duration;
 
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind, guest};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
 
 use crate::bulk;
 
@@ -19,7 +19,7 @@ fn strangers_are_refused_before_the_database_is_full() {
     let conversation = lab.converse();
     bulk::echo(guest(7), &bulk::payload(3_000_000)).unwrap();
     lab.cluster
-        .wait_for("strangers to be refused", PATIENCE, || {
+        .wait_for("strangers to be refused", TIMEOUT, || {
             lab.log(entry).contains("new clients are refused")
         })
         .unwrap();
@@ -27,7 +27,7 @@ fn strangers_are_refused_before_the_database_is_full() {
     assert!(stranger.is_err(), "{stranger:?}");
     let heard = conversation.echoes();
     lab.cluster
-        .wait_for("the known client to go on", PATIENCE, || {
+        .wait_for("the known client to go on", TIMEOUT, || {
             conversation.echoes() > heard + 100
         })
         .unwrap();

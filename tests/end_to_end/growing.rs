@@ -1,6 +1,6 @@
 //! A running guest gets memory and gives it back, and hears of a node that is lost.
 
-use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
 use harness::terminal::Terminal;
 
 use crate::checkpoints::{OFTEN, wait_for_checkpoints};
@@ -32,7 +32,7 @@ fn wait_for_hosts(lab: &Lab, count: usize) {
         Some(hosts.iter().filter_map(|host| host.room).count())
     };
     lab.cluster
-        .wait_for("the hosts' memory", PATIENCE, || known() == Some(count))
+        .wait_for("the hosts' memory", TIMEOUT, || known() == Some(count))
         .unwrap();
 }
 
@@ -46,7 +46,7 @@ fn linux_grows_loses_a_node_and_shrinks() {
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let mut console = Terminal::open(&lab, 0);
-    console.wait_for("quorate# ", 5 * PATIENCE);
+    console.wait_for("quorate# ", 5 * TIMEOUT);
     wait_for_hosts(&lab, 3);
     refuses(&lab, "5G", 64, "from 512M (ram_mb) to 4096M");
     assert_eq!(
@@ -75,7 +75,7 @@ fn linux_grows_loses_a_node_and_shrinks() {
     );
     let given_back = || (0..3).all(|index| resident_mib(&lab, index) == 0);
     lab.cluster
-        .wait_for("the hosts to have their memory", PATIENCE, given_back)
+        .wait_for("the hosts to have their memory", TIMEOUT, given_back)
         .unwrap();
     console.type_in("md5sum /bin/busybox /tmp/* | cut -c 1-32 | busybox uniq -c\n");
     console.wait("  13 ");
@@ -83,6 +83,6 @@ fn linux_grows_loses_a_node_and_shrinks() {
     wait_for_checkpoints(&lab, 2);
     lab.cluster.kill(1);
     lab.cluster.start_node(1).unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     lab.assert_digests_equal();
 }

@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
 use harness::flip::flip_bits;
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
 use quorate::admin::{AdminError, Client, DatabaseStatus, DigestVerdict, NodeState, NodeStatus};
 use quorate::demo::topology::node;
 
@@ -26,7 +26,7 @@ fn seen(lab: &Lab, by: usize, index: usize) -> Option<NodeStatus> {
 fn wait_state(lab: &Lab, by: usize, index: usize, state: NodeState) -> Instant {
     let what = format!("node {by} to see node {index} as {state}");
     let is_so = || seen(lab, by, index).is_some_and(|node| node.state == state);
-    let waited = lab.cluster.wait_for(&what, PATIENCE, is_so);
+    let waited = lab.cluster.wait_for(&what, TIMEOUT, is_so);
     waited.unwrap_or_else(|error| panic!("{error}\nit sees {:?}", seen(lab, by, index)));
     Instant::now()
 }
@@ -44,7 +44,7 @@ fn wait_lost(lab: &Lab, by: usize, index: usize, at_last: NodeState, since: Inst
 
 /// Every node sees every node as ready, with everything that a line of the table has.
 fn wait_all_well(lab: &Lab) {
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     let well = |node: &NodeStatus, own: bool| {
         node.state == NodeState::Ready
             && node.role.is_some()
@@ -65,7 +65,7 @@ fn wait_all_well(lab: &Lab) {
             nodes.iter().enumerate().all(|(index, node)| well(node, index == by)) && nodes.len() == 3
         })
     };
-    let waited = lab.cluster.wait_for("every node to see all well", PATIENCE, all_well);
+    let waited = lab.cluster.wait_for("every node to see all well", TIMEOUT, all_well);
     waited.unwrap_or_else(|error| panic!("{error}\n{}", lab.prints(0, &["status"])));
 }
 
@@ -180,7 +180,7 @@ fn a_fixed_set_of_nodes() {
     let transcript = conversation.finish();
     assert_eq!((transcript.broken.clone(), transcript.bytes_lost()), (None, 0));
     lab.cluster.start_node(victim).unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     lab.assert_digests_equal();
 }
 
@@ -246,7 +246,7 @@ fn who_was_put_out_is_told_of_and_readmitted() {
         lines == survivors
     };
     lab.cluster
-        .wait_for("both others to run the hook", PATIENCE, all_told)
+        .wait_for("both others to run the hook", TIMEOUT, all_told)
         .unwrap();
 
     lab.cluster.kill(victim); // it has stopped itself: only forget it

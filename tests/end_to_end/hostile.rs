@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use harness::flood;
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind, guest};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
 use quorate::demo::topology::{self, TAP, inside, node, peer_address};
 use quorate::replica::Readiness;
 
@@ -115,7 +115,7 @@ fn broken_frames_are_counted_and_harm_nobody() {
     // A fifth of them cannot be told from valid ones, and reach the guest: packets of GRE, and fragments.
     let enough = before + 3 * frames.len() as u64 * 3 / 4;
     lab.cluster
-        .wait_for("the broken frames to be counted", PATIENCE, || dropped(&lab) >= enough)
+        .wait_for("the broken frames to be counted", TIMEOUT, || dropped(&lab) >= enough)
         .unwrap_or_else(|error| panic!("{} of {enough}: {error}", dropped(&lab)));
     bulk::echo(guest(7), &bulk::payload(200_000)).unwrap();
     let transcript = conversation.finish();
@@ -181,7 +181,7 @@ fn a_second_daemon_is_refused() {
     refused(&lab, 0, &directory.join("node2.toml"), (75, "admin.sock"));
     let transcript = conversation.finish();
     assert_eq!((transcript.broken.clone(), transcript.bytes_lost()), (None, 0));
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     lab.assert_digests_equal();
 }
 
@@ -205,7 +205,7 @@ fn a_node_of_another_build_waits_for_the_others() {
     command.stderr(fs::File::create(&log).unwrap());
     let mut upgraded = topology::spawn(&node(victim), &mut command).unwrap();
     let waits = || fs::read_to_string(&log).unwrap().contains("another build");
-    lab.cluster.wait_for("the node to wait", PATIENCE, waits).unwrap();
+    lab.cluster.wait_for("the node to wait", TIMEOUT, waits).unwrap();
     assert!(lab.cluster.status(victim).is_none(), "it does not run");
     for index in others {
         lab.cluster.kill(index);
@@ -235,7 +235,7 @@ fn a_node_follows_no_other_log() {
     fs::write(directory.join("node2.toml"), config).unwrap();
     refused(&lab, victim, &directory.join("node2.toml"), (78, "log-id"));
     lab.cluster.start_node(victim).unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     lab.assert_digests_equal();
 }
 
@@ -265,7 +265,7 @@ fn a_node_whose_file_lists_the_nodes_in_another_order_does_not_start() {
     refused(&lab, wrong, &directory.join("node.toml"), (78, "different orders"));
     fs::write(directory.join("cluster.toml"), settings).unwrap();
     lab.cluster.start_node(wrong).unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     lab.assert_digests_equal();
 }
 
@@ -306,13 +306,13 @@ fn a_node_with_another_cluster_key_stays_outside() {
             .count()
     };
     lab.cluster
-        .wait_for("all to complain", 2 * PATIENCE, || {
+        .wait_for("all to complain", 2 * TIMEOUT, || {
             (0..3).all(|index| complaints(index) > 0)
         })
         .unwrap();
     let heard = conversation.echoes();
     lab.cluster
-        .wait_for("much more conversation", PATIENCE, || {
+        .wait_for("much more conversation", TIMEOUT, || {
             conversation.echoes() > heard + 600
         })
         .unwrap();

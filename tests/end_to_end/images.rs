@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use harness::lab::guests::built_with;
-use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, built, debian};
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, built, debian};
 use harness::skip;
 use quorate::demo::ssh;
 
@@ -48,11 +48,11 @@ fn a_node_that_missed_the_boot_is_no_witness_of_it() {
         return;
     };
     let has_checkpoint = || lab.cluster.status(0).is_some_and(|status| status.checkpoint.is_some());
-    lab.cluster.wait_for("a checkpoint", PATIENCE, has_checkpoint).unwrap();
+    lab.cluster.wait_for("a checkpoint", TIMEOUT, has_checkpoint).unwrap();
     let (late, early) = (0, lab.cluster.witness(Some(0)).unwrap());
     lab.cluster.kill(late);
     lab.cluster.start_node(late).unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     let started_after = |index| lab.cluster.status(index).unwrap().started_after;
     assert!(started_after(late) > started_after(early));
     let third = 3 - early - late;
@@ -123,7 +123,7 @@ fn a_cloud_image_learns_its_name_its_keys_and_its_files() {
     let victim = lab.sequencer();
     lab.cluster.kill(victim);
     let key = debian().ssh_key();
-    let patience = Duration::from_secs(900);
+    let time_limit = Duration::from_secs(900);
     let mut said = String::new();
     let answers = || match ssh::run(&key, "hostname; cat /etc/greeting") {
         Ok(text) => {
@@ -133,7 +133,7 @@ fn a_cloud_image_learns_its_name_its_keys_and_its_files() {
         Err(_) => false,
     };
     lab.cluster
-        .wait_for("cloud-init to let us in", patience, answers)
+        .wait_for("cloud-init to let us in", time_limit, answers)
         .unwrap();
     assert_eq!(said, "door\nhello from the cluster");
     lab.assert_digests_equal();

@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind, guest};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
 use harness::skip;
 use quorate::demo::client::{Conversation, Pace, get};
 use quorate::demo::cluster::FIRMWARE_IPV6;
@@ -104,7 +104,7 @@ fn a_guest_over_ipv6() {
         let heard = conversation.echoes();
         let more = || conversation.echoes() > heard + 100;
         lab.cluster
-            .wait_for("the conversation to go on", PATIENCE, more)
+            .wait_for("the conversation to go on", TIMEOUT, more)
             .unwrap();
     };
     goes_on(&lab);
@@ -155,7 +155,7 @@ fn a_guest_on_a_plain_segment() {
     lab.sequencer();
     let heard = conversation.echoes();
     lab.cluster
-        .wait_for("the conversation to go on", PATIENCE, || {
+        .wait_for("the conversation to go on", TIMEOUT, || {
             conversation.echoes() > heard + 100
         })
         .unwrap();

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind, guest};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
 use harness::terminal::Terminal;
 use quorate::admin::{AdminError, Client};
 use quorate::log::Button;
@@ -39,7 +39,7 @@ impl Drop for Console {
 fn all_show(lab: &Lab, consoles: &[Console], text: &str) {
     let what = format!("every console to show {text:?}");
     let shown = || consoles.iter().all(|console| console.terminal.shows(text));
-    lab.cluster.wait_for(&what, PATIENCE, shown).unwrap();
+    lab.cluster.wait_for(&what, TIMEOUT, shown).unwrap();
 }
 
 #[test]
@@ -63,13 +63,13 @@ fn consoles_and_resets() {
     consoles[0].terminal.type_in("reboot\n");
     all_show(&lab, &consoles, "rebooting");
     lab.cluster
-        .wait_for("the guest to boot again", PATIENCE, || boots(&lab) == before + 1)
+        .wait_for("the guest to boot again", TIMEOUT, || boots(&lab) == before + 1)
         .unwrap();
     lab.assert_digests_equal();
 
     lab.prints(2, &["reset"]);
     lab.cluster
-        .wait_for("the guest to boot once more", PATIENCE, || boots(&lab) == before + 2)
+        .wait_for("the guest to boot once more", TIMEOUT, || boots(&lab) == before + 2)
         .unwrap();
     lab.assert_digests_equal();
     bulk::upload(guest(80), &bulk::payload(100_000)).unwrap();
@@ -102,7 +102,7 @@ fn captures() {
     let mut capture = lab.quorate(node, &["capture", "--duration", "5"]);
     let mut capture = capture.arg(&file).spawn().unwrap();
     lab.cluster
-        .wait_for("the capture to begin", PATIENCE, || {
+        .wait_for("the capture to begin", TIMEOUT, || {
             std::fs::metadata(&file).is_ok_and(|metadata| metadata.len() > 0)
         })
         .unwrap();
@@ -122,7 +122,7 @@ fn the_log_can_be_read_while_it_grows() {
         };
         let conversation = lab.converse();
         let long = || lab.cluster.status(0).is_some_and(|status| status.committed >= 20);
-        lab.cluster.wait_for("a log of twenty entries", PATIENCE, long).unwrap();
+        lab.cluster.wait_for("a log of twenty entries", TIMEOUT, long).unwrap();
         let tail = lab.prints(0, &["log", "tail", "-n", "20", "--json"]);
         let entries: Vec<serde_json::Value> = tail.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         assert!(entries.len() >= 20, "{tail}");
@@ -176,7 +176,7 @@ fn wait_operators(lab: &Lab, names: &[&str]) {
     };
     let what = format!("the operators to be {names:?}");
     lab.cluster
-        .wait_for(&what, PATIENCE, || lab.cluster.running().into_iter().all(are))
+        .wait_for(&what, TIMEOUT, || lab.cluster.running().into_iter().all(are))
         .unwrap();
 }
 
@@ -241,7 +241,7 @@ fn only_operators_type_and_reset() {
             lab.guest_counter("boots") == boots
         };
         lab.cluster
-            .wait_for("the guest to boot again", PATIENCE, booted)
+            .wait_for("the guest to boot again", TIMEOUT, booted)
             .unwrap();
     };
     assert!(command(&lab, &["reset"], Some("alice")).status().unwrap().success());

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind, rounds};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, rounds};
 use harness::patroni::name;
 use quorate::demo::transactions::{Client, Transcript};
 
@@ -74,7 +74,7 @@ fn comes_back_from_a_checkpoint(lab: &mut Lab) {
     let victim = lab.follower(None);
     lab.cluster.kill(victim);
     lab.cluster.start_node(victim).unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     let log = lab.log(victim);
     assert!(log.contains("checkpoint loaded"), "{log}");
 }

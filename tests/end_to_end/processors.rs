@@ -1,6 +1,6 @@
 //! A running guest gets processors, and keeps them busy while a node dies.
 
-use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
 use harness::terminal::Terminal;
 
 use crate::checkpoints::{OFTEN, wait_for_checkpoints};
@@ -29,7 +29,7 @@ fn linux_gets_processors_and_loses_a_node() {
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let mut console = Terminal::open(&lab, 0);
-    console.wait_for("quorate# ", 5 * PATIENCE);
+    console.wait_for("quorate# ", 5 * TIMEOUT);
     let pid = lab.cluster.pid(0).unwrap();
     let helpers = std::thread::available_parallelism().unwrap().get().min(3) - 1;
     assert_eq!(
@@ -51,7 +51,7 @@ fn linux_gets_processors_and_loses_a_node() {
     // Not before: the thread that stores them gets little time while the nodes keep all cores of this host busy.
     wait_for_checkpoints(&lab, 2);
     lab.cluster.start_node(2).unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     assert_eq!(
         lab.prints(2, &["guest", "set", "--cpus", "1"]),
         "the guest has 1 processor\n"

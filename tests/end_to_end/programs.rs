@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind, built, guest};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, built, guest};
 use harness::shell::{self, sh};
 use harness::skip;
 use harness::traffic::Guest;
@@ -210,7 +210,7 @@ impl Subscriber {
         self.socket.set_nonblocking(true).unwrap();
         let mut numbers: Vec<u32> = std::iter::from_fn(|| next().ok()).collect();
         self.socket.set_nonblocking(false).unwrap();
-        self.socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        self.socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         numbers.extend((0..100).map(|_| next().expect("the stream goes on")));
         numbers.retain(|number| !self.seen.insert(*number));
         numbers
@@ -222,7 +222,7 @@ fn assert_other_protocols_pass(shell: &Guest) {
     shell.traffic("mirror 47 50 115 132");
     for protocol in [47, 50, 115, 132] {
         let socket = inside("client", || Socket::new(Domain::IPV4, Type::RAW, Some(protocol.into()))).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket.connect(&guest(0).into()).unwrap();
         let (message, mut back) = ([0x5a; 32], [0; 100]);
         socket.send(&message).unwrap();
@@ -295,7 +295,7 @@ fn real_programs_work_through_a_drain_and_the_loss_of_a_host() {
     lab.prints(drained, &["node", "drain"]);
     assert_eq!(subscriber.copies(), [0; 0], "after the drain");
     lab.prints(drained, &["node", "undrain"]);
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     assert_eq!(subscriber.copies(), [0; 0], "after its return");
 
     let lost = lab.sequencer();

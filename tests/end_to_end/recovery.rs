@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, built};
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, built};
 use harness::shell;
 use harness::traffic::Guest;
 use quorate::demo::client::Conversation;
@@ -57,7 +57,7 @@ fn furthest(lab: &Lab) -> usize {
 fn recover(lab: &Lab) {
     let said = lab.prints(furthest(lab), &["db", "recover"]);
     assert!(said.contains("nothing is lost"), "{said}");
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
 }
 
 fn lost_nothing(lab: &Lab, conversation: Conversation) {
@@ -171,7 +171,7 @@ fn the_database_is_lost_then_replaced_by_a_dump() {
     );
     lab.wait_answering();
     lab.cluster.start_node(2).unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     lab.assert_digests_equal();
 }
 
@@ -224,7 +224,7 @@ fn hosts_are_lost_with_and_without_the_database() {
     [0, 1]
         .into_iter()
         .for_each(|index| lab.cluster.start_node(index).unwrap());
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     (0..3).for_each(|index| has_copy(&lab, index));
 
     // Somebody tidies up under a running node.
@@ -232,7 +232,7 @@ fn hosts_are_lost_with_and_without_the_database() {
     fs::rename(copy_of(&lab, 2), &gone).unwrap();
     fs::remove_dir_all(gone).unwrap();
     lab.wait("a new copy", || copy_of(&lab, 2).join("checkpoint").exists());
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
 
     // The file goes under running nodes.
     let root = lab.cluster.node_directory(0).join("..").canonicalize().unwrap();
@@ -256,7 +256,7 @@ fn hosts_are_lost_with_and_without_the_database() {
         .iter()
         .for_each(|file| fs::write(file, "").unwrap());
     start_all(&mut lab);
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     lab.goes_on(&conversation);
 
     // A host and the database at once; the machine moves to another one.
@@ -323,7 +323,7 @@ fn the_last_node_leaves_a_checkpoint_of_the_end_of_the_log() {
             let status = loop {
                 match lab.cluster.ended(*index) {
                     Some(status) => break status,
-                    None => assert!(begun.elapsed() < PATIENCE, "{}", lab.cluster.describe()),
+                    None => assert!(begun.elapsed() < TIMEOUT, "{}", lab.cluster.describe()),
                 }
                 std::thread::sleep(std::time::Duration::from_millis(10));
             };
@@ -353,7 +353,7 @@ fn the_last_node_leaves_a_checkpoint_of_the_end_of_the_log() {
             "{last:#?}"
         );
         start_all(&mut lab);
-        lab.cluster.wait_ready(PATIENCE).unwrap();
+        lab.cluster.wait_ready(TIMEOUT).unwrap();
     }
     lost_nothing(&lab, conversation);
 }
@@ -378,7 +378,7 @@ fn damage_in_a_copy_of_the_disks_is_mended_while_the_guest_runs() {
     let damage = |(number, _)| to.write_all_at(b"damage", number * 4096).unwrap();
     assert!((0..).zip(bytes.chunks(4096)).filter(is_of_file).map(damage).count() >= 90);
     lab.cluster.start_node(victim).unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     assert_eq!(shell.run(sum), before);
     goes_on(&lab, &client, 20);
     let log = lab.log(victim);

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use harness::lab::guests::built_with;
-use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
 use harness::terminal::Terminal;
 use quorate::demo::client::{Conversation, Pace, connect};
 
@@ -47,7 +47,7 @@ impl Site {
         fs::remove_file(&command).unwrap();
         symlink(format!("{NEW}/quorate"), &command).unwrap();
         let mut shell = Terminal::open(&lab, 0);
-        shell.wait_for("quorate# ", 5 * PATIENCE);
+        shell.wait_for("quorate# ", 5 * TIMEOUT);
         shell.type_in(
             "word=kept; ip addr add 10.77.0.2/24 dev eth0; ip link set eth0 up; ip route add default via 10.77.0.1; nc -ll -p 7 -e cat &\r",
         );
@@ -64,7 +64,7 @@ impl Site {
         let status = || self.lab.cluster.status(0).unwrap();
         let now = status().committed;
         let is_new = || status().checkpoint.is_some_and(|checkpoint| checkpoint.index > now);
-        self.lab.cluster.wait_for("a checkpoint", 3 * PATIENCE, is_new).unwrap();
+        self.lab.cluster.wait_for("a checkpoint", 3 * TIMEOUT, is_new).unwrap();
     }
 
     fn kill_all(&mut self) {
@@ -87,7 +87,7 @@ impl Site {
         let runs =
             |index| (self.lab.cluster.status(index)).is_some_and(|it| it.version.starts_with(&format!("{version}+")));
         self.lab.wait(version, || (0..3).all(runs));
-        self.lab.cluster.wait_ready(PATIENCE).unwrap();
+        self.lab.cluster.wait_ready(TIMEOUT).unwrap();
     }
 
     fn is_whole(&self, conversation: Conversation) {

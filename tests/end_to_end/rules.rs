@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
 use harness::shell::sh;
 use quorate::demo::client::{connect, get};
 use quorate::demo::topology::switch::{CLIENT, CLIENT_NIC, FLOATING};
@@ -29,8 +29,8 @@ fn client_socket(kind: Type, protocol: Option<Protocol>) -> Socket {
 fn connect_as(source: Ipv4Addr, to: SocketAddr) -> io::Result<TcpStream> {
     let socket = client_socket(Type::STREAM, None);
     socket.bind(&SocketAddr::from((source, 0)).into())?;
-    socket.connect_timeout(&to.into(), PATIENCE)?;
-    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.connect_timeout(&to.into(), TIMEOUT)?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
     Ok(socket.into())
 }
 
@@ -100,7 +100,7 @@ fn assert_datagram_refused(lab: &Lab) {
     lab.wait("the capture to begin", || !captured().is_empty());
     assert_drops(lab, "not-forwarded", 1, || {
         let socket = UdpSocket::from(client_socket(Type::DGRAM, None));
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket.connect(lab.guest(7)).unwrap();
         socket.send(b"anybody?").unwrap();
         assert_eq!(socket.recv(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionRefused);
@@ -179,7 +179,7 @@ fn handshakes_that_end_with_a_reset_do_not_switch_syn_cookies_on() {
         let socket = client_socket(Type::STREAM, None);
         socket.set_tcp_quickack(false).unwrap();
         socket.set_linger(Some(Duration::ZERO)).unwrap();
-        socket.connect_timeout(&lab.guest(7).into(), PATIENCE).unwrap();
+        socket.connect_timeout(&lab.guest(7).into(), TIMEOUT).unwrap();
     }
     // Here the reset is the guest's.
     for number in 0..HANDSHAKES {

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use harness::certificates::Certificates;
-use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
 use harness::terminal::Terminal;
 use harness::viewer::Viewer;
 use quorate::demo::topology::{self, node};
@@ -101,7 +101,7 @@ impl Desktop {
     fn uses(&self, lab: &Lab, console: &mut Terminal, viewer: &str, error: u8) {
         let wait = |shown| {
             lab.cluster
-                .wait_for(viewer, PATIENCE, || self.shows_painting(error) == shown)
+                .wait_for(viewer, TIMEOUT, || self.shows_painting(error) == shown)
                 .unwrap()
         };
         let running = Running::start(&mut self.command(viewer));
@@ -125,7 +125,7 @@ impl Desktop {
 fn start(setup: Setup) -> Option<(Lab, Terminal)> {
     let lab = Lab::start(&setup)?;
     let mut console = Terminal::open(&lab, 0);
-    console.wait_for("quorate# ", 5 * PATIENCE);
+    console.wait_for("quorate# ", 5 * TIMEOUT);
     Some((lab, console))
 }
 
@@ -166,7 +166,7 @@ fn people_use_screens_at_all_nodes_and_one_node_dies() {
 
     let connect = |_| TcpStream::connect("127.0.0.1:5901").unwrap();
     let mut strangers: Vec<_> = topology::inside(&node(1), || (0..40).map(connect).collect());
-    strangers[0].set_read_timeout(Some(PATIENCE / 2)).unwrap();
+    strangers[0].set_read_timeout(Some(TIMEOUT / 2)).unwrap();
     strangers[0].read_to_end(&mut Vec::new()).unwrap(); // it had to make room
 
     let desktop = Desktop::start(folder.path());
@@ -194,7 +194,7 @@ fn people_use_screens_at_all_nodes_and_one_node_dies() {
     console.wait("0001 001d 0000 0000");
     alice.type_in("printf '\\033c%40s' X\n");
     lab.cluster.start_node(2).unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     sit_down(&lab, 2, 0).wait_until(|bob| bob.has_letter(39) && !bob.has_letter(0));
     lab.assert_digests_equal();
 }

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6, UdpSocket};
 
-use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind, rounds};
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, rounds};
 use harness::shell::sh;
 use harness::skip;
 use harness::terminal::Terminal;
@@ -82,7 +82,7 @@ fn the_address_moves(lab: &mut Lab, answers_as: impl Fn(usize, Mac)) {
     let drained = moves(lab, |lab, speaker| drop(lab.prints(speaker, &["node", "drain"])));
     assert_reached_from(lab, &node(drained));
     lab.prints(drained, &["node", "undrain"]);
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     moves(lab, Lab::power_off);
     for conversation in conversations {
         let transcript = conversation.finish();
@@ -200,7 +200,7 @@ fn assert_echoed_once(group: SocketAddr) {
     let any = if group.is_ipv6() { "[::]:0" } else { "0.0.0.0:0" };
     let socket = inside("client", || UdpSocket::bind(any)).unwrap();
     socket.set_broadcast(true).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     // A copy would come back in the place of a later number.
     for number in 0..10 {
         socket.send_to(&[number], group).unwrap();
@@ -254,7 +254,7 @@ fn a_bridged_guest_gets_broadcasts_once_and_outlives_a_tap_that_leaves_its_bridg
         "ip -n {} link show master {BRIDGE} | grep {TAP}:",
         node(victim)
     ));
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     lab.goes_on(&conversation);
     assert_broadcasts_arrive_once();
     let transcript = conversation.finish();
@@ -266,9 +266,9 @@ fn a_bridged_guest_gets_broadcasts_once_and_outlives_a_tap_that_leaves_its_bridg
 #[ignore = "make soak"]
 fn a_bridged_guest_gets_the_ipv6_multicast_of_a_group_that_it_joins() {
     let Some(lab) = bridged(GuestKind::Shell) else { return };
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
     let mut shell = Terminal::open(&lab, lab.cluster.witness(None).unwrap());
-    shell.wait_for("quorate# ", 5 * PATIENCE);
+    shell.wait_for("quorate# ", 5 * TIMEOUT);
     // Linux joins the group of all routers when it forwards. No host does.
     shell.type_in("echo 1 >/proc/sys/net/ipv6/conf/all/forwarding; ifconfig eth0 up\r");
     let group = format!("ff02::2%{CLIENT_NIC}");

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use harness::flip::flip_bits;
-use harness::lab::{Lab, PATIENCE, Setup, StoreKind};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use quorate::admin::{Process, Service, UpgradeStatus};
@@ -44,9 +44,9 @@ fn all_run(lab: &Lab, version: &str, named: &str, process: Process) {
     };
     let all = || lab.cluster.running().into_iter().all(runs);
     lab.cluster
-        .wait_for(&format!("version {version}"), PATIENCE, all)
+        .wait_for(&format!("version {version}"), TIMEOUT, all)
         .unwrap();
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
 }
 
 /// `quorate upgrade ...` at node 0 ends with `code`, and says `what`.
@@ -70,7 +70,7 @@ fn wait_for_checkpoint(lab: &Lab) {
     let now = lab.cluster.status(0).unwrap().committed;
     let newest = || lab.cluster.status(0).and_then(|status| status.checkpoint);
     let is_new = || newest().is_some_and(|checkpoint| checkpoint.index > now);
-    lab.cluster.wait_for("a checkpoint", PATIENCE, is_new).unwrap();
+    lab.cluster.wait_for("a checkpoint", TIMEOUT, is_new).unwrap();
 }
 
 fn has_ended(pid: u32) -> bool {
@@ -105,7 +105,7 @@ fn a_connection_lives_through_an_upgrade_and_a_rollback() {
     wait_for_checkpoint(&lab);
     lab.cluster.kill(2);
     lab.cluster
-        .wait_for("its end", PATIENCE, || has_ended(shadows[2]))
+        .wait_for("its end", TIMEOUT, || has_ended(shadows[2]))
         .unwrap();
     lab.cluster.start_node(2).unwrap();
     all_run(&lab, "2.0", "2.0", Process::Running);
@@ -118,13 +118,11 @@ fn a_connection_lives_through_an_upgrade_and_a_rollback() {
             .status(1)
             .is_some_and(|it| it.version.starts_with("1.0+") && it.service == Service::Drained)
     };
-    lab.cluster
-        .wait_for("it to stay drained", PATIENCE, is_drained)
-        .unwrap();
+    lab.cluster.wait_for("it to stay drained", TIMEOUT, is_drained).unwrap();
     lab.prints(1, &["node", "undrain"]);
     all_run(&lab, "1.0", "1.0", Process::Running);
     lab.cluster
-        .wait_for("the middle process to end", PATIENCE, || has_ended(shadows[1]))
+        .wait_for("the middle process to end", TIMEOUT, || has_ended(shadows[1]))
         .unwrap();
     survived(&lab, conversation);
     lab.prints(0, &["log", "verify"]);
@@ -132,10 +130,10 @@ fn a_connection_lives_through_an_upgrade_and_a_rollback() {
     // The first process passes the signal on to the third, and ends as that does.
     let last = state(&lab, 1).pid;
     lab.cluster.terminate(1);
-    lab.cluster.wait_for("its end", PATIENCE, || has_ended(last)).unwrap();
+    lab.cluster.wait_for("its end", TIMEOUT, || has_ended(last)).unwrap();
     let first = lab.cluster.pid(1).unwrap();
     lab.cluster
-        .wait_for("the keeper's end", PATIENCE, || has_ended(first))
+        .wait_for("the keeper's end", TIMEOUT, || has_ended(first))
         .unwrap();
     assert_eq!(lab.cluster.ended(1).unwrap().code(), Some(0));
 }
@@ -161,7 +159,7 @@ fn a_version_that_differs_or_a_node_that_was_away_takes_the_whole_state() {
         lab.prints(0, &["status"])
             .contains("node1: the first difference is in entries")
     };
-    lab.cluster.wait_for("the difference", PATIENCE, differs).unwrap();
+    lab.cluster.wait_for("the difference", TIMEOUT, differs).unwrap();
     fails(&lab, &["2.0", "--key", key], 75, "first difference");
     lab.prints(0, &["upgrade", "2.0", "--may-differ", "--key", key]);
     lab.cluster.start_node(2).unwrap();
@@ -243,13 +241,13 @@ fn successors_that_hang_and_die() {
     ] {
         strike(lab.shadow(1), by);
         lab.cluster
-            .wait_for(found, PATIENCE, || lab.prints(0, &["status"]).contains(found))
+            .wait_for(found, TIMEOUT, || lab.prints(0, &["status"]).contains(found))
             .unwrap();
         fails(&lab, &["2.0"], 75, found);
     }
     let shadow = lab.shadow(0);
     lab.prints(0, &["upgrade", "--cancel"]);
-    lab.cluster.wait_for("its end", PATIENCE, || has_ended(shadow)).unwrap();
+    lab.cluster.wait_for("its end", TIMEOUT, || has_ended(shadow)).unwrap();
 
     lab.prints(0, &["upgrade", "--try", "2.0"]);
     let victim = lab.sequencer();
@@ -257,11 +255,11 @@ fn successors_that_hang_and_die() {
     std::thread::scope(|scope| {
         scope.spawn(|| lab.prints((victim + 1) % 3, &["upgrade", "2.0"]));
         let has_arrived = || state(&lab, victim).pid == shadow;
-        lab.cluster.wait_for("the handover", PATIENCE, has_arrived).unwrap();
+        lab.cluster.wait_for("the handover", TIMEOUT, has_arrived).unwrap();
         strike(shadow, Signal::SIGKILL);
     });
     let stands_in = || state(&lab, victim).process == Process::StandsIn;
-    lab.cluster.wait_for("the old program", PATIENCE, stands_in).unwrap();
+    lab.cluster.wait_for("the old program", TIMEOUT, stands_in).unwrap();
     lab.wait_answering();
     survived(&lab, conversation);
 }
@@ -278,7 +276,7 @@ fn checkpoints_go_on_after_all_nodes_took_the_whole_state() {
     lab.prints(0, &["upgrade", "--try", "2.0"]);
     (0..3).for_each(|index| flip_bits(lab.shadow(index)));
     let all_differ = || lab.prints(0, &["status"]).matches("first difference").count() == 3;
-    lab.cluster.wait_for("the differences", PATIENCE, all_differ).unwrap();
+    lab.cluster.wait_for("the differences", TIMEOUT, all_differ).unwrap();
     lab.prints(0, &["upgrade", "2.0", "--may-differ"]);
     all_run(&lab, "2.0", "2.0", Process::Running);
     wait_for_checkpoint(&lab);
@@ -300,11 +298,11 @@ fn the_shadow_of_an_earlier_trial_does_not_take_over() {
     lab.prints(0, &["upgrade", "--try", "2.0"]);
     flip_bits(lab.shadow(2));
     let differs = || lab.prints(0, &["status"]).contains("node2: the first difference");
-    lab.cluster.wait_for("the difference", PATIENCE, differs).unwrap();
+    lab.cluster.wait_for("the difference", TIMEOUT, differs).unwrap();
     lab.cluster.pause(2);
     let is_unlisted = || state(&lab, 0).trial.is_some_and(|trial| !trial.nodes[2].is_ready);
     lab.cluster
-        .wait_for("node 2 to be unlisted", PATIENCE, is_unlisted)
+        .wait_for("node 2 to be unlisted", TIMEOUT, is_unlisted)
         .unwrap();
     lab.upgrade("3.0");
     lab.cluster.resume(2);
@@ -312,7 +310,7 @@ fn the_shadow_of_an_earlier_trial_does_not_take_over() {
         let now = state(&lab, 2);
         now.process == Process::Running && now.version.is_some_and(|version| version.as_str() == "3.0")
     };
-    lab.cluster.wait_for("its switch", PATIENCE, has_switched).unwrap();
+    lab.cluster.wait_for("its switch", TIMEOUT, has_switched).unwrap();
     let runs = lab.cluster.status(2).unwrap().version;
     assert!(runs.starts_with("3.0+"), "the log names 3.0, and node 2 runs {runs}");
 }
@@ -331,12 +329,12 @@ fn settings_that_change_during_the_trial_end_it() {
             .trial
             .is_some_and(|trial| trial.nodes[0].finding == Some(Finding::Failed))
     };
-    lab.cluster.wait_for("the trial to fail", PATIENCE, has_failed).unwrap();
+    lab.cluster.wait_for("the trial to fail", TIMEOUT, has_failed).unwrap();
     assert!(lab.log(0).contains("the settings have changed"));
     lab.upgrade("2.0");
     all_run(&lab, "2.0", "2.0", Process::Running);
     let address = ([127, 0, 0, 1], 9464).into();
-    inside(&node(0), || std::net::TcpStream::connect_timeout(&address, PATIENCE)).unwrap();
+    inside(&node(0), || std::net::TcpStream::connect_timeout(&address, TIMEOUT)).unwrap();
 }
 
 /// The lock stands for an outage right after the switch's commit. `node` is where starts are counted.
@@ -353,9 +351,9 @@ fn an_outage_of_the_database_is_no_failure_of_the_new_version() {
         scope.spawn(|| lab.prints(0, &["upgrade", "2.0"]));
         // A node can be stopped meanwhile.
         let (pid, switches) = (lab.cluster.pid(2).unwrap(), || lab.log(2).contains("switching"));
-        lab.cluster.wait_for("the switch", PATIENCE, switches).unwrap();
+        lab.cluster.wait_for("the switch", TIMEOUT, switches).unwrap();
         kill(Pid::from_raw(pid.cast_signed()), Signal::SIGTERM).unwrap();
-        lab.cluster.wait_for("its end", PATIENCE, || has_ended(pid)).unwrap();
+        lab.cluster.wait_for("its end", TIMEOUT, || has_ended(pid)).unwrap();
         assert!(!outage.is_finished());
     });
     assert_eq!(lab.cluster.ended(2).unwrap().code(), Some(0));

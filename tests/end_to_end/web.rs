@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use harness::certificates::Certificates;
-use harness::lab::{GuestKind, Lab, PATIENCE, Setup, StoreKind};
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
 use harness::terminal::Terminal;
 use quorate::config::{create_key_file, read_operator_key};
 use quorate::demo::topology::{PEERS, inside, node, output, peer_address};
@@ -52,7 +52,7 @@ impl Secrets {
                 .status(0)
                 .is_some_and(|status| status.operators.is_empty() != has_operator)
         };
-        lab.cluster.wait_for("the operators", PATIENCE, knows).unwrap();
+        lab.cluster.wait_for("the operators", TIMEOUT, knows).unwrap();
         Some((lab, Browser::start(&certificate)))
     }
 
@@ -131,7 +131,7 @@ fn two_people_type_while_nodes_hang_and_die() {
     let hung = type_through(&pages, |index| lab.cluster.pause(index));
     shows_all_keys(ann, "echo hung");
     lab.cluster.resume(hung);
-    lab.cluster.wait_ready(PATIENCE).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
 
     ann.type_in("\recho killed ");
     bob.shows("#serial", "echo killed");
@@ -253,7 +253,7 @@ fn time_travel_is_careful(lab: &Lab) {
     assert!(ask([much, none], 0).unwrap().contains("of memory"));
     assert!(ask([none, much], 0).unwrap().contains("of disk space"));
     let is_stored = || lab.cluster.status(0).is_some_and(|status| status.checkpoint.is_some());
-    lab.cluster.wait_for("a checkpoint", PATIENCE, is_stored).unwrap();
+    lab.cluster.wait_for("a checkpoint", TIMEOUT, is_stored).unwrap();
     assert_eq!(ask([none, none], u64::MAX), None);
     // With another key in the settings, all that is in the database is a stranger's.
     let [key, settings] = ["node.key", "cluster.toml"].map(|name| lab.cluster.node_directory(0).join(name));
@@ -328,7 +328,7 @@ fn two_people_share_a_screen_and_look_back() {
         return;
     };
     let mut console = Terminal::open(&lab, 0);
-    console.wait_for("quorate# ", 5 * PATIENCE);
+    console.wait_for("quorate# ", 5 * TIMEOUT);
     let pages = two_people(&secrets, &lab, &browser, [1, 2]);
     let [ann, bob] = &pages;
     let [to_screen, to_serial] =

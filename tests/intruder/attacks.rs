@@ -44,7 +44,7 @@ impl Intruder {
             }
         }
         self.speak_for_nodes().await?;
-        self.ring_a_false_doorbell().await?;
+        self.send_a_false_commit_notice().await?;
         self.claim_a_term().await?;
         self.ignore_a_node().await?;
         self.speak_for_control_points().await?;
@@ -83,7 +83,7 @@ impl Intruder {
     }
 
     /// Tells the others of entries that nobody appended.
-    async fn ring_a_false_doorbell(&mut self) -> anyhow::Result<()> {
+    async fn send_a_false_commit_notice(&mut self) -> anyhow::Result<()> {
         for number in 0..TIMES {
             let end = self.history.end.as_ref().expect("it was read");
             let id = InputId {
@@ -96,7 +96,7 @@ impl Intruder {
             let inputs = vec![Input { id, payload }];
             let mut entry = Entry::by(author, end, (end.term, u128::from(number)), inputs, end.grant);
             self.keys.sign_entry(&mut entry, vec![]);
-            self.say(&doorbell(entry.to_row()));
+            self.say(&commit_notice(entry.to_row()));
             self.pass(MOMENT / 10).await?;
         }
         let before = self.history.next.0;
@@ -114,7 +114,7 @@ impl Intruder {
             let end = self.history.end.as_ref().expect("it was read");
             let mut entry = Entry::by(self.me, end, (HUGE, u128::from(number)), vec![], end.grant);
             self.keys.sign_entry(&mut entry, vec![]);
-            self.say(&doorbell(entry.to_row()));
+            self.say(&commit_notice(entry.to_row()));
             self.pass(MOMENT / 10).await?;
         }
         self.claims = None;
@@ -281,7 +281,7 @@ fn typed(text: &str) -> Payload {
     Payload::Serial { port: 0, bytes }
 }
 
-fn doorbell(row: Row) -> PeerMessage {
+fn commit_notice(row: Row) -> PeerMessage {
     let Row { index, term, id, entry } = row;
     PeerMessage::Committed { index, term, id, entry }
 }

@@ -22,7 +22,7 @@ use quorate::log::{Entry, Index, Input, InputId, Keys, Log, NodeId, Offer, Paylo
 use quorate::node::lifetime;
 use quorate::peers::{PeerEvent, Peers, PeersHandle};
 use quorate::replica::{PeerMessage, Readiness};
-use quorate::store::{self, AnyLog, Missing, PATIENCE};
+use quorate::store::{self, AnyLog, Missing, TIMEOUT};
 use tokio::sync::mpsc::Receiver;
 
 use history::History;
@@ -72,7 +72,7 @@ impl Intruder {
     /// Takes the node's place.
     async fn arrive(config: &Config) -> anyhow::Result<Intruder> {
         let cluster = &config.cluster;
-        let log = store::open(&cluster.store.url(), &cluster.machine, PATIENCE, Missing::Refuse).await?;
+        let log = store::open(&cluster.store.url(), &cluster.machine, TIMEOUT, Missing::Refuse).await?;
         let genesis = Entry::decode(&log.tail(Index(0), 1).await?[0])?;
         let keys = config.keys(genesis.chain.0)?;
         let incarnation = log.incarnate(config.me).await?;

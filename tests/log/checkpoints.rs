@@ -422,10 +422,10 @@ async fn a_machine_goes_with_all_it_has(place: &suite::Place) {
         let store = place.begun(name).await;
         store_agreed(&store, 10, None, &[(-1, 0, 1), (0, 5, 2)]).await;
     }
-    let removed = store::remove(url, &place.name(door), suite::PATIENCE).await.unwrap();
+    let removed = store::remove(url, &place.name(door), suite::TIMEOUT).await.unwrap();
     assert_eq!(removed, [left, door].map(|name| place.name(name)));
     for name in [door, left] {
-        let error = store::open(url, &place.name(name), suite::PATIENCE, Missing::Refuse)
+        let error = store::open(url, &place.name(name), suite::TIMEOUT, Missing::Refuse)
             .await
             .err();
         assert!(matches!(error, Some(LogError::Machine(_))), "{error:?}");
@@ -436,9 +436,7 @@ async fn a_machine_goes_with_all_it_has(place: &suite::Place) {
     assert_eq!(anew.agreed().await, Ok(vec![]));
     assert_eq!(anew.blocks(Index(10), None, 9).await, Ok(vec![]));
     anew.beat(&heartbeats::heartbeat(0, 1)).await.unwrap();
-    let error = store::remove(url, &place.name(door), suite::PATIENCE)
-        .await
-        .unwrap_err();
+    let error = store::remove(url, &place.name(door), suite::TIMEOUT).await.unwrap_err();
     assert!(
         matches!(&error, LogError::Refused(why) if why.contains("node0")),
         "{error}"

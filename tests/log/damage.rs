@@ -11,7 +11,7 @@ use quorate::store::{Missing, Removal, check, migrate, open};
 use rusqlite::Connection;
 
 use crate::checkpoints::remove;
-use crate::suite::PATIENCE;
+use crate::suite::TIMEOUT;
 
 /// What is done to the database, what is said about it, and whether that can be seen without the guest.
 const DAMAGES: [(&str, &str, bool); 7] = [
@@ -59,8 +59,8 @@ impl Sound {
         let definition = guest::definition()?;
         let folder = tempfile::tempdir().unwrap();
         let url = format!("sqlite:{}", folder.path().join("sound").display());
-        migrate(&url, PATIENCE).await.unwrap();
-        let log = open(&url, "m", PATIENCE, Missing::Create).await.unwrap();
+        migrate(&url, TIMEOUT).await.unwrap();
+        let log = open(&url, "m", TIMEOUT, Missing::Create).await.unwrap();
         let mut run = Run::begin(log, &definition).await;
         run.entries(60).await;
         let first = run.checkpoint().await;
@@ -100,7 +100,7 @@ async fn it_is_found_and_an_older_one_is_loaded() {
         let (database, url) = sound.copy(&format!("damaged-{number}"));
         let hash = only_second(&database, sound.second.0);
         assert!(database.execute(damage, [&hash]).unwrap() > 0, "{damage}");
-        let log = open(&url, "m", PATIENCE, Missing::Refuse).await.unwrap();
+        let log = open(&url, "m", TIMEOUT, Missing::Refuse).await.unwrap();
         let error = load::at(&log, &sound.definition, &network, sound.second.0).await.err();
         let text = error.map(|error| error.to_string()).unwrap_or_default();
         assert!(
@@ -117,7 +117,7 @@ async fn it_is_found_and_an_older_one_is_loaded() {
             "{damage}"
         );
 
-        let report = check(&url, "m", PATIENCE, None, |_| {}).await.unwrap();
+        let report = check(&url, "m", TIMEOUT, None, |_| {}).await.unwrap();
         let found = report.damage.map(|damage| damage.index);
         assert_eq!(found, seen.then_some(sound.second.0), "{damage}");
         assert_eq!(report.checkpoints, if seen { 1 } else { 2 });
@@ -129,7 +129,7 @@ async fn what_is_sound_is_loaded_and_what_is_all_damaged_is_not_passed_over() {
     let Some(sound) = Sound::make().await else { return };
     let network = guest::network();
     let (database, url) = sound.copy("copy");
-    let log = open(&url, "m", PATIENCE, Missing::Refuse).await.unwrap();
+    let log = open(&url, "m", TIMEOUT, Missing::Refuse).await.unwrap();
     for (until, (index, digest)) in [(None, sound.second), (Some(sound.first.0), sound.first)] {
         let loaded = load::newest(&log, &sound.definition, &network, until, None)
             .await
@@ -164,14 +164,14 @@ async fn one_that_is_removed_while_it_is_loaded_is_not_damaged() {
     let (Some(definition), Some(postgres)) = (guest::definition(), Postgres::start_or_skip(Options::default())) else {
         return;
     };
-    migrate(&postgres.url(), PATIENCE).await.unwrap();
-    let others = open(&postgres.url(), "m", PATIENCE, Missing::Create).await.unwrap();
+    migrate(&postgres.url(), TIMEOUT).await.unwrap();
+    let others = open(&postgres.url(), "m", TIMEOUT, Missing::Create).await.unwrap();
     let mut run = Run::begin(others, &definition).await;
     run.entries(20).await;
     run.checkpoint().await;
     let folder = tempfile::tempdir().unwrap();
     let gateway = Gateway::start(folder.path(), &postgres.socket());
-    let log = open(&Gateway::url([&gateway]), "m", PATIENCE, Missing::Refuse)
+    let log = open(&Gateway::url([&gateway]), "m", TIMEOUT, Missing::Refuse)
         .await
         .unwrap();
     gateway.arm(Fault::Freezes, b"SELECT b.space, b.number", 1);
@@ -182,7 +182,7 @@ async fn one_that_is_removed_while_it_is_loaded_is_not_damaged() {
         }
         run.entries(20).await;
         let (newest, digest) = run.checkpoint().await;
-        let store = open(&postgres.url(), "m", PATIENCE, Missing::Refuse).await.unwrap();
+        let store = open(&postgres.url(), "m", TIMEOUT, Missing::Refuse).await.unwrap();
         remove(&store, newest.0, &mut Removal::default()).await;
         gateway.set_silent(false);
         (newest, digest)

@@ -7,7 +7,7 @@ use harness::postgres::{Options, Postgres};
 use quorate::log::{Index, Log};
 use quorate::store::{Removal, Store, migrate};
 
-use crate::suite::{PATIENCE, Place};
+use crate::suite::{Place, TIMEOUT};
 
 /// A statement is taken for lost after 5 s.
 const PAGE_MAX: Duration = Duration::from_millis(2500);
@@ -40,7 +40,7 @@ async fn removal(size: Size) {
     let Some(postgres) = Postgres::start_or_skip(options) else {
         return;
     };
-    migrate(&postgres.url(), PATIENCE).await.unwrap();
+    migrate(&postgres.url(), TIMEOUT).await.unwrap();
     let place = Place::new(&postgres.url());
     let store = place.begun("growth").await;
     let filling = Instant::now();

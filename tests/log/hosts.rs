@@ -15,11 +15,11 @@ use quorate::log::{Appended, Index, Log, LogError};
 use quorate::store::{AGREED, Missing, Removal, Store, WHOLE, migrate, open};
 
 use crate::checkpoints::{header, put, read, remove, store_agreed};
-use crate::suite::{PATIENCE, Place, row};
+use crate::suite::{Place, TIMEOUT, row};
 
 async fn started() -> Option<Postgres> {
     let postgres = Postgres::start_or_skip(Options::default())?;
-    migrate(&postgres.url(), PATIENCE).await.unwrap();
+    migrate(&postgres.url(), TIMEOUT).await.unwrap();
     Some(postgres)
 }
 
@@ -139,7 +139,7 @@ fn a_name_with_two_addresses_has_two_chances() {
         .collect();
     assert_eq!(addresses, ["127.0.0.2", "127.0.0.3"]);
     let opened = tokio::runtime::Runtime::new().unwrap().block_on(async {
-        migrate(&postgres.url(), PATIENCE).await.unwrap();
+        migrate(&postgres.url(), TIMEOUT).await.unwrap();
         let url = format!("{}?sslmode=disable", postgres.tcp_url("two"));
         open(&url, "m", Duration::from_secs(10), Missing::Create).await
     });
@@ -158,7 +158,7 @@ async fn tables_are_not_changed_under_running_nodes() {
             version) VALUES (1, 0, 'a', 1, 1, 1, 1, 'ready', 'follower', 1, true, '', '0.1.0')",
         )
         .unwrap();
-    let refused = migrate(&postgres.url(), PATIENCE).await;
+    let refused = migrate(&postgres.url(), TIMEOUT).await;
     assert!(
         matches!(&refused, Err(LogError::Refused(why)) if why.contains("a wrote a heartbeat")),
         "{refused:?}"
@@ -166,5 +166,5 @@ async fn tables_are_not_changed_under_running_nodes() {
     postgres
         .psql("UPDATE heartbeat SET written = now() - INTERVAL '1 minute'")
         .unwrap();
-    assert_eq!(migrate(&postgres.url(), PATIENCE).await.unwrap().from, 3);
+    assert_eq!(migrate(&postgres.url(), TIMEOUT).await.unwrap().from, 3);
 }

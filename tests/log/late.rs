@@ -11,7 +11,7 @@ use quorate::config::create_key_file;
 use quorate::store::migrate;
 use tempfile::TempDir;
 
-use crate::suite::PATIENCE;
+use crate::suite::TIMEOUT;
 
 const NODE: &str = "node = 'a'\nstate_dir = 'state'\n[tap]\nname = 'tap0'\n[metrics]\nlisten = '[2001:db8::1]:9464'\n";
 const CLUSTER: &str = "machine = 'door'\nstore = 'sqlite:door.db'\nkey_file = 'cluster.key'\n\
@@ -51,11 +51,11 @@ impl Host {
         fs::write(at("node.toml"), NODE).unwrap();
         fs::write(at("cluster.toml"), CLUSTER).unwrap();
         create_key_file(&at("cluster.key")).unwrap();
-        migrate(&format!("sqlite:{}", at("door.db").display()), PATIENCE)
+        migrate(&format!("sqlite:{}", at("door.db").display()), TIMEOUT)
             .await
             .unwrap();
         let systemd = UnixDatagram::bind(at("notify")).unwrap();
-        systemd.set_read_timeout(Some(PATIENCE)).unwrap();
+        systemd.set_read_timeout(Some(TIMEOUT)).unwrap();
         let node = Command::new("unshare")
             .args(["--net", "--mount", "sh", "-c", BOOT, env!("CARGO_BIN_EXE_quorate")])
             .current_dir(folder.path())
@@ -72,7 +72,7 @@ impl Host {
 
     /// Waits until the node tells systemd `what`.
     fn tells(&self, what: &str) {
-        let (mut message, until) = ([0; 1024], Instant::now() + PATIENCE);
+        let (mut message, until) = ([0; 1024], Instant::now() + TIMEOUT);
         while let Ok(length) = self.systemd.recv(&mut message)
             && Instant::now() < until
         {
@@ -94,7 +94,7 @@ impl Host {
 
     fn ends_at_sigterm(&mut self) {
         signal("-TERM", self.node.id());
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while self.node.try_wait().unwrap().is_none() {
             assert!(Instant::now() < until, "{}", self.log());
             std::thread::sleep(Duration::from_millis(10));

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::checkpoints::large::{described_at_length, talkative};
 use crate::checkpoints::{self, header, put, read, remove, store_agreed};
-use crate::suite::{PATIENCE, Place, row};
+use crate::suite::{Place, TIMEOUT, row};
 
 const PGBOUNCER: &str = "/usr/sbin/pgbouncer";
 
@@ -25,12 +25,12 @@ async fn started(more: &[&str]) -> Option<Postgres> {
         settings,
         ..Options::default()
     })?;
-    migrate(&postgres.url(), PATIENCE).await.unwrap();
+    migrate(&postgres.url(), TIMEOUT).await.unwrap();
     Some(postgres)
 }
 
 async fn finding(url: &str, about: &str) -> Finding {
-    let findings = survey(url, "m", PATIENCE).await.unwrap();
+    let findings = survey(url, "m", TIMEOUT).await.unwrap();
     let found = findings.iter().find(|finding| finding.about == about);
     found
         .unwrap_or_else(|| panic!("nothing about {about}: {findings:#?}"))
@@ -58,7 +58,7 @@ async fn an_abandoned_checkpoint_goes_although_long_statements_are_aborted() {
     let contents = postgres.psql("SELECT count(*) FROM content");
     assert_eq!(contents.as_deref(), Ok("2"), "the next upload can use them");
     store_agreed(&store, 40, Some(30), &blocks).await;
-    store::remove(&postgres.url(), &place.name("aborted"), PATIENCE)
+    store::remove(&postgres.url(), &place.name("aborted"), TIMEOUT)
         .await
         .unwrap();
     assert_eq!(postgres.psql("SELECT count(*) FROM block").as_deref(), Ok("0"));
@@ -70,7 +70,7 @@ async fn sqlite_takes_large_checkpoints_in_short_transactions() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("log.db");
     let url = format!("sqlite:{}", file.display());
-    migrate(&url, PATIENCE).await.unwrap();
+    migrate(&url, TIMEOUT).await.unwrap();
     let place = Place::new(&url);
     checkpoints::large::run(&place).await;
     // Each page commits: when the last block cannot be removed, most of the others are gone.
@@ -90,7 +90,7 @@ async fn sqlite_takes_large_checkpoints_in_short_transactions() {
         assert_eq!(store.begin(&header(10, blocks.len()), None).await, Ok(true));
         assert!(put(&store, 10, &blocks).await);
         let failed = match is_removed {
-            true => store::remove(&url, &place.name(machine), PATIENCE).await.map(drop),
+            true => store::remove(&url, &place.name(machine), TIMEOUT).await.map(drop),
             false => store.begin(&header(20, 0), None).await.map(drop),
         };
         assert!(
@@ -107,7 +107,7 @@ async fn blocks_that_went_after_the_count_make_no_checkpoint_whole() {
     let Some(postgres) = started(&[]).await else { return };
     let folder = tempfile::tempdir().unwrap();
     let gateway = Gateway::start(folder.path(), &postgres.socket());
-    let reach = async |url: &str| open(url, "m", PATIENCE, Missing::Create).await.unwrap();
+    let reach = async |url: &str| open(url, "m", TIMEOUT, Missing::Create).await.unwrap();
     let (first, second) = (reach(&Gateway::url([&gateway])).await, reach(&postgres.url()).await);
     assert_eq!(first.begin(&header(10, 1), None).await, Ok(true));
     assert!(put(&first, 10, &[(-1, 0, 1)]).await);
@@ -169,7 +169,7 @@ async fn a_tail_of_long_entries_ends_early() {
     for from in [2, 8] {
         assert_eq!(store.tail(Index(from), 256).await.unwrap().len(), 6);
     }
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while !postgres.log().contains("could not send data to client") {
         assert!(Instant::now() < until, "the server sent all of it");
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -203,7 +203,7 @@ impl Pooler {
             process: command.spawn().unwrap(),
             folder,
         };
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while !pooler.folder.path().join(".s.PGSQL.6432").exists() {
             assert!(Instant::now() < until, "PgBouncer does not start");
             std::thread::sleep(Duration::from_millis(5));
@@ -240,18 +240,18 @@ async fn a_pooler_that_shares_sessions_is_refused_by_name() {
     ] {
         // Each has a new pooler, in whose sessions nobody has left a mark.
         let fresh = || Pooler::start(&postgres, &format!("pool_mode = {mode}"));
-        is_refused(migrate(&fresh().url(), PATIENCE).await.unwrap_err());
-        is_refused(survey(&fresh().url(), "m", PATIENCE).await.unwrap_err());
+        is_refused(migrate(&fresh().url(), TIMEOUT).await.unwrap_err());
+        is_refused(survey(&fresh().url(), "m", TIMEOUT).await.unwrap_err());
         let pooler = fresh();
         let start = async {
-            let log = open(&pooler.url(), "m", PATIENCE, Missing::Create).await?;
+            let log = open(&pooler.url(), "m", TIMEOUT, Missing::Create).await?;
             log.tail(Index(0), 1).await
         };
         is_refused(start.await.unwrap_err());
     }
     let pooler = Pooler::start(&postgres, "pool_mode = session");
     for _ in 0..2 {
-        migrate(&pooler.url(), PATIENCE).await.unwrap();
+        migrate(&pooler.url(), TIMEOUT).await.unwrap();
         let log = Place::new(&pooler.url()).begun("own").await;
         assert_eq!(log.append(row(2, 1, 2)).await, Ok(Appended::Committed));
         assert_eq!(finding(&pooler.url(), "tables").await.verdict, Verdict::Good);
@@ -281,7 +281,7 @@ async fn the_statements_for_cockroachdb_conform() {
     let log = postgres.log();
     assert!(log.contains("WITH page AS") && !log.contains("ctid"));
     // The tables are up to date, and the zones are set all the same. (PostgreSQL logs them as syntax errors.)
-    migrate(&postgres.url(), PATIENCE).await.unwrap();
+    migrate(&postgres.url(), TIMEOUT).await.unwrap();
     for table in ["log", "content", "content_use", "block"] {
         let statement = format!("ALTER TABLE {table} CONFIGURE ZONE USING gc.ttlseconds = 600");
         assert!(postgres.log().contains(&statement), "{statement}");
@@ -331,7 +331,7 @@ async fn under_patroni_commits_must_wait_for_a_standby() {
     let Some(postgres) = started(&[]).await else { return };
     assert_eq!(finding(&postgres.url(), "standbys").await.verdict, Verdict::Look);
     let as_patroni = format!("{}&application_name=Patroni", postgres.url());
-    let _session = open(&as_patroni, "m", PATIENCE, Missing::Create).await.unwrap();
+    let _session = open(&as_patroni, "m", TIMEOUT, Missing::Create).await.unwrap();
     assert_eq!(finding(&postgres.url(), "standbys").await.verdict, Verdict::Wrong);
     assert!(
         finding(&postgres.url(), "Patroni")

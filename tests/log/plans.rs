@@ -9,7 +9,7 @@ use quorate::store::{self, AnyLog, Changes, Page, Store, migrate};
 
 use crate::checkpoints::{header, put, store_agreed};
 use crate::heartbeats::heartbeat;
-use crate::suite::{LEASE, PATIENCE, Place, row};
+use crate::suite::{LEASE, Place, TIMEOUT, row};
 
 /// Rows of a machine in each table. To read all of them takes 130 buffers or more.
 const ROWS: u64 = 20_000;
@@ -43,7 +43,7 @@ async fn no_statement_depends_on_the_estimates() {
         "analysed with another machine",
     ] {
         sql("DROP SCHEMA public CASCADE; CREATE SCHEMA public");
-        migrate(&postgres.url(), PATIENCE).await.unwrap();
+        migrate(&postgres.url(), TIMEOUT).await.unwrap();
         let place = Place::new(&postgres.url());
         if belief.ends_with("another machine") {
             place.begun("other").await;
@@ -63,7 +63,7 @@ async fn no_statement_depends_on_the_estimates() {
         assert_eq!(above(&format!("{BUFFERS_MAX} * calls")), "", "{belief}");
 
         sql("DELETE FROM heartbeat; SELECT counters.pg_stat_statements_reset()");
-        store::remove(&postgres.url(), &place.name("new"), PATIENCE)
+        store::remove(&postgres.url(), &place.name("new"), TIMEOUT)
             .await
             .unwrap();
         let limit = format!("{BUFFERS_MAX} * calls + {BUFFERS_PER_ROW_MAX} * rows");

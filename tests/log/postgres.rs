@@ -8,12 +8,12 @@ use quorate::log::{Appended, Index, Lease, Log, LogError, NodeId, Term};
 use quorate::store::{Migrated, Missing, SCHEMA_VERSION, Verdict, migrate, open, survey};
 
 use crate::checkpoints::large;
-use crate::suite::{self, LEASE, PATIENCE, Place, names, row};
+use crate::suite::{self, LEASE, Place, TIMEOUT, names, row};
 
 async fn started() -> Option<Postgres> {
     let postgres = Postgres::start_or_skip(Options::default())?;
     assert_eq!(
-        migrate(&postgres.url(), PATIENCE).await,
+        migrate(&postgres.url(), TIMEOUT).await,
         Ok(Migrated {
             from: 0,
             to: SCHEMA_VERSION
@@ -54,7 +54,7 @@ async fn conforms_where_conversions_must_be_said() {
     };
     let refused = postgres.psql("SELECT to_timestamp(1::INT8 / 1e9)");
     assert!(refused.is_err(), "it is not strict: {refused:?}");
-    migrate(&postgres.url(), PATIENCE).await.unwrap();
+    migrate(&postgres.url(), TIMEOUT).await.unwrap();
     suite::run(&Place::new(&postgres.url())).await;
     let views = "SELECT viewname FROM pg_views WHERE schemaname = 'public'";
     for view in postgres.psql(views).unwrap().lines() {
@@ -70,7 +70,7 @@ async fn conforms_on_the_database_given() {
         harness::skip("QUORATE_TEST_DATABASE_URL is not set");
         return;
     };
-    migrate(&url, PATIENCE).await.unwrap();
+    migrate(&url, TIMEOUT).await.unwrap();
     suite::run(&Place::new(&url)).await;
     large::run(&Place::new(&url)).await;
 }
@@ -200,7 +200,7 @@ async fn what_an_operator_must_do_is_said() {
         return;
     };
     let url = postgres.url();
-    let opened = async |url: &str| open(url, "m", PATIENCE, Missing::Refuse).await.unwrap_err();
+    let opened = async |url: &str| open(url, "m", TIMEOUT, Missing::Refuse).await.unwrap_err();
     let says = |error: LogError, kind: fn(String) -> LogError, what: &str| {
         let text = error.to_string();
         assert!(text.contains(what), "{text}");
@@ -211,7 +211,7 @@ async fn what_an_operator_must_do_is_said() {
         );
     };
     says(opened(&url).await, LogError::Schema, "quorate db migrate");
-    let migrations = futures_util::future::join_all((0..4).map(|_| migrate(&url, PATIENCE))).await;
+    let migrations = futures_util::future::join_all((0..4).map(|_| migrate(&url, TIMEOUT))).await;
     for done in migrations {
         assert_eq!(done.unwrap().to, SCHEMA_VERSION, "several at once");
     }
@@ -249,7 +249,7 @@ async fn what_is_wrong_with_a_database_is_found() {
         return;
     };
     let wrong = async |url: &str| {
-        let findings = survey(url, "m", PATIENCE).await.unwrap();
+        let findings = survey(url, "m", TIMEOUT).await.unwrap();
         let unknown = findings.iter().find(|finding| finding.verdict == Verdict::Unknown);
         assert!(url.contains("weak") || unknown.is_none(), "{unknown:?}");
         let wrong = findings.into_iter().filter(|finding| finding.verdict == Verdict::Wrong);
@@ -261,7 +261,7 @@ async fn what_is_wrong_with_a_database_is_found() {
             .collect::<Vec<_>>()
     };
     assert_eq!(wrong(&postgres.url()).await, ["tables", "disk"]);
-    migrate(&postgres.url(), PATIENCE).await.unwrap();
+    migrate(&postgres.url(), TIMEOUT).await.unwrap();
     assert_eq!(wrong(&postgres.url()).await, ["disk"]);
     postgres
         .psql("CREATE ROLE weak LOGIN; GRANT SELECT ON ALL TABLES IN SCHEMA public TO weak")
@@ -313,10 +313,10 @@ async fn sessions_for_appends_leave_connections_to_others() {
     }) else {
         return;
     };
-    migrate(&postgres.url(), PATIENCE).await.unwrap();
+    migrate(&postgres.url(), TIMEOUT).await.unwrap();
     let place = Place::new(&postgres.url());
     let log = place.begun("crowded").await;
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     let keep_until = async |wanted, done: fn(u8) -> bool| {
         while !done(log.keep_sessions(wanted)) {
             assert!(Instant::now() < until, "{} sessions", log.keep_sessions(wanted));

@@ -5,13 +5,13 @@ use std::time::Duration;
 use quorate::log::{Appended, Entry, Index, Log, LogError, Term};
 use quorate::store::{Migrated, Missing, SCHEMA_VERSION, check, migrate, open};
 
-use crate::suite::{self, PATIENCE, Place, row};
+use crate::suite::{self, Place, TIMEOUT, row};
 
 async fn fresh() -> (tempfile::TempDir, String) {
     let folder = tempfile::tempdir().unwrap();
     let url = format!("sqlite:{}", folder.path().join("log.sqlite").display());
     assert_eq!(
-        migrate(&url, PATIENCE).await,
+        migrate(&url, TIMEOUT).await,
         Ok(Migrated {
             from: 0,
             to: SCHEMA_VERSION
@@ -30,21 +30,21 @@ async fn conforms() {
 async fn a_wrong_file_is_explained() {
     let (folder, url) = fresh().await;
     assert_eq!(
-        migrate(&url, PATIENCE).await,
+        migrate(&url, TIMEOUT).await,
         Ok(Migrated {
             from: SCHEMA_VERSION,
             to: SCHEMA_VERSION
         }),
         "again"
     );
-    let opened = async |url: &str| open(url, "m", PATIENCE, Missing::Refuse).await.unwrap_err();
+    let opened = async |url: &str| open(url, "m", TIMEOUT, Missing::Refuse).await.unwrap_err();
 
     let absent = format!("sqlite:{}", folder.path().join("absent").display());
     assert!(matches!(opened(&absent).await, LogError::Schema(text) if text.contains("quorate db migrate")));
     assert!(!folder.path().join("absent").exists(), "opening creates nothing");
 
     assert!(matches!(opened(&url).await, LogError::Machine(text) if text.contains("no machine")));
-    drop(open(&url, "other", PATIENCE, Missing::Create).await.unwrap());
+    drop(open(&url, "other", TIMEOUT, Missing::Create).await.unwrap());
     assert!(matches!(opened(&url).await, LogError::Machine(text) if text.contains("other")));
 
     let text = folder.path().join("text");
@@ -112,7 +112,7 @@ async fn damage_on_disk_is_found() {
     let grant = genesis.grant;
     let first = Entry::after(&genesis, Term(1), 1, vec![], grant);
     assert_eq!(log.barrier(first.to_row()).await, Ok(Appended::Committed));
-    let checked = async || check(&url, &place.name("m"), PATIENCE, None, |_| {}).await.unwrap();
+    let checked = async || check(&url, &place.name("m"), TIMEOUT, None, |_| {}).await.unwrap();
     let report = checked().await;
     assert_eq!((report.entries, report.chain, report.damage), (2, first.chain, None));
 

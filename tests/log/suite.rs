@@ -10,7 +10,7 @@ use quorate::log::{
 use quorate::store::{AnyLog, Memory, Missing, open};
 
 /// Nothing in the suite waits for long; a store that hangs should say so soon.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 pub const LEASE: Duration = Duration::from_secs(1);
 
 /// Where a store is. Machines of this run have names of their own, so that a database can be used again.
@@ -42,7 +42,7 @@ impl Place {
                     .clone(),
             );
         }
-        open(&self.url, &self.name(machine), PATIENCE, Missing::Create)
+        open(&self.url, &self.name(machine), TIMEOUT, Missing::Create)
             .await
             .unwrap()
     }

@@ -4,7 +4,7 @@ use harness::postgres::{Options, Postgres};
 use quorate::log::LogError;
 use quorate::store::{Missing, migrate, open};
 
-use crate::suite::{self, PATIENCE, Place};
+use crate::suite::{self, Place, TIMEOUT};
 
 /// A server at 127.0.0.1, whose certificate is for that address. Who comes without TLS and a certificate is sent away.
 fn encrypted() -> Option<Postgres> {
@@ -19,7 +19,7 @@ fn encrypted() -> Option<Postgres> {
 async fn conforms_over_tls() {
     let Some(postgres) = encrypted() else { return };
     let url = format!("{}&sslmode=verify-full", postgres.tls_url("127.0.0.1"));
-    migrate(&url, PATIENCE).await.unwrap();
+    migrate(&url, TIMEOUT).await.unwrap();
     let place = Place::new(&url);
     let _open = place.begun("encrypted").await;
     let sessions =
@@ -38,7 +38,7 @@ async fn a_certificate_must_prove_what_the_url_asks() {
     let without = format!("sslrootcert={}", certificates.file("ca", "crt").display());
     let try_it = async |host: &str, parameters: &str| {
         let url = format!("{}?{parameters}", postgres.tcp_url(host));
-        match open(&url, "m", PATIENCE, Missing::Refuse).await.unwrap_err() {
+        match open(&url, "m", TIMEOUT, Missing::Refuse).await.unwrap_err() {
             LogError::Schema(_) => Ok(()), // it was let in, and found no tables
             LogError::Refused(why) => Err(why),
             other => panic!("{other}"),
@@ -79,7 +79,7 @@ async fn public_authorities_are_not_enough_without_the_name() {
         "sslmode=require&sslrootcert=system",
     ] {
         let url = format!("postgresql://u@192.0.2.1/d?{how}");
-        let refused = open(&url, "m", PATIENCE, Missing::Refuse).await;
+        let refused = open(&url, "m", TIMEOUT, Missing::Refuse).await;
         assert!(
             matches!(&refused, Err(LogError::Url(why)) if why.contains("anybody has")),
             "{how}: {refused:?}"
@@ -97,7 +97,7 @@ async fn a_database_without_tls_is_refused_and_the_way_out_is_said() {
         return;
     };
     let url = format!("{}?sslmode=require", postgres.tcp_url("127.0.0.1"));
-    let error = open(&url, "m", PATIENCE, Missing::Refuse).await.unwrap_err();
+    let error = open(&url, "m", TIMEOUT, Missing::Refuse).await.unwrap_err();
     assert!(
         matches!(&error, LogError::Refused(why) if why.contains("sslmode=disable")),
         "{error}"

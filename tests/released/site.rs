@@ -18,7 +18,7 @@ pub const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 /// The store in the settings of a recording.
 pub const SQLITE: &str = "sqlite:../machines.db";
 /// Longer than anything takes on a loaded host.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Database {
@@ -69,7 +69,7 @@ pub fn until<T>(mut look: impl FnMut() -> Result<T, String>) -> T {
     loop {
         match look() {
             Ok(found) => return found,
-            Err(missing) => assert!(begun.elapsed() < PATIENCE, "{missing}"),
+            Err(missing) => assert!(begun.elapsed() < TIMEOUT, "{missing}"),
         }
         std::thread::sleep(Duration::from_millis(50));
     }

@@ -9,7 +9,7 @@ use quorate::guest::Guest;
 use quorate::guest::images::{GuestFiles, networks};
 use quorate::log::{AgreedTime, Entry, Grant, Input, InputId, NodeId, Payload, Term};
 use quorate::replay::{Source, Wanted, begin};
-use quorate::store::PATIENCE;
+use quorate::store::TIMEOUT;
 
 use crate::site::{Site, Store, rows};
 
@@ -88,7 +88,7 @@ fn a_fork_runs(store: Store, into: &str) {
 
     // It is built as a node builds it, from its own log.
     let files = GuestFiles::open(&config.cluster).unwrap();
-    let source = Source::open(&fork_store, "what-if", PATIENCE).unwrap();
+    let source = Source::open(&fork_store, "what-if", TIMEOUT).unwrap();
     let genesis = source.first().unwrap();
     let digest = config.cluster.digest(files.hashes());
     digest.check(genesis.config.unwrap()).unwrap();

@@ -15,7 +15,7 @@ use quorate::checkpoint::Trust;
 use quorate::config::create_key_file;
 use quorate::explain::rfc3339;
 use quorate::log::Index;
-use quorate::replay::{Moment, Rebuilt, Traveller, Wanted, begin};
+use quorate::replay::{Moment, Rebuilt, Seeker, Wanted, begin};
 use site::{START, Site, Store, look};
 
 /// Moments of the conversation: switched on, booting, in the middle of it, before and after the reset at its end.
@@ -285,13 +285,13 @@ fn the_browser_console_replays_no_unsigned_entry() {
     create_key_file(&site.path("cluster.key")).unwrap();
     for (log, wanted) in [(site.entries[0].chain.0, "not signed"), ([0; 32], "another log")] {
         let (keys, files) = (&site.config.keys(log).unwrap(), site.files());
-        let mut traveller = Traveller::new(
+        let mut seeker = Seeker::new(
             site.source(),
             &site.config.cluster,
             &files,
             Trust { keys, inviter: None },
         );
-        let error = traveller.go_to(Moment::End).err().unwrap().to_string();
+        let error = seeker.go_to(Moment::End).err().unwrap().to_string();
         assert!(error.contains(wanted), "{error}");
     }
 }

@@ -11,7 +11,7 @@ use quorate::guest::Guest;
 use quorate::guest::images::{GuestFiles, networks};
 use quorate::log::{AgreedTime, Entry, Grant, Log, Term};
 use quorate::replay::Source;
-use quorate::store::{Missing, PATIENCE, migrate, open};
+use quorate::store::{Missing, TIMEOUT, migrate, open};
 use tempfile::TempDir;
 
 /// 2026-11-28T07:00:00Z.
@@ -139,7 +139,7 @@ impl Site {
     }
 
     pub fn source(&self) -> Source {
-        Source::open(&self.url(), "door", PATIENCE).unwrap()
+        Source::open(&self.url(), "door", TIMEOUT).unwrap()
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -158,8 +158,8 @@ impl Site {
     fn write(&self, entries: &[Entry]) {
         let url = self.url();
         runtime().block_on(async {
-            migrate(&url, PATIENCE).await.unwrap();
-            let log = open(&url, "door", PATIENCE, Missing::Create).await.unwrap();
+            migrate(&url, TIMEOUT).await.unwrap();
+            let log = open(&url, "door", TIMEOUT, Missing::Create).await.unwrap();
             log.genesis(entries[0].to_row()).await.unwrap();
             log.barrier(entries[1].to_row()).await.unwrap();
             for entry in &entries[2..] {
@@ -220,7 +220,7 @@ pub fn look(guest: &Guest, console: usize, packets: usize) -> Seen {
 
 pub fn rows(url: &str, machine: &str) -> Vec<quorate::log::Row> {
     runtime().block_on(async {
-        let log = open(url, machine, PATIENCE, Missing::Refuse).await.unwrap();
+        let log = open(url, machine, TIMEOUT, Missing::Refuse).await.unwrap();
         let (mut rows, mut from) = (Vec::new(), 0);
         loop {
             let page = log.read_range(quorate::log::Index(from), 1000).await.unwrap();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use quorate_guest::config::{Config, all_external};
 use quorate_guest::files::images::{GuestFiles, networks};
-use quorate_guest::state::{Guest, NetworkConfig, Outline, OutlineError};
+use quorate_guest::state::{DeviceConfig, DeviceConfigError, Guest, NetworkConfig};
 use quorate_node::admin::{AdminError, Client};
 use quorate_node::lan::{Floating, floating};
 use quorate_node::node::{NodeError, build};
@@ -40,7 +40,7 @@ pub(super) struct ApplyArgs {
 
 pub(super) fn apply(arguments: &ApplyArgs, config: &Config) -> Result<(), Failure> {
     let socket = &config.admin.socket;
-    let Some(present) = outline(config)? else {
+    let Some(present) = device_config(config)? else {
         return Err(Failure::new(
             Exit::Config,
             "this machine was begun by a program that could not change a guest",
@@ -89,7 +89,7 @@ pub(super) fn apply(arguments: &ApplyArgs, config: &Config) -> Result<(), Failur
         let _ = upgrade.cancel(); // the first failure is the one to tell
     }
     switched?;
-    if !self::outline(config)?.is_some_and(|now| now.says_the_same(&wanted)) {
+    if !self::device_config(config)?.is_some_and(|now| now.says_the_same(&wanted)) {
         let what = "somebody else has begun another trial meanwhile, and the machine has switched to that";
         return Err(Failure::new(Exit::Temporary, what, "run this command again"));
     }
@@ -101,7 +101,7 @@ pub(super) fn apply(arguments: &ApplyArgs, config: &Config) -> Result<(), Failur
 }
 
 /// A new floating address must be free, as for `quorate init`.
-fn check_new_addresses(config: &Config, present: &Outline) -> Result<(), Failure> {
+fn check_new_addresses(config: &Config, present: &DeviceConfig) -> Result<(), Failure> {
     let translations = present.networks().filter_map(NetworkConfig::translation);
     let old: Vec<IpAddr> = translations
         .flat_map(|(nat, options)| all_external(nat, options))
@@ -115,16 +115,16 @@ fn check_new_addresses(config: &Config, present: &Outline) -> Result<(), Failure
 }
 
 /// What the guest has, as this host's node says.
-pub(super) fn outline(config: &Config) -> Result<Option<Outline>, Failure> {
-    let encoded = match Client::connect(&config.admin.socket)?.outline() {
+pub(super) fn device_config(config: &Config) -> Result<Option<DeviceConfig>, Failure> {
+    let encoded = match Client::connect(&config.admin.socket)?.device_config() {
         Err(AdminError::Refused(why)) if why.starts_with("not a request") => None, // a program from before outlines
         answer => answer?,
     };
-    Ok(encoded.as_ref().map(Outline::decode).transpose()?)
+    Ok(encoded.as_ref().map(DeviceConfig::decode).transpose()?)
 }
 
 /// What the settings say, if the board takes it.
-fn wanted(config: &Config, present: &Outline) -> Result<Outline, Failure> {
+fn wanted(config: &Config, present: &DeviceConfig) -> Result<DeviceConfig, Failure> {
     let cluster = &config.cluster;
     let files = GuestFiles::open(cluster)?;
     let definition = files.definition(cluster, &Entry::genesis([0; 32], AgreedTime::default()));
@@ -133,11 +133,11 @@ fn wanted(config: &Config, present: &Outline) -> Result<Outline, Failure> {
         ..definition
     };
     Guest::check(&definition, &networks(cluster), None).map_err(NodeError::from)?;
-    Ok(files.outline(cluster, Some(present)))
+    Ok(files.device_config(cluster, Some(present)))
 }
 
-impl From<OutlineError> for Failure {
-    fn from(error: OutlineError) -> Failure {
+impl From<DeviceConfigError> for Failure {
+    fn from(error: DeviceConfigError) -> Failure {
         Failure::new(Exit::Config, error.to_string(), error.fix())
     }
 }

@@ -42,8 +42,8 @@ const CHANGING_MIB: u64 = 1024;
 #[derive(Debug, Args)]
 pub(super) struct CheckArgs {
     /// How long to try to reach the database
-    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "5")]
-    patience: Duration,
+    #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "5")]
+    time_limit: Duration,
     /// Print a JSON list
     #[arg(long)]
     json: bool,
@@ -55,11 +55,11 @@ pub(super) fn check(arguments: &CheckArgs, config: &Config) -> Result<(), Failur
     let mut findings = vec![node(status)];
     findings.extend(status.ok().and_then(recovery::checkpoint));
     findings.extend(status.ok().and_then(recovery::copy));
-    findings.extend(recovery::standing(config, arguments.patience));
+    findings.extend(recovery::standing(config, arguments.time_limit));
     findings.extend(interfaces(config));
     findings.extend(ways_to_guest(config, status.ok()));
     findings.extend(room(config, status.is_ok()));
-    findings.extend(database(config, arguments.patience));
+    findings.extend(database(config, arguments.time_limit));
     findings.extend(peers(config, status.ok()));
     if arguments.json {
         print_json(&findings)?;
@@ -374,13 +374,13 @@ fn written_mib(disks: &[Disk]) -> u64 {
 }
 
 /// The database, the clock beside it, and whether this host has the same guest as the others.
-fn database(config: &Config, patience: Duration) -> Vec<Finding> {
+fn database(config: &Config, time_limit: Duration) -> Vec<Finding> {
     let cluster = &config.cluster;
     let runtime = match runtime() {
         Ok(runtime) => runtime,
         Err(failure) => return vec![Finding::new("database", failure.to_string(), Verdict::Unknown, "")],
     };
-    let surveyed = runtime.block_on(store::survey(&cluster.store.url(), &cluster.machine, patience));
+    let surveyed = runtime.block_on(store::survey(&cluster.store.url(), &cluster.machine, time_limit));
     let mut findings = match surveyed {
         Ok(findings) => findings,
         Err(error) => {
@@ -389,7 +389,7 @@ fn database(config: &Config, patience: Duration) -> Vec<Finding> {
         }
     };
     let genesis = runtime.block_on(async {
-        let log = store::open(&cluster.store.url(), &cluster.machine, patience, Missing::Refuse).await?;
+        let log = store::open(&cluster.store.url(), &cluster.machine, time_limit, Missing::Refuse).await?;
         let rows = log.read_range(Index(0), 1).await?;
         let genesis = rows.first().map(Entry::decode).transpose();
         genesis.map_err(|error| error.at(Index(0)))
@@ -422,8 +422,8 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>) -> Finding {
     if let Err(error) = files.check(&config.cluster, &genesis) {
         return Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix());
     }
-    let present = super::apply::outline(config).ok().flatten();
-    match present.map(|present| present.changes_to(&files.outline(&config.cluster, Some(&present)))) {
+    let present = super::apply::device_config(config).ok().flatten();
+    match present.map(|present| present.changes_to(&files.device_config(&config.cluster, Some(&present)))) {
         Some(Err(error)) => Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix()),
         Some(Ok(changes)) if !changes.is_empty() => {
             let found = format!("the settings differ from the log: {}", changes.join("; "));

@@ -22,8 +22,8 @@ pub(super) struct DiffArgs {
     #[arg(long)]
     json: bool,
     /// How long to try to reach the database
-    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "10")]
-    patience: Duration,
+    #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
+    time_limit: Duration,
 }
 
 /// What is printed.
@@ -49,7 +49,7 @@ pub(super) fn diff(arguments: &DiffArgs, config: impl FnOnce() -> Result<Config,
     })?;
     let files = GuestFiles::open(cluster)?;
     let url = cluster.store.url();
-    let mut source = Source::open(&url, &cluster.machine, arguments.patience)?;
+    let mut source = Source::open(&url, &cluster.machine, arguments.time_limit)?;
     let Some(index) = source.eviction(id)? else {
         let what = format!("the retained part of the log has no eviction of node {node}");
         return Err(Failure::new(
@@ -59,7 +59,7 @@ pub(super) fn diff(arguments: &DiffArgs, config: impl FnOnce() -> Result<Config,
         ));
     };
     let name = evidence::name(&cluster.machine, node, index);
-    let left = Source::open(&url, &name, arguments.patience).map_err(|_| {
+    let left = Source::open(&url, &name, arguments.time_limit).map_err(|_| {
         let what = format!("node {node} did not save its state: the database has no machine {name:?}");
         Failure::new(
             Exit::Data,

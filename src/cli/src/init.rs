@@ -23,7 +23,7 @@ use toml::{Table, Value};
 
 use super::seconds;
 use super::{Exit, Failure, print, runtime};
-use crate::install::{self, InstallError, Invitation, InvitationError, NewNode, Prepared, Secret, Wish, files};
+use crate::install::{self, InstallError, Invitation, InvitationError, MachineSpec, NewNode, Prepared, Secret, files};
 
 /// An invitation has some kilobytes.
 const LINE_BYTES_MAX: u64 = 1 << 20;
@@ -67,8 +67,8 @@ pub(super) struct StartArgs {
     #[arg(long)]
     no_start: bool,
     /// How long to try to reach the database
-    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "10")]
-    patience: Duration,
+    #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
+    time_limit: Duration,
 }
 
 /// Who invites.
@@ -99,7 +99,7 @@ pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
     let here = this_node(arguments)?;
     let (store, secrets) = secrets(&arguments.store)?;
     let (nodes, keys) = new_nodes(&arguments.nodes)?;
-    let wish = Wish {
+    let spec = MachineSpec {
         machine: arguments.name.clone(),
         nodes,
         operators: arguments.operators.clone(),
@@ -110,9 +110,9 @@ pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
         guest: guest(arguments)?,
     };
     let hosts: Vec<IpAddr> = arguments.nodes.iter().map(|(_, peer)| peer.ip()).collect();
-    let (cluster, files) = wish.cluster_toml_with(&arguments.network.wish(&hosts)?);
+    let (cluster, files) = spec.cluster_toml_with(&arguments.network.spec(&hosts)?);
     let invitation = |node: &str| Invitation {
-        machine: wish.machine.clone(),
+        machine: spec.machine.clone(),
         node: node.to_owned(),
         from: here.clone(),
         cluster: cluster.clone(),
@@ -120,7 +120,7 @@ pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
     };
     let prepared = Prepared::new(&invitation(&here)).map_err(network::blame_option)?;
     let copied = install::copy_guest(&prepared, &files)?;
-    store_files(&prepared, &copied, arguments.start.patience)?;
+    store_files(&prepared, &copied, arguments.start.time_limit)?;
     // First: the lines are needed even if the service does not start.
     let others = arguments.nodes.iter().filter(|(name, _)| *name != here);
     let mut lines: String = others
@@ -135,13 +135,13 @@ pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
 }
 
 /// Makes the tables, and puts the guest's files into the database for the other hosts.
-fn store_files(prepared: &Prepared, copied: &[files::GuestFile], patience: Duration) -> Result<(), Failure> {
+fn store_files(prepared: &Prepared, copied: &[files::GuestFile], time_limit: Duration) -> Result<(), Failure> {
     let (url, machine) = (prepared.config.cluster.store.url(), &prepared.config.cluster.machine);
     let bytes = copied.iter().map(|file| file.bytes).sum();
     let progress = progress("copying the guest's files to the database", bytes);
     runtime()?.block_on(async {
-        store::migrate(&url, patience).await?;
-        if store::open(&url, machine, patience, Missing::Refuse).await.is_ok() {
+        store::migrate(&url, time_limit).await?;
+        if store::open(&url, machine, time_limit, Missing::Refuse).await.is_ok() {
             let what = format!("the database already has a machine {machine} with its own settings");
             return Err(Failure::new(
                 Exit::Config,
@@ -149,7 +149,7 @@ fn store_files(prepared: &Prepared, copied: &[files::GuestFile], patience: Durat
                 "choose another name; to join the existing machine, use an invitation from `quorate invite`",
             ));
         }
-        let store = store::open(&url, &files::name(machine), patience, Missing::Create).await?;
+        let store = store::open(&url, &files::name(machine), time_limit, Missing::Create).await?;
         files::send(&store, copied, |bytes| progress.inc(bytes))
             .await
             .map_err(Failure::from)
@@ -312,7 +312,7 @@ pub(super) fn join(arguments: &JoinArgs) -> Result<(), Failure> {
         let store = store::open(
             &url,
             &files::name(&invitation.machine),
-            arguments.start.patience,
+            arguments.start.time_limit,
             Missing::Refuse,
         )
         .await?;

@@ -32,8 +32,8 @@ pub(super) struct StoreArgs {
     #[arg(long, short, value_name = "NAME")]
     machine: Option<String>,
     /// How long to try to reach the database
-    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "10")]
-    patience: Duration,
+    #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
+    time_limit: Duration,
 }
 
 #[derive(Debug, Subcommand)]
@@ -87,8 +87,8 @@ pub(super) enum DbCommand {
         #[arg(long, value_name = "URL")]
         store: Option<String>,
         /// How long to try to reach the database
-        #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "10")]
-        patience: Duration,
+        #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
+        time_limit: Duration,
     },
     /// Write the newest state that the nodes have into a database that is empty, older, or another one
     Recover(super::recover::RecoverArgs),
@@ -110,7 +110,7 @@ pub(super) struct Target {
     nodes: Vec<String>,
     /// Their public keys, where they are known.
     keys: Option<PublicKeys>,
-    patience: Duration,
+    time_limit: Duration,
 }
 
 impl StoreArgs {
@@ -149,14 +149,14 @@ impl StoreArgs {
             nodes,
             // Without the right to read the cluster's key, everything else can still be checked.
             keys: cluster.and_then(|cluster| cluster.public_keys().ok()),
-            patience: self.patience,
+            time_limit: self.time_limit,
         })
     }
 }
 
 impl Target {
     pub(super) async fn open(&self) -> Result<AnyLog, LogError> {
-        store::open(&self.url, &self.machine, self.patience, Missing::Refuse).await
+        store::open(&self.url, &self.machine, self.time_limit, Missing::Refuse).await
     }
 }
 
@@ -190,17 +190,17 @@ pub(super) fn db(
             name,
             yes,
             store,
-            patience,
+            time_limit,
         } => {
             let url = match store {
                 Some(url) => url.clone(),
                 None => config()?.cluster.store.url(),
             };
             if *yes {
-                let removed = runtime()?.block_on(store::remove(&url, name, *patience))?;
+                let removed = runtime()?.block_on(store::remove(&url, name, *time_limit))?;
                 return print(format!("removed: {}\n", removed.join(", ")).as_bytes());
             }
-            let last = runtime()?.block_on(last_entry(&url, name, *patience))?;
+            let last = runtime()?.block_on(last_entry(&url, name, *time_limit))?;
             let text = format!("{name} would be removed for good: its log ends with {last}\n");
             print(text.as_bytes())?;
             Err(Failure::new(
@@ -226,8 +226,8 @@ pub(super) async fn last_row(log: &impl Log) -> Result<Row, LogError> {
 }
 
 /// The last entry, in words.
-async fn last_entry(url: &str, machine: &str, patience: Duration) -> Result<String, LogError> {
-    let log = store::open(url, machine, patience, Missing::Refuse).await?;
+async fn last_entry(url: &str, machine: &str, time_limit: Duration) -> Result<String, LogError> {
+    let log = store::open(url, machine, time_limit, Missing::Refuse).await?;
     let row = last_row(&log).await?;
     let index = row.index;
     match Entry::decode(&row) {
@@ -239,8 +239,8 @@ async fn last_entry(url: &str, machine: &str, patience: Duration) -> Result<Stri
 
 /// A table of what an operator must know, and then the log.
 fn check(target: &Target, config: Option<&Config>, json: bool) -> Result<(), Failure> {
-    let mut findings = runtime()?.block_on(store::survey(&target.url, &target.machine, target.patience))?;
-    let standing = config.and_then(|config| super::check::recovery::standing(config, target.patience));
+    let mut findings = runtime()?.block_on(store::survey(&target.url, &target.machine, target.time_limit))?;
+    let standing = config.and_then(|config| super::check::recovery::standing(config, target.time_limit));
     let lacks = standing.as_ref().filter(|found| found.verdict == Verdict::Wrong);
     let lacks = lacks.map(|found| Failure::new(Exit::Config, &found.found, &found.remedy));
     findings.extend(standing);
@@ -395,7 +395,7 @@ fn verify(target: &Target, json: bool, database: Option<&[Finding]>) -> Result<(
     let report = runtime()?.block_on(store::check(
         &target.url,
         &target.machine,
-        target.patience,
+        target.time_limit,
         target.keys.as_ref(),
         |report| {
             progress.set_message(format!("{} entries are sound", report.entries));

@@ -17,8 +17,8 @@ pub(super) struct MigrateArgs {
     #[arg(long, value_name = "URL")]
     store: Option<String>,
     /// How long to try to reach the database
-    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "10")]
-    patience: Duration,
+    #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
+    time_limit: Duration,
     /// The program that ran a machine of an earlier release; it executes the end of the log [default: look in /usr/lib/quorate and
     /// on PATH]
     #[arg(long, value_name = "PATH")]
@@ -46,13 +46,13 @@ pub(super) fn migrate(arguments: &MigrateArgs, settings: Result<PathBuf, Failure
         (None, Err(failure)) => return Err(failure.clone()),
     };
     runtime()?.block_on(async {
-        match Old::find(&url, arguments.patience).await? {
+        match Old::find(&url, arguments.time_limit).await? {
             Some(old) => {
                 let loaded = loaded.as_ref().map(|(config, file)| (config, file.as_path()));
                 convert(&old, loaded, arguments).await
             }
             None if arguments.dry_run => print(b"the database holds no machine that must be converted\n"),
-            None => print(tables(store::migrate(&url, arguments.patience).await?).as_bytes()),
+            None => print(tables(store::migrate(&url, arguments.time_limit).await?).as_bytes()),
         }
     })
 }

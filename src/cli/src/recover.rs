@@ -29,7 +29,7 @@ pub(super) const ADVICE: &str = "`quorate db recover` writes them into the datab
 /// A node whose heartbeat is younger still runs.
 const RUNS_MS: u64 = 10_000;
 /// How long the database of the settings is tried when another one is named: it is probably gone.
-const FORMER_PATIENCE: Duration = Duration::from_secs(2);
+const FORMER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What to recover from.
 #[derive(Debug, Args)]
@@ -47,8 +47,8 @@ pub(super) struct RecoverArgs {
     #[arg(long)]
     replace: bool,
     /// How long to try to reach the database
-    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "20")]
-    patience: Duration,
+    #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "20")]
+    time_limit: Duration,
     /// Print one JSON object
     #[arg(long)]
     json: bool,
@@ -112,7 +112,7 @@ impl Own<'_> {
     /// `None`: nothing had to be done.
     async fn recover(&self) -> Result<Option<Recovered>, Failure> {
         let (machine, arguments) = (&self.config.cluster.machine, self.arguments);
-        let at = (self.url.as_str(), machine.as_str(), arguments.patience);
+        let at = (self.url.as_str(), machine.as_str(), arguments.time_limit);
         let found = match recovery::look(at, &self.directory, (&self.genesis, &self.reached)).await {
             Ok(Found::Log(log, standing)) => Some((log, standing)),
             Ok(Found::Nothing(_)) => None,
@@ -288,7 +288,7 @@ impl Own<'_> {
     /// The machine in the database of the settings, if that has it and answers.
     async fn former(&self) -> Option<AnyLog> {
         let cluster = &self.config.cluster;
-        let log = store::open(&cluster.store.url(), &cluster.machine, FORMER_PATIENCE, Missing::Refuse).await;
+        let log = store::open(&cluster.store.url(), &cluster.machine, FORMER_TIMEOUT, Missing::Refuse).await;
         log.ok()
     }
 
@@ -331,11 +331,11 @@ impl Own<'_> {
 
     /// The machine in the database, with its tables and first entry.
     async fn create(&self) -> Result<AnyLog, Failure> {
-        let (machine, patience) = (&self.config.cluster.machine, self.arguments.patience);
-        let open = || store::open(&self.url, machine, patience, Missing::Create);
+        let (machine, time_limit) = (&self.config.cluster.machine, self.arguments.time_limit);
+        let open = || store::open(&self.url, machine, time_limit, Missing::Create);
         let log = match open().await {
             Err(error) if error.is_missing() => {
-                store::migrate(&self.url, patience).await?;
+                store::migrate(&self.url, time_limit).await?;
                 open().await?
             }
             opened => opened?,
@@ -358,7 +358,7 @@ impl Own<'_> {
         let store = store::open(
             &self.url,
             &files::name(machine),
-            self.arguments.patience,
+            self.arguments.time_limit,
             Missing::Create,
         )
         .await?;

@@ -67,8 +67,8 @@ pub(super) struct ReplayArgs {
     #[arg(long)]
     json: bool,
     /// How long to try to reach the database
-    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "10")]
-    patience: Duration,
+    #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
+    time_limit: Duration,
 }
 
 /// Rebuilds the moment, and does with it what was asked for.
@@ -85,7 +85,7 @@ pub(super) fn replay(arguments: &ReplayArgs, config: impl FnOnce() -> Result<Con
         return Err(Failure::new(Exit::Usage, what, "disks are counted from 0"));
     }
     let files = GuestFiles::open(cluster)?;
-    let mut source = Source::open(&cluster.store.url(), &cluster.machine, arguments.patience)?;
+    let mut source = Source::open(&cluster.store.url(), &cluster.machine, arguments.time_limit)?;
     let index = arguments.to.unwrap_or_default().resolve(&source)?;
     let wanted = match arguments.console || arguments.capture.is_some() {
         true => Wanted::History,
@@ -117,7 +117,7 @@ pub(super) fn replay(arguments: &ReplayArgs, config: impl FnOnce() -> Result<Con
             store: store.unwrap_or_else(|| format!("sqlite:{}", folder.join("log.db").display())),
             name: name.clone(),
             folder,
-            patience: arguments.patience,
+            patience: arguments.time_limit,
         };
         let forked = fork(&mut rebuilt, cluster, &plan)?;
         print(how_to_run(&plan, &forked, &config, rebuilt.index()).as_bytes())?;

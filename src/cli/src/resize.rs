@@ -124,7 +124,7 @@ fn check_cpus(cpus: CpuCount, count: u8) -> Result<(), Failure> {
     ))
 }
 
-fn wait_for_cpus(socket: &Path, count: u8, patience: Duration) -> Result<(), Failure> {
+fn wait_for_cpus(socket: &Path, count: u8, time_limit: Duration) -> Result<(), Failure> {
     let start = Instant::now();
     loop {
         let CpuCount { on, wanted, .. } = cpus(socket)?;
@@ -132,7 +132,7 @@ fn wait_for_cpus(socket: &Path, count: u8, patience: Duration) -> Result<(), Fai
         if (on, wanted) == (count, count) {
             return print(format!("{has}\n").as_bytes());
         }
-        if start.elapsed() >= patience {
+        if start.elapsed() >= time_limit {
             let fix = match wanted == count {
                 true => {
                     "the order stands; the guest must switch them itself (Linux: /sys/devices/system/cpu/cpu*/online)"
@@ -198,14 +198,14 @@ fn lacks(memory: &MemoryStatus, bytes: u64) -> Vec<String> {
     lacks.collect()
 }
 
-fn wait_for_ram(socket: &Path, bytes: u64, patience: Duration) -> Result<(), Failure> {
+fn wait_for_ram(socket: &Path, bytes: u64, time_limit: Duration) -> Result<(), Failure> {
     let start = Instant::now();
     let size = loop {
         let size = memory(socket)?.size;
         if (size.bytes, size.wanted_bytes) == (bytes, bytes) {
             return print(format!("the guest has {} MiB\n", bytes >> 20).as_bytes());
         }
-        if start.elapsed() >= patience {
+        if start.elapsed() >= time_limit {
             break size;
         }
         std::thread::sleep(LOOK_EVERY);

@@ -35,8 +35,8 @@ pub(super) struct StrictArgs {
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     after: u64,
     /// How long to try to reach the database
-    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "10")]
-    patience: Duration,
+    #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
+    time_limit: Duration,
     /// Print one JSON object per line
     #[arg(long)]
     json: bool,
@@ -57,7 +57,7 @@ pub(super) fn strict(arguments: &StrictArgs, config: impl FnOnce() -> Result<Con
     }
     let files = GuestFiles::open(&cluster)?;
     let store = arguments.store.clone().unwrap_or_else(|| cluster.store.url());
-    let hal = || strict::open(&store, &cluster.machine, arguments.patience);
+    let hal = || strict::open(&store, &cluster.machine, arguments.time_limit);
     let mut comparison = Comparison::new(&cluster, &files, arguments.after, hal)?;
     let mut checkpoint = comparison.checkpoint()?;
     show(&checkpoint, arguments)?;

@@ -9,7 +9,7 @@ use quorate_guest::checkpoint::Trust;
 use quorate_guest::config::Config;
 use quorate_guest::config::web::origin;
 use quorate_guest::files::images::GuestFiles;
-use quorate_guest::replay::{Moment, ReplayError, Source, Traveller};
+use quorate_guest::replay::{Moment, ReplayError, Seeker, Source};
 use quorate_host::clock;
 use quorate_node::admin::{Authority, Client, Status, WebSite};
 use quorate_node::node::{free_bytes, log_id};
@@ -29,7 +29,7 @@ const VALID_MAX: Duration = Duration::from_secs(30 * 86_400);
 /// Clocks differ by less.
 const AHEAD_NS_MAX: u64 = 300_000_000_000;
 /// How long time travel waits for the database.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What `quorate web` can do.
 #[derive(Debug, Subcommand)]
@@ -178,7 +178,7 @@ fn past(config: &Config, ram_bytes: u64, disk_bytes: u64) -> Result<(), Failure>
     yields.map_err(|error| Failure::io(&error, format!("time travel cannot lower its priority: {error}"), ""))?;
     let cluster = &config.cluster;
     let files = GuestFiles::open_with(cluster, &config.state_dir)?;
-    let source = Source::open(&cluster.store.url(), &cluster.machine, PATIENCE)?;
+    let source = Source::open(&cluster.store.url(), &cluster.machine, TIMEOUT)?;
     let ram_bytes = ram_bytes.max(files.definition(cluster, &source.first()?).ram_bytes);
     let disk = statvfs(&config.state_dir).map_or(0, |disk| disk.blocks_available() * disk.fragment_size());
     check_room("memory", ram_bytes, free_bytes().unwrap_or(u64::MAX))?;
@@ -190,12 +190,12 @@ fn past(config: &Config, ram_bytes: u64, disk_bytes: u64) -> Result<(), Failure>
         &config.keys(log)?,
         config.invited_by.as_deref().and_then(|name| cluster.node_id(name)),
     );
-    let mut traveller = Traveller::new(source, cluster, &files, Trust { keys, inviter });
+    let mut seeker = Seeker::new(source, cluster, &files, Trust { keys, inviter });
     for Question { seat, time_ms } in io::stdin()
         .lines()
         .map_while(|line| serde_json::from_str(&line.ok()?).ok())
     {
-        let answer: Answer = match traveller.go_to(Moment::At(AgreedTime(time_ms.saturating_mul(1_000_000)))) {
+        let answer: Answer = match seeker.go_to(Moment::At(AgreedTime(time_ms.saturating_mul(1_000_000)))) {
             Err(ReplayError::BeforeRetained { .. }) => None,
             machine => machine?.picture(seat, None).as_ref().map(png),
         };

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use super::topology::inside;
 
 /// A client gives up on a silent connection after this long: longer than any gap we would call survived.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One message that came back.
 #[derive(Debug, Clone, Copy)]
@@ -169,8 +169,8 @@ pub fn connect(to: SocketAddr) -> io::Result<TcpStream> {
 pub fn connect_from(namespace: &str, to: SocketAddr) -> io::Result<TcpStream> {
     let stream = inside(namespace, || TcpStream::connect_timeout(&to, Duration::from_secs(5)))?;
     stream.set_nodelay(true)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
     Ok(stream)
 }
 

@@ -411,9 +411,9 @@ impl Cluster {
     /// Wait until every running node is ready and one of them sequences.
     ///
     /// # Errors
-    /// Not within `patience`.
-    pub fn wait_ready(&self, patience: Duration) -> Result<(), ClusterError> {
-        self.wait_for("all nodes to be ready", patience, || {
+    /// Not within `time_limit`.
+    pub fn wait_ready(&self, time_limit: Duration) -> Result<(), ClusterError> {
+        self.wait_for("all nodes to be ready", time_limit, || {
             let ready = |index| {
                 self.status(index)
                     .is_some_and(|status| status.readiness == Readiness::Ready)
@@ -425,20 +425,20 @@ impl Cluster {
     /// Wait until `condition` holds.
     ///
     /// # Errors
-    /// Not within `patience`.
+    /// Not within `time_limit`.
     pub fn wait_for(
         &self,
         what: &str,
-        patience: Duration,
+        time_limit: Duration,
         mut condition: impl FnMut() -> bool,
     ) -> Result<(), ClusterError> {
         let start = Instant::now();
         while !condition() {
-            if start.elapsed() > patience {
+            if start.elapsed() > time_limit {
                 let (what, state) = (what.to_owned(), self.describe());
                 return Err(ClusterError::Timeout {
                     what,
-                    seconds: patience.as_secs(),
+                    seconds: time_limit.as_secs(),
                     state,
                 });
             }

@@ -13,7 +13,7 @@ use super::topology::{EXTERNAL, node};
 use super::{DemoError, Ending, Options, Victim, io_error, role, start, victim};
 
 /// The guest needs about a second to boot and take an address.
-const GUEST_PATIENCE: Duration = Duration::from_secs(20);
+const GUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the client talks before the fault, and after it.
 const TALK_BEFORE: Duration = Duration::from_secs(3);
 const TALK_AFTER: Duration = Duration::from_secs(5);
@@ -55,7 +55,7 @@ pub(super) fn wait_answering(cluster: &Cluster, story: &Story) -> Result<(), Dem
     let step = story.step("the guest boots");
     let guest = SocketAddr::new(IpAddr::V4(EXTERNAL), 80);
     let mut page = None;
-    cluster.wait_for("the guest to answer HTTP", GUEST_PATIENCE, || {
+    cluster.wait_for("the guest to answer HTTP", GUEST_TIMEOUT, || {
         page = get(guest, "/status.json").ok();
         page.is_some()
     })?;
@@ -98,7 +98,7 @@ fn converse(options: &Options, cluster: &mut Cluster, story: &Story) -> Result<(
             clients.lose(cluster, victim, struck)?;
         }
         let mut sequencer = None;
-        cluster.wait_for("a node to sequence the log", GUEST_PATIENCE, || {
+        cluster.wait_for("a node to sequence the log", GUEST_TIMEOUT, || {
             sequencer = cluster.sequencer();
             sequencer.is_some()
         })?;

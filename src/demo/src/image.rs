@@ -16,13 +16,13 @@ use super::topology::node;
 use super::{DemoError, Ending, Image, Options, Victim, io_error, role, start, victim};
 
 /// A distribution's first boot on three nodes that share a few processors.
-const BOOT_PATIENCE: Duration = Duration::from_secs(1800);
+const BOOT_TIMEOUT: Duration = Duration::from_secs(1800);
 /// The node dies so long after the guest's first word: in the middle of most boots.
 const KILL_AFTER: Duration = Duration::from_secs(3);
 /// A longer line is shown in parts.
 const LINE_BYTES_MAX: usize = 4096;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-const SEQUENCER_PATIENCE: Duration = Duration::from_secs(20);
+const SEQUENCER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How the boot ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +33,7 @@ enum End {
     Off,
     /// Its kernel gave up, and said this.
     Crashed(String),
-    /// It still works after [`BOOT_PATIENCE`].
+    /// It still works after [`BOOT_TIMEOUT`].
     Busy,
 }
 
@@ -109,7 +109,7 @@ fn kill(
     let role = role(options.kill);
     story.say(&format!("kill -9 {} (the {role})", node(index)));
     cluster.kill(index);
-    cluster.wait_for("a node to sequence the log", SEQUENCER_PATIENCE, || {
+    cluster.wait_for("a node to sequence the log", SEQUENCER_TIMEOUT, || {
         cluster.sequencer().is_some()
     })?;
     Ok((node(index), role))
@@ -117,7 +117,7 @@ fn kill(
 
 /// Whether the boot has ended. `is_silent`: the guest has said nothing for long.
 fn end(cluster: &Cluster, witness: usize, screen: &Screen, is_silent: bool, began: Instant) -> Option<End> {
-    if began.elapsed() > BOOT_PATIENCE {
+    if began.elapsed() > BOOT_TIMEOUT {
         return Some(End::Busy);
     }
     let status = cluster.status(witness)?;

@@ -44,9 +44,9 @@ pub use supervise::{Ended, supervise};
 
 /// Patience for the nodes to get ready: the engine starts in milliseconds, a first database connection in a second, and a
 /// guest's disk images are hashed.
-const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same for an image of any length, which every node hashes and perhaps unpacks.
-const IMAGE_PATIENCE: Duration = Duration::from_secs(600);
+const IMAGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Which node dies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -232,8 +232,8 @@ fn start(
     let step = story.step("starting the nodes");
     let cluster = Cluster::start(spec, &options.directory)?;
     cluster.wait_ready(match options.show {
-        Show::Image(_) => IMAGE_PATIENCE,
-        _ => START_PATIENCE,
+        Show::Image(_) => IMAGE_TIMEOUT,
+        _ => START_TIMEOUT,
     })?;
     step.done(&format!(
         "{} nodes ready, {} sequences the log",

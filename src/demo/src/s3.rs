@@ -15,7 +15,7 @@ pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 1, 0, 2);
 /// The server's port.
 pub const PORT: u16 = 9000;
 /// The server's Python modules load in seconds.
-const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Prints every object of the bucket given as argument.
 const LIST: &str = include_str!("clients/objects.py");
@@ -62,7 +62,7 @@ impl S3 {
             if let Some(status) = server.child.try_wait()? {
                 return Err(io::Error::other(format!("the S3 server ended with {status}")));
             }
-            if start.elapsed() > START_PATIENCE {
+            if start.elapsed() > START_TIMEOUT {
                 return Err(io::Error::other("the S3 server does not answer"));
             }
             std::thread::sleep(Duration::from_millis(50));

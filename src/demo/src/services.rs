@@ -18,11 +18,11 @@ use super::transactions::{Client, LDAP, MAIL, Said, Transcript};
 use super::{DemoError, Ending, Machine, Options, Victim, io_error, role, start, victim};
 
 /// A cold boot on three nodes that share a few processors.
-const BOOT_PATIENCE: Duration = Duration::from_secs(300);
+const BOOT_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long the client works before, between and after the faults.
 const WORK: Duration = Duration::from_secs(6);
 /// A node that was killed is started again and replays the log.
-const RETURN_PATIENCE: Duration = Duration::from_secs(120);
+const RETURN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Which service is used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -123,8 +123,8 @@ pub(super) fn watch_boot(cluster: &Cluster, debian: &Debian, story: &Story) -> R
             100 * reached / phases,
             console.last_line()
         ));
-        if began.elapsed() > BOOT_PATIENCE {
-            let late = format!("the guest did not boot in {} s", BOOT_PATIENCE.as_secs());
+        if began.elapsed() > BOOT_TIMEOUT {
+            let late = format!("the guest did not boot in {} s", BOOT_TIMEOUT.as_secs());
             return Err(io_error("wait for the guest")(io::Error::other(late)));
         }
     }
@@ -235,7 +235,7 @@ impl Stage<'_> {
     fn bring_back(&self, cluster: &mut Cluster, index: usize) -> Result<(), DemoError> {
         let (began, step) = (Instant::now(), self.story.step("the node comes back"));
         cluster.start_node(index)?;
-        cluster.wait_ready(RETURN_PATIENCE)?;
+        cluster.wait_ready(RETURN_TIMEOUT)?;
         step.done(&format!(
             "{} is back after {:.1} s, {} sequences the log",
             node(index),

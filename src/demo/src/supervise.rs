@@ -26,9 +26,9 @@ use super::relay::Relay;
 use super::{DemoError, io_error};
 
 /// How long the database may take to answer at the start.
-const DATABASE_PATIENCE: Duration = Duration::from_secs(5);
+const DATABASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A killed process is gone in milliseconds; what is not by then hangs in the kernel, and we leave it.
-const REAP_PATIENCE: Duration = Duration::from_secs(5);
+const REAP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How the inner process ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,7 +70,7 @@ async fn run(store: &str, directory: &Path, command: impl FnOnce(&Path, &str) ->
             // Here, where the database's own name and errors are known, rather than through the relay.
             tokio::select! {
                 () = any(&mut signals) => return Ok(Ended::Interrupted),
-                migrated = migrate(url, DATABASE_PATIENCE) => migrated?,
+                migrated = migrate(url, DATABASE_TIMEOUT) => migrated?,
             };
             let relay = Relay::bind(&directory.join("db"), url);
             Some(relay.map_err(io_error("listen for the nodes' database connections"))?)
@@ -118,7 +118,7 @@ async fn any(signals: &mut [Signal; 3]) {
 /// Wait for every process the inner one left: the kernel has killed them.
 fn reap() {
     let start = Instant::now();
-    while start.elapsed() < REAP_PATIENCE {
+    while start.elapsed() < REAP_TIMEOUT {
         match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
             Ok(WaitStatus::StillAlive) => std::thread::sleep(Duration::from_millis(1)),
             Ok(_) | Err(Errno::EINTR) => {}

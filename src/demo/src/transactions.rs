@@ -20,7 +20,7 @@ pub const LDAP: &str = include_str!("clients/ldap.py");
 pub const MAIL: &str = include_str!("clients/mail.py");
 
 /// A client that was told to end does so after the transaction under way and its last check.
-const END_PATIENCE: Duration = Duration::from_secs(180);
+const END_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// What a client says, one JSON object a line.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
@@ -232,7 +232,7 @@ impl Client {
     pub fn finish(mut self) -> Transcript {
         self.stdin = None; // the sign to end
         let start = Instant::now();
-        while self.alive() && start.elapsed() < END_PATIENCE {
+        while self.alive() && start.elapsed() < END_TIMEOUT {
             std::thread::sleep(Duration::from_millis(10));
         }
         let _ = self.child.kill(); // it has ended, or it hangs

@@ -12,7 +12,7 @@ use crate::{Content, Header, Memory, Page, Place, Postgres, ReadableState, Sqlit
 
 /// How long a call keeps trying before it answers [`LogError::Unavailable`]: CockroachDB moves the leases of a dead node
 /// within 13 s at worst.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What to do if the database does not contain the requested machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,16 +63,16 @@ pub fn hosts(url: &str) -> Vec<String> {
     }
 }
 
-/// Open the log of the machine named `machine` in the database at `url`. Each call gives up after `patience` (usually
-/// [`PATIENCE`]), this one too.
+/// Open the log of the machine named `machine` in the database at `url`. Each call gives up after `time_limit` (usually
+/// [`TIMEOUT`]), this one too.
 ///
 /// # Errors
 /// See [`LogError`]. `Unavailable` may be tried again.
-pub async fn open(url: &str, machine: &str, patience: Duration, missing: Missing) -> Result<AnyLog, LogError> {
+pub async fn open(url: &str, machine: &str, time_limit: Duration, missing: Missing) -> Result<AnyLog, LogError> {
     Ok(match Url::parse(url)? {
         Url::Memory => AnyLog::Memory(Memory::new()),
-        Url::Sqlite(path) => AnyLog::Sqlite(Sqlite::open(path, machine, patience, missing).await?),
-        Url::Postgres => AnyLog::Postgres(Box::new(Postgres::open(url, machine, patience, missing).await?)),
+        Url::Sqlite(path) => AnyLog::Sqlite(Sqlite::open(path, machine, time_limit, missing).await?),
+        Url::Postgres => AnyLog::Postgres(Box::new(Postgres::open(url, machine, time_limit, missing).await?)),
     })
 }
 
@@ -81,20 +81,20 @@ pub async fn open(url: &str, machine: &str, patience: Duration, missing: Missing
 ///
 /// # Errors
 /// See [`LogError`]; `Schema` if the old tables hold a machine that `convert` must read first.
-pub async fn migrate(url: &str, patience: Duration) -> Result<Migrated, LogError> {
-    super::old::none_is_locked_out(url, patience).await?;
-    migrate_tables(url, patience).await
+pub async fn migrate(url: &str, time_limit: Duration) -> Result<Migrated, LogError> {
+    super::old::none_is_locked_out(url, time_limit).await?;
+    migrate_tables(url, time_limit).await
 }
 
 /// The same, whatever machines the tables hold.
-pub async fn migrate_tables(url: &str, patience: Duration) -> Result<Migrated, LogError> {
+pub async fn migrate_tables(url: &str, time_limit: Duration) -> Result<Migrated, LogError> {
     match Url::parse(url)? {
         Url::Memory => Ok(Migrated {
             from: schema::SCHEMA_VERSION,
             to: schema::SCHEMA_VERSION,
         }),
-        Url::Sqlite(path) => Sqlite::migrate(path, patience),
-        Url::Postgres => Postgres::migrate(url, patience).await,
+        Url::Sqlite(path) => Sqlite::migrate(path, time_limit),
+        Url::Postgres => Postgres::migrate(url, time_limit).await,
     }
 }
 
@@ -103,11 +103,11 @@ pub async fn migrate_tables(url: &str, patience: Duration) -> Result<Migrated, L
 ///
 /// # Errors
 /// See [`LogError`]; `Refused` while one of its nodes runs.
-pub async fn remove(url: &str, name: &str, patience: Duration) -> Result<Vec<String>, LogError> {
+pub async fn remove(url: &str, name: &str, time_limit: Duration) -> Result<Vec<String>, LogError> {
     match Url::parse(url)? {
         Url::Memory => Err(crate::no_machine(name, &[])),
-        Url::Sqlite(path) => Sqlite::remove_machine(path, name, patience),
-        Url::Postgres => Postgres::remove_machine(url, name, patience).await,
+        Url::Sqlite(path) => Sqlite::remove_machine(path, name, time_limit),
+        Url::Postgres => Postgres::remove_machine(url, name, time_limit).await,
     }
 }
 

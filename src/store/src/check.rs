@@ -57,11 +57,11 @@ pub struct Damage {
 pub async fn check(
     url: &str,
     machine: &str,
-    patience: Duration,
+    time_limit: Duration,
     keys: Option<&PublicKeys>,
     progress: impl FnMut(&CheckReport),
 ) -> Result<CheckReport, LogError> {
-    let log = crate::open(url, machine, patience, Missing::Refuse).await?;
+    let log = crate::open(url, machine, time_limit, Missing::Refuse).await?;
     check_log(&log, keys, progress).await
 }
 

@@ -24,7 +24,7 @@ mod survey;
 
 #[doc(hidden)]
 pub use any::migrate_tables;
-pub use any::{AnyLog, Missing, PATIENCE, hosts, migrate, open, remove};
+pub use any::{AnyLog, Missing, TIMEOUT, hosts, migrate, open, remove};
 pub use changes::{ChangeKey, Changes};
 pub use check::{CheckReport, Damage, check, check_log};
 pub use checkpoints::{
@@ -43,6 +43,10 @@ pub use survey::{Finding, Verdict, survey};
 
 use quorate_protocol::log::LogError;
 use quorate_protocol::log::rows::{before_hole, check_size, no_genesis};
+
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use TIMEOUT as PATIENCE;
 
 fn no_machine(name: &str, there_are: &[String]) -> LogError {
     LogError::Machine(match there_are {

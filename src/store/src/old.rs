@@ -50,7 +50,7 @@ const ANSWER: Duration = Duration::from_secs(120);
 /// A database with tables of any version.
 pub struct OldStore {
     link: Link,
-    patience: Duration,
+    time_limit: Duration,
 }
 
 enum Link {
@@ -78,22 +78,22 @@ pub struct Cursor {
 
 impl OldStore {
     /// `None`: `url` names no database that could hold an old machine.
-    pub async fn open(url: &str, patience: Duration) -> Result<Option<OldStore>, LogError> {
+    pub async fn open(url: &str, time_limit: Duration) -> Result<Option<OldStore>, LogError> {
         let link = match url.split_once(':') {
             Some(("sqlite", path)) if Path::new(path).exists() => {
-                let until = Instant::now() + patience;
+                let until = Instant::now() + time_limit;
                 Link::Sqlite(persist(until, || connect(Path::new(path), OpenFlags::empty()))?)
             }
             Some(("postgresql" | "postgres", _)) => {
                 let lane = Lane::new("convert", Settings::parse(url)?).answering_within(ANSWER);
-                lane.run(tokio::time::Instant::now() + patience, "SELECT 1", &[])
+                lane.run(tokio::time::Instant::now() + time_limit, "SELECT 1", &[])
                     .await?;
                 Link::Postgres(Box::new(lane))
             }
             _ => return Ok(None),
         };
-        let patience = patience.max(ANSWER);
-        Ok(Some(OldStore { link, patience }))
+        let time_limit = time_limit.max(ANSWER);
+        Ok(Some(OldStore { link, time_limit }))
     }
 
     /// The version of the tables; 0: there are none.
@@ -207,7 +207,7 @@ impl OldStore {
         let hashes: Vec<&[u8]> = places.iter().map(|place| &place.hash[..]).collect();
         let mut found: BTreeMap<Vec<u8>, Option<Vec<u8>>> = BTreeMap::new();
         match &self.link {
-            Link::Sqlite(to) => persist(Instant::now() + self.patience, || {
+            Link::Sqlite(to) => persist(Instant::now() + self.time_limit, || {
                 let mut statement = to.prepare_cached(CONTENTS_SQLITE)?;
                 for hash in &hashes {
                     if let Some(row) = statement.query(params![machine.number, hash])?.next()? {
@@ -233,7 +233,7 @@ impl OldStore {
     /// has another name by now.
     pub async fn replace(&self, old: &Named, kept: &str, new: &str) -> Result<(), LogError> {
         match &self.link {
-            Link::Sqlite(to) => persist(Instant::now() + self.patience, || {
+            Link::Sqlite(to) => persist(Instant::now() + self.time_limit, || {
                 let changes = Transaction::new_unchecked(to, TransactionBehavior::Immediate)?;
                 if changes.execute(RENAME_OLD_SQLITE, params![old.number, kept, old.name])? == 1
                     && changes.execute(RENAME_NEW_SQLITE, params![old.name, new])? == 1
@@ -255,14 +255,14 @@ impl OldStore {
         statement: &'static str,
         params: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<tokio_postgres::Row>, LogError> {
-        let until = tokio::time::Instant::now() + self.patience;
+        let until = tokio::time::Instant::now() + self.time_limit;
         Ok(lane.run(until, statement, params).await?.done()?.rows)
     }
 
     /// Runs a statement that both databases understand. Its parameters first appear in the order of their numbers.
     async fn ask(&self, statement: &'static str, numbers: &[i64]) -> Result<Vec<Cells>, LogError> {
         let rows: Vec<Vec<Value>> = match &self.link {
-            Link::Sqlite(to) => persist(Instant::now() + self.patience, || {
+            Link::Sqlite(to) => persist(Instant::now() + self.time_limit, || {
                 let mut statement = to.prepare_cached(statement)?;
                 let columns = statement.column_count();
                 let cells = |row: &rusqlite::Row<'_>| (0..columns).map(|at| row.get(at)).collect();
@@ -332,8 +332,8 @@ impl Cursor {
 }
 
 /// Refuses if newer tables would lock the old program out of a machine that only it can run.
-pub(super) async fn none_is_locked_out(url: &str, patience: Duration) -> Result<(), LogError> {
-    let Some(store) = OldStore::open(url, patience).await? else {
+pub(super) async fn none_is_locked_out(url: &str, time_limit: Duration) -> Result<(), LogError> {
+    let Some(store) = OldStore::open(url, time_limit).await? else {
         return Ok(());
     };
     if store.version().await? != SCHEMA_VERSION {

@@ -133,7 +133,7 @@ type Params<'a> = &'a [&'a (dyn ToSql + Sync)];
 #[derive(Debug)]
 pub struct Postgres {
     machine: i64,
-    patience: Duration,
+    time_limit: Duration,
     /// Appends and barriers.
     appends: Pool,
     /// The lease, the head, small things.
@@ -148,19 +148,19 @@ pub struct Postgres {
 
 impl Postgres {
     /// Connect and look the machine up; `missing` says what happens if there is none of that name. Each call of the
-    /// store gives up after `patience`.
+    /// store gives up after `time_limit`.
     ///
     /// # Errors
     /// See [`LogError`]; `Unavailable` may be tried again.
-    pub async fn open(url: &str, machine: &str, patience: Duration, missing: Missing) -> Result<Postgres, LogError> {
+    pub async fn open(url: &str, machine: &str, time_limit: Duration, missing: Missing) -> Result<Postgres, LogError> {
         let settings = Settings::parse(url)?;
         let control = Lane::new("control", settings.clone()).hedged();
-        let until = Instant::now() + patience;
+        let until = Instant::now() + time_limit;
         let machine = find_machine(&control, until, machine, missing).await?;
         let lane = |name| Lane::new(name, settings.clone());
         Ok(Postgres {
             machine,
-            patience,
+            time_limit,
             appends: Pool::new(settings.clone(), &[APPEND, APPEND_NEXT, BARRIER]),
             control,
             read: lane("read").hedged(),
@@ -169,14 +169,14 @@ impl Postgres {
         })
     }
 
-    /// Bring the tables to this program's version. `patience` is for reaching the database; a change may take longer.
+    /// Bring the tables to this program's version. `time_limit` is for reaching the database; a change may take longer.
     ///
     /// # Errors
     /// See [`LogError`].
-    pub async fn migrate(url: &str, patience: Duration) -> Result<Migrated, LogError> {
+    pub async fn migrate(url: &str, time_limit: Duration) -> Result<Migrated, LogError> {
         let settings = Settings::parse(url)?;
         // A pooler shows only at the second login.
-        let until = Instant::now() + patience;
+        let until = Instant::now() + time_limit;
         Lane::new("migrate", settings.clone()).run(until, SERVER, &[]).await?;
         let lane = Lane::new("migrate", settings).answering_within(CHANGE);
         lane.run(until, SERVER, &[]).await?;
@@ -228,7 +228,7 @@ impl Postgres {
     }
 
     fn until(&self) -> Instant {
-        Instant::now() + self.patience
+        Instant::now() + self.time_limit
     }
 
     async fn insert(&self, statement: &'static str, new: &NewRow, ahead: u8) -> Result<Appended, LogError> {

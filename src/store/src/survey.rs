@@ -64,11 +64,11 @@ impl Finding {
 ///
 /// # Errors
 /// No host of the database lets us in.
-pub async fn survey(url: &str, machine: &str, patience: Duration) -> Result<Vec<Finding>, LogError> {
+pub async fn survey(url: &str, machine: &str, time_limit: Duration) -> Result<Vec<Finding>, LogError> {
     let mut findings = match url.split_once(':') {
-        Some(("postgresql" | "postgres", _)) => postgres::survey(url, patience).await?,
+        Some(("postgresql" | "postgres", _)) => postgres::survey(url, time_limit).await?,
         Some((scheme, _)) if scheme != "sqlite" && scheme != "memory" => {
-            return crate::open(url, machine, patience, Missing::Refuse)
+            return crate::open(url, machine, time_limit, Missing::Refuse)
                 .await
                 .map(|_| Vec::new());
         }
@@ -79,7 +79,7 @@ pub async fn survey(url: &str, machine: &str, patience: Duration) -> Result<Vec<
             "the log survives a crash, but not the loss of this host: use CockroachDB or PostgreSQL",
         )],
     };
-    if let Ok(log) = crate::open(url, machine, patience, Missing::Refuse).await {
+    if let Ok(log) = crate::open(url, machine, time_limit, Missing::Refuse).await {
         findings.extend(growth(&log).await?);
     }
     Ok(findings)

@@ -17,7 +17,7 @@ use crate::shell::{output, sh};
 use crate::skip;
 
 /// Patience for what takes seconds at most on two busy cores.
-pub const PATIENCE: Duration = Duration::from_secs(90);
+pub const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Trees of control groups, by how the outer system mounts them.
 const CGROUPS: [&str; 2] = ["/sys/fs/cgroup/systemd", "/sys/fs/cgroup/unified"];
@@ -310,7 +310,7 @@ impl Lab {
     pub fn wait(&self, what: &str, condition: impl Fn(&Lab) -> bool) {
         let begun = Instant::now();
         while !condition(self) {
-            assert!(begun.elapsed() < PATIENCE, "waited for {what}\n{}", self.describe());
+            assert!(begun.elapsed() < TIMEOUT, "waited for {what}\n{}", self.describe());
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -349,7 +349,7 @@ impl Lab {
         let (host, card) = self.path();
         let begun = Instant::now();
         strike(self, host, card);
-        let (heard, until) = (conversation.echoes(), Instant::now() + PATIENCE);
+        let (heard, until) = (conversation.echoes(), Instant::now() + TIMEOUT);
         while conversation.echoes() < heard + 200 {
             let lives = conversation.alive() && Instant::now() < until;
             assert!(lives, "{what}: the connection is lost\n{}", self.describe());

@@ -22,7 +22,7 @@ pub mod guests;
 pub use guests::{GuestKind, built, debian, python};
 
 /// Patience for what takes seconds at most on two busy cores.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Hosts of the database with [`StoreKind::Hosts`].
 const HOSTS: usize = 3;
@@ -240,23 +240,23 @@ impl Lab {
         match self.guest {
             GuestKind::Freertos => self.wait_answering_at(self.guest(80)),
             GuestKind::Debian | GuestKind::DebianWith(_) => {
-                self.cluster.wait_ready(PATIENCE).unwrap();
+                self.cluster.wait_ready(TIMEOUT).unwrap();
                 let answers = || connect(self.guest(389)).is_ok();
                 self.cluster
-                    .wait_for("the directory to answer", PATIENCE, answers)
+                    .wait_for("the directory to answer", TIMEOUT, answers)
                     .unwrap();
             }
             GuestKind::Shell | GuestKind::PcShell | GuestKind::Uefi | GuestKind::Cloud => {
-                self.cluster.wait_ready(PATIENCE).unwrap()
+                self.cluster.wait_ready(TIMEOUT).unwrap()
             }
         }
     }
 
     /// The same, through one of its addresses.
     pub fn wait_answering_at(&self, address: SocketAddr) {
-        self.cluster.wait_ready(PATIENCE).unwrap();
+        self.cluster.wait_ready(TIMEOUT).unwrap();
         self.cluster
-            .wait_for("the guest to answer", PATIENCE, || get(address, "/status.json").is_ok())
+            .wait_for("the guest to answer", TIMEOUT, || get(address, "/status.json").is_ok())
             .unwrap();
     }
 
@@ -267,7 +267,7 @@ impl Lab {
 
     /// Wait until `condition` holds.
     pub fn wait(&self, what: &str, condition: impl FnMut() -> bool) {
-        if let Err(error) = self.cluster.wait_for(what, PATIENCE, condition) {
+        if let Err(error) = self.cluster.wait_for(what, TIMEOUT, condition) {
             panic!("{error}");
         }
     }
@@ -330,7 +330,7 @@ impl Lab {
             status.is_some_and(|status| status.trial.is_none() && status.process == Process::Running)
         };
         self.wait("all to switch", || self.cluster.running().into_iter().all(has_switched));
-        self.cluster.wait_ready(PATIENCE).unwrap();
+        self.cluster.wait_ready(TIMEOUT).unwrap();
         said
     }
 
@@ -341,7 +341,7 @@ impl Lab {
             .router
             .prefer(std::iter::once(first).chain(others).collect());
         self.cluster
-            .wait_for("the route to move", PATIENCE, || {
+            .wait_for("the route to move", TIMEOUT, || {
                 self.cluster.router.route().node == Some(first)
             })
             .unwrap();
@@ -412,13 +412,13 @@ impl Lab {
                 .status(index)
                 .is_some_and(|status| status.readiness == readiness)
         };
-        self.cluster.wait_for(&what, PATIENCE, is_so).unwrap();
+        self.cluster.wait_for(&what, TIMEOUT, is_so).unwrap();
     }
 
     /// The node that sequences now; waits for one.
     pub fn sequencer(&self) -> usize {
         self.cluster
-            .wait_for("a sequencer", PATIENCE, || self.cluster.sequencer().is_some())
+            .wait_for("a sequencer", TIMEOUT, || self.cluster.sequencer().is_some())
             .unwrap();
         self.cluster.sequencer().unwrap()
     }

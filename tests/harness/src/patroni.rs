@@ -29,7 +29,7 @@ const SERVERS: usize = 3;
 /// Whom the servers' programs run as: PostgreSQL refuses to run as root.
 const USER: &str = "postgres";
 /// A new primary takes some ten seconds, a first start or a server that comes back about as long; more on a busy host.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Not $TMPDIR: the other user must get there, and a socket's path is at most 107 bytes long.
 const FOLDERS: &str = "/tmp";
 /// Of the folders' names, before the number of the test's process.
@@ -186,8 +186,8 @@ impl Patroni {
         let start = Instant::now();
         while !condition() {
             assert!(
-                start.elapsed() < PATIENCE,
-                "waited {PATIENCE:?} for {what}\n{}",
+                start.elapsed() < TIMEOUT,
+                "waited {TIMEOUT:?} for {what}\n{}",
                 self.describe()
             );
             std::thread::sleep(LOOK_EVERY);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorate::admin::Client;
 
-use crate::lab::{Lab, PATIENCE};
+use crate::lab::{Lab, TIMEOUT};
 
 /// An open console, whoever shows it.
 pub struct Terminal {
@@ -63,11 +63,11 @@ impl Terminal {
 
     /// Wait until `text` is shown, after what was waited for last.
     pub fn wait(&mut self, text: &str) {
-        self.wait_for(text, PATIENCE);
+        self.wait_for(text, TIMEOUT);
     }
 
     /// The same, with more patience.
-    pub fn wait_for(&mut self, text: &str, patience: Duration) {
+    pub fn wait_for(&mut self, text: &str, time_limit: Duration) {
         let start = Instant::now();
         loop {
             let shown = self.shown.lock().unwrap();
@@ -76,7 +76,7 @@ impl Terminal {
                 return;
             }
             assert!(
-                start.elapsed() < patience,
+                start.elapsed() < time_limit,
                 "the console never showed {text:?}, but:\n{shown}"
             );
             drop(shown);

@@ -5,7 +5,7 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const RETURN: u32 = 0xff0d;
 
 /// A connection to a seat.
@@ -32,7 +32,7 @@ fn numbers<const N: usize>(stream: &UnixStream) -> [usize; N] {
 impl Viewer {
     pub fn connect(socket: &Path) -> Viewer {
         let mut stream = UnixStream::connect(socket).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.write_all(b"RFB 003.008\n\x01\x01").unwrap();
         assert_eq!(read(&stream, 18), b"RFB 003.008\n\x01\x01\0\0\0\0");
         let [width, height, .., title_bytes] = numbers::<12>(&stream);
@@ -74,7 +74,7 @@ impl Viewer {
     pub fn wait_until(&mut self, is_so: impl Fn(&Viewer) -> bool) {
         let start = Instant::now();
         while !is_so(self) {
-            assert!(start.elapsed() < PATIENCE, "the screen never showed it");
+            assert!(start.elapsed() < TIMEOUT, "the screen never showed it");
             self.update();
         }
     }

@@ -42,13 +42,13 @@ pub fn settle(world: &mut World) {
 pub fn goes_on(world: &mut World) -> bool {
     let before = world.log.end().0;
     run(world, 10_000);
-    world.roll.split().is_none() && world.log.end().0 - before >= 100
+    world.cluster_state.split().is_none() && world.log.end().0 - before >= 100
 }
 
 /// Run until there is a split.
 pub fn until_split(world: &mut World) {
     let until = world.now + 10_000 * MS;
-    while world.roll.split().is_none() {
+    while world.cluster_state.split().is_none() {
         assert!(world.now < until, "no split");
         run(world, 1);
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_protocol::log::{Index, Input, InputId, NodeId, Offer, Payload, Term};
-use quorate_protocol::replica::roll::Place;
+use quorate_protocol::replica::cluster_state::Place;
 use quorate_protocol::replica::{Event, PeerMessage, Placement, Readiness, Replica};
 
 use crate::adversary::goes_on;
@@ -276,7 +276,14 @@ fn a_liar_cannot_use_up_the_bandwidth_of_another_node() {
         };
         for _ in 0..500 {
             stream(&mut world, liar, 60, 10);
-            while world.replica(victim).expect("it runs").roll().marks().place(id) != Place::Next {
+            while world
+                .replica(victim)
+                .expect("it runs")
+                .cluster_state()
+                .marks()
+                .place(id)
+                != Place::Next
+            {
                 id.sequence += 1;
             }
             let inputs = vec![Input {

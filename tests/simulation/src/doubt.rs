@@ -32,7 +32,7 @@ fn one_away_and_one_wrong_bit_need_no_person() {
         run(&mut world, 12_000);
         assert_eq!(world.happened.splits, 1, "seed {seed}");
         assert!(goes_on(&mut world), "seed {seed}: {:?}", world.transcript);
-        assert!(world.roll.evicted().is_empty(), "seed {seed}");
+        assert!(world.cluster_state.evicted().is_empty(), "seed {seed}");
     }
 }
 
@@ -49,7 +49,7 @@ fn two_away_and_a_wrong_bit_in_the_third_are_no_truth() {
         others().for_each(|node| world.restart(node, MS));
         run(&mut world, 15_000);
         assert!(goes_on(&mut world), "seed {seed}");
-        let evicted = world.roll.evicted().keys().copied();
+        let evicted = world.cluster_state.evicted().keys().copied();
         assert!(evicted.into_iter().all(|node| node == alone), "seed {seed}");
     }
 }
@@ -69,7 +69,7 @@ fn whoever_was_healthy_all_the_time_stays() {
         world.restart(down, MS);
         run(&mut world, 15_000);
         assert!(goes_on(&mut world), "seed {seed}");
-        let evicted = world.roll.evicted().keys().copied();
+        let evicted = world.cluster_state.evicted().keys().copied();
         assert!(evicted.into_iter().all(|node| node == wrong), "seed {seed}");
     }
 }

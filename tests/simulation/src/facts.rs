@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_protocol::log::{AgreedTime, Chain, Entry, Index, InputId, NodeId};
-use quorate_protocol::replica::roll::Turn;
+use quorate_protocol::replica::cluster_state::ClusterEvent;
 
 use crate::guest::BLOCKS;
 
@@ -12,7 +12,7 @@ pub enum Fact {
     /// The store has this row now.
     Committed { entry: Arc<Entry>, at: u64 },
     /// What an entry of the log changed in the roll.
-    Turned { index: Index, turn: Turn },
+    Turned { index: Index, turn: ClusterEvent },
     /// A process started on this node and knows the log up to there, nothing else.
     Started { node: NodeId, index: Index },
     /// The process on this node ended.

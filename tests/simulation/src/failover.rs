@@ -51,7 +51,7 @@ fn the_machine_goes_on_from_what_a_failover_left() {
             for node in world.nodes() {
                 let replica = world.replica(node).expect("it runs");
                 assert_eq!(replica.readiness(), Readiness::Ready, "{what}: node {}", node.0);
-                assert!(replica.roll().evicted().is_empty(), "{what}");
+                assert!(replica.cluster_state().evicted().is_empty(), "{what}");
             }
         }
     }

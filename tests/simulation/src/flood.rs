@@ -44,7 +44,7 @@ fn nodes_under_a_flood_still_vote() {
         let mut world = flooded(1, sessions);
         for _ in 0..3_000 / STEP_MS {
             flood(&mut world);
-            let agreed = world.roll.agreed().map_or(0, |(index, _)| index.0);
+            let agreed = world.cluster_state.agreed().map_or(0, |(index, _)| index.0);
             let behind = world.log.end().0 - agreed;
             let most = AGREED_WITHIN * u64::from(sessions);
             assert!(behind <= most, "the last {behind} entries are not agreed on");
@@ -62,10 +62,10 @@ fn leaves_under_a_flood(sessions: u8) {
     let sequencer = world.sequencer().expect("one sequences");
     let other = world.nodes().into_iter().find(|node| *node != sequencer);
     let other = other.expect("there are three");
-    assert!(world.roll.ready().contains(&other));
+    assert!(world.cluster_state.ready().contains(&other));
     world.set_edge(other, false);
     let struck_at = world.now;
-    while world.roll.ready().contains(&other) {
+    while world.cluster_state.ready().contains(&other) {
         flood(&mut world);
         let ms = (world.now - struck_at) / MS;
         assert!(ms <= LEFT_WITHIN_MS, "it is listed after {ms} ms");

@@ -14,9 +14,9 @@ const COMPARED: usize = 15;
 /// Rows of each table, bytes of what the log says of the cluster, and inputs that wait at nodes.
 fn sizes(world: &World) -> Vec<(&'static str, usize)> {
     let mut sizes = world.log.memory.rows().to_vec();
-    let roll = postcard::to_stdvec(&world.roll).expect("plain data");
+    let cluster_state = postcard::to_stdvec(&world.cluster_state).expect("plain data");
     let waiting = |node| world.replica(node).map_or(0, Replica::pending);
-    sizes.push(("roll", roll.len()));
+    sizes.push(("roll", cluster_state.len()));
     sizes.push(("inputs", world.nodes().into_iter().map(waiting).sum()));
     sizes
 }

@@ -5,7 +5,7 @@ use quorate_guest::checkpoint::Snapshot;
 use quorate_guest::state::{Effect, Output, VOTE_EVERY_NS};
 use quorate_protocol::log::{AgreedTime, Entry, Index, NodeId, Payload};
 use quorate_protocol::replica::Activity;
-use quorate_protocol::replica::roll::{Roll, Turn};
+use quorate_protocol::replica::cluster_state::{ClusterEvent, ClusterState};
 use quorate_store::{Place, ReadableState};
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +26,7 @@ pub struct Guest {
     memory: [[u8; USED_BYTES]; BLOCKS],
     /// The last entry that changed each block.
     changed: [Index; BLOCKS],
-    roll: Roll,
+    cluster_state: ClusterState,
     network: Network,
 }
 
@@ -52,7 +52,7 @@ pub struct Ran {
     pub digest: [u8; 32],
     /// What is to be done outside, and after how many instructions of the entry.
     pub effects: Vec<(u64, Effect)>,
-    pub turns: Vec<Turn>,
+    pub turns: Vec<ClusterEvent>,
     /// The digest of everything, if it is voted on.
     pub vote: Option<[u8; 32]>,
     /// Most nodes had another state than this one.
@@ -74,7 +74,7 @@ impl Guest {
             },
             memory: [[0; USED_BYTES]; BLOCKS],
             changed: [Index(0); BLOCKS],
-            roll: Roll::default(),
+            cluster_state: ClusterState::default(),
             network: Network::new(),
         }
     }
@@ -82,7 +82,7 @@ impl Guest {
     /// `salt` other than 0 makes it another machine.
     pub fn apply(&mut self, entry: &Entry, salt: u8) -> Ran {
         let begin = self.registers.time;
-        let turns = self.roll.take_in(entry).unwrap_or_default();
+        let turns = self.cluster_state.take_in(entry).unwrap_or_default();
         let mut hash = blake3::Hasher::new();
         let at = usize::from(self.registers.state[7]) % BLOCKS;
         hash.update(&self.registers.state)
@@ -102,7 +102,7 @@ impl Guest {
                 }
             }
         }
-        self.roll.ready().iter().for_each(|node| {
+        self.cluster_state.ready().iter().for_each(|node| {
             hash.update(&node.0.to_le_bytes());
         });
         let timer_fired = self.registers.timer.is_some_and(|timer| timer <= entry.grant.until);
@@ -127,7 +127,7 @@ impl Guest {
             }
         }
         (self.registers.applied, self.registers.chain) = (entry.index, entry.chain.0);
-        let snapshots = turns.iter().any(|turn| matches!(turn, Turn::Snapshot(_)));
+        let snapshots = turns.iter().any(|turn| matches!(turn, ClusterEvent::Snapshot(_)));
         let votes = snapshots || begin.0 / VOTE_EVERY_NS != self.registers.time.0 / VOTE_EVERY_NS;
         Ran {
             executed,
@@ -176,8 +176,8 @@ impl Guest {
         Activity::Idle { next_timer }
     }
 
-    pub fn roll(&self) -> &Roll {
-        &self.roll
+    pub fn cluster_state(&self) -> &ClusterState {
+        &self.cluster_state
     }
 
     pub fn time(&self) -> AgreedTime {
@@ -203,7 +203,7 @@ impl Guest {
     }
 
     fn describe(&self) -> Vec<u8> {
-        postcard::to_stdvec(&(&self.registers, &self.roll, self.network.save())).expect("plain data")
+        postcard::to_stdvec(&(&self.registers, &self.cluster_state, self.network.save())).expect("plain data")
     }
 
     /// What each block of memory is known by: the BLAKE3 of its contents, or zero.
@@ -250,7 +250,8 @@ impl Guest {
 
     /// From its description and those blocks that are not zero; `None`: the description is none.
     pub fn assemble(description: &[u8], blocks: &[(usize, Vec<u8>)]) -> Option<Guest> {
-        let (registers, roll, network): (Registers, Roll, Vec<u8>) = postcard::from_bytes(description).ok()?;
+        let (registers, cluster_state, network): (Registers, ClusterState, Vec<u8>) =
+            postcard::from_bytes(description).ok()?;
         let network = Network::restore(&network)?;
         let mut memory = [[0; USED_BYTES]; BLOCKS];
         for (number, contents) in blocks {
@@ -261,7 +262,7 @@ impl Guest {
             registers,
             memory,
             changed,
-            roll,
+            cluster_state,
             network,
         })
     }
@@ -278,9 +279,9 @@ impl Guest {
     }
 }
 
-fn membership(turn: &Turn) -> Option<Effect> {
+fn membership(turn: &ClusterEvent) -> Option<Effect> {
     match turn {
-        Turn::Membership { ready, leader } => Some(Effect::Membership {
+        ClusterEvent::Membership { ready, leader } => Some(Effect::Membership {
             ready: ready.clone(),
             leader: *leader,
         }),

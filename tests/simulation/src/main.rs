@@ -8,6 +8,7 @@ mod adversary;
 mod apart;
 #[path = "../../../machine/tests/support/cable.rs"]
 mod cable;
+mod censorship;
 mod client;
 mod clock;
 mod dice;
@@ -26,7 +27,6 @@ mod invariants;
 mod lasting;
 mod lost;
 mod mutations;
-mod neglect;
 mod operator;
 mod outage;
 mod pace;

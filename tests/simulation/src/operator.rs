@@ -26,7 +26,7 @@ pub fn look(world: &mut World) {
     }
     let nodes = world.nodes();
     if let Some(node) = nodes.into_iter().find(|node| world.is_put_out(*node)) {
-        if world.roll.is_evicted(node) {
+        if world.cluster_state.is_evicted(node) {
             readmit(world, node);
         }
         let after = world.dice.between(10 * MS, 1000 * MS);

@@ -40,7 +40,7 @@ fn entries(world: &World, from: Index) -> Vec<Entry> {
 fn ahead_ns(world: &World) -> (i64, i64) {
     let end = entries(world, world.log.end())[0].grant.until.0;
     let agreed = end as i64 - (EPOCH + world.now) as i64;
-    (agreed, agreed + world.roll.ahead_ns())
+    (agreed, agreed + world.cluster_state.ahead_ns())
 }
 
 fn assert_right(world: &World, what: &str) {

@@ -26,7 +26,7 @@ const FIRST: u32 = 1_000;
 const SEGMENT_BYTES: usize = 1_000;
 const WINDOW_BYTES: u16 = 8_192;
 /// Linux repeats after so long at least, and waits twice as long each time.
-const PATIENCE_NS: u64 = 200 * MS;
+const TIMEOUT_NS: u64 = 200 * MS;
 
 /// Who has connected: address and port.
 type Peer = (Ipv4Addr, u16);
@@ -38,7 +38,7 @@ struct Connection {
     /// Number of the first octet that the client has not acknowledged, and those that were sent from there on.
     unacknowledged: u32,
     sent: Vec<u8>,
-    patience_ns: u64,
+    time_limit_ns: u64,
     repeat_at: Option<AgreedTime>,
 }
 
@@ -110,8 +110,8 @@ impl Network {
         let mut repeated = Vec::new();
         for (peer, connection) in &mut self.connections {
             if connection.repeat_at.is_some_and(|at| at <= now) {
-                connection.patience_ns *= 2;
-                connection.repeat_at = Some(AgreedTime(now.0 + connection.patience_ns));
+                connection.time_limit_ns *= 2;
+                connection.repeat_at = Some(AgreedTime(now.0 + connection.time_limit_ns));
                 repeated.push(connection.segments(*peer, 0).swap_remove(0));
             }
         }
@@ -152,7 +152,7 @@ impl Network {
                 expected,
                 unacknowledged: FIRST + 1,
                 sent: Vec::new(),
-                patience_ns: PATIENCE_NS,
+                time_limit_ns: TIMEOUT_NS,
                 repeat_at: None,
             });
             let mut header = TcpHeader::new(PORT, peer.1, FIRST, WINDOW_BYTES);
@@ -178,7 +178,7 @@ impl Connection {
         if (1..=self.sent.len()).contains(&arrived) {
             self.sent.drain(..arrived);
             self.unacknowledged = tcp.acknowledgment_number();
-            self.patience_ns = PATIENCE_NS;
+            self.time_limit_ns = TIMEOUT_NS;
             self.repeat_at = None;
         }
         let known = self.expected.wrapping_sub(tcp.sequence_number()) as usize;
@@ -187,7 +187,7 @@ impl Connection {
         self.expected = self.expected.wrapping_add(new.len() as u32);
         self.sent.extend(new.iter().map(|octet| !octet));
         if !self.sent.is_empty() && self.repeat_at.is_none() {
-            self.repeat_at = Some(AgreedTime(now.0 + self.patience_ns));
+            self.repeat_at = Some(AgreedTime(now.0 + self.time_limit_ns));
         }
         match (tcp.payload().is_empty(), new.is_empty()) {
             (true, _) => vec![],

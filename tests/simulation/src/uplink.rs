@@ -246,7 +246,7 @@ fn a_wrong_checkpoint_does_not_count_because_the_witness_is_late() {
         let mut world = settled(seed, 2);
         let serves = world.sequencer().expect("one sequences");
         let witness = others(&world, serves)[0];
-        let requested = |world: &World| world.roll.requested().map(|requested| requested.index);
+        let requested = |world: &World| world.cluster_state.requested().map(|requested| requested.index);
         let last = requested(&world);
         while requested(&world) == last {
             run(&mut world, 1);
@@ -258,7 +258,9 @@ fn a_wrong_checkpoint_does_not_count_because_the_witness_is_late() {
         for _ in 0..200 {
             world.stall(witness, serves, 400 * MS);
             run(&mut world, 5);
-            let (Some(stored), Some((index, digest))) = (world.roll.stored(), world.roll.vote(witness)) else {
+            let (Some(stored), Some((index, digest))) =
+                (world.cluster_state.stored(), world.cluster_state.vote(witness))
+            else {
                 continue;
             };
             let header = crate::fake_log::now_or_never(world.log.memory.header(stored)).expect("memory");

@@ -30,7 +30,7 @@ fn an_upload_that_gets_on_is_never_overtaken() {
         assert!(until_stored(&mut world, 100_000), "seed {seed}: it is not confirmed");
         assert!(world.now - begun > 60_000 * MS, "seed {seed}: the upload was not slow");
         assert_eq!(
-            world.roll.stored(),
+            world.cluster_state.stored(),
             Some(world.snapshots[asked]),
             "seed {seed}: it was overtaken"
         );
@@ -51,7 +51,11 @@ fn the_vote_of_a_node_that_a_snapshot_leaves_behind_counts() {
         let readiness = world.replica(NodeId(0)).expect("it runs").readiness();
         assert_eq!(readiness, Readiness::CatchingUp, "seed {seed}");
         assert!(until_stored(&mut world, 2_000), "seed {seed}: it is not confirmed");
-        assert_eq!(world.roll.stored(), Some(world.snapshots[asked]), "seed {seed}");
+        assert_eq!(
+            world.cluster_state.stored(),
+            Some(world.snapshots[asked]),
+            "seed {seed}"
+        );
     }
 }
 

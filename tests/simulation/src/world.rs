@@ -21,7 +21,7 @@ use std::time::Duration;
 use netbridge::egress::Policy;
 use quorate_guest::state::Effect;
 use quorate_protocol::log::{APPENDS_MAX, AgreedTime, Entry, Index, NodeId};
-use quorate_protocol::replica::roll::{Roll, Turn};
+use quorate_protocol::replica::cluster_state::{ClusterEvent, ClusterState};
 use quorate_protocol::replica::{Apart, Event, LogRequest, Now, PeerMessage, Readiness, Replica, Role, Votes};
 use quorate_store::Retention;
 
@@ -278,7 +278,7 @@ pub struct World {
     pub healed: bool,
     pub happened: Happened,
     /// What the log says of the cluster.
-    pub roll: Roll,
+    pub cluster_state: ClusterState,
     pub operator: Operator,
     outside: Option<Outside>,
     policy: Policy,
@@ -363,7 +363,7 @@ impl World {
             numbers: 0,
             healed: false,
             happened: Happened::default(),
-            roll: Roll::default(),
+            cluster_state: ClusterState::default(),
             operator: Operator::default(),
             outside: None,
             policy,
@@ -521,20 +521,23 @@ impl World {
 
     /// The store has a new entry: what it changes in the roll.
     fn turn(&mut self, entry: &Entry) {
-        let turns = self.roll.take_in(entry).unwrap_or_default(); // a broken history is another invariant's
+        let turns = self.cluster_state.take_in(entry).unwrap_or_default(); // a broken history is another invariant's
         for turn in turns {
             match &turn {
-                Turn::Agreed(index, digest) => self.judge(*index, *digest),
-                Turn::Stored(..) => self.happened.checkpoints += 1,
-                Turn::Snapshot(_) => self.snapshots.push(entry.index),
-                Turn::Evicted(..) => self.happened.evictions += 1,
-                Turn::Split(_) => self.happened.splits += 1,
-                Turn::Readmitted(_) => self.happened.readmissions += 1,
+                ClusterEvent::Agreed(index, digest) => self.judge(*index, *digest),
+                ClusterEvent::Stored(..) => self.happened.checkpoints += 1,
+                ClusterEvent::Snapshot(_) => self.snapshots.push(entry.index),
+                ClusterEvent::Evicted(..) => self.happened.evictions += 1,
+                ClusterEvent::Split(_) => self.happened.splits += 1,
+                ClusterEvent::Readmitted(_) => self.happened.readmissions += 1,
                 _ => {}
             }
             if matches!(
                 turn,
-                Turn::Stored(..) | Turn::Evicted(..) | Turn::Split(_) | Turn::Snapshot(_)
+                ClusterEvent::Stored(..)
+                    | ClusterEvent::Evicted(..)
+                    | ClusterEvent::Split(_)
+                    | ClusterEvent::Snapshot(_)
             ) {
                 self.note(|| format!("{turn:?}"));
             }

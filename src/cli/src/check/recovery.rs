@@ -27,11 +27,11 @@ pub(super) fn copy(status: &Status) -> Option<Finding> {
 }
 
 /// `None`: this node has run nothing, or the database cannot be asked, which another finding says.
-pub(crate) fn standing(config: &Config, patience: Duration) -> Option<Finding> {
+pub(crate) fn standing(config: &Config, time_limit: Duration) -> Option<Finding> {
     let directory = Directory::of(&config.state_dir, &config.cluster.machine);
     let (genesis, reached) = (directory.genesis()?, Reached::read(&directory)?);
     let (url, machine) = (config.cluster.store.url(), &config.cluster.machine);
-    let look = recovery::look((&url, machine, patience), &directory, (&genesis, &reached));
+    let look = recovery::look((&url, machine, time_limit), &directory, (&genesis, &reached));
     let lacks = match runtime().ok()?.block_on(look).ok()? {
         Found::Log(_, standing) => standing.describe(&reached),
         Found::Nothing(why) => Some(recovery::describe_nothing(&why, &reached)),

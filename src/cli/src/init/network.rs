@@ -9,7 +9,7 @@ use quorate_guest::config::ConfigError;
 use quorate_node::lan::{Interface, interfaces};
 
 use super::{Exit, Failure};
-use crate::install::{InstallError, NetworkWish, name_servers};
+use crate::install::{InstallError, NetworkSpec, name_servers};
 
 /// How the guest meets the network.
 #[derive(Debug, Args)]
@@ -61,12 +61,12 @@ impl NetworkArgs {
     }
 
     /// Checks the options against this host's network, and fills in the rest. `nodes`: their addresses.
-    pub(super) fn wish(&self, nodes: &[IpAddr]) -> Result<NetworkWish, Failure> {
+    pub(super) fn spec(&self, nodes: &[IpAddr]) -> Result<NetworkSpec, Failure> {
         if let Some(bridge) = &self.bridge {
             check_bridge(bridge)?;
-            return Ok(NetworkWish {
+            return Ok(NetworkSpec {
                 bridge: Some(bridge.clone()),
-                ..NetworkWish::default()
+                ..NetworkSpec::default()
             });
         }
         self.check_usage()?;
@@ -93,7 +93,7 @@ impl NetworkArgs {
             named => named.to_vec(),
         };
         let taken: Vec<IpAddr> = self.external.iter().chain(&dns).chain(nodes).copied().collect();
-        Ok(NetworkWish {
+        Ok(NetworkSpec {
             guest: free_network(&interfaces, &taken),
             external_ipv6,
             dns,
@@ -212,7 +212,7 @@ fn own_name_servers(has_ipv6: bool) -> Vec<IpAddr> {
 
 /// The guest's private network. The guest could not reach anybody who is in it, so it overlaps nothing that this host knows of.
 fn free_network(interfaces: &[Interface], taken: &[IpAddr]) -> Ipv4Network {
-    let usual = NetworkWish::default().guest;
+    let usual = NetworkSpec::default().guest;
     let others = [[172, 31, 77, 2], [192, 168, 77, 2], [100, 127, 77, 2]];
     let others =
         others.map(|address| Ipv4Network::new(address.into(), usual.prefix()).expect("as long as the usual one"));

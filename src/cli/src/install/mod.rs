@@ -17,7 +17,7 @@ mod settings;
 
 pub use invitation::{Invitation, InvitationError, Secret};
 pub use resolvers::name_servers;
-pub use settings::{NODE_KEY, NetworkWish, NewNode, Wish, each_path, interfaces, node_toml};
+pub use settings::{MachineSpec, NODE_KEY, NetworkSpec, NewNode, each_path, interfaces, node_toml};
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -28,6 +28,12 @@ use nix::unistd::User;
 use quorate_guest::config::{Config, ConfigError};
 
 use files::GuestFile;
+
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use MachineSpec as Wish;
+#[doc(hidden)]
+pub use NetworkSpec as NetworkWish;
 
 /// The service's user.
 pub const USER: &str = "quorate";

@@ -31,7 +31,7 @@ pub struct NewNode {
 
 /// A new machine, as its operator describes it.
 #[derive(Debug, Clone)]
-pub struct Wish {
+pub struct MachineSpec {
     /// Its name.
     pub machine: String,
     /// Its nodes.
@@ -50,9 +50,9 @@ pub struct Wish {
     pub guest: Table,
 }
 
-/// More of a new machine's network than its [`Wish`] says.
+/// More of a new machine's network than its [`MachineSpec`] says.
 #[derive(Debug, Clone)]
-pub struct NetworkWish {
+pub struct NetworkSpec {
     /// The guest's private address. The gateway has the first one of its network.
     pub guest: Ipv4Network,
     /// External addresses of IPv6.
@@ -65,9 +65,9 @@ pub struct NetworkWish {
     pub bridge: Option<String>,
 }
 
-impl Default for NetworkWish {
-    fn default() -> NetworkWish {
-        NetworkWish {
+impl Default for NetworkSpec {
+    fn default() -> NetworkSpec {
+        NetworkSpec {
             guest: Ipv4Network::new([10, 77, 0, 2].into(), 24).expect("24 bits are not too many"),
             external_ipv6: Vec::new(),
             dns: Vec::new(),
@@ -86,16 +86,16 @@ fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     format!("[{}]", items.join(", "))
 }
 
-impl Wish {
+impl MachineSpec {
     /// The text of `cluster.toml`, and the guest's files: where they are now, and what they are called on every node.
     #[must_use]
     pub fn cluster_toml(&self) -> (String, Vec<(PathBuf, String)>) {
-        self.cluster_toml_with(&NetworkWish::default())
+        self.cluster_toml_with(&NetworkSpec::default())
     }
 
     /// The same with this `network`.
     #[must_use]
-    pub fn cluster_toml_with(&self, network: &NetworkWish) -> (String, Vec<(PathBuf, String)>) {
+    pub fn cluster_toml_with(&self, network: &NetworkSpec) -> (String, Vec<(PathBuf, String)>) {
         let (guest, files) = self.moved_guest();
         let mut text = format!(
             "# Machine {}: the same file on every host.\nmachine = {}\nstore = {}\nkey_file = \"secrets/cluster.key\"\n",
@@ -116,7 +116,7 @@ impl Wish {
         (text, files)
     }
 
-    fn network_keys(&self, network: &NetworkWish) -> String {
+    fn network_keys(&self, network: &NetworkSpec) -> String {
         if let Some(bridge) = &network.bridge {
             return format!("mode = \"l2\"\nbridge = {}\n", quoted(bridge));
         }
@@ -245,7 +245,7 @@ mod tests {
         let guest = "board = \"virt-arm64\"\nkernel = \"/boot/image\"\ncommand_line = \"/boot/image\"\n\
                      [[disk]]\nimage = \"/a/disk\"\n[[disk]]\nimage = \"/b/disk\"\nbacking = [\"/a/disk\", \"/c/base\"]\n\
                      [cloud_init]\nuser_data_file = \"/d/user\"\nhost_name = \"/d/user\"\n";
-        let wish = Wish {
+        let spec = MachineSpec {
             machine: "door".to_owned(),
             nodes: vec![NewNode {
                 name: "a".to_owned(),
@@ -262,9 +262,9 @@ mod tests {
             forward: vec!["tcp/22".to_owned()],
             guest: guest.parse().unwrap(),
         };
-        let (text, files) = wish.cluster_toml();
+        let (text, files) = spec.cluster_toml();
         let table: Table = text.parse().unwrap();
-        assert_eq!(table["store"].as_str(), Some(wish.store.as_str()));
+        assert_eq!(table["store"].as_str(), Some(spec.store.as_str()));
         assert_eq!(table["operator"][0]["name"].as_str(), Some("alice"));
         let guest = table["guest"].as_table().unwrap();
         assert_eq!(guest["kernel"].as_str(), Some("/var/lib/quorate/door.guest/image"));

@@ -18,7 +18,7 @@ use crate::{DemoError, io_error};
 /// The lines of cluster.toml with which nobody has to wait half a minute for the sequencer to move.
 pub(crate) const SETTINGS: &str = "\n[apart]\nmove_after_s = 2\n";
 /// The nodes need some heartbeats to compare their distances.
-const MOVE_PATIENCE: Duration = Duration::from_secs(12);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(12);
 const MESSAGE_BYTES: usize = 64;
 
 /// The clients, while they talk.
@@ -60,7 +60,7 @@ impl Clients {
             return;
         }
         let step = story.step("the nodes compare how fast they write");
-        let moved = cluster.wait_for("the sequencer to move", MOVE_PATIENCE, || {
+        let moved = cluster.wait_for("the sequencer to move", MOVE_TIMEOUT, || {
             let sequencer = cluster.sequencer();
             if sequencer == before {
                 asked = Instant::now();

@@ -27,9 +27,9 @@ use report::{Door, Doors, Taken};
 /// How often each door opens before the intruder comes, and after it was put out. One comes every 0.6 s, or later on busy
 /// processors.
 const TIMES: usize = 3;
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// A node that was put out loads a checkpoint, and ends.
-const END_PATIENCE: Duration = Duration::from_secs(30);
+const END_TIMEOUT: Duration = Duration::from_secs(30);
 /// What the guest says of a badge that a door's control point did not sign.
 const FORGED: &str = "refused: not signed";
 /// Exit code of a node whose state differs from the majority's.
@@ -120,7 +120,7 @@ impl Night<'_> {
         let served = |point: &ControlPoint| point.served().len();
         let before: Vec<usize> = self.points.iter().map(served).collect();
         let is_enough = |(point, before): (&ControlPoint, &usize)| served(point) >= before + TIMES;
-        while start.elapsed() < PATIENCE && !self.points.iter().zip(&before).all(is_enough) {
+        while start.elapsed() < TIMEOUT && !self.points.iter().zip(&before).all(is_enough) {
             step.set_message(format!("people come and go: doors opened {} times", self.opened()));
             std::thread::sleep(Duration::from_millis(50));
         }
@@ -203,7 +203,7 @@ impl Night<'_> {
     fn stays_out(&self, cluster: &mut Cluster, index: usize) -> Result<bool, DemoError> {
         cluster.start_node(index)?;
         let (start, mut code) = (Instant::now(), None);
-        while code.is_none() && start.elapsed() < END_PATIENCE {
+        while code.is_none() && start.elapsed() < END_TIMEOUT {
             std::thread::sleep(Duration::from_millis(20));
             code = cluster.ended(index).map(|status| status.code());
         }

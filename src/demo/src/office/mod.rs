@@ -22,9 +22,9 @@ use report::{Compile, DIGITS, Day, WORDS};
 use viewer::Viewer;
 
 /// For a compiler on a busy host.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 /// For two nodes to show the same picture.
-const PICTURE_PATIENCE: Duration = Duration::from_secs(20);
+const PICTURE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Quick typists.
 const KEY_EVERY: Duration = Duration::from_millis(60);
 /// What the machine grows to.
@@ -129,7 +129,7 @@ impl<'a> Office<'a> {
             .map_err(io_error("type at the guest's console"))?;
         let what = format!("{awaited:?} after {text:?} on the guest's console");
         self.cluster
-            .wait_for(&what, PATIENCE, || self.console.count(awaited) > 0)?;
+            .wait_for(&what, TIMEOUT, || self.console.count(awaited) > 0)?;
         Ok(String::from_utf8_lossy(&self.console.news()).into_owned())
     }
 
@@ -186,7 +186,7 @@ impl<'a> Office<'a> {
         self.story.say(&format!("Ada saves: {notes}"));
         let same =
             || matches!(viewers.each_mut().map(Viewer::look), [Ok(one), Ok(other)] if one == other && one != empty);
-        let pictures_equal = self.cluster.wait_for("equal pictures", PICTURE_PATIENCE, same).is_ok();
+        let pictures_equal = self.cluster.wait_for("equal pictures", PICTURE_TIMEOUT, same).is_ok();
         Ok((half - digits, pictures_equal, notes))
     }
 
@@ -239,7 +239,7 @@ impl<'a> Office<'a> {
             .map_err(io_error("change the guest's size"))?;
         let ram_mb = || Some(self.cluster.status(self.cleo)?.memory?.size.bytes >> 20);
         self.cluster
-            .wait_for("the guest's memory", PATIENCE, || ram_mb() == Some(RAM_MB.into()))?;
+            .wait_for("the guest's memory", TIMEOUT, || ram_mb() == Some(RAM_MB.into()))?;
         self.shell(&format!("until [ $(nproc) = {CPUS} ]; do sleep 0.2; done"))?;
         step.done(&format!(
             "the running machine got {size} (quorate guest set --cpus {CPUS} --ram {RAM_MB}M)"

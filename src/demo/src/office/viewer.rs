@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_node::admin::Client;
 
 /// A node answers at once, unless its host is very busy.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Keysyms of X11 that are no characters.
 const ESCAPE: u32 = 0xff1b;
 const RETURN: u32 = 0xff0d;
@@ -26,7 +26,7 @@ impl Viewer {
     pub(super) fn connect(socket: &Path) -> io::Result<Viewer> {
         let stream = Client::connect(socket).and_then(|client| client.screen(0));
         let mut stream = stream.map_err(io::Error::other)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         let version: [u8; 12] = read(&mut stream)?;
         stream.write_all(&version)?;
         read::<2>(&mut stream)?; // one type of security

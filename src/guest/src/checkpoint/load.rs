@@ -6,7 +6,7 @@ use std::time::Instant;
 use machine::Definition;
 use quorate_protocol::log::{CodecError, Entry, Index, Log, LogError, Version};
 use quorate_protocol::replica::Start;
-use quorate_protocol::replica::roll::Roll;
+use quorate_protocol::replica::cluster_state::ClusterState;
 use quorate_store::checkpoints::{Header, Store, StoredBlock, contents, description, space_of};
 use tracing::{info, warn};
 
@@ -209,10 +209,13 @@ pub(crate) async fn in_log(store: &impl Log, guest: Guest, index: Index) -> Resu
     if end.chain.0 != guest.chain() {
         return Err(damaged("it belongs to another history than the log".into()));
     }
-    let roll = guest.roll().clone();
+    let cluster_state = guest.cluster_state().clone();
     Ok(Loaded {
         guest,
-        start: Start { end, roll },
+        start: Start {
+            end,
+            roll: cluster_state,
+        },
     })
 }
 
@@ -220,9 +223,14 @@ pub(crate) async fn in_log(store: &impl Log, guest: Guest, index: Index) -> Resu
 ///
 /// # Errors
 /// See [`LoadError`].
-pub async fn roll(store: &impl Store, index: Index) -> Result<Roll, LoadError> {
+pub async fn cluster_state(store: &impl Store, index: Index) -> Result<ClusterState, LoadError> {
     let (_, description) = described(store, index).await?;
-    Guest::roll_in(&description).map_err(|error| LoadError::Guest { index, error })
+    Guest::cluster_state_in(&description).map_err(|error| LoadError::Guest { index, error })
+}
+
+#[doc(hidden)]
+pub async fn roll(store: &impl Store, index: Index) -> Result<ClusterState, LoadError> {
+    cluster_state(store, index).await
 }
 
 #[doc(hidden)]

@@ -162,7 +162,7 @@ impl Snapshot {
                 serial: record.serial.clone(),
                 frames: record.frames.clone(),
             },
-            log_bytes: guest.roll().uncovered_bytes(),
+            log_bytes: guest.cluster_state().uncovered_bytes(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The digest over all settings that must be equal on all nodes, so that all nodes compute the same state.
 //!
 //! It is part of the genesis entry. Disks and networks can change later, so a node compares only the rest with it
-//! ([`Cluster::fixed_digest`], and [`crate::state::Outline`]). Settings that may differ or change safely are left out:
+//! ([`Cluster::fixed_digest`], and [`crate::state::DeviceConfig`]). Settings that may differ or change safely are left out:
 //! the list of nodes, peer addresses, the store, timing, failure detection, and the egress policy. So is the CPU engine: it
 //! changes with the version that the log names.
 

@@ -342,7 +342,7 @@ fn addresses(source: &Source, table: &Spanned<NetworkTable>) -> Result<(Ipv4Netw
         .as_ref()
         .ok_or_else(|| missing(source, table, "network.gateway", "add gateway = \"10.77.0.1\""))?;
     let segment = *guest.get_ref();
-    if !is_station(segment, segment.ip()) {
+    if !is_unicast(segment, segment.ip()) {
         let what = format!("{segment} is not an address of a station");
         return Err(source.wrong(
             guest,
@@ -351,7 +351,7 @@ fn addresses(source: &Source, table: &Spanned<NetworkTable>) -> Result<(Ipv4Netw
             "write an address with its prefix, as in 10.77.0.2/24",
         ));
     }
-    if !is_station(segment, *gateway.get_ref()) || *gateway.get_ref() == segment.ip() {
+    if !is_unicast(segment, *gateway.get_ref()) || *gateway.get_ref() == segment.ip() {
         let what = format!("{} is not another station in {segment}", gateway.get_ref());
         return Err(source.wrong(
             gateway,
@@ -461,7 +461,7 @@ fn check_transparent(source: &Source, network: &NetworkTable, nodes: &[NodeTable
 }
 
 /// Whether `address` can belong to a station of `segment`.
-fn is_station(segment: Ipv4Network, address: Ipv4Addr) -> bool {
+fn is_unicast(segment: Ipv4Network, address: Ipv4Addr) -> bool {
     segment.prefix() <= 30
         && segment.contains(address)
         && address != segment.network()

@@ -27,7 +27,7 @@ struct Description<'a> {
 
 impl Description<'_> {
     /// The digest of the whole guest, as the old nodes voted on it.
-    fn digest(&self, machine: &[u8; 32], roll: &[u8]) -> [u8; 32] {
+    fn digest(&self, machine: &[u8; 32], cluster_state: &[u8]) -> [u8; 32] {
         let length = |length: usize| (length as u64).to_le_bytes();
         let mut hash = blake3::Hasher::new();
         hash.update(machine).update(blake3::hash(self.translation).as_bytes());
@@ -35,7 +35,9 @@ impl Description<'_> {
         for frame in &self.gateway {
             hash.update(&length(frame.len())).update(frame);
         }
-        hash.update(&self.outputs).update(&length(roll.len())).update(roll);
+        hash.update(&self.outputs)
+            .update(&length(cluster_state.len()))
+            .update(cluster_state);
         hash.update(&self.chain).finalize().into()
     }
 }
@@ -66,7 +68,7 @@ pub(super) async fn load(
     let refused = |error| refusal(index, error);
     let header = store.header(machine, index).await?;
     let encoded = description(&header).map_err(damaged)?;
-    let (described, roll) = postcard::take_from_bytes::<Description<'_>>(&encoded)
+    let (described, cluster_state) = postcard::take_from_bytes::<Description<'_>>(&encoded)
         .map_err(|error| damaged(format!("its description: {error}")))?;
     if (described.applied, described.chain) != (index, at.chain) {
         return Err(damaged("it belongs to another history than the log".into()));
@@ -81,7 +83,7 @@ pub(super) async fn load(
         assembly.put(space, number, contents.as_ref()).map_err(refused)
     };
     each_block((store, machine), index, put).await?;
-    if described.digest(&assembly.digest(), roll) != header.digest {
+    if described.digest(&assembly.digest(), cluster_state) != header.digest {
         return Err(damaged("it does not have the digest that the nodes agreed on".into()));
     }
     Ok(assembly)

@@ -29,7 +29,7 @@ use quorate_host::build;
 use quorate_host::clock;
 use quorate_protocol::log::{AgreedTime, Index, LogError};
 use quorate_store::old::{Named, OldStore};
-use quorate_store::{self as store, Migrated, PATIENCE, SCHEMA_VERSION};
+use quorate_store::{self as store, Migrated, SCHEMA_VERSION, TIMEOUT};
 use tracing::warn;
 
 use crate::checkpoint::LoadError;
@@ -173,8 +173,8 @@ impl Old {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub async fn find(url: &str, patience: Duration) -> Result<Option<Old>, LogError> {
-        let Some(store) = OldStore::open(url, patience).await? else {
+    pub async fn find(url: &str, time_limit: Duration) -> Result<Option<Old>, LogError> {
+        let Some(store) = OldStore::open(url, time_limit).await? else {
             return Ok(None);
         };
         let version = store.version().await?;
@@ -298,7 +298,7 @@ impl Old {
     /// # Errors
     /// See [`store::migrate`].
     pub async fn migrate(&self) -> Result<Migrated, LogError> {
-        store::migrate_tables(&self.url, PATIENCE).await
+        store::migrate_tables(&self.url, TIMEOUT).await
     }
 
     /// Upgrades the tables, and stores the new log under the machine's name. Returns the name under which the old log is kept.
@@ -338,7 +338,7 @@ impl Old {
             Err(_) => vec![new.clone()],
         };
         for name in leftovers.iter().filter(|name| name.starts_with(&unfinished)) {
-            match store::remove(&self.url, name, PATIENCE).await {
+            match store::remove(&self.url, name, TIMEOUT).await {
                 Ok(_) | Err(LogError::Machine(_)) => {}
                 Err(error) => warn!(%error, name, "an unfinished conversion stays in the database"),
             }

@@ -19,7 +19,7 @@ use quorate_protocol::log::{
 };
 use quorate_store::{self as store, AGREED, Missing, Removal, Store};
 
-use super::{ConvertError, PATIENCE};
+use super::{ConvertError, TIMEOUT};
 use crate::checkpoint::{Record, Snapshot, Trust, load, store_snapshot};
 use crate::config::Cluster;
 use crate::config::ClusterKey;
@@ -86,7 +86,7 @@ impl NewLog {
         ];
         let voting = signed(&asking, &keys, others.chain(own).collect());
         guest.apply(&voting);
-        assert_eq!(guest.roll().stored(), Some(CHECKPOINT), "all nodes have voted");
+        assert_eq!(guest.cluster_state().stored(), Some(CHECKPOINT), "all nodes have voted");
         Ok(NewLog {
             entries: [genesis, first, asking, voting],
             snapshot,
@@ -113,7 +113,7 @@ impl NewLog {
                 "another program writes to the machine {name:?}"
             ))),
         };
-        let log = store::open(url, name, PATIENCE, Missing::Create).await?;
+        let log = store::open(url, name, TIMEOUT, Missing::Create).await?;
         let genesis = entries[0].to_row();
         alone(log.genesis(genesis.clone()).await? == genesis)?;
         for node in &keys {

@@ -17,7 +17,7 @@ use quorate_store::old::{self, Excerpt, Named, OldStore};
 use toml::{Table, Value};
 
 use super::entry::{PAGE, Tail};
-use super::{ConvertError, PATIENCE, checkpoint};
+use super::{ConvertError, TIMEOUT, checkpoint};
 
 /// Where packages put the versions, each in a folder.
 const VERSIONS: &str = "/usr/lib/quorate";
@@ -64,7 +64,7 @@ impl OldProgram {
         let path = path.to_owned();
         let program = OldProgram { path, folder };
         program.run(&["db", "migrate", "--store", &program.url()].map(OsStr::new))?;
-        let version = match OldStore::open(&program.url(), PATIENCE).await? {
+        let version = match OldStore::open(&program.url(), TIMEOUT).await? {
             Some(made) => made.version().await?,
             None => 0,
         };

@@ -26,7 +26,7 @@ const SCRUBBED_AT_ONCE: usize = 2048;
 const SCRUB_FIRST: Duration = Duration::from_secs(10);
 const SCRUB_EVERY: Duration = Duration::from_secs(86_400);
 /// How long the database is tried for a damaged block, and how long its reader waits.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const MEND_WITHIN: Duration = Duration::from_secs(60);
 
 /// Where damaged blocks come from.
@@ -294,7 +294,7 @@ impl Work {
         }
         let places: Vec<Place> = damaged.iter().map(|record| record.place).collect();
         let fetch = async {
-            let store = store::open(&self.source.url, &self.source.machine, PATIENCE, Missing::Refuse).await?;
+            let store = store::open(&self.source.url, &self.source.machine, TIMEOUT, Missing::Refuse).await?;
             with_contents(&store, &places).await
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

@@ -11,7 +11,7 @@ use quorate_protocol::log::{AgreedTime, Entry, Index, Version};
 
 use super::{cloud_init, disks};
 use crate::config::{self, Cluster, ConfigError, Mode};
-use crate::state::{NetworkConfig, Outline, OutlineError};
+use crate::state::{DeviceConfig, DeviceConfigError, NetworkConfig};
 
 /// What seeds of guests are derived in.
 const SEED_CONTEXT: &str = "quorate guest seed 1";
@@ -106,7 +106,7 @@ impl GuestFiles {
     #[must_use]
     pub fn genesis(&self, cluster: &Cluster, version: Version, start: AgreedTime, id: u128) -> Entry {
         let first = Entry::begin(cluster.digest(&self.hashes).digest, start, id);
-        first.outlining(version, self.outline(cluster, None).encode())
+        first.outlining(version, self.device_config(cluster, None).encode())
     }
 
     /// Checks that these files and `cluster` are of the machine that `genesis` begins. Its disks and cards may have changed since.
@@ -114,32 +114,39 @@ impl GuestFiles {
     /// # Errors
     /// They are of another one.
     pub fn check(&self, cluster: &Cluster, genesis: &Entry) -> Result<(), ConfigError> {
-        let misfit = |error: OutlineError| ConfigError::Misfit {
+        let misfit = |error: DeviceConfigError| ConfigError::Misfit {
             what: error.to_string(),
             fix: error.fix(),
         };
-        match Outline::first(genesis).map_err(misfit)? {
-            Some(first) => first.check_supply(&self.outline(cluster, Some(&first))).map_err(misfit),
+        match DeviceConfig::first(genesis).map_err(misfit)? {
+            Some(first) => first
+                .check_supply(&self.device_config(cluster, Some(&first)))
+                .map_err(misfit),
             None => cluster.digest(&self.hashes).check(genesis.config.unwrap_or_default()),
         }
     }
 
     /// What the settings say of disks and cards. `known`: any outline that the guest has had; `None`: its log has not begun.
     #[must_use]
-    pub fn outline(&self, cluster: &Cluster, known: Option<&Outline>) -> Outline {
+    pub fn device_config(&self, cluster: &Cluster, known: Option<&DeviceConfig>) -> DeviceConfig {
         let mut fixed = self.hashes.clone();
         fixed.retain(|(name, _)| !["disk", "cloud-init"].contains(name));
         fixed.extend(self.cloud_init.first().map(|disk| ("cloud-init", disk.digest)));
         let (disks, added) = self.disks(cluster, known);
         let fixed = cluster.fixed_digest(&fixed);
-        Outline::new(fixed, (&disks, &added), &macs(cluster), &networks(cluster))
+        DeviceConfig::new(fixed, (&disks, &added), &macs(cluster), &networks(cluster))
+    }
+
+    #[doc(hidden)]
+    pub fn outline(&self, cluster: &Cluster, known: Option<&DeviceConfig>) -> DeviceConfig {
+        self.device_config(cluster, known)
     }
 
     /// The machine that the settings describe, in the log that `genesis` begins. What it has at a moment of this log, the log says.
     #[must_use]
     pub fn definition(&self, cluster: &Cluster, genesis: &Entry) -> Definition {
         assert_eq!(genesis.index, Index(0), "the caller read the first entry");
-        let first = Outline::first(genesis).unwrap_or_default(); // `check` says that it cannot be read
+        let first = DeviceConfig::first(genesis).unwrap_or_default(); // `check` says that it cannot be read
         let (disks, added) = self.disks(cluster, first.as_ref());
         Definition {
             board: cluster.guest.board.clone(),
@@ -155,7 +162,7 @@ impl GuestFiles {
     }
 
     /// The disks in the machine's order, and the devices that it did not begin with. The disk for cloud-init stays behind the first ones.
-    fn disks(&self, cluster: &Cluster, known: Option<&Outline>) -> (Vec<Disk>, Vec<Added>) {
+    fn disks(&self, cluster: &Cluster, known: Option<&DeviceConfig>) -> (Vec<Disk>, Vec<Added>) {
         let (cards, disks) = (cluster.guest.macs.len(), cluster.guest.disk_count());
         let added = match known {
             Some(known) => known.added_for(cards, disks),
@@ -176,7 +183,7 @@ fn macs(cluster: &Cluster) -> Vec<[u8; 6]> {
 }
 
 /// Makes `cluster`, which supplies a guest with this `outline`, describe just this guest.
-pub fn narrow(cluster: &mut Cluster, outline: &Outline) {
+pub fn narrow(cluster: &mut Cluster, outline: &DeviceConfig) {
     let (guest, mut disks) = (&mut cluster.guest, outline.disks.clone());
     let first_disks = disks.len() - Added::Disk.count(&outline.added);
     if guest.cloud_init.is_some() && first_disks > 0 {
@@ -193,7 +200,7 @@ pub fn narrow(cluster: &mut Cluster, outline: &Outline) {
 }
 
 /// Gives the cards that the guest has the networks of its `outline`, whatever `cluster` says.
-pub fn follow_networks(cluster: &mut Cluster, outline: &Outline) {
+pub fn follow_networks(cluster: &mut Cluster, outline: &DeviceConfig) {
     for (network, own) in cluster.networks.iter_mut().zip(outline.networks()) {
         if let Some((nat, options)) = own.translation() {
             (network.mode, network.options) = (Mode::Nat(nat.clone()), options.clone());

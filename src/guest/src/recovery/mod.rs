@@ -88,12 +88,12 @@ pub enum Found {
 /// # Errors
 /// Those of [`judge`].
 pub async fn look(
-    (url, machine, patience): (&str, &str, Duration),
+    (url, machine, time_limit): (&str, &str, Duration),
     directory: &Directory,
     (genesis, reached): (&Entry, &Reached),
 ) -> Result<Found, LogError> {
     let found = async {
-        let log = store::open(url, machine, patience, Missing::Refuse).await?;
+        let log = store::open(url, machine, time_limit, Missing::Refuse).await?;
         if log
             .tail(Index(0), 1)
             .await?

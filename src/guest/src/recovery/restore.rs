@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
 use quorate_protocol::log::{Entry, Lease, Log, LogError, NodeId, Payload};
-use quorate_protocol::replica::roll::Roll;
+use quorate_protocol::replica::cluster_state::ClusterState;
 use quorate_store::checkpoints::unpack;
 use quorate_store::{AGREED, Header, Place, Restore, STORING, Store, WHOLE};
 
@@ -35,7 +35,7 @@ pub enum RestoreError {
 /// What a node's copy can put into a database.
 pub struct Plan {
     /// `None`: the log goes on from `first`, which the database has.
-    checkpoint: Option<(Kept, Roll)>,
+    checkpoint: Option<(Kept, ClusterState)>,
     /// The entry after which the journal is appended.
     pub first: Entry,
     /// The last one.
@@ -50,12 +50,14 @@ impl Plan {
     /// The plan that gets furthest. `end`: the database's last entry, if its log is the beginning of the node's, and can be used.
     #[must_use]
     pub fn best(directory: &Directory, genesis: &Entry, end: Option<&Entry>) -> Plan {
-        let with_roll = |kept: Kept| {
-            let roll = Guest::roll_in(&unpack(&kept.description).ok()?).ok()?;
-            Some((kept, roll))
+        let with_cluster_state = |kept: Kept| {
+            let cluster_state = Guest::cluster_state_in(&unpack(&kept.description).ok()?).ok()?;
+            Some((kept, cluster_state))
         };
-        let own = match directory.kept().and_then(with_roll) {
-            Some((kept, roll)) => Plan::after(directory, kept.entry.clone(), Some((kept, roll)), true),
+        let own = match directory.kept().and_then(with_cluster_state) {
+            Some((kept, cluster_state)) => {
+                Plan::after(directory, kept.entry.clone(), Some((kept, cluster_state)), true)
+            }
             None => Plan::after(directory, genesis.clone(), None, true),
         };
         let Some(end) = end else { return own };
@@ -71,8 +73,10 @@ impl Plan {
         }
     }
 
-    fn after(directory: &Directory, first: Entry, checkpoint: Option<(Kept, Roll)>, replaces: bool) -> Plan {
-        let mut ready = checkpoint.as_ref().map(|(_, roll)| roll.ready().to_vec());
+    fn after(directory: &Directory, first: Entry, checkpoint: Option<(Kept, ClusterState)>, replaces: bool) -> Plan {
+        let mut ready = checkpoint
+            .as_ref()
+            .map(|(_, cluster_state)| cluster_state.ready().to_vec());
         let mut last = first.clone();
         for entry in following(&first, journal::entries(directory)) {
             for input in entry.inputs.iter().filter(|input| input.id.origin == entry.author) {
@@ -150,9 +154,11 @@ impl Writer<'_> {
         if plan.replaces && self.replaces_contents {
             store.clear_contents().await?;
         }
-        if let Some((kept, roll)) = &plan.checkpoint {
+        if let Some((kept, cluster_state)) = &plan.checkpoint {
             for node in (0..self.nodes).map(NodeId) {
-                store.raise_incarnation(node, roll.marks().incarnation(node)).await?;
+                store
+                    .raise_incarnation(node, cluster_state.marks().incarnation(node))
+                    .await?;
             }
             self.write_checkpoint(store, (kept, blocks), wrote).await?;
             store.put_row(kept.entry.to_row_again()).await?;

@@ -135,7 +135,7 @@ fn make(
     let key_file = plan.folder.join("cluster.key");
     create_key_file(&key_file).map_err(file_error(&key_file))?;
     let mut cluster = cluster.clone();
-    if let Some(outline) = rebuilt.guest().present_outline() {
+    if let Some(outline) = rebuilt.guest().present_device_config() {
         narrow(&mut cluster, outline);
     }
     let settings = settings(cluster, plan, saved, key_file)?;

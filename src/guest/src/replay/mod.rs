@@ -14,17 +14,17 @@ pub mod gdb;
 pub mod history;
 mod moment;
 mod rebuilt;
+mod seeker;
 pub mod show;
 mod source;
 mod start;
 pub mod translate;
-mod traveller;
 
 pub use moment::{Moment, MomentError};
 pub use rebuilt::{Part, Rebuilt, Witness};
+pub use seeker::Seeker;
 pub use source::Source;
 pub use start::{Start, Wanted, begin};
-pub use traveller::Traveller;
 
 use std::io;
 
@@ -33,6 +33,10 @@ use quorate_protocol::log::{Index, LogError};
 use crate::checkpoint::LoadError;
 use crate::config::ConfigError;
 use crate::state::GuestError;
+
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use Seeker as Traveller;
 
 #[cfg(test)]
 mod test;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use machine::Definition;
 use quorate_protocol::log::{self, Chain, Entry, Index, Log, LogError, NodeId, Row};
-use quorate_protocol::replica::roll::{Roll, Turn};
+use quorate_protocol::replica::cluster_state::{ClusterEvent, ClusterState};
 use quorate_store::{self as store, AnyLog, Missing, Store};
 use tokio::runtime::Runtime;
 
@@ -24,13 +24,13 @@ pub struct Source {
 }
 
 impl Source {
-    /// The log of `machine` in the database at `url`; each call gives up after `patience`.
+    /// The log of `machine` in the database at `url`; each call gives up after `time_limit`.
     ///
     /// # Errors
     /// The database is away, has no such machine, or has tables of another version.
-    pub fn open(url: &str, machine: &str, patience: Duration) -> Result<Source, ReplayError> {
+    pub fn open(url: &str, machine: &str, time_limit: Duration) -> Result<Source, ReplayError> {
         let runtime = runtime()?;
-        let log = runtime.block_on(store::open(url, machine, patience, Missing::Refuse))?;
+        let log = runtime.block_on(store::open(url, machine, time_limit, Missing::Refuse))?;
         Ok(Source {
             runtime,
             log,
@@ -149,18 +149,18 @@ impl Source {
     /// The database is away, or an entry is damaged.
     pub fn eviction(&mut self, node: NodeId) -> Result<Option<Index>, ReplayError> {
         let mut last = self.earliest()?;
-        let mut roll = match last.index {
-            Index(0) => Roll::at(&last),
-            index => self.runtime.block_on(load::roll(&self.log, index))?,
+        let mut cluster_state = match last.index {
+            Index(0) => ClusterState::at(&last),
+            index => self.runtime.block_on(load::cluster_state(&self.log, index))?,
         };
-        let mut evicted = roll.evicted().get(&node).copied();
+        let mut evicted = cluster_state.evicted().get(&node).copied();
         while let Some(entry) = self.after(&last)? {
-            let turns = roll.take_in(&entry).map_err(|input| ReplayError::Damaged {
+            let turns = cluster_state.take_in(&entry).map_err(|input| ReplayError::Damaged {
                 index: entry.index,
                 what: format!("input {input} out of order"),
             })?;
             for turn in turns {
-                if let Turn::Evicted(who, index) = turn
+                if let ClusterEvent::Evicted(who, index) = turn
                     && who == node
                 {
                     evicted = Some(index);

@@ -92,7 +92,7 @@ pub fn begin(
     let start = Start::choose(source, index, wanted)?;
     let rebuilt = start.build(source, genesis, cluster, files)?;
     let own = quorate_host::build::version();
-    if let Some(ran) = rebuilt.guest().roll().version().filter(|ran| *ran != own) {
+    if let Some(ran) = rebuilt.guest().cluster_state().version().filter(|ran| *ran != own) {
         tracing::warn!(%ran, %own, "another version executed these entries: only its program is sure to compute the same");
     }
     Ok(rebuilt)

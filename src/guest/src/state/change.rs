@@ -1,33 +1,33 @@
-//! How a guest gets another [`Outline`]. A trial proposes it, a switch makes it **due**, and the guest changes when the next entry
+//! How a guest gets another [`DeviceConfig`]. A trial proposes it, a switch makes it **due**, and the guest changes when the next entry
 //! begins: only the process after the switch has the new images.
 //!
 //! An outline to which the guest cannot change comes to nothing, on all nodes alike. No honest node says that it could switch to one.
 
 use machine::Definition;
 use machine::disk::Disk;
-use quorate_protocol::log::EncodedOutline;
-use quorate_protocol::replica::roll::Turn;
+use quorate_protocol::log::EncodedDeviceConfig;
+use quorate_protocol::replica::cluster_state::ClusterEvent;
 use serde::{Deserialize, Serialize};
 
-use super::{Guest, GuestError, NetworkConfig, Outline, OutlineError};
+use super::{DeviceConfig, DeviceConfigError, Guest, GuestError, NetworkConfig};
 
 /// What the log has said of outlines: replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Outlines {
-    present: Outline,
-    tried: Option<EncodedOutline>,
-    due: Option<Outline>,
+pub(super) struct DeviceConfigs {
+    present: DeviceConfig,
+    tried: Option<EncodedDeviceConfig>,
+    due: Option<DeviceConfig>,
 }
 
 /// What the settings of this host have for a guest: no replicated state.
 pub(super) struct Supply {
-    outline: Outline,
+    outline: DeviceConfig,
     disks: Vec<Disk>,
 }
 
 /// Both. The guest of a log that was begun without an outline has neither.
 pub(super) struct Changes {
-    pub(super) outlines: Outlines,
+    pub(super) device_configs: DeviceConfigs,
     supply: Supply,
 }
 
@@ -38,23 +38,23 @@ pub(super) struct Fitted {
     pub(super) changes: Option<Changes>,
 }
 
-impl Outlines {
-    pub(super) fn first(present: Outline) -> Outlines {
+impl DeviceConfigs {
+    pub(super) fn first(present: DeviceConfig) -> DeviceConfigs {
         let (tried, due) = (None, None);
-        Outlines { present, tried, due }
+        DeviceConfigs { present, tried, due }
     }
 
     /// Whether a program that knows only the first format of outlines reads these.
     pub(super) fn have_first_format(&self) -> bool {
-        self.present.has_first_format() && self.due.as_ref().is_none_or(Outline::has_first_format)
+        self.present.has_first_format() && self.due.as_ref().is_none_or(DeviceConfig::has_first_format)
     }
 
-    pub(super) fn take_in(&mut self, turns: &[Turn]) {
+    pub(super) fn take_in(&mut self, turns: &[ClusterEvent]) {
         for turn in turns {
             match turn {
-                Turn::Trial(outline) => self.tried.clone_from(outline),
-                Turn::Switched => {
-                    let tried = self.tried.take().and_then(|tried| Outline::decode(&tried).ok());
+                ClusterEvent::Trial(outline) => self.tried.clone_from(outline),
+                ClusterEvent::Switched => {
+                    let tried = self.tried.take().and_then(|tried| DeviceConfig::decode(&tried).ok());
                     let last = self.due.as_ref().unwrap_or(&self.present);
                     if let Some(mut next) = tried.filter(|next| last.changes_to(next).is_ok()) {
                         // No shadow has compared what the order says of this.
@@ -69,23 +69,23 @@ impl Outlines {
 }
 
 impl Fitted {
-    /// The guest that `outlines` describe, on a host whose settings make `definition` and `networks`.
+    /// The guest that `device_configs` describe, on a host whose settings make `definition` and `networks`.
     pub(super) fn new(
         definition: &Definition,
         networks: &[NetworkConfig],
-        outlines: Option<Outlines>,
+        device_configs: Option<DeviceConfigs>,
     ) -> Result<Fitted, GuestError> {
         let mut fitted = Fitted {
             definition: definition.clone(),
             networks: networks.to_vec(),
             changes: None,
         };
-        let Some(outlines) = outlines else {
+        let Some(device_configs) = device_configs else {
             // Only programs with the first revision of the translation have begun such logs.
             fitted.networks = networks.iter().map(NetworkConfig::in_first_revision).collect();
             return Ok(fitted);
         };
-        let present = &outlines.present;
+        let present = &device_configs.present;
         let supply = Supply {
             outline: present.beside(definition, networks),
             disks: definition.disks.clone(),
@@ -95,7 +95,7 @@ impl Fitted {
         fitted.definition.disks = present.disks_over(&supply.disks);
         fitted.definition.added.clone_from(&present.added);
         fitted.networks = present.networks().cloned().collect();
-        fitted.changes = Some(Changes { outlines, supply });
+        fitted.changes = Some(Changes { device_configs, supply });
         Ok(fitted)
     }
 }
@@ -103,61 +103,72 @@ impl Fitted {
 impl Guest {
     /// Its disks and cards in the next entry. `None`: the log was begun without an outline, so they are those of the settings.
     #[must_use]
-    pub fn outline(&self) -> Option<&Outline> {
-        let outlines = &self.changes.as_ref()?.outlines;
-        Some(outlines.due.as_ref().unwrap_or(&outlines.present))
+    pub fn device_config(&self) -> Option<&DeviceConfig> {
+        let device_configs = &self.changes.as_ref()?.device_configs;
+        Some(device_configs.due.as_ref().unwrap_or(&device_configs.present))
+    }
+
+    #[doc(hidden)]
+    pub fn outline(&self) -> Option<&DeviceConfig> {
+        self.device_config()
     }
 
     /// The disks and cards that its machine has now.
     #[must_use]
-    pub fn present_outline(&self) -> Option<&Outline> {
-        Some(&self.changes.as_ref()?.outlines.present)
+    pub fn present_device_config(&self) -> Option<&DeviceConfig> {
+        Some(&self.changes.as_ref()?.device_configs.present)
     }
 
-    /// What the settings of this host say instead, if that differs from [`Guest::outline`].
+    #[doc(hidden)]
+    pub fn present_outline(&self) -> Option<&DeviceConfig> {
+        self.present_device_config()
+    }
+
+    /// What the settings of this host say instead, if that differs from [`Guest::device_config`].
     #[must_use]
-    pub fn other_settings(&self) -> Option<&Outline> {
+    pub fn other_settings(&self) -> Option<&DeviceConfig> {
         let own = &self.changes.as_ref()?.supply.outline;
-        Some(own).filter(|own| self.outline().is_some_and(|outline| !outline.says_the_same(own)))
+        Some(own).filter(|own| self.device_config().is_some_and(|outline| !outline.says_the_same(own)))
     }
 
     /// Whether this host agrees to the outline on trial, if there is one: its settings say the same, and the guest can change so.
     #[must_use]
     pub fn agrees_to_trial(&self) -> bool {
-        let Some(Changes { outlines, supply }) = &self.changes else {
+        let Some(Changes { device_configs, supply }) = &self.changes else {
             return true;
         };
-        let is_right = |tried: Outline| {
-            tried.says_the_same(&supply.outline) && self.outline().is_some_and(|last| last.changes_to(&tried).is_ok())
+        let is_right = |tried: DeviceConfig| {
+            tried.says_the_same(&supply.outline)
+                && self.device_config().is_some_and(|last| last.changes_to(&tried).is_ok())
         };
-        let tried = outlines.tried.as_ref();
-        tried.is_none_or(|tried| Outline::decode(tried).is_ok_and(is_right))
+        let tried = device_configs.tried.as_ref();
+        tried.is_none_or(|tried| DeviceConfig::decode(tried).is_ok_and(is_right))
     }
 
     /// Checks that this host has what the guest needs for the next entry. Only a switch changes that.
     ///
     /// # Errors
     /// Its settings lack a disk or a card.
-    pub fn check_supply(&self) -> Result<(), OutlineError> {
-        let Some(Changes { outlines, supply }) = &self.changes else {
+    pub fn check_supply(&self) -> Result<(), DeviceConfigError> {
+        let Some(Changes { device_configs, supply }) = &self.changes else {
             return Ok(());
         };
-        let due = outlines.due.as_ref();
+        let due = device_configs.due.as_ref();
         due.map_or(Ok(()), |due| due.check_supply(&supply.outline))
     }
 
     /// Carries out the change that is due, if there is one.
     pub(super) fn change(&mut self) {
         self.check_supply().expect("who goes on after a switch has checked it");
-        let Some(Changes { outlines, supply }) = &mut self.changes else {
+        let Some(Changes { device_configs, supply }) = &mut self.changes else {
             return;
         };
-        let Some(due) = outlines.due.take() else { return };
-        let Ok(networks) = self.networks.changed(outlines.present.networks(), due.networks()) else {
+        let Some(due) = device_configs.due.take() else { return };
+        let Ok(networks) = self.networks.changed(device_configs.present.networks(), due.networks()) else {
             return;
         };
         if self.machine.change(&due.macs(), &due.disks_over(&supply.disks)).is_ok() {
-            (self.networks, outlines.present) = (networks, due);
+            (self.networks, device_configs.present) = (networks, due);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Why there is no guest.
 
-use super::OutlineError;
+use super::DeviceConfigError;
 use super::saved::FORMATS;
 
 /// Why a guest cannot be made or restored.
@@ -28,7 +28,7 @@ pub enum GuestError {
     },
     /// The settings lack something that the log says it has.
     #[error(transparent)]
-    Outline(#[from] OutlineError),
+    Outline(#[from] DeviceConfigError),
     /// Another version described it.
     #[error("the saved guest is not in a format that this program reads ({FORMATS:?})")]
     Format,

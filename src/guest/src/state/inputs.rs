@@ -2,7 +2,7 @@
 
 use machine::{ClusterView, Input};
 use quorate_protocol::log::{Button, Entry, Size};
-use quorate_protocol::replica::roll::Roll;
+use quorate_protocol::replica::cluster_state::ClusterState;
 
 pub(super) fn pressed(button: Button) -> Input {
     match button {
@@ -19,14 +19,15 @@ pub(super) fn resized(size: Size) -> impl Iterator<Item = Input> {
     memory.into_iter().chain(size.cpus.map(Input::Processors))
 }
 
-/// What an aware guest is told when `entry` starts at `time`. `roll` has taken the entry in. The nodes' names are not here: they are
+/// What an aware guest is told when `entry` starts at `time`. `cluster_state` has taken the entry in. The nodes' names are not
+/// here: they are
 /// not in the log, and may differ between the nodes' settings.
-pub(super) fn told(entry: &Entry, time: machine::AgreedTime, roll: &Roll) -> Input {
+pub(super) fn told(entry: &Entry, time: machine::AgreedTime, cluster_state: &ClusterState) -> Input {
     Input::Cluster(ClusterView {
         index: entry.index.0,
         time,
-        nodes: roll.nodes(),
-        ready: roll.ready().iter().map(|node| node.0).collect(),
+        nodes: cluster_state.nodes(),
+        ready: cluster_state.ready().iter().map(|node| node.0).collect(),
         sequencer: entry.author.0,
     })
 }

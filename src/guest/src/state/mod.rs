@@ -11,11 +11,11 @@
 //! Invariant: `applied` and `chain` belong to the last applied entry.
 
 mod change;
+mod device_config;
 mod error;
 mod inputs;
 mod network;
 mod network_config;
-mod outline;
 mod people;
 mod saved;
 mod stopped;
@@ -31,19 +31,25 @@ use machine::strict::{Accesses, HalError};
 use machine::{Definition, Machine, State};
 use quorate_protocol::log::{Act, AgreedTime, Entry, Index, NodeId, Payload, StateDigest};
 use quorate_protocol::replica::Activity;
-use quorate_protocol::replica::roll::{Roll, Turn};
+use quorate_protocol::replica::cluster_state::{ClusterEvent, ClusterState};
 
-use change::{Changes, Fitted, Outlines};
+use change::{Changes, DeviceConfigs, Fitted};
 use inputs::{pressed, resized, told};
 use network::Networks;
 use people::People;
 
+pub use device_config::{DeviceConfig, DeviceConfigError};
 pub use error::GuestError;
 pub use network::{Dropped, Translation};
 pub use network_config::NetworkConfig;
-pub use outline::{Outline, OutlineError};
 pub use saved::{GuestAssembly, Saved};
 pub use stopped::Stopped;
+
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use DeviceConfig as Outline;
+#[doc(hidden)]
+pub use DeviceConfigError as OutlineError;
 
 /// Every node votes on the digest of its state once in this much agreed time, in nanoseconds.
 pub const VOTE_EVERY_NS: u64 = 1_000_000_000;
@@ -132,7 +138,7 @@ pub struct Outcome {
     /// The guest has used an IP address on this NIC that is not its own.
     pub wrong_source: Option<(u8, IpAddr)>,
     /// The changes to the roll in this entry.
-    pub turns: Vec<Turn>,
+    pub turns: Vec<ClusterEvent>,
     /// The digest of the state after this entry is voted on.
     pub vote: bool,
     /// The translation failed, and all flows are forgotten: the place in the program, and the error.
@@ -179,7 +185,7 @@ pub struct Guest {
     people: People,
     /// BLAKE3 over the last value and the next output: packets, frames and serial bytes, in order.
     outputs: [u8; 32],
-    roll: Roll,
+    cluster_state: ClusterState,
     changes: Option<Changes>,
     stopped: Option<Stopped>,
     applied: Index,
@@ -188,7 +194,7 @@ pub struct Guest {
 
 impl Guest {
     /// The guest before the first entry after `genesis`: switched on, or going on from the machine `saved`. `networks`: of its
-    /// cards, in their order. If `genesis` has an [`Outline`], the guest has the disks and cards that this names.
+    /// cards, in their order. If `genesis` has an [`DeviceConfig`], the guest has the disks and cards that this names.
     ///
     /// # Errors
     /// The definition, the settings or the saved machine cannot be used.
@@ -198,7 +204,11 @@ impl Guest {
         saved: Option<&State>,
         genesis: &Entry,
     ) -> Result<Guest, GuestError> {
-        let fitted = Fitted::new(definition, networks, Outline::first(genesis)?.map(Outlines::first))?;
+        let fitted = Fitted::new(
+            definition,
+            networks,
+            DeviceConfig::first(genesis)?.map(DeviceConfigs::first),
+        )?;
         let machine = match saved {
             Some(state) => Machine::resume(&fitted.definition, state)?,
             None => Machine::new(&fitted.definition)?,
@@ -208,7 +218,7 @@ impl Guest {
             networks: Networks::new(&fitted.networks)?,
             people: People::default(),
             outputs: [0; 32],
-            roll: Roll::at(genesis),
+            cluster_state: ClusterState::at(genesis),
             changes: fitted.changes,
             stopped: None,
             applied: genesis.index,
@@ -277,24 +287,26 @@ impl Guest {
         self.change();
         let begin = nat::AgreedTime(self.machine.time().0);
         let mut outcome = Outcome::new();
-        let turns = self.roll.take_in(entry);
+        let turns = self.cluster_state.take_in(entry);
         outcome.turns = turns.expect("the replica hands out entries whose inputs are next");
         if let Some(changes) = &mut self.changes {
-            changes.outlines.take_in(&outcome.turns);
+            changes.device_configs.take_in(&outcome.turns);
         }
         outcome.effects.extend(outcome.turns.iter().filter_map(membership));
-        let mut inputs = self.networks.advance(begin, self.roll.ahead_ns(), &mut outcome);
+        let mut inputs = self
+            .networks
+            .advance(begin, self.cluster_state.ahead_ns(), &mut outcome);
         self.people.begin(entry.index, &self.machine, &mut inputs);
         let ignored: BTreeSet<usize> = outcome.turns.iter().filter_map(ignored).collect();
         for (_, input) in (0..).zip(&entry.inputs).filter(|(place, _)| !ignored.contains(place)) {
             // A sequencer appends nothing of an evicted node, but that node may append as sequencer itself.
             let is_signed = matches!(input.payload, Payload::Order(_));
-            if is_signed || !self.roll.is_evicted(input.id.origin) {
+            if is_signed || !self.cluster_state.is_evicted(input.id.origin) {
                 self.take_in(&input.payload, input.id.origin, begin, &mut inputs, &mut outcome);
             }
         }
         if self.machine.options().aware {
-            inputs.push(told(entry, self.machine.time(), &self.roll));
+            inputs.push(told(entry, self.machine.time(), &self.cluster_state));
         }
         let grant = machine::Grant {
             ticks: machine::Ticks(entry.grant.ticks),
@@ -316,7 +328,7 @@ impl Guest {
         let snapshots = outcome
             .turns
             .iter()
-            .any(|turn| matches!(turn, Turn::Snapshot(_) | Turn::Switched));
+            .any(|turn| matches!(turn, ClusterEvent::Snapshot(_) | ClusterEvent::Switched));
         if snapshots {
             self.machine.settle();
         }
@@ -448,9 +460,9 @@ impl Guest {
         let mut hash = blake3::Hasher::new();
         hash.update(&machine);
         self.networks.digest(&mut hash);
-        let rest = (self.networks.waiting(), &self.roll, &self.people);
+        let rest = (self.networks.waiting(), &self.cluster_state, &self.people);
         let rest = match &self.changes {
-            Some(changes) => postcard::to_stdvec(&(rest, &changes.outlines)),
+            Some(changes) => postcard::to_stdvec(&(rest, &changes.device_configs)),
             None => postcard::to_stdvec(&rest),
         };
         let rest = rest.expect("plain data: postcard cannot refuse it");
@@ -490,8 +502,13 @@ impl Guest {
 
     /// The roll after the last applied entry.
     #[must_use]
-    pub fn roll(&self) -> &Roll {
-        &self.roll
+    pub fn cluster_state(&self) -> &ClusterState {
+        &self.cluster_state
+    }
+
+    #[doc(hidden)]
+    pub fn roll(&self) -> &ClusterState {
+        self.cluster_state()
     }
 
     /// What differs from `other` besides machine and log: of what is for people.
@@ -517,9 +534,9 @@ impl Guest {
     }
 }
 
-fn membership(turn: &Turn) -> Option<Effect> {
+fn membership(turn: &ClusterEvent) -> Option<Effect> {
     match turn {
-        Turn::Membership { ready, leader } => Some(Effect::Membership {
+        ClusterEvent::Membership { ready, leader } => Some(Effect::Membership {
             ready: ready.clone(),
             leader: *leader,
         }),
@@ -528,9 +545,9 @@ fn membership(turn: &Turn) -> Option<Effect> {
 }
 
 /// The place of an input that does not count.
-fn ignored(turn: &Turn) -> Option<usize> {
+fn ignored(turn: &ClusterEvent) -> Option<usize> {
     match turn {
-        Turn::Ignored { place, .. } => Some(*place),
+        ClusterEvent::Ignored { place, .. } => Some(*place),
         _ => None,
     }
 }

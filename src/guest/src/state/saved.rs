@@ -6,7 +6,7 @@
 //!  4  1  format
 //!  5  1  length of the name of the version that executes the next entry; 0: the log names none
 //!  6  .  that name
-//!     .  in formats 2 and 3: postcard of `Outlines`
+//!     .  in formats 2 and 3: postcard of `DeviceConfigs`
 //!     .  postcard of `Description`, and of `Stopped` if the machine failed
 //! ```
 //! All formats begin like this up to the name, so that every version can tell which one has to read the rest.
@@ -17,10 +17,10 @@ use machine::state::parts::{Assembly, Space};
 use machine::strict::Hal;
 use machine::{Definition, Machine, State, StateError};
 use quorate_protocol::log::{Index, Version};
-use quorate_protocol::replica::roll::Roll;
+use quorate_protocol::replica::cluster_state::ClusterState;
 use serde::{Deserialize, Serialize};
 
-use super::change::{Changes, Fitted, Outlines};
+use super::change::{Changes, DeviceConfigs, Fitted};
 use super::network::{Networks, SavedNetwork};
 use super::people::People;
 use super::{Guest, GuestError, NetworkConfig, Stopped};
@@ -29,7 +29,7 @@ const MAGIC: [u8; 4] = *b"QGST";
 /// The format of descriptions that is written, that of a guest with outlines of the first format, that of a guest without any, and
 /// those that are read.
 const FORMAT: u8 = 3;
-const FORMAT_FIRST_OUTLINES: u8 = 2;
+const FORMAT_FIRST_DEVICE_CONFIGS: u8 = 2;
 const FORMAT_PLAIN: u8 = 1;
 pub(super) const FORMATS: RangeInclusive<u8> = FORMAT_PLAIN..=FORMAT;
 
@@ -41,7 +41,7 @@ pub struct Saved {
     machine: Vec<u8>,
     rest: Rest,
     stopped: Option<Stopped>,
-    outlines: Option<Outlines>,
+    device_configs: Option<DeviceConfigs>,
 }
 
 /// Everything replicated but the machine, and why it is off.
@@ -49,7 +49,7 @@ pub struct Saved {
 pub(super) struct Rest {
     pub(super) networks: Vec<SavedNetwork>,
     pub(super) outputs: [u8; 32],
-    roll: Roll,
+    cluster_state: ClusterState,
     people: People,
 }
 
@@ -72,7 +72,7 @@ impl Guest {
             machine: self.machine.save().0,
             rest: self.rest(),
             stopped: self.stopped.clone(),
-            outlines: self.changes.as_ref().map(|changes| changes.outlines.clone()),
+            device_configs: self.changes.as_ref().map(|changes| changes.device_configs.clone()),
         }
     }
 
@@ -80,7 +80,7 @@ impl Guest {
         Rest {
             networks: self.networks.save(),
             outputs: self.outputs,
-            roll: self.roll.clone(),
+            cluster_state: self.cluster_state.clone(),
             people: self.people.clone(),
         }
     }
@@ -90,7 +90,7 @@ impl Guest {
     /// # Errors
     /// The definition or the settings differ.
     pub fn restore(definition: &Definition, networks: &[NetworkConfig], saved: &Saved) -> Result<Guest, GuestError> {
-        let fitted = Fitted::new(definition, networks, saved.outlines.clone())?;
+        let fitted = Fitted::new(definition, networks, saved.device_configs.clone())?;
         let machine = Machine::restore(&fitted.definition, &State(saved.machine.clone()))?;
         let (at, stopped) = ((saved.applied, saved.chain), saved.stopped.clone());
         Guest::with(machine, fitted, at, saved.rest.clone(), stopped)
@@ -107,7 +107,7 @@ impl Guest {
         saved: &Saved,
         hal: Box<dyn Hal>,
     ) -> Result<Guest, GuestError> {
-        let fitted = Fitted::new(definition, networks, saved.outlines.clone())?;
+        let fitted = Fitted::new(definition, networks, saved.device_configs.clone())?;
         let machine = Machine::strict_from(&fitted.definition, &State(saved.machine.clone()), hal)?;
         let (at, stopped) = ((saved.applied, saved.chain), saved.stopped.clone());
         Guest::with(machine, fitted, at, saved.rest.clone(), stopped)
@@ -124,7 +124,7 @@ impl Guest {
             machine,
             networks: Networks::restore(&fitted.networks, rest.networks)?,
             outputs: rest.outputs,
-            roll: rest.roll,
+            cluster_state: rest.cluster_state,
             people: rest.people,
             changes: fitted.changes,
             stopped,
@@ -137,8 +137,13 @@ impl Guest {
     ///
     /// # Errors
     /// `description` is malformed.
-    pub fn roll_in(description: &[u8]) -> Result<Roll, GuestError> {
-        Ok(read(description)?.description.rest.roll)
+    pub fn cluster_state_in(description: &[u8]) -> Result<ClusterState, GuestError> {
+        Ok(read(description)?.description.rest.cluster_state)
+    }
+
+    #[doc(hidden)]
+    pub fn roll_in(description: &[u8]) -> Result<ClusterState, GuestError> {
+        Self::cluster_state_in(description)
     }
 
     /// The version that goes on from a description, whatever its format is.
@@ -166,17 +171,17 @@ impl Guest {
             rest: self.rest(),
         };
         const PLAIN: &str = "plain data: postcard cannot refuse it";
-        let name = self.roll.version().map_or("", Version::as_str).as_bytes();
+        let name = self.cluster_state.version().map_or("", Version::as_str).as_bytes();
         let length = u8::try_from(name.len()).expect("names of versions are short");
         let head = |format| [&MAGIC[..], &[format, length], name].concat();
         let head = match &self.changes {
-            Some(Changes { outlines, .. }) => {
-                let format = if outlines.have_first_format() {
-                    FORMAT_FIRST_OUTLINES
+            Some(Changes { device_configs, .. }) => {
+                let format = if device_configs.have_first_format() {
+                    FORMAT_FIRST_DEVICE_CONFIGS
                 } else {
                     FORMAT
                 };
-                postcard::to_extend(outlines, head(format)).expect(PLAIN)
+                postcard::to_extend(device_configs, head(format)).expect(PLAIN)
             }
             None => head(FORMAT_PLAIN),
         };
@@ -201,7 +206,7 @@ fn read_head(description: &[u8]) -> Option<(u8, Option<Version>, &[u8])> {
 
 /// All that [`Guest::describe`] writes.
 struct Described {
-    outlines: Option<Outlines>,
+    device_configs: Option<DeviceConfigs>,
     description: Description,
     stopped: Option<Stopped>,
 }
@@ -209,18 +214,18 @@ struct Described {
 fn read(description: &[u8]) -> Result<Described, GuestError> {
     let head = read_head(description).filter(|(format, ..)| FORMATS.contains(format));
     let (format, version, rest) = head.ok_or(GuestError::Format)?;
-    let (outlines, rest) = match format {
+    let (device_configs, rest) = match format {
         FORMAT_PLAIN => (None, rest),
-        _ => postcard::take_from_bytes(rest).map(|(outlines, rest)| (Some(outlines), rest))?,
+        _ => postcard::take_from_bytes(rest).map(|(device_configs, rest)| (Some(device_configs), rest))?,
     };
     let (description, rest) = postcard::take_from_bytes::<Description>(rest)?;
     // No digest covers the head.
-    if description.rest.roll.version() != version.as_ref() {
+    if description.rest.cluster_state.version() != version.as_ref() {
         return Err(GuestError::Format);
     }
     let stopped = (!rest.is_empty()).then(|| postcard::from_bytes(rest)).transpose()?;
     Ok(Described {
-        outlines,
+        device_configs,
         description,
         stopped,
     })
@@ -262,11 +267,11 @@ impl GuestAssembly {
         description: &[u8],
     ) -> Result<Self, GuestError> {
         let Described {
-            outlines,
+            device_configs,
             description,
             stopped,
         } = read(description)?;
-        let fitted = Fitted::new(definition, networks, outlines)?;
+        let fitted = Fitted::new(definition, networks, device_configs)?;
         Ok(GuestAssembly {
             machine: begin(&fitted.definition)?,
             fitted,

@@ -6,7 +6,7 @@ mod linux;
 mod seats;
 mod story;
 mod time;
-mod visitors;
+mod web_users;
 
 pub(crate) use story::*;
 
@@ -146,7 +146,10 @@ fn one_that_fails_alone_is_evicted() {
         let entry = story.entry(std::iter::once((0, payload)).chain(votes.drain(..)).collect());
         for (node, guest) in (0..).zip(&mut guests) {
             let outcome = guest.apply(&entry);
-            let out = outcome.turns.iter().filter(|turn| matches!(turn, Turn::Evicted(..)));
+            let out = outcome
+                .turns
+                .iter()
+                .filter(|turn| matches!(turn, ClusterEvent::Evicted(..)));
             evicted.extend(out.cloned());
             if outcome.vote {
                 let StateDigest { index, digest } = guest.current_digest();
@@ -156,7 +159,10 @@ fn one_that_fails_alone_is_evicted() {
         }
     }
     assert!(
-        evicted.len() >= 3 && evicted.iter().all(|turn| matches!(turn, Turn::Evicted(NodeId(2), _))),
+        evicted.len() >= 3
+            && evicted
+                .iter()
+                .all(|turn| matches!(turn, ClusterEvent::Evicted(NodeId(2), _))),
         "{evicted:?}"
     );
     let stopped = guests.map(|guest| guest.stopped().is_some());
@@ -174,7 +180,7 @@ fn only_operators_type_and_reset() {
     let mut guest = fresh(&genesis);
     let mut entries = vec![story.entry(vec![(0, Payload::Operators(vec![alice]))])];
     let mut said = vec![apply(&mut guest, &entries[0])];
-    let anchor = guest.roll().operators().anchor().unwrap();
+    let anchor = guest.cluster_state().operators().anchor().unwrap();
     let mut session = Session::new("alice".to_owned(), key(), 5);
     let mut order = |act| Payload::Order(Box::new(session.sign(anchor, act)));
     let mut types = |text: &str| {
@@ -214,7 +220,7 @@ fn only_operators_shut_down() {
             guest.apply(&story.entry(vec![(0, payload)]));
             let devices = guest.machine().devices();
             let (_, gpio) = devices.iter().find(|(name, _)| *name == "pl061").unwrap();
-            (gpio["edges"] != 0, guest.roll().operators().anchor())
+            (gpio["edges"] != 0, guest.cluster_state().operators().anchor())
         };
         let needs_order = !operators.is_empty();
         let (pressed, anchor) = after(Payload::Operators(operators));

@@ -27,18 +27,18 @@ use quorate_protocol::log::LogError;
 const BATCH_WORDS: usize = 10_000;
 
 /// Registers and memory of a guest that was not yet switched on, in the database at `url`: those of an earlier run of the
-/// machine named `machine` are gone. Each access gives up after `patience`. `memory:` keeps them in this process. Must not
+/// machine named `machine` are gone. Each access gives up after `time_limit`. `memory:` keeps them in this process. Must not
 /// be called, nor the result be used, inside a tokio runtime: accesses block.
 ///
 /// # Errors
 /// See [`LogError`].
-pub fn open(url: &str, machine: &str, patience: Duration) -> Result<Box<dyn Hal>, LogError> {
+pub fn open(url: &str, machine: &str, time_limit: Duration) -> Result<Box<dyn Hal>, LogError> {
     Ok(match url.split_once(':') {
         Some(("memory", "")) => Box::new(Cells::new()),
         Some(("sqlite", path)) if !path.is_empty() => {
-            Box::new(sqlite::Sqlite::open(Path::new(path), machine, patience)?)
+            Box::new(sqlite::Sqlite::open(Path::new(path), machine, time_limit)?)
         }
-        _ => Box::new(postgres::Postgres::open(url, machine, patience)?),
+        _ => Box::new(postgres::Postgres::open(url, machine, time_limit)?),
     })
 }
 

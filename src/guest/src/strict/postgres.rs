@@ -46,23 +46,23 @@ const WORDS: &str = "SELECT address, value FROM strict_memory
 pub(super) struct Postgres {
     lane: Lane,
     run: i64,
-    patience: Duration,
+    time_limit: Duration,
     /// Carries the connection; last, so that it outlives it.
     runtime: Runtime,
 }
 
 impl Postgres {
-    pub(super) fn open(url: &str, machine: &str, patience: Duration) -> Result<Postgres, LogError> {
+    pub(super) fn open(url: &str, machine: &str, time_limit: Duration) -> Result<Postgres, LogError> {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| LogError::Unavailable(format!("the runtime cannot start: {error}")))?;
         let this = Postgres {
             lane: Lane::new("strict", Settings::parse(url)?),
             run: new_run()?,
-            patience,
+            time_limit,
             runtime,
         };
         for statement in TABLES {
-            this.runtime.block_on(create(&this.lane, patience, statement))?;
+            this.runtime.block_on(create(&this.lane, time_limit, statement))?;
         }
         for statement in FORGET {
             this.call(statement, &[&machine])?;
@@ -76,7 +76,7 @@ impl Postgres {
 
     /// One statement, committed.
     fn call(&self, statement: &'static str, params: &[&(dyn ToSql + Sync)]) -> Result<Done, LogError> {
-        let answer = async { self.lane.run(Instant::now() + self.patience, statement, params).await };
+        let answer = async { self.lane.run(Instant::now() + self.time_limit, statement, params).await };
         self.runtime.block_on(answer)?.done()
     }
 

@@ -36,12 +36,12 @@ const WORDS: &str = "SELECT address, value FROM strict_memory
 pub(super) struct Sqlite {
     connection: Connection,
     run: i64,
-    patience: Duration,
+    time_limit: Duration,
 }
 
 impl Sqlite {
-    pub(super) fn open(path: &Path, machine: &str, patience: Duration) -> Result<Sqlite, LogError> {
-        let until = Instant::now() + patience;
+    pub(super) fn open(path: &Path, machine: &str, time_limit: Duration) -> Result<Sqlite, LogError> {
+        let until = Instant::now() + time_limit;
         let mut connection = persist(until, || connect(path, OpenFlags::SQLITE_OPEN_CREATE))?;
         let run = new_run()?;
         persist(until, || {
@@ -59,12 +59,12 @@ impl Sqlite {
         Ok(Sqlite {
             connection,
             run,
-            patience,
+            time_limit,
         })
     }
 
     fn value(&self, statement: &str, key: impl Params + Copy) -> Result<Option<u32>, LogError> {
-        let value = persist(Instant::now() + self.patience, || {
+        let value = persist(Instant::now() + self.time_limit, || {
             let mut statement = self.connection.prepare_cached(statement)?;
             Ok(statement.query_row(key, |row| row.get::<_, i64>(0)).optional()?)
         })?;
@@ -73,7 +73,7 @@ impl Sqlite {
 
     /// Rows changed.
     fn change(&self, statement: &str, values: impl Params + Copy) -> Result<usize, LogError> {
-        persist(Instant::now() + self.patience, || {
+        persist(Instant::now() + self.time_limit, || {
             Ok(self.connection.prepare_cached(statement)?.execute(values)?)
         })
     }
@@ -107,7 +107,7 @@ impl Sqlite {
 
     fn load(&mut self, words: &[(u32, u32)]) -> Result<(), LogError> {
         let run = self.run;
-        persist(Instant::now() + self.patience, || {
+        persist(Instant::now() + self.time_limit, || {
             let changes = self.connection.transaction()?;
             {
                 let mut statement = changes.prepare_cached(SET_WORD)?;
@@ -121,7 +121,7 @@ impl Sqlite {
 
     fn words(&self, from: u32, end: u32) -> Result<Vec<(u32, u32)>, LogError> {
         let key = (self.run, from, end, BATCH_WORDS as i64);
-        let rows: Vec<(i64, i64)> = persist(Instant::now() + self.patience, || {
+        let rows: Vec<(i64, i64)> = persist(Instant::now() + self.time_limit, || {
             let mut statement = self.connection.prepare_cached(WORDS)?;
             let rows = statement.query_map(key, |row| Ok((row.get(0)?, row.get(1)?)))?;
             Ok(rows.collect::<Result<_, _>>()?)

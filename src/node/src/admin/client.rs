@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_protocol::log::{Button, EncodedOutline, Order, Size, Step};
+use quorate_protocol::log::{Button, EncodedDeviceConfig, Order, Size, Step};
 use serde::de::DeserializeOwned;
 
 use super::{AdminError, Authority, DigestAt, Readmitted, Reply, Request, Status};
@@ -89,8 +89,13 @@ impl Client {
     ///
     /// # Errors
     /// See [`Client::status`].
-    pub fn outline(mut self) -> Result<Option<EncodedOutline>, AdminError> {
+    pub fn device_config(mut self) -> Result<Option<EncodedDeviceConfig>, AdminError> {
         self.ask(&Request::Outline {})
+    }
+
+    #[doc(hidden)]
+    pub fn outline(self) -> Result<Option<EncodedDeviceConfig>, AdminError> {
+        self.device_config()
     }
 
     /// Presses a button of the board. `order`: the same, signed by an operator, if there are any.

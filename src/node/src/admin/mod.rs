@@ -55,7 +55,7 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// Who may type at the console, reset the board and readmit nodes.
     fn operators(&self) -> impl Future<Output = Result<Authority, Refusal>> + Send;
     /// The guest's disks and cards, if the log names them.
-    fn outline(&self) -> Option<quorate_protocol::log::EncodedOutline> {
+    fn outline(&self) -> Option<quorate_protocol::log::EncodedDeviceConfig> {
         None
     }
     /// A page of the flows that come `after` this NIC and id.

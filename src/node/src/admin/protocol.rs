@@ -24,7 +24,8 @@ pub enum Request {
     },
     /// Who may type at the console, reset the board and readmit nodes: answered by [`Authority`].
     Operators {},
-    /// The guest's disks and cards: answered by an [`EncodedOutline`](quorate_protocol::log::EncodedOutline), or `null` if the log has none.
+    /// The guest's disks and cards: answered by an [`EncodedDeviceConfig`](quorate_protocol::log::EncodedDeviceConfig), or
+    /// `null` if the log has none.
     Outline {},
     /// The translation's flows: answered by a list of at most [`FLOWS_PAGE`](super::FLOWS_PAGE) [`FlowStatus`](super::FlowStatus).
     Flows {
@@ -37,7 +38,8 @@ pub enum Request {
     Speaking {},
     /// The guest's serial port: answered by `null`, then bytes in both directions.
     Console {
-        /// A trial order (see [`Session::trial`](quorate_protocol::log::order::Session::trial)). After it, the client sends an order on each
+        /// A trial order (see [`Session::trial`](quorate_protocol::log::order::Session::trial)). After it, the client sends an
+        /// order on each
         /// line, as JSON, instead of bytes.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         order: Option<Box<Order>>,

@@ -9,8 +9,8 @@ use machine::board::Board;
 use quorate_guest::config::Config;
 use quorate_guest::state::Stopped;
 use quorate_host::clock;
-use quorate_protocol::log::{Act, Button, EncodedOutline, Index, Log, NodeId, Order, Payload, StateDigest};
-use quorate_protocol::replica::roll::{Deed, Ignored};
+use quorate_protocol::log::{Act, Button, EncodedDeviceConfig, Index, Log, NodeId, Order, Payload, StateDigest};
+use quorate_protocol::replica::cluster_state::{AuditAction, Ignored};
 use quorate_protocol::replica::{Activity, Event, Mono, Role};
 use quorate_store::Store;
 use quorate_store::heartbeats::Heartbeats;
@@ -87,7 +87,7 @@ pub(super) struct Backend {
     capture: Capture,
     seats: Option<Seats>,
     /// The guest's. It stays the same as long as one process is the node.
-    outline: Option<EncodedOutline>,
+    outline: Option<EncodedDeviceConfig>,
     speaking: watch::Sender<Speaking>,
 }
 
@@ -173,7 +173,7 @@ impl AdminBackend for Backend {
         }
     }
 
-    fn outline(&self) -> Option<EncodedOutline> {
+    fn outline(&self) -> Option<EncodedDeviceConfig> {
         self.outline.clone()
     }
 
@@ -213,7 +213,7 @@ impl Admin {
         config: &Config,
         capture: Capture,
         seats: Option<Seats>,
-        outline: Option<EncodedOutline>,
+        outline: Option<EncodedDeviceConfig>,
         metrics: Option<(TcpListener, Durations)>,
         mut stopped: watch::Receiver<()>,
     ) -> Result<Admin, NodeError> {
@@ -293,13 +293,17 @@ impl Admin {
     }
 
     /// An operator did something.
-    pub(super) fn ordered(&self, operator: &str, deed: Deed) {
+    pub(super) fn ordered(&self, operator: &str, deed: AuditAction) {
         match deed {
-            Deed::Typed => info!(operator, "an operator types at the console"),
-            Deed::Pressed(button) => info!(operator, %button, "an operator presses a button of the guest's board"),
-            Deed::Resized(size) => info!(operator, %size, "an operator changes the guest's size"),
-            Deed::Upgraded => info!(operator, "an operator takes a step of an upgrade"),
-            Deed::Readmitted(node) => info!(operator, node = %self.node_name(node), "an operator readmits a node"),
+            AuditAction::Typed => info!(operator, "an operator types at the console"),
+            AuditAction::Pressed(button) => {
+                info!(operator, %button, "an operator presses a button of the guest's board")
+            }
+            AuditAction::Resized(size) => info!(operator, %size, "an operator changes the guest's size"),
+            AuditAction::Upgraded => info!(operator, "an operator takes a step of an upgrade"),
+            AuditAction::Readmitted(node) => {
+                info!(operator, node = %self.node_name(node), "an operator readmits a node")
+            }
         }
     }
 
@@ -333,13 +337,13 @@ pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call
         Call::Digest(at, reply) => node.executor.command(Command::Digest { at, reply })?,
         Call::Flows(after, reply) => flows::list(node, after, reply)?,
         Call::Operators(reply) => {
-            let operators = node.replica.roll().operators();
+            let operators = node.replica.cluster_state().operators();
             let (anchor, operators) = (operators.anchor(), operators.in_force().to_vec());
-            let web = web::site(&node.admin.config, node.replica.roll());
+            let web = web::site(&node.admin.config, node.replica.cluster_state());
             drop(reply.send(Authority { operators, anchor, web })); // the client hung up: nobody to tell
         }
         Call::TryOffer(order, reply) => return Ok(web::try_offer(node, order, reply)),
-        Call::Standing(id, reply) => drop(reply.send(web::standing(node.replica.roll(), &id))),
+        Call::Standing(id, reply) => drop(reply.send(web::standing(node.replica.cluster_state(), &id))),
         Call::Offer(payload, reply) => {
             let allowed = allowed(node, &payload);
             let is_trial = matches!(&payload, Payload::Order(order) if order.count == 0);
@@ -364,7 +368,7 @@ pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call
 
 /// Whether console input, a button, a readmission or an order would count. All nodes decide that again when it is in the log.
 pub(super) fn allowed<L: Log>(node: &Node<L>, payload: &Payload) -> Result<(), Refusal> {
-    let operators = node.replica.roll().operators();
+    let operators = node.replica.cluster_state().operators();
     let button = match payload {
         Payload::Order(order) => match order.act {
             Act::Press(button) => Some(button),
@@ -389,7 +393,11 @@ pub(super) fn allowed<L: Log>(node: &Node<L>, payload: &Payload) -> Result<(), R
     }
     node.may_switch(payload)?;
     match payload {
-        Payload::Order(order) => node.replica.roll().check(order).map_err(|why| Refusal(why.to_string())),
+        Payload::Order(order) => node
+            .replica
+            .cluster_state()
+            .check(order)
+            .map_err(|why| Refusal(why.to_string())),
         _ if operators.in_force().is_empty() => Ok(()),
         _ => Err(Refusal("only an operator may do this, with a signature".into())),
     }
@@ -398,7 +406,7 @@ pub(super) fn allowed<L: Log>(node: &Node<L>, payload: &Payload) -> Result<(), R
 /// Whether a node may be readmitted; then it is offered to the log.
 fn readmit<L: Log>(node: &mut Node<L>, name: &str, order: Option<Box<Order>>, reply: ReadmitReply) -> Option<Event> {
     let known = node.admin.config.cluster.node_id(name);
-    let Some(id) = known.filter(|id| node.replica.roll().is_evicted(*id)) else {
+    let Some(id) = known.filter(|id| node.replica.cluster_state().is_evicted(*id)) else {
         let why = if known.is_some() {
             "is not evicted"
         } else {
@@ -433,7 +441,7 @@ fn status<L: Log>(node: &Node<L>) -> Status {
         Role::Candidate(_) => None,
         Role::Sequencer(_) => Some(node.me),
     };
-    let operators = node.replica.roll().operators().in_force().iter();
+    let operators = node.replica.cluster_state().operators().in_force().iter();
     let lag_ns = statistics.committed_time.0.saturating_sub(statistics.time.0);
     Status {
         machine: config.cluster.machine.clone(),
@@ -481,7 +489,7 @@ fn status<L: Log>(node: &Node<L>) -> Status {
         behind: None,
         copy_fault: node.copy_fault(),
         evicted: overview::evicted(node),
-        split: node.replica.roll().split().map(|index| index.0),
+        split: node.replica.cluster_state().split().map(|index| index.0),
         operators: operators.map(|operator| operator.name.clone()).collect(),
         ignored: statistics.ignored,
         links: node.peers.counters(),

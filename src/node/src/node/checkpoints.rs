@@ -110,7 +110,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             // Perhaps of an earlier snapshot, whose contents the newest one needs, too.
             Uploaded::More => {
                 self.gets_on();
-                let requested = self.replica.roll().requested();
+                let requested = self.replica.cluster_state().requested();
                 requested.map_or(Ok(()), |newest| self.handle(Event::Storing(newest.index)))
             }
             Uploaded::Whole {
@@ -156,16 +156,16 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             self.gets_on();
             return self.handle(Event::Part).map(|()| false);
         };
-        let (roll, is_last) = (self.replica.roll(), self.replica.is_snapshot_last());
-        if is_last && roll.is_uploaded() {
-            let counts = roll.stored() == roll.requested().map(|last| last.index);
-            let may_count = 2 * roll.present().count() >= usize::from(roll.nodes());
+        let (cluster_state, is_last) = (self.replica.cluster_state(), self.replica.is_snapshot_last());
+        if is_last && cluster_state.is_uploaded() {
+            let counts = cluster_state.stored() == cluster_state.requested().map(|last| last.index);
+            let may_count = 2 * cluster_state.present().count() >= usize::from(cluster_state.nodes());
             let waits = self.checkpoints.uploaded_at.get_or_insert_with(Instant::now).elapsed() < VOTES_WITHIN;
             let has_all = self.replica.applied() == self.replica.committed();
             return Ok(!waits || has_all && (counts || !may_count));
         }
         let gives_up = since.elapsed() > if is_last { GETS_ON_WITHIN } else { SNAPSHOT_WITHIN };
-        if gives_up && (is_last || roll.present().all(|node| node == self.me)) {
+        if gives_up && (is_last || cluster_state.present().all(|node| node == self.me)) {
             warn!("this node ends without a checkpoint of its last entry");
         }
         Ok(gives_up)
@@ -174,7 +174,12 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     /// The main loop has ended. The uploader may not get to this.
     pub(super) async fn finish_parting(&mut self) {
         self.peers.flush();
-        if let Some(stored) = self.replica.roll().stored().filter(|_| self.checkpoints.is_parting()) {
+        if let Some(stored) = self
+            .replica
+            .cluster_state()
+            .stored()
+            .filter(|_| self.checkpoints.is_parting())
+        {
             // If that fails, the next checkpoint does it.
             let _ = tokio::time::timeout(VOTES_WITHIN, self.log.raise(stored, AGREED)).await;
         }

@@ -92,7 +92,7 @@ pub trait Outlet {
     fn dropped(&self, _dropped: &Dropped) {}
 
     /// Tell the segment that the guest is here now: its MAC address, also in these VLANs, or its external addresses.
-    fn announce_station(&self, vlans: &BTreeSet<u16>);
+    fn announce_mac(&self, vlans: &BTreeSet<u16>);
 }
 
 /// Counters of sent and suppressed outputs, for the status.
@@ -240,7 +240,7 @@ impl<W: Outlet> Egress<W> {
 
     fn announce(&mut self, now: u64) {
         if self.speaker() == Some(self.me.0) && self.may_emit(now) && self.announcements.take(now) {
-            self.ways.iter().for_each(|way| way.wire.announce_station(&way.vlans));
+            self.ways.iter().for_each(|way| way.wire.announce_mac(&way.vlans));
         }
     }
 

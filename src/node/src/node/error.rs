@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use netbridge::TapError;
 use quorate_guest::checkpoint::LoadError;
 use quorate_guest::config::ConfigError;
-use quorate_guest::state::{GuestError, OutlineError};
+use quorate_guest::state::{DeviceConfigError, GuestError};
 use quorate_protocol::log::{CodecError, Index, LogError, Version};
 
 use super::build::NotInstalled;
@@ -66,7 +66,7 @@ pub enum NodeError {
     StartAgain(Version),
     /// A process cannot stand in for a successor if the switch brings a disk or a card.
     #[error("this process cannot go on after the switch: {0}")]
-    Outgrown(OutlineError),
+    Outgrown(DeviceConfigError),
     /// A shadow has read its settings when it started.
     #[error("the settings have changed since the trial began")]
     SettingsChanged,

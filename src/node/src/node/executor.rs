@@ -17,18 +17,22 @@ use quorate_guest::config::Release;
 use quorate_guest::state::{Effect, Outcome, Output, Stopped};
 use quorate_host::clock::mono_ns;
 use quorate_protocol::log::{AgreedTime, Entry, Index, NodeId, Payload, StateDigest};
-use quorate_protocol::replica::roll::Turn;
+use quorate_protocol::replica::cluster_state::ClusterEvent;
 use quorate_protocol::replica::{Applied, Written};
 use tokio::sync::oneshot;
 
 use crate::admin::{DiskStatus, MemoryStatus};
 use crate::node::confine;
-use crate::node::courtesy::{Duty, Polite, Yields};
 use crate::node::egress::Egress;
 use crate::node::flows::Listed;
-use crate::screen::Camera;
+use crate::node::scheduling::{Duty, ExecutorPriority, Yields};
+use crate::screen::FrameCapture;
 
-pub use warm::Warm;
+pub use warm::RunningGuest;
+
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use RunningGuest as Warm;
 
 /// Commands that may wait in front of the executor. The replica hands out at most 64 entries ahead (its flow control);
 /// the rest is room for digest requests.
@@ -139,9 +143,9 @@ pub struct Report {
 /// The handle the node keeps.
 pub struct Executor {
     commands: Option<SyncSender<Command>>,
-    thread: Option<Polite>,
+    thread: Option<ExecutorPriority>,
     /// The guest, when the thread has ended.
-    left: Receiver<Warm>,
+    left: Receiver<RunningGuest>,
     /// Entries that were handed over and not reported, and when the node learned of them.
     under_way: VecDeque<(Index, u64)>,
 }
@@ -158,22 +162,22 @@ impl Executor {
     /// The host cannot make a thread.
     pub fn start(
         me: NodeId,
-        mut warm: Warm,
+        mut warm: RunningGuest,
         mut egress: Egress,
         release: Release,
-        camera: Camera,
+        frame_capture: FrameCapture,
         report: impl Fn(Report) + Send + 'static,
     ) -> std::io::Result<Executor> {
         let (commands, queue) = sync_channel(QUEUE_MAX);
         let (guest, helpers) = (&warm.guest, std::mem::take(&mut warm.helpers));
         guest.vlans().for_each(|(nic, vlans)| egress.speaks_in(nic, vlans));
         // A checkpoint's members may be those of the log's end: then no entry says so again.
-        egress.membership(guest.roll().ready(), guest.roll().leader(), mono_ns());
+        egress.membership(guest.cluster_state().ready(), guest.cluster_state().leader(), mono_ns());
         let mut work = Work {
             me,
             warm,
             egress,
-            camera,
+            frame_capture,
             views: BTreeMap::new(),
             waiting: Vec::new(),
             record: Record::default(),
@@ -189,7 +193,7 @@ impl Executor {
         })?;
         Ok(Executor {
             commands: Some(commands),
-            thread: Some(Polite::new(thread, helpers, yields, mono_ns())),
+            thread: Some(ExecutorPriority::new(thread, helpers, yields, mono_ns())),
             left,
             under_way: VecDeque::new(),
         })
@@ -213,7 +217,7 @@ impl Executor {
     }
 
     /// Ends the thread, and returns its guest; `None`: it panicked.
-    pub fn leave(&mut self) -> Option<Warm> {
+    pub fn leave(&mut self) -> Option<RunningGuest> {
         self.commands = None; // the thread ends when the last sender is gone
         let helpers = self.thread.take()?.join();
         let mut warm = self.left.try_recv().ok()?;
@@ -319,9 +323,9 @@ struct Concluded {
 /// Everything the thread owns.
 struct Work {
     me: NodeId,
-    warm: Warm,
+    warm: RunningGuest,
     egress: Egress,
-    camera: Camera,
+    frame_capture: FrameCapture,
     /// Generations of the views the node has, by network card.
     views: BTreeMap<u8, u64>,
     waiting: Vec<(Index, DigestReply)>,
@@ -339,7 +343,7 @@ impl Work {
                 Command::Apply { entry, received } => {
                     report(self.apply(&entry, received, yields));
                     self.answer_digests();
-                    self.camera.ran(entry.seats_used());
+                    self.frame_capture.ran(entry.seats_used());
                 }
                 Command::Evidence { reply } => {
                     let digest = self.warm.guest.current_digest();
@@ -356,7 +360,7 @@ impl Work {
 
     /// Takes the pictures that are due, and waits for the next command.
     fn next(&mut self, queue: &Receiver<Command>) -> Option<Command> {
-        let Some(due) = self.camera.look(self.warm.guest.machine()) else {
+        let Some(due) = self.frame_capture.look(self.warm.guest.machine()) else {
             return queue.recv().ok();
         };
         match queue.recv_timeout(due.saturating_duration_since(Instant::now())) {
@@ -427,32 +431,42 @@ impl Work {
             cpus: self.warm.guest.machine().cpu_count(),
             memory: MemoryStatus::of(self.warm.guest.machine()),
             network_failure: outcome.network_failure,
-            is_switch: outcome.turns.contains(&Turn::Switched),
+            is_switch: outcome.turns.contains(&ClusterEvent::Switched),
         }
     }
 
     /// What follows here from what an entry says of the cluster. `vote`: the digest after it; the guest `stands` still since then.
-    fn conclude(&mut self, entry: &Entry, turns: &[Turn], vote: Option<StateDigest>, stands: Instant) -> Concluded {
+    fn conclude(
+        &mut self,
+        entry: &Entry,
+        turns: &[ClusterEvent],
+        vote: Option<StateDigest>,
+        stands: Instant,
+    ) -> Concluded {
         let (mut snapshot, mut snapshot_ns) = (None, None);
         let (mut wrong, mut differs) = (None, None);
         for turn in turns {
             match turn {
-                Turn::Snapshot(uploader) => {
+                ClusterEvent::Snapshot(uploader) => {
                     let digest = vote.expect("a snapshot is voted on");
                     snapshot = self
                         .warm
                         .snapshot((entry, digest), *uploader == self.me, &mut self.record);
                     snapshot_ns = Some(u64::try_from(stands.elapsed().as_nanos()).unwrap_or(u64::MAX));
                 }
-                Turn::Stored(index, _) => self.forget_before(*index),
+                ClusterEvent::Stored(index, _) => self.forget_before(*index),
                 // Others may agree before this node's vote is in the log.
-                Turn::Agreed(index, digest) | Turn::Unopposed(index, digest) => match self.own.is(*index, *digest) {
-                    Some(true) => self.release(*index),
-                    Some(false) => wrong = Some(*index),
-                    None => {}
-                },
+                ClusterEvent::Agreed(index, digest) | ClusterEvent::Unopposed(index, digest) => {
+                    match self.own.is(*index, *digest) {
+                        Some(true) => self.release(*index),
+                        Some(false) => wrong = Some(*index),
+                        None => {}
+                    }
+                }
                 // Not for the vote of an earlier start, and also if it was let in again since.
-                Turn::Evicted(node, index) if *node == self.me => differs = wrong.filter(|wrong| wrong == index),
+                ClusterEvent::Evicted(node, index) if *node == self.me => {
+                    differs = wrong.filter(|wrong| wrong == index)
+                }
                 _ => {}
             }
         }

@@ -183,7 +183,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
 
     /// Write a heartbeat.
     fn beat(&mut self) {
-        let (statistics, roll) = (&self.statistics, self.replica.roll());
+        let (statistics, cluster_state) = (&self.statistics, self.replica.cluster_state());
         let name = |node: &NodeId| self.admin.node_name(*node).into_owned();
         let heartbeat = Heartbeat {
             node: self.me,
@@ -196,8 +196,8 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             term: statistics.term,
             carrier: self.health.carrier,
             voted: self.votes.newest(),
-            evicted: roll.evicted().keys().map(name).collect(),
-            split: roll.split(),
+            evicted: cluster_state.evicted().keys().map(name).collect(),
+            split: cluster_state.split(),
             version: build::name().to_owned(),
         };
         self.statistics.statements += 1;
@@ -235,10 +235,10 @@ impl<L: Log + Store + Heartbeats> Node<L> {
 
     /// Remember the newest agreed checkpoint; the log forgets its agreed time when the next one is made.
     pub(super) fn note_checkpoint(&mut self) {
-        let roll = self.replica.roll();
-        let Some(stored) = roll.stored() else { return };
+        let cluster_state = self.replica.cluster_state();
+        let Some(stored) = cluster_state.stored() else { return };
         let known = self.health.checkpoint.filter(|(index, _)| *index == stored);
-        let requested = roll.requested().filter(|requested| requested.index == stored);
+        let requested = cluster_state.requested().filter(|requested| requested.index == stored);
         let at = requested.map(|requested| requested.at).or(known.and_then(|(_, at)| at));
         self.health.checkpoint = Some((stored, at));
         self.checkpoints.newest_at = self.checkpoints.newest_at.max(at.unwrap_or_default());

@@ -16,7 +16,6 @@ mod admission;
 mod backend;
 pub mod capture;
 mod checkpoints;
-pub mod courtesy;
 mod crash;
 mod drain;
 pub mod edge;
@@ -32,6 +31,7 @@ mod network;
 mod overview;
 mod refused;
 mod room;
+pub mod scheduling;
 mod start;
 mod statistics;
 mod upgrade;
@@ -57,7 +57,7 @@ use futures_util::stream::FuturesUnordered;
 use quorate_guest::copy::Copier;
 use quorate_host::clock;
 use quorate_protocol::log::{Index, Log, LogError, NodeId, Row, StateDigest};
-use quorate_protocol::replica::roll::Ignored;
+use quorate_protocol::replica::cluster_state::Ignored;
 use quorate_protocol::replica::{
     Action, Event, LogReply, LogRequest, Mono, Now, PeerMessage, Readiness, ReloadCause, Replica, Role, Votes,
 };
@@ -81,10 +81,14 @@ pub use start::run;
 pub use upgrade::Launch;
 pub use watched::HANGS_AFTER;
 
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use scheduling as courtesy;
+
 /// How often the uplinks and the executor are looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// Longer entries are sent to the other nodes only after the next append has begun.
-const DOORBELL_BYTES_MAX: usize = 32 << 10;
+const COMMIT_NOTICE_BYTES_MAX: usize = 32 << 10;
 /// Frames taken from the TAP before anything else is looked at again.
 const FRAMES_AT_ONCE: usize = 64;
 
@@ -133,7 +137,7 @@ struct Node<L> {
     watched: watched::Watched,
     actions: Vec<Action>,
     /// Large entries for other nodes: the next append begins first.
-    doorbells: Vec<(NodeId, PeerMessage)>,
+    commit_notices: Vec<(NodeId, PeerMessage)>,
     /// To whom the guest may not begin to talk.
     known: Arc<refused::Known>,
     _responder: crate::lan::Beside,
@@ -187,7 +191,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         self.handle(Event::Drain(!self.drain.announces()))?;
         loop {
-            if !self.doorbells.is_empty() {
+            if !self.commit_notices.is_empty() {
                 self.ring().await?;
             }
             let wake = self.replica.deadline().map_or(Duration::from_secs(1), |deadline| {
@@ -227,7 +231,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         let answers = &mut self.answers;
         let answer = poll_fn(|context| Poll::Ready(answers.poll_next_unpin(context))).await;
         yield_now().await; // the database's connection sends what was just asked
-        for (to, message) in self.doorbells.drain(..) {
+        for (to, message) in self.commit_notices.drain(..) {
             self.peers.send(to, &message);
         }
         match answer {
@@ -239,7 +243,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     /// Tell the replica, and do what it says; vote again where the log does not know who is right.
     fn handle(&mut self, event: Event) -> Result<(), Stop> {
         self.tell(event)?;
-        match self.votes.answer(self.replica.roll().split()) {
+        match self.votes.answer(self.replica.cluster_state().split()) {
             Some(vote) => self.tell(Event::Local(vote)),
             None => Ok(()),
         }
@@ -265,20 +269,23 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             Action::Log(tag, request) => self.ask(tag, request),
             Action::Send(to, message) => {
                 // A short doorbell must not overtake a long one: its receiver would read the store for the gap.
-                let is_doorbell = matches!(
+                let is_commit_notice = matches!(
                     message,
                     PeerMessage::Committed { .. } | PeerMessage::Abridged(_) | PeerMessage::Bare { .. }
                 );
-                if is_doorbell && (message.carried_bytes() > DOORBELL_BYTES_MAX || !self.doorbells.is_empty()) {
-                    self.doorbells.push((to, message));
+                if is_commit_notice
+                    && (message.carried_bytes() > COMMIT_NOTICE_BYTES_MAX || !self.commit_notices.is_empty())
+                {
+                    self.commit_notices.push((to, message));
                 } else {
                     self.peers.send(to, &message);
                 }
             }
             Action::Execute(entry) => {
                 self.statistics.committed(&entry);
-                self.viewers.committed(&entry, self.replica.roll(), &mut self.executor);
-                let is_out = |node| self.replica.roll().is_evicted(node);
+                self.viewers
+                    .committed(&entry, self.replica.cluster_state(), &mut self.executor);
+                let is_out = |node| self.replica.cluster_state().is_evicted(node);
                 self.health.committed(&entry, |node| self.admin.node_name(node), is_out);
                 self.executor.command(Command::Apply {
                     entry,
@@ -293,7 +300,10 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             Action::Readiness(readiness) => self.readiness(readiness),
             Action::Stored(index) => {
                 if let Some(uploader) = &self.uploader {
-                    uploader.agree(index, self.replica.roll().evicted().values().copied().collect());
+                    uploader.agree(
+                        index,
+                        self.replica.cluster_state().evicted().values().copied().collect(),
+                    );
                 }
             }
             Action::Role(role, cause) => {
@@ -372,7 +382,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
 
     /// Put the digest of this node's state into the log, for all to compare, unless it is of the past.
     fn vote(&mut self, vote: StateDigest) -> Result<(), Stop> {
-        let split = self.replica.roll().split();
+        let split = self.replica.cluster_state().split();
         match self.votes.note(vote, self.replica.readiness(), split) {
             Some(vote) => self.handle(Event::Local(vote)),
             None => self.vote_on_snapshot(vote.index, vote.digest),
@@ -447,7 +457,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
 
     /// Strangers are refused first when the database may run full.
     fn look_at_log(&mut self) {
-        let bytes = self.replica.roll().uncovered_bytes();
+        let bytes = self.replica.cluster_state().uncovered_bytes();
         let close = self.admin.config().cluster.checkpoint.is_log_too_long(bytes);
         if self.edges.close_to_strangers(close) {
             let log_mb = bytes / 1_000_000;
@@ -518,7 +528,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
              recomputed their states"
         );
         let config = self.admin.config();
-        if let (Some(program), Some(index)) = (&config.hooks.split, self.replica.roll().split()) {
+        if let (Some(program), Some(index)) = (&config.hooks.split, self.replica.cluster_state().split()) {
             hook::Run::split(program, &config.cluster.machine, &config.node, index.0).start();
         }
     }

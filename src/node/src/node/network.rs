@@ -121,8 +121,8 @@ impl<L: Log> Node<L> {
 
     /// The speaker at the log's end.
     pub(super) fn speaker(&self) -> Option<NodeId> {
-        let roll = self.replica.roll();
-        speaker(roll.ready(), roll.leader())
+        let cluster_state = self.replica.cluster_state();
+        speaker(cluster_state.ready(), cluster_state.leader())
     }
 
     /// Tells the edges and the responder at once when this changes: clients wait for the announcement.

@@ -2,7 +2,7 @@
 
 use quorate_host::clock;
 use quorate_protocol::log::{AgreedTime, Index, Log, NodeId};
-use quorate_protocol::replica::roll::{Agreement, Roll};
+use quorate_protocol::replica::cluster_state::{Agreement, ClusterState};
 use quorate_protocol::replica::{Mono, PeerView, Readiness};
 
 use super::{Node, build};
@@ -32,7 +32,7 @@ fn own<L: Log>(node: &Node<L>, now: Mono) -> NodeStatus {
         applied: Some(statistics.applied.0),
         lag_entries: Some(newest(node).0.saturating_sub(statistics.applied.0)),
         lag_ms: Some(statistics.committed_time.0.saturating_sub(statistics.time.0) / NS_PER_MS),
-        digest: digest(node.replica.roll(), node.me),
+        digest: digest(node.replica.cluster_state(), node.me),
         carrier: Some(node.health.carrier),
         heartbeat_age_ms: node.health.beaten_at.map(|at| age_ms(at, now)),
         heard_age_ms: None,
@@ -41,7 +41,7 @@ fn own<L: Log>(node: &Node<L>, now: Mono) -> NodeStatus {
 }
 
 fn other<L: Log>(node: &Node<L>, view: &PeerView, now: Mono) -> NodeStatus {
-    let (id, roll) = (view.node, node.replica.roll());
+    let (id, cluster_state) = (view.node, node.replica.cluster_state());
     let row = node
         .health
         .rows
@@ -49,7 +49,7 @@ fn other<L: Log>(node: &Node<L>, view: &PeerView, now: Mono) -> NodeStatus {
         .map(|seen| &seen.heartbeat)
         .find(|row| row.node == id);
     let said = view.status.filter(|_| view.fresh);
-    let state = state(view, roll);
+    let state = state(view, cluster_state);
     let applied = said.map(|said| said.applied).max(row.map(|row| row.applied));
     let time = applied.and_then(|applied| {
         let written = row.filter(|row| row.applied == applied).map(|row| row.time);
@@ -75,7 +75,7 @@ fn other<L: Log>(node: &Node<L>, view: &PeerView, now: Mono) -> NodeStatus {
         applied: applied.map(|index| index.0),
         lag_entries: applied.map(|index| newest(node).0.saturating_sub(index.0)),
         lag_ms: time.map(|time| behind_ms(node, time)),
-        digest: digest(roll, id),
+        digest: digest(cluster_state, id),
         carrier,
         heartbeat_age_ms: view.moved_at.map(|at| age_ms(at, now)),
         heard_age_ms: view.heard_at.map(|at| age_ms(at, now)),
@@ -84,13 +84,13 @@ fn other<L: Log>(node: &Node<L>, view: &PeerView, now: Mono) -> NodeStatus {
 }
 
 /// The log first, then both witnesses, then what the node says.
-fn state(view: &PeerView, roll: &Roll) -> NodeState {
+fn state(view: &PeerView, cluster_state: &ClusterState) -> NodeState {
     let said = view.status.filter(|_| view.fresh);
     match (said, view.still) {
-        _ if roll.is_evicted(view.node) => NodeState::Evicted,
+        _ if cluster_state.is_evicted(view.node) => NodeState::Evicted,
         (Some(said), _) if said.readiness == Readiness::DatabaseBehind => NodeState::DatabaseBehind,
         (Some(_), Some(true)) => NodeState::LostDatabase,
-        (Some(said), _) if said.readiness == Readiness::Ready && !roll.ready().contains(&view.node) => {
+        (Some(said), _) if said.readiness == Readiness::Ready && !cluster_state.ready().contains(&view.node) => {
             NodeState::Unlisted
         }
         (Some(said), _) => said.readiness.into(),
@@ -100,12 +100,12 @@ fn state(view: &PeerView, roll: &Roll) -> NodeState {
     }
 }
 
-fn digest(roll: &Roll, node: NodeId) -> DigestVerdict {
+fn digest(cluster_state: &ClusterState, node: NodeId) -> DigestVerdict {
     // Who was put out has no votes any more.
-    if let Some(index) = roll.evicted().get(&node) {
+    if let Some(index) = cluster_state.evicted().get(&node) {
         return DigestVerdict::Differs(index.0);
     }
-    match (roll.agreement(node), roll.vote(node)) {
+    match (cluster_state.agreement(node), cluster_state.vote(node)) {
         (Some(Agreement::Agrees(index)), _) => DigestVerdict::Agrees(index.0),
         (Some(Agreement::Differs(index)), _) => DigestVerdict::Differs(index.0),
         (Some(Agreement::Split(index)), _) => DigestVerdict::Split(index.0),
@@ -123,7 +123,7 @@ pub(super) fn checkpoint<L: Log>(node: &Node<L>) -> Option<CheckpointStatus> {
 }
 
 pub(super) fn evicted<L: Log>(node: &Node<L>) -> Vec<EvictedNode> {
-    let evicted = node.replica.roll().evicted().iter();
+    let evicted = node.replica.cluster_state().evicted().iter();
     let named = evicted.map(|(id, index)| EvictedNode {
         node: node.admin.node_name(*id).into_owned(),
         index: Some(index.0),

@@ -19,7 +19,7 @@ use quorate_guest::checkpoint::{LoadError, Trust, evidence};
 use quorate_guest::config::Config;
 use quorate_guest::copy::{Copier, Reached};
 use quorate_guest::files::images::follow_networks;
-use quorate_guest::state::{Guest, GuestError, Outline};
+use quorate_guest::state::{DeviceConfig, Guest, GuestError};
 use quorate_protocol::log::{Entry, Index, Keys, Log, LogError};
 use quorate_protocol::replica::{Readiness, ReloadCause, Replica, Start, Votes};
 use quorate_store::heartbeats::Heartbeats;
@@ -35,7 +35,7 @@ use super::watched::{self, Watched};
 use super::{Node, NodeError, Shutdown, Stop, backend, build as program, check_hooks, drain, health};
 use crate::lan::Beside;
 use crate::node::egress::Sent;
-use crate::node::executor::{Command, Warm};
+use crate::node::executor::{Command, RunningGuest};
 use crate::node::refused;
 use beginning::Makings;
 use behind::Waited;
@@ -45,7 +45,7 @@ use succession::Handed;
 
 /// How long a call to the store keeps trying by itself. The replica repeats what failed, so this only bounds how late it
 /// learns of it.
-pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 /// An evicted node's state is some 100 MB; it must not hold up the end for longer.
 const EVIDENCE_WITHIN: Duration = Duration::from_secs(60);
 /// Time between two attempts to reach the database at start.
@@ -158,7 +158,7 @@ async fn prepare(makings: &Makings, line: &Line, again: bool, left: Option<Left>
 
 /// The guest of a main loop that has ended because of the database.
 struct Left {
-    warm: Warm,
+    warm: RunningGuest,
     /// See [`behind::until_whole`].
     may_mend: bool,
     /// If the database lacks nothing, this state may be what is wrong.
@@ -166,7 +166,7 @@ struct Left {
 }
 
 impl Left {
-    fn after(cause: &ReloadCause, warm: Option<Box<Warm>>) -> Option<Left> {
+    fn after(cause: &ReloadCause, warm: Option<Box<RunningGuest>>) -> Option<Left> {
         let is_doubted = matches!(cause, ReloadCause::Split(_) | ReloadCause::Misfit { .. });
         match is_doubted {
             true => error!("loading the last agreed state again: {cause}"),
@@ -179,7 +179,7 @@ impl Left {
         })
     }
 
-    fn of_missing(warm: Warm) -> Left {
+    fn of_missing(warm: RunningGuest) -> Left {
         Left {
             warm,
             may_mend: false,
@@ -227,9 +227,9 @@ enum Ended {
     /// It was told to stop.
     Told,
     /// To compare its state with the database, or compute it again.
-    Reload(ReloadCause, Option<Box<Warm>>),
+    Reload(ReloadCause, Option<Box<RunningGuest>>),
     /// The database does not have the machine any more.
-    Missing(LogError, Option<Box<Warm>>),
+    Missing(LogError, Option<Box<RunningGuest>>),
     /// Somebody removed its TAP.
     TapGone,
     /// Or files of its copy.
@@ -243,7 +243,7 @@ enum Ended {
 /// What a node needs before it opens its sockets.
 struct Prepared {
     begun: Begun,
-    built: (Warm, Start),
+    built: (RunningGuest, Start),
     taps: Vec<Taps>,
     /// From the process that was the node a moment ago.
     inherited: Option<Inherited>,
@@ -326,7 +326,7 @@ async fn run_once(
 fn agreed_settings(config: &Config, guest: &Guest) -> Result<Config, GuestError> {
     guest.check_supply()?;
     let mut config = config.clone();
-    if let (Some(outline), Some(own)) = (guest.outline(), guest.other_settings()) {
+    if let (Some(outline), Some(own)) = (guest.device_config(), guest.other_settings()) {
         match own.continues(outline) {
             true => warn!(
                 "the machine has an older address translation, which drops IP fragments: `quorate guest apply` renews it"
@@ -480,7 +480,7 @@ fn trust<'a>(config: &Config, keys: &'a Keys) -> Trust<'a> {
 async fn open(
     config: &Config,
     begun: Begun,
-    (mut warm, start): (Warm, Start),
+    (mut warm, start): (RunningGuest, Start),
     taps: Vec<Taps>,
     stopped: watch::Receiver<()>,
     upgrade: Upgrade,
@@ -490,8 +490,8 @@ async fn open(
     let (capture, edges) = open_edges(config, taps, &known, &warm.guest)?;
     let (gate, sent) = (gate(config), Arc::new(Sent::default()));
     let egress = way_out(config, &edges, &gate, &sent);
-    let viewers = Viewers::start(config, warm.guest.roll()).await?;
-    let outline = warm.guest.outline().map(Outline::encode);
+    let viewers = Viewers::start(config, warm.guest.cluster_state()).await?;
+    let outline = warm.guest.device_config().map(DeviceConfig::encode);
     let copier = Some(copier(config, &mut warm, &start.end, incarnation)?);
     let checkpoints = Checkpoints::new(warm.stored_at());
     let (uploader, uploads) = uploader(config, &warm)?;
@@ -537,7 +537,7 @@ async fn open(
         drain: drain::Drain::new(),
         watched,
         actions: Vec::new(),
-        doorbells: Vec::new(),
+        commit_notices: Vec::new(),
         known,
         _responder: responder,
         viewers,

@@ -18,10 +18,10 @@ use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info, warn};
 
-use crate::node::courtesy::yield_to_others;
+use crate::node::scheduling::yield_to_others;
 
 /// How long a statement of the upload is tried.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// What is not needed any more is removed at most this often, once all of it is gone.
 const RETIRE_EVERY: Duration = Duration::from_secs(30);
 /// Pages removed before a job is looked for.
@@ -244,7 +244,7 @@ async fn work(target: &Target, mut queue: mpsc::Receiver<Job>, shared: &Shared, 
 
 async fn opened<'a>(target: &Target, store: &'a mut Option<AnyLog>) -> Result<&'a AnyLog, LogError> {
     if store.is_none() {
-        *store = Some(store::open(&target.url, &target.machine, PATIENCE, Missing::Refuse).await?);
+        *store = Some(store::open(&target.url, &target.machine, TIMEOUT, Missing::Refuse).await?);
     }
     Ok(store.as_ref().expect("opened above"))
 }

@@ -3,12 +3,12 @@
 use quorate_guest::config::Config;
 use quorate_protocol::log::{Entry, Payload, SeatInput};
 use quorate_protocol::replica::Event;
-use quorate_protocol::replica::roll::Roll;
+use quorate_protocol::replica::cluster_state::ClusterState;
 use tokio::sync::mpsc;
 
 use super::NodeError;
 use super::executor::Executor;
-use crate::screen::{Camera, Seats, Server, Tls};
+use crate::screen::{FrameCapture, Seats, Server, Tls};
 
 /// Viewers wait while so many control inputs do. So they never take the room of votes, and none of their keys is refused.
 const PENDING_MAX: u64 = 64;
@@ -25,7 +25,7 @@ pub(super) struct Viewers {
 
 impl Viewers {
     /// Begins to serve VNC.
-    pub(super) async fn start(config: &Config, roll: &Roll) -> Result<Viewers, NodeError> {
+    pub(super) async fn start(config: &Config, cluster_state: &ClusterState) -> Result<Viewers, NodeError> {
         let count = config.cluster.guest.screen.map_or(0, |screens| screens.seats);
         let (seats, inputs) = Seats::new(&config.cluster.machine, count);
         let mut viewers = Viewers {
@@ -35,7 +35,7 @@ impl Viewers {
             lists_operators: !config.cluster.operators.is_empty(),
             server: None,
         };
-        viewers.lock(roll);
+        viewers.lock(cluster_state);
         if count > 0 {
             let network = config
                 .vnc
@@ -52,8 +52,8 @@ impl Viewers {
         self.server.as_ref().map(|_| self.seats.clone())
     }
 
-    pub(super) fn camera(&self) -> Camera {
-        Camera::new(self.seats.clone())
+    pub(super) fn frame_capture(&self) -> FrameCapture {
+        FrameCapture::new(self.seats.clone())
     }
 
     /// Whether the input of a person may join so many `pending` control inputs.
@@ -83,16 +83,16 @@ impl Viewers {
     }
 
     /// `entry` is committed. If it has a key, a viewer here waits for the executor.
-    pub(super) fn committed(&self, entry: &Entry, roll: &Roll, executor: &mut Executor) {
-        self.lock(roll);
+    pub(super) fn committed(&self, entry: &Entry, cluster_state: &ClusterState, executor: &mut Executor) {
+        self.lock(cluster_state);
         if self.seats.are_watched() && entry.seats_used().next().is_some() {
             executor.hurry();
         }
     }
 
     /// This only spares the log: the roll of every node decides what counts.
-    fn lock(&self, roll: &Roll) {
-        let in_force = roll.operators().in_force();
+    fn lock(&self, cluster_state: &ClusterState) {
+        let in_force = cluster_state.operators().in_force();
         self.seats.set_locked(self.lists_operators || !in_force.is_empty());
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_guest::config::Config;
 use quorate_protocol::log::{Log, Payload};
 use quorate_protocol::replica::Event;
-use quorate_protocol::replica::roll::Roll;
+use quorate_protocol::replica::cluster_state::ClusterState;
 use tokio::sync::oneshot;
 
 use super::backend::{Backend, Call, allowed, stopping};
@@ -34,14 +34,14 @@ pub(super) fn try_offer<L: Log>(
     order: Payload,
     reply: oneshot::Sender<Result<bool, Refusal>>,
 ) -> Option<Event> {
-    let roll = node.replica.roll();
-    let has_counted = matches!(&order, Payload::Order(order) if roll.visitors().has_counted(order));
+    let cluster_state = node.replica.cluster_state();
+    let has_counted = matches!(&order, Payload::Order(order) if cluster_state.web_users().has_counted(order));
     let is_full = node
         .admin
         .config()
         .cluster
         .checkpoint
-        .is_log_too_long(roll.uncovered_bytes());
+        .is_log_too_long(cluster_state.uncovered_bytes());
     let offered = match node.viewers.has_room(node.replica.pending_control()) {
         _ if has_counted => Ok(true),
         _ if is_full => Err(Refusal(
@@ -78,20 +78,20 @@ pub(super) fn applied(server: Option<&Server>, report: &Report) {
     server.applied(report.applied.index, report.time, &bytes);
 }
 
-pub(super) fn standing(roll: &Roll, id: &str) -> Standing {
+pub(super) fn standing(cluster_state: &ClusterState, id: &str) -> Standing {
     Standing {
-        log: roll.visitors().log(),
-        began: roll.visitors().began(),
-        operators: roll.operators().in_force().to_vec(),
-        anchor: roll.visitors().anchor(),
-        sessions: roll.visitors().sessions(id).collect(),
+        log: cluster_state.web_users().log(),
+        began: cluster_state.web_users().began(),
+        operators: cluster_state.operators().in_force().to_vec(),
+        anchor: cluster_state.web_users().anchor(),
+        sessions: cluster_state.web_users().sessions(id).collect(),
     }
 }
 
-pub(super) fn site(config: &Config, roll: &Roll) -> Option<WebSite> {
+pub(super) fn site(config: &Config, cluster_state: &ClusterState) -> Option<WebSite> {
     Some(WebSite {
         urls: config.cluster.web.as_ref()?.urls(),
-        log: roll.visitors().log(),
+        log: cluster_state.web_users().log(),
         has_page: page::is_built(),
     })
 }

@@ -124,7 +124,7 @@ impl Outlet for Wire {
         }
     }
 
-    fn announce_station(&self, vlans: &BTreeSet<u16>) {
+    fn announce_mac(&self, vlans: &BTreeSet<u16>) {
         let (station, addresses) = {
             let ingress = self.ingress();
             (ingress.station_announcement(), ingress.announcements())

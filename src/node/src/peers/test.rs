@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use super::wire::FRAME_BYTES_MAX;
 use super::*;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Node {
     handle: PeersHandle,
@@ -47,7 +47,7 @@ impl Node {
                     };
                 }
                 // For a moment another test's connection may have the port that was let go of.
-                Err(error) if error.kind() == ErrorKind::AddrInUse && at.elapsed() < PATIENCE => {
+                Err(error) if error.kind() == ErrorKind::AddrInUse && at.elapsed() < TIMEOUT => {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
                 Err(error) => panic!("{}: {error}", config.listen),
@@ -75,9 +75,9 @@ impl Node {
 }
 
 async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    timeout(PATIENCE, future)
+    timeout(TIMEOUT, future)
         .await
-        .unwrap_or_else(|_| panic!("{what} within {PATIENCE:?}"))
+        .unwrap_or_else(|_| panic!("{what} within {TIMEOUT:?}"))
 }
 
 async fn until(what: &str, condition: impl Fn() -> bool) {
@@ -394,7 +394,7 @@ async fn a_peer_that_does_not_read_loses_its_link_and_nobody_waits() {
         sent += 1;
         assert!(sent < 10_000, "the queue is bounded");
     }
-    assert!(at.elapsed() < PATIENCE);
+    assert!(at.elapsed() < TIMEOUT);
     assert_eq!(a.next().await, PeerEvent::Down(NodeId(1)));
     drop(b);
 }

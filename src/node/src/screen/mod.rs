@@ -8,8 +8,8 @@
 //! [`Server`] listens for viewers, and `security` checks who they are. [`relay()`] runs on an operator's computer, and takes the
 //! keys out of a viewer's stream, so that they can be signed.
 
-mod camera;
 mod encode;
+mod frame_capture;
 mod hand;
 mod keys;
 mod message;
@@ -23,7 +23,7 @@ mod session;
 #[cfg(test)]
 mod test;
 
-pub use camera::Camera;
+pub use frame_capture::FrameCapture;
 pub use png::png;
 pub use relay::relay;
 pub use seats::Seats;

@@ -24,7 +24,7 @@ const NS_PER_BYTE: u64 = 1000;
 
 /// What a page sends.
 #[derive(Debug, Deserialize)]
-enum Wish {
+enum MachineSpec {
     /// Serial output after this entry, or no more of it.
     Serial(Option<Index>),
     /// Without its pass: that is the one of the login.
@@ -59,9 +59,9 @@ pub(super) async fn serve<H: Host>(socket: &mut Socket, pass: &Pass, site: &Site
                 due = due.max(Instant::now()) + Duration::from_nanos(NS_PER_BYTE * piece.bytes.len() as u64);
                 socket.send(frame(&piece, has_gap)).await?;
             }
-            wish = socket.receive(), if waiting.is_none() => match wish? {
-                Wish::Serial(after) => seen = after,
-                Wish::Order(order) => {
+            spec = socket.receive(), if waiting.is_none() => match spec? {
+                MachineSpec::Serial(after) => seen = after,
+                MachineSpec::Order(order) => {
                     let order = waiting.insert(checked(order, pass).ok_or(End::Closed)?);
                     offer_at = site.allowances.spend(pass.id(), order.encoded_bytes_max(), Instant::now());
                 }

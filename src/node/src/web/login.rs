@@ -33,7 +33,7 @@ pub(super) enum Purpose {
 }
 
 /// Somebody who has logged in.
-pub(super) struct Visitor {
+pub(super) struct WebUser {
     pub(super) pass: Pass,
     pub(super) purpose: Purpose,
     _place: Arc<String>,
@@ -64,10 +64,10 @@ impl Door {
         })
     }
 
-    pub(super) async fn login(&self, socket: &mut Socket, from: IpAddr, host: &impl Host) -> Result<Visitor, End> {
+    pub(super) async fn login(&self, socket: &mut Socket, from: IpAddr, host: &impl Host) -> Result<WebUser, End> {
         let admitted = self.admit(socket, host).await;
         match &admitted {
-            Ok(Visitor { pass, .. }) if self.is_news(Some(pass.id())) => {
+            Ok(WebUser { pass, .. }) if self.is_news(Some(pass.id())) => {
                 let (name, issuer) = (&pass.terms.name, &pass.terms.issuer);
                 info!(name, issuer, token = pass.id(), %from, "somebody opens the browser console");
             }
@@ -77,7 +77,7 @@ impl Door {
         admitted
     }
 
-    async fn admit(&self, socket: &mut Socket, host: &impl Host) -> Result<Visitor, End> {
+    async fn admit(&self, socket: &mut Socket, host: &impl Host) -> Result<WebUser, End> {
         let mut challenge = [0; 32];
         getrandom::fill(&mut challenge).map_err(|_| End::Closed)?;
         socket.say(json!({ "challenge": challenge })).await?;
@@ -87,7 +87,7 @@ impl Door {
         self.check(&pass, &host.standing(pass.id()).await?, clock::wall_ns())?;
         let full = End::Refused("Too many pages are open. Close one.");
         let _place = self.visits.take(pass.id()).ok_or(full)?;
-        Ok(Visitor { pass, purpose, _place })
+        Ok(WebUser { pass, purpose, _place })
     }
 
     /// Returns when `pass` no longer lets its holder in.

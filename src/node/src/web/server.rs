@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body;
 
-use super::login::{Purpose, Visitor};
+use super::login::{Purpose, WebUser};
 use super::places::Places;
 use super::socket::{End, Socket};
 use super::{Host, Site, console, page, past, screen};
@@ -84,8 +84,8 @@ async fn accept<H: Host>(listener: &TcpListener, site: &Arc<Site<H>>) -> Infalli
             tokio::spawn(async move {
                 let admitted = timeout(STRANGER_MAX, stranger(stream, from.ip(), &site)).await;
                 drop(place);
-                if let Ok(Some((socket, visitor))) = admitted {
-                    visit(socket, &visitor, &site).await;
+                if let Ok(Some((socket, web_user))) = admitted {
+                    visit(socket, &web_user, &site).await;
                 }
             });
         }
@@ -94,7 +94,7 @@ async fn accept<H: Host>(listener: &TcpListener, site: &Arc<Site<H>>) -> Infalli
 }
 
 /// From the first byte to the login; `None`: the connection has ended before.
-async fn stranger<H: Host>(stream: TcpStream, from: IpAddr, site: &Site<H>) -> Option<(Socket, Visitor)> {
+async fn stranger<H: Host>(stream: TcpStream, from: IpAddr, site: &Site<H>) -> Option<(Socket, WebUser)> {
     stream.set_nodelay(true).ok()?;
     let probes = TcpKeepalive::new()
         .with_time(SILENCE_MAX / 3)
@@ -116,7 +116,7 @@ async fn stranger<H: Host>(stream: TcpStream, from: IpAddr, site: &Site<H>) -> O
     connection.with_upgrades().await.ok()?;
     let mut socket = Socket::new(upgrade.into_inner()?.await.ok()?).await;
     match site.door.login(&mut socket, from, &*site.host).await {
-        Ok(visitor) => Some((socket, visitor)),
+        Ok(web_user) => Some((socket, web_user)),
         Err(end) => {
             close(socket, end).await;
             None
@@ -124,17 +124,17 @@ async fn stranger<H: Host>(stream: TcpStream, from: IpAddr, site: &Site<H>) -> O
     }
 }
 
-async fn visit<H: Host>(mut socket: Socket, visitor: &Visitor, site: &Site<H>) {
+async fn visit<H: Host>(mut socket: Socket, web_user: &WebUser, site: &Site<H>) {
     let served = async {
-        match visitor.purpose {
-            Purpose::Console => console::serve(&mut socket, &visitor.pass, site).await,
+        match web_user.purpose {
+            Purpose::Console => console::serve(&mut socket, &web_user.pass, site).await,
             Purpose::Screen { seat } => screen::serve(&mut socket, site.host.seats(), seat).await,
             Purpose::Past => past::serve(&mut socket, site).await,
         }
     };
     let Err(end) = tokio::select! {
         end = served => end,
-        end = site.door.watch(&visitor.pass, &*site.host) => end,
+        end = site.door.watch(&web_user.pass, &*site.host) => end,
     };
     close(socket, end).await;
 }

@@ -22,8 +22,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AgreedTime, Chain, EncodedOutline, Entry, Finding, Grant, Index, Input, InputId, LogError, NodeId, Payload, Row,
-    Signatures, Step, Term, Version,
+    AgreedTime, Chain, EncodedDeviceConfig, Entry, Finding, Grant, Index, Input, InputId, LogError, NodeId, Payload,
+    Row, Signatures, Step, Term, Version,
 };
 
 use bounds::OFFER_SIGNATURE_BYTES_MAX;
@@ -48,7 +48,7 @@ pub const READY_MAX: usize = 1024;
 const MAGIC: [u8; 4] = *b"QLOG";
 const VERSION: u16 = 11;
 /// Entries that let no disk pause are written in this format at most, so that the program before this one reads them.
-const VERSION_OUTLINE: u16 = 10;
+const VERSION_DEVICE_CONFIG: u16 = 10;
 /// Those that say nothing of an outline either have this one.
 const VERSION_PLAIN: u16 = 9;
 /// The oldest format that is read. 8 has no inputs about upgrades.
@@ -193,7 +193,7 @@ impl Entry {
 
     /// The same, also naming the guest's first `outline`.
     #[must_use]
-    pub fn outlining(self, version: Version, outline: EncodedOutline) -> Entry {
+    pub fn outlining(self, version: Version, outline: EncodedDeviceConfig) -> Entry {
         self.naming(version.clone()).saying(Step::Change { version, outline })
     }
 
@@ -388,8 +388,8 @@ impl Entry {
     fn version(&self) -> u16 {
         let needs = |input: &Input| match &input.payload {
             Payload::DiskPause { .. } => VERSION,
-            Payload::Tried { finding, .. } if *finding == Finding::OtherSettings => VERSION_OUTLINE,
-            payload if payload.step().and_then(Step::outline).is_some() => VERSION_OUTLINE,
+            Payload::Tried { finding, .. } if *finding == Finding::OtherSettings => VERSION_DEVICE_CONFIG,
+            payload if payload.step().and_then(Step::device_config).is_some() => VERSION_DEVICE_CONFIG,
             _ => VERSION_PLAIN,
         };
         self.inputs.iter().map(needs).max().unwrap_or(VERSION_PLAIN)

@@ -38,9 +38,13 @@ pub use order::{Act, Anchor, Button, Operator, Order, Size};
 pub use pass::Pass;
 pub use seat::{SeatEvent, SeatInput};
 pub use signing::{Keys, Offer, OfferSignature, Signature, SignatureError, Signatures};
-pub use upgrade::{EncodedOutline, Finding, Step, Version};
+pub use upgrade::{EncodedDeviceConfig, Finding, Step, Version};
 
 use serde::{Deserialize, Serialize};
+
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use EncodedDeviceConfig as EncodedOutline;
 
 /// Position of an entry in the log. 0 is the genesis entry.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -6,7 +6,7 @@
 //! - Each order names an entry that was new when it was signed, its **anchor**. Nobody knows the chain hash of an entry that is
 //!   yet to come. So the anchor proves how old the order is, without any clock, and in which log it counts.
 //!
-//! The log decides which orders count, and whose (`replica/roll/operators.rs`).
+//! The log decides which orders count, and whose (`replica/cluster_state/operators.rs`).
 
 use std::fmt;
 

@@ -2,7 +2,7 @@
 //!
 //! A **token** is a new secret key, and a pass for its public half. The browser signs its orders with this key, and each order
 //! carries the pass. So all nodes can check an order by themselves, and no node learns a secret. The holder of a pass is a
-//! **visitor**. The log decides which orders of visitors count (`replica/roll/visitors.rs`).
+//! **visitor**. The log decides which orders of visitors count (`replica/cluster_state/web_users.rs`).
 
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! What the log says about versions of the program: which one runs, which one is tried, and what each node found.
 //!
 //! The first entry names the version that begins, and the guest's first outline. The roll decides what counts later
-//! (`replica/roll/versions.rs`).
+//! (`replica/cluster_state/versions.rs`).
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,13 +10,19 @@ use serde::{Deserialize, Serialize};
 
 use super::Index;
 
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use DeviceConfigTooLong as OutlineTooLong;
+#[doc(hidden)]
+pub use EncodedDeviceConfig as EncodedOutline;
+
 /// Most bytes of a version's name.
 pub const VERSION_BYTES_MAX: usize = 48;
 /// Most bytes of a [`Step`] or a [`Finding`] in an entry, without an outline.
 pub(super) const UPGRADE_BYTES_MAX: usize = VERSION_BYTES_MAX + 4;
 
-/// Most bytes of an [`EncodedOutline`]: eight cards with as many addresses and rules as a translation takes have 47 KiB.
-const OUTLINE_BYTES_MAX: usize = 48 << 10;
+/// Most bytes of an [`EncodedDeviceConfig`]: eight cards with as many addresses and rules as a translation takes have 47 KiB.
+const DEVICE_CONFIG_BYTES_MAX: usize = 48 << 10;
 
 /// The name of a version, as Debian writes it: `0.2.0`, `1.0~rc1-2`.
 ///
@@ -66,28 +72,28 @@ impl fmt::Display for Version {
     }
 }
 
-/// A guest's disks and cards. The log only carries them; `Outline` says what they mean.
+/// A guest's disks and cards. The log only carries them; `DeviceConfig` says what they mean.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Vec<u8>")]
-pub struct EncodedOutline(Vec<u8>);
+pub struct EncodedDeviceConfig(Vec<u8>);
 
 /// So many bytes are no outline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("an outline has at most {OUTLINE_BYTES_MAX} bytes")]
-pub struct OutlineTooLong;
+#[error("an outline has at most {DEVICE_CONFIG_BYTES_MAX} bytes")]
+pub struct DeviceConfigTooLong;
 
-impl TryFrom<Vec<u8>> for EncodedOutline {
-    type Error = OutlineTooLong;
+impl TryFrom<Vec<u8>> for EncodedDeviceConfig {
+    type Error = DeviceConfigTooLong;
 
-    fn try_from(bytes: Vec<u8>) -> Result<EncodedOutline, OutlineTooLong> {
-        match bytes.len() <= OUTLINE_BYTES_MAX {
-            true => Ok(EncodedOutline(bytes)),
-            false => Err(OutlineTooLong),
+    fn try_from(bytes: Vec<u8>) -> Result<EncodedDeviceConfig, DeviceConfigTooLong> {
+        match bytes.len() <= DEVICE_CONFIG_BYTES_MAX {
+            true => Ok(EncodedDeviceConfig(bytes)),
+            false => Err(DeviceConfigTooLong),
         }
     }
 }
 
-impl EncodedOutline {
+impl EncodedDeviceConfig {
     /// The bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
@@ -115,22 +121,27 @@ pub enum Step {
         /// The version on trial; usually the one that runs.
         version: Version,
         /// What the guest gets.
-        outline: EncodedOutline,
+        outline: EncodedDeviceConfig,
     },
 }
 
 impl Step {
     /// The outline that it proposes.
     #[must_use]
-    pub fn outline(&self) -> Option<&EncodedOutline> {
+    pub fn device_config(&self) -> Option<&EncodedDeviceConfig> {
         match self {
             Step::Change { outline, .. } => Some(outline),
             Step::Try(_) | Step::Cancel | Step::Switch { .. } => None,
         }
     }
 
+    #[doc(hidden)]
+    pub fn outline(&self) -> Option<&EncodedDeviceConfig> {
+        self.device_config()
+    }
+
     pub(super) fn encoded_bytes_max(&self) -> usize {
-        UPGRADE_BYTES_MAX + self.outline().map_or(0, |outline| 3 + outline.0.len())
+        UPGRADE_BYTES_MAX + self.device_config().map_or(0, |outline| 3 + outline.0.len())
     }
 }
 

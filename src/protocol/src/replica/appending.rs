@@ -123,10 +123,14 @@ impl Replica {
         let RoleState::Barrier { reign, pending } = std::mem::replace(&mut self.role_state, RoleState::Follower) else {
             unreachable!("only a candidate and a sequencer have pending rows")
         };
-        let (me, roll, until) = (self.settings.me, self.follower.roll(), pending.entry.grant.until);
+        let (me, cluster_state, until) = (
+            self.settings.me,
+            self.follower.cluster_state(),
+            pending.entry.grant.until,
+        );
         self.role_state = RoleState::Sequencer(Box::new(SequencerState {
             reign,
-            sequencer: Sequencer::new(me, roll, until, self.now, self.settings.votes_urgent),
+            sequencer: Sequencer::new(me, cluster_state, until, self.now, self.settings.votes_urgent),
             behind_since: None,
             alone_since: None,
             backlog: Backlog::default(),

@@ -10,7 +10,7 @@ use crate::log::{
     APPENDS_MAX, AgreedTime, Appended, Entry, Head, Index, InputId, Keys, Lease, LogError, NewRow, NodeId, Offer,
     Operator, Payload, Row, Signature, Term,
 };
-use crate::replica::roll::{Deed, Ignored};
+use crate::replica::cluster_state::{AuditAction, Ignored};
 
 /// A moment of the monotonic clock: nanoseconds since some start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -286,7 +286,7 @@ pub enum Action {
     /// The same of another node, by the entry that was just committed.
     PeerEvicted(NodeId, Index),
     /// By the entry that was just committed, the operator of this name did something.
-    Ordered(String, Deed),
+    Ordered(String, AuditAction),
     /// An input that this node took in does not count: there are operators, and it is no order of theirs.
     Ignored(NodeId, Ignored),
     /// This node cannot go on with this log as it is. If the store has all that it has run, it computes its

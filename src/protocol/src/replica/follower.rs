@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use crate::log::{AgreedTime, Chain, CodecError, Entry, Head, Index, InputId, Keys, NodeId, Row, SignatureError};
 
-use crate::replica::roll::{Roll, Turn};
+use crate::replica::cluster_state::{ClusterEvent, ClusterState};
 
 #[cfg(test)]
 mod test;
@@ -104,7 +104,7 @@ pub struct Start {
     /// The entry up to which everything is applied: genesis, or a checkpoint's.
     pub end: Entry,
     /// The roll there.
-    pub roll: Roll,
+    pub roll: ClusterState,
 }
 
 impl Start {
@@ -113,7 +113,7 @@ impl Start {
     pub fn at(genesis: &Entry) -> Start {
         Start {
             end: genesis.clone(),
-            roll: Roll::at(genesis),
+            roll: ClusterState::at(genesis),
         }
     }
 }
@@ -144,13 +144,13 @@ pub struct Follower {
     /// The same since the last read began, which cannot refute it.
     fresh_rumour: Index,
     rejected: u64,
-    roll: Roll,
+    cluster_state: ClusterState,
     /// The newest entries, ascending, up to `end`.
     names: VecDeque<Name>,
     /// Nothing is handed out until the store was asked.
     is_doubted: bool,
     /// What entries changed in the roll and nobody has seen yet.
-    turns: Vec<Turn>,
+    turns: Vec<ClusterEvent>,
     /// An index that was known to exist before it was applied, and since when.
     goal: Option<(Index, Mono)>,
     /// See [`Follower::caught_up`].
@@ -182,7 +182,7 @@ impl Follower {
             rumour: genesis.index,
             fresh_rumour: genesis.index,
             rejected: 0,
-            roll: start.roll.clone(),
+            cluster_state: start.roll.clone(),
             names: VecDeque::from([Name::of(genesis)]),
             is_doubted: false,
             turns: Vec::new(),
@@ -214,19 +214,19 @@ impl Follower {
 
     /// What the log says of the cluster at its end.
     #[must_use]
-    pub fn roll(&self) -> &Roll {
-        &self.roll
+    pub fn cluster_state(&self) -> &ClusterState {
+        &self.cluster_state
     }
 
     /// What changed in the roll since the last call.
-    pub fn take_turns(&mut self) -> Vec<Turn> {
+    pub fn take_turns(&mut self) -> Vec<ClusterEvent> {
         std::mem::take(&mut self.turns)
     }
 
     /// The ready nodes as the log says at its end.
     #[must_use]
     pub fn ready(&self) -> &[NodeId] {
-        self.roll.ready()
+        self.cluster_state.ready()
     }
 
     /// Entries committed and not applied, and the instructions they grant.
@@ -487,9 +487,9 @@ impl Follower {
         entry
             .follows(&self.end)
             .map_err(|error| FollowError::Entry { index, error })?;
-        let turns = self.roll.take_in(&entry);
+        let turns = self.cluster_state.take_in(&entry);
         let turns = turns.map_err(|input| FollowError::Input { index, input })?;
-        self.is_switched = turns.contains(&Turn::Switched);
+        self.is_switched = turns.contains(&ClusterEvent::Switched);
         self.turns.extend(turns);
         self.ahead_ticks += entry.grant.ticks;
         self.waiting_bytes += bytes;

@@ -136,8 +136,8 @@ impl Holder {
     #[must_use]
     pub fn lost_holder(&self, now_mono: Mono, lease_ns: u64) -> Option<(NodeId, Mono)> {
         let (_, holder) = self.newest?;
-        let patience_ns = self.silence.patience_ns(now_mono, lease_ns);
-        let silent = self.heard_at.map(|at| at + patience_ns);
+        let time_limit_ns = self.silence.time_limit_ns(now_mono, lease_ns);
+        let silent = self.heard_at.map(|at| at + time_limit_ns);
         self.lost_at.or(silent).map(|at| (holder, at))
     }
 

@@ -21,16 +21,17 @@
 
 mod appending;
 mod bandwidth;
+mod censorship;
 mod clock;
+pub mod cluster_state;
+mod commit_notice;
 mod contract;
 mod distance;
-mod doorbell;
 mod fair;
 mod follower;
 pub mod grants;
 mod holder;
 mod membership;
-mod neglect;
 mod offers;
 mod pace;
 mod peers;
@@ -43,7 +44,6 @@ mod relay;
 mod reload;
 mod requests;
 mod roles;
-pub mod roll;
 mod sequencer;
 mod silence;
 mod snapshots;
@@ -57,8 +57,8 @@ mod throttle;
 mod votes;
 
 pub use bandwidth::Bandwidth;
+pub use commit_notice::Abridged;
 pub use contract::*;
-pub use doorbell::Abridged;
 pub use fair::flow_of;
 pub use follower::{FollowError, Start};
 pub use membership::{PeerStatus, PeerView};
@@ -69,12 +69,12 @@ use std::time::Duration;
 
 use crate::log::{APPENDS_MAX, Entry, Index, InputId, LogError, NodeId, Payload, Row, Term};
 
-use crate::replica::roll::{Roll, Turn};
-use doorbell::doorbell;
+use crate::replica::cluster_state::{ClusterEvent, ClusterState};
+use censorship::Censorship;
+use commit_notice::commit_notice;
 use follower::Follower;
 use holder::Holder;
 use membership::Peers;
-use neglect::Neglect;
 use offers::Offers;
 use pace::{Latency, Work};
 use placement::{Nominations, Writes};
@@ -85,6 +85,10 @@ use snapshots::Snapshots;
 use status::{STATUS_EVERY_NS, Said};
 use stored::Stored;
 use throttle::Throttle;
+
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use cluster_state as roll;
 
 /// One node's part in the agreement.
 #[derive(Debug)]
@@ -145,7 +149,7 @@ pub struct Replica {
     cause: Option<Cause>,
     /// When this node learned of the split.
     split_at: Option<Mono>,
-    neglect: Neglect,
+    censorship: Censorship,
     stored: Stored,
     /// When a peer last spoke of a term that the store had not shown.
     doubted_at: Mono,
@@ -201,7 +205,7 @@ impl Replica {
             stuck: None,
             cause: None,
             split_at: None,
-            neglect: Neglect::default(),
+            censorship: Censorship::default(),
             stored: Stored::default(),
             doubted_at: Mono::default(),
             relayed: 0,
@@ -306,8 +310,13 @@ impl Replica {
 
     /// The roll at the log's end, as far as the log is known here.
     #[must_use]
-    pub fn roll(&self) -> &Roll {
-        self.follower.roll()
+    pub fn cluster_state(&self) -> &ClusterState {
+        self.follower.cluster_state()
+    }
+
+    #[doc(hidden)]
+    pub fn roll(&self) -> &ClusterState {
+        self.cluster_state()
     }
 
     /// This node's inputs that wait for their commit.
@@ -389,15 +398,17 @@ impl Replica {
         for turn in self.follower.take_turns() {
             // What the log says of the past was acted on then.
             match &turn {
-                Turn::Ordered(operator, deed) if self.caught_up => {
+                ClusterEvent::Ordered(operator, deed) if self.caught_up => {
                     actions.push(Action::Ordered(operator.clone(), *deed));
                 }
-                Turn::Ignored { origin, why, .. } if self.caught_up => actions.push(Action::Ignored(*origin, *why)),
+                ClusterEvent::Ignored { origin, why, .. } if self.caught_up => {
+                    actions.push(Action::Ignored(*origin, *why))
+                }
                 _ => {}
             }
-            match (&turn, self.follower.roll().requested()) {
-                (Turn::Snapshot(_), _) => self.snapshots.unstored += 1,
-                (Turn::Stored(index, uploader), Some(requested)) => {
+            match (&turn, self.follower.cluster_state().requested()) {
+                (ClusterEvent::Snapshot(_), _) => self.snapshots.unstored += 1,
+                (ClusterEvent::Stored(index, uploader), Some(requested)) => {
                     self.snapshots.unstored = 0;
                     self.snapshots.took_ns = self.follower.end().grant.until.0.saturating_sub(requested.at.0);
                     if *uploader == self.settings.me {
@@ -406,7 +417,7 @@ impl Replica {
                 }
                 _ => {}
             }
-            if let Turn::Evicted(node, index) = turn
+            if let ClusterEvent::Evicted(node, index) = turn
                 && node != self.settings.me
             {
                 self.holder.lost(node, self.now.mono);
@@ -468,11 +479,11 @@ impl Replica {
         let is_outrun = self.is_outrun();
         let is_current = self.kept.is_current(is_outrun, self.confirmed_at, now);
         self.caught_up = self.follower.caught_up(now, lag_ns_max, confirmed && is_current);
-        let (me, roll) = (self.settings.me, self.follower.roll());
-        let evicted = roll.evicted().get(&me).copied();
+        let (me, cluster_state) = (self.settings.me, self.follower.cluster_state());
+        let evicted = cluster_state.evicted().get(&me).copied();
         let readiness = match (confirmed, self.caught_up, self.edge_fit) {
             _ if evicted.is_some() => Readiness::Evicted,
-            _ if roll.split().is_some() => Readiness::Split,
+            _ if cluster_state.split().is_some() => Readiness::Split,
             (false, _, _) => Readiness::Unconfirmed,
             _ if is_outrun => Readiness::DatabaseBehind,
             (_, false, _) => Readiness::CatchingUp,

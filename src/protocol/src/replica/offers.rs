@@ -7,7 +7,7 @@
 //!
 //! A numbered input keeps its number. Inputs are offered to the current sequencer in order and within a window. Offering
 //! starts again from the first input when the sequencer or the link to it has changed, or when there was no progress for a
-//! while. The log accepts each input only once (see [`Marks`](crate::replica::roll::Marks)), so repeated offers are
+//! while. The log accepts each input only once (see [`Marks`](crate::replica::cluster_state::Marks)), so repeated offers are
 //! harmless.
 
 use super::Mono;

@@ -18,7 +18,7 @@ impl Replica {
         self.holder.found(node);
         actions.push(Action::Send(node, self.status()));
         if self.upheld_term().is_some() {
-            actions.push(Action::Send(node, doorbell(&self.follower.end().to_row())));
+            actions.push(Action::Send(node, commit_notice(&self.follower.end().to_row())));
         }
         if self.holder.sequencer().is_some_and(|(_, sequencer)| sequencer == node) {
             self.offers.start_over();

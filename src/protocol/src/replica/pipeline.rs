@@ -15,8 +15,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::cluster_state::ClusterState;
 use super::distance::{CLOSE_NS, Distance};
-use super::roll::Roll;
 use super::{Apart, Mono};
 use crate::log::{APPENDS_MAX, AgreedTime, Entry, Index, Row};
 
@@ -100,7 +100,7 @@ pub struct Pipeline {
     pending: VecDeque<Pending>,
     distance: Distance,
     /// The roll after an entry that is not committed yet, while there are such entries.
-    foreseen: Option<(Index, Roll)>,
+    foreseen: Option<(Index, ClusterState)>,
 }
 
 impl Pipeline {
@@ -176,22 +176,22 @@ impl Pipeline {
         if depth > 1 { append_ns + append_ns / 4 } else { 0 }
     }
 
-    /// Whether there is a split after the entries under way: the next one must then let no time pass. `roll` is that of `end`, the
+    /// Whether there is a split after the entries under way: the next one must then let no time pass. `cluster_state` is that of `end`, the
     /// newest committed entry.
-    pub fn ends_in_split(&mut self, end: Index, roll: &Roll) -> bool {
+    pub fn ends_in_split(&mut self, end: Index, cluster_state: &ClusterState) -> bool {
         if self.newest().is_none_or(|newest| newest.index <= end) {
             self.foreseen = None;
-            return roll.split().is_some();
+            return cluster_state.split().is_some();
         }
         self.foreseen.take_if(|(index, _)| *index < end);
-        let (index, roll) = self.foreseen.get_or_insert_with(|| (end, roll.clone()));
+        let (index, cluster_state) = self.foreseen.get_or_insert_with(|| (end, cluster_state.clone()));
         for entry in self.pending.iter().map(|pending| &pending.entry) {
             if entry.index > *index {
                 *index = entry.index;
-                let _ = roll.take_in(entry); // what does not fit is found when it is committed
+                let _ = cluster_state.take_in(entry); // what does not fit is found when it is committed
             }
         }
-        roll.split().is_some()
+        cluster_state.split().is_some()
     }
 
     /// Adds the next entry.

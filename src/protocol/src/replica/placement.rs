@@ -132,7 +132,9 @@ impl Replica {
     /// As the sequencer: the nodes that could have its place and are clearly faster, the fastest first.
     fn faster_nodes(&self) -> Vec<NodeId> {
         let is_far = |own: &super::roles::SequencerState| !own.sequencer.pipeline.distance().is_close();
-        if !matches!(&self.role_state, RoleState::Sequencer(own) if is_far(own)) || self.roll().split().is_some() {
+        if !matches!(&self.role_state, RoleState::Sequencer(own) if is_far(own))
+            || self.cluster_state().split().is_some()
+        {
             return Vec::new();
         }
         let now = self.now.mono;
@@ -140,7 +142,7 @@ impl Replica {
         fit.retain(|(node, write_us)| {
             is_faster(*write_us, self.write_us())
                 && self.ready_nodes().contains(node)
-                && !self.neglect.distrusts(*node, now)
+                && !self.censorship.distrusts(*node, now)
         });
         fit.sort_unstable_by_key(|(node, write_us)| (*write_us, *node));
         fit.into_iter().map(|(node, _)| node).collect()

@@ -75,7 +75,7 @@ impl Replica {
     /// makes it the speaker, long before a silent predecessor leaves the membership.
     pub(super) fn propose_membership(&mut self) {
         let now = self.now.mono;
-        if self.follower.roll().split().is_none() {
+        if self.follower.cluster_state().split().is_none() {
             self.split_at = None;
         } else {
             let again_at = *self.split_at.get_or_insert(now) + SPLIT_WAITS_NS;
@@ -89,9 +89,9 @@ impl Replica {
         if let Some(at) = self.peers.expires_at(now) {
             self.wake(at);
         }
-        let (membership, roll) = (self.membership(), self.follower.roll());
-        let is_new = roll.leader().is_some_and(|leader| leader != self.settings.me);
-        if (is_new || membership != roll.listed()) && !self.offers.membership_waits() {
+        let (membership, cluster_state) = (self.membership(), self.follower.cluster_state());
+        let is_new = cluster_state.leader().is_some_and(|leader| leader != self.settings.me);
+        if (is_new || membership != cluster_state.listed()) && !self.offers.membership_waits() {
             // Filled in when it is appended. If the queue is full, a later event tries again.
             let _ = self.offers.push(membership);
         }
@@ -99,14 +99,14 @@ impl Replica {
 
     /// As a sequencer: put real time into the log when the log says another one.
     pub(super) fn propose_real_time(&mut self) {
-        let roll = self.follower.roll();
+        let cluster_state = self.follower.cluster_state();
         let RoleState::Sequencer(own) = &self.role_state else {
             return;
         };
-        if roll.split().is_some() {
+        if cluster_state.split().is_some() {
             return;
         }
-        if let Some(real_time) = own.sequencer.real_time(roll.ahead_ns(), self.now.mono)
+        if let Some(real_time) = own.sequencer.real_time(cluster_state.ahead_ns(), self.now.mono)
             && !self.offers.real_time_waits()
         {
             // If the queue is full, a later event tries again.
@@ -117,7 +117,11 @@ impl Replica {
     /// Says in the log whom this node's settings list as operators, when the log does not know it.
     pub(super) fn state_operators(&mut self) {
         let operators = &self.settings.operators;
-        let lacks = self.follower.roll().operators().lacks(self.settings.me, operators);
+        let lacks = self
+            .follower
+            .cluster_state()
+            .operators()
+            .lacks(self.settings.me, operators);
         if self.caught_up && lacks && !self.offers.operators_wait() {
             // If the queue is full, a later event tries again.
             let _ = self.offers.push(Payload::Operators(operators.clone()));
@@ -232,7 +236,7 @@ impl Replica {
     /// What the log should say of the nodes, as this one sees them.
     fn membership(&self) -> Payload {
         let ready = self.ready();
-        let in_office = |node: &NodeId| !ready.contains(node) && !self.follower.roll().is_evicted(*node);
+        let in_office = |node: &NodeId| !ready.contains(node) && !self.follower.cluster_state().is_evicted(*node);
         let mut witnesses = self.peers.voting(self.now.mono);
         if self.own_readiness.is_witness() {
             witnesses.push(self.settings.me);
@@ -253,8 +257,8 @@ impl Replica {
         } else {
             (0..self.settings.nodes).map(NodeId).collect()
         };
-        ready.retain(|node| !self.follower.roll().is_evicted(*node));
-        if let (Some(split), Some(since)) = (self.follower.roll().split(), self.split_at)
+        ready.retain(|node| !self.follower.cluster_state().is_evicted(*node));
+        if let (Some(split), Some(since)) = (self.follower.cluster_state().split(), self.split_at)
             && self.now.mono >= since + SPLIT_WAITS_NS
         {
             // Who has not come back, or crawls, is not waited for.
@@ -281,7 +285,7 @@ impl Replica {
             self.wake(room_at);
             return None;
         }
-        let frozen = self.snapshots.is_parting || pipeline.ends_in_split(end.index, self.follower.roll());
+        let frozen = self.snapshots.is_parting || pipeline.ends_in_split(end.index, self.follower.cluster_state());
         let (until, until_max) = (
             pipeline.newest().unwrap_or(end).grant.until,
             pipeline.until_max(end.grant.until),

@@ -143,9 +143,11 @@ impl Replica {
 
     /// Whether this node starts over. It must see the log's end for that: another one's vote may have decided.
     pub(super) fn reload(&mut self, actions: &mut Vec<Action>) -> bool {
-        let (roll, me) = (self.follower.roll(), self.settings.me);
-        let Some(index) = roll.split() else { return false };
-        if !roll.is_doubted(me, self.settings.incarnation) || !self.is_confirmed() {
+        let (cluster_state, me) = (self.follower.cluster_state(), self.settings.me);
+        let Some(index) = cluster_state.split() else {
+            return false;
+        };
+        if !cluster_state.is_doubted(me, self.settings.incarnation) || !self.is_confirmed() {
             return false;
         }
         self.start_over(ReloadCause::Split(index), actions);

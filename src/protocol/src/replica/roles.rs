@@ -196,9 +196,9 @@ impl Replica {
         let Some(since) = since.map(|since| since.max(reign.held_since)) else {
             return false;
         };
-        let patience_ns = lease_ns << self.stuck_lately().min(STUCK_DOUBLED_MAX);
-        if now.since(since) <= patience_ns {
-            self.wake(since + patience_ns + 1);
+        let time_limit_ns = lease_ns << self.stuck_lately().min(STUCK_DOUBLED_MAX);
+        if now.since(since) <= time_limit_ns {
+            self.wake(since + time_limit_ns + 1);
             return false;
         }
         // Whoever sees the log can append, with an uplink or without.
@@ -220,7 +220,7 @@ impl Replica {
         let one_may = self.is_anybody(|readiness| !readiness.is_witness() && readiness != Readiness::Evicted);
         let serves = !self.own_readiness.is_witness() || self.snapshots.is_parting;
         let alone = !serves && self.peers.ready(now, false).is_empty() && one_may;
-        let patience_ns = ns(self.settings.lease) << self.stuck_lately().min(STUCK_DOUBLED_MAX);
+        let time_limit_ns = ns(self.settings.lease) << self.stuck_lately().min(STUCK_DOUBLED_MAX);
         let RoleState::Sequencer(own) = &mut self.role_state else {
             return false;
         };
@@ -228,7 +228,7 @@ impl Replica {
             own.alone_since = None;
             return false;
         }
-        let until = *own.alone_since.get_or_insert(now) + patience_ns;
+        let until = *own.alone_since.get_or_insert(now) + time_limit_ns;
         if now <= until {
             self.wake(until + 1);
         }
@@ -270,8 +270,8 @@ impl Replica {
             return false;
         }
         // On a busy host each speed is now and then half of what it is.
-        let patience_ns = if hopeless { HOPELESS_LEASES * lease_ns } else { lease_ns };
-        now.since(*own.behind_since.get_or_insert(now)) > patience_ns
+        let time_limit_ns = if hopeless { HOPELESS_LEASES * lease_ns } else { lease_ns };
+        now.since(*own.behind_since.get_or_insert(now)) > time_limit_ns
     }
 
     /// [`grants::usual`] of the nodes that keep up, in instructions a second; 0: not known.
@@ -301,7 +301,7 @@ impl Replica {
         if self.is_nominated() {
             return Some(self.not_before);
         }
-        let voted_out = self.neglect.voted_out_at().zip(self.holder.newest());
+        let voted_out = self.censorship.voted_out_at().zip(self.holder.newest());
         let voted_out = voted_out.map(|(at, (_, node))| (node, at));
         let lost = voted_out.or_else(|| self.holder.lost_holder(now, ns(self.settings.lease)));
         // A node cut off from all others must not take the term from a sequencer that serves the rest: the lease decides.
@@ -335,7 +335,7 @@ impl Replica {
     pub(super) fn challenge(&mut self, asked_at: Mono) {
         let due = self.challenge_at().is_some_and(|at| at <= asked_at);
         if let (true, Some(mut seen)) = (due, self.holder.seen()) {
-            let cause = match self.neglect.voted_out_at() {
+            let cause = match self.censorship.voted_out_at() {
                 Some(_) => Cause::VotedOut,
                 None if self.is_nominated() => Cause::Moved,
                 None => self.holder.doubt(self.now.mono, ns(self.settings.lease)),

@@ -8,7 +8,7 @@ use super::grants::{self, Purpose};
 use super::pipeline::Pipeline;
 use super::queue::Queue;
 use super::{Activity, Mono, Now};
-use crate::replica::roll::{Marks, Place, Roll};
+use crate::replica::cluster_state::{ClusterState, Marks, Place};
 
 /// Committed entries that are not executed: enough for many small ones, few enough that a frame does not queue long.
 const ENTRIES_AHEAD_MAX: u64 = 64;
@@ -86,14 +86,14 @@ pub struct Sequencer {
 }
 
 impl Sequencer {
-    /// After the barrier is committed: `roll` and `end` are those of the barrier.
+    /// After the barrier is committed: `cluster_state` and `end` are those of the barrier.
     #[must_use]
-    pub fn new(me: NodeId, roll: &Roll, end: AgreedTime, now: Now, votes_urgent: bool) -> Sequencer {
+    pub fn new(me: NodeId, cluster_state: &ClusterState, end: AgreedTime, now: Now, votes_urgent: bool) -> Sequencer {
         Sequencer {
             me,
-            clock: AgreedClock::new(end, roll.ahead_ns(), now),
+            clock: AgreedClock::new(end, cluster_state.ahead_ns(), now),
             real_time_at: Mono::default(),
-            marks: roll.marks().clone(),
+            marks: cluster_state.marks().clone(),
             votes_urgent,
             queue: Queue::default(),
             queue_urgent: 0,
@@ -274,7 +274,13 @@ mod tests {
 
     #[test]
     fn an_own_offer_that_comes_back_loses_its_signature() {
-        let mut sequencer = Sequencer::new(NodeId(1), &Roll::default(), AgreedTime(0), Now::default(), false);
+        let mut sequencer = Sequencer::new(
+            NodeId(1),
+            &ClusterState::default(),
+            AgreedTime(0),
+            Now::default(),
+            false,
+        );
         let id = InputId {
             origin: NodeId(1),
             incarnation: 1,
@@ -292,7 +298,13 @@ mod tests {
 
     #[test]
     fn a_vote_is_in_the_next_entry_however_many_nodes_are_flooded() {
-        let mut sequencer = Sequencer::new(NodeId(30), &Roll::default(), AgreedTime(0), Now::default(), false);
+        let mut sequencer = Sequencer::new(
+            NodeId(30),
+            &ClusterState::default(),
+            AgreedTime(0),
+            Now::default(),
+            false,
+        );
         let mut offer = |origin, sequence, payload| {
             let id = InputId {
                 origin: NodeId(origin),

@@ -44,7 +44,7 @@ impl Silence {
 
     /// How long the next one may be, at most `limit_ns`.
     #[must_use]
-    pub fn patience_ns(&self, now_mono: Mono, limit_ns: u64) -> u64 {
+    pub fn time_limit_ns(&self, now_mono: Mono, limit_ns: u64) -> u64 {
         (TIMES * self.longest_ns(now_mono)).max(LEAST_NS).min(limit_ns)
     }
 
@@ -68,14 +68,14 @@ mod tests {
     #[test]
     fn patience_follows_what_was_seen() {
         let mut silence = Silence::default();
-        assert_eq!(silence.patience_ns(Mono(0), LEASE), 150 * MS);
+        assert_eq!(silence.time_limit_ns(Mono(0), LEASE), 150 * MS);
         silence.ended(80 * MS, Mono(0));
         silence.ended(30 * MS, Mono(MS));
-        assert_eq!(silence.patience_ns(Mono(0), LEASE), 240 * MS);
-        assert_eq!(silence.patience_ns(Mono(HALVED_AFTER_NS / 2), LEASE), 180 * MS);
-        assert_eq!(silence.patience_ns(Mono(HALVED_AFTER_NS), LEASE), 120 * MS);
-        assert_eq!(silence.patience_ns(Mono(u64::MAX), LEASE), LEAST_NS);
+        assert_eq!(silence.time_limit_ns(Mono(0), LEASE), 240 * MS);
+        assert_eq!(silence.time_limit_ns(Mono(HALVED_AFTER_NS / 2), LEASE), 180 * MS);
+        assert_eq!(silence.time_limit_ns(Mono(HALVED_AFTER_NS), LEASE), 120 * MS);
+        assert_eq!(silence.time_limit_ns(Mono(u64::MAX), LEASE), LEAST_NS);
         silence.ended(700 * MS, Mono(HALVED_AFTER_NS));
-        assert_eq!(silence.patience_ns(Mono(HALVED_AFTER_NS), LEASE), LEASE);
+        assert_eq!(silence.time_limit_ns(Mono(HALVED_AFTER_NS), LEASE), LEASE);
     }
 }

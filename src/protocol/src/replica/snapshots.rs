@@ -59,7 +59,7 @@ impl Replica {
     /// Whether the guest has not run since the newest snapshot.
     #[must_use]
     pub fn is_snapshot_last(&self) -> bool {
-        let requested = self.follower.roll().requested();
+        let requested = self.follower.cluster_state().requested();
         requested.is_some_and(|last| last.index >= self.snapshots.ran_last)
     }
 
@@ -67,22 +67,23 @@ impl Replica {
     /// and taking a large snapshot is enough to fall behind.
     #[must_use]
     pub fn vote_on_snapshot(&self, index: Index, digest: [u8; 32]) -> Option<Payload> {
-        let roll = self.follower.roll();
-        let is_newest = roll.requested().is_some_and(|last| last.index == index);
-        let is_open = roll.sealed().is_none_or(|(sealed, _)| sealed != index) && roll.split().is_none();
+        let cluster_state = self.follower.cluster_state();
+        let is_newest = cluster_state.requested().is_some_and(|last| last.index == index);
+        let is_open =
+            cluster_state.sealed().is_none_or(|(sealed, _)| sealed != index) && cluster_state.split().is_none();
         (is_newest && is_open).then(|| super::votes::vote_on(index, digest))
     }
 
     /// Whether a checkpoint can count: there are checkpoints, and at least half of the nodes vote.
     pub(super) fn can_checkpoint(&self) -> bool {
-        let roll = self.follower.roll();
-        let present = roll.present().count();
-        self.settings.checkpoint_every.is_some() && present > 0 && 2 * present >= usize::from(roll.nodes())
+        let cluster_state = self.follower.cluster_state();
+        let present = cluster_state.present().count();
+        self.settings.checkpoint_every.is_some() && present > 0 && 2 * present >= usize::from(cluster_state.nodes())
     }
 
     /// `node` has stored more of the snapshot at `index`.
     pub(super) fn note_storing(&mut self, node: NodeId, index: Index) {
-        let requested = self.follower.roll().requested();
+        let requested = self.follower.cluster_state().requested();
         if requested.is_some_and(|last| (last.index, last.uploader) == (index, node)) {
             self.snapshots.got_on = Some((index, self.now.mono));
         }
@@ -93,14 +94,17 @@ impl Replica {
         let Some(every) = self.settings.checkpoint_every else {
             return;
         };
-        let (me, roll) = (self.settings.me, self.follower.roll());
-        if self.sequencing_term().is_none() || roll.split().is_some() || self.offers.snapshot_waits() {
+        let (me, cluster_state) = (self.settings.me, self.follower.cluster_state());
+        if self.sequencing_term().is_none() || cluster_state.split().is_some() || self.offers.snapshot_waits() {
             return;
         }
-        let unstored = roll.requested().is_some_and(|last| roll.stored() != Some(last.index));
+        let unstored = cluster_state
+            .requested()
+            .is_some_and(|last| cluster_state.stored() != Some(last.index));
         let uploader = if self.snapshots.is_parting {
             // The others end, too.
-            let is_safe = roll.requested().is_some_and(|last| last.uploader == me) || roll.is_uploaded();
+            let is_safe =
+                cluster_state.requested().is_some_and(|last| last.uploader == me) || cluster_state.is_uploaded();
             (!(self.is_snapshot_last() && is_safe)).then_some(me)
         } else {
             (self.can_checkpoint() && self.is_snapshot_due(ns(every))).then(|| self.uploader(unstored))
@@ -113,14 +117,16 @@ impl Replica {
 
     /// Whether the last checkpoint is old enough, lacks much of the disks, or will not be stored.
     fn is_snapshot_due(&mut self, every_ns: u64) -> bool {
-        let (now, roll) = (self.now.mono, self.follower.roll());
-        let Some(last) = roll.requested() else { return true };
+        let (now, cluster_state) = (self.now.mono, self.follower.cluster_state());
+        let Some(last) = cluster_state.requested() else {
+            return true;
+        };
         let age_ns = self.follower.end().grant.until.0.saturating_sub(last.at.0);
-        if roll.stored() == Some(last.index) {
+        if cluster_state.stored() == Some(last.index) {
             self.snapshots.uploader_lost_at = None;
             return age_ns >= every_ns || self.throttle.wants_checkpoint(last.index);
         }
-        let is_lost = !roll.present().any(|node| node == last.uploader) || !self.is_there(last.uploader);
+        let is_lost = !cluster_state.present().any(|node| node == last.uploader) || !self.is_there(last.uploader);
         // It took over from nobody yet: a node that leaves for a moment comes back.
         let lost_at = is_lost.then(|| self.snapshots.uploader_lost_at.unwrap_or(now));
         self.snapshots.uploader_lost_at = lost_at;
@@ -154,10 +160,12 @@ impl Replica {
     /// Who should store the next checkpoint: the one that stored the last, or else the next one; this node, which has
     /// enough to do, only if there is no other, or none of them could. `unstored`: the last one was not.
     fn uploader(&self, unstored: bool) -> NodeId {
-        let (me, roll) = (self.settings.me, self.follower.roll());
-        let last = roll.requested().map_or(me, |requested| requested.uploader);
+        let (me, cluster_state) = (self.settings.me, self.follower.cluster_state());
+        let last = cluster_state.requested().map_or(me, |requested| requested.uploader);
         let others = || {
-            let others = roll.present().filter(|node| *node != me && self.is_there(*node));
+            let others = cluster_state
+                .present()
+                .filter(|node| *node != me && self.is_there(*node));
             others.collect::<BTreeSet<NodeId>>().into_iter()
         };
         if unstored && self.snapshots.unstored as usize >= others().count() && last != me {

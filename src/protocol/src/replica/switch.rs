@@ -16,7 +16,7 @@ impl Replica {
 
     /// Whether an entry that is under way may be a switch. None must follow it: the inputs in it would be offered again.
     pub(super) fn may_be_switching(&self) -> bool {
-        let (RoleState::Sequencer(own), Some(_)) = (&self.role_state, self.follower.roll().trial()) else {
+        let (RoleState::Sequencer(own), Some(_)) = (&self.role_state, self.follower.cluster_state().trial()) else {
             return false;
         };
         let mut inputs = own
@@ -33,7 +33,7 @@ impl Replica {
     pub(super) fn may_offer_in(&self, term: Term) -> bool {
         // A trial takes some votes, so none has begun and ended since the store last confirmed the log.
         let is_recent = |at| self.now.mono.since(at) <= ns(self.settings.confirm_max) + ROUTE_STAYS_NS;
-        let is_switch_far = self.confirmed_at.is_some_and(is_recent) && self.follower.roll().trial().is_none();
+        let is_switch_far = self.confirmed_at.is_some_and(is_recent) && self.follower.cluster_state().trial().is_none();
         !self.follower.is_switched() && (is_switch_far || term <= self.follower.end().term)
     }
 

@@ -155,7 +155,7 @@ impl Postgres {
         let statement = self.checkpoint.form(CLEAR_BLOCKS);
         loop {
             let params: Params<'_> = &[&self.machine, &index, &claim, &after.0, &after.1, &after.2];
-            let rows = pace.page(&self.checkpoint, self.patience, statement, params).await?;
+            let rows = pace.page(&self.checkpoint, self.time_limit, statement, params).await?;
             let Some(last) = rows.last() else { break };
             after = (value(last, 0)?, value(last, 1)?, value(last, 2)?);
         }
@@ -170,7 +170,7 @@ impl Postgres {
         let (mut pace, mut after, mut count) = (Pace::up_to(COUNTED_MAX), (i64::MIN, i64::MIN), 0);
         loop {
             let params: Params<'_> = &[&self.machine, &index, &after.0, &after.1];
-            let rows = pace.page(&self.checkpoint, self.patience, COUNT, params).await?;
+            let rows = pace.page(&self.checkpoint, self.time_limit, COUNT, params).await?;
             let Some(last) = rows.first() else { return Ok(count) };
             after = (value(last, 0)?, value(last, 1)?);
             count += value::<i64>(last, 2)?;

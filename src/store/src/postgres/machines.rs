@@ -61,14 +61,14 @@ const REST: [&str; 4] = [
 ];
 
 impl Postgres {
-    /// See [`remove`](crate::remove). `patience` is for reaching the database.
+    /// See [`remove`](crate::remove). `time_limit` is for reaching the database.
     pub(crate) async fn remove_machine(
         url: &str,
         name: &str,
-        patience: std::time::Duration,
+        time_limit: std::time::Duration,
     ) -> Result<Vec<String>, LogError> {
         let lane = Lane::new("remove", Settings::parse(url)?).answering_within(CHANGE);
-        find_machine(&lane, Instant::now() + patience, name, Missing::Refuse).await?;
+        find_machine(&lane, Instant::now() + time_limit, name, Missing::Refuse).await?;
         let (mut machines, mut names) = (Vec::new(), Vec::new());
         for row in ask(&lane, NAMES, &[&name]).await? {
             let machine = value::<i64>(&row, 0)?;

@@ -87,15 +87,15 @@ impl Pace {
     /// Runs `statement` with `params` and, as its last parameter, the number of rows. A page that fails is tried again with fewer rows.
     ///
     /// # Errors
-    /// `Unavailable` if no page succeeds within `patience`; others at once.
+    /// `Unavailable` if no page succeeds within `time_limit`; others at once.
     pub(super) async fn page(
         &mut self,
         lane: &Lane,
-        patience: Duration,
+        time_limit: Duration,
         statement: &'static str,
         params: Params<'_>,
     ) -> Result<Vec<Row>, LogError> {
-        let until = Instant::now() + patience;
+        let until = Instant::now() + time_limit;
         loop {
             let (begun, rows) = (Instant::now(), self.rows);
             let mut params = params.to_vec();

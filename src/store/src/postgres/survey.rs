@@ -55,7 +55,7 @@ const VERSIONS_KEPT_S: u64 = 3600;
 /// The check of the licence holds its transactions for no longer than this.
 const LICENCE_WITHIN: Duration = Duration::from_secs(5);
 
-pub(crate) async fn survey(url: &str, patience: Duration) -> Result<Vec<Finding>, LogError> {
+pub(crate) async fn survey(url: &str, time_limit: Duration) -> Result<Vec<Finding>, LogError> {
     let settings = Settings::parse(url)?;
     let mut findings = Vec::new();
     for host in settings.hosts.iter() {
@@ -64,7 +64,7 @@ pub(crate) async fn survey(url: &str, patience: Duration) -> Result<Vec<Finding>
     let several = settings.hosts.len() > 1;
     let database = Database {
         lane: Lane::new("survey", settings.clone()),
-        patience,
+        time_limit,
     };
     let server = database.ask(SERVER).await?;
     let server: String = value(&server[0], 0)?;
@@ -162,12 +162,12 @@ async fn look_at_licence(settings: &Settings) -> Finding {
 
 struct Database {
     lane: Lane,
-    patience: Duration,
+    time_limit: Duration,
 }
 
 impl Database {
     async fn ask(&self, statement: &'static str) -> Result<Vec<Row>, LogError> {
-        let until = Instant::now() + self.patience;
+        let until = Instant::now() + self.time_limit;
         Ok(self.lane.run(until, statement, &[]).await?.done()?.rows)
     }
 

@@ -16,7 +16,7 @@ impl Sqlite {
     /// See [`Store::reuse`](crate::Store::reuse).
     pub(super) async fn reuse_contents(&self, index: Index, hashes: Vec<[u8; 32]>) -> Result<Vec<[u8; 32]>, LogError> {
         let (machine, index) = (self.machine, column::put("position", index.0)?);
-        call(&self.checkpoint, self.patience, move |to| {
+        call(&self.checkpoint, self.time_limit, move |to| {
             // Before the file is locked: usually there are none.
             let mut there = Vec::new();
             for hash in &hashes {
@@ -44,7 +44,7 @@ impl Changes for Sqlite {
     async fn changes(&self, after: ChangeKey, until: Index, limit: u32) -> Result<Vec<(Index, Place)>, LogError> {
         let (machine, (since, space, number)) = (self.machine, after);
         let (since, until) = (column::put("position", since.0)?, column::put("position", until.0)?);
-        call(&self.checkpoint, self.patience, move |to| {
+        call(&self.checkpoint, self.time_limit, move |to| {
             let mut statement = to.prepare_cached(CHANGES)?;
             let mut rows = statement.query(params![machine, since, space, number, until, limit])?;
             let mut changes = Vec::new();
@@ -63,7 +63,7 @@ impl Changes for Sqlite {
 
     async fn contents(&self, hashes: Vec<[u8; 32]>) -> Result<Vec<Content>, LogError> {
         let machine = self.machine;
-        call(&self.checkpoint, self.patience, move |to| {
+        call(&self.checkpoint, self.time_limit, move |to| {
             let (mut statement, mut contents) = (to.prepare_cached(CONTENT)?, Vec::new());
             for &hash in &hashes {
                 let data = statement.query_row(params![machine, hash], |row| row.get(0));

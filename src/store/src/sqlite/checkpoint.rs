@@ -75,7 +75,7 @@ impl Sqlite {
         &self,
         what: impl Fn(&Transaction<'_>) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, LogError> {
-        call(&self.checkpoint, self.patience, move |to| {
+        call(&self.checkpoint, self.time_limit, move |to| {
             let changes = Transaction::new_unchecked(to, TransactionBehavior::Immediate)?;
             let done = what(&changes)?;
             changes.commit()?;
@@ -157,7 +157,7 @@ impl Store for Sqlite {
             return Ok(false);
         }
         let clear = move |to: &Connection| removal::delete_page(to, CLEAR_BLOCKS, params![machine, base, index, claim]);
-        while call(&self.checkpoint, self.patience, clear).await? {}
+        while call(&self.checkpoint, self.time_limit, clear).await? {}
         let (description, pieces) = pieces::split(&new.description);
         let description = description.into_owned();
         if !self.put_contents(new.index, pieces).await? {
@@ -240,7 +240,7 @@ impl Store for Sqlite {
             let stored = to.query_row(COMPLETE, [machine, index], |row| row.get::<_, String>(0));
             Ok(stored.optional()?)
         };
-        let Some(stored) = call(&self.checkpoint, self.patience, complete).await? else {
+        let Some(stored) = call(&self.checkpoint, self.time_limit, complete).await? else {
             return Ok(false);
         };
         self.change(move |to| Ok(to.execute(RAISE, params![machine, index, state, stored])? > 0))
@@ -249,7 +249,7 @@ impl Store for Sqlite {
 
     async fn agreed(&self) -> Result<Vec<Header>, LogError> {
         let machine = self.machine;
-        call(&self.checkpoint, self.patience, move |to| {
+        call(&self.checkpoint, self.time_limit, move |to| {
             let mut statement = to.prepare_cached(LIST)?;
             let mut rows = statement.query([machine])?;
             let mut headers = Vec::new();
@@ -263,7 +263,7 @@ impl Store for Sqlite {
 
     async fn header(&self, index: Index) -> Result<Option<Header>, LogError> {
         let (machine, index) = (self.machine, column::put("position", index.0)?);
-        call(&self.checkpoint, self.patience, move |to| {
+        call(&self.checkpoint, self.time_limit, move |to| {
             let mut statement = to.prepare_cached(HEADER)?;
             let mut rows = statement.query(params![machine, index])?;
             // While this statement is open, the pieces are read from the same state of the file.
@@ -283,7 +283,7 @@ impl Store for Sqlite {
     async fn blocks(&self, index: Index, after: Option<(i64, i64)>, limit: u32) -> Result<Vec<StoredBlock>, LogError> {
         let (machine, index) = (self.machine, column::put("position", index.0)?);
         let (space, at) = after.unwrap_or((i64::MIN, i64::MIN));
-        call(&self.checkpoint, self.patience, move |to| {
+        call(&self.checkpoint, self.time_limit, move |to| {
             let mut statement = to.prepare_cached(BLOCKS)?;
             let mut rows = statement.query(params![machine, index, space, at, limit])?;
             let mut blocks = Vec::new();

@@ -24,9 +24,9 @@ const ALL: &str = "SELECT node, counter, incarnation, pos, at_ns, term, voted, d
     FROM heartbeat WHERE machine = ?1 ORDER BY node";
 
 /// Starts the thread.
-pub(super) async fn spawn(path: &Path, patience: Duration) -> Result<mpsc::Sender<Job>, LogError> {
-    let thread = super::spawn("log-heartbeat", path, patience).await?;
-    call(&thread, patience, |to| {
+pub(super) async fn spawn(path: &Path, time_limit: Duration) -> Result<mpsc::Sender<Job>, LogError> {
+    let thread = super::spawn("log-heartbeat", path, time_limit).await?;
+    call(&thread, time_limit, |to| {
         Ok(to.execute_batch("PRAGMA synchronous = NORMAL")?)
     })
     .await?;
@@ -44,7 +44,7 @@ impl Heartbeats for Sqlite {
         let term = column::put("term", new.term.0)?;
         let index = |index: Option<Index>| index.map(|index| column::put("position", index.0)).transpose();
         let (voted, split) = (index(new.voted.map(|(index, _)| index))?, index(new.split)?);
-        call(&self.heartbeat, self.patience, move |to| {
+        call(&self.heartbeat, self.time_limit, move |to| {
             let digest = new.voted.as_ref().map(|(_, digest)| digest.as_slice());
             let evicted = new.evicted.join(" ");
             to.prepare_cached(BEAT)?.execute(params![
@@ -71,7 +71,7 @@ impl Heartbeats for Sqlite {
 
     async fn heartbeats(&self) -> Result<Vec<Seen>, LogError> {
         let machine = self.machine;
-        call(&self.heartbeat, self.patience, move |to| all(to, machine)).await
+        call(&self.heartbeat, self.time_limit, move |to| all(to, machine)).await
     }
 }
 

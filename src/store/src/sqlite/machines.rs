@@ -52,11 +52,11 @@ const REMOVE: [&str; 13] = [
 
 impl Sqlite {
     /// See [`remove`](crate::remove). Blocks the thread.
-    pub(crate) fn remove_machine(path: &Path, name: &str, patience: Duration) -> Result<Vec<String>, LogError> {
+    pub(crate) fn remove_machine(path: &Path, name: &str, time_limit: Duration) -> Result<Vec<String>, LogError> {
         if !path.exists() {
             return Err(schema::missing(&format!("file {} does not exist", path.display())));
         }
-        let until = Instant::now() + patience;
+        let until = Instant::now() + time_limit;
         let to = persist(until, || connect(path, OpenFlags::empty()))?;
         let machines = persist(until, || {
             find_machine(&to, name, Missing::Refuse)?;
@@ -72,7 +72,7 @@ impl Sqlite {
         })?;
         for (machine, _) in &machines {
             for statement in REMOVE {
-                while persist(Instant::now() + patience, || delete_page(&to, statement, [machine]))? {}
+                while persist(Instant::now() + time_limit, || delete_page(&to, statement, [machine]))? {}
             }
         }
         Ok(machines.into_iter().map(|(_, name)| name).collect())

@@ -73,7 +73,7 @@ type Job = Box<dyn FnOnce(&Connection) + Send>;
 #[derive(Debug)]
 pub struct Sqlite {
     machine: i64,
-    patience: Duration,
+    time_limit: Duration,
     write: mpsc::Sender<Job>,
     read: mpsc::Sender<Job>,
     checkpoint: mpsc::Sender<Job>,
@@ -86,23 +86,23 @@ pub struct Sqlite {
 
 impl Sqlite {
     /// Open the file and look the machine up; `missing` says what happens if there is none of that name. Each call of the
-    /// store gives up after `patience`.
+    /// store gives up after `time_limit`.
     ///
     /// # Errors
     /// See [`LogError`]; `Schema` also if there is no such file.
-    pub async fn open(path: &Path, machine: &str, patience: Duration, missing: Missing) -> Result<Sqlite, LogError> {
+    pub async fn open(path: &Path, machine: &str, time_limit: Duration, missing: Missing) -> Result<Sqlite, LogError> {
         if !path.exists() {
             return Err(schema::missing(&format!("file {} does not exist", path.display())));
         }
-        let write = spawn("log-write", path, patience).await?;
-        let read = spawn("log-read", path, patience).await?;
-        let checkpoint = spawn("log-checkpoint", path, patience).await?;
-        let heartbeat = heartbeat::spawn(path, patience).await?;
+        let write = spawn("log-write", path, time_limit).await?;
+        let read = spawn("log-read", path, time_limit).await?;
+        let checkpoint = spawn("log-checkpoint", path, time_limit).await?;
+        let heartbeat = heartbeat::spawn(path, time_limit).await?;
         let name = machine.to_owned();
-        let machine = call(&write, patience, move |to| find_machine(to, &name, missing)).await?;
+        let machine = call(&write, time_limit, move |to| find_machine(to, &name, missing)).await?;
         Ok(Sqlite {
             machine,
-            patience,
+            time_limit,
             write,
             read,
             checkpoint,
@@ -116,8 +116,8 @@ impl Sqlite {
     ///
     /// # Errors
     /// See [`LogError`].
-    pub fn migrate(path: &Path, patience: Duration) -> Result<Migrated, LogError> {
-        let until = Instant::now() + patience;
+    pub fn migrate(path: &Path, time_limit: Duration) -> Result<Migrated, LogError> {
+        let until = Instant::now() + time_limit;
         let create = OpenFlags::SQLITE_OPEN_CREATE;
         let mut to = persist(until, || connect(path, create))?;
         persist(until, || {
@@ -157,7 +157,7 @@ impl Sqlite {
         let Ok(from) = i64::try_from(from.0) else {
             return Ok(Vec::new());
         };
-        call(&self.read, self.patience, move |to| {
+        call(&self.read, self.time_limit, move |to| {
             let mut statement = to.prepare_cached(TAIL)?;
             let mut found = statement.query(params![machine, from, limit])?;
             let mut rows = Vec::new();
@@ -214,7 +214,7 @@ impl Sqlite {
         let (index, term) = (column::put("position", new.index.0)?, column::put("term", new.term.0)?);
         let id = new.id.to_be_bytes();
         self.copy_ahead(new.entry.len());
-        call(&self.write, self.patience, move |to| {
+        call(&self.write, self.time_limit, move |to| {
             match to
                 .prepare_cached(statement)?
                 .execute(params![machine, index, term, id, new.entry])
@@ -242,7 +242,7 @@ impl Log for Sqlite {
     async fn genesis(&self, new: NewRow) -> Result<Row, LogError> {
         let machine = self.machine;
         let term = column::put("term", new.term.0)?;
-        call(&self.write, self.patience, move |to| {
+        call(&self.write, self.time_limit, move |to| {
             to.execute(GENESIS, params![machine, term, new.id.to_be_bytes(), new.entry])?;
             Ok(())
         })
@@ -257,7 +257,7 @@ impl Log for Sqlite {
 
     async fn head(&self) -> Result<Head, LogError> {
         let machine = self.machine;
-        call(&self.read, self.patience, move |to| {
+        call(&self.read, self.time_limit, move |to| {
             let mut statement = to.prepare_cached(HEAD)?;
             let mut rows = statement.query([machine])?;
             head(rows.next()?.ok_or_else(crate::no_genesis)?, 0)
@@ -268,7 +268,7 @@ impl Log for Sqlite {
     async fn watch(&self) -> Result<(Lease, Head), LogError> {
         self.check_file()?;
         let machine = self.machine;
-        call(&self.read, self.patience, move |to| {
+        call(&self.read, self.time_limit, move |to| {
             let mut statement = to.prepare_cached(WATCH)?;
             let mut rows = statement.query([machine])?;
             let row = rows.next()?.ok_or_else(crate::no_genesis)?;
@@ -294,7 +294,7 @@ impl Log for Sqlite {
         let term = column::put("term", seen.term.0)?;
         let renewal = column::put("renewal", seen.renewal)?;
         let incarnation = column::put("incarnation", incarnation)?;
-        call(&self.write, self.patience, move |to| {
+        call(&self.write, self.time_limit, move |to| {
             let values = params![machine, term, renewal, holder.0, incarnation, from_now(duration)];
             if to.prepare_cached(TAKE)?.execute(values)? > 0 {
                 return Ok(Some(taken.term));
@@ -320,7 +320,7 @@ impl Log for Sqlite {
         self.check_file()?;
         let machine = self.machine;
         let term = column::put("term", term.0)?;
-        call(&self.write, self.patience, move |to| {
+        call(&self.write, self.time_limit, move |to| {
             let values = params![machine, term, holder.0, from_now(duration)];
             let renewal = to
                 .prepare_cached(RENEW)?
@@ -341,7 +341,7 @@ impl Log for Sqlite {
 
     async fn incarnate(&self, node: NodeId) -> Result<u64, LogError> {
         let machine = self.machine;
-        call(&self.write, self.patience, move |to| {
+        call(&self.write, self.time_limit, move |to| {
             let counted = to
                 .prepare_cached(INCARNATE)?
                 .query_row(params![machine, node.0], |row| row.get(0))?;
@@ -371,12 +371,12 @@ impl From<LogError> for Failure {
 }
 
 /// Start a thread with a connection of its own; it ends when the last sender is gone.
-async fn spawn(name: &str, path: &Path, patience: Duration) -> Result<mpsc::Sender<Job>, LogError> {
+async fn spawn(name: &str, path: &Path, time_limit: Duration) -> Result<mpsc::Sender<Job>, LogError> {
     let (jobs, mut queue) = mpsc::channel::<Job>(QUEUE_MAX);
     let (opened, is_open) = oneshot::channel();
     let path = PathBuf::from(path);
     let body = move || {
-        let connection = match persist(Instant::now() + patience, || connect(&path, OpenFlags::empty())) {
+        let connection = match persist(Instant::now() + time_limit, || connect(&path, OpenFlags::empty())) {
             Ok(connection) => connection,
             Err(error) => return drop(opened.send(Err(error))),
         };
@@ -393,13 +393,13 @@ async fn spawn(name: &str, path: &Path, patience: Duration) -> Result<mpsc::Send
     Ok(jobs)
 }
 
-/// Do something on a store's thread, again and again while the file is busy, up to `patience`.
+/// Do something on a store's thread, again and again while the file is busy, up to `time_limit`.
 async fn call<T: Send + 'static>(
     thread: &mpsc::Sender<Job>,
-    patience: Duration,
+    time_limit: Duration,
     mut what: impl FnMut(&Connection) -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, LogError> {
-    let until = Instant::now() + patience;
+    let until = Instant::now() + time_limit;
     let (answer, answered) = oneshot::channel();
     let job: Job = Box::new(move |connection| {
         let _ = answer.send(persist(until, || what(connection))); // whoever asked may have given up

@@ -33,7 +33,7 @@ impl Sqlite {
         let machine = self.machine;
         for &statement in statements {
             let page = || {
-                call(&self.write, self.patience, move |to| {
+                call(&self.write, self.time_limit, move |to| {
                     Ok(to.execute(statement, [machine])?)
                 })
             };
@@ -46,17 +46,15 @@ impl Sqlite {
 impl Restore for Sqlite {
     async fn raise_term(&self, term: Term) -> Result<(), LogError> {
         let values = (self.machine, column::put("term", term.0)?);
-        let raised = call(
-            &self.write,
-            self.patience,
-            move |to| Ok(to.execute(RAISE_TERM, values)?),
-        );
+        let raised = call(&self.write, self.time_limit, move |to| {
+            Ok(to.execute(RAISE_TERM, values)?)
+        });
         raised.await.map(drop)
     }
 
     async fn raise_incarnation(&self, node: NodeId, incarnation: u64) -> Result<(), LogError> {
         let values = (self.machine, node.0, column::put("incarnation", incarnation)?);
-        let raised = call(&self.write, self.patience, move |to| {
+        let raised = call(&self.write, self.time_limit, move |to| {
             Ok(to.execute(RAISE_INCARNATION, values)?)
         });
         raised.await.map(drop)
@@ -73,7 +71,7 @@ impl Restore for Sqlite {
     async fn put_row(&self, row: Row) -> Result<(), LogError> {
         let (index, term) = (column::put("position", row.index.0)?, column::put("term", row.term.0)?);
         let machine = self.machine;
-        call(&self.write, self.patience, move |to| {
+        call(&self.write, self.time_limit, move |to| {
             to.execute(ROW_ADD, params![machine, index, term, row.id.to_be_bytes(), row.entry])?;
             Ok(())
         })

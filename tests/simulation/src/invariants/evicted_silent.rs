@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_protocol::log::{Index, NodeId};
-use quorate_protocol::replica::roll::Turn;
+use quorate_protocol::replica::cluster_state::ClusterEvent;
 
 use super::Invariant;
 use crate::facts::Fact;
@@ -30,7 +30,7 @@ impl Invariant for EvictedSilent {
         match fact {
             Fact::Turned {
                 index,
-                turn: Turn::Evicted(node, _),
+                turn: ClusterEvent::Evicted(node, _),
             } => {
                 let out = Out {
                     from: *index,
@@ -42,7 +42,7 @@ impl Invariant for EvictedSilent {
             }
             Fact::Turned {
                 index,
-                turn: Turn::Readmitted(node),
+                turn: ClusterEvent::Readmitted(node),
             } => {
                 self.out.entry(*node).and_modify(|out| out.readmitted = Some(*index));
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_protocol::log::{Index, NodeId};
-use quorate_protocol::replica::roll::Turn;
+use quorate_protocol::replica::cluster_state::ClusterEvent;
 
 use super::Invariant;
 use crate::facts::Fact;
@@ -32,7 +32,7 @@ impl Invariant for Evictions {
                 self.wrong.insert((*node, *index));
             }
             Fact::Turned {
-                turn: Turn::Evicted(node, index),
+                turn: ClusterEvent::Evicted(node, index),
                 ..
             } if !self.wrong.contains(&(*node, *index)) => {
                 return Err(format!(

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use quorate_protocol::log::{AgreedTime, Index, NodeId};
-use quorate_protocol::replica::roll::Turn;
+use quorate_protocol::replica::cluster_state::ClusterEvent;
 
 use super::Invariant;
 use crate::facts::Fact;
@@ -66,16 +66,17 @@ impl Invariant for FoundInTime {
                 self.applied.remove(node);
             }
             Fact::Turned {
-                turn: Turn::Evicted(node, _),
+                turn: ClusterEvent::Evicted(node, _),
                 ..
             } => {
                 self.open.remove(node);
             }
             Fact::Turned {
-                turn: Turn::Split(_), ..
+                turn: ClusterEvent::Split(_),
+                ..
             } => self.open.clear(),
             Fact::Turned {
-                turn: Turn::Membership { ready, .. },
+                turn: ClusterEvent::Membership { ready, .. },
                 ..
             } => self.alone = ready.len() < 2,
             Fact::Committed { entry, at } => {

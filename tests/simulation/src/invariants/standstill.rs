@@ -1,7 +1,7 @@
 //! While nobody knows whose state is right, no time passes and nothing of later entries is let out.
 
 use quorate_protocol::log::{AgreedTime, Index};
-use quorate_protocol::replica::roll::Turn;
+use quorate_protocol::replica::cluster_state::ClusterEvent;
 
 use super::Invariant;
 use crate::facts::Fact;
@@ -27,8 +27,8 @@ impl Invariant for Standstill {
                 }
             }
             Fact::Turned { index, turn } => match turn {
-                Turn::Split(split) => self.since = Some((*index, self.now, *split)),
-                Turn::Agreed(agreed, _) | Turn::Unopposed(agreed, _) => {
+                ClusterEvent::Split(split) => self.since = Some((*index, self.now, *split)),
+                ClusterEvent::Agreed(agreed, _) | ClusterEvent::Unopposed(agreed, _) => {
                     self.since = self.since.filter(|(.., split)| split != agreed);
                 }
                 _ => {}
@@ -79,7 +79,7 @@ mod tests {
         let mut standstill = Standstill::default();
         let split = Fact::Turned {
             index: Index(1),
-            turn: Turn::Split(Index(0)),
+            turn: ClusterEvent::Split(Index(0)),
         };
         assert!(
             [entry(1, 5), split, entry(2, 5)]

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker};
 
 use quorate_guest::checkpoint::{Snapshot, is_base_lost, retire, store_at_pace};
 use quorate_protocol::log::{Entry, Index, Log, LogError, NodeId, Payload};
-use quorate_protocol::replica::roll::Turn;
+use quorate_protocol::replica::cluster_state::ClusterEvent;
 use quorate_protocol::replica::{Event, Start};
 use quorate_store::{AGREED, Header, Removal, Retention, Store};
 
@@ -92,12 +92,12 @@ impl Uploader {
     }
 
     /// What the executor does about an entry: mark, copy, forget.
-    pub fn jobs_of(&mut self, me: NodeId, guest: &Guest, turns: &[Turn], retires: bool) -> Vec<Job> {
+    pub fn jobs_of(&mut self, me: NodeId, guest: &Guest, turns: &[ClusterEvent], retires: bool) -> Vec<Job> {
         let mut jobs = Vec::new();
-        let stored = guest.roll().stored();
+        let stored = guest.cluster_state().stored();
         for turn in turns {
             match turn {
-                Turn::Snapshot(uploader) => {
+                ClusterEvent::Snapshot(uploader) => {
                     let base = stored.filter(|stored| self.marks.contains(stored));
                     if *uploader == me && (self.base_lost || base == stored) {
                         let base = base.filter(|_| !self.base_lost);
@@ -109,11 +109,11 @@ impl Uploader {
                         self.marks.remove(&oldest.expect("more than one"));
                     }
                 }
-                Turn::Stored(index, uploader) => {
+                ClusterEvent::Stored(index, uploader) => {
                     self.marks.retain(|mark| mark >= index);
                     self.base_lost = false;
                     if *uploader == me {
-                        let evicted = || guest.roll().evicted().values().copied().collect();
+                        let evicted = || guest.cluster_state().evicted().values().copied().collect();
                         jobs.push(Job::Agree(*index, retires.then(evicted)));
                     }
                 }
@@ -203,7 +203,7 @@ impl World {
         let retired = work.store.take_retired();
         let gets_on = work.stores && done.is_none() && now - work.said_at >= SAY_EVERY_NS;
         work.said_at = if gets_on { now } else { work.said_at };
-        let newest = process.replica.roll().requested().filter(|_| gets_on);
+        let newest = process.replica.cluster_state().requested().filter(|_| gets_on);
         uploader.parked = paused;
         if done.is_some() {
             uploader.work = None;
@@ -295,7 +295,7 @@ impl World {
             }
         });
         let checkpoints = checkpoints.collect();
-        let stored = self.roll.stored();
+        let stored = self.cluster_state.stored();
         let stored_is_there = stored.is_none_or(|index| {
             let header = now_or_never(memory.header(index)).expect("memory");
             header.is_some_and(|header| header.state > 0)
@@ -334,8 +334,14 @@ impl World {
         let digest = if fits { guest.digest() } else { [0; 32] };
         self.happened.loaded += 1;
         self.fact(&Fact::Loaded { node, index, digest });
-        let roll = guest.roll().clone();
-        Some((guest, Start { end, roll }))
+        let cluster_state = guest.cluster_state().clone();
+        Some((
+            guest,
+            Start {
+                end,
+                roll: cluster_state,
+            },
+        ))
     }
 }
 

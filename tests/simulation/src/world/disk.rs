@@ -3,7 +3,7 @@
 use quorate_guest::copy::{Reached, journal};
 use quorate_protocol::log::{AgreedTime, Entry, Index, NodeId};
 use quorate_protocol::replica::Replica;
-use quorate_protocol::replica::roll::Turn;
+use quorate_protocol::replica::cluster_state::ClusterEvent;
 use quorate_store::Restore;
 
 use super::World;
@@ -142,7 +142,7 @@ impl World {
     }
 
     /// The executor runs `entry`, which brings these `turns`.
-    pub(super) fn write_disk(&mut self, node: NodeId, entry: &Entry, turns: &[Turn]) {
+    pub(super) fn write_disk(&mut self, node: NodeId, entry: &Entry, turns: &[ClusterEvent]) {
         if !self.has_disks() {
             return;
         }
@@ -160,8 +160,8 @@ impl World {
         }
         for turn in turns {
             match turn {
-                Turn::Snapshot(_) => disk.taken = Some((process.guest.clone(), entry.clone())),
-                Turn::Stored(index, _) => disk.keep(*index),
+                ClusterEvent::Snapshot(_) => disk.taken = Some((process.guest.clone(), entry.clone())),
+                ClusterEvent::Stored(index, _) => disk.keep(*index),
                 _ => {}
             }
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_protocol::log::{Chain, Entry, Index, Log, NodeId};
-use quorate_protocol::replica::roll::Roll;
+use quorate_protocol::replica::cluster_state::ClusterState;
 use quorate_protocol::replica::{Event, LogRequest, PeerMessage, Readiness};
 use quorate_store::{AGREED, Content, Header, Memory, Restore, Store};
 
@@ -79,9 +79,9 @@ impl World {
         let lost = history.line.split_off(branch[0].index.0 as usize);
         history.line.extend(branch);
         if !lost.is_empty() || !has_proposed {
-            self.roll = Roll::default();
+            self.cluster_state = ClusterState::default();
             for entry in &history.line[1..history.line.len() - usize::from(has_proposed)] {
-                self.roll.take_in(entry).expect("nodes have run it");
+                self.cluster_state.take_in(entry).expect("nodes have run it");
             }
             self.taken_back = true;
             self.note(|| format!("{} entries are replaced by {}", lost.len(), entry.index.0));

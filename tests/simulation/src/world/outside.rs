@@ -9,7 +9,7 @@ use netbridge::egress::Policy;
 use quorate_guest::state::{Effect, Output};
 use quorate_node::node::egress::{Egress, Gate, Outlet, Sent};
 use quorate_protocol::log::{Index, NodeId, Payload};
-use quorate_protocol::replica::roll::Roll;
+use quorate_protocol::replica::cluster_state::ClusterState;
 use quorate_protocol::replica::{Event, Readiness, Replica};
 
 use super::{Coming, Item, Mutation, World};
@@ -37,7 +37,7 @@ impl Outlet for Line {
         Ok(())
     }
 
-    fn announce_station(&self, _: &BTreeSet<u16>) {}
+    fn announce_mac(&self, _: &BTreeSet<u16>) {}
 }
 
 /// A node's way out, as in production.
@@ -48,11 +48,11 @@ pub struct Edge {
 }
 
 impl Edge {
-    pub fn new(me: NodeId, policy: Policy, roll: &Roll, now: u64) -> Edge {
+    pub fn new(me: NodeId, policy: Policy, cluster_state: &ClusterState, now: u64) -> Edge {
         let (gate, line) = (Arc::new(Gate::new(CONFIRM_MAX)), Arc::new(Line::default()));
         let (shared, wire) = (Arc::clone(&gate), Arc::clone(&line));
         let mut egress = Egress::new(me, [(policy, wire)], shared, Arc::new(Sent::default()), STALE_MAX);
-        egress.membership(roll.ready(), roll.leader(), now);
+        egress.membership(cluster_state.ready(), cluster_state.leader(), now);
         Edge { egress, gate, line }
     }
 

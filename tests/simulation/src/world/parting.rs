@@ -40,7 +40,7 @@ impl World {
 
     fn look_at_end(&mut self, node: NodeId, mut parting: Parting) {
         let Some(replica) = self.replica(node) else { return };
-        let (stored, is_listed) = (replica.roll().stored(), replica.ready_nodes().contains(&node));
+        let (stored, is_listed) = (replica.cluster_state().stored(), replica.ready_nodes().contains(&node));
         let ends = match self.others_serve(node) {
             true => !is_listed,
             false => self.part(node, &mut parting),
@@ -64,10 +64,10 @@ impl World {
             return false;
         };
         let replica = self.replica(node).expect("it runs");
-        let (roll, is_last) = (replica.roll(), replica.is_snapshot_last());
-        if is_last && roll.is_uploaded() {
-            let counts = roll.stored() == roll.requested().map(|last| last.index);
-            let may_count = 2 * roll.present().count() >= usize::from(roll.nodes());
+        let (cluster_state, is_last) = (replica.cluster_state(), replica.is_snapshot_last());
+        if is_last && cluster_state.is_uploaded() {
+            let counts = cluster_state.stored() == cluster_state.requested().map(|last| last.index);
+            let may_count = 2 * cluster_state.present().count() >= usize::from(cluster_state.nodes());
             let waits = self.now - *parting.uploaded_at.get_or_insert(self.now) < VOTES_WITHIN_NS;
             return !waits || replica.applied() == replica.committed() && (counts || !may_count);
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_protocol::log::{Entry, Index, Log, NodeId, Payload, StateDigest};
-use quorate_protocol::replica::roll::Turn;
+use quorate_protocol::replica::cluster_state::ClusterEvent;
 use quorate_protocol::replica::{
     Action, Applied, Cause, Detect, Event, Readiness, Replica, Role, Settings, Start, Votes, flow_of,
 };
@@ -155,13 +155,13 @@ impl World {
     /// It is evicted, and its process has not stopped yet.
     pub fn evicted_and_running(&self) -> Option<NodeId> {
         let runs = |node: &NodeId| self.replica(*node).is_some();
-        self.roll.evicted().keys().copied().find(runs)
+        self.cluster_state.evicted().keys().copied().find(runs)
     }
 
     /// A bit of a node's state is another one, and nobody knows.
     pub fn flip_is_open(&self) -> bool {
         let flipped = |process: &Process| process.flipped;
-        self.roll.split().is_none() && self.hosts.iter().any(|host| host.process.as_ref().is_some_and(flipped))
+        self.cluster_state.split().is_none() && self.hosts.iter().any(|host| host.process.as_ref().is_some_and(flipped))
     }
 
     /// Everybody is ready, linked, reaches the store, and has the right state.
@@ -181,7 +181,7 @@ impl World {
         let unheard = self.log.unheard.iter().any(|(.., until)| *until > self.now);
         let unheard = unheard || self.log.read_hangs_until > self.now;
         let all_fine = nodes.iter().all(|node| fine(node) && links(node));
-        self.roll.split().is_none() && !unheard && all_fine && self.roll.ready() == nodes
+        self.cluster_state.split().is_none() && !unheard && all_fine && self.cluster_state.ready() == nodes
     }
 
     /// A bit of this node's state turns over.
@@ -291,7 +291,7 @@ impl World {
         let Some(process) = &mut self.host(node).process else {
             return;
         };
-        let split = process.replica.roll().split();
+        let split = process.replica.cluster_state().split();
         if let Some(vote) = process.votes.answer(split) {
             self.vote(node, vote);
         }
@@ -446,7 +446,7 @@ impl World {
         process.edge.begin(&entry, received);
         let mut ran = process.guest.apply(&entry, u8::from(diverges && entry.index.0 > 20));
         let takes_ns = |ticks: u64| 2 * US + ticks * 1000 / (speed / 1_000_000);
-        let snapshots = ran.turns.iter().any(|turn| matches!(turn, Turn::Snapshot(_)));
+        let snapshots = ran.turns.iter().any(|turn| matches!(turn, ClusterEvent::Snapshot(_)));
         let ran_ns = takes_ns(ran.executed) + u64::from(snapshots) * snapshot_ns;
         let Process {
             uploader, guest, own, ..
@@ -516,7 +516,7 @@ impl World {
         let Some(process) = &mut self.host(node).process else {
             return;
         };
-        let split = process.replica.roll().split();
+        let split = process.replica.cluster_state().split();
         let vote = process.votes.note(digest, process.replica.readiness(), split);
         if let Some(vote) = vote.or_else(|| process.replica.vote_on_snapshot(digest.index, digest.digest)) {
             self.vote(node, vote);
@@ -525,11 +525,11 @@ impl World {
 }
 
 /// Whether these turns evict `node` for a state that it had, and that most nodes did not have.
-fn differs(node: NodeId, own: &BTreeMap<Index, [u8; 32]>, turns: &[Turn]) -> bool {
+fn differs(node: NodeId, own: &BTreeMap<Index, [u8; 32]>, turns: &[ClusterEvent]) -> bool {
     turns.iter().any(|turn| match turn {
-        Turn::Evicted(evicted, index) if *evicted == node => {
+        ClusterEvent::Evicted(evicted, index) if *evicted == node => {
             let right = turns.iter().find_map(|turn| match turn {
-                Turn::Agreed(agreed, digest) if agreed == index => Some(digest),
+                ClusterEvent::Agreed(agreed, digest) if agreed == index => Some(digest),
                 _ => None,
             });
             own.get(index)

@@ -79,7 +79,10 @@ impl World {
     pub(super) fn plan(&self, node: NodeId, end: Option<&Entry>) -> Plan {
         let disk = &self.hosts[usize::from(node.0)].disk;
         let after = |first: &Entry, checkpoint: Option<&Guest>, replaces| {
-            let (mut ready, mut last) = (checkpoint.map(|guest| guest.roll().ready().to_vec()), first.clone());
+            let (mut ready, mut last) = (
+                checkpoint.map(|guest| guest.cluster_state().ready().to_vec()),
+                first.clone(),
+            );
             for entry in recovery::following(first, disk.entries()) {
                 for input in entry.inputs.iter().filter(|input| input.id.origin == entry.author) {
                     if let Payload::Membership { ready: listed, .. } = &input.payload {
@@ -171,7 +174,7 @@ impl World {
         if let Some(guest) = &plan.checkpoint {
             for node in self.nodes() {
                 store
-                    .raise_incarnation(node, guest.roll().marks().incarnation(node))
+                    .raise_incarnation(node, guest.cluster_state().marks().incarnation(node))
                     .await?;
             }
             let is_whole = store_at_pace(&store, node, &guest.snapshot(None), |_| ready(())).await?;

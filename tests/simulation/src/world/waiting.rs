@@ -193,8 +193,11 @@ impl World {
     fn start_of(&self, guest: &Guest) -> Option<Start> {
         let rows = now_or_never(self.log.memory.tail(guest.applied(), 1)).expect("memory");
         let end = Entry::decode(rows.first()?).expect("nodes append entries");
-        let roll = guest.roll().clone();
-        (end.chain.0 == guest.chain()).then_some(Start { end, roll })
+        let cluster_state = guest.cluster_state().clone();
+        (end.chain.0 == guest.chain()).then_some(Start {
+            end,
+            roll: cluster_state,
+        })
     }
 
     /// The node's own checkpoint, if the log has its entry and no later checkpoint.

@@ -16,7 +16,7 @@ use quorate_store::checkpoints::{AGREED, Store};
 use crate::checkpoint::{Snapshot, store_snapshot};
 
 /// How long the database is tried.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The name in the database for the state that node `node` of `machine` left behind when it was evicted for its vote on
 /// `index`.
@@ -31,7 +31,7 @@ pub fn name(machine: &str, node: &str, index: Index) -> String {
 /// # Errors
 /// The database.
 pub async fn keep(url: &str, name: &str, me: NodeId, snapshot: &Snapshot) -> Result<(), LogError> {
-    let store = store::open(url, name, PATIENCE, Missing::Create).await?;
+    let store = store::open(url, name, TIMEOUT, Missing::Create).await?;
     if store.agreed().await?.is_empty() && store_snapshot(&store, me, snapshot).await? {
         store.raise(snapshot.index, AGREED).await?;
     }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use quorate_protocol::log::{EncodedOutline, Finding, Step, Version};
+use quorate_protocol::log::{EncodedDeviceConfig, Finding, Step, Version};
 
 use super::*;
 use crate::config::Cluster;
@@ -84,8 +84,8 @@ impl Host {
         assembly.finish()
     }
 
-    fn wants(&self, guest: &Guest) -> Outline {
-        self.files.outline(&self.cluster, guest.outline())
+    fn wants(&self, guest: &Guest) -> DeviceConfig {
+        self.files.device_config(&self.cluster, guest.device_config())
     }
 }
 
@@ -101,7 +101,7 @@ fn datagram(port: u16) -> (u16, Payload) {
 }
 
 /// Three entries: the trial of `outline`, which ends with `then`; the nodes' findings; the switch.
-fn switch(story: &mut Story, outline: EncodedOutline, then: Option<Step>) -> [Entry; 3] {
+fn switch(story: &mut Story, outline: EncodedDeviceConfig, then: Option<Step>) -> [Entry; 3] {
     let (version, ready, witnesses) = (version(), vec![NodeId(0)], vec![]);
     let listed = Payload::Membership {
         ready,
@@ -129,7 +129,7 @@ fn a_change_is_the_same_twice_and_after_every_cut() {
     let genesis = story.last.clone();
     let (mut behind, mut whole, mut cut) = (old.guest(&genesis), new.guest(&genesis), new.guest(&genesis));
     let (wanted, cloud_init) = (new.wants(&whole), lengths(&whole)[1]);
-    let lines = behind.outline().unwrap().changes_to(&wanted).unwrap().join("\n");
+    let lines = behind.device_config().unwrap().changes_to(&wanted).unwrap().join("\n");
     let expected = "disk 0: size_mb from 1 MiB to 3 MiB\ndisk 0: written_max_mb from 2 MiB to no limit\ndisk 2: new, 1 MiB\n\
                     card 0: forward from [udp/7] to [udp/9]\ncard 1: new, ";
     assert!(lines.starts_with(expected), "{lines}");
@@ -174,7 +174,7 @@ fn a_change_is_the_same_twice_and_after_every_cut() {
 #[test]
 fn a_machine_of_the_first_revision_takes_its_flows_into_the_second() {
     let host = Host::new(FIRST);
-    let first = host.files.outline(&host.cluster, None).in_first_revision();
+    let first = host.files.device_config(&host.cluster, None).in_first_revision();
     let digest = host.begin().last.config.unwrap();
     let genesis = Entry::begin(digest, AgreedTime(0), 1).outlining(version(), first.encode());
     let (mut whole, mut cut) = (host.guest(&genesis), host.guest(&genesis));
@@ -228,7 +228,7 @@ fn a_saved_machine_begins_another_log_with_narrowed_settings() {
     for entry in &log {
         guest.apply(entry);
         let (mut cluster, saved): (_, PathBuf) = (new.cluster.clone(), new.folder.path().join("saved"));
-        narrow(&mut cluster, guest.present_outline().unwrap());
+        narrow(&mut cluster, guest.present_device_config().unwrap());
         std::fs::write(&saved, guest.save_machine().0).unwrap();
         cluster.guest.saved = Some(saved);
         let (files, folder) = (GuestFiles::open(&cluster).unwrap(), tempfile::tempdir().unwrap());
@@ -263,7 +263,12 @@ fn what_a_running_guest_cannot_do_is_refused_by_name() {
         ("cloud_init]", "cloud_init]\nhost_name = \"gate\"", "that cannot change"),
     ] {
         let wanted = Host::new(&second().replace(from, to)).wants(&guest);
-        let refused = guest.outline().unwrap().changes_to(&wanted).unwrap_err().to_string();
+        let refused = guest
+            .device_config()
+            .unwrap()
+            .changes_to(&wanted)
+            .unwrap_err()
+            .to_string();
         assert!(refused.contains(why), "{to}: {refused}");
     }
 }
@@ -274,13 +279,13 @@ fn a_switch_to_what_cannot_be_changes_nothing() {
     let (old, new) = (Host::new(FIRST), Host::new(&second()));
     let mut story = old.begin();
     let mut guest = new.guest(&story.last);
-    let (first, wanted) = (guest.outline().cloned(), new.wants(&guest));
-    let with = |change: fn(&mut Outline)| {
+    let (first, wanted) = (guest.device_config().cloned(), new.wants(&guest));
+    let with = |change: fn(&mut DeviceConfig)| {
         let mut outline = wanted.clone();
         change(&mut outline);
         (outline.encode(), None)
     };
-    let no_flows = |outline: &mut Outline| match &mut outline.cards[0].network {
+    let no_flows = |outline: &mut DeviceConfig| match &mut outline.cards[0].network {
         NetworkConfig::Translated(nat, _) => nat.flows_max = 0,
         _ => unreachable!(),
     };
@@ -296,9 +301,9 @@ fn a_switch_to_what_cannot_be_changes_nothing() {
         guest.apply(&trial);
         assert_eq!(guest.agrees_to_trial(), then.is_some());
         guest.apply(&found);
-        assert!(guest.apply(&switch).turns.contains(&Turn::Switched));
+        assert!(guest.apply(&switch).turns.contains(&ClusterEvent::Switched));
         guest.apply(&story.entry(vec![]));
-        assert_eq!((guest.outline(), lengths(&guest).len()), (first.as_ref(), 2));
+        assert_eq!((guest.device_config(), lengths(&guest).len()), (first.as_ref(), 2));
     }
 }
 
@@ -313,7 +318,7 @@ fn a_switch_that_may_differ_keeps_the_outline() {
     let (version, may_differ) = (version(), true);
     let forced = story.entry(vec![(2, Payload::Upgrade(Step::Switch { version, may_differ }))]);
     let turns = [trial, found, forced].map(|entry| guest.apply(&entry).turns).concat();
-    assert!(turns.contains(&Turn::Switched));
+    assert!(turns.contains(&ClusterEvent::Switched));
     assert_eq!((guest.other_settings(), guest.check_supply()), (None, Ok(())));
 }
 
@@ -327,13 +332,13 @@ fn the_order_does_not_say_which_devices_are_added() {
     for entry in switch(&mut story, padded.encode(), None) {
         guest.apply(&entry);
     }
-    assert_eq!(guest.outline(), Some(&wanted));
+    assert_eq!(guest.device_config(), Some(&wanted));
 }
 
 #[test]
 fn the_largest_outline_fits_into_the_log() {
     let host = Host::new(FIRST);
-    let mut outline = host.files.outline(&host.cluster, None);
+    let mut outline = host.files.device_config(&host.cluster, None);
     let NetworkConfig::Translated(nat, options) = &mut outline.cards[0].network else {
         unreachable!()
     };
@@ -348,7 +353,7 @@ fn the_largest_outline_fits_into_the_log() {
     (outline.cards, outline.disks) = (vec![outline.cards[0].clone(); 8], vec![outline.disks[0]; 7]);
     let first = Entry::genesis([0; 32], AgreedTime(0)).outlining(version(), outline.encode());
     assert_eq!(
-        Outline::first(&Entry::decode(&first.to_row()).unwrap()),
+        DeviceConfig::first(&Entry::decode(&first.to_row()).unwrap()),
         Ok(Some(outline))
     );
 }

@@ -8,7 +8,7 @@ use nat::{AgreedTime, Nat, NodeId};
 use netbridge::tap::Options;
 use netbridge::{Port, Tap};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn gateway() -> Nat {
     let config = nat::Config {
@@ -63,7 +63,7 @@ fn run(command: &str) -> String {
 fn wait_for(what: &str, command: &str, is_so: impl Fn(&str) -> bool) {
     let start = Instant::now();
     while !is_so(&run(command)) {
-        assert!(start.elapsed() < PATIENCE, "no {what}: {}", run(command));
+        assert!(start.elapsed() < TIMEOUT, "no {what}: {}", run(command));
         std::thread::sleep(Duration::from_millis(50));
     }
 }

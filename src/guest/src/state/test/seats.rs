@@ -27,7 +27,7 @@ fn only_operators_press_keys_or_keep_them_down() {
     let mut entries = vec![story.entry(vec![(0, Payload::Operators(vec![Operator { name, key: listed }]))])];
     let mut guest = fresh(&genesis);
     guest.apply(&entries[0]);
-    let anchor = guest.roll().operators().anchor().unwrap();
+    let anchor = guest.cluster_state().operators().anchor().unwrap();
     let order = Box::new(Session::new("alice".to_owned(), key(), 5).sign(anchor, Act::Seat(pressing(30))));
     // A node repeats the order, and speaks for the same person.
     let mut fed = Vec::new();

@@ -27,7 +27,7 @@ impl Outlet for Recorded {
         Ok(())
     }
 
-    fn announce_station(&self, _: &BTreeSet<u16>) {}
+    fn announce_mac(&self, _: &BTreeSet<u16>) {}
 }
 
 /// Three nodes that execute the same log.

@@ -74,8 +74,16 @@ fn executor(genesis: &Entry) -> Option<(Executor, Receiver<Report>)> {
     make_fragile(guest.machine_mut());
     let (to, reports) = channel();
     let report = move |report| drop(to.send(report));
-    let camera = Camera::new(crate::screen::Seats::new("test", 0).0);
-    let executor = Executor::start(NodeId(0), Warm::new(guest), egress, Release::Commit, camera, report).unwrap();
+    let frame_capture = FrameCapture::new(crate::screen::Seats::new("test", 0).0);
+    let executor = Executor::start(
+        NodeId(0),
+        RunningGuest::new(guest),
+        egress,
+        Release::Commit,
+        frame_capture,
+        report,
+    )
+    .unwrap();
     Some((executor, reports))
 }
 

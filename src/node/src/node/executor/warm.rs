@@ -18,7 +18,7 @@ use super::confine_this_thread;
 const MARKS_MAX: usize = 16;
 
 /// A guest that is ready to run.
-pub struct Warm {
+pub struct RunningGuest {
     /// The guest.
     pub guest: Guest,
     /// Where memory and disks were at snapshots that a later one may build on.
@@ -42,13 +42,13 @@ pub struct Warm {
     stored_at: AgreedTime,
 }
 
-impl Warm {
+impl RunningGuest {
     /// Call this on a thread that is not confined.
     #[must_use]
-    pub fn new(mut guest: Guest) -> Warm {
+    pub fn new(mut guest: Guest) -> RunningGuest {
         // The first digest reads all memory: now, not while a client waits. A guest from a checkpoint is what is stored.
         let start = guest.current_digest().index;
-        Warm {
+        RunningGuest {
             marks: BTreeMap::from([(start, guest.mark())]),
             start,
             stored_at: guest.time(),
@@ -65,18 +65,18 @@ impl Warm {
 
     /// The same for a guest whose disks write into `copy`.
     #[must_use]
-    pub fn with_copy(guest: Guest, copy: Arc<LocalCopy>) -> Warm {
+    pub fn with_copy(guest: Guest, copy: Arc<LocalCopy>) -> RunningGuest {
         let copy = Some(copy);
-        Warm {
+        RunningGuest {
             copy,
-            ..Warm::new(guest)
+            ..RunningGuest::new(guest)
         }
     }
 
     /// The last entry asked for a snapshot, and the digest after it is computed.
     pub fn mark(&mut self) {
         self.marks.insert(self.guest.applied(), self.guest.mark());
-        let needed = [self.guest.roll().stored(), self.kept()];
+        let needed = [self.guest.cluster_state().stored(), self.kept()];
         while self.marks.len() > MARKS_MAX {
             let oldest = self.marks.keys().copied().find(|index| !needed.contains(&Some(*index)));
             self.marks.remove(&oldest.expect("more than two"));
@@ -90,11 +90,11 @@ impl Warm {
         self.base_lost &= stored <= self.start;
         let requested = self
             .guest
-            .roll()
+            .cluster_state()
             .requested()
             .filter(|requested| requested.index == stored);
         self.stored_at = requested.map_or(self.stored_at, |requested| requested.at);
-        let is_confirmed = |taken: &Taken| self.guest.roll().sealed() == Some((stored, taken.snapshot.digest));
+        let is_confirmed = |taken: &Taken| self.guest.cluster_state().sealed() == Some((stored, taken.snapshot.digest));
         if let (Some(taken), Some(keeping)) = (self.taken.take_if(|taken| is_confirmed(taken)), &self.keeping) {
             keeping.keep(taken);
         }
@@ -102,7 +102,7 @@ impl Warm {
 
     /// A digest was just computed: see [`Ahead::look`].
     pub fn look_ahead(&mut self) {
-        if let (Some(copy), Some(_)) = (&self.copy, self.guest.roll().requested()) {
+        if let (Some(copy), Some(_)) = (&self.copy, self.guest.cluster_state().requested()) {
             let since = self.kept().map(|kept| &self.marks[&kept]);
             self.ahead.look(copy, &self.guest, since);
         }
@@ -115,7 +115,7 @@ impl Warm {
         is_mine: bool,
         record: &mut Record,
     ) -> Option<Arc<Snapshot>> {
-        let stored = self.guest.roll().stored();
+        let stored = self.guest.cluster_state().stored();
         let base = stored.filter(|stored| self.marks.contains_key(stored) && !self.base_lost);
         // Without a mark where the last one is, this node leaves it to others: everything is a lot.
         // But after a switch at which all nodes took over a whole state, none has such a mark.
@@ -149,7 +149,7 @@ impl Warm {
 
     /// What the guest has written to its disks.
     pub(super) fn written(&self) -> Written {
-        let (stored, changes) = (self.guest.roll().stored(), self.guest.machine().disk_changes());
+        let (stored, changes) = (self.guest.cluster_state().stored(), self.guest.machine().disk_changes());
         let since = self.marks.range(stored.unwrap_or_default()..).next();
         Written {
             bytes: changes * BLOCK_BYTES as u64,

@@ -4,13 +4,13 @@ use machine::StateError;
 use quorate_guest::config::{Config, ConfigError};
 use quorate_guest::copy::Directory;
 use quorate_guest::files::images::{GuestFiles, networks};
-use quorate_guest::state::{Guest, GuestError, Outline};
+use quorate_guest::state::{DeviceConfig, Guest, GuestError};
 use quorate_host::clock;
 use quorate_protocol::log::{AgreedTime, Entry, Index, Input, Keys, Log, LogError};
 use quorate_store::{self as store, AnyLog, Missing};
 use tracing::warn;
 
-use super::{PATIENCE, io_error, random_id};
+use super::{TIMEOUT, io_error, random_id};
 use crate::node::{NodeError, build, log_id};
 
 /// A node's settings, with the guest's files.
@@ -62,7 +62,7 @@ impl Makings {
         };
         let may_begin = known.is_none() && !self.is_saved_other;
         let missing = if may_begin { Missing::Create } else { Missing::Refuse };
-        let log = match store::open(&config.cluster.store.url(), machine, PATIENCE, missing).await {
+        let log = match store::open(&config.cluster.store.url(), machine, TIMEOUT, missing).await {
             Err(LogError::Machine(what)) if !may_begin => return Err(other(what)),
             opened => opened?,
         };
@@ -94,7 +94,7 @@ impl Makings {
         if log_id::read(&file).is_ok_and(|known| known.is_some()) {
             return Ok(());
         }
-        if let (Some(outline), Some(own)) = (guest.outline(), guest.other_settings())
+        if let (Some(outline), Some(own)) = (guest.device_config(), guest.other_settings())
             && !own.continues(outline)
             && !is_proposed(log, guest.applied(), own).await?
         {
@@ -113,13 +113,13 @@ impl Makings {
 }
 
 /// Whether an entry after `last` begins a trial of `wanted`.
-async fn is_proposed(log: &AnyLog, mut last: Index, wanted: &Outline) -> Result<bool, LogError> {
+async fn is_proposed(log: &AnyLog, mut last: Index, wanted: &DeviceConfig) -> Result<bool, LogError> {
     let end = log.head().await?.index;
     loop {
         let rows = log.tail(last.next(), PAGE).await?;
         let entries = rows.iter().filter_map(|row| Entry::decode(row).ok());
         let mut inputs = entries.flat_map(|entry| entry.inputs);
-        let outline = |input: Input| Outline::decode(input.payload.step()?.outline()?).ok();
+        let outline = |input: Input| DeviceConfig::decode(input.payload.step()?.device_config()?).ok();
         if inputs.any(|input| outline(input).is_some_and(|proposed| proposed.says_the_same(wanted))) {
             return Ok(true);
         }

@@ -15,7 +15,7 @@ use tracing::{error, info, warn};
 
 use super::beginning::Makings;
 use super::parts::{listen_for_metrics, peers};
-use super::{DATABASE_RETRY, LOADING_MAX, PATIENCE, io_error, patiently};
+use super::{DATABASE_RETRY, LOADING_MAX, TIMEOUT, io_error, patiently};
 use crate::admin::{
     AdminBackend, AdminServer, Authority, DigestAt, DigestVerdict, Feed, NodeState, NodeStatus, PeerStatus, Readmitted,
     Refusal, Status,
@@ -57,7 +57,7 @@ pub(super) async fn until_whole(makings: &Makings, mut may_mend: bool) -> Result
     let is_bound = log_id::read(&file).ok() == Some(Some(genesis.chain.0));
     let (mut room, mut waited) = (None::<Room>, Waited::No);
     let waited = loop {
-        let found = recovery::look((&url, machine, PATIENCE), directory, (&genesis, &reached)).await;
+        let found = recovery::look((&url, machine, TIMEOUT), directory, (&genesis, &reached)).await;
         let lacks = match &found {
             Ok(Found::Log(_, Standing::GivenUp)) => break Waited::InVain,
             Ok(Found::Log(_, Standing::Whole) | Found::OtherLog) => break waited,

@@ -12,12 +12,16 @@ use super::beginning::Makings;
 use super::{Begun, patiently, trust};
 use crate::node::NodeError;
 use crate::node::build::replace_former;
-use crate::node::executor::Warm;
+use crate::node::executor::RunningGuest;
 use crate::node::upgrade::Line;
 use crate::node::upgrade::former::{self, Runner, Verdict};
 
 /// The guest that this process had when its main loop ended, if the log has the entry that it ran last.
-pub(super) async fn resume(warm: Option<Warm>, begun: &Begun, line: &Line) -> Result<Option<(Warm, Start)>, NodeError> {
+pub(super) async fn resume(
+    warm: Option<RunningGuest>,
+    begun: &Begun,
+    line: &Line,
+) -> Result<Option<(RunningGuest, Start)>, NodeError> {
     let Some(mut warm) = warm else { return Ok(None) };
     let (applied, chain) = (warm.guest.applied(), warm.guest.chain());
     let rows = patiently(async || Ok(begun.log.tail(applied, 1).await?)).await?;
@@ -25,15 +29,21 @@ pub(super) async fn resume(warm: Option<Warm>, begun: &Begun, line: &Line) -> Re
     let Some(end) = end.filter(|end| end.chain.0 == chain) else {
         return Ok(None);
     };
-    let roll = warm.guest.roll().clone();
-    line.run_as(roll.version())?;
-    warm.base_lost = patiently(async || Ok(is_lost(&begun.log, roll.stored()).await?)).await?;
-    Ok(Some((warm, Start { end, roll })))
+    let cluster_state = warm.guest.cluster_state().clone();
+    line.run_as(cluster_state.version())?;
+    warm.base_lost = patiently(async || Ok(is_lost(&begun.log, cluster_state.stored()).await?)).await?;
+    Ok(Some((
+        warm,
+        Start {
+            end,
+            roll: cluster_state,
+        },
+    )))
 }
 
 /// The guest as it is at the newest checkpoint, or after `genesis`. If the log names another version there, this process becomes that
 /// version's program instead.
-pub(super) async fn build(makings: &Makings, begun: &Begun, line: &Line) -> Result<(Warm, Start), NodeError> {
+pub(super) async fn build(makings: &Makings, begun: &Begun, line: &Line) -> Result<(RunningGuest, Start), NodeError> {
     let Begun { log, keys, genesis, .. } = begun;
     let runner = former::runner(log, trust(&makings.config, keys), genesis).await?;
     replace_former(!matches!(runner, Runner::Named));
@@ -48,7 +58,7 @@ pub(super) async fn build(makings: &Makings, begun: &Begun, line: &Line) -> Resu
     newest(makings, begun, line).await
 }
 
-async fn newest(makings: &Makings, begun: &Begun, line: &Line) -> Result<(Warm, Start), NodeError> {
+async fn newest(makings: &Makings, begun: &Begun, line: &Line) -> Result<(RunningGuest, Start), NodeError> {
     let (Makings { files, directory, .. }, Begun { log, genesis, .. }) = (makings, begun);
     let (cluster, trust) = (&makings.config.cluster, trust(&makings.config, &begun.keys));
     if line.chooses() {
@@ -65,7 +75,7 @@ async fn newest(makings: &Makings, begun: &Begun, line: &Line) -> Result<(Warm, 
     };
     if let Some((Loaded { guest, start }, copy)) = loader.newest().await? {
         line.run_as(start.roll.version())?;
-        let mut warm = Warm::with_copy(guest, copy);
+        let mut warm = RunningGuest::with_copy(guest, copy);
         warm.base_lost = is_lost(log, Some(start.end.index)).await?;
         return Ok((warm, start));
     }
@@ -79,5 +89,5 @@ async fn newest(makings: &Makings, begun: &Begun, line: &Line) -> Result<(Warm, 
     directory.forget_checkpoint().map_err(LoadError::Copy)?;
     let copy = LocalCopy::empty(directory).map_err(LoadError::Copy)?;
     let guest = Guest::new(&copy.fit(definition), networks, files.saved(), genesis)?;
-    Ok((Warm::with_copy(guest, copy), start))
+    Ok((RunningGuest::with_copy(guest, copy), start))
 }

@@ -12,10 +12,10 @@ use tokio::sync::{mpsc, watch};
 use super::cards::policy;
 use super::io_error;
 use crate::metrics::Durations;
-use crate::node::courtesy::yield_to_others;
 use crate::node::edges::Edges;
 use crate::node::egress::{Egress, Gate, Sent};
-use crate::node::executor::{Executor, Report, Warm};
+use crate::node::executor::{Executor, Report, RunningGuest};
+use crate::node::scheduling::yield_to_others;
 use crate::node::statistics::Statistics;
 use crate::node::uploader::{Target, Uploaded, Uploader};
 use crate::node::viewers::Viewers;
@@ -25,7 +25,7 @@ use crate::peers::{PeerEvent, Peers, PeersHandle};
 /// What stores this node's checkpoints, if the settings want any.
 pub(super) fn uploader(
     config: &Config,
-    warm: &Warm,
+    warm: &RunningGuest,
 ) -> Result<(Option<Uploader>, mpsc::UnboundedReceiver<Uploaded>), NodeError> {
     let (to, uploads) = mpsc::unbounded_channel(); // one message a second
     let checkpoint = &config.cluster.checkpoint;
@@ -50,7 +50,12 @@ pub(super) fn uploader(
 }
 
 /// What keeps this node's copy of the machine, which `warm` gets to know. The node starts after `start`, as this `incarnation`.
-pub(super) fn copier(config: &Config, warm: &mut Warm, start: &Entry, incarnation: u64) -> Result<Copier, NodeError> {
+pub(super) fn copier(
+    config: &Config,
+    warm: &mut RunningGuest,
+    start: &Entry,
+    incarnation: u64,
+) -> Result<Copier, NodeError> {
     let source = Source {
         url: config.cluster.store.url(),
         machine: config.cluster.machine.clone(),
@@ -65,13 +70,13 @@ pub(super) fn copier(config: &Config, warm: &mut Warm, start: &Entry, incarnatio
 
 pub(super) fn executor(
     config: &Config,
-    warm: Warm,
+    warm: RunningGuest,
     egress: Egress,
     viewers: &Viewers,
 ) -> Result<(Executor, mpsc::UnboundedReceiver<Report>), NodeError> {
     let (to, reports) = mpsc::unbounded_channel(); // bounded by the replica: at most 64 entries are handed out ahead
     let (release, report) = (config.cluster.release(), move |report| drop(to.send(report)));
-    let executor = Executor::start(config.me, warm, egress, release, viewers.camera(), report);
+    let executor = Executor::start(config.me, warm, egress, release, viewers.frame_capture(), report);
     let executor = executor.map_err(io_error("start the executor's thread".into()))?;
     Ok((executor, reports))
 }

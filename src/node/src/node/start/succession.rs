@@ -97,11 +97,11 @@ pub(super) async fn hand_over(
     mut leaving: Leaving,
     line: &mut Line,
 ) -> Result<Handed, NodeError> {
-    let version = leaving.warm.guest.roll().version().cloned();
+    let version = leaving.warm.guest.cluster_state().version().cloned();
     let version = version.expect("a switch names a version");
     info!(%version, entry = leaving.end.index.0, "switching");
     // The other nodes need the doorbell of the switch.
-    node.doorbells
+    node.commit_notices
         .drain(..)
         .for_each(|(to, message)| node.peers.send(to, &message));
     node.peers.flush();
@@ -163,10 +163,16 @@ async fn stand_in(makings: &Makings, leaving: Leaving) -> Result<Prepared, NodeE
         taps,
         predecessor: None,
     };
-    let (end, roll) = (leaving.end, leaving.warm.guest.roll().clone());
+    let (end, cluster_state) = (leaving.end, leaving.warm.guest.cluster_state().clone());
     Ok(Prepared {
         begun,
-        built: (leaving.warm, Start { end, roll }),
+        built: (
+            leaving.warm,
+            Start {
+                end,
+                roll: cluster_state,
+            },
+        ),
         taps: adopt(&makings.config.taps, &mut inherited)?,
         inherited: Some(inherited),
     })

@@ -6,12 +6,12 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use quorate_protocol::log::{Entry, Index, Input, Keys, LogError, Payload, Row};
-use quorate_protocol::replica::roll::{Roll, Turn};
+use quorate_protocol::replica::cluster_state::{ClusterEvent, ClusterState};
 use tokio::sync::mpsc;
 use tracing::warn;
 
 use super::Origin;
-use crate::node::executor::{Warm, confine_this_thread};
+use crate::node::executor::{RunningGuest, confine_this_thread};
 use crate::node::{NodeError, tail};
 
 /// Rows in one read.
@@ -25,9 +25,9 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 pub(super) struct Shadow {
     pages: mpsc::Sender<Vec<Entry>>,
     compared: mpsc::Receiver<Compared>,
-    thread: JoinHandle<Warm>,
+    thread: JoinHandle<RunningGuest>,
     pub end: Entry,
-    roll: Roll,
+    cluster_state: ClusterState,
     trial: Index,
     pub is_at_switch: bool,
 }
@@ -50,9 +50,9 @@ pub(super) struct Compared {
 }
 
 impl Shadow {
-    pub fn start(mut warm: Warm, end: Entry, trial: Index) -> io::Result<Shadow> {
+    pub fn start(mut warm: RunningGuest, end: Entry, trial: Index) -> io::Result<Shadow> {
         let ((pages, mut queue), (tell, compared)) = (mpsc::channel::<Vec<Entry>>(1), mpsc::channel(1));
-        let roll = warm.guest.roll().clone();
+        let cluster_state = warm.guest.cluster_state().clone();
         let mut state = Compared {
             after: end.index,
             equal: 0,
@@ -76,7 +76,7 @@ impl Shadow {
             compared,
             thread,
             end,
-            roll,
+            cluster_state,
             trial,
             is_at_switch: false,
         })
@@ -90,10 +90,10 @@ impl Shadow {
             let entry = Entry::decode(row).and_then(|entry| entry.follows(&self.end).map(|()| entry));
             let entry = entry.map_err(|error| damaged(error.to_string()))?;
             keys.check_entry(&entry).map_err(|error| damaged(error.to_string()))?;
-            let turns = self.roll.take_in(&entry);
+            let turns = self.cluster_state.take_in(&entry);
             let turns = turns.map_err(|input| damaged(format!("input {input} out of order")))?;
             // The checkpoint may be from before an earlier switch.
-            self.is_at_switch = entry.index > self.trial && turns.contains(&Turn::Switched);
+            self.is_at_switch = entry.index > self.trial && turns.contains(&ClusterEvent::Switched);
             page.push(entry.clone());
             self.end = entry;
             if self.is_at_switch {
@@ -112,7 +112,7 @@ impl Shadow {
     }
 
     /// The guest after the switch `end`, if it has this `digest` there.
-    pub async fn finish(mut self, origin: &Origin<'_>, end: &Entry, digest: [u8; 32]) -> Option<Warm> {
+    pub async fn finish(mut self, origin: &Origin<'_>, end: &Entry, digest: [u8; 32]) -> Option<RunningGuest> {
         let catch_up = async {
             while !self.is_at_switch {
                 let rows = tail(origin.log, self.end.index.next(), PAGE).await?;
@@ -137,7 +137,7 @@ impl Shadow {
 
 impl Compared {
     /// `own`: the shadow's digests on which the nodes have not agreed yet.
-    fn apply(&mut self, warm: &mut Warm, entry: &Entry, own: &mut BTreeMap<Index, [u8; 32]>, trial: Index) {
+    fn apply(&mut self, warm: &mut RunningGuest, entry: &Entry, own: &mut BTreeMap<Index, [u8; 32]>, trial: Index) {
         self.agrees &= warm.guest.check_supply().is_ok();
         if !self.agrees {
             return;
@@ -157,9 +157,9 @@ impl Compared {
         }
         for turn in &outcome.turns {
             match *turn {
-                Turn::Snapshot(_) => warm.mark(),
-                Turn::Stored(index, _) => warm.forget_before(index),
-                Turn::Agreed(index, digest) | Turn::Unopposed(index, digest) => {
+                ClusterEvent::Snapshot(_) => warm.mark(),
+                ClusterEvent::Stored(index, _) => warm.forget_before(index),
+                ClusterEvent::Agreed(index, digest) | ClusterEvent::Unopposed(index, digest) => {
                     if let Some(own) = own.remove(&index) {
                         self.count(index, own == digest, trial);
                     }

@@ -15,13 +15,13 @@ use quorate_guest::checkpoint::{LoadError, Trust, load};
 use quorate_guest::state::Guest;
 use quorate_protocol::log::{Entry, Index, Keys, LogError};
 use quorate_protocol::replica::Start;
-use quorate_protocol::replica::roll::Roll;
+use quorate_protocol::replica::cluster_state::ClusterState;
 use quorate_store::AnyLog;
 use quorate_store::heartbeats::{Heartbeats, Seen};
 use tracing::{info, warn};
 
 use super::comparing::{Compared, PAGE, Shadow};
-use crate::node::executor::Warm;
+use crate::node::executor::RunningGuest;
 use crate::node::{NodeError, build, tail};
 
 /// Nodes that run append more often than this.
@@ -90,7 +90,7 @@ pub(in crate::node) async fn runner(log: &AnyLog, trust: Trust<'_>, genesis: &En
     let newest = load::newest_vouched(log, trust).await?;
     let named = match newest {
         Some(_) => load::version(log, trust).await?,
-        None => Roll::at(genesis).version().cloned(),
+        None => ClusterState::at(genesis).version().cloned(),
     };
     let Some(named) = named.filter(build::is_former) else {
         return Ok(Runner::Named);
@@ -111,7 +111,7 @@ pub(in crate::node) async fn runner(log: &AnyLog, trust: Trust<'_>, genesis: &En
 pub(in crate::node) async fn try_log(
     log: &AnyLog,
     keys: &Keys,
-    (warm, start): (Warm, Start),
+    (warm, start): (RunningGuest, Start),
 ) -> Result<Verdict, NodeError> {
     let entry = start.end.index.0;
     info!(

@@ -18,10 +18,10 @@ use quorate_protocol::log::{Entry, Finding, Index, Payload};
 use quorate_store::space_number;
 use tracing::{info, warn};
 
-use super::keeper::Line;
 use super::link::{Duties, Link, Word, unexpected};
 use super::shadow::LATELY;
-use crate::node::executor::Warm;
+use super::supervisor::Line;
+use crate::node::executor::RunningGuest;
 use crate::node::watched::{self, Watched};
 
 /// The main loop waits so long for the rest of a word that has begun.
@@ -46,7 +46,7 @@ pub(in crate::node) struct Successor {
 /// What is left of a node that has executed a switch.
 pub(in crate::node) struct Leaving {
     /// The guest after the switch.
-    pub warm: Warm,
+    pub warm: RunningGuest,
     /// The switch.
     pub end: Entry,
     /// Of each card the guest's TAP, and the announcing one if there is one.
@@ -117,8 +117,8 @@ impl Successor {
 
     /// Tells it that the node has executed the switch `end`, and has this `digest`.
     pub(in crate::node) fn go(&self, end: &Entry, digest: [u8; 32]) -> io::Result<()> {
-        let patience = if self.is_waiting() { STEP_MAX } else { START_MAX };
-        self.link.wait_at_most(patience)?;
+        let time_limit = if self.is_waiting() { STEP_MAX } else { START_MAX };
+        self.link.wait_at_most(time_limit)?;
         let (index, term, id) = (end.index, end.term, format!("{:x}", end.id));
         self.link.say(&Word::Go {
             index,

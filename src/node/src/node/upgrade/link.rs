@@ -79,9 +79,9 @@ pub(in crate::node) struct Link(pub(super) UnixStream);
 
 impl Link {
     /// From now on, calls fail that wait longer for the other side.
-    pub(super) fn wait_at_most(&self, patience: Duration) -> io::Result<()> {
-        self.0.set_read_timeout(Some(patience))?;
-        self.0.set_write_timeout(Some(patience))
+    pub(super) fn wait_at_most(&self, time_limit: Duration) -> io::Result<()> {
+        self.0.set_read_timeout(Some(time_limit))?;
+        self.0.set_write_timeout(Some(time_limit))
     }
 
     /// Whether something has come, or the other side has ended.

@@ -2,14 +2,15 @@
 //!
 //! While the log has a version on trial, the node runs its program as a successor (`handover`), which follows the log in the shadow
 //! (`shadow`, `comparing`), and says in the log what that finds. At the switch the main loop ends, and the successor becomes the node.
-//! `link` is what the two processes say, and `keeper` how they stay one service. `former` is for a machine whose version is not installed.
+//! `link` is what the two processes say, and `supervisor` how they stay one service. `former` is for a machine whose version is
+//! not installed.
 
 mod comparing;
 pub(super) mod former;
 mod handover;
-mod keeper;
 mod link;
 mod shadow;
+mod supervisor;
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -18,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use netbridge::Tap;
 use quorate_protocol::log::{Finding, Index, Log, NodeId, Payload, Step, Version};
-use quorate_protocol::replica::roll::Obstacle;
+use quorate_protocol::replica::cluster_state::Obstacle;
 use quorate_protocol::replica::{Event, Readiness};
 use quorate_store::Store;
 use quorate_store::heartbeats::Heartbeats;
@@ -29,11 +30,11 @@ use super::{Node, Stop, build, free_bytes};
 use crate::admin::{Process, Refusal, TrialStatus, TriedStatus, UpgradeStatus};
 
 pub(super) use handover::{Leaving, Successor};
-pub use keeper::Launch;
-pub(super) use keeper::{Line, Predecessor};
 pub(super) use link::Duties;
 use link::{Link, Word};
 pub(super) use shadow::Origin;
+pub use supervisor::Launch;
+pub(super) use supervisor::{Line, Predecessor};
 
 /// After a switch all nodes meet anew. For so long a node that was ready counts as ready, or all routes would be withdrawn at once.
 /// Then its predecessor may end.
@@ -133,7 +134,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         if self.replica.switched_at().is_some() {
             return Ok(());
         }
-        let trial = self.replica.roll().trial();
+        let trial = self.replica.cluster_state().trial();
         let since = trial.map(|trial| trial.since);
         self.upgrade.trial.take_if(|(begun, _)| Some(*begun) != since);
         // A node that catches up reads of trials that are over.
@@ -152,7 +153,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             *shadow = Err(finding);
         }
         let is_due = self.upgrade.said_at.is_none_or(|at| at.elapsed() >= SAY_EVERY);
-        if self.replica.roll().finding(self.me) == Some(finding) || !is_due {
+        if self.replica.cluster_state().finding(self.me) == Some(finding) || !is_due {
             return Ok(());
         }
         self.upgrade.said_at = Some(Instant::now());
@@ -203,7 +204,7 @@ impl<L: Log> Node<L> {
         let Some(Step::Switch { version, may_differ }) = payload.step() else {
             return Ok(());
         };
-        let obstacle = self.replica.roll().may_switch(version, *may_differ);
+        let obstacle = self.replica.cluster_state().may_switch(version, *may_differ);
         obstacle.map_err(|obstacle| match obstacle {
             Obstacle::Node(node, None) => Refusal(format!("{} has not tried it yet", self.admin.node_name(node))),
             Obstacle::Node(node, Some(finding)) => Refusal(format!("{}: {finding}", self.admin.node_name(node))),
@@ -212,25 +213,25 @@ impl<L: Log> Node<L> {
     }
 
     pub(super) fn upgrade_status(&self) -> UpgradeStatus {
-        let roll = self.replica.roll();
+        let cluster_state = self.replica.cluster_state();
         let stands_in_for = self.upgrade.line.stands_in_for.as_ref();
         let process = match () {
             () if self.replica.switched_at().is_some() => Process::Leaving,
-            () if stands_in_for.is_some() && stands_in_for == roll.version() => Process::StandsIn,
+            () if stands_in_for.is_some() && stands_in_for == cluster_state.version() => Process::StandsIn,
             () if self.upgrade.grace.is_some() => Process::Arriving,
             () => Process::Running,
         };
         let nodes = (0..).map(NodeId).zip(&self.admin.config().cluster.nodes);
         let tried = nodes.map(|(id, node)| TriedStatus {
             node: node.name.clone(),
-            is_ready: roll.ready().contains(&id),
-            finding: roll.finding(id),
+            is_ready: cluster_state.ready().contains(&id),
+            finding: cluster_state.finding(id),
         });
         UpgradeStatus {
-            version: roll.version().cloned(),
+            version: cluster_state.version().cloned(),
             process,
             pid: std::process::id(),
-            trial: roll.trial().map(|trial| TrialStatus {
+            trial: cluster_state.trial().map(|trial| TrialStatus {
                 version: trial.version.clone(),
                 since: trial.since.0,
                 nodes: tried.collect(),

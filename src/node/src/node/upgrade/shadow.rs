@@ -22,12 +22,12 @@ use tokio::sync::oneshot;
 use tracing::info;
 
 use super::comparing::{PAGE, Shadow};
-use super::keeper::Predecessor;
 use super::link::{Link, Word, unexpected};
+use super::supervisor::Predecessor;
 use super::{Inherited, names_of};
-use crate::node::courtesy::yield_to_others;
-use crate::node::executor::Warm;
-use crate::node::start::PATIENCE;
+use crate::node::executor::RunningGuest;
+use crate::node::scheduling::yield_to_others;
+use crate::node::start::TIMEOUT;
 use crate::node::{NodeError, tail};
 
 /// At the log's end the shadow reads this often. The switch does not wait for that.
@@ -60,7 +60,7 @@ impl Origin<'_> {
     fn load(&self) -> Result<Option<(WithCopy, bool)>, NodeError> {
         let cluster = &self.config.cluster;
         let attempt = async || {
-            let store = store::open(&cluster.store.url(), &cluster.machine, PATIENCE, Missing::Refuse).await?;
+            let store = store::open(&cluster.store.url(), &cluster.machine, TIMEOUT, Missing::Refuse).await?;
             let loader = Loader {
                 directory: self.directory,
                 store: &store,
@@ -87,7 +87,7 @@ impl Origin<'_> {
     async fn rehearse(&self) {
         let (log, first) = (self.log, self.genesis.to_row());
         let _ = log.watch().await; // what fails here is only slower later
-        let _ = log.renew(Term(0), NodeId(u16::MAX), PATIENCE).await;
+        let _ = log.renew(Term(0), NodeId(u16::MAX), TIMEOUT).await;
         let _ = log.barrier(first.clone()).await;
         let _ = log.append(first).await;
     }
@@ -109,7 +109,7 @@ type Go = (Entry, [u8; 32]);
 
 impl Predecessor {
     /// Runs in the shadow until the switch. Returns the guest after it.
-    pub(in crate::node) async fn shadow(&self, origin: &Origin<'_>) -> Result<(Warm, Start), NodeError> {
+    pub(in crate::node) async fn shadow(&self, origin: &Origin<'_>) -> Result<(RunningGuest, Start), NodeError> {
         let mut told = self.listen().map_err(of_link)?;
         let (mut shadow, mut go) = (None, None);
         if let Some(trial) = self.trial {
@@ -133,8 +133,14 @@ impl Predecessor {
             None => self.receive_state(origin, &end)?,
         };
         warm.guest.check_supply().map_err(GuestError::from)?;
-        let roll = warm.guest.roll().clone();
-        Ok((warm, Start { end, roll }))
+        let cluster_state = warm.guest.cluster_state().clone();
+        Ok((
+            warm,
+            Start {
+                end,
+                roll: cluster_state,
+            },
+        ))
     }
 
     /// Says that this process is alive, though it is not ready: a database that is away is no failure of its version.
@@ -216,7 +222,7 @@ impl Predecessor {
                 (guest, copy, origin.genesis.clone())
             }
         };
-        Shadow::start(Warm::with_copy(guest, copy), end, trial)
+        Shadow::start(RunningGuest::with_copy(guest, copy), end, trial)
             .map(Some)
             .map_err(of_link)
     }
@@ -283,7 +289,7 @@ impl Predecessor {
     }
 
     /// The node's guest after `end`. Its digest may be another one here: the nodes' next vote compares them.
-    fn receive_state(&self, origin: &Origin<'_>, end: &Entry) -> Result<Warm, NodeError> {
+    fn receive_state(&self, origin: &Origin<'_>, end: &Entry) -> Result<RunningGuest, NodeError> {
         let began = Instant::now();
         let broken = |what: &str| of_link(io::Error::other(what));
         self.link.say(&Word::Wants).map_err(of_link)?;
@@ -302,7 +308,7 @@ impl Predecessor {
         if (guest.applied(), guest.chain()) != (end.index, end.chain.0) {
             return Err(broken("the state is not that of the switch"));
         }
-        let (copy_ms, warm) = (began.elapsed().as_millis(), Warm::with_copy(guest, copy));
+        let (copy_ms, warm) = (began.elapsed().as_millis(), RunningGuest::with_copy(guest, copy));
         let hash_ms = began.elapsed().as_millis() - copy_ms;
         info!(copy_ms, hash_ms, "took the whole state of the old version");
         Ok(warm)

@@ -25,14 +25,14 @@ fn entry(node: &Node, inputs: Vec<Input>, signers: &[u16]) -> Entry {
 fn a_doorbell_with_words_that_nobody_said_is_not_executed() {
     let mut node = make_follower(Node::new(1, 3).with_keys());
     let forged = entry(&node, vec![open_the_door(2)], &[0]);
-    node.peer(0, doorbell(&forged.to_row()));
+    node.peer(0, commit_notice(&forged.to_row()));
     // Another node says that the sequencer said it.
     let mut of_sequencer = entry(&node, vec![open_the_door(0)], &[]);
     keys(2).sign_entry(&mut of_sequencer, vec![]);
-    node.peer(2, doorbell(&of_sequencer.to_row()));
+    node.peer(2, commit_notice(&of_sequencer.to_row()));
     assert_eq!(node.only(&["execute", "fatal", "reload"]), "");
     let said = entry(&node, vec![open_the_door(2)], &[2]);
-    node.peer(0, doorbell(&said.to_row()));
+    node.peer(0, commit_notice(&said.to_row()));
     assert_eq!(node.only(&["execute"]), "execute 2");
 }
 
@@ -56,7 +56,7 @@ fn a_node_cannot_vote_for_others_nor_list_itself_alone() {
     let (index, digest) = (Index(1), [6; 32]);
     let votes = [0, 1, 2].map(|origin| input(origin, 1, vote(index, digest)));
     let forged = entry(&node, votes.to_vec(), &[2, 2, 2]);
-    node.peer(0, doorbell(&forged.to_row()));
+    node.peer(0, commit_notice(&forged.to_row()));
     assert_eq!(node.only(&["execute"]), "");
     let alone = Payload::Membership {
         ready: vec![NodeId(2)],
@@ -64,7 +64,7 @@ fn a_node_cannot_vote_for_others_nor_list_itself_alone() {
         nodes: 1,
     };
     let said = entry(&node, vec![input(2, 1, alone)], &[2]);
-    node.peer(0, doorbell(&said.to_row()));
+    node.peer(0, commit_notice(&said.to_row()));
     assert_eq!(node.only(&["execute", "now"]), "execute 2");
     assert_eq!(
         node.replica.ready_nodes(),

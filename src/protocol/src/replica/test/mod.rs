@@ -2,9 +2,9 @@
 #![cfg_attr(not(test), allow(dead_code, unused_imports))] // the fuzzer needs a part of it
 
 #[cfg(test)]
-mod conversations;
+mod commit_notices;
 #[cfg(test)]
-mod doorbells;
+mod conversations;
 #[cfg(test)]
 mod lies;
 #[cfg(test)]
@@ -186,11 +186,11 @@ fn a_doorbell_acknowledges_and_executes() {
         payload: Payload::frame(vec![1; 60]),
     };
     let entry = Entry::after(&barrier, Term(1), 77, vec![input], barrier.grant);
-    node.peer(0, doorbell(&entry.to_row()));
+    node.peer(0, commit_notice(&entry.to_row()));
     assert_eq!(node.transcript(), "acknowledged 1.1.1 at 2\nexecute 2");
     // A doorbell that cannot be is not believed, and the store is asked.
     let forged = Entry::after((Index(2), barrier.chain), Term(1), 78, vec![], barrier.grant);
-    node.peer(0, doorbell(&forged.to_row()));
+    node.peer(0, commit_notice(&forged.to_row()));
     assert_eq!(node.transcript(), "tail from 3");
 }
 
@@ -461,7 +461,7 @@ fn who_stored_a_checkpoint_learns_that_it_counts() {
     let second = after(&first, vec![input(0, 3, vote()), input(2, 1, vote()), stored]);
     let third = after(&second, vec![input(0, 4, asks(2))]);
     for entry in [&third, &second, &first] {
-        node.peer(0, doorbell(&entry.to_row()));
+        node.peer(0, commit_notice(&entry.to_row()));
     }
     assert_eq!(node.only(&["stored"]), "stored 2");
 }

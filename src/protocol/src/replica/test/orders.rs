@@ -39,7 +39,7 @@ impl Stage {
         let inputs = [1, 2].map(|origin| input(origin, 1, listed.clone()));
         stage.append(inputs.to_vec(), 0);
         stage.node.transcript();
-        assert_eq!(stage.node.replica.roll().operators().in_force().len(), 1);
+        assert_eq!(stage.node.replica.cluster_state().operators().in_force().len(), 1);
         stage
     }
 
@@ -57,7 +57,7 @@ impl Stage {
         let mut entry = Entry::by(NodeId(0), end, id, inputs, Grant { ticks: 0, until });
         keys(0).sign_entry(&mut entry, offers);
         now_or_never(self.node.log.append(entry.to_row())).expect("memory");
-        self.node.peer(0, doorbell(&entry.to_row()));
+        self.node.peer(0, commit_notice(&entry.to_row()));
         self.node.settle();
     }
 
@@ -75,7 +75,7 @@ impl Stage {
     fn anchor(&self) -> Anchor {
         self.node
             .replica
-            .roll()
+            .cluster_state()
             .operators()
             .anchor()
             .expect("there are operators")

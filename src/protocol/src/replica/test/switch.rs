@@ -31,9 +31,9 @@ fn nothing_is_offered_in_a_term_that_may_begin_after_a_switch() {
         let switch = vec![input(0, 4, tried.clone()), input(2, 1, tried), input(0, 5, switch)];
         for (id, inputs) in (100..).zip([trial, switch]).take(1 + usize::from(knows_of_switch)) {
             end = Entry::by(NodeId(0), &end, (end.term, id), inputs, Grant { ticks: 0, ..end.grant });
-            node.peer(0, doorbell(&end.to_row()));
+            node.peer(0, commit_notice(&end.to_row()));
         }
-        assert!(node.replica.roll().trial().is_some() != knows_of_switch);
+        assert!(node.replica.cluster_state().trial().is_some() != knows_of_switch);
         assert_eq!(node.replica.switched_at().is_some(), knows_of_switch);
         node.peer(0, status(Some(2)));
         let typed = Payload::Serial {

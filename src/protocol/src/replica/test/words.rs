@@ -71,7 +71,7 @@ fn say(node: &mut Node, peer: u16, word: Word) {
             let term = Term(end.term.0.saturating_add(term));
             let mut entry = Entry::by(NodeId(peer), previous, (term, 7), inputs, Grant { ticks, until });
             keys(peer).sign_entry(&mut entry, Vec::from_iter(offer));
-            node.peer(peer, doorbell(&entry.to_row()));
+            node.peer(peer, commit_notice(&entry.to_row()));
         }
         Word::Pause(ms) => node.now_ms += ms % PAUSE_MS_MAX,
     }

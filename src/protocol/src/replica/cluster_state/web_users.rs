@@ -22,7 +22,7 @@ const SESSIONS_OF_PASS_MAX: usize = 32;
 
 /// The last orders of visitors.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Visitors {
+pub struct WebUsers {
     /// The chain hash of the log's first entry.
     log: Option<Chain>,
     /// Agreed time at the end of the entry after it.
@@ -36,7 +36,7 @@ pub struct Visitors {
     sessions: BTreeMap<(String, u64), (u64, Index)>,
 }
 
-impl Visitors {
+impl WebUsers {
     /// What a pass for this machine must name; `None`: the log has only its first entry.
     #[must_use]
     pub fn log(&self) -> Option<Chain> {

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use super::roles::RoleState;
 use super::{Action, Mono, PeerMessage, Replica};
 use crate::log::{APPENDS_MAX, Index, InputId, NodeId, Offer, Term};
-use crate::replica::roll::Place;
+use crate::replica::cluster_state::Place;
 
 /// An input waits for so long at most, in nanoseconds, while the log gets so many entries. Both: the database may be slow.
 /// Entries that were under way before it came do not count.
@@ -44,7 +44,7 @@ impl Wait {
 
 /// What this node knows of inputs that the present sequencer leaves out.
 #[derive(Debug, Default)]
-pub struct Neglect {
+pub struct Censorship {
     term: Term,
     /// The oldest input of this node, and of those that said that theirs is overdue.
     waits: BTreeMap<NodeId, Wait>,
@@ -56,7 +56,7 @@ pub struct Neglect {
     distrusted: BTreeMap<NodeId, Mono>,
 }
 
-impl Neglect {
+impl Censorship {
     /// Since when most nodes suspect the present sequencer.
     #[must_use]
     pub fn voted_out_at(&self) -> Option<Mono> {
@@ -92,21 +92,23 @@ impl Replica {
         let (term, holder) = match self.holder.sequencer() {
             Some(known) if self.own_readiness.votes() && known.1 != me => known,
             _ => {
-                self.neglect.waits.clear();
-                self.neglect.voted_out_at = None;
+                self.censorship.waits.clear();
+                self.censorship.voted_out_at = None;
                 return;
             }
         };
-        if self.neglect.term != term {
-            (self.neglect.term, self.neglect.voted_out_at) = (term, None);
-            self.neglect.waits.clear();
+        if self.censorship.term != term {
+            (self.censorship.term, self.censorship.voted_out_at) = (term, None);
+            self.censorship.waits.clear();
         }
-        let marks = self.follower.roll().marks();
-        self.neglect.waits.retain(|_, wait| marks.place(wait.id) == Place::Next);
+        let marks = self.follower.cluster_state().marks();
+        self.censorship
+            .waits
+            .retain(|_, wait| marks.place(wait.id) == Place::Next);
         match self.offers.oldest() {
-            None => drop(self.neglect.waits.remove(&me)),
+            None => drop(self.censorship.waits.remove(&me)),
             Some(oldest) => {
-                let wait = self.neglect.note(me, oldest, end, now);
+                let wait = self.censorship.note(me, oldest, end, now);
                 if !wait.is_overdue(end, now) {
                     let at = wait.since + OVERDUE_NS;
                     if now < at {
@@ -120,9 +122,9 @@ impl Replica {
             }
         }
         let suspecting = self.peers.suspecting(term, now) + usize::from(self.suspects().is_some());
-        if 2 * suspecting > usize::from(self.settings.nodes) && self.neglect.voted_out_at.is_none() {
-            self.neglect.voted_out_at = Some(now);
-            self.neglect.distrusted.insert(holder, now);
+        if 2 * suspecting > usize::from(self.settings.nodes) && self.censorship.voted_out_at.is_none() {
+            self.censorship.voted_out_at = Some(now);
+            self.censorship.distrusted.insert(holder, now);
             self.watched_at = None; // the lease must be read before it is taken
         }
     }
@@ -131,10 +133,10 @@ impl Replica {
     pub(super) fn suspects(&self) -> Option<Term> {
         let (term, holder) = self.holder.sequencer()?;
         let (now, end) = (self.now.mono, self.follower.end().index);
-        let was_voted_out = self.neglect.distrusts(holder, now);
-        let is_overdue = self.neglect.waits.values().any(|wait| wait.is_overdue(end, now));
-        let is_out = self.follower.roll().is_evicted(holder);
-        (self.neglect.term == term && (was_voted_out || is_overdue || is_out)).then_some(term)
+        let was_voted_out = self.censorship.distrusts(holder, now);
+        let is_overdue = self.censorship.waits.values().any(|wait| wait.is_overdue(end, now));
+        let is_out = self.follower.cluster_state().is_evicted(holder);
+        (self.censorship.term == term && (was_voted_out || is_overdue || is_out)).then_some(term)
     }
 
     /// As the sequencer: most nodes say that it leaves something out.
@@ -146,7 +148,7 @@ impl Replica {
     /// `node` says that the sequencer does not append this. It is offered once more, from here.
     pub(super) fn overdue(&mut self, node: NodeId, offer: Offer, actions: &mut Vec<Action>) {
         let (now, end) = (self.now.mono, self.follower.end().index);
-        let marks = self.follower.roll().marks();
+        let marks = self.follower.cluster_state().marks();
         let first = offer.inputs.first().map(|input| input.id);
         // What no sequencer could append says nothing against this one.
         let Some(first) = first.filter(|id| marks.place(*id) == Place::Next && offer.is_sound(node)) else {
@@ -158,18 +160,18 @@ impl Replica {
         let Some((_, sequencer)) = self
             .holder
             .sequencer()
-            .filter(|_| !self.follower.roll().is_evicted(node))
+            .filter(|_| !self.follower.cluster_state().is_evicted(node))
         else {
             return;
         };
-        let heard_at = self.neglect.heard_at.get(&node);
+        let heard_at = self.censorship.heard_at.get(&node);
         if heard_at.is_some_and(|at| now.since(*at) < TELL_EVERY_NS / 2) {
             return;
         }
-        self.neglect.heard_at.insert(node, now);
+        self.censorship.heard_at.insert(node, now);
         let keys = self.settings.keys.as_ref();
         if keys.is_none_or(|keys| keys.check_offer(node, &offer).is_ok()) {
-            self.neglect.note(node, first, end, now);
+            self.censorship.note(node, first, end, now);
             self.send(sequencer, PeerMessage::Offer(offer), actions);
         }
     }
@@ -180,7 +182,7 @@ impl Replica {
             return;
         };
         if let RoleState::Sequencer(own) = &mut self.role_state
-            && !self.follower.roll().is_evicted(origin)
+            && !self.follower.cluster_state().is_evicted(origin)
         {
             let keys = self.settings.keys.as_ref();
             let is_signed = |offer: &Offer| keys.is_none_or(|keys| keys.check_offer(origin, offer).is_ok());

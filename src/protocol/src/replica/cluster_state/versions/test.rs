@@ -9,7 +9,7 @@ const SAME: Finding = Finding::Same(Index(0));
 
 /// A log of three nodes that began with version 1. Node 0 appends.
 struct Log {
-    roll: Roll,
+    cluster_state: ClusterState,
     last: Entry,
     ids: [(u64, u64); 3],
 }
@@ -27,8 +27,12 @@ impl Log {
     fn new() -> Log {
         let last = Entry::genesis([0; 32], AgreedTime(0)).naming(version("1"));
         let last = Entry::decode(&last.to_row()).unwrap();
-        let (roll, ids) = (Roll::at(&last), [(1, 0); 3]);
-        let mut log = Log { roll, last, ids };
+        let (cluster_state, ids) = (ClusterState::at(&last), [(1, 0); 3]);
+        let mut log = Log {
+            cluster_state,
+            last,
+            ids,
+        };
         log.list(&[0, 1, 2]);
         log
     }
@@ -43,7 +47,10 @@ impl Log {
             sequence: *sequence,
         };
         self.last = Entry::after(&self.last, Term(1), 1, vec![Input { id, payload }], Grant::default());
-        self.roll.take_in(&self.last).unwrap().contains(&Turn::Switched)
+        self.cluster_state
+            .take_in(&self.last)
+            .unwrap()
+            .contains(&ClusterEvent::Switched)
     }
 
     fn list(&mut self, ready: &[u16]) {
@@ -59,16 +66,16 @@ impl Log {
     }
 
     fn find(&mut self, nodes: &[u16], finding: Finding) {
-        let since = self.roll.trial().unwrap().since;
+        let since = self.cluster_state.trial().unwrap().since;
         for node in nodes {
             self.say(*node, Payload::Tried { since, finding });
         }
     }
 
     fn refuses(&mut self, name: &str, obstacle: Obstacle) {
-        assert_eq!(self.roll.may_switch(&version(name), false), Err(obstacle));
+        assert_eq!(self.cluster_state.may_switch(&version(name), false), Err(obstacle));
         assert!(!self.say(0, Payload::Upgrade(switch(name, false))));
-        assert_eq!(self.roll.version(), Some(&version("1")));
+        assert_eq!(self.cluster_state.version(), Some(&version("1")));
     }
 }
 
@@ -90,12 +97,18 @@ fn a_switch_needs_every_ready_node() {
     ] {
         log.find(&[2], finding);
         log.refuses("2", Obstacle::Node(NodeId(2), Some(finding)));
-        assert_eq!(log.roll.may_switch(&version("2"), true).is_ok(), finding == differs);
+        assert_eq!(
+            log.cluster_state.may_switch(&version("2"), true).is_ok(),
+            finding == differs
+        );
     }
     log.find(&[2], SAME);
     log.refuses("3", Obstacle::Untried);
     assert!(log.say(2, Payload::Upgrade(switch("2", false))));
-    assert_eq!((log.roll.version(), log.roll.trial()), (Some(&version("2")), None));
+    assert_eq!(
+        (log.cluster_state.version(), log.cluster_state.trial()),
+        (Some(&version("2")), None)
+    );
     assert!(!log.say(2, Payload::Upgrade(switch("2", false))), "once");
 }
 
@@ -136,10 +149,10 @@ fn with_operators_only_orders_count() {
     let (name, public) = ("alice".to_owned(), key.public());
     log.say(0, Payload::Operators(vec![Operator { name, key: public }]));
     log.say(0, Payload::Upgrade(Step::Try(version("2"))));
-    assert_eq!(log.roll.trial(), None);
+    assert_eq!(log.cluster_state.trial(), None);
     let (mut session, anchor) = (
         Session::new("alice".into(), key, 1),
-        log.roll.operators().anchor().unwrap(),
+        log.cluster_state.operators().anchor().unwrap(),
     );
     let mut order = |step| Payload::Order(Box::new(session.sign(anchor, Act::Upgrade(step))));
     log.say(0, order(Step::Try(version("2"))));
@@ -164,5 +177,5 @@ fn no_split_is_about_an_entry_before_a_switch() {
     log.say(0, vote(1));
     assert!(log.say(0, Payload::Upgrade(switch("2", false))));
     log.say(1, vote(2)); // late: inherited by its successor, or held back on purpose
-    assert_eq!(log.roll.split(), None);
+    assert_eq!(log.cluster_state.split(), None);
 }

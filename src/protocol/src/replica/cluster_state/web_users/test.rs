@@ -17,7 +17,7 @@ fn session(of: u8, number: u64) -> Session {
 
 /// A log without inputs, whose operator is alice.
 struct Log {
-    visitors: Visitors,
+    web_users: WebUsers,
     operators: Vec<Operator>,
     last: Entry,
     terms: Terms,
@@ -37,9 +37,9 @@ impl Log {
             may_type: true,
         };
         let (name, key) = ("alice".into(), key(ALICE).public());
-        let (visitors, operators) = (Visitors::default(), vec![Operator { name, key }]);
+        let (web_users, operators) = (WebUsers::default(), vec![Operator { name, key }]);
         let mut log = Log {
-            visitors,
+            web_users,
             operators,
             last,
             terms,
@@ -51,17 +51,17 @@ impl Log {
     fn wait(&mut self, seconds: u64, ahead_ns: i64) {
         let until = AgreedTime(self.last.grant.until.0 + seconds * 1_000_000_000);
         self.last = Entry::after(&self.last, Term(1), 1, vec![], Grant { ticks: 0, until });
-        self.visitors.end(&self.last, ahead_ns);
+        self.web_users.end(&self.last, ahead_ns);
     }
 
     fn typed(&self, session: &mut Session) -> Order {
         let (port, bytes) = (0, b"x".to_vec());
-        session.sign(self.visitors.anchor().unwrap(), Act::Type { port, bytes })
+        session.sign(self.web_users.anchor().unwrap(), Act::Type { port, bytes })
     }
 
     fn take_in(&mut self, order: &Order) -> Result<(), Ignored> {
         let pass = self.terms.clone().sign(&key(ALICE));
-        self.visitors.take_in(order, &pass, &self.operators)
+        self.web_users.take_in(order, &pass, &self.operators)
     }
 
     fn begin(&mut self, of: u8, number: u64) -> Result<(), Ignored> {
@@ -78,11 +78,11 @@ fn an_order_counts_once_with_and_without_operators() {
         assert_eq!(log.take_in(&second), Err(Ignored::Misplaced));
         assert_eq!(log.take_in(&first), Ok(()));
         // A node that starts from a checkpoint knows it, too.
-        log.visitors = postcard::from_bytes(&postcard::to_stdvec(&log.visitors).unwrap()).unwrap();
+        log.web_users = postcard::from_bytes(&postcard::to_stdvec(&log.web_users).unwrap()).unwrap();
         assert_eq!(log.take_in(&first), Err(Ignored::Repeated));
         let counted = [first.clone(), second.clone()].map(|mut order| {
             order.pass = Some(Box::new(log.terms.clone().sign(&key(ALICE))));
-            log.visitors.has_counted(&order)
+            log.web_users.has_counted(&order)
         });
         assert_eq!(counted, [true, false]);
         assert_eq!(log.take_in(&second), Ok(()));
@@ -91,7 +91,7 @@ fn an_order_counts_once_with_and_without_operators() {
             log.wait(1, 0);
             assert!(log.take_in(&first).is_err());
         }
-        assert!(log.visitors.sessions.is_empty());
+        assert!(log.web_users.sessions.is_empty());
     }
 }
 
@@ -123,14 +123,14 @@ fn a_pass_allows_only_what_its_issuer_signed() {
         Act::Resize(Default::default()),
         Act::Readmit { node: NodeId(0) },
     ] {
-        let order = session(TOKEN, 1).sign(log.visitors.anchor().unwrap(), act);
+        let order = session(TOKEN, 1).sign(log.web_users.anchor().unwrap(), act);
         assert_eq!(log.take_in(&order), Err(Ignored::Forbidden));
     }
     let mut longer = log.terms.clone().sign(&key(ALICE));
     longer.terms.expires_s += 1;
     let order = log.typed(&mut session(TOKEN, 1));
     assert_eq!(
-        log.visitors.check(&order, &longer, &log.operators),
+        log.web_users.check(&order, &longer, &log.operators),
         Err(Ignored::Forged)
     );
 }

@@ -18,7 +18,7 @@ use crate::state::Guest;
 const AHEAD_MAX: usize = 16;
 
 /// Keeps the guest of the last moment: a step forward then needs no checkpoint.
-pub struct Traveller<'a> {
+pub struct Seeker<'a> {
     source: Source,
     cluster: &'a Cluster,
     files: &'a GuestFiles,
@@ -26,11 +26,11 @@ pub struct Traveller<'a> {
     at: Option<Rebuilt>,
 }
 
-impl<'a> Traveller<'a> {
+impl<'a> Seeker<'a> {
     /// For the machine with this log, these settings and these files.
     #[must_use]
     pub fn new(source: Source, cluster: &'a Cluster, files: &'a GuestFiles, trust: Trust<'a>) -> Self {
-        Traveller {
+        Seeker {
             source,
             cluster,
             files,
@@ -58,7 +58,7 @@ impl<'a> Traveller<'a> {
     fn begin(&self, until: Index) -> Result<Rebuilt, ReplayError> {
         let (
             genesis,
-            Traveller {
+            Seeker {
                 cluster, files, trust, ..
             },
         ) = (self.source.first()?, self);

@@ -9,7 +9,7 @@
 //!
 //! On a busy host there is no idle time, and a starved thread cannot raise its own priority. So the main thread watches its
 //! executor: if the executor makes no progress, the main thread gives it normal priority until it has caught up
-//! ([`Polite::look`]). All of this is best effort: without it the node is slower, but still correct.
+//! ([`ExecutorPriority::look`]). All of this is best effort: without it the node is slower, but still correct.
 
 use std::os::unix::thread::JoinHandleExt;
 use std::sync::Arc;
@@ -21,6 +21,10 @@ use thread_priority::{
     NormalThreadSchedulePolicy as Policy, ThreadPriority, ThreadSchedulePolicy, set_thread_priority_and_policy,
     thread_schedule_policy_param,
 };
+
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use ExecutorPriority as Polite;
 
 /// By how much a thread that works in the background for good is nicer than the others.
 const NICER: i32 = 10;
@@ -66,7 +70,7 @@ pub struct Duty {
 
 /// A thread that lets others go first as long as nobody waits for it.
 #[derive(Debug)]
-pub struct Polite {
+pub struct ExecutorPriority {
     /// The handle is kept as long as its number is used: until then the number names no other thread.
     thread: JoinHandle<()>,
     /// Threads that do parts of its work. They and it wait for each other, so all are scheduled alike.
@@ -83,11 +87,11 @@ pub struct Polite {
     hurried_at: Option<u64>,
 }
 
-impl Polite {
+impl ExecutorPriority {
     /// From now on, `thread` yields to others, provided that this can be undone later, which needs `CAP_SYS_NICE`. `yields`
     /// shows the current state.
     #[must_use]
-    pub fn new(thread: JoinHandle<()>, helpers: Vec<JoinHandle<()>>, yields: Yields, now: u64) -> Polite {
+    pub fn new(thread: JoinHandle<()>, helpers: Vec<JoinHandle<()>>, yields: Yields, now: u64) -> ExecutorPriority {
         // Tried, not asked for: in a container the capability may be there and mean nothing, and a thread that cannot be
         // stopped from yielding starves.
         let may = getpriority_process(None)
@@ -97,7 +101,7 @@ impl Polite {
             Ok(ThreadSchedulePolicy::Normal(policy)) if may.is_ok() && policy != Policy::Idle => Some(policy),
             _ => None, // it may not, or whoever started the node chose another scheduler for it
         };
-        let mut polite = Polite {
+        let mut priority = ExecutorPriority {
             thread,
             helpers,
             usual,
@@ -107,8 +111,8 @@ impl Polite {
             late: false,
             hurried_at: None,
         };
-        polite.set(true);
-        polite
+        priority.set(true);
+        priority
     }
 
     /// Checks whether anybody waits for the thread now, and adjusts its priority.
@@ -162,17 +166,17 @@ mod tests {
     use std::sync::mpsc::channel;
 
     /// A thread that yields until its sender is dropped.
-    fn polite(now: u64) -> (Polite, std::sync::mpsc::Sender<()>) {
+    fn priority(now: u64) -> (ExecutorPriority, std::sync::mpsc::Sender<()>) {
         let (end, ended) = channel();
         let ended = Arc::new(std::sync::Mutex::new(ended));
         let wait = move || assert!(ended.lock().unwrap().recv().is_err(), "nobody sends");
         let [thread, helper] = [wait.clone(), wait].map(std::thread::spawn);
-        (Polite::new(thread, vec![helper], Yields::default(), now), end)
+        (ExecutorPriority::new(thread, vec![helper], Yields::default(), now), end)
     }
 
-    fn is_idle(polite: &Polite) -> bool {
-        let (policy, _) = thread_schedule_policy_param(polite.thread.as_pthread_t()).unwrap();
-        let (of_helper, _) = thread_schedule_policy_param(polite.helpers[0].as_pthread_t()).unwrap();
+    fn is_idle(priority: &ExecutorPriority) -> bool {
+        let (policy, _) = thread_schedule_policy_param(priority.thread.as_pthread_t()).unwrap();
+        let (of_helper, _) = thread_schedule_policy_param(priority.helpers[0].as_pthread_t()).unwrap();
         assert_eq!(of_helper, policy);
         policy == ThreadSchedulePolicy::Normal(Policy::Idle)
     }
@@ -180,12 +184,12 @@ mod tests {
     #[test]
     fn a_thread_yields_while_nobody_waits_for_it() {
         let own = getpriority_process(None).unwrap();
-        let (mut polite, end) = polite(0);
-        let may = polite.usual.is_some(); // without permission it stays as it is, and says so
+        let (mut priority, end) = priority(0);
+        let may = priority.usual.is_some(); // without permission it stays as it is, and says so
         let mut expect = |what: &str, at: u64, sent: u64, leads: bool, oldest: Option<u64>, yields: bool| {
-            polite.look(Duty { sent, leads, oldest }, at);
-            assert_eq!(polite.yields.now(), yields && may, "{what}");
-            assert_eq!(is_idle(&polite), yields && may, "{what}");
+            priority.look(Duty { sent, leads, oldest }, at);
+            assert_eq!(priority.yields.now(), yields && may, "{what}");
+            assert_eq!(is_idle(&priority), yields && may, "{what}");
         };
         expect("nothing was sent yet", 0, 0, false, None, true);
         expect("it sends", 0, 1, false, None, false);
@@ -201,35 +205,35 @@ mod tests {
         expect("it has caught up", late, 1, false, None, true);
         assert_eq!(getpriority_process(None).unwrap(), own, "the caller's is what it was");
         drop(end);
-        polite.join();
+        priority.join();
     }
 
     #[test]
     fn a_thread_that_somebody_waits_for_hurries_at_once() {
-        let (mut polite, end) = polite(0);
-        polite.hurry(5);
-        assert!(!polite.yields.now() && !is_idle(&polite));
+        let (mut priority, end) = priority(0);
+        priority.hurry(5);
+        assert!(!priority.yields.now() && !is_idle(&priority));
         let idle = Duty {
             sent: 0,
             leads: false,
             oldest: None,
         };
-        polite.look(idle, 5 + HURRIES_FOR - 1);
-        assert!(!is_idle(&polite), "for a while");
-        polite.look(idle, 5 + HURRIES_FOR);
-        assert_eq!(is_idle(&polite), polite.usual.is_some());
+        priority.look(idle, 5 + HURRIES_FOR - 1);
+        assert!(!is_idle(&priority), "for a while");
+        priority.look(idle, 5 + HURRIES_FOR);
+        assert_eq!(is_idle(&priority), priority.usual.is_some());
         drop(end);
-        polite.join();
+        priority.join();
     }
 
     #[test]
     fn an_ended_thread_is_harmless() {
-        let (mut polite, end) = polite(0);
+        let (mut priority, end) = priority(0);
         drop(end);
-        while !polite.thread.is_finished() {
+        while !priority.thread.is_finished() {
             std::thread::yield_now();
         }
-        polite.hurry(1);
-        polite.join();
+        priority.hurry(1);
+        priority.join();
     }
 }

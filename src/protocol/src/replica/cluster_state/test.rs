@@ -4,7 +4,7 @@ use crate::log::signing::NodeKey;
 use crate::log::{Button, Grant, Operator, Term};
 
 struct Log {
-    roll: Roll,
+    cluster_state: ClusterState,
     last: Entry,
     /// The newest start of each node, and its last input.
     sequences: [(u64, u64); 4],
@@ -15,14 +15,14 @@ struct Log {
 impl Log {
     fn new() -> Log {
         Log {
-            roll: Roll::default(),
+            cluster_state: ClusterState::default(),
             last: Entry::genesis([0; 32], AgreedTime(0)),
             sequences: [(1, 0); 4],
             nodes: 3,
         }
     }
 
-    fn append(&mut self, inputs: &[(u16, Payload)]) -> Vec<Turn> {
+    fn append(&mut self, inputs: &[(u16, Payload)]) -> Vec<ClusterEvent> {
         let inputs = inputs.iter().map(|(origin, payload)| {
             let (incarnation, sequence) = &mut self.sequences[usize::from(*origin)];
             *sequence += 1;
@@ -41,7 +41,7 @@ impl Log {
         };
         let id = u128::from(self.last.index.0);
         self.last = Entry::after(&self.last, Term(1), id, inputs.collect(), grant);
-        self.roll.take_in(&self.last).unwrap()
+        self.cluster_state.take_in(&self.last).unwrap()
     }
 
     fn restart(&mut self, node: u16) {
@@ -49,7 +49,7 @@ impl Log {
         (*incarnation, *sequence) = (*incarnation + 1, 0);
     }
 
-    fn ready(&mut self, nodes: &[u16]) -> Vec<Turn> {
+    fn ready(&mut self, nodes: &[u16]) -> Vec<ClusterEvent> {
         let ready = nodes.iter().copied().map(NodeId).collect();
         let membership = Payload::Membership {
             ready,
@@ -79,23 +79,23 @@ fn the_minority_is_put_out_and_stays_out_until_readmitted() {
     log.ready(&[0, 1, 2]);
     assert_eq!(log.append(&[(0, digest(1, 7)), (1, digest(1, 8))]), []);
     let turns = log.append(&[(2, digest(1, 7))]);
-    let membership = |ready: &[u16]| Turn::Membership {
+    let membership = |ready: &[u16]| ClusterEvent::Membership {
         ready: ready.iter().copied().map(NodeId).collect(),
         leader: Some(NodeId(0)), // also where another one's vote decided
     };
     let expected = [
-        Turn::Agreed(Index(1), [7; 32]),
-        Turn::Evicted(NodeId(1), Index(1)),
+        ClusterEvent::Agreed(Index(1), [7; 32]),
+        ClusterEvent::Evicted(NodeId(1), Index(1)),
         membership(&[0, 2]),
     ];
     assert_eq!(turns, expected);
     // A sequencer that has not heard of it yet cannot bring it back, nor does its vote count.
     assert_eq!(log.ready(&[0, 1, 2])[0], membership(&[0, 2]));
     assert_eq!(log.append(&[(1, digest(4, 8))]), []);
-    assert!(log.roll.is_evicted(NodeId(1)));
+    assert!(log.cluster_state.is_evicted(NodeId(1)));
     assert_eq!(
         log.append(&[(0, Payload::Readmit { node: NodeId(1) })]),
-        [Turn::Readmitted(NodeId(1))]
+        [ClusterEvent::Readmitted(NodeId(1))]
     );
     assert_eq!(log.ready(&[0, 1, 2])[0], membership(&[0, 1, 2]));
 }
@@ -114,15 +114,15 @@ fn where_there_are_operators_only_they_readmit() {
     let node = NodeId(1);
     assert_eq!(
         log.append(&[(0, Payload::Readmit { node })]),
-        [Turn::Ignored { place, origin, why }]
+        [ClusterEvent::Ignored { place, origin, why }]
     );
-    assert!(log.roll.is_evicted(node));
-    let anchor = log.roll.operators().anchor().unwrap();
+    assert!(log.cluster_state.is_evicted(node));
+    let anchor = log.cluster_state.operators().anchor().unwrap();
     let order = Session::new("alice".to_owned(), key(), 1).sign(anchor, Act::Readmit { node });
-    let ordered = Turn::Ordered("alice".to_owned(), Deed::Readmitted(node));
+    let ordered = ClusterEvent::Ordered("alice".to_owned(), AuditAction::Readmitted(node));
     assert_eq!(
         log.append(&[(0, Payload::Order(Box::new(order)))]),
-        [Turn::Readmitted(node), ordered]
+        [ClusterEvent::Readmitted(node), ordered]
     );
 }
 
@@ -131,12 +131,15 @@ fn no_majority_is_a_split_until_somebody_votes_again() {
     let mut log = Log::new();
     log.ready(&[0, 1]);
     let turns = log.append(&[(0, digest(1, 7)), (1, digest(1, 8))]);
-    assert_eq!(turns, [Turn::Split(Index(1))]);
-    assert_eq!(log.roll.split(), Some(Index(1)));
+    assert_eq!(turns, [ClusterEvent::Split(Index(1))]);
+    assert_eq!(log.cluster_state.split(), Some(Index(1)));
     assert_eq!(log.append(&[(1, digest(1, 7))]), [], "it may be the wrong one still");
     [0, 1].into_iter().for_each(|node| log.restart(node));
     let turns = log.append(&[(0, digest(1, 7)), (1, digest(1, 7))]);
-    assert_eq!((turns, log.roll.split()), (vec![Turn::Agreed(Index(1), [7; 32])], None));
+    assert_eq!(
+        (turns, log.cluster_state.split()),
+        (vec![ClusterEvent::Agreed(Index(1), [7; 32])], None)
+    );
 }
 
 /// A bit that turned over does not do so again when the log is replayed.
@@ -144,16 +147,17 @@ fn no_majority_is_a_split_until_somebody_votes_again() {
 fn in_a_split_the_processes_that_voted_are_doubted() {
     let mut log = Log::new();
     log.ready(&[0, 1]);
-    assert!(!log.roll.is_doubted(NodeId(0), 1));
+    assert!(!log.cluster_state.is_doubted(NodeId(0), 1));
     log.append(&[(0, digest(1, 7)), (1, digest(1, 8))]);
-    let doubted =
-        |log: &Log| [(0, 1), (1, 1), (1, 2), (2, 1)].map(|(node, start)| log.roll.is_doubted(NodeId(node), start));
+    let doubted = |log: &Log| {
+        [(0, 1), (1, 1), (1, 2), (2, 1)].map(|(node, start)| log.cluster_state.is_doubted(NodeId(node), start))
+    };
     assert_eq!(doubted(&log), [true, true, false, false]);
     log.restart(1);
     assert_eq!(log.append(&[(1, digest(1, 8))]), [], "it was right");
     log.restart(0);
     log.append(&[(0, digest(1, 8))]);
-    assert_eq!((log.roll.split(), doubted(&log)), (None, [false; 4]));
+    assert_eq!((log.cluster_state.split(), doubted(&log)), (None, [false; 4]));
 }
 
 /// Neither a state to start from, nor one to put others out for.
@@ -167,11 +171,11 @@ fn a_node_alone_does_not_know_whether_it_is_right() {
         digest: [7; 32],
     };
     let turns = log.append(&[(0, digest(2, 7)), (0, stored)]);
-    assert_eq!(turns, [Turn::Unopposed(Index(2), [7; 32])]);
-    assert_eq!((log.roll.stored(), log.roll.agreed()), (None, None));
+    assert_eq!(turns, [ClusterEvent::Unopposed(Index(2), [7; 32])]);
+    assert_eq!((log.cluster_state.stored(), log.cluster_state.agreed()), (None, None));
     let turns = log.append(&[(1, digest(2, 8))]);
-    assert_eq!(turns, [Turn::Split(Index(2))]);
-    assert!(log.roll.evicted().is_empty());
+    assert_eq!(turns, [ClusterEvent::Split(Index(2))]);
+    assert!(log.cluster_state.evicted().is_empty());
 }
 
 #[test]
@@ -180,9 +184,9 @@ fn a_snapshot_counts_as_stored_when_more_than_half_have_its_digest() {
     log.ready(&[0, 1, 2]);
     assert_eq!(
         log.append(&[(0, Payload::Snapshot { uploader: NodeId(2) })]),
-        [Turn::Snapshot(NodeId(2))]
+        [ClusterEvent::Snapshot(NodeId(2))]
     );
-    let requested = log.roll.requested().unwrap();
+    let requested = log.cluster_state.requested().unwrap();
     assert_eq!((requested.index, requested.uploader), (Index(2), NodeId(2)));
     let stored = |of: u8| Payload::Stored {
         index: Index(2),
@@ -193,11 +197,14 @@ fn a_snapshot_counts_as_stored_when_more_than_half_have_its_digest() {
     assert_eq!(log.append(&[(0, stored(7))]), [], "it does not store it");
     let frame = (0, Payload::frame(vec![0; 10_000]));
     log.append(&[frame]);
-    let since_genesis = log.roll.uncovered_bytes();
-    assert_eq!(log.append(&[(2, stored(7))]), [Turn::Stored(Index(2), NodeId(2))]);
+    let since_genesis = log.cluster_state.uncovered_bytes();
+    assert_eq!(
+        log.append(&[(2, stored(7))]),
+        [ClusterEvent::Stored(Index(2), NodeId(2))]
+    );
     assert_eq!(log.append(&[(2, stored(7))]), [], "already");
-    assert_eq!(log.roll.stored(), Some(Index(2)));
-    let since_stored = log.roll.uncovered_bytes();
+    assert_eq!(log.cluster_state.stored(), Some(Index(2)));
+    let since_stored = log.cluster_state.uncovered_bytes();
     assert!(
         (10_000..13_000).contains(&since_stored),
         "{since_stored}: with the frame"
@@ -216,9 +223,9 @@ fn an_entry_asks_for_one_snapshot_at_most() {
     };
     assert_eq!(
         log.append(&[asks(0, 2), asks(0, 0), asks(0, 2)]),
-        [Turn::Snapshot(NodeId(2))]
+        [ClusterEvent::Snapshot(NodeId(2))]
     );
-    assert_eq!(log.append(&[asks(0, 0)]), [Turn::Snapshot(NodeId(0))]);
+    assert_eq!(log.append(&[asks(0, 0)]), [ClusterEvent::Snapshot(NodeId(0))]);
     assert_eq!(log.append(&[asks(1, 2)]), [], "it is not the sequencer");
 }
 
@@ -235,7 +242,10 @@ fn what_is_stored_before_enough_voted_counts_when_they_did() {
     let turns = log.append(&[(0, digest(2, 7))]);
     assert_eq!(
         turns,
-        [Turn::Agreed(Index(2), [7; 32]), Turn::Stored(Index(2), NodeId(2))]
+        [
+            ClusterEvent::Agreed(Index(2), [7; 32]),
+            ClusterEvent::Stored(Index(2), NodeId(2))
+        ]
     );
 }
 
@@ -247,17 +257,17 @@ fn what_is_older_than_an_agreement_is_no_split() {
     log.append(&[]);
     assert_eq!(log.append(&[(1, digest(1, 8)), (2, digest(1, 7))]), []);
     let turns = log.append(&[(1, digest(2, 7)), (2, digest(2, 7))]);
-    assert_eq!(turns, [Turn::Agreed(Index(2), [7; 32])]);
+    assert_eq!(turns, [ClusterEvent::Agreed(Index(2), [7; 32])]);
     log.ready(&[1, 2]);
-    assert_eq!(log.roll.split(), None);
+    assert_eq!(log.cluster_state.split(), None);
     // An agreement on a later state ends a split, too.
     assert_eq!(
         log.append(&[(1, digest(3, 8)), (2, digest(3, 7))]),
-        [Turn::Split(Index(3))]
+        [ClusterEvent::Split(Index(3))]
     );
     [1, 2].into_iter().for_each(|node| log.restart(node));
     log.append(&[(1, digest(4, 7)), (2, digest(4, 7))]);
-    assert_eq!(log.roll.split(), None);
+    assert_eq!(log.cluster_state.split(), None);
 }
 
 /// Whoever stores the second removes the first from the database.
@@ -273,10 +283,13 @@ fn a_snapshot_that_was_given_up_does_not_count_any_more() {
     assert_eq!(log.append(&[(0, stored(2))]), []);
     log.append(&[(0, Payload::Snapshot { uploader: NodeId(1) })]);
     let turns = log.append(&[(0, digest(2, 7)), (1, digest(2, 7))]);
-    assert_eq!(turns, [Turn::Agreed(Index(2), [7; 32])]);
+    assert_eq!(turns, [ClusterEvent::Agreed(Index(2), [7; 32])]);
     assert_eq!(log.append(&[(0, stored(2))]), []);
     log.append(&[(0, digest(4, 7)), (1, digest(4, 7))]);
-    assert_eq!(log.append(&[(1, stored(4))]), [Turn::Stored(Index(4), NodeId(1))]);
+    assert_eq!(
+        log.append(&[(1, stored(4))]),
+        [ClusterEvent::Stored(Index(4), NodeId(1))]
+    );
 }
 
 #[test]
@@ -285,9 +298,9 @@ fn a_node_that_left_is_not_waited_for() {
     log.nodes = 2;
     log.ready(&[0, 1]);
     log.append(&[(0, counted(1, 7, 2))]);
-    assert_eq!(log.roll.agreed(), None);
-    assert_eq!(log.ready(&[0])[1], Turn::Agreed(Index(1), [7; 32]));
-    assert_eq!(log.roll.agreed(), Some((Index(1), [7; 32])));
+    assert_eq!(log.cluster_state.agreed(), None);
+    assert_eq!(log.ready(&[0])[1], ClusterEvent::Agreed(Index(1), [7; 32]));
+    assert_eq!(log.cluster_state.agreed(), Some((Index(1), [7; 32])));
 }
 
 #[test]
@@ -296,17 +309,17 @@ fn a_vote_on_what_is_yet_to_come_does_not_count() {
     log.ready(&[0]);
     assert_eq!(log.append(&[(0, digest(2, 7))]), [], "its own entry");
     assert_eq!(log.append(&[(0, digest(900, 7))]), []);
-    assert_eq!(log.roll.agreed(), None);
+    assert_eq!(log.cluster_state.agreed(), None);
 }
 
 #[test]
 fn an_input_twice_changes_nothing() {
     let mut log = Log::new();
     log.append(&[(0, Payload::Button(Button::Reset))]);
-    let before = log.roll.clone();
+    let before = log.cluster_state.clone();
     let again = Entry::after(&log.last, Term(1), 99, log.last.inputs.clone(), log.last.grant);
-    assert_eq!(log.roll.take_in(&again), Err(log.last.inputs[0].id));
-    assert_eq!(log.roll, before);
+    assert_eq!(log.cluster_state.take_in(&again), Err(log.last.inputs[0].id));
+    assert_eq!(log.cluster_state, before);
 }
 
 #[test]
@@ -318,18 +331,18 @@ fn what_is_saved_is_the_same_again() {
         (1, digest(1, 8)),
         (0, Payload::Snapshot { uploader: NodeId(1) }),
     ]);
-    let bytes = postcard::to_stdvec(&log.roll).unwrap();
-    assert_eq!(postcard::from_bytes::<Roll>(&bytes).unwrap(), log.roll);
+    let bytes = postcard::to_stdvec(&log.cluster_state).unwrap();
+    assert_eq!(postcard::from_bytes::<ClusterState>(&bytes).unwrap(), log.cluster_state);
 }
 
 #[test]
 fn a_node_is_shown_by_its_newest_vote_that_was_decided_on() {
     let mut log = Log::new();
     log.ready(&[0, 1, 2]);
-    let shown = |log: &Log| [0, 1, 2].map(|node| log.roll.agreement(NodeId(node)));
+    let shown = |log: &Log| [0, 1, 2].map(|node| log.cluster_state.agreement(NodeId(node)));
     log.append(&[(0, digest(1, 7))]);
     assert_eq!(shown(&log), [None; 3]);
-    assert_eq!(log.roll.vote(NodeId(0)), Some((Index(1), [7; 32])));
+    assert_eq!(log.cluster_state.vote(NodeId(0)), Some((Index(1), [7; 32])));
     log.append(&[(1, digest(1, 7)), (1, digest(2, 7))]);
     let first = Some(Agreement::Agrees(Index(1)));
     assert_eq!(shown(&log), [first, first, None], "index 2 is open");
@@ -349,12 +362,12 @@ fn votes_of_before_a_split_do_not_bring_it_back() {
         (0, digest(2, 7)),
         (1, digest(2, 8)),
     ]);
-    assert_eq!(turns, [Turn::Split(Index(1))]);
+    assert_eq!(turns, [ClusterEvent::Split(Index(1))]);
     [0, 1].into_iter().for_each(|node| log.restart(node));
     let turns = log.append(&[(0, digest(1, 7)), (1, digest(1, 7))]);
-    assert_eq!(turns, [Turn::Agreed(Index(1), [7; 32])]);
+    assert_eq!(turns, [ClusterEvent::Agreed(Index(1), [7; 32])]);
     log.ready(&[0, 1]);
-    assert_eq!(log.roll.split(), None);
+    assert_eq!(log.cluster_state.split(), None);
 }
 
 /// It says that it is alone, and that its wrong state is the right one.
@@ -366,10 +379,10 @@ fn a_sequencer_that_lies_decides_nothing_alone() {
     log.nodes = 1;
     log.ready(&[0]);
     let turns = log.append(&[(0, counted(2, 8, 1))]);
-    assert_eq!(turns, [Turn::Unopposed(Index(2), [8; 32])]);
+    assert_eq!(turns, [ClusterEvent::Unopposed(Index(2), [8; 32])]);
     assert_eq!(log.append(&[(1, digest(2, 7))]), [], "the third one decides");
     let turns = log.append(&[(2, digest(2, 7))]);
-    assert!(turns.contains(&Turn::Evicted(NodeId(0), Index(2))), "{turns:?}");
+    assert!(turns.contains(&ClusterEvent::Evicted(NodeId(0), Index(2))), "{turns:?}");
 }
 
 #[test]
@@ -380,15 +393,15 @@ fn most_nodes_decide_how_many_there_are() {
     for (said, expected) in [([5, 3], 3), ([5, 5], 5), ([2, 2], 5)] {
         let index = log.last.index.0;
         log.append(&votes(index, said));
-        assert_eq!(log.roll.nodes(), expected, "{said:?}");
+        assert_eq!(log.cluster_state.nodes(), expected, "{said:?}");
     }
     log.ready(&[0, 1, 2]);
     let index = log.last.index.0;
     log.append(&[votes(index, [2, 2]).as_slice(), &[(2, counted(index, 7, 2))]].concat());
-    assert_eq!(log.roll.nodes(), 2);
+    assert_eq!(log.cluster_state.nodes(), 2);
     log.ready(&[0]);
     log.append(&[(0, counted(log.last.index.0, 7, 1))]);
-    assert_eq!(log.roll.nodes(), 1, "half of them, and nobody else is there");
+    assert_eq!(log.cluster_state.nodes(), 1, "half of them, and nobody else is there");
 }
 
 /// A sequencer that lies lists a node as absent, and as present again.
@@ -397,14 +410,14 @@ fn a_vote_in_a_split_is_not_lost_when_its_node_is_not_listed() {
     let mut log = Log::new();
     log.ready(&[0, 1]);
     log.append(&[(0, digest(1, 7)), (1, digest(1, 8))]);
-    assert_eq!(log.roll.split(), Some(Index(1)));
+    assert_eq!(log.cluster_state.split(), Some(Index(1)));
     [0, 1, 2].into_iter().for_each(|node| log.restart(node));
     log.append(&[(1, digest(1, 7))]);
     log.ready(&[0]);
     log.append(&[(2, digest(1, 7))]);
-    assert_eq!(log.roll.split(), Some(Index(1)));
+    assert_eq!(log.cluster_state.split(), Some(Index(1)));
     log.ready(&[0, 1, 2]);
-    assert_eq!(log.roll.split(), None);
+    assert_eq!(log.cluster_state.split(), None);
 }
 
 #[test]
@@ -412,7 +425,7 @@ fn a_node_that_is_out_says_nothing_more_of_the_cluster() {
     let mut log = Log::new();
     log.ready(&[0, 1, 2]);
     log.append(&[(0, digest(1, 8)), (1, digest(1, 7)), (2, digest(1, 7))]);
-    assert!(log.roll.is_evicted(NodeId(0)));
+    assert!(log.cluster_state.is_evicted(NodeId(0)));
     let nobody = Payload::Membership {
         ready: vec![],
         witnesses: vec![],
@@ -425,7 +438,7 @@ fn a_node_that_is_out_says_nothing_more_of_the_cluster() {
     ];
     assert_eq!(log.append(&said.map(|payload| (0, payload))), []);
     assert_eq!(
-        (log.roll.ready(), log.roll.ahead_ns()),
+        (log.cluster_state.ready(), log.cluster_state.ahead_ns()),
         (&[NodeId(1), NodeId(2)][..], 0)
     );
 }

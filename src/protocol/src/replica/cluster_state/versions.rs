@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Roll, Turn};
+use super::{ClusterEvent, ClusterState};
 use crate::log::{Entry, Finding, Index, InputId, NodeId, Payload, Step, Version};
 
 /// The versions that the log names.
@@ -45,16 +45,16 @@ pub enum Obstacle {
     TooFew,
 }
 
-impl Roll {
+impl ClusterState {
     /// The roll after the first entry of a log.
     #[must_use]
-    pub fn at(genesis: &Entry) -> Roll {
-        let mut roll = Roll::default();
+    pub fn at(genesis: &Entry) -> ClusterState {
+        let mut cluster_state = ClusterState::default();
         if let Some(Payload::Upgrade(Step::Switch { version, .. })) = genesis.inputs.first().map(|input| &input.payload)
         {
-            roll.versions.running = Some(version.clone());
+            cluster_state.versions.running = Some(version.clone());
         }
-        roll
+        cluster_state
     }
 
     /// The version that executes the next entry; `None`: the log names none, so any may.
@@ -102,10 +102,10 @@ impl Roll {
     }
 
     /// A step in the entry at `index`, of somebody who may take it.
-    pub(super) fn step(&mut self, step: &Step, index: Index, turns: &mut Vec<Turn>) {
+    pub(super) fn step(&mut self, step: &Step, index: Index, turns: &mut Vec<ClusterEvent>) {
         match step {
             Step::Try(version) | Step::Change { version, .. } => {
-                turns.push(Turn::Trial(step.outline().cloned()));
+                turns.push(ClusterEvent::Trial(step.device_config().cloned()));
                 self.versions.trial = Some(Trial {
                     version: version.clone(),
                     since: index,
@@ -113,7 +113,7 @@ impl Roll {
                 });
             }
             Step::Cancel => {
-                turns.push(Turn::Trial(None));
+                turns.push(ClusterEvent::Trial(None));
                 self.versions.trial = None;
             }
             Step::Switch { version, may_differ } if self.may_switch(version, *may_differ).is_ok() => {
@@ -121,8 +121,8 @@ impl Roll {
                 // No process that sees later entries could compute an earlier state again, so a split about one would never end.
                 self.settled = self.settled.max(Some(index));
                 // A shadow that differs has not compared the outline with its host's settings.
-                turns.extend(may_differ.then_some(Turn::Trial(None)));
-                turns.push(Turn::Switched);
+                turns.extend(may_differ.then_some(ClusterEvent::Trial(None)));
+                turns.push(ClusterEvent::Switched);
             }
             Step::Switch { .. } => {}
         }

@@ -1,6 +1,6 @@
 //! Doorbells without a node's own frames, and those of liars.
 
-use super::super::doorbell::doorbell_for;
+use super::super::commit_notice::commit_notice_for;
 use super::*;
 
 /// A follower that has offered three frames; the entry with these and one of another node; and its doorbell for this follower.
@@ -15,7 +15,7 @@ fn offered() -> (Node, Entry, Abridged) {
     }
     let end = node.replica.follower.end();
     let entry = Entry::by(NodeId(0), end, (Term(1), 77), inputs, end.grant);
-    let PeerMessage::Abridged(abridged) = doorbell_for(NodeId(1), &entry, &entry.to_row()) else {
+    let PeerMessage::Abridged(abridged) = commit_notice_for(NodeId(1), &entry, &entry.to_row()) else {
         panic!("the whole row");
     };
     (node, entry, abridged)
@@ -77,8 +77,8 @@ fn bell(index: u64, term: u64, inputs: &[Input]) -> PeerMessage {
 /// The log's end after the doorbells of 3 and 2.
 fn after_a_gap(mut node: Node) -> Index {
     let second = next(node.replica.follower.end());
-    node.peer(0, doorbell(&next(&second).to_row()));
-    node.peer(0, doorbell(&second.to_row()));
+    node.peer(0, commit_notice(&next(&second).to_row()));
+    node.peer(0, commit_notice(&second.to_row()));
     node.replica.committed()
 }
 
@@ -119,7 +119,7 @@ fn a_refuted_liar_does_not_hold_up_execution() {
     node.peer(2, bell(9, 0, &[])); // an empty read: the next one waits HOLE_PAUSE_NS
     node.settle();
     node.peer(2, bell(9, 9, &[]));
-    node.peer(0, doorbell(&next(node.replica.follower.end()).to_row()));
+    node.peer(0, commit_notice(&next(node.replica.follower.end()).to_row()));
     node.settle();
     node.run_until(node.now_ms + 9);
     assert_eq!(node.only(&["execute"]), "execute 2");
@@ -134,7 +134,7 @@ fn a_row_with_spare_signatures_is_refused() {
         signature: keys(2).sign_offer(&[]),
     };
     entry.signatures.as_mut().expect("signed").offers = vec![spare(); 50_000];
-    node.peer(2, doorbell(&entry.to_row()));
+    node.peer(2, commit_notice(&entry.to_row()));
     assert_eq!(node.only(&["execute"]), "");
 }
 

@@ -11,7 +11,7 @@ mod marks;
 mod operators;
 mod split;
 mod versions;
-mod visitors;
+mod web_users;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,11 @@ pub use operators::{Ignored, Operators};
 use split::Doubt;
 use versions::Versions;
 pub use versions::{Obstacle, Trial};
-pub use visitors::Visitors;
+pub use web_users::WebUsers;
+
+// Names of release 0.1.0.
+#[doc(hidden)]
+pub use self::{AuditAction as Deed, ClusterEvent as Turn, ClusterState as Roll, WebUsers as Visitors};
 
 /// A snapshot that the log asked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,13 +40,13 @@ pub struct Requested {
     pub at: AgreedTime,
     /// The node that stores it.
     pub uploader: NodeId,
-    /// [`Roll::written`] there.
+    /// [`ClusterState::written`] there.
     written: u64,
 }
 
 /// The state of the cluster according to the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Roll {
+pub struct ClusterState {
     marks: Marks,
     ready: Vec<NodeId>,
     /// Who computes and votes, and lets nothing out.
@@ -78,7 +82,7 @@ pub struct Roll {
     /// The same at `stored`.
     covered: u64,
     operators: Operators,
-    visitors: Visitors,
+    web_users: WebUsers,
     versions: Versions,
 }
 
@@ -90,7 +94,7 @@ const ROW_BYTES: u64 = 300;
 
 /// What an operator did, for people.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Deed {
+pub enum AuditAction {
     /// Began to type at the console, or at a seat.
     Typed,
     /// Pressed a button of the board.
@@ -116,12 +120,12 @@ pub enum Agreement {
 
 /// What an entry changed in the roll, besides inputs that are for the machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Turn {
+pub enum ClusterEvent {
     /// These nodes let outputs out from here on.
     Membership {
         /// Ascending.
         ready: Vec<NodeId>,
-        /// [`Roll::leader`].
+        /// [`ClusterState::leader`].
         leader: Option<NodeId>,
     },
     /// Every node takes a snapshot of its state at the end of this entry; this one stores it.
@@ -139,11 +143,11 @@ pub enum Turn {
     /// This node may come back.
     Readmitted(NodeId),
     /// A trial has begun, or was ended. It changes the guest's outline to this one, or not at all.
-    Trial(Option<crate::log::EncodedOutline>),
-    /// Another process executes the entries after this one: that of [`Roll::version`].
+    Trial(Option<crate::log::EncodedDeviceConfig>),
+    /// Another process executes the entries after this one: that of [`ClusterState::version`].
     Switched,
     /// The operator of this name did something.
-    Ordered(String, Deed),
+    Ordered(String, AuditAction),
     /// An input does not count: neither for the roll nor for the machine.
     Ignored {
         /// Its place among the entry's inputs, from 0.
@@ -155,12 +159,12 @@ pub enum Turn {
     },
 }
 
-impl Roll {
+impl ClusterState {
     /// Processes the next entry. Returns the resulting changes, in order.
     ///
     /// # Errors
     /// One of its inputs is already in the log or comes too early. Then nothing is changed.
-    pub fn take_in(&mut self, entry: &Entry) -> Result<Vec<Turn>, InputId> {
+    pub fn take_in(&mut self, entry: &Entry) -> Result<Vec<ClusterEvent>, InputId> {
         let mut marks = self.marks.clone();
         for input in &entry.inputs {
             if marks.place(input.id) != Place::Next {
@@ -177,11 +181,11 @@ impl Roll {
             let origin = input.id.origin;
             match self.admit(input, entry.author, &mut forgers) {
                 Ok(()) => self.take_in_one(entry, input, &mut turns),
-                Err(why) => turns.push(Turn::Ignored { place, origin, why }),
+                Err(why) => turns.push(ClusterEvent::Ignored { place, origin, why }),
             }
         }
         self.operators.end(entry);
-        self.visitors.end(entry, self.ahead_ns);
+        self.web_users.end(entry, self.ahead_ns);
         Ok(turns)
     }
 
@@ -218,7 +222,7 @@ impl Roll {
             None => self.operators.take_in(order),
             // Without operators, it is only the word of its node.
             Some(_) if operators.is_empty() && self.is_evicted(origin) => Err(Ignored::Unsigned),
-            Some(pass) => self.visitors.take_in(order, pass, operators),
+            Some(pass) => self.web_users.take_in(order, pass, operators),
         }
     }
 
@@ -229,11 +233,11 @@ impl Roll {
     pub fn check(&self, order: &Order) -> Result<(), Ignored> {
         match &order.pass {
             None => self.operators.check(order),
-            Some(pass) => self.visitors.check(order, pass, self.operators.in_force()),
+            Some(pass) => self.web_users.check(order, pass, self.operators.in_force()),
         }
     }
 
-    fn take_in_one(&mut self, entry: &Entry, input: &Input, turns: &mut Vec<Turn>) {
+    fn take_in_one(&mut self, entry: &Entry, input: &Input, turns: &mut Vec<ClusterEvent>) {
         let origin = input.id.origin;
         match &input.payload {
             Payload::Order(order) => self.obey(order, entry.index, turns),
@@ -272,7 +276,7 @@ impl Roll {
                     written: self.written,
                 });
                 self.claimed = None; // whoever stores this one removes what was not agreed on
-                turns.push(Turn::Snapshot(uploader));
+                turns.push(ClusterEvent::Snapshot(uploader));
             }
             Payload::Digest { index, digest, nodes }
                 if *index < entry.index && !self.is_doubted(origin, input.id.incarnation) =>
@@ -294,7 +298,7 @@ impl Roll {
     }
 
     /// `origin` says that it has stored the state at `index`.
-    fn claim(&mut self, origin: NodeId, index: Index, digest: [u8; 32], turns: &mut Vec<Turn>) {
+    fn claim(&mut self, origin: NodeId, index: Index, digest: [u8; 32], turns: &mut Vec<ClusterEvent>) {
         let newest = |requested: Requested| (requested.index, requested.uploader) == (index, origin);
         if self.requested.is_some_and(newest) {
             self.claimed = Some((index, digest));
@@ -322,63 +326,63 @@ impl Roll {
     }
 
     /// An order counts. What is for the machine reaches it elsewhere.
-    fn obey(&mut self, order: &Order, index: Index, turns: &mut Vec<Turn>) {
+    fn obey(&mut self, order: &Order, index: Index, turns: &mut Vec<ClusterEvent>) {
         let deed = match order.act {
             Act::Type { .. } | Act::Seat(_) if order.count > 1 => return,
-            Act::Type { .. } | Act::Seat(_) => Deed::Typed,
-            Act::Press(button) => Deed::Pressed(button),
-            Act::Resize(size) => Deed::Resized(size),
+            Act::Type { .. } | Act::Seat(_) => AuditAction::Typed,
+            Act::Press(button) => AuditAction::Pressed(button),
+            Act::Resize(size) => AuditAction::Resized(size),
             Act::Upgrade(ref step) => {
                 self.step(step, index, turns);
-                Deed::Upgraded
+                AuditAction::Upgraded
             }
             Act::Readmit { node } => {
                 self.readmit(node, turns);
-                Deed::Readmitted(node)
+                AuditAction::Readmitted(node)
             }
         };
-        turns.push(Turn::Ordered(order.giver(), deed));
+        turns.push(ClusterEvent::Ordered(order.giver(), deed));
     }
 
-    fn readmit(&mut self, node: NodeId, turns: &mut Vec<Turn>) {
+    fn readmit(&mut self, node: NodeId, turns: &mut Vec<ClusterEvent>) {
         if self.evicted.remove(&node).is_some() {
-            turns.push(Turn::Readmitted(node));
+            turns.push(ClusterEvent::Readmitted(node));
         }
     }
 
     /// Most agree on `digest` at `index`: if that is what was stored, it counts.
-    fn confirm(&mut self, index: Index, digest: [u8; 32], turns: &mut Vec<Turn>) {
+    fn confirm(&mut self, index: Index, digest: [u8; 32], turns: &mut Vec<ClusterEvent>) {
         let Some(Requested { uploader, written, .. }) = self.requested else {
             return;
         };
         if self.claimed.take_if(|claimed| *claimed == (index, digest)).is_some() && self.stored < Some(index) {
             (self.stored, self.covered) = (Some(index), written);
-            turns.push(Turn::Stored(index, uploader));
+            turns.push(ClusterEvent::Stored(index, uploader));
         }
     }
 
-    fn membership(&self) -> Turn {
-        Turn::Membership {
+    fn membership(&self) -> ClusterEvent {
+        ClusterEvent::Membership {
             ready: self.ready.clone(),
             leader: self.leader,
         }
     }
 
-    fn count(&mut self, turns: &mut Vec<Turn>) {
+    fn count(&mut self, turns: &mut Vec<ClusterEvent>) {
         for index in self.ballot.indexes().collect::<Vec<_>>() {
             self.count_one(index, turns);
         }
     }
 
     /// See what the votes on `index` say, and do it.
-    fn count_one(&mut self, index: Index, turns: &mut Vec<Turn>) {
+    fn count_one(&mut self, index: Index, turns: &mut Vec<ClusterEvent>) {
         match self.verdict(index) {
             Verdict::Open => {}
             Verdict::Agreed { digest, wrong } => {
                 self.recount(index, &wrong);
                 self.settled = self.settled.max(Some(index));
                 self.split.take_if(|doubt| doubt.index() <= index);
-                turns.push(Turn::Agreed(index, digest));
+                turns.push(ClusterEvent::Agreed(index, digest));
                 if self.requested.is_some_and(|requested| requested.index == index) {
                     self.sealed = Some((index, digest));
                 }
@@ -389,20 +393,20 @@ impl Roll {
                     self.counted.remove(&node);
                     self.ready.retain(|member| *member != node);
                     self.witnesses.retain(|member| *member != node);
-                    turns.extend([Turn::Evicted(node, index), self.membership()]);
+                    turns.extend([ClusterEvent::Evicted(node, index), self.membership()]);
                 }
             }
             Verdict::Unopposed(digest) => {
                 self.recount(index, &[]);
                 self.split.take_if(|doubt| doubt.index() == index);
-                turns.push(Turn::Unopposed(index, digest));
+                turns.push(ClusterEvent::Unopposed(index, digest));
             }
             Verdict::Split => {
                 if self.split.is_none() && self.settled < Some(index) {
                     self.split = Some(Doubt::new(index, self.ballot.voters(index), &self.marks));
                     // Whoever said it computes it again.
                     self.ballot.forget_from(index);
-                    turns.push(Turn::Split(index));
+                    turns.push(ClusterEvent::Split(index));
                 }
             }
         }
@@ -552,8 +556,13 @@ impl Roll {
 
     /// The last orders of people at the browser console.
     #[must_use]
-    pub fn visitors(&self) -> &Visitors {
-        &self.visitors
+    pub fn web_users(&self) -> &WebUsers {
+        &self.web_users
+    }
+
+    #[doc(hidden)]
+    pub fn visitors(&self) -> &WebUsers {
+        self.web_users()
     }
 
     /// The result of the newest vote of `node` that is decided; `None`: there is no such vote in memory.

@@ -31,7 +31,7 @@ fn what_a_visitor_types_arrives_once_and_not_through_an_evicted_node() {
         expires_agreed_s: u64::MAX,
         may_type: true,
     };
-    let (pass, anchor) = (terms.sign(&key), guest.roll().visitors().anchor().unwrap());
+    let (pass, anchor) = (terms.sign(&key), guest.cluster_state().web_users().anchor().unwrap());
     let mut session = Session::new("root".into(), key, 5);
     let [a, b, c] = ["a", "b", "c"].map(|text| {
         let mut order = session.sign(

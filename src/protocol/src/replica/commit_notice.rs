@@ -76,7 +76,7 @@ impl Abridged {
 }
 
 /// The doorbell with the whole row.
-pub(super) fn doorbell(row: &Row) -> PeerMessage {
+pub(super) fn commit_notice(row: &Row) -> PeerMessage {
     PeerMessage::Committed {
         index: row.index,
         term: row.term,
@@ -86,13 +86,13 @@ pub(super) fn doorbell(row: &Row) -> PeerMessage {
 }
 
 /// The doorbell of `entry`, which is in `row`, for `node`.
-pub(super) fn doorbell_for(node: NodeId, entry: &Entry, row: &Row) -> PeerMessage {
+pub(super) fn commit_notice_for(node: NodeId, entry: &Entry, row: &Row) -> PeerMessage {
     let own = entry.frame_places();
     let own = own.filter(|(input, place)| input.origin == node && place.len() >= OMITTED_BYTES_MIN);
     let mut own = own.peekable();
     match own.peek() {
         Some(_) => PeerMessage::Abridged(Abridged::new(row, own)),
-        None => doorbell(row),
+        None => commit_notice(row),
     }
 }
 
@@ -106,11 +106,11 @@ impl Replica {
                 .get(node)
                 .is_some_and(|peer| peer.bandwidth.room_at() <= self.now.mono);
             let Row { index, term, .. } = *row;
-            let doorbell = match has_room {
-                true => doorbell_for(node, entry, row),
+            let commit_notice = match has_room {
+                true => commit_notice_for(node, entry, row),
                 false => PeerMessage::Bare { index, term },
             };
-            self.send_own(node, doorbell, actions);
+            self.send_own(node, commit_notice, actions);
         }
     }
 

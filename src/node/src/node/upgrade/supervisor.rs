@@ -88,7 +88,7 @@ impl Line {
                 word => return Err(unexpected(&word)),
             };
             let lifeline = Arc::new(UnixStream::from(link.take()?));
-            die_with_keeper(Arc::clone(&lifeline))?;
+            die_with_supervisor(Arc::clone(&lifeline))?;
             let settings_file = launch.settings_file.clone();
             (
                 lifeline,
@@ -200,7 +200,7 @@ fn tell(node: Pid, by: Signal) -> Pid {
     node
 }
 
-fn die_with_keeper(lifeline: Arc<UnixStream>) -> io::Result<()> {
+fn die_with_supervisor(lifeline: Arc<UnixStream>) -> io::Result<()> {
     let watch = move || {
         let _ = (&*lifeline).read_exact(&mut [0]); // the keeper never writes
         let _ = raise(Signal::SIGKILL);

@@ -26,7 +26,7 @@ const REST_FACTOR: u32 = 4;
 
 /// Takes pictures for the viewers of [`Seats`].
 #[derive(Debug)]
-pub struct Camera {
+pub struct FrameCapture {
     seats: Seats,
     views: Vec<View>,
 }
@@ -94,10 +94,10 @@ impl View {
     }
 }
 
-impl Camera {
+impl FrameCapture {
     /// A camera for all `seats`.
     #[must_use]
-    pub fn new(seats: Seats) -> Camera {
+    pub fn new(seats: Seats) -> FrameCapture {
         let now = Instant::now();
         let view = View {
             glances_left: GLANCES,
@@ -109,7 +109,7 @@ impl Camera {
             rests_until: now,
             awaited_until: now,
         };
-        Camera {
+        FrameCapture {
             views: vec![view; seats.count().into()],
             seats,
         }
@@ -174,7 +174,7 @@ mod test {
             Picture::new(1, &pixels)
         };
         for row in 0..40 {
-            let mut view = Camera::new(Seats::new("test", 1).0).views.remove(0);
+            let mut view = FrameCapture::new(Seats::new("test", 1).0).views.remove(0);
             let (mut shown, now) = (with(row, 0), Instant::now());
             while view.glances_left > 0 {
                 shown = view

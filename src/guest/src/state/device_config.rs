@@ -1,6 +1,6 @@
 //! What of a guest's definition can change while it runs: its disks, and its cards with their networks.
 //!
-//! The log says what the guest has: its first entry holds the first [`Outline`], and a switch may bring the next one. The settings
+//! The log says what the guest has: its first entry holds the first [`DeviceConfig`], and a switch may bring the next one. The settings
 //! only supply the images, and say what the operator wants next. So a node can be restarted while its settings are ahead of the log,
 //! and a replay passes through every change.
 //!
@@ -10,7 +10,7 @@ use std::fmt;
 
 use machine::disk::Disk;
 use machine::{Added, Definition};
-use quorate_protocol::log::{EncodedOutline, Entry};
+use quorate_protocol::log::{EncodedDeviceConfig, Entry};
 use serde::{Deserialize, Serialize};
 
 use super::NetworkConfig;
@@ -23,10 +23,10 @@ const FORMAT_FIRST: u8 = 1;
 
 /// A guest's disks and cards, in the machine's order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Outline {
+pub struct DeviceConfig {
     /// The digest of the settings that cannot change.
     fixed: [u8; 32],
-    pub(crate) disks: Vec<DiskOutline>,
+    pub(crate) disks: Vec<DiskConfig>,
     pub(crate) cards: Vec<Card>,
     /// As in [`Definition`].
     pub(crate) added: Vec<Added>,
@@ -34,7 +34,7 @@ pub struct Outline {
 
 /// A [`Disk`] without its image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DiskOutline {
+pub(crate) struct DiskConfig {
     digest: [u8; 32],
     read_only: bool,
     pub(crate) bytes: u64,
@@ -58,7 +58,7 @@ pub enum Part {
 
 /// Why settings cannot serve a guest, or why it cannot change to them.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum OutlineError {
+pub enum DeviceConfigError {
     /// Something that is not in an outline.
     #[error("the settings differ from the log in the machine's name, or in a part of [guest] that cannot change")]
     Fixed,
@@ -83,21 +83,21 @@ pub enum OutlineError {
     Format,
 }
 
-impl OutlineError {
+impl DeviceConfigError {
     /// What the operator should do.
     #[must_use]
     pub fn fix(&self) -> &'static str {
         match self {
-            OutlineError::Fixed => {
+            DeviceConfigError::Fixed => {
                 "restore the old settings and files: of [guest] only disks and cards can change, and `quorate guest set` changes \
                  memory and processors"
             }
-            OutlineError::Lacks { .. } | OutlineError::Other(..) => {
+            DeviceConfigError::Lacks { .. } | DeviceConfigError::Other(..) => {
                 "use the cluster.toml and the images of a running node. Disks and cards can be added after the others, but not \
                  removed or replaced"
             }
-            OutlineError::Lower(..) => "restore the old value, or choose a higher one",
-            OutlineError::Format => "use the version that the log names",
+            DeviceConfigError::Lower(..) => "restore the old value, or choose a higher one",
+            DeviceConfigError::Format => "use the version that the log names",
         }
     }
 }
@@ -111,7 +111,7 @@ impl fmt::Display for Part {
     }
 }
 
-impl Outline {
+impl DeviceConfig {
     /// `fixed`: the digest of all other settings.
     #[must_use]
     pub fn new(
@@ -119,15 +119,15 @@ impl Outline {
         (disks, added): (&[Disk], &[Added]),
         macs: &[[u8; 6]],
         networks: &[NetworkConfig],
-    ) -> Outline {
-        let disk = |disk: &Disk| DiskOutline {
+    ) -> DeviceConfig {
+        let disk = |disk: &Disk| DiskConfig {
             digest: disk.digest,
             read_only: disk.read_only,
             bytes: disk.image.bytes(),
             written_bytes_max: disk.written_bytes_max,
         };
         let cards = macs.iter().copied().zip(networks.iter().cloned());
-        Outline {
+        DeviceConfig {
             fixed,
             disks: disks.iter().map(disk).collect(),
             cards: cards.map(|(mac, network)| Card { mac, network }).collect(),
@@ -139,9 +139,12 @@ impl Outline {
     ///
     /// # Errors
     /// It cannot be read.
-    pub fn first(genesis: &Entry) -> Result<Option<Outline>, OutlineError> {
-        let outline = genesis.inputs.iter().find_map(|input| input.payload.step()?.outline());
-        outline.map(Outline::decode).transpose()
+    pub fn first(genesis: &Entry) -> Result<Option<DeviceConfig>, DeviceConfigError> {
+        let outline = genesis
+            .inputs
+            .iter()
+            .find_map(|input| input.payload.step()?.device_config());
+        outline.map(DeviceConfig::decode).transpose()
     }
 
     /// For the log.
@@ -149,22 +152,22 @@ impl Outline {
     /// # Panics
     /// It has more cards, addresses or rules than a guest can have.
     #[must_use]
-    pub fn encode(&self) -> EncodedOutline {
+    pub fn encode(&self) -> EncodedDeviceConfig {
         let format = if self.has_first_format() { FORMAT_FIRST } else { FORMAT };
         let bytes = postcard::to_extend(self, vec![format]).expect("plain data: postcard cannot refuse it");
         bytes.try_into().expect("the limit has room for the largest guest")
     }
 
-    /// The reverse of [`Outline::encode`].
+    /// The reverse of [`DeviceConfig::encode`].
     ///
     /// # Errors
     /// These bytes are none.
-    pub fn decode(encoded: &EncodedOutline) -> Result<Outline, OutlineError> {
-        let (format, rest) = encoded.as_bytes().split_first().ok_or(OutlineError::Format)?;
-        match (*format, postcard::take_from_bytes::<Outline>(rest)) {
+    pub fn decode(encoded: &EncodedDeviceConfig) -> Result<DeviceConfig, DeviceConfigError> {
+        let (format, rest) = encoded.as_bytes().split_first().ok_or(DeviceConfigError::Format)?;
+        match (*format, postcard::take_from_bytes::<DeviceConfig>(rest)) {
             (FORMAT_FIRST, Ok((outline, []))) if outline.has_first_format() => Ok(outline),
             (FORMAT, Ok((outline, []))) => Ok(outline),
-            _ => Err(OutlineError::Format),
+            _ => Err(DeviceConfigError::Format),
         }
     }
 
@@ -176,7 +179,7 @@ impl Outline {
 
     /// What a program with only the first revision of the translation makes of the same settings.
     #[must_use]
-    pub fn in_first_revision(mut self) -> Outline {
+    pub fn in_first_revision(mut self) -> DeviceConfig {
         for card in &mut self.cards {
             card.network = card.network.in_first_revision();
         }
@@ -185,7 +188,7 @@ impl Outline {
 
     /// Whether the settings that say this are those that `old` was made from, also by a program with an older translation.
     #[must_use]
-    pub fn continues(&self, old: &Outline) -> bool {
+    pub fn continues(&self, old: &DeviceConfig) -> bool {
         let mut cards = self.cards.iter().zip(&old.cards);
         (self.fixed, &self.disks, self.cards.len()) == (old.fixed, &old.disks, old.cards.len())
             && cards.all(|(own, old)| own.mac == old.mac && own.network.continues(&old.network))
@@ -215,7 +218,7 @@ impl Outline {
 
     /// Whether both describe the same guest, in whichever order it got its devices.
     #[must_use]
-    pub fn says_the_same(&self, other: &Outline) -> bool {
+    pub fn says_the_same(&self, other: &DeviceConfig) -> bool {
         (self.fixed, &self.disks, &self.cards) == (other.fixed, &other.disks, &other.cards)
     }
 
@@ -223,34 +226,34 @@ impl Outline {
     ///
     /// # Errors
     /// It has not.
-    pub fn check_supply(&self, settings: &Outline) -> Result<(), OutlineError> {
+    pub fn check_supply(&self, settings: &DeviceConfig) -> Result<(), DeviceConfigError> {
         if self.fixed != settings.fixed {
-            return Err(OutlineError::Fixed);
+            return Err(DeviceConfigError::Fixed);
         }
         for (what, guest, settings) in [
             ("cards", self.cards.len(), settings.cards.len()),
             ("disks", self.disks.len(), settings.disks.len()),
         ] {
             if settings < guest {
-                return Err(OutlineError::Lacks { what, guest, settings });
+                return Err(DeviceConfigError::Lacks { what, guest, settings });
             }
         }
         for (number, (own, other)) in self.cards.iter().zip(&settings.cards).enumerate() {
             let part = Part::Card(number);
             if own.mac != other.mac {
-                return Err(OutlineError::Other(part, "mac"));
+                return Err(DeviceConfigError::Other(part, "mac"));
             }
             if own.link() != other.link() {
-                return Err(OutlineError::Other(part, "mode, guest, gateway or gateway_mac"));
+                return Err(DeviceConfigError::Other(part, "mode, guest, gateway or gateway_mac"));
             }
         }
         for (number, (own, other)) in self.disks.iter().zip(&settings.disks).enumerate() {
             let part = Part::Disk(number);
             if own.digest != other.digest {
-                return Err(OutlineError::Other(part, "the contents of its image"));
+                return Err(DeviceConfigError::Other(part, "the contents of its image"));
             }
             if own.read_only != other.read_only {
-                return Err(OutlineError::Other(part, "read_only"));
+                return Err(DeviceConfigError::Other(part, "read_only"));
             }
         }
         Ok(())
@@ -260,7 +263,7 @@ impl Outline {
     ///
     /// # Errors
     /// A running guest cannot change like this.
-    pub fn changes_to(&self, next: &Outline) -> Result<Vec<String>, OutlineError> {
+    pub fn changes_to(&self, next: &DeviceConfig) -> Result<Vec<String>, DeviceConfigError> {
         self.check_supply(next)?;
         let mut lines = Vec::new();
         for (number, new) in next.disks.iter().enumerate() {
@@ -272,7 +275,7 @@ impl Outline {
             let quotas = (old.written_bytes_max, new.written_bytes_max);
             for (key, (old, new)) in [("size_mb", (old.bytes, new.bytes)), ("written_max_mb", quotas)] {
                 if new < old {
-                    return Err(OutlineError::Lower(part, key, mib(old)));
+                    return Err(DeviceConfigError::Lower(part, key, mib(old)));
                 }
                 lines.extend((new > old).then(|| format!("{part}: {key} from {} to {}", mib(old), mib(new))));
             }
@@ -289,9 +292,9 @@ impl Outline {
         Ok(lines)
     }
 
-    /// The guest's disks, over the images of `supply`. [`Outline::check_supply`] has found them there.
+    /// The guest's disks, over the images of `supply`. [`DeviceConfig::check_supply`] has found them there.
     pub(crate) fn disks_over(&self, supply: &[Disk]) -> Vec<Disk> {
-        let disk = |(own, supplied): (&DiskOutline, &Disk)| Disk {
+        let disk = |(own, supplied): (&DiskConfig, &Disk)| Disk {
             written_bytes_max: own.written_bytes_max,
             ..supplied.clone().with_length(own.bytes)
         };
@@ -299,9 +302,9 @@ impl Outline {
     }
 
     /// What the settings that make `definition` and `networks` say. The caller has compared what cannot change.
-    pub(crate) fn beside(&self, definition: &Definition, networks: &[NetworkConfig]) -> Outline {
+    pub(crate) fn beside(&self, definition: &Definition, networks: &[NetworkConfig]) -> DeviceConfig {
         let disks = (&definition.disks[..], &definition.added[..]);
-        Outline::new(self.fixed, disks, &definition.macs, networks)
+        DeviceConfig::new(self.fixed, disks, &definition.macs, networks)
     }
 }
 

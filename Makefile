@@ -1,5 +1,6 @@
 # The commands of the project: the same for people and for CI (.ci/run).
-#   make demo    the main job on the embedded store      make test    all tests
+#   make test    units, the simulation, the stores and the main job      make test-all  those and all other tests
+#   make demo    the main job on the embedded store
 #   make bench   the figures, target/bench.json          make check   format, lints, licences, docs
 #   make package the Debian package, target/package  make lab     three hosts with it, to play with
 #   make soak    many simulated and real faults          make guests  only build the guests' software
@@ -17,10 +18,24 @@ ROUNDS ?= 20
 LAB ?= switch
 # Other people's disks that only make soak boots
 IMAGES := alpine-arm64 alpine-x86-64 debian-arm64 installer-arm64 installer-x86-64
-# nextest where it is installed; plain cargo test otherwise, end-to-end tests one at a time
-NEXTEST := $(shell $(CARGO) nextest --version >/dev/null 2>&1 && echo yes)
+# All test programs, as cargo finds them. make test runs all but the long ones, and of end_to_end only the main job.
+TEST_DIRECTORIES := tests machine/tests machine/diskimage/tests nat/tests netbridge/tests
+PROGRAMS := simulation $(notdir $(basename $(wildcard $(TEST_DIRECTORIES:=/*.rs))) \
+	$(patsubst %/main.rs,%,$(wildcard $(TEST_DIRECTORIES:=/*/main.rs))))
+LONG := documents end_to_end firmware lab released strict systems time_travel
+MAIN_JOB := demo::it_prints_one_json_object faults::sequencer_killed_on_sqlite services::stock_clients
+# Always the whole workspace: another choice of packages has other features, and is compiled again.
+ALL := --release --workspace
+# nextest where it is installed; otherwise cargo's own runner, with one test at a time if clusters are among them
+ifeq ($(shell $(CARGO) nextest --version >/dev/null 2>&1 && echo yes),yes)
+TEST := $(CARGO) nextest run $(ALL) --config-file tests/nextest.toml
+CLUSTERS := --test-threads=3 --
+else
+TEST := $(CARGO) test $(ALL)
+CLUSTERS := -- --test-threads=1
+endif
 
-.PHONY: demo test bench check soak package lab web guests guest-debian guest-pc guest-micropython guest-images clients install-build install-web install-lint install-debian install-postgresql install-test install-soak
+.PHONY: demo test test-all bench check soak package lab web guests guest-debian guest-pc guest-micropython guest-images clients install-build install-web install-lint install-debian install-postgresql install-quick install-test install-soak
 
 # What is built on the way is told on standard error: standard output belongs to the demo (DEMO="--json").
 # DEMO="--guest door" needs the program of an intruder, which is never installed.
@@ -56,15 +71,15 @@ guest-images: install-soak
 clients: install-test
 	@tests/clients/python >&2
 
+test: install-quick web guests
+	$(TEST) --lib $(addprefix --test ,$(sort $(filter-out $(LONG),$(PROGRAMS))))
+	$(TEST) --test end_to_end $(CLUSTERS) $(MAIN_JOB)
+
 # Examples in the documentation first, so that the closing line is that of the tests.
-test: web guests guest-debian guest-pc guest-micropython clients
-	$(CARGO) test --release --workspace --doc --quiet
-	$(CARGO) build --release --example intruder
-ifeq ($(NEXTEST),yes)
-	$(CARGO) nextest run --release --workspace --config-file tests/nextest.toml
-else
-	$(CARGO) test --release --workspace --lib --bins --tests -- --test-threads=1
-endif
+test-all: test guest-debian guest-pc guest-micropython clients
+	$(CARGO) test $(ALL) --doc --quiet
+	$(CARGO) build $(ALL) --example intruder
+	$(TEST) $(addprefix --test ,$(LONG)) $(CLUSTERS) $(addprefix --skip ,$(MAIN_JOB))
 
 bench: guests guest-debian clients
 	$(CARGO) bench --bench figures
@@ -73,9 +88,9 @@ bench: guests guest-debian clients
 check: install-lint
 	tests/lint/run
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --release --workspace --all-targets -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --release --workspace --no-deps --document-private-items
-	$(CARGO) test --release --quiet --test licences
+	$(CARGO) clippy $(ALL) --all-targets -- -D warnings
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc $(ALL) --no-deps --document-private-items
+	$(CARGO) test $(ALL) --quiet --test licences
 
 package: install-build web
 	@$(CARGO) build --release --bin quorate
@@ -111,6 +126,9 @@ install-debian:
 
 install-postgresql:
 	@tests/install postgresql
+
+install-quick:
+	@tests/install quick
 
 install-test:
 	@tests/install test

@@ -17,7 +17,7 @@ use super::{Exit, Failure, print};
 /// Which node to ask.
 #[derive(Debug, Args)]
 pub(super) struct SocketArgs {
-    /// The node's admin socket [default: as the settings say]
+    /// The node's admin socket [default: from the settings]
     #[arg(long, value_name = "PATH")]
     socket: Option<PathBuf>,
 }
@@ -27,7 +27,7 @@ pub(super) struct SocketArgs {
 pub(super) struct ResetArgs {
     #[command(flatten)]
     button: ButtonArgs,
-    /// Also erase what the guest's firmware keeps in its flash: boot entries of UEFI, the environment of U-Boot
+    /// Also erase the firmware variables in the guest's flash: UEFI boot entries, the U-Boot environment
     #[arg(long)]
     clear_firmware: bool,
 }
@@ -65,7 +65,7 @@ pub(super) enum DigestCommand {
 pub(super) struct CaptureArgs {
     #[command(flatten)]
     socket: SocketArgs,
-    /// End after this time [default: when interrupted]
+    /// Stop after this time [default: when interrupted]
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     duration: Option<Duration>,
     /// File to write, - for standard output
@@ -137,7 +137,7 @@ pub(super) fn capture(
         Failure::io(
             &error,
             what,
-            "name a file in a folder you may write to, or - for standard output",
+            "name a file in a writable directory, or - for standard output",
         )
     };
     // Connected first: without a node there is no empty file.

@@ -28,10 +28,10 @@ const RESCAN: &str = "the guest finds new devices when it boots, or when it scan
 /// Arguments of `guest apply`.
 #[derive(Debug, Args)]
 pub(super) struct ApplyArgs {
-    /// Only print what would change of disks and networks
+    /// Only print the changes to disks and networks
     #[arg(long)]
     dry_run: bool,
-    /// Wait this long for the nodes
+    /// Timeout for the nodes to respond
     #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "300")]
     wait: Duration,
     #[command(flatten)]
@@ -43,7 +43,7 @@ pub(super) fn apply(arguments: &ApplyArgs, config: &Config) -> Result<(), Failur
     let Some(present) = device_config(config)? else {
         return Err(Failure::new(
             Exit::Config,
-            "this machine was begun by a program that could not change a guest",
+            "this machine was created by a version without `guest apply`",
             "`quorate upgrade --try` and `quorate upgrade` apply all settings but [guest] and [network]",
         ));
     };
@@ -66,10 +66,10 @@ pub(super) fn apply(arguments: &ApplyArgs, config: &Config) -> Result<(), Failur
     let status = status.upgrade;
     if let Some(trial) = status.trial {
         let what = format!(
-            "a trial of version {} is under way: an upgrade, or another `guest apply`",
+            "a shadow run of version {} is in progress: an upgrade, or another `guest apply`",
             trial.version
         );
-        let fix = "wait for its end; if it was interrupted, end it with `quorate upgrade --cancel`";
+        let fix = "wait until it finishes; if it was interrupted, cancel it with `quorate upgrade --cancel`";
         return Err(Failure::new(Exit::Temporary, what, fix));
     }
     let version = status.version.unwrap_or_else(|| build::version().clone());
@@ -90,7 +90,7 @@ pub(super) fn apply(arguments: &ApplyArgs, config: &Config) -> Result<(), Failur
     }
     switched?;
     if !self::device_config(config)?.is_some_and(|now| now.says_the_same(&wanted)) {
-        let what = "somebody else has begun another trial meanwhile, and the machine has switched to that";
+        let what = "another shadow run was started in the meantime, and the machine has switched to that one";
         return Err(Failure::new(Exit::Temporary, what, "run this command again"));
     }
     print(b"the machine runs with the new settings\n")?;

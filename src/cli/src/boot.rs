@@ -74,7 +74,7 @@ fn create(arguments: &BootArgs) -> Result<std::fs::File, Failure> {
         .open(&arguments.file);
     file.map_err(|error| {
         let what = format!("{}: {error}", arguments.file.display());
-        Failure::io(&error, what, "name a new file in a folder you may write to")
+        Failure::io(&error, what, "name a new file in a writable directory")
     })
 }
 
@@ -128,7 +128,7 @@ fn gave_up(arguments: &BootArgs, why: &str) -> Failure {
     Failure::new(
         Exit::Temporary,
         what,
-        "look at the console above, or give it more time with --limit-s",
+        "check the console output above, or allow more time with --limit-s",
     )
 }
 

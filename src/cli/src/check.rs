@@ -41,7 +41,7 @@ const CHANGING_MIB: u64 = 1024;
 /// How to look.
 #[derive(Debug, Args)]
 pub(super) struct CheckArgs {
-    /// How long to try to reach the database
+    /// Timeout for reaching the database
     #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "5")]
     time_limit: Duration,
     /// Print a JSON list
@@ -170,7 +170,7 @@ fn ways_to_guest(config: &Config, status: Option<&Status>) -> Vec<Finding> {
                 .any(|own| own.name != *tap && own.is_near(address))
         };
         if let Some(prefix) = routed_prefix(nat, options).filter(|prefix| is_near(prefix.ip().into())) {
-            let found = "is this host's own network, but every address of a prefix is the guest's";
+            let found = "is this host's own network, but the guest claims every address of a prefix";
             let remedy = "remove `prefix`, and add one free address of this network to `external`";
             findings.push(Finding::new(&format!("prefix {prefix}"), found, Verdict::Wrong, remedy));
         }
@@ -262,7 +262,7 @@ fn announcement(address: Ipv4Addr) -> Finding {
     let told = told_by_bird(address).map(|told| ("BIRD", told));
     let Some((daemon, told)) = told.or_else(|| Some(("FRR", told_by_frr(address)?))) else {
         let found = "it is in no network of this host, and neither BIRD nor FRR runs here";
-        let remedy = "your routers must send it to the hosts; or choose a free address of the hosts' own network";
+        let remedy = "your routers must route it to the hosts; or choose a free address of the hosts' own network";
         return Finding::new(&about, found, Verdict::Look, remedy);
     };
     match told.as_slice() {
@@ -345,7 +345,7 @@ fn room(config: &Config, runs: bool) -> Vec<Finding> {
                 let found = format!(
                     "{found}, but the guest may write {written} MiB to its disks, and has {memory} MiB of memory"
                 );
-                let remedy = format!("have {needed} MiB for the node's copy: without room, this node ends");
+                let remedy = format!("provide {needed} MiB for the node's local copy; the node exits when the disk is full");
                 Finding::new(&about, found, Verdict::Look, &remedy)
             } else {
                 Finding::good(&about, found)
@@ -408,7 +408,7 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>) -> Finding {
         Ok(genesis) => genesis,
         Err(LogError::Machine(_)) => None,
         Err(error) => {
-            let found = format!("its files are readable, but not the log that they must match: {error}");
+            let found = format!("its files are readable, but the log that they must match is not: {error}");
             let verdict = match error {
                 LogError::Damaged { .. } | LogError::Schema(_) => Verdict::Wrong,
                 _ => Verdict::Unknown,
@@ -433,7 +433,7 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>) -> Finding {
         Some(Ok(_)) => Finding::good("guest", "its files and settings match the log"),
         None => Finding::good(
             "guest",
-            "its files fit the log's first entry; only a running node knows of later changes",
+            "its files match the log's first entry; only a running node knows about later changes",
         ),
     }
 }

@@ -30,7 +30,7 @@ pub(super) fn check_config(config: &Config) -> Result<(), Failure> {
     // Nodes may differ in it.
     let _ = writeln!(
         text,
-        "# this host's processor, as the engine uses it: {}",
+        "# host CPU features that the engine uses: {}",
         machine::host_processor().join(" ")
     );
     print(text.as_bytes())

@@ -56,7 +56,7 @@ pub(super) fn console(
     let terminal = io::stdin().is_terminal();
     let _raw = terminal.then(RawTerminal::enter).transpose().map_err(failed)?;
     if terminal {
-        let _ = write!(io::stderr(), "connected; Ctrl-] leaves\r\n");
+        let _ = write!(io::stderr(), "connected; press Ctrl-] to disconnect\r\n");
     }
     let left = Arc::new(AtomicBool::new(false));
     let timeout = arguments.timeout;

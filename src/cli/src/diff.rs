@@ -21,7 +21,7 @@ pub(super) struct DiffArgs {
     /// Print one JSON object
     #[arg(long)]
     json: bool,
-    /// How long to try to reach the database
+    /// Timeout for reaching the database
     #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
     time_limit: Duration,
 }
@@ -64,7 +64,7 @@ pub(super) fn diff(arguments: &DiffArgs, config: impl FnOnce() -> Result<Config,
         Failure::new(
             Exit::Data,
             what,
-            "the node ended before it could save its state; see that node's journal",
+            "the node exited before it could save its state; see that node's journal",
         )
     })?;
     let at = left.checkpoints()?.last().copied().ok_or_else(|| {
@@ -72,7 +72,7 @@ pub(super) fn diff(arguments: &DiffArgs, config: impl FnOnce() -> Result<Config,
         Failure::new(
             Exit::Data,
             what,
-            "the node ended while it saved its state; see that node's journal",
+            "the node exited while saving its state; see that node's journal",
         )
     })?;
     let genesis = source.first()?;

@@ -124,7 +124,7 @@ impl fmt::Display for Failure {
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Failure {
         if error.is_permission() {
-            let fix = "run as the service's user, or change who may read the file";
+            let fix = "run as the service's user, or change the file's permissions";
             return Failure::new(Exit::Permission, error.to_string(), fix);
         }
         Failure::new(Exit::Config, error.to_string(), error.fix())
@@ -140,7 +140,7 @@ impl From<LogError> for Failure {
             ),
             LogError::Unavailable(_) => (
                 Exit::Database,
-                "check that the database runs and can be reached from here",
+                "check that the database is running and reachable from this host",
             ),
             LogError::Schema(_) => (
                 Exit::Config,
@@ -181,7 +181,7 @@ impl From<AdminError> for Failure {
             AdminError::Io { error, .. } => Failure::io(
                 error,
                 what,
-                "the socket belongs to the user the node runs as: be that user, or root",
+                "the socket belongs to the node's user: run as that user, or as root",
             ),
             AdminError::Refused(_) => Failure::new(Exit::Temporary, what, ""),
             AdminError::Malformed(_) => Failure::new(Exit::Data, what, "use the same version as the node"),

@@ -13,10 +13,10 @@ use super::{Exit, Failure, print};
 pub(super) struct ImportArgs {
     /// A disk image (qcow2, raw, VMDK, VDI, ISO), a kernel or a firmware
     file: PathBuf,
-    /// The image that a qcow2 image is based on; repeat it if that one is based on another
+    /// The backing file of a qcow2 image; repeat for each further file of the chain
     #[arg(long, value_name = "IMAGE")]
     backing: Vec<PathBuf>,
-    /// The firmware that starts the disk [default: the one of Debian's package]
+    /// The firmware that boots the disk [default: from Debian's package]
     #[arg(long, value_name = "FILE")]
     firmware: Option<PathBuf>,
 }

@@ -35,7 +35,7 @@ const PORT: u16 = 7100;
 pub(super) struct InitArgs {
     /// The machine's name: 1 to 32 characters of a-z, 0-9 and -
     name: String,
-    /// A node's name and its address for the other nodes, as in a=192.0.2.1 or a=192.0.2.1:7100; repeat for each node
+    /// A node's name and peer address, as in a=192.0.2.1 or a=192.0.2.1:7100; repeat for each node
     #[arg(long = "node", value_name = "NAME=ADDRESS", required = true, value_parser = node)]
     nodes: Vec<(String, SocketAddr)>,
     /// An operator's name and public key, as `quorate key operator` prints them; may be repeated. Only operators can then type at
@@ -66,7 +66,7 @@ pub(super) struct StartArgs {
     /// Only write the files; start nothing
     #[arg(long)]
     no_start: bool,
-    /// How long to try to reach the database
+    /// Timeout for reaching the database
     #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
     time_limit: Duration,
 }
@@ -127,7 +127,9 @@ pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
         .map(|(name, address)| explain(&invitation(name), address.ip()))
         .collect();
     if !lines.is_empty() {
-        lines += "\nKeep these lines secret: whoever has one can run this node. If one is lost, `quorate invite NODE` makes another one.\n\n";
+        lines += "\n\
+         Keep these lines secret: whoever has one can run this node. If one is lost, `quorate invite NODE` generates \
+         a new one.\n\n";
     }
     print(lines.as_bytes())?;
     arguments.network.tell_of_anycast();
@@ -220,7 +222,7 @@ pub(super) fn invite(file: &Path, config: &Config, node: &str, key: Option<&Path
                 return Err(Failure::new(
                     Exit::Config,
                     what,
-                    "name the file that `quorate key node` made for it",
+                    "name the file that `quorate key node` generated for it",
                 ));
             }
             let secret = std::fs::read(file).map_err(failed(file))?;
@@ -423,7 +425,7 @@ fn this_node(arguments: &InitArgs) -> Result<String, Failure> {
 fn guest(arguments: &InitArgs) -> Result<Table, Failure> {
     let failed = |path: &Path| {
         let path = path.display().to_string();
-        move |error: io::Error| Failure::io(&error, format!("{path}: {error}"), "name a file that can be read")
+        move |error: io::Error| Failure::io(&error, format!("{path}: {error}"), "name a readable file")
     };
     let absolute = |path: &Path| path.canonicalize().map_err(failed(path));
     if let Some(firmware) = &arguments.firmware {
@@ -440,7 +442,7 @@ fn guest(arguments: &InitArgs) -> Result<Table, Failure> {
         Failure::new(
             Exit::Config,
             format!("{}: {error}", file.display()),
-            "write the keys of [guest]; /usr/share/doc/quorate/settings.md has them",
+            "the file must hold the keys of [guest]; see /usr/share/doc/quorate/settings.md",
         )
     })?;
     // With its headline or without.

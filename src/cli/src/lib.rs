@@ -68,48 +68,48 @@ struct Cli {
 enum Command {
     /// Create a machine with this host as its first node, and print an invitation for each other host
     Init(Box<init::InitArgs>),
-    /// Make this host a node of a machine
+    /// Join this host to a machine as a node
     Join(init::JoinArgs),
     /// Print an invitation for a node, with a new key for it
     Invite {
         /// The node's name in the settings
         node: String,
-        /// A file with the key that the settings already list for it (see `quorate key node`) [default: make a new one]
+        /// A file with the key that the settings already list for it (see `quorate key node`) [default: generate a new one]
         #[arg(long, value_name = "FILE")]
         key: Option<PathBuf>,
     },
     /// Check everything that a node needs: host, database, other nodes
     Check(check::CheckArgs),
-    /// Run this node until it is told to stop
+    /// Run this node until it is stopped
     Run(run::RunArgs),
     /// Run a demonstration on this host: several nodes run one guest, and one node is killed
     Demo(demo::DemoArgs),
     /// Show the state of this node, and what it knows about the other nodes
     Status(status::StatusArgs),
-    /// The cluster's nodes
+    /// List, drain and readmit nodes
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// Connect to the guest's serial port; Ctrl-] leaves
+    /// Connect to the guest's serial port; Ctrl-] disconnects
     Console(console::ConsoleArgs),
-    /// Let a VNC viewer on this computer use the guest's screen, also as an operator
+    /// Connect a VNC viewer on this computer to the guest's screen, optionally as an operator
     Screen(screen::ScreenArgs),
-    /// The browser console
+    /// Issue tokens for the browser console, or print its page
     #[command(subcommand)]
     Web(web::WebCommand),
     /// Print the machine's digest and the entry it belongs to
     Digest(admin::DigestArgs),
     /// Record this node's network frames in pcapng format
     Capture(admin::CaptureArgs),
-    /// List the flows of the address translation, as conntrack -L does
+    /// List the NAT flows, as conntrack -L does
     Flows(flows::FlowsArgs),
     /// Reset the guest's board
     Reset(admin::ResetArgs),
-    /// The guest
+    /// Shut down, resize or reconfigure the guest
     #[command(subcommand)]
     Guest(GuestCommand),
     /// Try another version of quorate on the running machine, or switch to it without a pause
     Upgrade(upgrade::UpgradeArgs),
-    /// Rebuild the machine's state at a given moment from the log; works without a running node
+    /// Rebuild the machine's state at a point in time from the log; works without a running node
     Replay(Box<replay::ReplayArgs>),
     /// Inspect the log
     #[command(subcommand)]
@@ -117,10 +117,10 @@ enum Command {
     /// Check and maintain the database
     #[command(subcommand)]
     Db(log::DbCommand),
-    /// Secret keys: of the cluster, a node, or an operator
+    /// Generate a secret key for the cluster, a node or an operator
     #[command(subcommand)]
     Key(KeyCommand),
-    /// Look into a disk image, a kernel or a firmware, and print settings for it
+    /// Inspect a disk image, a kernel or a firmware, and print settings for it
     Import(import::ImportArgs),
     /// Boot the guest without a cluster and save it, so that clusters can start from the saved machine
     Boot(boot::BootArgs),
@@ -130,7 +130,7 @@ enum Command {
     CheckConfig,
     /// Print completions for a shell
     Completions {
-        /// Which shell
+        /// The shell
         shell: clap_complete::Shell,
     },
     /// Create this node's TAPs and the routes to the guest; quorate-tap@.service runs this
@@ -146,13 +146,13 @@ enum Command {
     /// Answer ARP for floating addresses, and keep TAPs in their bridges; quorate-lan@.service runs this
     #[command(hide = true)]
     Lan,
-    /// Write the manual's pages into a folder
+    /// Write the man pages to a directory
     #[command(hide = true)]
     Man {
-        /// The folder
+        /// The directory
         folder: PathBuf,
     },
-    /// Drop a node's carrier if the node hangs; the node starts this process
+    /// Watchdog: drop a node's carrier if the node hangs; the node starts this process
     #[command(hide = true)]
     Guard,
 }
@@ -162,32 +162,32 @@ enum Command {
 enum GuestCommand {
     /// Press the guest's power button: a guest that handles it shuts down
     Shutdown(admin::ButtonArgs),
-    /// Change the size of the running guest
+    /// Change the memory or the number of vCPUs of the running guest
     Set(resize::SetArgs),
-    /// Give the running machine the disks, network cards and limits that its settings name now
+    /// Apply the disks, NICs and limits in the settings to the running machine
     Apply(apply::ApplyArgs),
 }
 
 #[derive(Debug, Subcommand)]
 enum KeyCommand {
-    /// Make a new key in a new file; copy it to every node
+    /// Generate a cluster key in a new file; copy it to every node
     New {
         /// The file; it must not exist
         file: PathBuf,
     },
-    /// Make a node's own key, unless FILE has one, and print the line for this node in cluster.toml
+    /// Generate a node's key, unless FILE has one, and print the line for this node in cluster.toml
     Node {
         /// The file; keep it on this node only
         file: PathBuf,
     },
-    /// Make an operator's key, unless the file has one, and print the lines for this operator in cluster.toml
+    /// Generate an operator's key, unless the file has one, and print the lines for this operator in cluster.toml
     Operator(operator::NewOperatorArgs),
 }
 
 fn new_key(file: &Path) -> Result<(), Failure> {
     create_key_file(file).map_err(|error| {
         let what = format!("{}: {error}", file.display());
-        Failure::io(&error, what, "name a new file in a folder you may write to")
+        Failure::io(&error, what, "name a new file in a writable directory")
     })
 }
 
@@ -274,7 +274,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         }
         Command::Man { folder } => clap_mangen::generate_to(Cli::command(), &folder).map_err(|error| {
             let what = format!("{}: {error}", folder.display());
-            Failure::io(&error, what, "name a folder you may write to")
+            Failure::io(&error, what, "name a writable directory")
         }),
         Command::Guard => guard::watch(HANGS_AFTER).map_err(|error| {
             Failure::io(

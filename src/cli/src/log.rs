@@ -25,13 +25,13 @@ const FOLLOW_EVERY: Duration = Duration::from_millis(200);
 /// Which log.
 #[derive(Debug, Args)]
 pub(super) struct StoreArgs {
-    /// The database [default: as the settings say]
+    /// The database [default: from the settings]
     #[arg(long, value_name = "URL", requires = "machine")]
     store: Option<String>,
     /// The machine: its name in the database if --store is given, otherwise the NAME in /etc/quorate/NAME
     #[arg(long, short, value_name = "NAME")]
     machine: Option<String>,
-    /// How long to try to reach the database
+    /// Timeout for reaching the database
     #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
     time_limit: Duration,
 }
@@ -42,7 +42,7 @@ pub(super) enum LogCommand {
     Tail {
         #[command(flatten)]
         store: StoreArgs,
-        /// How many
+        /// The number of entries
         #[arg(long, short = 'n', value_name = "COUNT", default_value_t = 10)]
         lines: u32,
         /// Keep printing new entries
@@ -58,7 +58,7 @@ pub(super) enum LogCommand {
         store: StoreArgs,
         /// The entry's index
         index: u64,
-        /// As JSON
+        /// Print the entry as JSON
         #[arg(long)]
         json: bool,
     },
@@ -78,19 +78,19 @@ pub(super) enum DbCommand {
     Migrate(MigrateArgs),
     /// Delete a machine permanently: its log, its checkpoints and the saved states of evicted nodes. Stop its nodes first
     Remove {
-        /// Its name
+        /// The machine's name
         name: String,
         /// Delete the machine; without this option, only show what would be deleted
         #[arg(long)]
         yes: bool,
-        /// The database [default: as the settings say]
+        /// The database [default: from the settings]
         #[arg(long, value_name = "URL")]
         store: Option<String>,
-        /// How long to try to reach the database
+        /// Timeout for reaching the database
         #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
         time_limit: Duration,
     },
-    /// Write the newest state that the nodes have into a database that is empty, older, or another one
+    /// Restore the nodes' newest state to an empty, outdated or different database
     Recover(super::recover::RecoverArgs),
     /// Check whether the database is suitable for quorate, and verify the log as `log verify` does
     Check {
@@ -201,7 +201,7 @@ pub(super) fn db(
                 return print(format!("removed: {}\n", removed.join(", ")).as_bytes());
             }
             let last = runtime()?.block_on(last_entry(&url, name, *time_limit))?;
-            let text = format!("{name} would be removed for good: its log ends with {last}\n");
+            let text = format!("{name} would be removed permanently: its log ends with {last}\n");
             print(text.as_bytes())?;
             Err(Failure::new(
                 Exit::Usage,
@@ -421,7 +421,7 @@ fn verify(target: &Target, json: bool, database: Option<&[Finding]>) -> Result<(
             Err(Failure::new(
                 Exit::Data,
                 what,
-                "write the machine from a node's copy: stop all nodes, then `quorate db recover --replace`",
+                "restore the machine from a node's local copy: stop all nodes, then run `quorate db recover --replace`",
             ))
         }
     }

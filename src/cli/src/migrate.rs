@@ -13,17 +13,17 @@ use super::{Exit, Failure, print, runtime, seconds};
 
 #[derive(Debug, Args)]
 pub(super) struct MigrateArgs {
-    /// The database [default: as the settings say]
+    /// The database [default: from the settings]
     #[arg(long, value_name = "URL")]
     store: Option<String>,
-    /// How long to try to reach the database
+    /// Timeout for reaching the database
     #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
     time_limit: Duration,
     /// The program that ran a machine of an earlier release; it executes the end of the log [default: look in /usr/lib/quorate and
     /// on PATH]
     #[arg(long, value_name = "PATH")]
     old_program: Option<PathBuf>,
-    /// Without that program, convert the newest checkpoint, and give up what the guest did after it
+    /// Without that program, convert the newest checkpoint, and discard what the guest did after it
     #[arg(long)]
     accept_data_loss: bool,
     /// Convert only the disks: the guest boots as after a power cut
@@ -32,7 +32,7 @@ pub(super) struct MigrateArgs {
     /// Upgrade the tables although other machines in the database must be converted, too; they cannot run until then
     #[arg(long)]
     others_later: bool,
-    /// Only say what a conversion would do
+    /// Only print what a conversion would do
     #[arg(long)]
     dry_run: bool,
 }
@@ -69,7 +69,7 @@ async fn convert(
     let others = others.join(", ");
     if let (Err(failure), false) = (loaded, arguments.others_later) {
         let what = format!(
-            "these machines are of an earlier release, and only their settings can convert them: {others} ({})",
+            "these machines are from an earlier release, and converting them needs their own settings: {others} ({})",
             failure.what()
         );
         let fix = "nothing was changed: run `quorate -c NODE.TOML db migrate` for each of them";
@@ -127,7 +127,7 @@ fn outcome(Prepared { end, kept, .. }: &Prepared) -> String {
         End::Lost(tail) => format!("{tail} are lost"),
     };
     let kept = match kept {
-        Kept::Everything => "the guest goes on with its disks, its memory and its processor".to_owned(),
+        Kept::Everything => "the guest resumes with its disks, memory and vCPU state".to_owned(),
         Kept::Disks(why) => format!("the guest boots from its disks, because {why}"),
         Kept::Nothing => "the guest starts from its files again, because the log has no checkpoint".to_owned(),
     };
@@ -169,7 +169,7 @@ fn explained(error: ConvertError, state: &str) -> Failure {
         ),
         ConvertError::Changed => Failure::new(Exit::Temporary, what, "stop all nodes, and convert on one host only"),
         ConvertError::Reload(_) => Failure::new(Exit::Data, what, "run `quorate db check`"),
-        ConvertError::File { error, .. } => Failure::io(&error, what, "TMPDIR can name a folder with more space"),
+        ConvertError::File { error, .. } => Failure::io(&error, what, "set TMPDIR to a directory with more free space"),
     };
     Failure::new(failure.exit, failure.what(), format!("{state}: {}", failure.fix()))
 }

@@ -33,7 +33,7 @@ pub(super) enum NodeCommand {
         /// Return to service after this time, for example 10m
         #[arg(long = "for", value_name = "TIME", value_parser = humantime::parse_duration)]
         back_after: Option<Duration>,
-        /// Drain even if no other node serves; the guest is then unreachable
+        /// Drain even if no other node is ready; the guest is then unreachable
         #[arg(long)]
         force: bool,
     },

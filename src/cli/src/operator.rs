@@ -47,7 +47,7 @@ fn usual_file() -> Result<PathBuf, Failure> {
     let settings = std::env::var_os("XDG_CONFIG_HOME").filter(|folder| !folder.is_empty());
     let home = || std::env::var_os("HOME").map(|home| Path::new(&home).join(".config"));
     let folder = settings.map(PathBuf::from).or_else(home);
-    let folder = folder.ok_or_else(|| Failure::new(Exit::Usage, "there is no home folder", "name the key's file"))?;
+    let folder = folder.ok_or_else(|| Failure::new(Exit::Usage, "there is no home directory", "name the key file"))?;
     Ok(folder.join("quorate/operator.key"))
 }
 
@@ -61,7 +61,7 @@ impl OperatorArgs {
         };
         let (name, key) = self.one_of(&operators)?;
         let number = getrandom::u64()
-            .map_err(|error| Failure::new(Exit::Temporary, format!("there are no random bytes: {error}"), ""))?;
+            .map_err(|error| Failure::new(Exit::Temporary, format!("cannot get random bytes: {error}"), ""))?;
         Ok(Some(Signer {
             session: Session::new(name, key, number),
             socket: socket.to_owned(),
@@ -80,7 +80,7 @@ impl OperatorArgs {
                 "only an operator may do this ({names}), and there is no key in {}",
                 file.display()
             );
-            let fix = "name your key's file with --key; `quorate key operator` makes a new key";
+            let fix = "name your key file with --key; `quorate key operator` generates a new key";
             return Err(Failure::new(Exit::Permission, what, fix));
         }
         let key = read_operator_key(&file)?;
@@ -141,7 +141,7 @@ pub(super) fn new_operator(arguments: &NewOperatorArgs) -> Result<(), Failure> {
                 Failure::io(
                     &error,
                     format!("{}: {error}", folder.display()),
-                    "name a file in another folder",
+                    "name a file in another directory",
                 )
             })?;
         }

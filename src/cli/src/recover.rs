@@ -34,19 +34,19 @@ const FORMER_TIMEOUT: Duration = Duration::from_secs(2);
 /// What to recover from.
 #[derive(Debug, Args)]
 pub(super) struct RecoverArgs {
-    /// Write into this database; then name it as `store` on every host [default: as the settings say]
+    /// Write to this database; then set `store` to it on every host [default: from the settings]
     #[arg(long, value_name = "URL")]
     store: Option<String>,
-    /// Go on although something that the guest did is lost, or may be; without this option, only say what that is
+    /// Continue even if some of the guest's work is or may be lost; without this option, only print what would be lost
     #[arg(long)]
     accept_data_loss: bool,
-    /// Write nothing: make the nodes give up what they have run beyond the database
+    /// Write nothing: make the nodes discard the entries that the database lacks
     #[arg(long, conflicts_with_all = ["store", "replace"])]
     from_database: bool,
     /// Replace the database's log and checkpoints even if no entry is missing, because they are damaged
     #[arg(long)]
     replace: bool,
-    /// How long to try to reach the database
+    /// Timeout for reaching the database
     #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "20")]
     time_limit: Duration,
     /// Print one JSON object
@@ -117,7 +117,7 @@ impl Own<'_> {
             Ok(Found::Log(log, standing)) => Some((log, standing)),
             Ok(Found::Nothing(_)) => None,
             Ok(Found::OtherLog) => {
-                let what = format!("the database has another machine of the name {machine}");
+                let what = format!("the database has a different machine named {machine}");
                 let fix = format!("name another database, or delete that machine with `quorate db remove {machine}`");
                 return Err(Failure::new(Exit::Config, what, fix));
             }
@@ -138,8 +138,8 @@ impl Own<'_> {
             }
             _ if arguments.from_database => Err(Failure::new(
                 Exit::Data,
-                "the database has no state of the machine to go back to",
-                "restore a backup into it first, or leave --from-database out",
+                "the database has no state of the machine to roll back to",
+                "restore a backup into it first, or omit --from-database",
             )),
             _ => self
                 .write(found.as_ref().map(|(log, standing)| (&**log, standing)))
@@ -151,7 +151,7 @@ impl Own<'_> {
     async fn go_back(&self, log: &AnyLog, standing: &Standing) -> Result<Recovered, Failure> {
         let lost_ns = standing.lost_ns(&self.reached);
         let lost = format!(
-            "going back to the database loses {} of the guest's work",
+            "rolling back to the database loses {} of the guest's work",
             recovery::seconds(lost_ns)
         );
         self.accept(std::slice::from_ref(&lost))?;
@@ -186,7 +186,7 @@ impl Own<'_> {
             let ns = last.grant.until.0.saturating_sub(since.0);
             lost_ns = lost_ns.max(ns);
             losses.push(format!(
-                "the database has {} that this node has not",
+                "the database has {} that this node lacks",
                 recovery::seconds(ns)
             ));
         }
@@ -231,12 +231,12 @@ impl Own<'_> {
         if reached.index > last.index {
             let (from, to, long) = (last.index.next().0, reached.index.0, recovery::seconds(lost_ns));
             losses.push(format!(
-                "this node's copy lacks the last {long} that it has run, entries {from} to {to}"
+                "this node's copy lacks the last {long} that it has executed, entries {from} to {to}"
             ));
         }
         if !reached.is_certain() {
             losses.push(
-                "this host went down while its node ran, or its copy is damaged: it may lack the last second"
+                "this host went down while its node was running, or its copy is damaged: it may lack the last second"
                     .to_owned(),
             );
         }
@@ -249,11 +249,11 @@ impl Own<'_> {
                 .and_then(|peer| peer.known)
             {
                 Some(known) if known > last.index.0.max(reached.index.0) => {
-                    losses.push(format!("node {name} has run entry {known}, and its copy lacks that"));
+                    losses.push(format!("node {name} has executed entry {known}, but its copy lacks that entry"));
                 }
                 None if served && id != self.config.me => {
                     losses.push(format!(
-                        "node {name} may have run later entries, and this node does not hear it"
+                        "node {name} may have executed later entries, and this node cannot reach it"
                     ));
                 }
                 _ => {}
@@ -268,10 +268,11 @@ impl Own<'_> {
         }
         let hears_all = self.peers.iter().filter(|peer| peer.link_up).count() + 1 == self.config.cluster.nodes.len();
         let fix = match (self.arguments.from_database, hears_all) {
-            (true, _) => "add --accept-data-loss; or leave --from-database out, which keeps what the nodes have",
-            (false, true) => "see what the command says on the other hosts; if none loses less, add --accept-data-loss",
+            (true, _) => "add --accept-data-loss; or omit --from-database to keep the nodes' state",
+            (false, true) => "run the command on the other hosts; if none of them loses less, add --accept-data-loss",
             (false, false) => {
-                "start all nodes that you can, this one too: they wait, and serve nothing. If this stays, add --accept-data-loss"
+                "start as many nodes as you can, including this one: they wait without serving. If this message \
+                 persists, add --accept-data-loss"
             }
         };
         Err(Failure::new(
@@ -324,7 +325,7 @@ impl Own<'_> {
                     "nothing was changed: these nodes run the machine from its database: {}",
                     names.join(", ")
                 ),
-                "stop them first; or, if this node shall follow them, use --from-database",
+                "stop them first; or, to make this node follow them, use --from-database",
             )),
         }
     }
@@ -385,10 +386,10 @@ impl Own<'_> {
             losses => losses.join("\n"),
         };
         let next = match self.moves() {
-            true => "now name this database as `store` on every host, and restart the nodes",
-            false => "nodes that are running go on by themselves",
+            true => "now set `store` to this database on every host, and restart the nodes",
+            false => "running nodes resume automatically",
         };
-        let mut text = format!("the machine goes on after entry {entry}, of {time}\n{lost}\n{next}\n");
+        let mut text = format!("the machine resumes after entry {entry}, of {time}\n{lost}\n{next}\n");
         if recovered.is_unverifiable {
             let copy = self.directory.path().display();
             text += &format!("the votes for the checkpoint are lost: copy {copy} to each host that has no copy\n");

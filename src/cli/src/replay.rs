@@ -36,37 +36,37 @@ pub(super) struct ReplayArgs {
     /// Dump memory at a physical address: as text, or as raw bytes with --out
     #[arg(long, value_name = "ADDRESS:LENGTH", conflicts_with = "disk")]
     memory: Option<Range>,
-    /// Write the disk with this number (from 0), with its contents at that moment, to the file --out
+    /// Write the disk with this number (from 0), with its contents at that point in time, to the file --out
     #[arg(long, value_name = "NUMBER", requires = "out")]
     disk: Option<usize>,
     /// A new file for --memory or --disk
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Print the guest's console output up to that moment
+    /// Print the guest's console output up to that point in time
     #[arg(long)]
     console: bool,
     /// Print the agreed time before each line of the console
     #[arg(long, requires = "console")]
     times: bool,
-    /// Write all network frames up to that moment to a new pcapng file
+    /// Write all network frames up to that point in time to a new pcapng file
     #[arg(long, value_name = "FILE")]
     capture: Option<PathBuf>,
     /// Wait for gdb on this port of the loopback address (0: any free port); gdb can then inspect the guest
     #[arg(long, value_name = "PORT", conflicts_with_all = ["json", "fork"])]
     gdb: Option<u16>,
-    /// Create a new machine with this name that continues from that moment, without any network connection
+    /// Create a new machine with this name that continues from that point in time, without any network connection
     #[arg(long, value_name = "NAME", value_parser = ValueParser::new(name), conflicts_with = "json")]
     fork: Option<String>,
-    /// The database of the new machine [default: a SQLite file in its folder]
+    /// The database of the new machine [default: a SQLite file in its directory]
     #[arg(long, value_name = "URL", requires = "fork")]
     store: Option<String>,
-    /// The new machine's folder, which must not exist [default: its name]
+    /// The new machine's directory, which must not exist [default: its name]
     #[arg(long, value_name = "FOLDER", requires = "fork")]
     into: Option<PathBuf>,
     /// Print one JSON object
     #[arg(long)]
     json: bool,
-    /// How long to try to reach the database
+    /// Timeout for reaching the database
     #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
     time_limit: Duration,
 }
@@ -75,14 +75,14 @@ pub(super) struct ReplayArgs {
 pub(super) fn replay(arguments: &ReplayArgs, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
     if arguments.out.is_some() && arguments.memory.is_none() && arguments.disk.is_none() {
         let fix = "add --memory ADDRESS:LENGTH or --disk NUMBER";
-        return Err(Failure::new(Exit::Usage, "--out: nothing to write to it", fix));
+        return Err(Failure::new(Exit::Usage, "--out needs something to write", fix));
     }
     let config = config()?;
     let cluster = &config.cluster;
     let disks = cluster.guest.disk_count();
     if let Some(number) = arguments.disk.filter(|number| *number >= disks) {
         let what = format!("--disk: the guest has no disk {number}; it has {disks} in total");
-        return Err(Failure::new(Exit::Usage, what, "disks are counted from 0"));
+        return Err(Failure::new(Exit::Usage, what, "disks are numbered from 0"));
     }
     let files = GuestFiles::open(cluster)?;
     let mut source = Source::open(&cluster.store.url(), &cluster.machine, arguments.time_limit)?;
@@ -184,10 +184,9 @@ fn how_to_run(plan: &Plan, forked: &Forked, original: &Config, at: Index) -> Str
         format!("ip tuntap add {tap} mode tap user \"$USER\" && ip link set {tap} up\n  ")
     });
     format!(
-        "{name} goes on from entry {at} of {original}, {time}.\n\
-         Its settings, key and saved machine are in {folder}, its log is in {store}. To start it:\n  \
-         {taps}quorate run --config {config}\n  \
-         quorate console --config {config}\n",
+        "{name} continues from entry {at} of {original}, {time}.\n\
+         Its settings, key and saved machine are in {folder}, its log is in {store}. To start it:\n  {taps}quorate \
+         run --config {config}\n  quorate console --config {config}\n",
         name = plan.name,
         taps = taps.collect::<String>(),
         config = forked.config_file.display(),
@@ -227,8 +226,8 @@ impl From<ReplayError> for Failure {
                 what,
                 "run `quorate log verify` to find the first damaged entry",
             ),
-            ReplayError::Beyond { .. } => Failure::new(Exit::Data, what, "choose an earlier moment"),
-            ReplayError::BeforeRetained { .. } => Failure::new(Exit::Data, what, "choose a later moment"),
+            ReplayError::Beyond { .. } => Failure::new(Exit::Data, what, "choose an earlier point in time"),
+            ReplayError::BeforeRetained { .. } => Failure::new(Exit::Data, what, "choose a later point in time"),
             ReplayError::Io { error, .. } => Failure::io(&error, what, ""),
         }
     }
@@ -239,7 +238,7 @@ impl From<ForkError> for Failure {
         let what = error.to_string();
         match error {
             ForkError::Taken(_) => Failure::new(Exit::Usage, what, "choose another name, or another --store"),
-            ForkError::File { error, .. } => Failure::io(&error, what, "name a new folder with --into"),
+            ForkError::File { error, .. } => Failure::io(&error, what, "name a new directory with --into"),
             ForkError::Toml(_) => Failure::new(Exit::Data, what, ""),
             ForkError::Replay(error) => error.into(),
         }

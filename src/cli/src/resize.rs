@@ -20,22 +20,22 @@ use super::{Exit, Failure, print, seconds};
 
 /// How often the command asks whether the guest has followed.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-const NOT_REACHED: &str = "the order has not reached the guest yet, or another one came after it; see `quorate status`";
+const NOT_REACHED: &str = "the request has not reached the guest yet, or a later one replaced it; see `quorate status`";
 
 /// Arguments of `guest set`.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("size").required(true).multiple(true)))]
 pub(super) struct SetArgs {
-    /// All of the guest's memory, as in 768M or 2G: from ram_mb to ram_max_mb of its settings
+    /// The guest's total memory, as in 768M or 2G: from ram_mb to ram_max_mb of its settings
     #[arg(long, value_name = "SIZE", value_parser = mebibytes, group = "size")]
     ram: Option<u32>,
-    /// All of the guest's processors: from 1 to cpus_max of its settings
+    /// The guest's total number of vCPUs: from 1 to cpus_max of its settings
     #[arg(long, value_name = "COUNT", group = "size")]
     cpus: Option<u8>,
-    /// Go on although a host lacks memory or does not answer
+    /// Continue even if a host lacks memory or does not answer
     #[arg(long)]
     force: bool,
-    /// Wait this long for the guest to follow
+    /// Timeout for the guest to apply the change
     #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "30")]
     wait: Duration,
     #[command(flatten)]
@@ -101,13 +101,13 @@ fn cannot_change(status: &Status, what: &str, key: &str) -> Failure {
     match status.activity.as_str() {
         "off" => Failure::new(
             Exit::Temporary,
-            "this node does not run the guest yet",
+            "this node is not running the guest yet",
             "see `quorate status`",
         ),
         _ => Failure::new(
             Exit::Config,
             format!("the {what} of this guest cannot change"),
-            format!("a machine needs {key} in [guest] from its beginning"),
+            format!("{key} must be set in [guest] when the machine is created"),
         ),
     }
 }
@@ -116,7 +116,7 @@ fn check_cpus(cpus: CpuCount, count: u8) -> Result<(), Failure> {
     if (1..=cpus.max).contains(&count) {
         return Ok(());
     }
-    let what = format!("the guest cannot have {count} processors");
+    let what = format!("the guest cannot have {count} vCPUs");
     Err(Failure::new(
         Exit::Usage,
         what,
@@ -128,14 +128,15 @@ fn wait_for_cpus(socket: &Path, count: u8, time_limit: Duration) -> Result<(), F
     let start = Instant::now();
     loop {
         let CpuCount { on, wanted, .. } = cpus(socket)?;
-        let has = format!("the guest has {on} processor{}", if on == 1 { "" } else { "s" });
+        let has = format!("the guest has {on} vCPU{}", if on == 1 { "" } else { "s" });
         if (on, wanted) == (count, count) {
             return print(format!("{has}\n").as_bytes());
         }
         if start.elapsed() >= time_limit {
             let fix = match wanted == count {
                 true => {
-                    "the order stands; the guest must switch them itself (Linux: /sys/devices/system/cpu/cpu*/online)"
+                    "the request stays pending; bring the vCPUs online or offline in the guest (Linux: \
+                     /sys/devices/system/cpu/cpu*/online)"
                 }
                 false => NOT_REACHED,
             };
@@ -165,7 +166,7 @@ fn check_ram(memory: &MemoryStatus, bytes: u64, force: bool) -> Result<(), Failu
     Err(Failure::new(
         Exit::Temporary,
         format!("the guest cannot get {mib} MiB: {}", lacks.join("; ")),
-        "free memory there, or ask for less; with --force, a node may end when the guest fills its memory",
+        "free memory there, or ask for less; with --force, a node may be killed when the guest fills its memory",
     ))
 }
 
@@ -175,12 +176,12 @@ fn lacks(memory: &MemoryStatus, bytes: u64) -> Vec<String> {
     let lacks = memory.hosts.iter().filter_map(|host| {
         let node = &host.node;
         let Some(room) = host.room else {
-            return Some(format!("{node} does not say what it has free"));
+            return Some(format!("{node} does not report its free memory"));
         };
         let rooms = memory.hosts.iter().filter_map(|other| other.room);
         let nodes = rooms.filter(|other| other.host == room.host).count() as u64;
         let (place, free, needed) = match room.allowed_bytes.map(|bytes| bytes >> 20) {
-            Some(allowed) if allowed < each => ("in its control group".to_owned(), allowed, each),
+            Some(allowed) if allowed < each => ("in its cgroup".to_owned(), allowed, each),
             _ if nodes == 1 => ("on its host".to_owned(), room.free_bytes >> 20, each),
             _ => (
                 format!("on a host with {nodes} nodes"),
@@ -213,9 +214,9 @@ fn wait_for_ram(socket: &Path, bytes: u64, time_limit: Duration) -> Result<(), F
     let fix = if size.wanted_bytes != bytes {
         NOT_REACHED
     } else if size.bytes < bytes {
-        "the order stands; the guest must run, and needs a driver for virtio-mem (Linux: modprobe virtio_mem)"
+        "the request stays pending; the guest must be running, with a virtio-mem driver (Linux: modprobe virtio_mem)"
     } else {
-        "the order stands; the guest gives the rest back when it can empty it"
+        "the request stays pending; the guest releases the rest when it can free it"
     };
     let what = format!("the guest has {} MiB, not {}", size.bytes >> 20, bytes >> 20);
     Err(Failure::new(Exit::Temporary, what, fix))

@@ -18,13 +18,13 @@ use super::{Exit, Failure, logging};
 /// How to run.
 #[derive(Debug, Args)]
 pub(super) struct RunArgs {
-    /// Be killed when this process, which started this one, ends: for nodes of a demo or a test
+    /// Exit when this parent process exits: for nodes of a demo or a test
     #[arg(long, hide = true, value_name = "PID")]
     parent: Option<u32>,
     /// Take over from the node that started this process, at a switch of versions
     #[arg(long, hide = true)]
     successor: bool,
-    /// So many other versions have been this process before
+    /// How many versions this process has already run as
     #[arg(long, hide = true, default_value = "0")]
     hops: u8,
 }
@@ -42,7 +42,7 @@ pub(super) fn run(file: &Path, arguments: &RunArgs) -> Result<(), Failure> {
         return Err(Failure::new(
             Exit::Config,
             "guest.mode = \"strict\" is too slow for a node: it runs a few hundred instructions per second",
-            "run `quorate strict` to compare it with the fast mode, or set guest.mode = \"fast\" in the cluster's file",
+            "run `quorate strict` to compare it with the fast mode, or set guest.mode = \"fast\" in cluster.toml",
         ));
     }
     if let Some(parent) = arguments.parent {
@@ -106,10 +106,10 @@ impl From<NodeError> for Failure {
             NodeError::FormerEngine { .. } => Failure::new(
                 Exit::Config,
                 what,
-                "put the program of commit d552e9f there, start the nodes, and switch with `quorate upgrade --may-differ`",
+                "install the program of commit d552e9f there, start the nodes, and switch with `quorate upgrade --allow-divergence`",
             ),
             NodeError::StartAgain(_) => Failure::new(Exit::Temporary, what, "start the node again"),
-            NodeError::SettingsChanged => Failure::new(Exit::Config, what, "begin the trial again"),
+            NodeError::SettingsChanged => Failure::new(Exit::Config, what, "start the shadow run again"),
             NodeError::Genesis(error @ CodecError::FirstFormat) => error.at(Index(0)).into(),
             NodeError::Genesis(_) => Failure::new(Exit::Data, what, ""),
             NodeError::Order { .. } => Failure::new(
@@ -121,7 +121,8 @@ impl From<NodeError> for Failure {
                 Exit::Config,
                 what,
                 format!(
-                    "correct `store` in the cluster's file; if the database was lost, run `quorate db recover` on a host that has a copy; or, if the machine shall begin anew, remove {} on every host",
+                    "correct `store` in cluster.toml; if the database was lost, run `quorate db recover` on a host \
+                     that has a copy; or, to create the machine from scratch, remove {} on every host",
                     file.display()
                 ),
             ),
@@ -146,10 +147,10 @@ impl From<NodeError> for Failure {
 fn of_guest(error: &GuestError, what: String) -> Failure {
     let (exit, fix) = match error {
         GuestError::Outline(error) => (Exit::Config, error.fix()),
-        GuestError::Network(_) => (Exit::Config, "correct [network] in the cluster's file"),
+        GuestError::Network(_) => (Exit::Config, "correct [network] in cluster.toml"),
         GuestError::Machine(DefinitionError::Translation) => (
             Exit::Permission,
-            "allow such memory: MemoryDenyWriteExecute=no in the service's unit, execmem in the SELinux policy",
+            "allow executable memory: MemoryDenyWriteExecute=no in the service's unit, execmem in the SELinux policy",
         ),
         GuestError::Machine(DefinitionError::NotBuilt { .. }) => {
             (Exit::Config, "build the whole program: cargo build --release")
@@ -160,7 +161,7 @@ fn of_guest(error: &GuestError, what: String) -> Failure {
         ),
         _ => (
             Exit::Data,
-            "use files that were built for this board in [guest] of the cluster's file",
+            "use files that were built for this board in [guest] of cluster.toml",
         ),
     };
     Failure::new(exit, what, fix)

@@ -22,10 +22,10 @@ pub(super) struct ScreenArgs {
     socket: SocketArgs,
     #[command(flatten)]
     operator: OperatorArgs,
-    /// Which of the guest's seats
+    /// The seat to connect to
     #[arg(long, default_value = "0")]
     seat: u8,
-    /// The Unix socket to make for viewers; only you can connect to it
+    /// The Unix socket to create for viewers; only you can connect to it
     #[arg(value_name = "FILE", default_value = "./vnc.sock")]
     listen: PathBuf,
 }
@@ -39,7 +39,7 @@ pub(super) fn screen(arguments: &ScreenArgs, config: impl FnOnce() -> Result<Con
         let file = arguments.listen.display();
         let listener = LocalSocket::bind(&arguments.listen)
             .map_err(|error| Failure::io(&error, format!("{file}: {error}"), "name another file"))?;
-        print(format!("connect with `vncviewer {file}`; Ctrl-C ends\n").as_bytes())?;
+        print(format!("connect with `vncviewer {file}`; press Ctrl-C to stop\n").as_bytes())?;
         loop {
             let viewer = tokio::select! {
                 viewer = listener.accept() => viewer,
@@ -71,7 +71,7 @@ async fn join(
     };
     tokio::select! {
         done = relay(viewer, node, seat, orders.clone()) => done,
-        () = orders.closed() => Err(io::Error::other("the node takes no more orders; connect again")),
+        () = orders.closed() => Err(io::Error::other("the node accepts no more input on this connection; reconnect")),
     }
 }
 

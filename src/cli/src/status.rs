@@ -205,14 +205,14 @@ fn show(status: &Status) -> String {
         ),
     );
     row(
-        "role",
+        "role changed",
         format!(
             "{}, sequencer {sequencer}, term {}",
             show_role(status.role),
             status.term
         ),
     );
-    row("readiness", show_readiness(status.readiness).to_owned());
+    row("readiness changed", show_readiness(status.readiness).to_owned());
     show_losses(status, &mut row);
     row(
         "entries",
@@ -269,7 +269,7 @@ fn show_losses(status: &Status, row: &mut impl FnMut(&str, String)) {
 fn processors(machine::CpuCount { on, wanted, max }: machine::CpuCount) -> String {
     match on == wanted {
         true => format!("{on} of at most {max}"),
-        false => format!("{on} of at most {max}; it was asked to use {wanted}"),
+        false => format!("{on} of at most {max}; {wanted} requested"),
     }
 }
 
@@ -311,12 +311,12 @@ fn show_work(status: &Status, row: &mut impl FnMut(&str, String)) {
     if let (Process::StandsIn, Some(version)) = (status.upgrade.process, &status.upgrade.version) {
         row(
             "upgrade",
-            format!("version {version} failed to take over, and this program stands in: roll back"),
+            format!("version {version} failed to take over, and this program runs as a fallback: roll back"),
         );
     }
     if let Some(trial) = &status.upgrade.trial {
         row(
-            "on trial",
+            "shadow run",
             format!("version {} since entry {}", trial.version, trial.since),
         );
         trial.nodes.iter().for_each(|node| row("", node.to_string()));
@@ -355,7 +355,7 @@ fn show_peer(peer: &PeerStatus) -> String {
         let [out, into] = [traffic.bytes_out_per_s, traffic.bytes_in_per_s].map(|bytes| bytes as f64 * 8e-6);
         let _ = match traffic.round_trip_us {
             Some(us) => write!(text, "\n  round trip {:.1} ms", us as f64 / 1e3),
-            None => write!(text, "\n  no answer by UDP"),
+            None => write!(text, "\n  no answer over UDP"),
         };
         let _ = write!(text, ", {out:.2} Mbit/s out, {into:.2} in");
     }
@@ -384,7 +384,7 @@ fn show_readiness(readiness: Readiness) -> &'static str {
         Readiness::Draining => "drained; `quorate node undrain` puts it back into service",
         Readiness::Unlisted => "not ready: the sequencer does not see this node",
         Readiness::Split => "not ready: the nodes' states differ and none has a majority; the guest is paused",
-        Readiness::DatabaseBehind => "not ready: the database lacks entries that a node has run",
+        Readiness::DatabaseBehind => "not ready: the database lacks entries that a node has executed",
         Readiness::Evicted => {
             "not ready: evicted, its state differed from the majority's; `quorate node readmit` allows it to return"
         }
@@ -421,7 +421,7 @@ fn show_checkpoint(checkpoint: CheckpointStatus) -> String {
 
 fn show_evicted(evicted: &EvictedNode) -> String {
     match evicted.index {
-        Some(index) => format!("{}: its state was wrong at entry {index}", evicted.node),
+        Some(index) => format!("{}: its state diverged at entry {index}", evicted.node),
         None => evicted.node.clone(),
     }
 }

@@ -22,7 +22,7 @@ pub(super) struct StrictArgs {
     /// The cluster's settings; its guest, network and store are used [default: those of the node's settings]
     #[arg(long, value_name = "FILE")]
     cluster: Option<PathBuf>,
-    /// The database for registers and memory, or `memory:` to use no database [default: as the settings say]
+    /// The database for registers and memory, or `memory:` to use no database [default: from the settings]
     #[arg(long, value_name = "URL")]
     store: Option<String>,
     /// The minimum number of instructions to run in strict mode
@@ -34,7 +34,7 @@ pub(super) struct StrictArgs {
     /// Instructions to run in fast mode before the comparison starts
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     after: u64,
-    /// How long to try to reach the database
+    /// Timeout for reaching the database
     #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
     time_limit: Duration,
     /// Print one JSON object per line
@@ -145,7 +145,7 @@ impl From<CompareError> for Failure {
             CompareError::Hal(error) => Failure::new(
                 Exit::Database,
                 error.to_string(),
-                "check that the database can be reached, and that nobody else runs `quorate strict` for this machine",
+                "check that the database is reachable, and that no other `quorate strict` is running for this machine",
             ),
             CompareError::Idle(_) => Failure::new(
                 Exit::Temporary,

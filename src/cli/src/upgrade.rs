@@ -25,16 +25,16 @@ pub(super) struct UpgradeArgs {
     /// The version; an older one rolls back [default: that of this program]
     #[arg(id = "to", value_name = "VERSION")]
     version: Option<Version>,
-    /// Do not switch: let every node run the version in the shadow, and print what they find
+    /// Do not switch: start a shadow run of the version on every node, and print the results
     #[arg(long = "try")]
     try_it: bool,
-    /// End the trial
+    /// Cancel the shadow run
     #[arg(long, conflicts_with_all = ["to", "try_it", "may_differ"])]
     cancel: bool,
-    /// Switch although the version computes other states; the guest stands still while its memory is copied
+    /// Switch even if the version computes different states; the guest is paused while its memory is copied
     #[arg(long, conflicts_with = "try_it")]
     may_differ: bool,
-    /// Wait this long for the nodes
+    /// Timeout for the nodes to respond
     #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "300")]
     wait: Duration,
     #[command(flatten)]
@@ -74,7 +74,7 @@ pub(super) fn upgrade(
     };
     let said = if arguments.cancel {
         upgrade.cancel()?;
-        "no trial is under way now\n".to_owned()
+        "no shadow run is in progress now\n".to_owned()
     } else if arguments.try_it {
         upgrade.try_it(Step::Try(version.clone()))?;
         format!("`quorate upgrade {version}` switches to it\n")
@@ -103,7 +103,7 @@ impl Upgrade<'_> {
             Err(AdminError::Refused(why)) if is_switch => Err(Failure::new(
                 Exit::Temporary,
                 format!("no switch to version {}: {why}", self.version),
-                format!("run `quorate upgrade --try {}`, and do what it says", self.version),
+                format!("run `quorate upgrade --try {}`, and follow its advice", self.version),
             )),
             result => Ok(result?),
         }
@@ -124,7 +124,7 @@ impl Upgrade<'_> {
 
     pub(super) fn cancel(&self) -> Result<(), Failure> {
         self.order(Step::Cancel)?;
-        self.wait_until("the trial has not ended", |status| status.trial.is_none())
+        self.wait_until("the shadow run has not stopped", |status| status.trial.is_none())
             .map(drop)
     }
 
@@ -138,7 +138,7 @@ impl Upgrade<'_> {
                 ready.peek().is_some() && ready.all(|node| node.finding.is_some_and(|it| it != Finding::Behind));
             Some(trial.since) > before && trial.version == self.version && all_know
         };
-        let otherwise = "the trial goes on, but not all ready nodes have caught up in the shadow";
+        let otherwise = "the shadow run continues, but it has not caught up on all ready nodes";
         let status = self.wait_until(otherwise, |status| status.trial.as_ref().is_some_and(is_decided))?;
         let nodes = status.trial.map(|trial| trial.nodes).unwrap_or_default();
         let mut text = String::new();
@@ -183,12 +183,12 @@ impl Upgrade<'_> {
             Finding::Failed => (
                 Exit::Data,
                 "does not run on every ready node",
-                "that node's log says why; `quorate upgrade --cancel` ends a trial",
+                "that node's log says why; `quorate upgrade --cancel` cancels the shadow run",
             ),
             Finding::Differs { .. } => (
                 Exit::Divergence,
-                "computes other states",
-                "if its changelog announces that, switch with --may-differ; otherwise run `quorate upgrade --cancel`",
+                "diverges from the running version",
+                "if its changelog announces that, switch with --allow-divergence; otherwise run `quorate upgrade --cancel`",
             ),
         };
         Some(Failure::new(exit, format!("version {} {what}", self.version), fix))
@@ -200,17 +200,17 @@ impl Upgrade<'_> {
         let is_over = |status: &UpgradeStatus| {
             status.trial.is_none() && matches!(status.process, Process::Running | Process::StandsIn)
         };
-        let status = self.wait_until("the log has no switch: a node's finding may have changed", is_over)?;
+        let status = self.wait_until("the switch was not committed: a node's shadow process may have failed or fallen behind", is_over)?;
         let version = &self.version;
         match status.process {
             _ if status.version.as_ref() != Some(version) => Err(Failure::new(
                 Exit::Temporary,
-                "somebody ended the trial before the switch",
+                "the shadow run was cancelled before the switch",
                 "see `quorate status`",
             )),
             Process::StandsIn => Err(Failure::new(
                 Exit::Data,
-                format!("version {version} failed to take over on this node, so the old program goes on"),
+                format!("version {version} failed to take over on this node, so the old program keeps running"),
                 "the node's log says why; roll back before a node is restarted",
             )),
             _ => Ok(()),

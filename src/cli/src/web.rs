@@ -34,16 +34,16 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// What `quorate web` can do.
 #[derive(Debug, Subcommand)]
 pub(super) enum WebCommand {
-    /// Print a token with which somebody can log in at every node; treat it like a password
+    /// Print a login token that is valid on every node; treat it like a password
     Token(TokenArgs),
     /// Print the page, to open it as a file: then no node can change it to steal your token
     Page(SocketArgs),
-    /// Rebuild screens of the past; the node starts this process
+    /// Rebuild past screens; the node starts this process
     #[command(hide = true)]
     Past {
-        /// So much memory must be free, if that is more than the guest boots with
+        /// Free memory required, if that is more than the guest boots with
         ram_bytes: u64,
-        /// So much must be free in state_dir
+        /// Free space required in state_dir
         disk_bytes: u64,
     },
 }
@@ -51,16 +51,16 @@ pub(super) enum WebCommand {
 /// Arguments of `web token`.
 #[derive(Debug, Args)]
 pub(super) struct TokenArgs {
-    /// Whom it is for; the log records this name with each key [default: your user name]
+    /// The token's user; the log records this name with each keystroke [default: your user name]
     #[arg(long)]
     name: Option<String>,
     /// How long it is valid, 30 days at most
     #[arg(long = "for", value_name = "TIME", default_value = "8h", value_parser = validity)]
     valid: Duration,
-    /// Its holder sees everything, and cannot type
+    /// Allow viewing only, no input
     #[arg(long)]
     view_only: bool,
-    /// Believe the node that the machine's time is far ahead of this computer's clock
+    /// Accept a machine time that is far ahead of this computer's clock
     #[arg(long)]
     time_is_ahead: bool,
     #[command(flatten)]
@@ -73,7 +73,7 @@ fn validity(text: &str) -> Result<Duration, String> {
     let valid = humantime::parse_duration(text).map_err(|error| error.to_string())?;
     let fits = (Duration::from_secs(1)..=VALID_MAX).contains(&valid);
     fits.then_some(valid)
-        .ok_or_else(|| "write a time from 1s to 30d".to_owned())
+        .ok_or_else(|| "give a duration from 1s to 30d".to_owned())
 }
 
 pub(super) fn web(
@@ -96,7 +96,7 @@ fn no_page() -> Failure {
 }
 
 fn served(site: Option<WebSite>) -> Result<WebSite, Failure> {
-    let fix = "write [web] into cluster.toml on every host (see web.md), and restart the nodes one after the other";
+    let fix = "add [web] to cluster.toml on every host (see web.md), and restart the nodes one at a time";
     let site = site.ok_or_else(|| Failure::new(Exit::Config, "the node serves no browser console", fix))?;
     site.has_page.then_some(site).ok_or_else(no_page)
 }
@@ -146,7 +146,7 @@ fn new_token(
     };
     let mut secret = [0; 32];
     getrandom::fill(&mut secret)
-        .map_err(|error| Failure::new(Exit::Temporary, format!("there are no random bytes: {error}"), ""))?;
+        .map_err(|error| Failure::new(Exit::Temporary, format!("cannot get random bytes: {error}"), ""))?;
     let expires = Duration::from_nanos(clock::wall_ns()) + arguments.valid;
     let terms = Terms {
         issuer,
@@ -218,6 +218,6 @@ fn check_room(of: &str, needed: u64, free: u64) -> Result<(), Failure> {
     Err(Failure::new(
         Exit::Temporary,
         what,
-        "use another node, or write past_s = 0 into [web]",
+        "use another node, or set past_s = 0 in [web]",
     ))
 }

@@ -97,7 +97,7 @@ fn installed_in(versions: &Path, version: &Version, owner: u32) -> Result<PathBu
         let why = match std::fs::metadata(path) {
             Err(error) => error.to_string(),
             Ok(found) if found.mode() & 0o022 != 0 || ![0, owner].contains(&found.uid()) => {
-                "others may change it".into()
+                "other users can modify it".into()
             }
             Ok(_) => continue,
         };

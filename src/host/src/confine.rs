@@ -68,7 +68,7 @@ const ALLOWED: &[libc::c_long] = &[
 #[derive(Debug, thiserror::Error)]
 pub enum ConfineError {
     /// There is no such filter.
-    #[error("no filter for this processor: {0}")]
+    #[error("no seccomp filter for this CPU architecture: {0}")]
     Filter(#[from] seccompiler::BackendError),
     /// The kernel does not take it.
     #[error("seccomp(2): {0}")]

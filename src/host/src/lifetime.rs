@@ -17,6 +17,6 @@ pub fn end_with(parent: u32) -> io::Result<()> {
         return Ok(());
     }
     Err(io::Error::other(format!(
-        "process {parent}, which started this one, is gone"
+        "parent process {parent} has exited"
     )))
 }

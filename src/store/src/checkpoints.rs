@@ -221,7 +221,7 @@ pub fn contents(block: &StoredBlock) -> Result<Option<[u8; BLOCK_BYTES]>, String
     let mut contents = [0; BLOCK_BYTES];
     let length = zstd::bulk::decompress_to_buffer(data, &mut contents).map_err(|error| error.to_string())?;
     if length != BLOCK_BYTES || *blake3::hash(&contents).as_bytes() != block.place.hash {
-        return Err("its contents do not have its hash".into());
+        return Err("its contents do not match its hash".into());
     }
     Ok(Some(contents))
 }

@@ -29,7 +29,7 @@ pub async fn damage(store: &impl Store, index: Index) -> Result<Option<String>, 
             let place = block.place;
             let known = space_of(place.space)
                 .map(|_| ())
-                .ok_or_else(|| "there is no such space".to_owned());
+                .ok_or_else(|| "there is no such memory or disk".to_owned());
             if let Err(what) = known.and_then(|()| contents(block).map(drop)) {
                 return Ok(Some(format!("block {} of space {}: {what}", place.number, place.space)));
             }

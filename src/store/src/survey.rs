@@ -122,7 +122,7 @@ async fn growth(log: &AnyLog) -> Result<Option<Finding>, LogError> {
         return Ok(Some(Finding::good("written", found)));
     }
     let found = format!("{found}; none was confirmed in the last {age_s} s");
-    let remedy = "unless `every_s` in [checkpoint] wants that, see `quorate check`";
+    let remedy = "unless `every_s` in [checkpoint] explains that, run `quorate check`";
     Ok(Some(Finding::new("written", found, Verdict::Look, remedy)))
 }
 

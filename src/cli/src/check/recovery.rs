@@ -22,7 +22,7 @@ pub(super) fn checkpoint(status: &Status) -> Option<Finding> {
 }
 
 pub(super) fn copy(status: &Status) -> Option<Finding> {
-    let remedy = "state_dir needs room and a sound disk; until then `quorate db recover` needs another host";
+    let remedy = "state_dir needs free space on a healthy disk; until then, run `quorate db recover` on another host";
     Some(Finding::new("copy", status.copy_fault.clone()?, Verdict::Wrong, remedy))
 }
 
@@ -39,6 +39,6 @@ pub(crate) fn standing(config: &Config, time_limit: Duration) -> Option<Finding>
     };
     Some(match lacks {
         Some(what) => Finding::new("entries", what, Verdict::Wrong, ADVICE),
-        None => Finding::good("entries", "the database has all that this node has run"),
+        None => Finding::good("entries", "the database has every entry that this node has executed"),
     })
 }

@@ -27,7 +27,7 @@ pub(super) fn floating(config: &Config, floating: &Floating, address: IpAddr, st
         Ok(lan) => Vec::from_iter(lan.probe(address).iter().map(ToString::to_string)),
         Err(error) => {
             return found(
-                format!("{name} cannot be asked: {error}"),
+                format!("{name} cannot be probed: {error}"),
                 Verdict::Unknown,
                 "run it as root",
             );
@@ -59,7 +59,7 @@ pub(super) fn floating(config: &Config, floating: &Floating, address: IpAddr, st
             )
         }
         (None, []) => found(
-            format!("nobody answers for it on {name}"),
+            format!("no host answers for it on {name}"),
             Verdict::Look,
             "normal while no node is ready",
         ),
@@ -80,7 +80,7 @@ pub(super) fn bridge(tap: &Tap, watch: &LinkWatch) -> Finding {
         }
         (None, None) => (
             "the TAP is in no bridge that is up, so this node is not ready".to_owned(),
-            "write bridge = \"br0\" into [tap] of node.toml, and run `systemctl reload quorate-tap@MACHINE`",
+            "set bridge = \"br0\" in [tap] of node.toml, and run `systemctl reload quorate-tap@MACHINE`",
         ),
         (None, Some(wanted)) => (
             format!("the TAP is not in {wanted}, or {wanted} is down, so this node is not ready"),

@@ -14,8 +14,8 @@ use crate::install::{InstallError, NetworkSpec, name_servers};
 /// How the guest meets the network.
 #[derive(Debug, Args)]
 pub(super) struct NetworkArgs {
-    /// The guest's address for clients: a free one of the hosts' network, or one that your routers send to the nodes. May be
-    /// repeated; one of them may be IPv6
+    /// The guest's address for clients: a free one in the hosts' network, or one that is routed to the nodes. May be repeated; one of
+    /// them may be IPv6
     #[arg(
         long,
         value_name = "ADDRESS",
@@ -24,20 +24,20 @@ pub(super) struct NetworkArgs {
         required_unless_present = "bridge"
     )]
     external: Vec<IpAddr>,
-    /// Instead of --external: put the guest on the network of this bridge, which every host has, without translation
+    /// Instead of --external: attach the guest to this bridge, which must exist on every host, without NAT
     #[arg(long, value_name = "BRIDGE", conflicts_with_all = ["external", "prefix", "forward", "dns", "mtu"])]
     bridge: Option<String>,
-    /// The guest's IPv6 network: a /64 that your routers send to the nodes
+    /// The guest's IPv6 network: a /64 that is routed to the nodes
     #[arg(long, value_name = "NETWORK")]
     prefix: Option<Ipv6Network>,
-    /// Traffic that clients may send to the guest: tcp/PORT, tcp/FIRST-LAST, tcp/2222:22, udp/..., icmp, esp, gre, sctp or all;
-    /// a rule may go on with "to ADDRESS" and "from NETWORK"
+    /// Traffic that clients may send to the guest: tcp/PORT, tcp/FIRST-LAST, tcp/2222:22, udp/..., icmp, esp, gre, sctp or all; a rule
+    /// may be followed by "to ADDRESS" and "from NETWORK"
     #[arg(long, value_name = "RULE", value_delimiter = ',', default_value = "icmp")]
     forward: Vec<String>,
     /// A name server for the guest; may be repeated [default: those of this host]
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
     dns: Vec<IpAddr>,
-    /// The longest packet between the guest and the world [default: 1500, or the lower MTU of this host's network]
+    /// The MTU of the guest's network [default: 1500, or the lower MTU of this host's network]
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u16).range(576..=1500))]
     mtu: Option<u16>,
 }
@@ -80,7 +80,7 @@ impl NetworkArgs {
         let is_near = |prefix: &Ipv6Network| interfaces.iter().any(|interface| interface.is_near(prefix.ip().into()));
         if let Some(prefix) = self.prefix.filter(is_near) {
             let what =
-                format!("--prefix {prefix} is this host's own network, but every address of a prefix is the guest's");
+                format!("--prefix {prefix} is this host's own network, but the guest claims every address of a prefix");
             let fix = format!(
                 "name one free address of it instead, as in --external {}50",
                 prefix.network()
@@ -108,7 +108,7 @@ impl NetworkArgs {
         let is_far = |address: &&IpAddr| !interfaces.iter().any(|interface| interface.is_near(**address));
         for address in self.external.iter().filter(is_far) {
             eprintln!(
-                "{address} is in no network of this host, so your routers must send it to the hosts: see network.md"
+                "{address} is in no network of this host, so your routers must route it to the hosts: see network.md"
             );
         }
     }
@@ -134,7 +134,7 @@ impl NetworkArgs {
 
 fn address(text: &str) -> Result<IpAddr, &'static str> {
     text.parse().map_err(|_| match text.contains('/') {
-        true => "write the address without the length of its network",
+        true => "write the address without a prefix length",
         false => "this is not an IP address",
     })
 }
@@ -189,7 +189,7 @@ pub(crate) fn check_free(place: &str, address: IpAddr, interface: &Interface, no
     Err(Failure::new(
         Exit::Config,
         what,
-        "choose an address that nobody has, outside the range of your DHCP server",
+        "choose an unused address outside the range of your DHCP server",
     ))
 }
 

@@ -233,7 +233,7 @@ fn broken(error: io::Error) -> InstallError {
 }
 
 fn taken() -> InstallError {
-    InstallError::Files("somebody else sends files for a machine of this name".into())
+    InstallError::Files("another process is uploading files for a machine of this name".into())
 }
 
 #[cfg(test)]

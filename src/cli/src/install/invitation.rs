@@ -58,7 +58,7 @@ impl FromStr for Invitation {
     fn from_str(text: &str) -> Result<Invitation, InvitationError> {
         let cut = InvitationError("a part of it is missing; copy the whole line");
         let encoded = text.trim().strip_prefix(PREFIX);
-        let encoded = encoded.ok_or(InvitationError("it does not begin with quorate1-"))?;
+        let encoded = encoded.ok_or(InvitationError("it does not start with quorate1-"))?;
         let bytes = BASE64_URL_SAFE_NO_PAD.decode(encoded).map_err(|_| cut.clone())?;
         let (bytes, check) = bytes.split_last_chunk::<CHECK_BYTES>().ok_or(cut.clone())?;
         let plain = zstd::bulk::decompress(bytes, BYTES_MAX).map_err(|_| cut.clone())?;

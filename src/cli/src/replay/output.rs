@@ -109,7 +109,7 @@ impl Drop for NewFile {
 
 fn failed(path: &Path, error: &io::Error) -> Failure {
     let what = format!("{}: {error}", path.display());
-    Failure::io(error, what, "name a new file in a folder you may write to")
+    Failure::io(error, what, "name a new file in a writable directory")
 }
 
 /// Which moment it is.
@@ -156,7 +156,7 @@ pub(super) fn registers(machine: &str, rebuilt: &Rebuilt, json: &mut Value) -> S
     let mut whose = String::new();
     if guest.machine().cpu_count().is_some() {
         json["processor"] = guest.machine().processor().into();
-        whose = format!("processor {}, which ran last\n", json["processor"]);
+        whose = format!("vCPU {}, which ran last\n", json["processor"]);
     }
     format!(
         "{machine} after entry {} of term {}, {}: {} instructions executed, {}\ndigest {digest}\n{whose}{}",
@@ -189,7 +189,7 @@ pub(super) fn memory(
     written.map_err(|error| failed(&out.path, &error))?;
     json["memory"]["file"] = out.path.display().to_string().into();
     Ok(format!(
-        "{}: {length} bytes of memory from {address:#x} on\n",
+        "{}: {length} bytes of memory starting at {address:#x}\n",
         out.path.display()
     ))
 }

@@ -103,7 +103,7 @@ pub(crate) async fn newest_by<S: Store + Log, T>(
                 } else {
                     info!(
                         entry = index.0,
-                        "a checkpoint was removed while it was loaded: looking again"
+                        "a checkpoint was removed while it was being loaded: retrying"
                     );
                 }
             }
@@ -156,7 +156,7 @@ pub async fn of_any_version<S: Store + Log>(
     let begin = |description: &[u8]| GuestAssembly::of_any_version(definition, networks, description);
     let (mut guest, header, _) = assemble(store, begin, index).await?;
     if store.header(index).await?.is_none() {
-        let what = "it was removed while it was loaded".into();
+        let what = "it was removed while it was being loaded".into();
         return Err(LoadError::Damaged { index, what });
     }
     let is_same = guest.current_digest().digest == header.digest;
@@ -182,7 +182,7 @@ async fn choose(
                     the votes were lost with a database (docs/recovery.md)";
         let (index, what) = (*index, what.to_owned());
         let error = LoadError::Damaged { index, what };
-        warn!(%error, "it is not used");
+        warn!(%error, "skipping a checkpoint");
         damaged.insert(index, error);
     }
     Ok(None)
@@ -207,7 +207,7 @@ pub(crate) async fn in_log(store: &impl Log, guest: Guest, index: Index) -> Resu
     let end = entry(store, index).await?.map_err(|error| damaged(error.to_string()))?;
     let end = end.ok_or_else(|| damaged("the log does not have its entry any more".into()))?;
     if end.chain.0 != guest.chain() {
-        return Err(damaged("it belongs to another history than the log".into()));
+        return Err(damaged("it belongs to a different history than the log".into()));
     }
     let cluster_state = guest.cluster_state().clone();
     Ok(Loaded {
@@ -259,7 +259,7 @@ pub async fn guest(
     let digest = guest.current_digest();
     if (digest.index, digest.digest) != (index, header.digest) {
         let (found, expected) = (hex::encode(digest.digest), hex::encode(header.digest));
-        return Err(damaged(format!("its digest is {found}, {expected} was stored with it")));
+        return Err(damaged(format!("its digest is {found}, but {expected} was stored with it")));
     }
     let ms = begun.elapsed().as_millis();
     info!(entry = index.0, blocks = count, ms, "checkpoint loaded");
@@ -304,7 +304,7 @@ fn put(assembly: &mut GuestAssembly, block: &StoredBlock, index: Index) -> Resul
         index,
         what: format!("block {} of space {}: {what}", place.number, place.space),
     };
-    let space = space_of(place.space).ok_or_else(|| damaged("there is no such space"))?;
+    let space = space_of(place.space).ok_or_else(|| damaged("there is no such memory or disk"))?;
     let number = u64::try_from(place.number).map_err(|_| damaged("there is no such block"))?;
     let contents = contents(block).map_err(|what| damaged(&what))?;
     assembly

@@ -78,7 +78,7 @@ pub(super) fn resolve(source: &Source, table: CloudInitTable, machine: &str) -> 
         })?;
     }
     if let (Some(_), Some(file)) = (&table.user_data, &table.user_data_file) {
-        let (key, what) = ("guest.cloud_init.user_data_file", "is there beside user_data");
+        let (key, what) = ("guest.cloud_init.user_data_file", "is set together with user_data");
         return Err(source.wrong(file, key, what, "keep one of them"));
     }
     if let Some(text) = &table.user_data {
@@ -105,7 +105,7 @@ fn is_host_name(name: &str) -> bool {
 /// A line of sshd(8), AUTHORIZED_KEYS FILE FORMAT: the key itself repeats its type.
 fn check_ssh_key(line: &str) -> Result<(), &'static str> {
     if line.contains("PRIVATE KEY") {
-        return Err("is a private key, which never leaves its owner");
+        return Err("is a private key, which must stay with its owner");
     }
     let words: Vec<&str> = line.split(' ').collect();
     let is_key = |pair: &[&str]| {
@@ -114,7 +114,7 @@ fn check_ssh_key(line: &str) -> Result<(), &'static str> {
         key.starts_with(&length.to_be_bytes()) && key[4..].starts_with(kind) && is_whole_key(pair[0], &key)
     };
     match line.chars().any(char::is_control) || !words.windows(2).any(is_key) {
-        true => Err("is not a public key of ssh"),
+        true => Err("is not an SSH public key"),
         false => Ok(()),
     }
 }
@@ -139,14 +139,14 @@ fn is_whole_key(kind: &str, key: &[u8]) -> bool {
 /// Says what is wrong, with the line.
 pub fn check_user_data(text: &str) -> Result<(), String> {
     if text.starts_with('\u{feff}') {
-        return Err("begins with a byte order mark (BOM): cloud-init would ignore it".to_owned());
+        return Err("starts with a byte order mark (BOM): cloud-init would ignore it".to_owned());
     }
     let first = text.lines().next().unwrap_or_default().trim_end();
     if first != CLOUD_CONFIG {
         return match OTHER_DATA.iter().any(|start| first.starts_with(start)) {
             true => Ok(()),
             false => Err(format!(
-                "begins neither with {CLOUD_CONFIG} nor with #!: cloud-init would ignore it"
+                "starts with neither {CLOUD_CONFIG} nor #!: cloud-init would ignore it"
             )),
         };
     }
@@ -166,7 +166,7 @@ pub fn check_user_data(text: &str) -> Result<(), String> {
             Event::Scalar(key, ..) if is_key => {
                 if keys.contains(key) {
                     return Err(format!(
-                        "line {line}: {key} is there twice, and only the last one would count"
+                        "line {line}: {key} appears twice, and only the last one would take effect"
                     ));
                 }
                 keys.push(key.clone());

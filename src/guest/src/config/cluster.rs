@@ -370,7 +370,7 @@ pub(super) fn resolve(source: &Source, file: ClusterFile) -> Result<Cluster, Con
     let machine = file.machine.into_inner();
     if matches!(file.network.get_ref(), OneOrMore::More(networks) if !(1..=CARDS_MAX).contains(&networks.len())) {
         let fix = format!("write 1 to {CARDS_MAX} networks as [[network]]");
-        return Err(source.wrong(&file.network, "network", "too many network cards, or none", fix));
+        return Err(source.wrong(&file.network, "network", "too many NICs, or none", fix));
     }
     let networks = several::all(file.network);
     let guest = guest::resolve(source, file.guest, &machine, networks.len())?;
@@ -413,11 +413,11 @@ fn resolve_operators(source: &Source, tables: &[Spanned<OperatorTable>]) -> Resu
         check_name(source, name, "operator.name")?;
         if operators.len() == OPERATORS_MAX {
             let what = format!("more than {OPERATORS_MAX} operators");
-            return Err(source.wrong(table, "operator", what, "remove those who need not do this"));
+            return Err(source.wrong(table, "operator", what, "remove the operators that are not needed"));
         }
         if operators.iter().any(|other| other.name == *name.get_ref()) {
             let what = format!("{:?} is listed twice", name.get_ref());
-            return Err(source.wrong(name, "operator.name", what, "give every operator another name"));
+            return Err(source.wrong(name, "operator.name", what, "give every operator a unique name"));
         }
         if let Some(other) = operators.iter().find(|other| other.key == *key.get_ref()) {
             let what = format!("{:?} has the key of {:?}", name.get_ref(), other.name);
@@ -425,7 +425,7 @@ fn resolve_operators(source: &Source, tables: &[Spanned<OperatorTable>]) -> Resu
                 key,
                 "operator.key",
                 what,
-                "let every operator make a key with `quorate key operator`",
+                "have every operator generate a key with `quorate key operator`",
             ));
         }
         let (name, key) = (name.get_ref().clone(), *key.get_ref());
@@ -487,7 +487,7 @@ fn check_nodes(source: &Source, nodes: &Spanned<Vec<NodeTable>>) -> Result<(), C
         }
         let peer = node.peer.get_ref();
         if peer.port() == 0 || peer.ip().is_unspecified() {
-            let what = format!("{peer} is not an address others can dial");
+            let what = format!("{peer} is not an address that other nodes can connect to");
             return Err(source.wrong(&node.peer, "node.peer", what, "write the node's own \"ADDRESS:PORT\""));
         }
         if !addresses.insert(peer) {

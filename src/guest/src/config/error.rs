@@ -77,7 +77,7 @@ pub enum ConfigError {
         fix: &'static str,
     },
     /// The log was begun with other settings than these.
-    #[error("the log was begun with other settings: digest {genesis} in the log, {here} on this host")]
+    #[error("the log was created with different settings: digest {genesis} in the log, {here} on this host")]
     Differs {
         /// Digest in the genesis entry, in hex.
         genesis: String,

@@ -268,12 +268,12 @@ fn macs(
     for mac in given.map(several::all).into_iter().flatten() {
         let address = *mac.get_ref();
         if macs.len() == cards {
-            let what = format!("{address} is one address too many for the guest's network cards");
+            let what = format!("{address} is one MAC address more than the guest has NICs");
             return Err(source.wrong(&mac, "guest.mac", what, "remove it, or add a [[network]]"));
         }
         if macs.contains(&address) {
             let what = format!("{address} is listed twice");
-            return Err(source.wrong(&mac, "guest.mac", what, "give every card its own address"));
+            return Err(source.wrong(&mac, "guest.mac", what, "give every NIC its own MAC address"));
         }
         macs.push(address);
     }
@@ -335,7 +335,7 @@ fn cpus(source: &Source, table: &GuestTable) -> Result<Option<Cpus>, ConfigError
         return Err(source.wrong(value, key, what, format!("make it {boot} or more")));
     }
     if Board::find(&table.board).is_some_and(|board| max > board.cpus_max()) {
-        let what = format!("the board {} has one processor", table.board);
+        let what = format!("the board {} has only one vCPU", table.board);
         return Err(source.wrong(value, key, what, "remove it, or use board = \"virt-arm64\""));
     }
     Ok((max > 1).then_some(Cpus { boot, max }))
@@ -423,7 +423,7 @@ fn command_line(source: &Source, line: Option<&Spanned<String>>) -> Result<Strin
         return wrong(what, "shorten it");
     }
     if text.chars().any(char::is_control) {
-        return wrong("holds a control character".into(), "write it on one line");
+        return wrong("contains a control character".into(), "write it on one line");
     }
     Ok(text.clone())
 }

@@ -22,7 +22,7 @@ const GROUP: u32 = 0o070;
 /// # Errors
 /// If it cannot be read, is readable by everybody, or is not 64 hexadecimal digits.
 pub fn read_key_file(path: &Path) -> Result<ClusterKey, ConfigError> {
-    let fix = "make one with `quorate key new FILE` and copy it to every node; name it as key_file";
+    let fix = "generate one with `quorate key new FILE` and copy it to every node; name it as key_file";
     read_secret(path, "the cluster's key", fix).map(ClusterKey)
 }
 
@@ -32,7 +32,7 @@ pub fn read_key_file(path: &Path) -> Result<ClusterKey, ConfigError> {
 /// Like [`read_key_file`].
 pub fn read_node_key(path: &Path) -> Result<NodeKey, ConfigError> {
     let fix =
-        "make one with `quorate key node FILE`, and write the line that it prints into cluster.toml on every host";
+        "generate one with `quorate key node FILE`, and add the line that it prints to cluster.toml on every host";
     read_secret(path, "the node's key", fix).map(NodeKey::new)
 }
 
@@ -42,7 +42,7 @@ pub fn read_node_key(path: &Path) -> Result<NodeKey, ConfigError> {
 /// Like [`read_key_file`].
 pub fn read_operator_key(path: &Path) -> Result<NodeKey, ConfigError> {
     let fix =
-        "make one with `quorate key operator`, and write the lines that it prints into cluster.toml on every host";
+        "generate one with `quorate key operator`, and add the lines that it prints to cluster.toml on every host";
     read_secret(path, "the operator's key", fix).map(NodeKey::new)
 }
 
@@ -55,8 +55,8 @@ pub fn check_secret(path: &Path, name: &str) -> Result<(), ConfigError> {
     if mode & WORLD != 0 {
         return Err(ConfigError::Key {
             file: path.to_owned(),
-            what: format!("{name} has mode {:04o}: everybody may use it", mode & 0o7777),
-            fix: "run `chmod 600` on it, and make a new key if others have seen it",
+            what: format!("{name} has mode {:04o}: every user can access it", mode & 0o7777),
+            fix: "run `chmod 600` on it, and generate a new key if others have seen it",
         });
     }
     if mode & GROUP != 0 {

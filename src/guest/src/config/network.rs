@@ -162,7 +162,7 @@ pub(super) fn resolve(
         let gateway_mac = Mac::derived_for(nic, "gateway", machine, "");
         let network = resolve_network(source, table, nodes, nic, (*mac, gateway_mac))?;
         if let Some(what) = networks.iter().find_map(|other| clash(&network, other)) {
-            let fix = "give each of the guest's network cards a network of its own";
+            let fix = "give each of the guest's NICs its own network";
             return Err(source.wrong(table, "network", what, fix));
         }
         networks.push(network);
@@ -174,7 +174,7 @@ pub(super) fn resolve(
                 table,
                 "network.forward",
                 what,
-                "join ports to ranges, and clients to networks",
+                "merge ports into ranges, and client addresses into networks",
             ));
         }
     }
@@ -222,7 +222,7 @@ fn resolve_network(
     let (segment, gateway) = addresses(source, table)?;
     let external = external(source, network, nodes, segment)?;
     if external.is_empty() {
-        let fix = "add the IPv4 address by which the world knows the guest";
+        let fix = "add the IPv4 address at which clients reach the guest";
         return Err(missing(source, table, "network.external", fix));
     }
     let (forward, rules) = rules(network);
@@ -343,7 +343,7 @@ fn addresses(source: &Source, table: &Spanned<NetworkTable>) -> Result<(Ipv4Netw
         .ok_or_else(|| missing(source, table, "network.gateway", "add gateway = \"10.77.0.1\""))?;
     let segment = *guest.get_ref();
     if !is_unicast(segment, segment.ip()) {
-        let what = format!("{segment} is not an address of a station");
+        let what = format!("{segment} is not a host address");
         return Err(source.wrong(
             guest,
             "network.guest",
@@ -352,12 +352,12 @@ fn addresses(source: &Source, table: &Spanned<NetworkTable>) -> Result<(Ipv4Netw
         ));
     }
     if !is_unicast(segment, *gateway.get_ref()) || *gateway.get_ref() == segment.ip() {
-        let what = format!("{} is not another station in {segment}", gateway.get_ref());
+        let what = format!("{} is not another host address in {segment}", gateway.get_ref());
         return Err(source.wrong(
             gateway,
             "network.gateway",
             what,
-            "choose an address next to the guest's",
+            "choose another address in the guest's subnet",
         ));
     }
     Ok((segment, *gateway.get_ref()))
@@ -399,7 +399,7 @@ fn external(
         }
         if segment.contains(ip) || ip.is_unspecified() || ip.is_multicast() || ip.is_broadcast() {
             let what = format!("{ip} cannot be an external address (the guest's network is {segment})");
-            return Err(source.wrong(&address, key, what, "use an address that routers send to the nodes"));
+            return Err(source.wrong(&address, key, what, "use an address that is routed to the nodes"));
         }
         external.push(ip);
     }
@@ -427,7 +427,7 @@ fn prefix(
     };
     let network = *prefix.get_ref();
     if !nat::config::is_routable(network) {
-        let what = format!("{network} is not a network of 64 bits that routers forward to");
+        let what = format!("{network} is not a routable /64 network");
         let fix = "write its first address and /64, as in 2001:db8:77::/64";
         return Err(source.wrong(prefix, "network.prefix", what, fix));
     }

@@ -395,8 +395,8 @@ pub(super) fn resolve(source: &Source, file: NodeFile) -> Result<Config, ConfigE
     };
     check_uplinks(source, &file.uplinks, &cluster)?;
     if cluster.has_node_keys() && file.key_file.is_none() {
-        let what = "the nodes of this machine have keys, and the file with this node's is not named";
-        let fix = "write key_file = \"FILE\"; `quorate key node FILE` makes one";
+        let what = "the nodes of this machine have keys, but this node's key file is not set";
+        let fix = "set key_file = \"FILE\"; `quorate key node FILE` generates one";
         return Err(source.wrong(&file.node, "key_file", what, fix));
     }
     if let Some(name) = &file.invited_by
@@ -448,7 +448,7 @@ fn check_uplinks(source: &Source, uplinks: &[Spanned<Uplink>], cluster: &Cluster
                 uplink,
                 "uplink.external",
                 what,
-                "list it in network.external of the cluster's file, too",
+                "also list it in network.external of cluster.toml",
             ));
         }
     }
@@ -467,11 +467,11 @@ fn resolve_taps(
     let cards = cluster.networks.len();
     if tables.len() != cards {
         let what = format!(
-            "{} for the {cards} network cards of machine {:?}",
+            "{} for the {cards} NICs of machine {:?}",
             tables.len(),
             cluster.machine
         );
-        let fix = "write a [[tap]] for each [[network]] of the cluster's file, in the same order";
+        let fix = "add a [[tap]] for each [[network]] of cluster.toml, in the same order";
         return Err(source.wrong(&Spanned::new(span, ()), "tap", what, fix));
     }
     let mut names: Vec<String> = Vec::new();
@@ -483,7 +483,7 @@ fn resolve_taps(
         for name in std::iter::once(&tap.name).chain(&tap.announce) {
             if names.contains(name.get_ref()) {
                 let what = format!("{:?} is listed twice", name.get_ref());
-                return Err(source.wrong(name, "tap.name", what, "give every network card a TAP of its own"));
+                return Err(source.wrong(name, "tap.name", what, "give every NIC its own TAP"));
             }
             names.push(name.get_ref().clone());
         }
@@ -492,7 +492,7 @@ fn resolve_taps(
             name: tap.name.into_inner(),
             mac: tap
                 .mac
-                .unwrap_or_else(|| Mac::derived_for(nic, "edge", &cluster.machine, node)),
+                .unwrap_or_else(|| Mac::derived_for(nic, "uplink state changed", &cluster.machine, node)),
             announce: tap.announce.map(Spanned::into_inner),
             withdraw_ms: tap.withdraw_ms.unwrap_or(Bounded::new(WITHDRAW_MS)),
             bridge: tap.bridge.map(Spanned::into_inner).or_else(|| network.bridge.clone()),
@@ -513,7 +513,7 @@ fn resolve_reach(
     mode: &Mode,
 ) -> Result<(Vec<IpNetwork>, Vec<IpNetwork>), ConfigError> {
     if let (Mode::L2, Some(networks)) = (mode, refuse.as_ref().or(reach.as_ref())) {
-        let what = "in mode l2 quorate does not look at whom the guest talks to";
+        let what = "in mode l2, quorate does not filter the guest's outbound traffic";
         let fix = "remove `refuse` and `reach`, and filter on the bridge";
         return Err(source.wrong(networks, "tap.refuse, tap.reach", what.to_owned(), fix));
     }

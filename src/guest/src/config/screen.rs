@@ -82,7 +82,7 @@ pub(super) fn vnc(
     let vnc = table.get_ref();
     let port = vnc.listen.port();
     if port == 0 || port.checked_add(u16::from(seats) - 1).is_none() {
-        let what = format!("the seats' ports cannot begin at {port}");
+        let what = format!("the seats' ports cannot start at {port}");
         return Err(source.wrong(&table, "vnc.listen", what, "use a port like 5900"));
     }
     Ok(Some(Vnc {

@@ -24,7 +24,7 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for OneOrMore<T> {
             type Value = OneOrMore<T>;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("one, or a list with one for each network card")
+                f.write_str("one, or a list with one for each NIC")
             }
 
             fn visit_str<E: Error>(self, text: &str) -> Result<OneOrMore<T>, E> {

@@ -73,7 +73,7 @@ impl FromStr for Mac {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Mac, String> {
-        let wrong = || format!("{text:?} is not a station address like \"02:00:00:00:00:01\"");
+        let wrong = || format!("{text:?} is not a MAC address, such as \"02:00:00:00:00:01\"");
         let mut mac = [0; 6];
         let mut parts = text.split(':');
         for byte in &mut mac {
@@ -85,7 +85,7 @@ impl FromStr for Mac {
         }
         if mac[0] & 1 != 0 || mac == [0; 6] {
             return Err(format!(
-                "{text} is a group address or zero; a station needs an individual one"
+                "{text} is a multicast or all-zero MAC address; a NIC needs a unicast one"
             ));
         }
         Ok(Mac(mac))

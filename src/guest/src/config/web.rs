@@ -133,7 +133,7 @@ pub(super) fn resolve(source: &Source, at: &Spanned<WebTable>, all: &[ClusterNod
         let url = url.unwrap_or_else(|| format!("https://{listen}"));
         let Some(url) = origin(&url).filter(|url| nodes.values().all(|other| other.url != *url)) else {
             let what = format!("a browser cannot tell from {url:?} how to reach node {name}");
-            let fix = format!("write url = \"https://HOST:PORT\" into [web.node.{name}], another one for each node");
+            let fix = format!("set url = \"https://HOST:PORT\" in [web.node.{name}], with a different URL for each node");
             return Err(source.wrong(at, "web.node.url", what, fix));
         };
         nodes.insert(name.clone(), WebNode { listen, url });

@@ -71,7 +71,7 @@ pub(super) async fn load(
     let (described, cluster_state) = postcard::take_from_bytes::<Description<'_>>(&encoded)
         .map_err(|error| damaged(format!("its description: {error}")))?;
     if (described.applied, described.chain) != (index, at.chain) {
-        return Err(damaged("it belongs to another history than the log".into()));
+        return Err(damaged("it belongs to a different history than the log".into()));
     }
     let mut assembly = OldAssembly::new(definition, described.machine).map_err(refused)?;
     let put = |block: &StoredBlock| {

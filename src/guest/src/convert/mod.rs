@@ -53,7 +53,7 @@ pub enum ConvertError {
     #[error("the guest cannot be built: {0}")]
     Guest(#[from] GuestError),
     /// The settings are not those of the machine.
-    #[error("the settings describe another guest than the machine's checkpoint")]
+    #[error("the settings describe a different guest than the machine's checkpoint")]
     OtherGuest,
     /// The settings list keys of the nodes.
     #[error("cluster.toml lists keys of the nodes, which the machine did not have")]
@@ -88,7 +88,7 @@ pub enum ConvertError {
         what: String,
     },
     /// A node of the old program has run meanwhile, or another conversion.
-    #[error("the machine has changed while it was converted")]
+    #[error("the machine changed during the conversion")]
     Changed,
     /// The new checkpoint does not load.
     #[error("the converted machine cannot be loaded again: {0}")]
@@ -360,7 +360,7 @@ fn go_on(
         });
     };
     Ok(match boots {
-        Some(error) => (machine, Kept::Disks(format!("its state cannot be taken over: {error}"))),
+        Some(error) => (machine, Kept::Disks(format!("its state cannot be converted: {error}"))),
         None if sources.choices.boot_from_disks => {
             let why = "--boot-from-disks was given".to_owned();
             (machine.booting(definition)?, Kept::Disks(why))

@@ -106,7 +106,7 @@ impl Ahead {
                 let written = |((number, hash, _), slot): (&Page<'_>, Slot)| (*number, (*hash, Arc::new(slot)));
                 self.written.extend(pages.iter().zip(slots).map(written));
             }
-            Err(error) => debug!(%error, "pages of the guest's memory cannot be written ahead"),
+            Err(error) => debug!(%error, "the guest's memory pages cannot be written ahead of the checkpoint"),
         }
     }
 }

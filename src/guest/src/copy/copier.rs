@@ -154,7 +154,7 @@ impl Copier {
         let journal = Arc::clone(&self.keeping.journal);
         drop(self);
         if let Err(error) = journal.close() {
-            warn!(%error, "the journal cannot be put on the disk");
+            warn!(%error, "the journal cannot be synced to disk");
         }
     }
 }
@@ -222,10 +222,10 @@ impl Work {
         self.unkept = kept
             .as_ref()
             .err()
-            .map(|error| format!("the checkpoint cannot be kept: {error}"));
+            .map(|error| format!("the checkpoint cannot be saved locally: {error}"));
         match kept {
-            Ok(()) => debug!(entry, ms = begun.elapsed().as_millis(), "checkpoint kept"),
-            Err(error) => error!(entry, %error, "this node cannot keep the checkpoint on its disk"),
+            Ok(()) => debug!(entry, ms = begun.elapsed().as_millis(), "checkpoint saved locally"),
+            Err(error) => error!(entry, %error, "this node cannot save the checkpoint to its disk"),
         }
     }
 

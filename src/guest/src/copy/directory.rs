@@ -245,7 +245,7 @@ impl Directory {
                 || head.as_ref().is_some_and(|head| head.id == id && is_needed(&head.runs))
                 || if id == own_id { is_needed(own_runs) } else { is_locked() };
             if !stays && let Err(error) = fs::remove_file(self.0.join(&name)) {
-                warn!(%error, name, "a file of the node's copy that is not needed cannot be removed");
+                warn!(%error, name, "an obsolete file of the node's copy cannot be removed");
             }
         }
     }

@@ -211,7 +211,7 @@ impl Journal {
             .nth_back(1)
             .map_or(0, |part| part.bytes - synced_bytes);
         if before.is_some() && std::mem::take(&mut state.has_failed) {
-            info!("the journal is written again");
+            info!("writing the journal works again");
         }
         drop(state);
         let before = before.filter(|_| unsynced <= SYNCED_BYTES_MAX);

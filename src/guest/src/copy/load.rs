@@ -114,7 +114,7 @@ impl<S: Changes + Log> Loader<'_, S> {
         let wanted = self.wanted(index).await?;
         let fetched = self.fetch_all(&wanted).await?;
         if self.store.header(index).await?.is_none() {
-            return Err(wanted.damaged("it was removed while it was loaded"));
+            return Err(wanted.damaged("it was removed while it was being loaded"));
         }
         let mut guest = self.assemble(&fetched, &wanted, GuestAssembly::of_any_version)?;
         let is_same = guest.current_digest().digest == wanted.digest;
@@ -146,7 +146,7 @@ impl<S: Changes + Log> Loader<'_, S> {
             };
             match loaded {
                 Err(error @ LoadError::Damaged { .. }) if !reads_all => {
-                    warn!(%error, "checking all of the node's copy")
+                    warn!(%error, "verifying the node's whole copy")
                 }
                 Err(LoadError::Guest { index, error })
                     if error.lacks_memory() || matches!(error, GuestError::Outline(_)) =>
@@ -170,7 +170,7 @@ impl<S: Changes + Log> Loader<'_, S> {
         let found = guest.current_digest();
         if (found.index, found.digest) != (wanted.index, wanted.digest) {
             let (found, expected) = (hex::encode(found.digest), hex::encode(wanted.digest));
-            return Err(wanted.damaged(format!("its digest is {found}, {expected} was stored with it")));
+            return Err(wanted.damaged(format!("its digest is {found}, but {expected} was stored with it")));
         }
         let loaded = in_log(self.store, guest, wanted.index).await?;
         let (entry, ms) = (wanted.index.0, begun.elapsed().as_millis());
@@ -251,7 +251,7 @@ impl<S: Changes + Log> Loader<'_, S> {
             let record = record.map_err(unreadable)?;
             let (number, hash) = (record.place.number.cast_unsigned(), record.place.hash);
             let put = match space_of(record.place.space) {
-                None => return Err(wanted.damaged("the node's copy has a block of no space")),
+                None => return Err(wanted.damaged("a block in the node's copy names an unknown memory or disk")),
                 Some(space) if !record.is_filled() => assembly.put(space, number, None),
                 Some(Space::Disk(disk)) if in_file.contains(&disk) => {
                     let adopted = assembly

@@ -78,11 +78,11 @@ fn called(node: NodeId, nodes: &[String]) -> String {
 fn meaning(payload: &Payload, nodes: &[String]) -> String {
     match payload {
         Payload::Frame { nic: 0, bytes, .. } => packet(bytes),
-        Payload::Frame { nic, bytes, .. } => format!("at network card {nic}: {}", packet(bytes)),
+        Payload::Frame { nic, bytes, .. } => format!("at NIC {nic}: {}", packet(bytes)),
         Payload::Serial { port, bytes } => format!("typed at serial port {port}: \"{}\"", bytes.escape_ascii()),
         Payload::Seat(input) => format!("keys and pointer at {input}"),
         Payload::Upgrade(step) => format!("the machine {step}"),
-        Payload::Tried { finding, .. } => format!("its finding about the version on trial: {finding}"),
+        Payload::Tried { finding, .. } => format!("its result of the shadow run: {finding}"),
         Payload::Resize(size) => format!("the guest gets {size}"),
         Payload::Button(button) => format!("the board's button \"{button}\""),
         Payload::Membership { ready, .. } if ready.is_empty() => {
@@ -110,7 +110,7 @@ fn meaning(payload: &Payload, nodes: &[String]) -> String {
                 hex::encode(digest)
             )
         }
-        Payload::Readmit { node } => format!("{} may come back", called(*node, nodes)),
+        Payload::Readmit { node } => format!("{} is readmitted", called(*node, nodes)),
         Payload::Order(order) => {
             let operator = order.giver();
             match &order.act {
@@ -124,12 +124,12 @@ fn meaning(payload: &Payload, nodes: &[String]) -> String {
             format!("its settings list these operators: {}", names.join(", "))
         }
         Payload::DiskPause { ms } => {
-            format!("the guest's disks pause for {ms} ms: checkpoints cannot follow its writes")
+            format!("the guest's disks pause for {ms} ms: checkpoints cannot keep up with its writes")
         }
         Payload::RealTime { ahead_ns } => {
             let side = if *ahead_ns < 0 { "behind" } else { "ahead of" };
             let apart = thousandths(ahead_ns.unsigned_abs() / 1000);
-            format!("real time is {apart} ms {side} the guest's: the gateway says so to guests that ask it")
+            format!("real time is {apart} ms {side} the guest's clock: the gateway reports this to guests that ask")
         }
     }
 }
@@ -141,7 +141,7 @@ impl fmt::Display for Explained {
         writeln!(to, "  chain    {}", entry.chain)?;
         writeln!(to, "  built on {}", entry.previous)?;
         if let Some(config) = &entry.config {
-            writeln!(to, "  genesis: the machine is switched on; settings {config}")?;
+            writeln!(to, "  genesis: the machine is powered on; settings {config}")?;
         }
         write!(to, "  ends at {}", self.until)?;
         if let Some(ns) = self.since_previous_ns {

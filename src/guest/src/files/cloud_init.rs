@@ -18,7 +18,7 @@ const LABEL: &[u8; 11] = b"CIDATA     ";
 /// What user data is if there is none: cloud-init wants the file.
 const NOTHING: &str = "#cloud-config\n{}\n";
 /// What to do about user data that does not fit.
-const TOO_LONG: &str = "let the guest get long files from elsewhere";
+const TOO_LONG: &str = "have the guest download large files instead";
 
 /// The disk for `cluster`'s guest, if it has one. It names the first `cards` network cards: those that the guest began with.
 pub(super) fn disk(cluster: &Cluster, cards: usize) -> Result<Option<Disk>, ConfigError> {
@@ -31,7 +31,7 @@ pub(super) fn disk(cluster: &Cluster, cards: usize) -> Result<Option<Disk>, Conf
         (None, Some(path)) => {
             let bytes = read(path)?;
             let wrong = |what: String| unusable(path, what, "correct the text");
-            let text = String::from_utf8(bytes).map_err(|_| wrong("not text in UTF-8".to_owned()))?;
+            let text = String::from_utf8(bytes).map_err(|_| wrong("not UTF-8 text".to_owned()))?;
             check_user_data(&text).map_err(wrong)?;
             text
         }

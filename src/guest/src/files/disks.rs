@@ -103,7 +103,7 @@ pub(super) fn open(disk: &config::Disk, folder: &Path) -> Result<Disk, ConfigErr
     if contents.bytes() > IMAGE_BYTES_MAX {
         // Before it is hashed: a few bytes can say that a disk is as long as that.
         let what = format!(
-            "a disk of {} bytes, at most {IMAGE_BYTES_MAX} are possible",
+            "the disk has {} bytes; the limit is {IMAGE_BYTES_MAX}",
             contents.bytes()
         );
         return Err(unusable(&path, what, "name a disk image as guest.disk.image"));
@@ -113,7 +113,7 @@ pub(super) fn open(disk: &config::Disk, folder: &Path) -> Result<Disk, ConfigErr
     let hashes = diskimage::hash(&*contents, disk.blake3.is_some(), keep);
     let Hashes { identity, blake3 } = hashes.map_err(|error| {
         let fix = if error.kind() == io::ErrorKind::StorageFull {
-            "free some space: what is compressed in the image is unpacked there"
+            "free some space: the image's compressed clusters are unpacked there"
         } else {
             DAMAGED
         };
@@ -131,7 +131,7 @@ pub(super) fn open(disk: &config::Disk, folder: &Path) -> Result<Disk, ConfigErr
     let slots = if disk.read_only {
         Slots::in_memory() // none is used
     } else {
-        let fix = "make it a folder that this user may write to, on a disk with free space";
+        let fix = "use a directory that this user may write to, on a disk with free space";
         let scratch = ScratchFile::create(folder).map_err(|error| unreadable(folder, error, fix))?;
         Slots::new(Box::new(scratch), IN_MEMORY_MAX)
     };
@@ -150,7 +150,7 @@ pub(super) fn open(disk: &config::Disk, folder: &Path) -> Result<Disk, ConfigErr
     let bytes = disk.size_mb.map_or(image_bytes, |mb| mb << 20);
     if bytes < image_bytes {
         let what = format!(
-            "a disk of {} MiB is longer than its size_mb",
+            "a disk of {} MiB is larger than its size_mb",
             image_bytes.div_ceil(1 << 20)
         );
         return Err(unusable(&disk.image, what, "raise guest.disk.size_mb, or remove it"));

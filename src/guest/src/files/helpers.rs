@@ -20,7 +20,7 @@ pub fn start(machine: &Machine, prepare: fn()) -> Vec<JoinHandle<()>> {
         });
         match started {
             Ok(thread) => threads.push(thread),
-            Err(error) => tracing::warn!(%error, "a processor of the guest gets no thread of its own"),
+            Err(error) => tracing::warn!(%error, "cannot start a separate thread for a vCPU"),
         }
     }
     threads

@@ -44,7 +44,7 @@ pub struct Obstacle {
 
 /// Nothing on the disk says whether it needs this.
 const CLOUD: &str =
-    "\n# an image of a cloud has no password: it wants\n# [guest.cloud_init]\n# ssh_keys = [\"ssh-ed25519 ...\"]\n";
+    "\n# a cloud image has no password: it needs\n# [guest.cloud_init]\n# ssh_keys = [\"ssh-ed25519 ...\"]\n";
 
 /// Only kernels that bring their programs along need neither of them.
 const BESIDE: &str = "# most kernels also want\n# initramfs = \"initrd.gz\"\n# or a [[guest.disk]]\n";
@@ -158,7 +158,7 @@ fn program(path: &Path, start: &[u8]) -> Option<Import> {
         let fix = "give a firmware for a Cortex-M0, a kernel or a disk image";
         return import(
             "a program",
-            obstacle("no board here runs an ELF file for this processor", fix),
+            obstacle("no board runs an ELF file for this CPU architecture", fix),
         );
     }
     // Linux' Documentation/arch/arm64/booting.rst
@@ -186,7 +186,7 @@ fn program(path: &Path, start: &[u8]) -> Option<Import> {
         );
     }
     let (_, fix) = PACKED.into_iter().find(|(bytes, _)| has(0, bytes))?;
-    import("a packed file", obstacle("it must be unpacked first", fix))
+    import("a compressed file", obstacle("it must be unpacked first", fix))
 }
 
 /// Whether it is U-Boot for QEMU's arm64 board. That has no header: it begins with a branch, and its environment names the board.
@@ -287,8 +287,8 @@ fn settings(source: &Source, found: &Inspection) -> Result<String, Obstacle> {
         .find(|platform| found.loaders.contains(&platform.loader));
     let Some(platform) = platform else {
         if found.is_cd {
-            let what = "a CD is given to the guest as a disk, and this one has nothing that starts from a disk".into();
-            let fix = "get an image that also starts from a USB stick (\"hybrid\"), or with UEFI".into();
+            let what = "the guest sees a CD image as a disk, and this one cannot boot from a disk".into();
+            let fix = "get an image that also boots from a USB stick (\"hybrid\"), or with UEFI".into();
             return Err(Obstacle { what, fix });
         }
         let fix =

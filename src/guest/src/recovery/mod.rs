@@ -61,11 +61,11 @@ impl Standing {
             }
             Standing::Older(last) => {
                 let last = last.index.0;
-                format!("the database ends at entry {last}, but this node has run entry {own}, {later} later")
+                format!("the database ends at entry {last}, but this node has executed entry {own}, {later} later")
             }
             Standing::Other(Index(first), _) => {
                 format!(
-                    "the database has other entries than the {later} that this node has run from entry {first} to {own}"
+                    "the database's entries differ from the {later} that this node has executed from entry {first} to {own}"
                 )
             }
         })
@@ -116,7 +116,7 @@ pub async fn look(
 pub fn describe_nothing(why: &LogError, reached: &Reached) -> String {
     let why = why.to_string();
     let (why, own) = (why.trim_end_matches(": run `quorate db migrate`"), reached.index.0);
-    format!("the database does not have the machine ({why}), but this node has run it up to entry {own}")
+    format!("the database does not have the machine ({why}), but this node has executed it up to entry {own}")
 }
 
 /// A span of agreed time, for people.

@@ -28,7 +28,7 @@ pub enum RestoreError {
     #[error("this node's copy of the machine is damaged: {0}")]
     Damaged(#[from] io::Error),
     /// A node, or another such command.
-    #[error("somebody else is writing this machine into the database")]
+    #[error("another process is writing this machine to the database")]
     Contended,
 }
 
@@ -230,6 +230,6 @@ impl Writer<'_> {
 
 fn read(kept: &Kept, place: Place, slot: u32) -> io::Result<[u8; BLOCK_BYTES]> {
     let Place { space, number, .. } = place;
-    let damaged = || io::Error::other(format!("block {number} of space {space} does not have its hash"));
+    let damaged = || io::Error::other(format!("block {number} of space {space} does not match its hash"));
     kept.read(place, slot).ok_or_else(damaged)
 }

@@ -70,7 +70,7 @@ pub struct Forked {
 #[derive(Debug, thiserror::Error)]
 pub enum ForkError {
     /// The database has a machine of that name.
-    #[error("the database has a machine {0:?} already")]
+    #[error("the database already has a machine {0:?}")]
     Taken(String),
     /// A file.
     #[error("{}: {error}", path.display())]

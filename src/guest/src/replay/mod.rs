@@ -73,7 +73,7 @@ pub enum ReplayError {
         last: Index,
     },
     /// The log begins later.
-    #[error("{wanted} is too early: the retained log begins with entry {}, at {begins}", first.0)]
+    #[error("{wanted} is too early: the retained log starts with entry {}, at {begins}", first.0)]
     BeforeRetained {
         /// Asked for: an entry, or a time.
         wanted: String,

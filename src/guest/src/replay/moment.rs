@@ -25,7 +25,7 @@ pub enum Moment {
 /// A text that names no moment.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is not a moment: write an entry's index, a time like 2026-11-28T07:00:00Z, or a time before the end like -10s"
+    "{0:?} is not a point in time: give an entry's index, a time like 2026-11-28T07:00:00Z, or a time before the end like -10s"
 )]
 pub struct MomentError(String);
 

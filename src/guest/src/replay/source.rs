@@ -236,6 +236,6 @@ fn decode(row: &Row) -> Result<Entry, ReplayError> {
 fn missing(index: Index) -> ReplayError {
     ReplayError::Damaged {
         index,
-        what: "it is missing, though the log goes on after it".to_owned(),
+        what: "it is missing, although later entries exist".to_owned(),
     }
 }

@@ -93,7 +93,7 @@ pub fn begin(
     let rebuilt = start.build(source, genesis, cluster, files)?;
     let own = quorate_host::build::version();
     if let Some(ran) = rebuilt.guest().cluster_state().version().filter(|ran| *ran != own) {
-        tracing::warn!(%ran, %own, "another version executed these entries: only its program is sure to compute the same");
+        tracing::warn!(%ran, %own, "a different version executed these entries: only that version is sure to compute the same state");
     }
     Ok(rebuilt)
 }

@@ -79,7 +79,7 @@ pub enum DeviceConfigError {
     #[error("{0} cannot get a lower {1}: it has {2}")]
     Lower(Part, &'static str, String),
     /// Another version wrote it, or nobody who knows how.
-    #[error("the log describes the guest's disks and cards in a format that this program does not read")]
+    #[error("the log describes the guest's disks and NICs in a format that this program does not read")]
     Format,
 }
 
@@ -89,11 +89,11 @@ impl DeviceConfigError {
     pub fn fix(&self) -> &'static str {
         match self {
             DeviceConfigError::Fixed => {
-                "restore the old settings and files: of [guest] only disks and cards can change, and `quorate guest set` changes \
-                 memory and processors"
+                "restore the old settings and files: in [guest], only disks and NICs can change, and `quorate guest \
+                 set` changes memory and vCPUs"
             }
             DeviceConfigError::Lacks { .. } | DeviceConfigError::Other(..) => {
-                "use the cluster.toml and the images of a running node. Disks and cards can be added after the others, but not \
+                "use the cluster.toml and the images of a running node. Disks and NICs can be appended, but not \
                  removed or replaced"
             }
             DeviceConfigError::Lower(..) => "restore the old value, or choose a higher one",

@@ -16,10 +16,10 @@ pub enum GuestError {
     #[error("the saved machine cannot be restored: {0}")]
     MachineState(#[from] machine::StateError),
     /// A saved translation that is none.
-    #[error("the saved translation cannot be restored: {0}")]
+    #[error("the saved NAT state cannot be restored: {0}")]
     NetworkState(#[from] nat::RestoreError),
     /// It had other network cards.
-    #[error("the saved guest has {saved} network cards, the settings have {configured}")]
+    #[error("the saved guest has {saved} NICs, the settings have {configured}")]
     Cards {
         /// How many it had.
         saved: usize,

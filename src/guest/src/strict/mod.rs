@@ -78,7 +78,7 @@ fn in_batches(
 /// A register without a row.
 fn gone(register: &str) -> LogError {
     LogError::Refused(format!(
-        "register {register} has no row: another strict run of this machine has begun"
+        "register {register} has no row: another strict run of this machine has started"
     ))
 }
 

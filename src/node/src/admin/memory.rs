@@ -44,7 +44,7 @@ impl fmt::Display for MemoryStatus {
         let size = self.size;
         write!(to, "{} MiB of at most {}", size.bytes >> 20, size.max_bytes >> 20)?;
         if size.wanted_bytes != size.bytes {
-            write!(to, "; the guest is asked to have {}", size.wanted_bytes >> 20)?;
+            write!(to, "; {} requested", size.wanted_bytes >> 20)?;
         }
         Ok(())
     }

@@ -97,7 +97,7 @@ pub struct Refusal(pub String);
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
     /// Another process serves this socket.
-    #[error("{}: another node is already running with this state folder", .0.display())]
+    #[error("{}: another node is already running with this state directory", .0.display())]
     AlreadyRunning(PathBuf),
     /// The path is taken by something else.
     #[error("{}: exists, but is not a socket", .0.display())]

@@ -65,7 +65,7 @@ impl fmt::Display for NodeState {
             NodeState::EdgeUnfit => "not ready: uplink or TAP",
             NodeState::Draining => "drained",
             NodeState::Unlisted => "not ready: not listed",
-            NodeState::Split => "not ready: split",
+            NodeState::Split => "not ready: diverged, no majority",
             NodeState::Evicted => "evicted",
             NodeState::DatabaseBehind => "not ready: the database lacks entries",
             NodeState::LostLink => "lost (link)",
@@ -97,7 +97,7 @@ impl fmt::Display for DigestVerdict {
         match self {
             DigestVerdict::Agrees(index) => write!(to, "agrees at {index}"),
             DigestVerdict::Differs(index) => write!(to, "differs at {index}"),
-            DigestVerdict::Split(index) => write!(to, "split at {index}"),
+            DigestVerdict::Split(index) => write!(to, "no majority at {index}"),
             DigestVerdict::Voted(index) => write!(to, "voted at {index}"),
             DigestVerdict::None => to.write_str("no vote yet"),
         }

@@ -128,7 +128,7 @@ async fn accept<B: AdminBackend>(listener: &UnixListener, backend: &Arc<B>) {
                 }
             };
             if let Err(error) = served {
-                tracing::debug!(%error, "an admin client left");
+                tracing::debug!(%error, "an admin client disconnected");
             }
         });
     }

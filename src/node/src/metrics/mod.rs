@@ -55,11 +55,11 @@ fn text(status: Status, durations: &Durations) -> String {
     ];
     let mut registry = Registry::with_prefix_and_labels("quorate", labels.into_iter());
     for (name, help, histogram) in [
-        ("append_duration", "Time of an append to the log", &durations.append),
+        ("append_duration", "Duration of an append to the log", &durations.append),
         ("entry_duration", "Time to execute one entry", &durations.entry),
         (
             "capture_duration",
-            "Time that the guest was paused for a checkpoint",
+            "Time that the guest was paused for a snapshot",
             &durations.snapshot,
         ),
     ] {

@@ -35,13 +35,13 @@ impl Collected {
         flag(
             to,
             "ready",
-            "Whether the node serves",
+            "Whether the node is ready",
             status.readiness == Readiness::Ready,
         )?;
         flag(
             to,
             "drained",
-            "Whether the node was taken out of service",
+            "Whether the node is drained",
             status.service != Service::In,
         )?;
         flag(
@@ -61,24 +61,24 @@ impl Collected {
         gauge(
             to,
             "memory",
-            "Memory of the process, with the guest's",
+            "Memory of the process, including the guest's, in bytes",
             Some(Unit::Bytes),
             memory as f64,
         )?;
         flag(
             to,
             "guest_crashed",
-            "Whether the guest's kernel gave up",
+            "Whether the guest kernel panicked",
             status.crash.is_some(),
         )?;
         flag(
             to,
             "machine_stopped",
-            "Whether the machine itself failed",
+            "Whether the virtual machine failed for a reason outside the guest",
             status.stopped.is_some(),
         )?;
         self.disks(to)?;
-        counter(to, "instructions", "Instructions of the guest", status.executed)
+        counter(to, "instructions", "Instructions that the guest has executed", status.executed)
     }
 
     fn disks(&self, to: &mut DescriptorEncoder) -> fmt::Result {
@@ -93,11 +93,11 @@ impl Collected {
             values.collect::<Vec<_>>()
         };
         let (written, max) = (of(|disk| disk.written_bytes), of(|disk| disk.written_bytes_max));
-        labelled(to, "disk_written_bytes", "What the guest wrote to its disk", written)?;
+        labelled(to, "disk_written_bytes", "Bytes of the disk that the guest has written", written)?;
         labelled(
             to,
             "disk_written_max_bytes",
-            "The most that it may write to the disk",
+            "Write quota of the disk, in bytes",
             max,
         )
     }
@@ -107,13 +107,13 @@ impl Collected {
         let Collected(status) = self;
         let nodes = || status.nodes.iter().map(|node| ([("of", node.node.as_str())], node));
         let ready = nodes().map(|(of, node)| (of, f64::from(node.state == NodeState::Ready)));
-        labelled(to, "node_ready", "Whether a node of the cluster serves", ready)?;
+        labelled(to, "node_ready", "Whether a node of the cluster is ready", ready)?;
         let lost = |state| matches!(state, NodeState::Lost | NodeState::LostLink | NodeState::LostDatabase);
         let lost = nodes().map(|(of, node)| (of, f64::from(lost(node.state))));
         labelled(
             to,
             "node_lost",
-            "Whether a node is lost: no news from it over its link or through the database",
+            "Whether a node is lost: it is silent on its peer link or in the database",
             lost,
         )?;
         let differs = |verdict| matches!(verdict, DigestVerdict::Differs(_));
@@ -125,7 +125,7 @@ impl Collected {
             differs,
         )?;
         let lag = nodes().filter_map(|(of, node)| Some((of, seconds(node.lag_ms?))));
-        labelled(to, "node_lag_seconds", "By how much a node is behind the log", lag)?;
+        labelled(to, "node_lag_seconds", "How far a node lags behind the log", lag)?;
         flag(
             to,
             "split",
@@ -143,12 +143,12 @@ impl Collected {
                 .map(|peer| ([("of", peer.node.as_str())], peer.traffic))
         };
         let round_trips = peers().filter_map(|(of, traffic)| Some((of, traffic.round_trip_us? as f64 / 1e6)));
-        labelled(to, "link_round_trip_seconds", "Round trip to another node", round_trips)?;
+        labelled(to, "link_round_trip_seconds", "Round-trip time to another node", round_trips)?;
         let sent = peers().map(|(of, traffic)| (of, traffic.bytes_out));
         counters(to, "link_sent_bytes", "Bytes sent to another node", sent)?;
         let received = peers().map(|(of, traffic)| (of, traffic.bytes_in));
         counters(to, "link_received_bytes", "Bytes received from another node", received)?;
-        let help = "How many appends the node may have under way at once";
+        let help = "Maximum number of appends that the node may have in flight";
         gauge(to, "append_depth", help, None, status.append_depth.into())
     }
 
@@ -157,14 +157,14 @@ impl Collected {
         gauge(
             to,
             "log_index",
-            "Newest entry that is committed",
+            "Index of the newest committed entry",
             None,
             status.committed as f64,
         )?;
         gauge(
             to,
             "applied_index",
-            "Newest entry that the machine has executed",
+            "Index of the newest entry that the machine has executed",
             None,
             status.applied as f64,
         )?;
@@ -173,13 +173,13 @@ impl Collected {
         gauge(
             to,
             "agreed_time",
-            "The guest's clock, since 1970",
+            "The guest's clock, as Unix time",
             Some(Unit::Seconds),
             time,
         )?;
         counter(to, "inputs", "Inputs of all nodes that are in the log", status.inputs)?;
         counter(to, "log_written_bytes", "Bytes of the log's entries", status.log_bytes)?;
-        flag(to, "store_up", "Whether the database answers", status.store_available)?;
+        flag(to, "store_up", "Whether the database is reachable", status.store_available)?;
         counter(
             to,
             "store_statements",
@@ -190,28 +190,28 @@ impl Collected {
 
     fn checkpoints(&self, to: &mut DescriptorEncoder) -> fmt::Result {
         let Collected(status) = self;
-        let help = "Whether the database lacks entries that a node has run";
+        let help = "Whether the database lacks entries that a node has executed";
         flag(
             to,
             "database_behind",
             help,
             status.readiness == Readiness::DatabaseBehind,
         )?;
-        let help = "Whether the node's copy of the machine lacks some of what it has run";
+        let help = "Whether the node's local copy of the machine lacks entries that the node has executed";
         flag(to, "copy_incomplete", help, status.copy_fault.is_some())?;
         if let Some(checkpoint) = status.checkpoint {
-            let help = "Entry of the newest agreed checkpoint";
+            let help = "Index of the newest agreed checkpoint";
             gauge(to, "checkpoint_index", help, None, checkpoint.index as f64)?;
         }
         let age_ms = status.checkpoints.map(|all| all.age_ms);
         if let Some(age_ms) = age_ms.or(status.checkpoint.and_then(|newest| newest.age_ms)) {
-            let help = "Agreed time since the newest agreed checkpoint, or since the log began";
+            let help = "Agreed time since the newest agreed checkpoint, or since the log was created";
             gauge(to, "checkpoint_age", help, Some(Unit::Seconds), seconds(age_ms))?;
         }
         let Some(all) = status.checkpoints else { return Ok(()) };
-        let help = "Time between two checkpoints, by the settings";
+        let help = "Configured interval between checkpoints";
         gauge(to, "checkpoint_interval", help, Some(Unit::Seconds), all.every_s as f64)?;
-        let help = "What the guest has written to its disks since the newest agreed checkpoint";
+        let help = "Bytes that the guest has written to its disks since the newest agreed checkpoint";
         gauge(
             to,
             "checkpoint_backlog",
@@ -226,7 +226,7 @@ impl Collected {
         counter(
             to,
             "frames_received",
-            "Frames for the guest that were offered to the log",
+            "Frames for the guest that this node proposed for the log",
             edge.frames_in,
         )?;
         counter(
@@ -238,7 +238,7 @@ impl Collected {
         counter(
             to,
             "frames_repeated",
-            "Of the frames sent, those repeated in place of a lost node",
+            "Sent frames that were resent on behalf of a lost node",
             edge.repeated,
         )?;
         let dropped = edge.dropped.iter();
@@ -246,7 +246,7 @@ impl Collected {
         counters(to, "frames_dropped", "Frames dropped, by reason", dropped)?;
         let drops = edge.drops.iter();
         let drops = drops.map(|(reason, count)| ([("reason", reason.as_str())], *count));
-        counters(to, "drops", "The same frames, each by its exact reason", drops)
+        counters(to, "drops", "Frames dropped, by detailed reason", drops)
     }
 }
 

@@ -68,9 +68,9 @@ impl fmt::Debug for Call {
             Call::Digest(at, _) => write!(to, "digest at {at:?}"),
             Call::Flows(after, _) => write!(to, "flows after {after:?}"),
             Call::Operators(_) => to.write_str("operators"),
-            Call::Standing(id, _) => write!(to, "the standing of token {id}"),
+            Call::Standing(id, _) => write!(to, "the status of token {id}"),
             Call::Offer(Payload::Serial { bytes, .. }, _) => write!(to, "{} bytes typed", bytes.len()),
-            Call::Offer(Payload::Order(order), _) => write!(to, "an order of {}", order.operator),
+            Call::Offer(Payload::Order(order), _) => write!(to, "a signed command of {}", order.operator),
             Call::Offer(Payload::Button(button), _) => write!(to, "the button {button}"),
             Call::Offer(..) | Call::TryOffer(..) => to.write_str("an input"),
             Call::Drain(back_after, ..) => write!(to, "drain, back after {back_after:?}"),
@@ -287,7 +287,7 @@ impl Admin {
                 entry = index.0,
                 why, "the machine failed and is off; its disks are unchanged; `quorate reset` starts it again"
             ),
-            None => info!("the machine was started again"),
+            None => info!("the machine was restarted"),
         }
         self.stopped = stopped;
     }
@@ -300,7 +300,7 @@ impl Admin {
                 info!(operator, %button, "an operator presses a button of the guest's board")
             }
             AuditAction::Resized(size) => info!(operator, %size, "an operator changes the guest's size"),
-            AuditAction::Upgraded => info!(operator, "an operator takes a step of an upgrade"),
+            AuditAction::Upgraded => info!(operator, "an operator runs an upgrade step"),
             AuditAction::Readmitted(node) => {
                 info!(operator, node = %self.node_name(node), "an operator readmits a node")
             }
@@ -312,7 +312,7 @@ impl Admin {
         if self.ignored_at.is_none_or(|at| at.elapsed() >= IGNORED_EVERY) {
             self.ignored_at = Some(Instant::now());
             let node = self.node_name(origin);
-            warn!(%node, %why, "ignored an input that only an operator may give; if nobody typed there, check this node");
+            warn!(%node, %why, "ignored an input that needs an operator's signature; if nobody typed on that node, check it");
         }
     }
 
@@ -354,7 +354,7 @@ pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call
         Call::Drain(back_after, force, reply) => {
             let refused = !force && !node.others_serve();
             let why =
-                "no other node serves, so the guest would become unreachable; use --force to drain this node anyway";
+                "no other node is ready, so the guest would become unreachable; use --force to drain this node anyway";
             drop(reply.send(if refused { Err(Refusal(why.into())) } else { Ok(()) })); // the client hung up: nobody to tell
             if !refused {
                 node.drain(back_after, force)?;
@@ -387,7 +387,7 @@ pub(super) fn allowed<L: Log>(node: &Node<L>, payload: &Payload) -> Result<(), R
             return Err(Refusal("the guest is off; `quorate reset` starts it".into()));
         }
         Some(Button::Clear) if lacks(Board::has_flash) => {
-            return Err(Refusal(format!("firmware on the board {name} keeps nothing")));
+            return Err(Refusal(format!("board {name} has no firmware variables to clear")));
         }
         _ => {}
     }
@@ -418,7 +418,7 @@ fn readmit<L: Log>(node: &mut Node<L>, name: &str, order: Option<Box<Order>>, re
     let payload = order.map_or(Payload::Readmit { node: id }, Payload::Order);
     let is_of_another = matches!(&payload, Payload::Order(order) if order.act != Act::Readmit { node: id });
     let allowed = if is_of_another {
-        Err(Refusal(format!("the order is not to readmit {name}")))
+        Err(Refusal(format!("the signed command does not readmit {name}")))
     } else {
         allowed(node, &payload)
     };

@@ -127,7 +127,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             Uploaded::BaseLost(index) => {
                 error!(
                     entry = index.0,
-                    "the last checkpoint is not in the database any more: this node stores everything with the next one"
+                    "the last checkpoint is no longer in the database: this node's next checkpoint will be a full one"
                 );
                 Ok(self.executor.command(Command::SnapshotAll)?)
             }
@@ -150,7 +150,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             return Ok(true);
         };
         let Some(since) = self.checkpoints.parts_since else {
-            info!("no other node serves: leaving a checkpoint");
+            info!("no other node is ready: storing a final checkpoint");
             uploader.hurry();
             self.checkpoints.parts_since = Some(Instant::now());
             self.gets_on();
@@ -166,7 +166,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         }
         let gives_up = since.elapsed() > if is_last { GETS_ON_WITHIN } else { SNAPSHOT_WITHIN };
         if gives_up && (is_last || cluster_state.present().all(|node| node == self.me)) {
-            warn!("this node ends without a checkpoint of its last entry");
+            warn!("this node exits without a checkpoint of its last entry");
         }
         Ok(gives_up)
     }

@@ -209,7 +209,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 let gone = self.drain.gone_at.is_some_and(is_heard);
                 let late = since.elapsed() >= HAND_OVER_MAX;
                 if (gone || late) && !self.drain.force && !self.others_serve() {
-                    warn!("no other node serves any more: back in service");
+                    warn!("no other node is ready any more: this node is back in service");
                     self.undrain()?;
                 } else if gone || late {
                     info!(listed = !gone, "drained");

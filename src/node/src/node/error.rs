@@ -31,7 +31,7 @@ pub enum NodeError {
     #[error("the log's first entry cannot be read: {0}; check it with `quorate db check`")]
     Genesis(#[from] CodecError),
     /// Another node runs under this one's number.
-    #[error("node {other} runs under the number of this node, {me}: their files list the nodes in different orders")]
+    #[error("node {other} has the same number as this node, {me}: their cluster.toml files list the nodes in different orders")]
     Order {
         /// What the other one's file calls it.
         other: String,
@@ -51,8 +51,8 @@ pub enum NodeError {
     NotInstalled(#[from] NotInstalled),
     /// See `upgrade::former`.
     #[error(
-        "version 0.1.0 executed the entries after {}, and this program's corrected processor may compute something else from them: the \
-         guest could lose requests that it has answered. The old program is not at {}",
+        "version 0.1.0 executed the entries after {}, and this program's corrected CPU emulation may compute a \
+         different state from them: the guest could lose requests that it has answered. The old program is not at {}",
         after.0, program.display()
     )]
     FormerEngine {
@@ -65,10 +65,10 @@ pub enum NodeError {
     #[error("the last agreed checkpoint is from before the last upgrade, and needs version {0}")]
     StartAgain(Version),
     /// A process cannot stand in for a successor if the switch brings a disk or a card.
-    #[error("this process cannot go on after the switch: {0}")]
+    #[error("this process cannot continue after the switch: {0}")]
     Outgrown(DeviceConfigError),
     /// A shadow has read its settings when it started.
-    #[error("the settings have changed since the trial began")]
+    #[error("the settings have changed since the shadow run started")]
     SettingsChanged,
     /// The TAP.
     #[error(transparent)]

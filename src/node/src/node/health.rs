@@ -216,7 +216,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
 
     fn beaten(&mut self, rows: Option<Vec<Seen>>) -> Result<(), Stop> {
         if !std::mem::replace(&mut self.health.well, true) {
-            info!("the heartbeat is written again");
+            info!("writing the heartbeat works again");
         }
         self.health.beaten_at = Some(Mono(clock::mono_ns()));
         let Some(rows) = rows else { return Ok(()) };

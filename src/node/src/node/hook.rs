@@ -96,7 +96,7 @@ impl Run {
             match self.run(TIME_MAX).await {
                 Ended::Well => info!(?program, "the hook has run"),
                 Ended::Badly(why) => warn!(?program, why, "the hook failed"),
-                Ended::Killed => warn!(?program, after = ?TIME_MAX, "the hook was killed: it took too long"),
+                Ended::Killed => warn!(?program, after = ?TIME_MAX, "the hook timed out and was killed"),
             }
         });
     }

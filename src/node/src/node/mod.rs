@@ -176,9 +176,9 @@ enum Stop {
     Tap,
     #[error("files of the node's copy of the machine were removed")]
     CopyRemoved,
-    #[error("{0} runs another build")]
+    #[error("{0} runs a different build")]
     OtherBuild(String),
-    #[error("the log names another process from here on")]
+    #[error("the log has switched to another process")]
     Switched,
     #[error(transparent)]
     Executor(#[from] ExecutorGone),
@@ -307,7 +307,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 }
             }
             Action::Role(role, cause) => {
-                info!(?role, ?cause, "role");
+                info!(?role, ?cause, "role changed");
                 self.look_at_executor();
             }
             Action::Evicted(index) => return Err(Stop::Evicted(index)),
@@ -464,9 +464,9 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             match close {
                 true => error!(
                     log_mb,
-                    "new clients are refused: no checkpoint counts since so much of the log, and the database may run full"
+                    "refusing new clients: the log since the last agreed checkpoint exceeds log_max_mb, and the database may fill up"
                 ),
-                false => info!(log_mb, "new clients are served again"),
+                false => info!(log_mb, "accepting new clients again"),
             }
         }
     }
@@ -482,7 +482,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             return Ok(());
         }
         self.edge_fit = fit;
-        info!(fit, "edge");
+        info!(fit, "uplink state changed");
         self.handle(Event::Edge { fit })
     }
 
@@ -496,13 +496,13 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         if readiness.may_emit() {
             self.gate.set_ready(true);
         }
-        info!(readiness = ?own, "readiness");
+        info!(readiness = ?own, "readiness changed");
         let state = NodeState::from(readiness);
         self.watched.tell(readiness == Readiness::Ready, &state.to_string());
         match readiness {
             Readiness::Split => self.split(),
             Readiness::DatabaseBehind => {
-                error!("another node has run entries that the database lacks: this one serves nothing")
+                error!("another node has executed entries that the database lacks: this node stops serving")
             }
             _ => {}
         }
@@ -548,7 +548,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     }
 
     fn call(&mut self, call: backend::Call) -> Result<(), Stop> {
-        debug!(?call, "admin");
+        debug!(?call, "admin request");
         match backend::answer(self, call)? {
             Some(event) => self.handle(event),
             None => Ok(()),

@@ -43,7 +43,7 @@ impl<L: Log> Node<L> {
                 if crate::lan::floating(self.admin.config()).is_empty() {
                     Presence::Never // it was that of the process before a change of the settings
                 } else {
-                    warn!("`quorate lan` has ended, so this node is not ready: start its service quorate-lan@ again");
+                    warn!("`quorate lan` has exited, so this node is not ready: restart its service quorate-lan@");
                     Presence::Lost
                 }
             }
@@ -57,7 +57,7 @@ impl<L: Log> Node<L> {
         if let Some(why) = report.network_failure.take() {
             error!(
                 why,
-                "address translation failed: the guest's open connections are lost, new connections work"
+                "NAT failed: the guest's open connections are lost, new connections work"
             );
         }
         for (nic, view) in report.views.drain(..) {
@@ -132,7 +132,7 @@ impl<L: Log> Node<L> {
         self.edges.set_speaker(is_speaker, self.admin.has_responder());
         if self.admin.speaking.borrow().speaks != speaks {
             info!(
-                "this node {} the speaker",
+                "this node {} the ARP speaker",
                 if speaks { "becomes" } else { "stops being" }
             );
             let drains = |peer: PeerView| {

@@ -40,7 +40,7 @@ const HURRIES_FOR: u64 = 1_000_000_000;
 /// Let other threads have the processor first, for good.
 pub fn yield_to_others() {
     if let Err(error) = nice(NICER) {
-        tracing::debug!(%error, "this thread's priority stays as it is");
+        tracing::debug!(%error, "cannot change this thread's priority");
     }
 }
 
@@ -154,7 +154,7 @@ impl ExecutorPriority {
             .try_for_each(|thread| set_thread_priority_and_policy(thread.as_pthread_t(), ThreadPriority::Max, policy))
         {
             Ok(()) => self.yields.0.store(yields, Ordering::Relaxed),
-            Err(error) => tracing::debug!(?error, yields, "the executor is scheduled as before"),
+            Err(error) => tracing::debug!(?error, yields, "cannot change the executor's scheduling"),
         }
         let _ = own.and_then(|own| setpriority_process(None, own)); // it was allowed to be so nice
     }

@@ -128,7 +128,7 @@ async fn serve(
             }
             Ended::TapGone => error!("the TAP was removed: waiting for it"),
             Ended::CopyRemoved => error!("files of this node's copy were removed: loading the machine again"),
-            Ended::OtherBuild(node) => error!("{node} runs another build: this node makes way"),
+            Ended::OtherBuild(node) => error!("{node} runs a different build: this node leaves the cluster until the builds match"),
         }
         again = true;
         watched::wait_for("loading the last agreed state again");
@@ -329,10 +329,11 @@ fn agreed_settings(config: &Config, guest: &Guest) -> Result<Config, GuestError>
     if let (Some(outline), Some(own)) = (guest.device_config(), guest.other_settings()) {
         match own.continues(outline) {
             true => warn!(
-                "the machine has an older address translation, which drops IP fragments: `quorate guest apply` renews it"
+                "the machine uses an older NAT version, which drops IP fragments: `quorate guest apply` updates it"
             ),
             false => warn!(
-                "cluster.toml describes other disks or networks than the log, which counts: `quorate guest apply --dry-run` compares them"
+                "cluster.toml differs from the running guest in disks or networks; using the configuration in the \
+                 log. `quorate guest apply --dry-run` compares them"
             ),
         }
         follow_networks(&mut config.cluster, outline);
@@ -464,7 +465,7 @@ async fn wait_for_one_build(config: &Config, log: &AnyLog) -> Result<(), NodeErr
                 other = other.heartbeat.name,
                 runs = other.heartbeat.version,
                 here = program::name(),
-                "another node runs another build: this one waits until all others are stopped or upgraded"
+                "a peer runs a different build: waiting until all peers are stopped or upgraded"
             );
             said = true;
         }

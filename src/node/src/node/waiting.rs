@@ -100,7 +100,7 @@ async fn until_none(missing: impl Fn() -> Option<String>) {
         tokio::time::sleep(LOOK_EVERY).await;
     }
     if said.is_some() {
-        info!("the wait is over: the node goes on");
+        info!("the wait is over: the node continues");
         watched::wait_for("starting");
     }
 }

@@ -239,7 +239,7 @@ pub(super) async fn run(
 pub(super) fn bind_udp(address: SocketAddr) -> Option<Arc<UdpSocket>> {
     let udp = UdpSocket::bind(address).and_then(|udp| udp.set_nonblocking(true).map(|()| udp));
     let warn = |error: &io::Error| {
-        tracing::warn!(%error, %address, "no UDP beside the links: a lost packet will delay the entries behind it");
+        tracing::warn!(%error, %address, "UDP is unavailable for peer links: a lost packet will delay the entries behind it");
     };
     udp.inspect_err(warn).ok().map(Arc::new)
 }
@@ -410,7 +410,7 @@ async fn serve(shared: &Shared, channel: Channel, hello: &Hello, events: &mpsc::
             peer = node.0,
             ?only_there,
             ?only_here,
-            "the processors differ: both nodes compute the same results, but perhaps at different speeds"
+            "the host CPUs differ: both nodes compute the same results, but perhaps at different speeds"
         );
     }
     if events.send(PeerEvent::Up(node)).await.is_err() {

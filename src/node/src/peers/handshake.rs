@@ -88,10 +88,10 @@ pub(super) enum Refusal {
     Engine { ours: String, theirs: String },
     #[error("the settings differ: digest {theirs} there, {ours} here; compare `quorate check-config` on both nodes")]
     Settings { ours: String, theirs: String },
-    #[error("node {0} follows another log: `store` names another database there, or was changed")]
+    #[error("node {0} follows a different log: its `store` names another database, or was changed")]
     Log(u16),
     #[error(
-        "node {node} does not prove that it is this node: {error}; compare its key in `cluster.toml` on both nodes"
+        "node {node} failed to prove its identity: {error}; compare its key in `cluster.toml` on both nodes"
     )]
     Identity { node: u16, error: SignatureError },
     #[error("node {node} has been restarted (its newest incarnation is {newest}, this connection is from {got})")]
@@ -113,7 +113,7 @@ pub(super) enum HandshakeError {
     Refused(#[from] Refusal),
     #[error("refused by the other node: {0}")]
     RefusedThere(String),
-    #[error("not complete within the time limit")]
+    #[error("the handshake timed out")]
     TimedOut,
 }
 

@@ -30,7 +30,7 @@ const PREFIX_BYTES: usize = 4;
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
     /// A record that was not made with this link's keys, or is not the next one.
-    #[error("record {record} fails its authentication")]
+    #[error("record {record} failed authentication")]
     Forged {
         /// Number of the record on this link, from 0.
         record: u64,

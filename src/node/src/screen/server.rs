@@ -146,10 +146,10 @@ impl Door {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                 let in_all = self.wrong_passwords.fetch_add(1, Ordering::Relaxed) + 1;
                 if in_all.is_power_of_two() {
-                    warn!(%from, in_all, "a VNC viewer gave a wrong password; not each is reported");
+                    warn!(%from, in_all, "a VNC viewer gave a wrong password (this message is rate-limited)");
                 }
             }
-            Err(error) => debug!(%from, %error, "a VNC viewer was not let in"),
+            Err(error) => debug!(%from, %error, "a VNC viewer was rejected"),
         }
     }
 
@@ -160,7 +160,7 @@ impl Door {
         };
         info!(from, seat = self.seat, "a VNC viewer connected");
         let error = session.await.err().map(tracing::field::display);
-        info!(from, seat = self.seat, error, "a VNC viewer left");
+        info!(from, seat = self.seat, error, "a VNC viewer disconnected");
     }
 }
 

@@ -69,7 +69,7 @@ impl Door {
         match &admitted {
             Ok(WebUser { pass, .. }) if self.is_news(Some(pass.id())) => {
                 let (name, issuer) = (&pass.terms.name, &pass.terms.issuer);
-                info!(name, issuer, token = pass.id(), %from, "somebody opens the browser console");
+                info!(name, issuer, token = pass.id(), %from, "a user logged in to the browser console");
             }
             Err(End::Refused(why)) if self.is_news(None) => warn!(why, %from, "refused a login at the browser console"),
             _ => {}

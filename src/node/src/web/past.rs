@@ -57,7 +57,7 @@ pub(super) async fn serve<H: Host>(socket: &mut Socket, site: &Site<H>) -> Resul
         let now_ms = status.agreed_time_ns / 1_000_000;
         let answer = match question.seat < seats && now_ms.abs_diff(question.time_ms) <= past_ms {
             true => site.rebuilder.ask(question, &status).await,
-            false => Err("This moment is too long ago."),
+            false => Err("This point in time is too long ago."),
         };
         match answer {
             Ok(png) => socket.send(png).await?,
@@ -93,11 +93,11 @@ impl Rebuilder {
             io::Result::Ok(answer)
         };
         match asked.await {
-            Ok(answer) => answer.ok_or("The log no longer has this moment."),
+            Ok(answer) => answer.ok_or("The log no longer has this point in time."),
             Err(error) => {
-                tracing::warn!(%error, "the process for time travel gave no answer; check the host's memory, and try `quorate replay`");
+                tracing::warn!(%error, "the time travel process did not answer; check the host's memory, and try `quorate replay`");
                 sleep(PAUSE).await;
-                Err("The node could not rebuild this moment. Its log says more.")
+                Err("The node could not rebuild this point in time. See its log.")
             }
         }
     }

@@ -174,7 +174,7 @@ impl Lane {
                     what
                 }
             };
-            tracing::debug!(lane = self.name, "statement is run again: {last}");
+            tracing::debug!(lane = self.name, "retrying a statement: {last}");
             if Instant::now() + pause >= until {
                 return Err(unavailable(&last));
             }
@@ -305,7 +305,7 @@ impl Lane {
                     knocking.push(self.knock(host, Duration::ZERO));
                 }
                 () = sleep_until(until) => {
-                    let silent = || "no answer within the time limit".to_owned();
+                    let silent = || "timed out without an answer".to_owned();
                     let said: Vec<String> = said.into_values().collect();
                     return Err(Fault::Reconnect(if said.is_empty() { silent() } else { said.join("; ") }));
                 }
@@ -325,5 +325,5 @@ impl Lane {
 }
 
 fn unavailable(last: &str) -> LogError {
-    LogError::Unavailable(format!("no success within the time limit; last error: {last}"))
+    LogError::Unavailable(format!("timed out; last error: {last}"))
 }

@@ -109,11 +109,11 @@ async fn look_at_host(host: &Host) -> Finding {
     match opened {
         Ok(()) if way == "not encrypted" => Finding::new(
             &about,
-            format!("takes writes, {way}"),
+            format!("accepts writes, {way}"),
             Verdict::Look,
             "add sslmode=verify-full&sslrootcert=FILE to the URL, unless the network is private",
         ),
-        Ok(()) => Finding::good(&about, format!("takes writes, {way}")),
+        Ok(()) => Finding::good(&about, format!("accepts writes, {way}")),
         Err(Fault::Reconnect(why)) if why.contains("does not allow writes") => {
             Finding::good(&about, format!("a standby, {way}"))
         }
@@ -251,7 +251,7 @@ impl Database {
             let missing = rows.iter().map(|row| value::<String>(row, 0));
             let missing = missing.collect::<Result<Vec<_>, _>>()?.join(", ");
             if missing.is_empty() {
-                return Ok(Finding::good("privileges", "all that nodes need"));
+                return Ok(Finding::good("privileges", "all that the nodes need"));
             }
             let remedy = "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO the URL's user";
             Ok(Finding::new(
@@ -344,8 +344,8 @@ impl Database {
 fn look_at_patroni() -> Finding {
     Finding::new(
         "Patroni",
-        "it manages this server. Without synchronous_mode_strict, it lets commits go on when the last standby is lost; SQL cannot \
-         show this setting. Since 3.2 its ttl is at least 20, so a failover stops the guest for some 20 s",
+        "it manages this server. Without synchronous_mode_strict, it allows commits when the last standby is lost; \
+         SQL cannot show this setting. Since 3.2 its ttl is at least 20, so a failover pauses the guest for about 20 s",
         Verdict::Look,
         "`patronictl show-config` must list synchronous_mode and synchronous_mode_strict: true",
     )

@@ -76,8 +76,8 @@ impl Options {
         }
         let named = self.authorities.as_deref().filter(|file| *file != Path::new("system"));
         if named.is_none() && (mode == Mode::VerifyCa || mode == Mode::Require && self.authorities.is_some()) {
-            return Err("anybody has a certificate of an authority that this host trusts: name the file of the one that signed \
-                 the database's certificate with sslrootcert, or write sslmode=verify-full"
+            return Err("anybody can get a certificate from an authority that this host trusts: set sslrootcert to the CA that \
+             signed the database's certificate, or use sslmode=verify-full"
                 .to_owned());
         }
         let provider = Arc::new(rustls_graviola::default_provider());
@@ -106,9 +106,9 @@ impl Options {
                 let secret = PrivateKeyDer::from_pem_file(key).map_err(|error| unreadable("sslkey", key, &error))?;
                 verified
                     .with_client_auth_cert(chain, secret)
-                    .map_err(|error| format!("sslcert and sslkey do not fit together: {error}"))?
+                    .map_err(|error| format!("sslcert and sslkey do not match: {error}"))?
             }
-            _ => return Err("sslcert and sslkey go together: a certificate and its key".to_owned()),
+            _ => return Err("sslcert and sslkey must be set together: a certificate and its key".to_owned()),
         };
         Ok(Connector(Arc::new(config)))
     }

@@ -526,5 +526,5 @@ fn meaning(error: &rusqlite::Error) -> LogError {
 }
 
 fn thread_gone() -> LogError {
-    LogError::Unavailable("the log's thread has ended".to_owned())
+    LogError::Unavailable("the log's thread has exited".to_owned())
 }

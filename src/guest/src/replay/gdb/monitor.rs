@@ -86,7 +86,7 @@ fn processors(copy: &Copy<'_>) -> String {
     let counters = registers.filter(|(name, _)| matches!(name.rsplit('.').next(), Some("PC" | "RIP")));
     let lines = counters.enumerate().map(|(number, (_, address))| {
         let mark = if number == copy.machine().processor() { '*' } else { ' ' };
-        format!("{mark} processor {number} at {address:#x}\n")
+        format!("{mark} vCPU {number} at {address:#x}\n")
     });
     lines.collect()
 }

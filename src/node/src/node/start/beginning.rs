@@ -76,7 +76,7 @@ impl Makings {
         };
         let genesis = Entry::decode(&first.ok_or_else(|| other("the machine's log is empty".into()))?)?;
         if known.is_some_and(|id| id != genesis.chain.0) {
-            return Err(other("the machine's log has another first entry".into()));
+            return Err(other("the machine's log has a different first entry".into()));
         }
         let begun = self.directory.begin(&genesis);
         begun.map_err(io_error(format!("write in {}", self.directory.path().display())))?;
@@ -106,7 +106,7 @@ impl Makings {
             return Err(ConfigError::Misfit { what, fix }.into());
         }
         if let Err(error) = log_id::write(&file, &genesis.chain.0) {
-            warn!(%error, file = %file.display(), "cannot remember the log: a wrong `store` would go unnoticed");
+            warn!(%error, file = %file.display(), "cannot record the log's identity: a wrong `store` would go unnoticed");
         }
         Ok(())
     }

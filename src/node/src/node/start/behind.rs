@@ -87,7 +87,7 @@ pub(super) async fn until_whole(makings: &Makings, mut may_mend: bool) -> Result
             let (from, to) = (last.index.next().0, end.0);
             warn!(
                 from,
-                to, "this node has written entries again that the database had lost"
+                to, "this node has rewritten entries that the database had lost"
             );
             continue;
         }
@@ -107,7 +107,7 @@ fn give_up(directory: &Directory, genesis: &Entry, reached: &Reached) -> Result<
     let entry = reached.index.0;
     error!(
         entry,
-        "the log does not have the last entries that this node has run: it gives them up"
+        "the log lacks the last entries that this node has executed: the node discards them"
     );
     journal::forget(directory, genesis).map_err(io_error(format!("write in {}", directory.path().display())))
 }

@@ -99,7 +99,7 @@ pub(super) async fn hand_over(
 ) -> Result<Handed, NodeError> {
     let version = leaving.warm.guest.cluster_state().version().cloned();
     let version = version.expect("a switch names a version");
-    info!(%version, entry = leaving.end.index.0, "switching");
+    info!(%version, entry = leaving.end.index.0, "switching versions");
     // The other nodes need the doorbell of the switch.
     node.commit_notices
         .drain(..)
@@ -136,7 +136,7 @@ pub(super) async fn hand_over(
                     false => NodeError::Outgrown(lack),
                 });
             }
-            error!(%version, %error, "the new version has failed to take over: this program goes on in its place; roll back");
+            error!(%version, %error, "the new version has failed to take over: this program continues as a fallback; roll back");
             line.stands_in_for = Some(version);
             Ok(Handed::Back(Box::new(stand_in(makings, leaving).await?)))
         }

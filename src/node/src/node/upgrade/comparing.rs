@@ -102,7 +102,7 @@ impl Shadow {
         }
         let _ = self.pages.send(page).await; // the next line finds that the thread is gone
         let compared = self.compared.recv().await;
-        compared.ok_or_else(|| NodeError::Stopped("the shadow's thread has ended".into()))
+        compared.ok_or_else(|| NodeError::Stopped("the shadow process's thread has exited".into()))
     }
 
     /// Returns when the guest's memory and files are free.
@@ -121,14 +121,14 @@ impl Shadow {
             Ok::<(), NodeError>(())
         };
         if !matches!(tokio::time::timeout(CATCH_UP_MAX, catch_up).await, Ok(Ok(()))) {
-            warn!("the shadow has not reached the switch");
+            warn!("the shadow process has not reached the switch");
             return None;
         }
         drop(self.pages);
         let mut warm = self.thread.join().ok()?;
         let own = warm.guest.current_digest();
         if (own.index, own.digest) != (end.index, digest) {
-            warn!("the shadow has another state at the switch");
+            warn!("the shadow process has a different state at the switch");
             return None;
         }
         Some(warm)

@@ -48,7 +48,8 @@ impl Verdict {
             Verdict::Equal => info!("this program computes the digests that the nodes voted for"),
             Verdict::Harmless(Index(after)) => warn!(
                 after,
-                "this program may compute something else; the guest got no frames since, and goes on with all its other inputs"
+                "this program may compute a different state; the guest has received no frames since, and continues \
+                 with all its other inputs"
             ),
             Verdict::Doubtful(after) => {
                 let program = build::former_program();
@@ -116,7 +117,7 @@ pub(in crate::node) async fn try_log(
     let entry = start.end.index.0;
     info!(
         entry,
-        "another CPU engine computed this state: trying the entries after it"
+        "a different CPU engine computed this state: verifying the entries after it"
     );
     let mut shadow = Shadow::start(warm, start.end, Index(u64::MAX)).map_err(|error| NodeError::Io {
         what: "start a thread".into(),

@@ -93,7 +93,7 @@ impl Successor {
                 Ok(Word::Found(finding)) => finding,
                 other => {
                     let error = other.map_or_else(|error| error, |word| unexpected(&word));
-                    warn!(%error, "the version on trial has failed; its own messages say why");
+                    warn!(%error, "the shadow process has failed; its own messages say why");
                     Finding::Failed
                 }
             };
@@ -169,7 +169,7 @@ impl Successor {
         }
         self.link.send(&[])?;
         leaving.taps.iter().try_for_each(|tap| self.link.give(tap.as_fd()))?;
-        info!(ms = leaving.since.elapsed().as_millis(), "handed over");
+        info!(ms = leaving.since.elapsed().as_millis(), "handed over to the new process");
         match self.link.hear()? {
             Word::Serves => Ok(()),
             word => Err(unexpected(&word)),

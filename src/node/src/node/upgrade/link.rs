@@ -142,7 +142,7 @@ impl Link {
 fn explain(error: io::Error) -> io::Error {
     match error.kind() {
         io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
-            io::Error::other("the other process has ended")
+            io::Error::other("the other process has exited")
         }
         io::ErrorKind::WouldBlock => io::Error::other("the other process does not answer"),
         _ => error,
@@ -151,5 +151,5 @@ fn explain(error: io::Error) -> io::Error {
 
 /// The error for a word that does not belong here.
 pub(super) fn unexpected(word: &Word) -> io::Error {
-    io::Error::other(format!("the other process says {word:?} out of turn"))
+    io::Error::other(format!("the other process sent an unexpected {word:?}"))
 }

@@ -162,7 +162,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
 
     fn start_shadow(&self, version: &Version, since: Index) -> Result<Successor, Finding> {
         let refuse = |finding: Finding, why: &dyn std::fmt::Display| {
-            warn!(%version, %why, "this node cannot try the version");
+            warn!(%version, %why, "this node cannot start the shadow run");
             finding
         };
         let program = build::installed(version).map_err(|error| refuse(Finding::Missing, &error))?;
@@ -171,7 +171,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         if free_bytes().is_some_and(|free| free < ram_bytes) {
             return Err(refuse(Finding::NoRoom, &Finding::NoRoom));
         }
-        info!(%version, "trying a version in the shadow");
+        info!(%version, "starting a shadow run");
         Successor::start(&program, &self.upgrade.line, self.admin.config(), Some(since))
             .map_err(|error| refuse(Finding::Failed, &error))
     }
@@ -206,7 +206,7 @@ impl<L: Log> Node<L> {
         };
         let obstacle = self.replica.cluster_state().may_switch(version, *may_differ);
         obstacle.map_err(|obstacle| match obstacle {
-            Obstacle::Node(node, None) => Refusal(format!("{} has not tried it yet", self.admin.node_name(node))),
+            Obstacle::Node(node, None) => Refusal(format!("{} has no result of the shadow run yet", self.admin.node_name(node))),
             Obstacle::Node(node, Some(finding)) => Refusal(format!("{}: {finding}", self.admin.node_name(node))),
             other => Refusal(other.to_string()),
         })

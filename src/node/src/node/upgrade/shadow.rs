@@ -194,7 +194,7 @@ impl Predecessor {
         std::thread::Builder::new().spawn(move || match hear_go(&link) {
             Ok(go) => drop(tell.send(go)),
             Err(error) => {
-                info!(%error, "the shadow ends");
+                info!(%error, "the shadow process exits");
                 std::process::exit(0);
             }
         })?;
@@ -284,7 +284,7 @@ impl Predecessor {
     }
 
     fn found(&self, finding: Finding) -> Result<(), NodeError> {
-        info!(%finding, "in the shadow");
+        info!(%finding, "shadow run result");
         self.link.say(&Word::Found(finding)).map_err(of_link)
     }
 
@@ -299,18 +299,18 @@ impl Predecessor {
             GuestAssembly::of_any_version(&copy.fit(&origin.definition), &origin.networks, &description)?;
         while let mut rest @ [_, ..] = &self.link.receive().map_err(of_link)?[..] {
             while !rest.is_empty() {
-                let (space, number, contents) = next_block(&mut rest).ok_or_else(|| broken("a block is cut off"))?;
-                let space = space_of(space).ok_or_else(|| broken("a block is of no space"))?;
+                let (space, number, contents) = next_block(&mut rest).ok_or_else(|| broken("a block is truncated"))?;
+                let space = space_of(space).ok_or_else(|| broken("a block names an unknown memory or disk"))?;
                 assembly.put(space, number, contents)?;
             }
         }
         let guest = assembly.finish()?;
         if (guest.applied(), guest.chain()) != (end.index, end.chain.0) {
-            return Err(broken("the state is not that of the switch"));
+            return Err(broken("the received state differs from the state at the switch"));
         }
         let (copy_ms, warm) = (began.elapsed().as_millis(), RunningGuest::with_copy(guest, copy));
         let hash_ms = began.elapsed().as_millis() - copy_ms;
-        info!(copy_ms, hash_ms, "took the whole state of the old version");
+        info!(copy_ms, hash_ms, "copied the whole state from the old version");
         Ok(warm)
     }
 }

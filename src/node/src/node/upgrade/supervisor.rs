@@ -143,7 +143,7 @@ impl Line {
             let mut command = self.launch.command(&program);
             command.arg(format!("--hops={}", self.launch.hops + 1)).exec()
         } else {
-            io::Error::other("the installed programs do not agree which of them has to run")
+            io::Error::other("the installed programs disagree about which of them must run")
         };
         let what = format!("start {}", program.display());
         Err(NodeError::Io { what, error })

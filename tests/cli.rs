@@ -118,7 +118,7 @@ fn wrong_settings_are_78_with_file_line_key_and_what_to_do() {
     write("cluster.toml", CLUSTER);
     let key = folder.path().join("cluster.key");
     fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).expect("our own file");
-    check(78, &["cluster.key", "everybody", "chmod 600"]);
+    check(78, &["cluster.key", "every user", "chmod 600"]);
     fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).expect("our own file");
     write("node.toml", &format!("{NODE}[hooks]\nevicted = \"page-me\"\n"));
     check(78, &["page-me", "No such file", "[hooks]"]);
@@ -458,7 +458,7 @@ fn a_running_node_is_asked_through_its_socket() {
         "writes in 20.4 ms",
         "b: link down",
         "6, 4 s old",
-        "c: its state was wrong at entry 4",
+        "c: its state diverged at entry 4",
         "agrees at 7",
         "lost (link)",
         "900 ms ago",

@@ -9,7 +9,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The node at {{ $labels.instance }} does not answer"
-          action: "Look at its host: `systemctl status 'quorate@*'`. The other nodes keep running."
+          action: "Check its host: `systemctl status 'quorate@*'`. The other nodes keep running."
       # Dead nodes report nothing, so the first part finds their machine in what they reported before. The other parts need no history.
       - alert: QuorateAllNodesDown
         expr: >
@@ -20,13 +20,13 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "No node{{ with $labels.machine }} of {{ . }}{{ end }} answers"
-          action: "Look at the hosts: `systemctl status 'quorate@*'` says what a node waits for, or why it ended."
+          action: "Check the hosts: `systemctl status 'quorate@*'` says what a node waits for, or why it exited."
       - alert: QuorateNodeLost
         expr: max by (machine, of) (quorate_node_lost) == 1
         for: 15s
         labels: { severity: warning }
         annotations:
-          summary: "No news from node {{ $labels.of }} of {{ $labels.machine }}"
+          summary: "No contact with node {{ $labels.of }} of {{ $labels.machine }}"
           action: "`quorate status` on another node shows whether its link or its database connection is broken."
       # A single sample never changes, so a window counts only if it holds two.
       - alert: QuorateMachineStandsStill
@@ -36,8 +36,8 @@ groups:
           or max by (machine) (changes(quorate_log_index[5m]) and count_over_time(quorate_log_index[5m]) > 1) == 0
         labels: { severity: critical }
         annotations:
-          summary: "Machine {{ $labels.machine }} stands still"
-          action: "Nothing gets into its log: run `quorate db check`."
+          summary: "Machine {{ $labels.machine }} is stalled"
+          action: "No entries are committed to its log: run `quorate db check`."
       - alert: QuorateNobodyServes
         expr: sum by (machine) (quorate_ready) == 0
         for: 10s
@@ -50,7 +50,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The nodes' states of {{ $labels.machine }} differ, and none has a majority"
-          action: "The nodes recompute their states automatically. If this alert stays, check their hosts' memory and disks."
+          action: "The nodes recompute their states automatically. If this alert persists, check their hosts' memory and disks."
       - alert: QuorateNodeDiffers
         expr: max by (machine, of) (quorate_node_differs) == 1
         labels: { severity: critical }
@@ -67,14 +67,14 @@ groups:
         expr: max by (machine) (quorate_database_behind) == 1
         labels: { severity: critical }
         annotations:
-          summary: "The database lacks entries that a node of {{ $labels.machine }} has run"
+          summary: "The database lacks entries that a node of {{ $labels.machine }} has executed"
           action: "The nodes hold the newer state: run `quorate db recover`. See docs/recovery.md."
       - alert: QuorateCopyIncomplete
         expr: quorate_copy_incomplete == 1
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "Node {{ $labels.node }} cannot keep its copy of {{ $labels.machine }}"
+          summary: "Node {{ $labels.node }} cannot write its local copy of {{ $labels.machine }}"
           action: "`quorate check` on its host says why. Usually state_dir is full."
       - alert: QuorateDatabaseSlow
         expr: >
@@ -91,7 +91,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The newest confirmed checkpoint of {{ $labels.machine }} is {{ $value | humanizeDuration }} old"
-          action: "`quorate status` shows whether most nodes run; their journals say why a checkpoint was abandoned."
+          action: "`quorate status` shows whether a majority of the nodes is running; their journals say why a checkpoint was abandoned."
       - alert: QuorateCheckpointsFail
         expr: min by (machine) (quorate_checkpoint_age_seconds) > 900 + 6 * max by (machine) (quorate_checkpoint_interval_seconds)
         for: 1m
@@ -105,12 +105,12 @@ groups:
           unless on (machine) quorate_checkpoint_interval_seconds > 300
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.machine }} has no checkpoint of the last 10 minutes, so its log only grows"
-          action: "More than half of the nodes must run and agree; `quorate db check` says whether the database has room."
+          summary: "{{ $labels.machine }} has had no checkpoint for 10 minutes, so its log keeps growing"
+          action: "More than half of the nodes must run and agree; `quorate db check` says whether the database has free space."
       - alert: QuorateMemoryGrows
         expr: predict_linear(quorate_memory_bytes[6h], 7 * 86400) > 2 * quorate_memory_bytes
         for: 6h
         labels: { severity: warning }
         annotations:
-          summary: "The node at {{ $labels.instance }} needs twice its memory in a week"
+          summary: "The node at {{ $labels.instance }} is on course to double its memory use within a week"
           action: "What a guest writes to its disks is kept in memory: see how much it writes."

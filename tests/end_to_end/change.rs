@@ -44,7 +44,10 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     restart(&mut lab, 0);
     lab.prefer(0);
     get(guest(80), "/status.json").unwrap();
-    assert!(lab.log(0).contains("other disks or networks than the log"));
+    assert!(
+        lab.log(0)
+            .contains("differs from the running guest in disks or networks")
+    );
 
     lab.edit(1, "cluster.toml", only_echo);
     lab.cluster.kill(2);
@@ -62,7 +65,7 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     assert!(get(guest(80), "/status.json").is_err());
 
     lab.edit(0, "cluster.toml", |text| text.replace("10.77.0.1", "10.77.0.9"));
-    lab.fails(0, &["guest", "apply"], 78, "card 0 of the guest differs");
+    lab.fails(0, &["guest", "apply"], 78, "NIC 0 of the guest differs");
     let transcript = conversation.finish();
     assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
     lab.assert_digests_equal();

@@ -20,7 +20,7 @@ fn strangers_are_refused_before_the_database_is_full() {
     bulk::echo(guest(7), &bulk::payload(3_000_000)).unwrap();
     lab.cluster
         .wait_for("strangers to be refused", TIMEOUT, || {
-            lab.log(entry).contains("new clients are refused")
+            lab.log(entry).contains("refusing new clients")
         })
         .unwrap();
     let stranger = TcpStream::connect_timeout(&guest(7), Duration::from_secs(2));

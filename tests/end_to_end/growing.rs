@@ -62,7 +62,7 @@ fn linux_grows_loses_a_node_and_shrinks() {
     lab.cluster.kill(2);
     console.wait("lost=2 joined=");
     wait_for_hosts(&lab, 2);
-    refuses(&lab, "642M", 75, "does not say what it has free");
+    refuses(&lab, "642M", 75, "does not report its free memory");
     lab.prints(1, &["guest", "set", "--ram", "642M", "--force"]);
     wait_for_checkpoints(&lab, 2);
     lab.cluster.start_node(2).unwrap();

@@ -204,7 +204,7 @@ fn a_node_of_another_build_waits_for_the_others() {
     command.arg("run").arg("--config").arg(directory.join("node.toml"));
     command.stderr(fs::File::create(&log).unwrap());
     let mut upgraded = topology::spawn(&node(victim), &mut command).unwrap();
-    let waits = || fs::read_to_string(&log).unwrap().contains("another build");
+    let waits = || fs::read_to_string(&log).unwrap().contains("a different build");
     lab.cluster.wait_for("the node to wait", TIMEOUT, waits).unwrap();
     assert!(lab.cluster.status(victim).is_none(), "it does not run");
     for index in others {

@@ -40,7 +40,7 @@ fn linux_gets_processors_and_loses_a_node() {
     let refused = lab.quorate(0, &["guest", "set", "--cpus", "4"]).output().unwrap();
     assert_eq!(refused.status.code(), Some(64), "{refused:?}");
     let said = lab.prints(0, &["guest", "set", "--cpus", "3", "--ram", "640M", "--force"]);
-    assert_eq!(said, "the guest has 640 MiB\nthe guest has 3 processors\n");
+    assert_eq!(said, "the guest has 640 MiB\nthe guest has 3 vCPUs\n");
     assert!(lab.prints(0, &["status"]).contains("3 of at most 3"));
     console.type_in("for i in 1 2; do until [ -e /end ]; do quorate-bench sha256 2; done & done\n");
     console.wait("bench sha256 end");
@@ -54,7 +54,7 @@ fn linux_gets_processors_and_loses_a_node() {
     lab.cluster.wait_ready(TIMEOUT).unwrap();
     assert_eq!(
         lab.prints(2, &["guest", "set", "--cpus", "1"]),
-        "the guest has 1 processor\n"
+        "the guest has 1 vCPU\n"
     );
     lab.assert_digests_equal();
 }

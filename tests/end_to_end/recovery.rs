@@ -197,7 +197,7 @@ fn a_failover_that_drops_entries_is_mended_by_the_nodes() {
     wait_for_checkpoints(&lab, 1);
     let logs: String = (0..3).map(|index| lab.log(index)).collect();
     assert!(
-        logs.contains("written entries again") && !logs.contains("gives them up"),
+        logs.contains("has rewritten entries") && !logs.contains("discards them"),
         "{logs}"
     );
     lost_nothing(&lab, conversation);
@@ -269,9 +269,9 @@ fn hosts_are_lost_with_and_without_the_database() {
     all_wait(&lab);
     let (index, store) = (furthest(&lab), format!("sqlite:{}", root.join(new).display()));
     let recover = ["db", "recover", "--store", &store, "--accept-data-loss"];
-    lab.fails(index, &recover[..4], 65, "node node2 may have run later entries");
+    lab.fails(index, &recover[..4], 65, "node node2 may have executed later entries");
     assert!(!root.join(new).exists());
-    assert!(lab.prints(index, &recover).contains("name this database as `store`"));
+    assert!(lab.prints(index, &recover).contains("set `store` to this database"));
     kill_all(&mut lab);
     (0..3).for_each(|index| lab.edit(index, "cluster.toml", |text| text.replace(old, new)));
     start_all(&mut lab);
@@ -293,7 +293,7 @@ fn hosts_are_lost_with_and_without_the_database() {
     files(&lab, 0, "journal")
         .iter()
         .for_each(|file| fs::remove_file(file).unwrap());
-    lab.fails(0, &["db", "recover"], 65, "seconds that it has run, entries");
+    lab.fails(0, &["db", "recover"], 65, "seconds that it has executed, entries");
     let said = lab.prints(0, &["db", "recover", "--accept-data-loss"]);
     assert!(said.contains("to each host that has no copy"), "{said}");
     for index in [1, 2] {
@@ -383,7 +383,7 @@ fn damage_in_a_copy_of_the_disks_is_mended_while_the_guest_runs() {
     goes_on(&lab, &client, 20);
     let log = lab.log(victim);
     assert!(
-        log.contains("fetched again") || log.contains("checking all of the node's copy"),
+        log.contains("fetched again") || log.contains("verifying the node's whole copy"),
         "{log}"
     );
     ended_well(&lab, client);

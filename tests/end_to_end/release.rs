@@ -147,7 +147,7 @@ fn opens_without_the_old_program(guest: GuestKind) {
     site.keep_old_program(false);
     site.start_all();
     site.runs(NEW);
-    assert!(site.lab.log(0).contains("trying the entries after it"));
+    assert!(site.lab.log(0).contains("verifying the entries after it"));
     let conversation = site.converse();
     site.lab.goes_on(&conversation);
     // Beside nodes that have gone on, and perhaps from the same checkpoint.

@@ -59,7 +59,7 @@ fn survived(lab: &Lab, conversation: Conversation) {
     let outcome = (transcript.broken.as_deref(), transcript.bytes_lost());
     assert_eq!(outcome, (None, 0), "{}", lab.cluster.describe());
     assert!(
-        (0..3).all(|index| !lab.log(index).contains("no UDP")),
+        (0..3).all(|index| !lab.log(index).contains("UDP is unavailable")),
         "each process got the port"
     );
     eprintln!("longest gap: {:?}", transcript.longest_gap(None));
@@ -161,10 +161,10 @@ fn a_version_that_differs_or_a_node_that_was_away_takes_the_whole_state() {
     };
     lab.cluster.wait_for("the difference", TIMEOUT, differs).unwrap();
     fails(&lab, &["2.0", "--key", key], 75, "first difference");
-    lab.prints(0, &["upgrade", "2.0", "--may-differ", "--key", key]);
+    lab.prints(0, &["upgrade", "2.0", "--allow-divergence", "--key", key]);
     lab.cluster.start_node(2).unwrap();
     all_run(&lab, "2.0", "2.0", Process::Running);
-    let copied = [0, 1, 2].map(|index| lab.log(index).contains("took the whole state"));
+    let copied = [0, 1, 2].map(|index| lab.log(index).contains("copied the whole state"));
     assert_eq!(copied, [false, true, true]);
     survived(&lab, conversation);
 }

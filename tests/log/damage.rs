@@ -18,7 +18,7 @@ const DAMAGES: [(&str, &str, bool); 7] = [
     // Other bytes that are zstd: those of another block.
     (
         "UPDATE content SET data = (SELECT c.data FROM content c WHERE c.hash <> content.hash LIMIT 1) WHERE hash = ?1",
-        "do not have its hash",
+        "do not match its hash",
         true,
     ),
     (

@@ -81,7 +81,7 @@ async fn public_authorities_are_not_enough_without_the_name() {
         let url = format!("postgresql://u@192.0.2.1/d?{how}");
         let refused = open(&url, "m", TIMEOUT, Missing::Refuse).await;
         assert!(
-            matches!(&refused, Err(LogError::Url(why)) if why.contains("anybody has")),
+            matches!(&refused, Err(LogError::Url(why)) if why.contains("anybody can get")),
             "{how}: {refused:?}"
         );
     }

@@ -100,7 +100,7 @@ fn an_old_program_that_is_installed_later_does_not_get_the_machine() {
 /// The first machine is read from the old tables, the second from the new ones.
 fn both_are_converted(database: Database, line: &str, [end, answer]: [&str; 2]) {
     let Some(site) = Site::of(OLD, database) else { return };
-    let kept = "goes on with its disks, its memory and its processor";
+    let kept = "resumes with its disks, memory and vCPU state";
     let upgraded = format!("upgraded from version 3 to {SCHEMA_VERSION}");
     says(
         &site.ends("tiny", line, 0),
@@ -284,13 +284,13 @@ fn a_conversion_that_cannot_finish_changes_nothing() {
     );
     let without_settings = format!("-c none.toml db migrate --store {}", site.store());
     let done = site.command("tiny", &without_settings).output().unwrap();
-    says(&said(&done), &["only their settings can convert them: door, tiny"]);
+    says(&said(&done), &["converting them needs their own settings: door, tiny"]);
 
     site.edit("tiny/cluster.toml", "ram_mb = 32", "ram_mb = 64");
-    refused(LOSING, 78, &["another guest"]);
+    refused(LOSING, 78, &["a different guest"]);
     site.edit("tiny/cluster.toml", "ram_mb = 64", "ram_mb = 32");
     site.edit("tiny/root.img", "an image", "an other");
-    refused(LOSING, 78, &["another guest"]);
+    refused(LOSING, 78, &["a different guest"]);
     site.edit("tiny/root.img", "an other", "an image");
 
     site.sql("UPDATE heartbeat SET written = datetime('now')");

@@ -14,6 +14,8 @@ pub type Offered = BTreeSet<String>;
 
 /// Commands that no help lists. Units and nodes run them.
 const HIDDEN: [&str; 5] = ["tap", "uplinks", "lan", "man", "guard"];
+/// Old names of flags, which no help lists.
+const ALIASES: [&str; 1] = ["upgrade --may-differ"];
 const WITH_JSON: [&str; 9] = [
     "status",
     "status --from-database",
@@ -58,6 +60,10 @@ pub fn of_command_line(site: &Site) -> Offered {
                 _ => {}
             }
         }
+    }
+    for alias in ALIASES {
+        let done = site.command("door", &format!("{alias} -h")).output().unwrap();
+        offered.extend(done.status.success().then(|| format!("flag quorate {alias}")));
     }
     offered
 }

@@ -349,10 +349,7 @@ fn a_breakpoint_stops_whichever_processor_reaches_it() {
     ];
     let text = Server::start(&site, 0).gdb(&symbols, &commands);
     assert!(answer(&text, "continue", 0).contains("in identity"), "{text}");
-    assert!(
-        answer(&text, "monitor processors", 0).contains("* processor 3"),
-        "{text}"
-    );
+    assert!(answer(&text, "monitor processors", 0).contains("* vCPU 3"), "{text}");
     let digest = hex::encode(site.seen[60].digest);
     assert!(answer(&text, "monitor entry", 0).contains(&digest), "{text}");
 }

@@ -29,7 +29,7 @@ fn every_failure_has_its_words_and_its_code() {
         (
             &["--to", "soon"][..],
             64,
-            &["\"soon\" is not a moment", "2026-11-28T07:00:00Z", "-10s"][..],
+            &["\"soon\" is not a point in time", "2026-11-28T07:00:00Z", "-10s"][..],
         ),
         (&["--memory", "12"], 64, &["ADDRESS:LENGTH"]),
         (
@@ -39,7 +39,7 @@ fn every_failure_has_its_words_and_its_code() {
         ),
         (&["--disk", "0", "--out", "disk.img"], 64, &["no disk 0"]),
         (&["--disk", "0"], 64, &["--out"]),
-        (&["--out", "x"], 64, &["nothing to write"]),
+        (&["--out", "x"], 64, &["needs something to write"]),
         (&["--times"], 64, &["--console"]),
         (&["--store", "sqlite:x"], 64, &["--fork"]),
         (&["--fork", "What If"], 64, &["a-z, 0-9 and -"]),
@@ -47,18 +47,21 @@ fn every_failure_has_its_words_and_its_code() {
         (
             &["--to", &beyond],
             65,
-            &[&format!("no entry {beyond}: its last one is {last}"), "earlier moment"],
+            &[
+                &format!("no entry {beyond}: its last one is {last}"),
+                "earlier point in time",
+            ],
         ),
         (
             &["--to", "2026-11-28T06:59:59Z"],
             65,
             &[
                 "2026-11-28T06:59:59",
-                "begins with entry 0, at 2026-11-28T07:00:00",
-                "later moment",
+                "starts with entry 0, at 2026-11-28T07:00:00",
+                "later point in time",
             ],
         ),
-        (&["--to", "-1day"], 65, &["2026-11-27T07:00", "later moment"]),
+        (&["--to", "-1day"], 65, &["2026-11-27T07:00", "later point in time"]),
         (&["--capture", "cluster.toml"], 75, &["cluster.toml", "new file"]),
         (
             &["--memory", "0x20000000:4", "--out", "no/such/folder"],
@@ -71,7 +74,7 @@ fn every_failure_has_its_words_and_its_code() {
     assert!(!site.path("disk.img").exists());
 
     edit(&site, "cluster.toml", "tcp/1-65535", "tcp/1-65534");
-    site.fails(&[], 78, &["the log was begun with other settings"]);
+    site.fails(&[], 78, &["the log was created with different settings"]);
     edit(&site, "cluster.toml", "tcp/1-65534", "tcp/1-65535");
     edit(&site, "cluster.toml", "machine = \"door\"", "machine = \"window\"");
     site.fails(&[], 78, &["no machine \"window\"; there are: door"]);
@@ -132,7 +135,7 @@ fn a_host_without_room_for_the_disk_ends_the_program() {
     let output = boot("ulimit -f 2048;");
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(75), "{stderr}");
-    for word in [folder.path().to_str().unwrap(), "cannot be stored", "this node ends"] {
+    for word in [folder.path().to_str().unwrap(), "cannot be stored", "this node exits"] {
         assert!(stderr.contains(word), "{stderr:?} holds {word:?}");
     }
     let output = boot("");

@@ -56,7 +56,7 @@ fn a_fork_runs(store: Store, into: &str) {
     let arguments = ["--to", &moment, "--fork", "what-if", "--store", &fork_store];
     let text = site.replay(&arguments);
     for word in [
-        &format!("what-if goes on from entry {at} of door, "),
+        &format!("what-if continues from entry {at} of door, "),
         "ip tuntap add fork",
         "quorate run --config ",
         "what-if/node.toml",

@@ -214,7 +214,7 @@ fn the_program_explains_entries() {
     ] {
         assert!(typed.contains(word), "{typed} holds {word:?}");
     }
-    assert!(show(0, &[]).contains("genesis: the machine is switched on"));
+    assert!(show(0, &[]).contains("genesis: the machine is powered on"));
     let frame = |entry: &&quorate::log::Entry| {
         let first = entry.inputs.first().map(|input| &input.payload);
         matches!(first, Some(quorate::log::Payload::Frame { .. }))
@@ -283,7 +283,7 @@ fn the_browser_console_replays_no_unsigned_entry() {
         return;
     };
     create_key_file(&site.path("cluster.key")).unwrap();
-    for (log, wanted) in [(site.entries[0].chain.0, "not signed"), ([0; 32], "another log")] {
+    for (log, wanted) in [(site.entries[0].chain.0, "not signed"), ([0; 32], "a different log")] {
         let (keys, files) = (&site.config.keys(log).unwrap(), site.files());
         let mut seeker = Seeker::new(
             site.source(),

@@ -345,7 +345,8 @@ fn room(config: &Config, runs: bool) -> Vec<Finding> {
                 let found = format!(
                     "{found}, but the guest may write {written} MiB to its disks, and has {memory} MiB of memory"
                 );
-                let remedy = format!("provide {needed} MiB for the node's local copy; the node exits when the disk is full");
+                let remedy =
+                    format!("provide {needed} MiB for the node's local copy; the node exits when the disk is full");
                 Finding::new(&about, found, Verdict::Look, &remedy)
             } else {
                 Finding::good(&about, found)

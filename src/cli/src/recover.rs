@@ -249,7 +249,9 @@ impl Own<'_> {
                 .and_then(|peer| peer.known)
             {
                 Some(known) if known > last.index.0.max(reached.index.0) => {
-                    losses.push(format!("node {name} has executed entry {known}, but its copy lacks that entry"));
+                    losses.push(format!(
+                        "node {name} has executed entry {known}, but its copy lacks that entry"
+                    ));
                 }
                 None if served && id != self.config.me => {
                     losses.push(format!(

@@ -91,9 +91,7 @@ fn memory(socket: &Path) -> Result<MemoryStatus, Failure> {
 
 fn cpus(socket: &Path) -> Result<CpuCount, Failure> {
     let status = Client::connect(socket)?.status()?;
-    status
-        .cpus
-        .ok_or_else(|| cannot_change(&status, "processors", "cpus_max"))
+    status.cpus.ok_or_else(|| cannot_change(&status, "vCPUs", "cpus_max"))
 }
 
 /// Why `status` says nothing of `what`, which the setting `key` lets change.
@@ -270,8 +268,8 @@ mod tests {
         let expected = [
             "b lacks 1 MiB on its host (1899 free, 1900 needed)",
             "c lacks 800 MiB on a host with 2 nodes (3000 free, 3800 needed)",
-            "d lacks 1000 MiB in its control group (900 free, 1900 needed)",
-            "e does not say what it has free",
+            "d lacks 1000 MiB in its cgroup (900 free, 1900 needed)",
+            "e does not report its free memory",
         ];
         assert_eq!(lacks(&memory, 2000 << 20), expected);
         let exit = |mib: u64, force| check_ram(&memory, mib << 20, force).err().map(|failure| failure.exit);

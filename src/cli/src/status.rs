@@ -230,7 +230,7 @@ fn show(status: &Status) -> String {
         ),
     );
     if let Some(cpus) = status.cpus {
-        row("processors", processors(cpus));
+        row("vCPUs", processors(cpus));
     }
     if let Some(memory) = &status.memory {
         row("memory", memory.to_string());

@@ -32,7 +32,7 @@ pub(super) struct UpgradeArgs {
     #[arg(long, conflicts_with_all = ["to", "try_it", "may_differ"])]
     cancel: bool,
     /// Switch even if the version computes different states; the guest is paused while its memory is copied
-    #[arg(long, conflicts_with = "try_it")]
+    #[arg(long = "allow-divergence", alias = "may-differ", conflicts_with = "try_it")]
     may_differ: bool,
     /// Timeout for the nodes to respond
     #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "300")]
@@ -200,7 +200,10 @@ impl Upgrade<'_> {
         let is_over = |status: &UpgradeStatus| {
             status.trial.is_none() && matches!(status.process, Process::Running | Process::StandsIn)
         };
-        let status = self.wait_until("the switch was not committed: a node's shadow process may have failed or fallen behind", is_over)?;
+        let status = self.wait_until(
+            "the switch was not committed: a node's shadow process may have failed or fallen behind",
+            is_over,
+        )?;
         let version = &self.version;
         match status.process {
             _ if status.version.as_ref() != Some(version) => Err(Failure::new(

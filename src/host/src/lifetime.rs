@@ -16,7 +16,5 @@ pub fn end_with(parent: u32) -> io::Result<()> {
     if i32::try_from(parent).is_ok_and(|parent| getppid() == Pid::from_raw(parent)) {
         return Ok(());
     }
-    Err(io::Error::other(format!(
-        "parent process {parent} has exited"
-    )))
+    Err(io::Error::other(format!("parent process {parent} has exited")))
 }

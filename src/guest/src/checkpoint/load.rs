@@ -259,7 +259,9 @@ pub async fn guest(
     let digest = guest.current_digest();
     if (digest.index, digest.digest) != (index, header.digest) {
         let (found, expected) = (hex::encode(digest.digest), hex::encode(header.digest));
-        return Err(damaged(format!("its digest is {found}, but {expected} was stored with it")));
+        return Err(damaged(format!(
+            "its digest is {found}, but {expected} was stored with it"
+        )));
     }
     let ms = begun.elapsed().as_millis();
     info!(entry = index.0, blocks = count, ms, "checkpoint loaded");

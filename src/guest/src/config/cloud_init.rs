@@ -203,15 +203,15 @@ mod tests {
         }
         for (bad, what) in [
             ("\u{feff}#cloud-config\n", "BOM"),
-            ("packages: [curl]", "begins neither"),
-            ("# cloud-config\npackages: [curl]", "begins neither"),
+            ("packages: [curl]", "starts with neither"),
+            ("# cloud-config\npackages: [curl]", "starts with neither"),
             ("#cloud-config\npackages: [curl\nruncmd: []\n", "line "),
             ("#cloud-config\nusers:\n\t- a\n", "line 3"),
             ("#cloud-config\n- curl\n", "line 2: not a list of keys"),
             ("#cloud-config\ncurl\n", "line 2: not a list of keys"),
             (
                 "#cloud-config\nruncmd: [a]\nusers: [{a: {runcmd: 1}}]\nruncmd: [b]\n",
-                "line 4: runcmd is there twice",
+                "line 4: runcmd appears twice",
             ),
         ] {
             let error = check_user_data(bad).expect_err(bad);
@@ -236,7 +236,7 @@ mod tests {
         ] {
             assert!(check_ssh_key(bad).is_err(), "{bad}");
         }
-        assert!(check_ssh_key("-----BEGIN OPENSSH PRIVATE KEY-----").is_err_and(|what| what.contains("never")));
+        assert!(check_ssh_key("-----BEGIN OPENSSH PRIVATE KEY-----").is_err_and(|what| what.contains("private key")));
         assert!(is_host_name("a.example") && !is_host_name("a..b") && !is_host_name("-a") && !is_host_name("a b"));
     }
 }

@@ -338,7 +338,9 @@ pub(super) struct ClusterFile {
     network: Spanned<OneOrMore<NetworkTable>>,
     #[serde(default)]
     timing: Timing,
+    #[serde(alias = "failure_detection")]
     detect: Option<Spanned<Detect>>,
+    #[serde(alias = "wan")]
     apart: Option<Spanned<Apart>>,
     web: Option<Spanned<WebTable>>,
     #[serde(default)]

@@ -176,6 +176,7 @@ pub(super) struct GuestTable {
     cpus: Option<Spanned<Bounded<1, { CPUS_MAX as u64 }>>>,
     cpus_max: Option<Spanned<Bounded<1, { CPUS_MAX as u64 }>>>,
     ram_max_mb: Option<Spanned<Bounded<1, { RAM_BYTES_MAX >> 20 }>>>,
+    #[serde(alias = "cluster_info")]
     aware: Option<Spanned<bool>>,
     virtio: Option<Spanned<Transport>>,
     #[serde(default)]
@@ -196,6 +197,7 @@ struct DiskTable {
     #[serde(default)]
     read_only: bool,
     size_mb: Option<Bounded<1, DISK_MB_MAX>>,
+    #[serde(alias = "write_quota_mb")]
     written_max_mb: Option<Bounded<1, DISK_MB_MAX>>,
     blake3: Option<Blake3>,
 }

@@ -136,7 +136,7 @@ pub(super) struct NetworkTable {
     forward: Option<Spanned<Vec<ForwardRule>>>,
     dns: Option<Spanned<Vec<Spanned<IpAddr>>>>,
     egress: Option<Egress>,
-    #[serde(default)]
+    #[serde(default, alias = "output_commit")]
     release: Release,
     flows_max: Option<Spanned<Bounded<16, 1_000_000>>>,
     mtu: Option<Spanned<Bounded<576, 1500>>>,

@@ -343,9 +343,9 @@ struct TapTable {
     watch_links: Vec<Spanned<String>>,
     #[serde(default)]
     need_links: NeedLinks,
-    #[serde(default)]
+    #[serde(default, alias = "deny_outbound")]
     refuse: Option<Spanned<Vec<IpNetwork>>>,
-    #[serde(default)]
+    #[serde(default, alias = "allow_outbound")]
     reach: Option<Spanned<Vec<IpNetwork>>>,
 }
 
@@ -466,11 +466,7 @@ fn resolve_taps(
     let tables = several::all(tables);
     let cards = cluster.networks.len();
     if tables.len() != cards {
-        let what = format!(
-            "{} for the {cards} NICs of machine {:?}",
-            tables.len(),
-            cluster.machine
-        );
+        let what = format!("{} for the {cards} NICs of machine {:?}", tables.len(), cluster.machine);
         let fix = "add a [[tap]] for each [[network]] of cluster.toml, in the same order";
         return Err(source.wrong(&Spanned::new(span, ()), "tap", what, fix));
     }

@@ -1,3 +1,4 @@
+mod aliases;
 mod mistakes;
 mod web;
 
@@ -242,7 +243,7 @@ fn each_network_card_has_a_network_and_a_tap() {
     for (error, found) in [
         (
             node(&text.replace("name = \"tap0\"\n", &format!("name = \"tap0\"\n{PLANT_TAP}"))).map(drop),
-            "tap: 2 for the 1 network cards",
+            "tap: 2 for the 1 NICs",
         ),
         (
             node(&both.replace("tap1", "tap0")).map(drop),
@@ -250,7 +251,7 @@ fn each_network_card_has_a_network_and_a_tap() {
         ),
         (
             node(&both.replace("name = \"tap1\"\n", "name = \"tap1\"\nrefuse = [\"192.0.2.0/24\"]\n")).map(drop),
-            "tap.refuse, tap.reach: in mode l2 quorate does not look",
+            "tap.refuse, tap.reach: in mode l2, quorate does not filter",
         ),
         (cluster(&same).map(drop), "network: 10.77.0.2/16 overlaps 10.77.0.2/24"),
         (
@@ -267,7 +268,7 @@ fn each_network_card_has_a_network_and_a_tap() {
                 "mac = [\"02:00:00:00:00:01\", \"02:00:00:00:00:02\"]\nboard =",
             ))
             .map(drop),
-            "guest.mac: 02:00:00:00:00:02 is one address too many",
+            "guest.mac: 02:00:00:00:00:02 is one MAC address more",
         ),
     ] {
         let error = error.expect_err(found).to_string();
@@ -405,7 +406,7 @@ fn a_guest_boots_exactly_one_thing() {
         ),
         (
             "kernel = \"k\"\ncommand_line = \"a\\nb\"",
-            "guest.command_line: holds a control character",
+            "guest.command_line: contains a control character",
         ),
         (
             "kernel = \"k\"\nram_mb = 0",
@@ -421,7 +422,7 @@ fn a_guest_boots_exactly_one_thing() {
         ),
         (
             "firmware = \"f\"\ncpus = 2",
-            "guest.cpus: the board mps2-an385 has one processor",
+            "guest.cpus: the board mps2-an385 has only one vCPU",
         ),
         (
             "firmware = \"f\"\ncpus = 3\ncpus_max = 2",

@@ -152,6 +152,7 @@ pub enum Egress {
     /// One ready node, by a hash of the flow.
     FlowHash,
     /// The first ready node.
+    #[serde(alias = "first-ready")]
     Leader,
 }
 

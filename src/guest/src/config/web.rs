@@ -72,6 +72,7 @@ pub(super) struct WebTable {
     certificate: PathBuf,
     key_file: PathBuf,
     port: Option<NonZeroU16>,
+    #[serde(alias = "history_s")]
     past_s: Option<Bounded<0, 86_400>>,
     #[serde(default)]
     revoked: Vec<Spanned<String>>,
@@ -133,7 +134,8 @@ pub(super) fn resolve(source: &Source, at: &Spanned<WebTable>, all: &[ClusterNod
         let url = url.unwrap_or_else(|| format!("https://{listen}"));
         let Some(url) = origin(&url).filter(|url| nodes.values().all(|other| other.url != *url)) else {
             let what = format!("a browser cannot tell from {url:?} how to reach node {name}");
-            let fix = format!("set url = \"https://HOST:PORT\" in [web.node.{name}], with a different URL for each node");
+            let fix =
+                format!("set url = \"https://HOST:PORT\" in [web.node.{name}], with a different URL for each node");
             return Err(source.wrong(at, "web.node.url", what, fix));
         };
         nodes.insert(name.clone(), WebNode { listen, url });

@@ -265,7 +265,7 @@ mod test {
 
         let first = explain(&genesis, None, 90, &[]).to_string();
         assert!(
-            first.contains("genesis: the machine is switched on; settings abababab"),
+            first.contains("genesis: the machine is powered on; settings abababab"),
             "{first}"
         );
         assert!(first.ends_with("90 bytes in the database, no inputs"), "{first}");

@@ -69,7 +69,7 @@ fn what_does_not_start_says_why() {
         (&b"\x1f\x8b\x08"[..], "unpacked", "gunzip"),
         (
             b"\x7fELF\x02\x01\x01\0\0\0\0\0\0\0\0\0\x02\0\x3e\0",
-            "processor",
+            "CPU architecture",
             "Cortex-M0",
         ),
         (&[0; 4096], "neither a boot loader", "kernel"),

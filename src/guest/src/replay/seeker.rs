@@ -63,7 +63,10 @@ impl<'a> Seeker<'a> {
             },
         ) = (self.source.first()?, self);
         if genesis.chain.0 != trust.keys.log() {
-            return Err(damaged(genesis.index, "it belongs to a different log than this node follows"));
+            return Err(damaged(
+                genesis.index,
+                "it belongs to a different log than this node follows",
+            ));
         }
         files.check(cluster, &genesis)?;
         let (definition, networks) = (files.definition(cluster, &genesis), networks(cluster));

@@ -92,7 +92,7 @@ fn moments_are_found() {
     ] {
         let error = at(text).unwrap_err().to_string();
         assert!(
-            error.contains(wanted) && error.contains("begins with entry 0, at 1970-01-01T00:01:40"),
+            error.contains(wanted) && error.contains("starts with entry 0, at 1970-01-01T00:01:40"),
             "{error}"
         );
     }

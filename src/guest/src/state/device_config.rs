@@ -106,7 +106,7 @@ impl fmt::Display for Part {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Part::Disk(number) => write!(to, "disk {number}"),
-            Part::Card(number) => write!(to, "card {number}"),
+            Part::Card(number) => write!(to, "NIC {number}"),
         }
     }
 }
@@ -231,7 +231,7 @@ impl DeviceConfig {
             return Err(DeviceConfigError::Fixed);
         }
         for (what, guest, settings) in [
-            ("cards", self.cards.len(), settings.cards.len()),
+            ("NICs", self.cards.len(), settings.cards.len()),
             ("disks", self.disks.len(), settings.disks.len()),
         ] {
             if settings < guest {

@@ -132,7 +132,12 @@ impl Responder {
             let has_ipv6 = claim.prefix.is_some() || claim.addresses.iter().any(IpAddr::is_ipv6);
             match Lan::open(interface.index, interface.mac, has_ipv6) {
                 Ok(lan) => {
-                    info!(interface = interface.name, addresses = ?claim.addresses, "external addresses float on this host's network");
+                    let addresses: Vec<String> = claim.addresses.iter().map(IpAddr::to_string).collect();
+                    info!(
+                        interface = interface.name,
+                        addresses = addresses.join(","),
+                        "external addresses float on this host's network"
+                    );
                     self.lans.push((new, lan));
                     self.announcements = Announcements::begin();
                 }

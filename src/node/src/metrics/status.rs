@@ -78,7 +78,12 @@ impl Collected {
             status.stopped.is_some(),
         )?;
         self.disks(to)?;
-        counter(to, "instructions", "Instructions that the guest has executed", status.executed)
+        counter(
+            to,
+            "instructions",
+            "Instructions that the guest has executed",
+            status.executed,
+        )
     }
 
     fn disks(&self, to: &mut DescriptorEncoder) -> fmt::Result {
@@ -93,13 +98,13 @@ impl Collected {
             values.collect::<Vec<_>>()
         };
         let (written, max) = (of(|disk| disk.written_bytes), of(|disk| disk.written_bytes_max));
-        labelled(to, "disk_written_bytes", "Bytes of the disk that the guest has written", written)?;
         labelled(
             to,
-            "disk_written_max_bytes",
-            "Write quota of the disk, in bytes",
-            max,
-        )
+            "disk_written_bytes",
+            "Bytes of the disk that the guest has written",
+            written,
+        )?;
+        labelled(to, "disk_written_max_bytes", "Write quota of the disk, in bytes", max)
     }
 
     /// As this node sees it.
@@ -143,7 +148,12 @@ impl Collected {
                 .map(|peer| ([("of", peer.node.as_str())], peer.traffic))
         };
         let round_trips = peers().filter_map(|(of, traffic)| Some((of, traffic.round_trip_us? as f64 / 1e6)));
-        labelled(to, "link_round_trip_seconds", "Round-trip time to another node", round_trips)?;
+        labelled(
+            to,
+            "link_round_trip_seconds",
+            "Round-trip time to another node",
+            round_trips,
+        )?;
         let sent = peers().map(|(of, traffic)| (of, traffic.bytes_out));
         counters(to, "link_sent_bytes", "Bytes sent to another node", sent)?;
         let received = peers().map(|(of, traffic)| (of, traffic.bytes_in));
@@ -179,7 +189,12 @@ impl Collected {
         )?;
         counter(to, "inputs", "Inputs of all nodes that are in the log", status.inputs)?;
         counter(to, "log_written_bytes", "Bytes of the log's entries", status.log_bytes)?;
-        flag(to, "store_up", "Whether the database is reachable", status.store_available)?;
+        flag(
+            to,
+            "store_up",
+            "Whether the database is reachable",
+            status.store_available,
+        )?;
         counter(
             to,
             "store_statements",

@@ -31,7 +31,9 @@ pub enum NodeError {
     #[error("the log's first entry cannot be read: {0}; check it with `quorate db check`")]
     Genesis(#[from] CodecError),
     /// Another node runs under this one's number.
-    #[error("node {other} has the same number as this node, {me}: their cluster.toml files list the nodes in different orders")]
+    #[error(
+        "node {other} has the same number as this node, {me}: their cluster.toml files list the nodes in different orders"
+    )]
     Order {
         /// What the other one's file calls it.
         other: String,

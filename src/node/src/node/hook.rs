@@ -1,6 +1,5 @@
 //! Hooks: the operator's programs, which a node runs on certain events, in the background and for a limited time.
 
-use std::ffi::OsString;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -92,11 +91,13 @@ impl Run {
     /// Start it and come back at once; what becomes of it is logged.
     pub(super) fn start(self) {
         tokio::spawn(async move {
-            let program: OsString = self.program.clone().into();
+            let program = self.program.display().to_string();
             match self.run(TIME_MAX).await {
-                Ended::Well => info!(?program, "the hook has run"),
-                Ended::Badly(why) => warn!(?program, why, "the hook failed"),
-                Ended::Killed => warn!(?program, after = ?TIME_MAX, "the hook timed out and was killed"),
+                Ended::Well => info!(program, "the hook has run"),
+                Ended::Badly(why) => warn!(program, why, "the hook failed"),
+                Ended::Killed => {
+                    warn!(program, after = %format_args!("{}s", TIME_MAX.as_secs()), "the hook timed out and was killed")
+                }
             }
         });
     }

@@ -34,6 +34,7 @@ mod room;
 pub mod scheduling;
 mod start;
 mod statistics;
+mod transitions;
 mod upgrade;
 mod uplinks;
 pub mod uploader;
@@ -307,7 +308,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 }
             }
             Action::Role(role, cause) => {
-                info!(?role, ?cause, "role changed");
+                transitions::log_role(&self.admin.config().cluster, role, cause);
                 self.look_at_executor();
             }
             Action::Evicted(index) => return Err(Stop::Evicted(index)),
@@ -392,12 +393,12 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     fn peer(&mut self, event: PeerEvent) -> Result<(), Stop> {
         let event = match event {
             PeerEvent::Up(node) => {
-                info!(node = node.0, "peer link up");
+                info!(node = %self.admin.node_name(node), "peer link up");
                 self.known.hear(self.peers.addresses());
                 Event::PeerUp(node)
             }
             PeerEvent::Down(node) => {
-                warn!(node = node.0, "peer link down");
+                warn!(node = %self.admin.node_name(node), "peer link down");
                 self.executor.hurry(); // its connections may come here
                 Event::PeerDown(node)
             }
@@ -482,7 +483,10 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             return Ok(());
         }
         self.edge_fit = fit;
-        info!(fit, "uplink state changed");
+        match fit {
+            true => info!(fit, "the uplink and the TAPs are up"),
+            false => info!(fit, "an uplink or a TAP is down"),
+        }
         self.handle(Event::Edge { fit })
     }
 
@@ -496,7 +500,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         if readiness.may_emit() {
             self.gate.set_ready(true);
         }
-        info!(readiness = ?own, "readiness changed");
+        transitions::log_readiness(own);
         let state = NodeState::from(readiness);
         self.watched.tell(readiness == Readiness::Ready, &state.to_string());
         match readiness {

@@ -154,7 +154,7 @@ impl ExecutorPriority {
             .try_for_each(|thread| set_thread_priority_and_policy(thread.as_pthread_t(), ThreadPriority::Max, policy))
         {
             Ok(()) => self.yields.0.store(yields, Ordering::Relaxed),
-            Err(error) => tracing::debug!(?error, yields, "cannot change the executor's scheduling"),
+            Err(error) => tracing::debug!(%error, yields, "cannot change the executor's scheduling"),
         }
         let _ = own.and_then(|own| setpriority_process(None, own)); // it was allowed to be so nice
     }

@@ -128,7 +128,9 @@ async fn serve(
             }
             Ended::TapGone => error!("the TAP was removed: waiting for it"),
             Ended::CopyRemoved => error!("files of this node's copy were removed: loading the machine again"),
-            Ended::OtherBuild(node) => error!("{node} runs a different build: this node leaves the cluster until the builds match"),
+            Ended::OtherBuild(node) => {
+                error!("{node} runs a different build: this node leaves the cluster until the builds match")
+            }
         }
         again = true;
         watched::wait_for("loading the last agreed state again");

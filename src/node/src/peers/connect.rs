@@ -45,6 +45,8 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(10);
 /// What all tasks of this module share.
 pub(super) struct Shared {
     pub(super) config: PeersConfig,
+    /// The names of the nodes, by their number.
+    names: Vec<String>,
     pub(super) counters: Counters,
     complaints: Complaints,
     /// It closes with the tasks, so that the port is free again.
@@ -75,7 +77,7 @@ struct Slot {
 }
 
 impl Shared {
-    pub(super) fn new(config: PeersConfig, udp: Option<&Arc<UdpSocket>>) -> Shared {
+    pub(super) fn new(config: PeersConfig, names: Vec<String>, udp: Option<&Arc<UdpSocket>>) -> Shared {
         let others = config.nodes.iter().filter(|(node, _)| *node != config.me);
         let peers = others
             .map(|(node, address)| {
@@ -92,10 +94,17 @@ impl Shared {
         Shared {
             udp: udp.map(Arc::downgrade).unwrap_or_default(),
             config,
+            names,
             counters: Counters::default(),
             complaints: Complaints::default(),
             peers,
         }
+    }
+
+    /// What messages call `node`.
+    fn name(&self, node: NodeId) -> String {
+        let name = self.names.get(usize::from(node.0));
+        name.cloned().unwrap_or_else(|| format!("#{}", node.0))
     }
 
     pub(super) fn send(&self, to: NodeId, frame: &Frame) {
@@ -105,7 +114,7 @@ impl Shared {
             Ok(()) => count(&self.counters.messages_out),
             Err(super::link::Overflow) => {
                 count(&self.counters.links_overflowed);
-                tracing::warn!(peer = to.0, "the peer does not read its messages: link dropped");
+                tracing::warn!(peer = %self.name(to), "the peer does not read its messages: link dropped");
             }
         }
     }
@@ -144,14 +153,14 @@ impl Shared {
         let (me, node) = (self.config.me, hello.node);
         if let Some(expected) = expected.filter(|expected| *expected != node) {
             return Err(Refusal::WrongNode {
-                expected: expected.0,
-                got: node.0,
+                expected: self.name(expected),
+                got: self.name(node),
             });
         }
         let peer = self.peers.get(&node).ok_or(Refusal::Unknown(node.0))?;
         // Of two nodes the one listed first dials, and the other one knocks.
         if expected.is_none() && (node < me) != (hello.purpose == Purpose::Link) {
-            return Err(Refusal::WrongSide(node.0));
+            return Err(Refusal::WrongSide(self.name(node)));
         }
         if hello.engine != self.config.engine {
             return Err(Refusal::Engine {
@@ -167,12 +176,12 @@ impl Shared {
             });
         }
         if hello.log != self.config.log {
-            return Err(Refusal::Log(node.0));
+            return Err(Refusal::Log(self.name(node)));
         }
         let mut slot = peer.slot();
         if hello.incarnation < slot.incarnation {
             return Err(Refusal::Stale {
-                node: node.0,
+                node: self.name(node),
                 newest: slot.incarnation,
                 got: hello.incarnation,
             });
@@ -342,7 +351,7 @@ async fn keep_link(shared: &Shared, node: NodeId, events: &mpsc::Sender<PeerEven
                 }
             }
             // Nobody there: the ordinary case while a node is down, and no reason for a complaint.
-            Err(HandshakeError::Connect(error)) => tracing::debug!(peer = node.0, %error, "cannot connect"),
+            Err(HandshakeError::Connect(error)) => tracing::debug!(peer = %shared.name(node), %error, "cannot connect"),
             Err(error) => shared.complain(peer.address, &error),
         }
         tokio::select! {
@@ -355,7 +364,7 @@ async fn keep_link(shared: &Shared, node: NodeId, events: &mpsc::Sender<PeerEven
 /// Tells `node`, which is to dial us, that we have started.
 async fn knock(shared: &Shared, node: NodeId) {
     if let Err(error) = dial(shared, node, Purpose::Knock).await {
-        tracing::debug!(peer = node.0, %error, "cannot reach the peer; the peer will connect when it can");
+        tracing::debug!(peer = %shared.name(node), %error, "cannot reach the peer; the peer will connect when it can");
     }
 }
 
@@ -402,14 +411,14 @@ async fn serve(shared: &Shared, channel: Channel, hello: &Hello, events: &mpsc::
         slot.link = Some(Arc::clone(&link));
     }
     count(&shared.counters.links_up);
-    tracing::info!(peer = node.0, incarnation = hello.incarnation, version = %hello.version, "peer link up");
+    tracing::info!(peer = %shared.name(node), incarnation = hello.incarnation, version = %hello.version, "peer link up");
     let ours = &shared.config.processor;
     let (only_there, only_here) = (without(&hello.processor, ours), without(ours, &hello.processor));
     if !(only_there.is_empty() && only_here.is_empty()) {
         tracing::info!(
-            peer = node.0,
-            ?only_there,
-            ?only_here,
+            peer = %shared.name(node),
+            only_there = only_there.join(","),
+            only_here = only_here.join(","),
             "the host CPUs differ: both nodes compute the same results, but perhaps at different speeds"
         );
     }
@@ -427,14 +436,18 @@ async fn serve(shared: &Shared, channel: Channel, hello: &Hello, events: &mpsc::
         Ended::Garbled(_) => count(&shared.counters.links_garbled),
         Ended::Closed(_) | Ended::Shutdown => {}
     }
-    tracing::info!(peer = node.0, reason = %ended, "peer link down");
+    tracing::info!(peer = %shared.name(node), reason = %ended, "peer link down");
     // Fails only when the node shuts down.
     let _ = events.send(PeerEvent::Down(node)).await;
 }
 
 /// Those of `names` that `others` do not have.
-fn without<'a>(names: &'a [String], others: &[String]) -> Vec<&'a String> {
-    names.iter().filter(|name| !others.contains(name)).collect()
+fn without<'a>(names: &'a [String], others: &[String]) -> Vec<&'a str> {
+    names
+        .iter()
+        .filter(|name| !others.contains(name))
+        .map(String::as_str)
+        .collect()
 }
 
 fn tune(stream: &TcpStream) -> io::Result<()> {

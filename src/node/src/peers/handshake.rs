@@ -78,24 +78,22 @@ enum Answer {
 /// Why an authenticated node is not let in.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
-    #[error("node {0} is not in this cluster's list of nodes")]
+    #[error("node #{0} is not in this cluster's list of nodes")]
     Unknown(u16),
     #[error("node {got} answers at the address of node {expected}")]
-    WrongNode { expected: u16, got: u16 },
+    WrongNode { expected: String, got: String },
     #[error("node {0} must not open this link: of two nodes, the one listed first opens the link")]
-    WrongSide(u16),
+    WrongSide(String),
     #[error("the engine differs: {theirs:?} there, {ours:?} here; install the same build on every node")]
     Engine { ours: String, theirs: String },
     #[error("the settings differ: digest {theirs} there, {ours} here; compare `quorate check-config` on both nodes")]
     Settings { ours: String, theirs: String },
     #[error("node {0} follows a different log: its `store` names another database, or was changed")]
-    Log(u16),
-    #[error(
-        "node {node} failed to prove its identity: {error}; compare its key in `cluster.toml` on both nodes"
-    )]
-    Identity { node: u16, error: SignatureError },
+    Log(String),
+    #[error("the node {node} failed to prove its identity: {error}; compare its key in `cluster.toml` on both nodes")]
+    Identity { node: String, error: SignatureError },
     #[error("node {node} has been restarted (its newest incarnation is {newest}, this connection is from {got})")]
-    Stale { node: u16, newest: u64, got: u64 },
+    Stale { node: String, newest: u64, got: u64 },
 }
 
 /// Why a connection did not become a link.
@@ -162,7 +160,11 @@ async fn introduce(
     let theirs: Hello = channel.receive().await?;
     let node = theirs.node;
     let identity = config.keys.public().check_link(node, &channel.session, &theirs.proof);
-    let identity = identity.map_err(|error| Refusal::Identity { node: node.0, error });
+    let identity = identity.map_err(|error| {
+        let listed = config.nodes.iter().find(|(listed, _)| *listed == node);
+        let node = listed.map_or_else(|| format!("#{}", node.0), |(_, address)| format!("at {address}"));
+        Refusal::Identity { node, error }
+    });
     // Only who proved it is believed: `judge` remembers what it is told.
     if let Err(refusal) = identity.and_then(|()| judge(&theirs)) {
         channel.send(&Answer::Refused(refusal.to_string())).await?;

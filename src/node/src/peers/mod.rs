@@ -70,10 +70,19 @@ impl Peers {
         config: PeersConfig,
         shutdown: impl Future<Output = ()> + Send + 'static,
     ) -> io::Result<(PeersHandle, mpsc::Receiver<PeerEvent>)> {
+        Peers::start_named(config, Vec::new(), shutdown).await
+    }
+
+    /// Like [`Peers::start`]. Messages call the nodes by `names`, which are in the order of the nodes' numbers.
+    pub(crate) async fn start_named(
+        config: PeersConfig,
+        names: Vec<String>,
+        shutdown: impl Future<Output = ()> + Send + 'static,
+    ) -> io::Result<(PeersHandle, mpsc::Receiver<PeerEvent>)> {
         let listener = TcpListener::bind(config.listen).await?;
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
         let udp = connect::bind_udp(config.listen);
-        let shared = Arc::new(Shared::new(config, udp.as_ref()));
+        let shared = Arc::new(Shared::new(config, names, udp.as_ref()));
         tokio::spawn(connect::run(Arc::clone(&shared), (listener, udp), events, shutdown));
         Ok((PeersHandle { shared }, receiver))
     }

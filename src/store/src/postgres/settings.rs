@@ -199,7 +199,10 @@ mod test {
                 "postgresql://me:secret@a/db?sslmode=require&sslrootcert=/no/file",
                 "/no/file cannot be read",
             ),
-            ("postgresql://me:secret@a/db?sslmode=require&sslcert=/a", "go together"),
+            (
+                "postgresql://me:secret@a/db?sslmode=require&sslcert=/a",
+                "must be set together",
+            ),
             ("postgresql://me:secret@a,b,c:1,d/db?port=1,2", "port"),
             ("postgresql://me:secret@a/db?nonsense=1", "nonsense"),
             ("postgresql://me:secret@/db", "no host"),

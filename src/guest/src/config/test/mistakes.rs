@@ -53,7 +53,7 @@ fn mistakes_in_the_cluster_are_named_with_line_column_and_key() {
             "0.0.0.0:7100",
             12,
             8,
-            "not an address others can dial",
+            "not an address that other nodes can connect to",
         ),
         (
             "firmware = \"guest.elf\"",
@@ -67,7 +67,7 @@ fn mistakes_in_the_cluster_are_named_with_line_column_and_key() {
             "10.77.0.0/24",
             19,
             9,
-            "network.guest: 10.77.0.0/24 is not an address of a station",
+            "network.guest: 10.77.0.0/24 is not a host address",
         ),
         (
             "gateway = \"10.77.0.1\"",
@@ -103,7 +103,7 @@ fn mistakes_in_the_cluster_are_named_with_line_column_and_key() {
             "[network]\nprefix = \"2001:db8::/48\"\n",
             19,
             10,
-            "network.prefix: 2001:db8::/48 is not a network of 64 bits",
+            "network.prefix: 2001:db8::/48 is not a routable /64 network",
         ),
         (
             "[network]\n",
@@ -162,7 +162,7 @@ fn mistakes_in_the_cluster_are_named_with_line_column_and_key() {
             "mac = \"01:00:00:00:00:00\"\nboard = ",
             15,
             7,
-            "guest.mac: 01:00:00:00:00:00 is a group",
+            "guest.mac: 01:00:00:00:00:00 is a multicast",
         ),
     ];
     check_mistakes(CLUSTER, mistakes, |text| cluster(text).map(drop));
@@ -191,7 +191,7 @@ fn mistakes_in_the_node_are_named_with_line_column_and_key() {
             "tap0\"\nmac = \"02:00\"",
             6,
             7,
-            "tap.mac: \"02:00\" is not a station address",
+            "tap.mac: \"02:00\" is not a MAC address",
         ),
         ("[tap]", "[log]\nlevel = \"a=b=c\"\n[tap]", 5, 9, "log.level"),
         (

@@ -8,12 +8,12 @@ use crate::replay::{ReplayError, translate};
 
 const HELP: &str = "\
 monitor entry            where the guest is: entry of the log, agreed time, digest
-monitor entry N          go to the end of entry N, back or on
+monitor entry N          go to the end of entry N, backward or forward
 monitor entry +N | -N    the same, counted from here
 monitor inputs           what the entry feeds the guest
 monitor physical ADDRESS the physical address behind a virtual one
-monitor processors       where each processor is; gdb sees the one that runs next
-stepi runs straight-line code up to the next branch. Memory and registers cannot be written: `quorate replay --fork` makes
+monitor processors       where each vCPU is; gdb sees the one that runs next
+stepi runs straight-line code up to the next branch. Memory and registers cannot be written: `quorate replay --fork` creates
 a machine that can be changed.
 ";
 const FLUSH: &str = "gdb caches what it has read: run `maintenance flush register-cache`\n";

@@ -167,7 +167,7 @@ fn a_change_is_the_same_twice_and_after_every_cut() {
     assert_eq!(lengths(&whole), [3 << 20, cloud_init, 1024]);
     assert_eq!(whole.other_settings(), None);
     let refused = old.load(&genesis, &mut whole).err().unwrap().to_string();
-    assert_eq!(refused, "the guest has 2 cards, the settings only 1");
+    assert_eq!(refused, "the guest has 2 NICs, the settings only 1");
 }
 
 /// Commit d552e9f began machines with the first revision, and with a smaller table by default.
@@ -184,8 +184,8 @@ fn a_machine_of_the_first_revision_takes_its_flows_into_the_second() {
     assert_eq!(
         first.changes_to(&wanted).unwrap(),
         [
-            "card 0: translation from revision 1 to revision 2",
-            "card 0: flows_max from 4096 to 65536"
+            "NIC 0: translation from revision 1 to revision 2",
+            "NIC 0: flows_max from 4096 to 65536"
         ]
     );
 
@@ -248,7 +248,7 @@ fn what_a_running_guest_cannot_do_is_refused_by_name() {
     };
     for (from, to, why) in [
         (DISK, "", "3 disks, the settings only 2"),
-        (CARD, "", "2 cards, the settings only 1"),
+        (CARD, "", "2 NICs, the settings only 1"),
         (
             "\"one\"",
             "\"two\"",
@@ -257,7 +257,7 @@ fn what_a_running_guest_cannot_do_is_refused_by_name() {
         ("size_mb = 3", "size_mb = 3\nread_only = true", "in read_only"),
         ("size_mb = 3", "size_mb = 2", "disk 0 cannot get a lower size_mb"),
         ("size_mb = 3", "size_mb = 3\nwritten_max_mb = 9", "lower written_max_mb"),
-        ("10.77.0.1", "10.77.0.9", "card 0 of the guest differs"),
+        ("10.77.0.1", "10.77.0.9", "NIC 0 of the guest differs"),
         ("ram_mb = 32", "ram_mb = 32\nmac = \"02:00:00:00:00:09\"", "in mac"),
         ("ram_mb = 32", "ram_mb = 64", "that cannot change"),
         ("cloud_init]", "cloud_init]\nhost_name = \"gate\"", "that cannot change"),

@@ -85,10 +85,7 @@ pub(super) async fn until_whole(makings: &Makings, mut may_mend: bool) -> Result
             && end > last.index
         {
             let (from, to) = (last.index.next().0, end.0);
-            warn!(
-                from,
-                to, "this node has rewritten entries that the database had lost"
-            );
+            warn!(from, to, "this node has rewritten entries that the database had lost");
             continue;
         }
         tokio::time::sleep(DATABASE_RETRY).await;

@@ -93,7 +93,8 @@ pub(super) async fn peers(
     let mut settings = config.peers(incarnation, digest, keys.clone(), machine::ENGINE_ID)?;
     settings.addresses = refused::told().collect();
     let listen = settings.listen;
-    let started = Peers::start(settings, async move { drop(stopped.changed().await) }).await;
+    let names = config.cluster.nodes.iter().map(|node| node.name.clone()).collect();
+    let started = Peers::start_named(settings, names, async move { drop(stopped.changed().await) }).await;
     started.map_err(io_error(format!(
         "listen for peers on {listen} (another node may be running, or this host may not have the address)"
     )))

@@ -169,7 +169,10 @@ impl Successor {
         }
         self.link.send(&[])?;
         leaving.taps.iter().try_for_each(|tap| self.link.give(tap.as_fd()))?;
-        info!(ms = leaving.since.elapsed().as_millis(), "handed over to the new process");
+        info!(
+            ms = leaving.since.elapsed().as_millis(),
+            "handed over to the new process"
+        );
         match self.link.hear()? {
             Word::Serves => Ok(()),
             word => Err(unexpected(&word)),

@@ -206,7 +206,10 @@ impl<L: Log> Node<L> {
         };
         let obstacle = self.replica.cluster_state().may_switch(version, *may_differ);
         obstacle.map_err(|obstacle| match obstacle {
-            Obstacle::Node(node, None) => Refusal(format!("{} has no result of the shadow run yet", self.admin.node_name(node))),
+            Obstacle::Node(node, None) => Refusal(format!(
+                "{} has no result of the shadow run yet",
+                self.admin.node_name(node)
+            )),
             Obstacle::Node(node, Some(finding)) => Refusal(format!("{}: {finding}", self.admin.node_name(node))),
             other => Refusal(other.to_string()),
         })

@@ -127,9 +127,8 @@ pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
         .map(|(name, address)| explain(&invitation(name), address.ip()))
         .collect();
     if !lines.is_empty() {
-        lines += "\n\
-         Keep these lines secret: whoever has one can run this node. If one is lost, `quorate invite NODE` generates \
-         a new one.\n\n";
+        lines += "\nKeep these lines secret: whoever has one can run this node. \
+                  If one is lost, `quorate invite NODE` generates a new one.\n\n";
     }
     print(lines.as_bytes())?;
     arguments.network.tell_of_anycast();

@@ -185,8 +185,9 @@ fn how_to_run(plan: &Plan, forked: &Forked, original: &Config, at: Index) -> Str
     });
     format!(
         "{name} continues from entry {at} of {original}, {time}.\n\
-         Its settings, key and saved machine are in {folder}, its log is in {store}. To start it:\n  {taps}quorate \
-         run --config {config}\n  quorate console --config {config}\n",
+         Its settings, key and saved machine are in {folder}, its log is in {store}. To start it:\n  \
+         {taps}quorate run --config {config}\n  \
+         quorate console --config {config}\n",
         name = plan.name,
         taps = taps.collect::<String>(),
         config = forked.config_file.display(),

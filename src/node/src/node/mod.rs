@@ -34,6 +34,7 @@ mod room;
 pub mod scheduling;
 mod start;
 mod statistics;
+mod transitions;
 mod upgrade;
 mod uplinks;
 pub mod uploader;
@@ -176,9 +177,9 @@ enum Stop {
     Tap,
     #[error("files of the node's copy of the machine were removed")]
     CopyRemoved,
-    #[error("{0} runs another build")]
+    #[error("{0} runs a different build")]
     OtherBuild(String),
-    #[error("the log names another process from here on")]
+    #[error("the log has switched to another process")]
     Switched,
     #[error(transparent)]
     Executor(#[from] ExecutorGone),
@@ -307,7 +308,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 }
             }
             Action::Role(role, cause) => {
-                info!(?role, ?cause, "role");
+                transitions::log_role(&self.admin.config().cluster, role, cause);
                 self.look_at_executor();
             }
             Action::Evicted(index) => return Err(Stop::Evicted(index)),
@@ -392,12 +393,12 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     fn peer(&mut self, event: PeerEvent) -> Result<(), Stop> {
         let event = match event {
             PeerEvent::Up(node) => {
-                info!(node = node.0, "peer link up");
+                info!(node = %self.admin.node_name(node), "peer link up");
                 self.known.hear(self.peers.addresses());
                 Event::PeerUp(node)
             }
             PeerEvent::Down(node) => {
-                warn!(node = node.0, "peer link down");
+                warn!(node = %self.admin.node_name(node), "peer link down");
                 self.executor.hurry(); // its connections may come here
                 Event::PeerDown(node)
             }
@@ -464,9 +465,9 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             match close {
                 true => error!(
                     log_mb,
-                    "new clients are refused: no checkpoint counts since so much of the log, and the database may run full"
+                    "refusing new clients: the log since the last agreed checkpoint exceeds log_max_mb, and the database may fill up"
                 ),
-                false => info!(log_mb, "new clients are served again"),
+                false => info!(log_mb, "accepting new clients again"),
             }
         }
     }
@@ -482,7 +483,10 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             return Ok(());
         }
         self.edge_fit = fit;
-        info!(fit, "edge");
+        match fit {
+            true => info!(fit, "the uplink and the TAPs are up"),
+            false => info!(fit, "an uplink or a TAP is down"),
+        }
         self.handle(Event::Edge { fit })
     }
 
@@ -496,13 +500,13 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         if readiness.may_emit() {
             self.gate.set_ready(true);
         }
-        info!(readiness = ?own, "readiness");
+        transitions::log_readiness(own);
         let state = NodeState::from(readiness);
         self.watched.tell(readiness == Readiness::Ready, &state.to_string());
         match readiness {
             Readiness::Split => self.split(),
             Readiness::DatabaseBehind => {
-                error!("another node has run entries that the database lacks: this one serves nothing")
+                error!("another node has executed entries that the database lacks: this node stops serving")
             }
             _ => {}
         }
@@ -548,7 +552,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     }
 
     fn call(&mut self, call: backend::Call) -> Result<(), Stop> {
-        debug!(?call, "admin");
+        debug!(?call, "admin request");
         match backend::answer(self, call)? {
             Some(event) => self.handle(event),
             None => Ok(()),

@@ -85,10 +85,7 @@ pub(super) async fn until_whole(makings: &Makings, mut may_mend: bool) -> Result
             && end > last.index
         {
             let (from, to) = (last.index.next().0, end.0);
-            warn!(
-                from,
-                to, "this node has written entries again that the database had lost"
-            );
+            warn!(from, to, "this node has rewritten entries that the database had lost");
             continue;
         }
         tokio::time::sleep(DATABASE_RETRY).await;
@@ -107,7 +104,7 @@ fn give_up(directory: &Directory, genesis: &Entry, reached: &Reached) -> Result<
     let entry = reached.index.0;
     error!(
         entry,
-        "the log does not have the last entries that this node has run: it gives them up"
+        "the log lacks the last entries that this node has executed: the node discards them"
     );
     journal::forget(directory, genesis).map_err(io_error(format!("write in {}", directory.path().display())))
 }

@@ -50,7 +50,8 @@ pub(super) fn apply(arguments: &ApplyArgs, config: &Config) -> Result<(), Failur
     let status = Client::connect(socket)?.status()?;
     let mut wanted = wanted(config, &present)?;
     // A node that names no speaker runs a version with only the first revision of the translation.
-    if status.speaker.is_none() && present == present.clone().in_first_revision() {
+    let is_first = |config: &DeviceConfig| *config == config.clone().in_first_revision();
+    if status.speaker.is_none() && is_first(&present) && !is_first(&wanted) {
         wanted = wanted.in_first_revision();
         print(b"the running version has only revision 1 of the translation: run this command again after `quorate upgrade`\n")?;
     }

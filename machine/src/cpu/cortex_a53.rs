@@ -65,7 +65,7 @@ const VECTOR_NAMES: [&str; VECTORS] = [
 type Encoding = (u32, u32, u32, u32, u32);
 
 /// All system registers that the guest can change (ARM DDI 0487; those of the model in target/arm/helper.c). The timers'
-/// are the machine's. `machine/tests/arm64.rs` looks for any that are missing here.
+/// are the machine's. `machine/tests/systems/arm64` looks for any that are missing here.
 const SYSTEM: [(&str, Encoding); 40] = [
     ("SCTLR_EL1", (3, 0, 1, 0, 0)),
     ("CPACR_EL1", (3, 0, 1, 0, 2)),

@@ -1,10 +1,15 @@
-//! Other people's systems, as their makers distribute them or build them, run on our boards.
+//! The tests of the machine that boot large guests or run long. They are one program, which is linked once.
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests
 
 #[path = "../support/mod.rs"]
 mod support;
 
-mod disks;
-mod micropython;
-mod programs;
+mod arm64;
+mod bad_guests;
+mod costs;
+mod debian;
+mod firmware;
+mod pc;
+mod smp;
+mod systems;

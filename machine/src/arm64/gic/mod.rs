@@ -9,7 +9,7 @@
 //! about groups uses group 0, which interrupts by IRQ unless GICC_CTLR.FIQEn asks for FIQ.
 //!
 //! Where the manual leaves a choice, we do the same as QEMU's `-M virt,gic-version=2`, which is the reference
-//! (`machine/tests/registers_on_qemu.rs`), with these exceptions:
+//! (`machine/tests/quick/arm64_registers_on_qemu`), with these exceptions:
 //! - Five bits of priority, as the GIC-400 of a real Cortex-A53 has, where QEMU has eight: the lowest three bits of
 //!   priorities and of GICC_PMR are zero, the smallest binary points are 2 and 3 (3.3, 3.3.3), and one register each
 //!   holds the active priorities.

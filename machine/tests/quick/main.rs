@@ -1,0 +1,22 @@
+//! The tests of the machine that need no large guest and take a few seconds at most. They are one program, which is linked once.
+
+#![allow(clippy::unwrap_used)] // also in the helpers of tests
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod arm64_registers_on_qemu;
+mod change;
+mod determinism;
+mod device_tree;
+mod disks;
+mod dma;
+mod engine;
+mod failure;
+mod firmware_on_qemu;
+mod inspect;
+mod parts;
+mod programs;
+mod registers_on_qemu;
+mod speed;
+mod strict;

@@ -1,0 +1,268 @@
+//! Every instruction of ring 3 beside the host's own processor: registers, memory, defined flags, and the exception.
+//!
+//! The long comparison of `make soak` has two settings. `QUORATE_SEED` gives it other cases, and `QUORATE_INSTRUCTIONS=Fsin,Cmpxchg_`
+//! limits it to the encodings whose names begin so.
+
+mod cases;
+mod encodings;
+mod run;
+mod segments;
+mod state;
+mod values;
+mod verdict;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use iced_x86::{Code, FlowControl};
+use machine::{Definition, Disturbance, Flush, Machine};
+
+use super::programs::{is_emulated, is_printed_on_another_host};
+use crate::support::{rom, skip};
+use cases::Case;
+use encodings::{Encoded, Judge, LEAVES, encode, holes, is_advertised, table};
+use run::{CASES_MAX, Host, in_guest, with_cases};
+use values::Values;
+
+const MODES: [u32; 3] = [64, 32, 16];
+
+/// Cases on their way through both processors.
+struct Comparison {
+    program: Definition,
+    host: Host,
+    waiting: Vec<Case>,
+    cases: usize,
+    encodings: BTreeSet<(Judge, Code)>,
+    /// By their first instructions.
+    differences: BTreeMap<String, Vec<String>>,
+}
+
+impl Comparison {
+    fn new() -> Option<Comparison> {
+        if !cfg!(target_arch = "x86_64") {
+            skip("this host has no x86-64 processor to compare with");
+            return None;
+        }
+        Some(Comparison {
+            program: rom("instructions")?,
+            host: Host::build(),
+            waiting: Vec::new(),
+            cases: 0,
+            encodings: BTreeSet::new(),
+            differences: BTreeMap::new(),
+        })
+    }
+
+    fn add(&mut self, case: Option<Case>) {
+        self.waiting.extend(case);
+        if self.waiting.len() == CASES_MAX {
+            self.run();
+        }
+    }
+
+    fn run(&mut self) {
+        let cases = std::mem::take(&mut self.waiting);
+        let definition = with_cases(&self.program, cases.iter().map(|case| &case.before));
+        let ours = in_guest(&mut Machine::new(&definition).unwrap(), cases.len(), |_| ());
+        let is_for_host = |case: &&Case| case.judge != Judge::InvalidOpcode;
+        let theirs = self
+            .host
+            .run(&cases.iter().filter(is_for_host).map(Case::for_host).collect::<Vec<_>>());
+        let mut theirs = theirs.iter();
+        for (case, ours) in cases.iter().zip(&ours) {
+            let theirs = is_for_host(&case).then(|| theirs.next().unwrap());
+            if theirs.is_some_and(|theirs| !self.host.is_amd && !verdict::is_common(case, theirs)) {
+                continue;
+            }
+            let first = case.instructions[0];
+            self.cases += 1;
+            self.encodings.insert((case.judge, first.code()));
+            if let Some(text) = verdict::difference(case, ours, theirs) {
+                self.differences
+                    .entry(format!("{:?}", first.mnemonic()))
+                    .or_default()
+                    .push(text);
+            }
+        }
+    }
+
+    fn finish(mut self) {
+        self.run();
+        let invalid = self
+            .encodings
+            .iter()
+            .filter(|(judge, _)| *judge == Judge::InvalidOpcode)
+            .count();
+        let (cases, compared) = (self.cases, self.encodings.len() - invalid);
+        println!("{cases} cases: {compared} encodings beside the host's processor, and {invalid} that must raise #UD");
+        if !self.host.is_amd {
+            println!("the host's processor is not AMD's, so it judged only what Intel's manuals define alike");
+        }
+        for (mnemonic, texts) in &self.differences {
+            println!(
+                "{mnemonic} differs in {} cases:\n{}",
+                texts.len(),
+                texts[..texts.len().min(4)].join("\n")
+            );
+        }
+        assert!(cases > 0);
+        assert_eq!(self.differences.values().map(Vec::len).sum::<usize>(), 0, "differences");
+    }
+}
+
+/// `rounds` cases of each advertised encoding that is `wanted`, in both modes, and fewer of the others.
+fn singles(rounds: usize, wanted: impl Fn(Code) -> bool, values: &mut Values, mut each: impl FnMut(Option<Case>)) {
+    for bitness in MODES {
+        for code in table(bitness).filter(|code| wanted(*code)) {
+            for _ in 0..if is_advertised(code) {
+                rounds
+            } else {
+                rounds.isqrt() / 4 + 1
+            } {
+                match encode(code, bitness, values) {
+                    Some(encoded) => each(Case::new(bitness, &[encoded], values)),
+                    // Other instructions have taken their opcodes.
+                    None => assert!(
+                        code.op_code().is_reserved_nop() || code == Code::Popw_CS,
+                        "{code:?} cannot be encoded"
+                    ),
+                }
+            }
+        }
+    }
+}
+
+/// The engine computes flags only when they are read, and keeps values in the host's registers: so instructions depend on those before.
+fn sequences(count: usize, values: &mut Values, mut each: impl FnMut(Option<Case>)) {
+    for bitness in MODES {
+        let all: Vec<Code> = table(bitness)
+            .filter(|code| is_advertised(*code) && code.op_code().cpl3())
+            .collect();
+        let has_flags = |code: &Code| {
+            let instruction = encode(*code, bitness, &mut Values::new(0)).map(|encoded| encoded.instruction);
+            instruction.is_some_and(|it| (it.rflags_read() | it.rflags_modified()) & 0x3f != 0)
+        };
+        let with_flags: Vec<Code> = all.iter().copied().filter(has_flags).collect();
+        for _ in 0..count {
+            let (codes, length) = (values.pick(&[&all, &with_flags]), 2 + values.below(5) as usize);
+            let (mut parts, mut undefined) = (Vec::<Encoded>::new(), 0);
+            while parts.len() < length {
+                let Some(part) = encode(values.pick(codes), bitness, values) else {
+                    continue;
+                };
+                let it = &part.instruction;
+                let may_branch = parts.len() + 1 == length && it.flow_control() == FlowControl::ConditionalBranch;
+                let goes_on = it.flow_control() == FlowControl::Next && !it.has_lock_prefix() && !it.is_privileged();
+                let fits =
+                    verdict::is_exact(it) && it.rflags_read() & undefined == 0 && part.judge(bitness) == Judge::Host;
+                if fits && (goes_on || may_branch) {
+                    undefined = verdict::undefined_after(undefined, it);
+                    parts.push(part);
+                }
+            }
+            each(Case::new(bitness, &parts, values));
+        }
+    }
+}
+
+#[allow(clippy::disallowed_methods)] // a setting of the test run
+fn setting(name: &str) -> Option<String> {
+    std::env::var(name).ok()
+}
+
+/// So many cases of each encoding, so many kinds of operands for each opcode that is none, and so many sequences.
+fn compare(seed: u64, rounds: usize, kinds: usize, count: usize) {
+    let Some(mut comparison) = Comparison::new() else {
+        return;
+    };
+    let (mut values, names) = (Values::new(seed), setting("QUORATE_INSTRUCTIONS"));
+    let wanted = |code: Code| {
+        names
+            .as_ref()
+            .is_none_or(|names| names.split(',').any(|name| format!("{code:?}").starts_with(name)))
+    };
+    singles(rounds, wanted, &mut values, |case| comparison.add(case));
+    if names.is_none() {
+        for bitness in MODES {
+            for hole in holes(bitness, kinds, &mut values) {
+                comparison.add(Case::new(bitness, &[hole], &mut values));
+            }
+        }
+        sequences(count, &mut values, |case| comparison.add(case));
+    }
+    comparison.finish();
+}
+
+#[test]
+fn instructions_compute_what_the_host_computes() {
+    compare(1, 16, 1, 5000);
+}
+
+#[test]
+#[ignore = "takes minutes: make soak"]
+fn instructions_compute_what_the_host_computes_in_millions_of_cases() {
+    let seed = setting("QUORATE_SEED").map_or(2, |text| text.parse().unwrap());
+    let rounds = setting("QUORATE_ROUNDS").map_or(600, |text| text.parse().unwrap());
+    compare(seed, rounds, 9, 300 * rounds);
+}
+
+#[test]
+fn the_list_of_features_is_that_of_cpuid() {
+    let Some(program) = rom("instructions") else { return };
+    let mut values = Values::new(0);
+    let cases = LEAVES.map(|(leaf, _)| {
+        let mut before = Case::new(64, &[encode(Code::Nopd, 64, &mut values).unwrap()], &mut values)
+            .unwrap()
+            .before;
+        before.set_word(state::RIP, state::CODE.start);
+        before.set_word(state::FLAGS, 0x202);
+        before.write(state::CODE.start, &[0x0f, 0xa2]);
+        before.set_register(0, leaf);
+        before.set_register(1, 0);
+        before
+    });
+    let results = in_guest(
+        &mut Machine::new(&with_cases(&program, cases.iter())).unwrap(),
+        cases.len(),
+        |_| (),
+    );
+    for ((leaf, expected), result) in LEAVES.iter().zip(results) {
+        let found = if *leaf == 7 { [3, 1] } else { [1, 2] }.map(|number| result.register(number));
+        assert_eq!(found, *expected, "leaf {leaf:x}: {found:x?}");
+    }
+}
+
+/// Also what the manuals leave undefined has one value: wherever the engine stops, after a restore, and on a host without AVX and BMI.
+#[test]
+fn results_are_the_same_on_all_hosts() {
+    let Some(program) = rom("instructions") else { return };
+    let (mut values, mut cases) = (Values::new(4), Vec::new());
+    let codes: Vec<Code> = table(64)
+        .filter(|code| is_advertised(*code) && code.op_code().cpl3())
+        .collect();
+    while cases.len() < CASES_MAX {
+        let parts = [0; 2].map(|_| encode(values.pick(&codes), 64, &mut values));
+        cases.extend(
+            Case::new(64, &parts.into_iter().flatten().collect::<Vec<_>>(), &mut values).map(|case| case.before),
+        );
+    }
+    let definition = with_cases(&program, cases.iter());
+    let mut calm = Machine::new(&definition).unwrap();
+    let expected = in_guest(&mut calm, cases.len(), |machine| drop(machine.save()));
+    let found = format!("result {:?}", calm.digest());
+    println!("{found}");
+    if is_emulated() {
+        return;
+    }
+    let mut cut = Machine::new(&definition).unwrap();
+    let results = in_guest(&mut cut, cases.len(), |machine| {
+        *machine = Machine::restore(&definition, &machine.save()).unwrap();
+        machine.disturb(Some(Disturbance {
+            seed: 1,
+            stop_every: 300,
+            flush: Flush::Translations,
+        }));
+    });
+    assert!(results == expected);
+    assert_eq!(cut.digest(), calm.digest());
+    is_printed_on_another_host("pc::instructions::results_are_the_same_on_all_hosts", &found);
+}

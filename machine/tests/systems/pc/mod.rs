@@ -1,0 +1,10 @@
+//! The board pc-x86-64.
+
+mod corners;
+mod debian;
+mod drivers;
+mod firmware;
+mod instructions;
+mod programs;
+mod quirks;
+mod system;

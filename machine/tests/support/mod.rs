@@ -1,7 +1,7 @@
 //! Test programs for the machine: compiles `programs/NAME.c` with the guest's compiler. The benchmarks use it, too.
 #![allow(dead_code, clippy::unwrap_used)] // each test file uses a part of it
 
-use machine::{AgreedTime, Boot, Definition, Entry, Grant, Input, Machine, Outputs, Ticks};
+use machine::{AgreedTime, Boot, Definition, Disturbance, Entry, Flush, Grant, Input, Machine, Outputs, Ticks};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -121,7 +121,27 @@ pub fn image(name: &str) -> Option<Definition> {
     })
 }
 
-/// The same program as a file, for QEMU.
+/// The kernel that `definition` boots.
+pub fn kernel(definition: &Definition) -> Vec<u8> {
+    let Boot::Linux { kernel, .. } = &definition.boot else {
+        unreachable!("an image is a kernel")
+    };
+    kernel.to_vec()
+}
+
+/// The same machine with another kernel, and without initramfs or command line.
+pub fn with_kernel(definition: &Definition, kernel: Vec<u8>) -> Definition {
+    Definition {
+        boot: Boot::Linux {
+            kernel: kernel.into(),
+            initramfs: Vec::new(),
+            command_line: String::new(),
+        },
+        ..definition.clone()
+    }
+}
+
+/// The program of [`image`] as a file, for QEMU.
 pub fn image_file(name: &str) -> Option<PathBuf> {
     let folder = programs().join("arm64");
     static NUMBER: AtomicU32 = AtomicU32::new(0);
@@ -246,6 +266,22 @@ pub fn another_host() -> Option<Command> {
 
 #[allow(unused_imports)] // each test program uses a part of this module
 pub use skip::skip;
+
+/// For each `(stop_every, flush)`, a new machine that is disturbed so, and a label for assertions. The seeds count from 1.
+pub fn disturbed(
+    definition: &Definition,
+    ways: impl IntoIterator<Item = (u64, Flush)>,
+) -> impl Iterator<Item = (Machine, String)> {
+    (1..).zip(ways).map(|(seed, (stop_every, flush))| {
+        let mut machine = Machine::new(definition).unwrap();
+        machine.disturb(Some(Disturbance {
+            seed,
+            stop_every,
+            flush,
+        }));
+        (machine, format!("stop every {stop_every}, {flush:?} flushed"))
+    })
+}
 
 /// A grant that lets `ns` nanoseconds pass, at one instruction each.
 pub fn grant(machine: &Machine, ns: u64) -> Grant {

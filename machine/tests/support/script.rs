@@ -1,7 +1,7 @@
 //! A conversation with a guest on its console, which must be the same on every machine.
 
 use machine::state::parts::Assembly;
-use machine::{AgreedTime, Definition, Digest, Disturbance, Entry, Flush, Grant, Input, Machine, Ticks};
+use machine::{AgreedTime, Definition, Digest, Disturbance, Entry, Flush, Grant, Input, Machine, Outputs, Ticks};
 
 const MS: u64 = 1_000_000;
 
@@ -77,4 +77,41 @@ pub fn always_plays(definition: &Definition, script: Script, cut: usize) -> Stri
     let differs = digests.iter().zip(&reference.1).position(|(one, other)| one != other);
     assert_eq!((&text, differs), (&reference.0, None));
     text
+}
+
+/// How a machine runs while a test waits for its console.
+pub struct Pace {
+    /// The length of an entry,
+    pub entry_ns: u64,
+    /// and its instructions.
+    pub entry_ticks: u64,
+    /// The test fails after this many entries.
+    pub entries_max: usize,
+}
+
+impl Pace {
+    /// Applies one entry, in which the machine must not fail.
+    pub fn apply(&self, machine: &mut Machine, inputs: Vec<Input>) -> Outputs {
+        let grant = Grant {
+            ticks: Ticks(self.entry_ticks),
+            until: AgreedTime(machine.time().0 + self.entry_ns),
+        };
+        let outputs = machine.apply(&Entry { inputs, grant });
+        assert_eq!(outputs.failure, None);
+        outputs
+    }
+
+    /// Gives the machine `input`, and runs it until it prints `wanted`. Returns all that it printed, which also goes to standard error.
+    pub fn talk(&self, machine: &mut Machine, input: Input, wanted: &str) -> String {
+        let (mut text, mut inputs) = (String::new(), vec![input.clone()]);
+        for _ in 0..self.entries_max {
+            let new = super::printed(&self.apply(machine, std::mem::take(&mut inputs)));
+            eprint!("{new}");
+            text += &new;
+            if text.contains(wanted) {
+                return text;
+            }
+        }
+        panic!("no {wanted:?} after {input:?}:\n{text}");
+    }
 }

@@ -1,26 +1,21 @@
 //! What the Arm ARM demands, and QEMU 7.2 does otherwise or not at all. The programs check themselves (`programs/arm64/attempt.h`).
 
 use super::run_to_end;
-use crate::support::{image, printed, run};
-use machine::{Disturbance, Flush, Machine};
+use crate::support::{disturbed, image, printed, run};
+use machine::{Flush, Machine};
 
 /// The program finds nothing wrong in so many checks: also twice, disturbed, and cut and restored, with equal digests.
 fn passes(name: &str, checks: u64, ns: u64) {
     let Some(definition) = image(name) else { return };
     let reference = run_to_end(&mut Machine::new(&definition).unwrap(), ns);
     assert_eq!(reference.0, format!("checks={checks:x}\n"));
-    for (seed, stop_every, flush) in [
-        (1, 1 << 40, Flush::Nothing),
-        (2, 7, Flush::Nothing),
-        (3, 900, Flush::Translations),
-    ] {
-        let mut machine = Machine::new(&definition).unwrap();
-        machine.disturb(Some(Disturbance {
-            seed,
-            stop_every,
-            flush,
-        }));
-        assert_eq!(run_to_end(&mut machine, ns), reference, "stop every {stop_every}");
+    let ways = [
+        (1 << 40, Flush::Nothing),
+        (7, Flush::Nothing),
+        (900, Flush::Translations),
+    ];
+    for (mut machine, how) in disturbed(&definition, ways) {
+        assert_eq!(run_to_end(&mut machine, ns), reference, "{how}");
     }
     let (mut machine, mut text) = (Machine::new(&definition).unwrap(), String::new());
     for (cut, digest) in reference.1.iter().enumerate() {

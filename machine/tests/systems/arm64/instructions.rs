@@ -4,7 +4,7 @@
 //! and prints its registers. Where QEMU does not follow the architecture, `architecture` has the tests.
 
 use super::encodings::{Case, Forms, Random, UNALLOCATED, forms, sweep};
-use crate::support::{image, printed, run, skip};
+use crate::support::{image, kernel, printed, run, skip, with_kernel};
 use machine::{Activity, Boot, Definition, Machine};
 use std::process::{Command, Stdio};
 
@@ -250,10 +250,7 @@ impl Both {
 
     /// What our machine prints, and what QEMU does.
     fn run(&self, cases: &[Case], sctlr: u32, verbose: bool) -> [String; 2] {
-        let Boot::Linux { kernel, .. } = &self.program.boot else {
-            unreachable!()
-        };
-        let mut kernel = kernel.to_vec();
+        let mut kernel = kernel(&self.program);
         kernel.resize(PROGRAM_BYTES, 0);
         kernel.extend(
             [cases.len() as u32, sctlr, verbose.into(), self.seed]
@@ -274,15 +271,9 @@ impl Both {
             .stdin(Stdio::null())
             .spawn()
             .unwrap();
-        let boot = Boot::Linux {
-            kernel: kernel.into(),
-            initramfs: Vec::new(),
-            command_line: String::new(),
-        };
         let definition = Definition {
-            boot,
             ram_bytes: 64 << 20,
-            ..self.program.clone()
+            ..with_kernel(&self.program, kernel)
         };
         let (mut machine, mut ours) = (Machine::new(&definition).unwrap(), String::new());
         // An entry can print a mebibyte at most, so they are short. No case takes ten of them.

@@ -411,25 +411,19 @@ fn a_guest_that_only_takes_exceptions_uses_up_its_grants() {
     assert_eq!(machine.digest(), restored.digest());
 }
 
+/// The same program with a seed that is derived from `number`.
+fn seeded(definition: &Definition, number: u64) -> Definition {
+    let mut kernel = support::kernel(definition);
+    kernel[32..40].copy_from_slice(&number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_le_bytes());
+    support::with_kernel(definition, kernel)
+}
+
 /// The guest may destroy itself, by whatever instructions, but nothing else.
 #[test]
 fn instructions_that_nobody_meant_harm_only_the_guest() {
     let Some(definition) = image("random") else { return };
-    let Boot::Linux { kernel, .. } = &definition.boot else {
-        unreachable!()
-    };
     for seed in 1..=100u64 {
-        let mut kernel = kernel.to_vec();
-        kernel[32..40].copy_from_slice(&seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_le_bytes());
-        let boot = Boot::Linux {
-            kernel: kernel.into(),
-            initramfs: Vec::new(),
-            command_line: String::new(),
-        };
-        let definition = Definition {
-            boot,
-            ..definition.clone()
-        };
+        let definition = seeded(&definition, seed);
         let mut machine = Machine::new(&definition).unwrap();
         run(&mut machine, MS / 10);
         let mut restored = Machine::restore(&definition, &machine.save()).unwrap();
@@ -483,23 +477,10 @@ fn definitions_that_make_no_machine_say_why() {
 #[test]
 fn system_registers_that_nobody_meant_harm_only_the_guest() {
     let Some(definition) = image("system") else { return };
-    let Boot::Linux { kernel, .. } = &definition.boot else {
-        unreachable!()
-    };
     let from: u64 = option_env!("SEEDS_FROM").map_or(1, |from| from.parse().unwrap());
     let mut printed_all = 0;
     for seed in from..from + 150 {
-        let mut kernel = kernel.to_vec();
-        kernel[32..40].copy_from_slice(&seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_le_bytes());
-        let boot = Boot::Linux {
-            kernel: kernel.into(),
-            initramfs: Vec::new(),
-            command_line: String::new(),
-        };
-        let definition = Definition {
-            boot,
-            ..definition.clone()
-        };
+        let definition = seeded(&definition, seed);
         let mut machine = Machine::new(&definition).unwrap();
         eprintln!("seed {seed}");
         let outputs = run(&mut machine, MS / 10);

@@ -9,7 +9,7 @@ mod quirks;
 mod seats;
 mod transports;
 
-use crate::support::{self, another_host, printed, skip};
+use crate::support::{self, another_host, disturbed, printed, skip};
 use machine::disk::Disk;
 use machine::state::parts::Assembly;
 use machine::{
@@ -193,22 +193,13 @@ fn cut_and_restored_in_the_middle_of_booting() {
 fn where_the_engine_stops_is_never_seen() {
     let Some(definition) = debian() else { return };
     let reference = reference(&definition);
-    for (seed, stop_every, flush) in [
-        (1, 10_000, Flush::Nothing),
-        (2, 1_000_000, Flush::Translations),
-        (3, 4_000_000, Flush::TranslationsAndTlb),
-    ] {
-        let mut machine = Machine::new(&definition).unwrap();
-        machine.disturb(Some(Disturbance {
-            seed,
-            stop_every,
-            flush,
-        }));
-        assert_eq!(
-            first_half(&mut machine),
-            reference,
-            "stop every {stop_every}, {flush:?} flushed"
-        );
+    let ways = [
+        (10_000, Flush::Nothing),
+        (1_000_000, Flush::Translations),
+        (4_000_000, Flush::TranslationsAndTlb),
+    ];
+    for (mut machine, how) in disturbed(&definition, ways) {
+        assert_eq!(first_half(&mut machine), reference, "{how}");
     }
 }
 

@@ -1,17 +1,19 @@
 //! Debian's own disk from power on through SeaBIOS and GRUB, the same machine whatever happens to it.
 
 use super::quirks;
-use crate::support::{built, printed};
+use crate::support::script::{Pace, typed};
+use crate::support::{built, disturbed};
 use machine::disk::Disk;
-use machine::{
-    Activity, AgreedTime, Boot, Definition, Digest, Disturbance, Entry, Flush, Grant, Input, Machine, Outputs, Ticks,
-};
+use machine::{Activity, AgreedTime, Boot, Definition, Digest, Disturbance, Flush, Input, Machine};
 use std::path::Path;
 use std::sync::OnceLock;
 
 /// An entry's grant: 20 ms at 500 M instructions/s, as a sequencer gives a busy guest.
-const ENTRY_NS: u64 = 20_000_000;
-const ENTRY_TICKS: u64 = 10_000_000;
+const PACE: Pace = Pace {
+    entry_ns: 20_000_000,
+    entry_ticks: 10_000_000,
+    entries_max: 3000,
+};
 /// Where the tests that compare stop: firmware and boot loader are done, and the kernel has patched itself and is running its
 /// initcalls.
 const MIDDLE: usize = 240;
@@ -35,38 +37,10 @@ fn debian() -> Option<&'static Definition> {
     definition.as_ref()
 }
 
-fn apply(machine: &mut Machine, inputs: Vec<Input>) -> Outputs {
-    let grant = Grant {
-        ticks: Ticks(ENTRY_TICKS),
-        until: AgreedTime(machine.time().0 + ENTRY_NS),
-    };
-    let outputs = machine.apply(&Entry { inputs, grant });
-    assert_eq!(outputs.failure, None);
-    outputs
-}
-
-/// Types `line`, and runs until `wanted` is printed; all that was printed.
-fn talk(machine: &mut Machine, line: &str, wanted: &str) -> String {
-    let bytes = line.as_bytes().to_vec();
-    after(machine, Input::Serial { port: 0, bytes }, wanted)
-}
-
-/// The same after any input.
-fn after(machine: &mut Machine, input: Input, wanted: &str) -> String {
-    let mut text = printed(&apply(machine, vec![input.clone()]));
-    for _ in 0..3000 {
-        if text.contains(wanted) {
-            return text;
-        }
-        text += &printed(&apply(machine, vec![]));
-    }
-    panic!("no {wanted:?} after {input:?}:\n{text}");
-}
-
 /// Digests after every twentieth entry of the first [`MIDDLE`].
 fn first_half(machine: &mut Machine) -> Vec<Digest> {
     let digests = (1..=MIDDLE).map(|entry| {
-        apply(machine, vec![]);
+        PACE.apply(machine, vec![]);
         (entry % 20 == 0).then(|| machine.current_digest())
     });
     digests.collect::<Vec<_>>().into_iter().flatten().collect()
@@ -96,20 +70,20 @@ fn session(definition: &Definition, program: &Path, disturbance: Option<Disturba
     definition.disks.push(Disk::from_bytes(bytes, true));
     let mut machine = Machine::new(&definition).unwrap();
     machine.disturb(disturbance);
-    let mut text = talk(&mut machine, "", "login:");
+    let mut text = PACE.talk(&mut machine, typed(""), "login:");
     let login = machine.current_digest();
-    text += &talk(&mut machine, "root\n", "# ");
-    text += &talk(
+    text += &PACE.talk(&mut machine, typed("root\n"), "# ");
+    text += &PACE.talk(
         &mut machine,
-        "grep -o ' sse4_2' /proc/cpuinfo; cat /sys/class/net/*/address; date +%Y; echo done\n",
+        typed("grep -o ' sse4_2' /proc/cpuinfo; cat /sys/class/net/*/address; date +%Y; echo done\n"),
         "done\r\n",
     );
     let run = "cp /dev/vdb /tmp/quirks; chmod +x /tmp/quirks; /tmp/quirks\n";
-    text += &talk(&mut machine, run, quirks::DONE);
-    text += &after(&mut machine, Input::PowerButton, "reboot: Power down");
-    apply(&mut machine, vec![]);
+    text += &PACE.talk(&mut machine, typed(run), quirks::DONE);
+    text += &PACE.talk(&mut machine, Input::PowerButton, "reboot: Power down");
+    PACE.apply(&mut machine, vec![]);
     assert_eq!(machine.activity(), Activity::Stopped);
-    text += &after(&mut machine, Input::Reset, "Linux version");
+    text += &PACE.talk(&mut machine, Input::Reset, "Linux version");
     (text, [login, machine.current_digest()])
 }
 
@@ -155,7 +129,7 @@ fn cut_and_restored_in_the_middle_of_booting() {
     let mut machine = Machine::new(definition).unwrap();
     let mut digests = Vec::new();
     for entry in 1..=MIDDLE {
-        apply(&mut machine, vec![]);
+        PACE.apply(&mut machine, vec![]);
         if entry % 20 == 0 {
             digests.push(machine.current_digest());
         }
@@ -174,23 +148,14 @@ fn cut_and_restored_in_the_middle_of_booting() {
 fn where_the_engine_stops_is_never_seen() {
     let Some(definition) = debian() else { return };
     let reference = reference(definition);
-    for (seed, stop_every, flush) in [
-        (1, 20_000, Flush::Nothing),
-        (2, 1_000_000, Flush::Translations),
-        (3, 4_000_000, Flush::TranslationsAndTlb),
-    ] {
-        let mut machine = Machine::new(definition).unwrap();
-        machine.disturb(Some(Disturbance {
-            seed,
-            stop_every,
-            flush,
-        }));
+    let ways = [
+        (20_000, Flush::Nothing),
+        (1_000_000, Flush::Translations),
+        (4_000_000, Flush::TranslationsAndTlb),
+    ];
+    for (mut machine, how) in disturbed(definition, ways) {
         let digests = first_half(&mut machine);
-        assert_eq!(
-            equal(&digests, reference),
-            reference.len(),
-            "stop every {stop_every}, {flush:?} flushed"
-        );
+        assert_eq!(equal(&digests, reference), reference.len(), "{how}");
         assert_eq!(machine.activity(), Activity::Busy);
     }
 }

@@ -1,6 +1,6 @@
 //! Programs without anything below them, whose results would tell what the engine remembers or where it stopped.
 
-use crate::support::{another_host, printed, rom, run, seeded};
+use crate::support::{another_host, disturbed, printed, rom, run, seeded};
 use machine::{Activity, Digest, Disturbance, Entry, Flush, Input, Machine};
 
 const MS: u64 = 1_000_000;
@@ -16,22 +16,13 @@ fn where_the_engine_stops_is_never_seen() {
     let Some(definition) = rom("mixture") else { return };
     let expected = result(&mut Machine::new(&definition).unwrap(), MS);
     assert!(expected.0.lines().count() > 5, "{}", expected.0);
-    for (seed, stop_every, flush) in [
-        (1, 1, Flush::Nothing),
-        (2, 50, Flush::Translations),
-        (3, 3000, Flush::TranslationsAndTlb),
-    ] {
-        let mut machine = Machine::new(&definition).unwrap();
-        machine.disturb(Some(Disturbance {
-            seed,
-            stop_every,
-            flush,
-        }));
-        assert_eq!(
-            result(&mut machine, MS),
-            expected,
-            "stop every {stop_every}, {flush:?} flushed"
-        );
+    let ways = [
+        (1, Flush::Nothing),
+        (50, Flush::Translations),
+        (3000, Flush::TranslationsAndTlb),
+    ];
+    for (mut machine, how) in disturbed(&definition, ways) {
+        assert_eq!(result(&mut machine, MS), expected, "{how}");
     }
     for mib in [4, 32] {
         let mut machine = Machine::with_code_buffer(&definition, Some(mib)).unwrap();

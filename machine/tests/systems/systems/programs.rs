@@ -3,40 +3,20 @@
 use std::path::Path;
 
 use machine::disk::Disk;
-use machine::{AgreedTime, Boot, Definition, Entry, Grant, Input, Machine, Ticks};
+use machine::{AgreedTime, Boot, Definition, Machine};
 
-use crate::support::script::typed;
-use crate::support::{built, printed};
+use crate::support::built;
+use crate::support::script::{Pace, typed};
 
-/// An entry's grant: 500 M instructions in a second.
-const ENTRY_NS: u64 = 100_000_000;
-const ENTRY_TICKS: u64 = 50_000_000;
-/// An hour of the guest's time.
-const ENTRIES_MAX: usize = 36_000;
+/// 500 M instructions in a second, for an hour of the guest's time.
+const PACE: Pace = Pace {
+    entry_ns: 100_000_000,
+    entry_ticks: 50_000_000,
+    entries_max: 36_000,
+};
 
 fn read(directory: &Path, name: &str) -> Vec<u8> {
     std::fs::read(directory.join(name)).unwrap()
-}
-
-/// Gives the machine `input`, and runs it until it prints `wanted`.
-fn talk(machine: &mut Machine, input: Input, wanted: &str) -> String {
-    let (mut text, mut inputs) = (String::new(), vec![input]);
-    for _ in 0..ENTRIES_MAX {
-        let grant = Grant {
-            ticks: Ticks(ENTRY_TICKS),
-            until: AgreedTime(machine.time().0 + ENTRY_NS),
-        };
-        let inputs = std::mem::take(&mut inputs);
-        let outputs = machine.apply(&Entry { inputs, grant });
-        assert_eq!(outputs.failure, None, "{text}");
-        let new = printed(&outputs).replace('\r', "");
-        eprint!("{new}");
-        text += &new;
-        if text.contains(wanted) {
-            return text;
-        }
-    }
-    panic!("no {wanted:?} in:\n{text}");
 }
 
 fn prints_what_the_host_prints(board: &str, architecture: &str) {
@@ -73,9 +53,9 @@ fn prints_what_the_host_prints(board: &str, architecture: &str) {
         options: Default::default(),
     };
     let mut machine = Machine::new(&definition).unwrap();
-    talk(&mut machine, typed(""), "quorate# ");
+    PACE.talk(&mut machine, typed(""), "quorate# ");
     let line = "dmesg -n 1; mkdir /disk; mount -t ext4 $(ls /dev/vd? | tail -n 1) /disk && chroot /disk /check | cat\r";
-    let text = talk(&mut machine, typed(line), "quorate# ");
+    let text = PACE.talk(&mut machine, typed(line), "quorate# ").replace('\r', "");
     let text = &text[text.find("== ").unwrap_or(0)..text.find("quorate# ").unwrap()];
     let expected = String::from_utf8(read(&host, "host.txt")).unwrap();
     assert!(expected.ends_with("== end\n") && !expected.contains("FAILED"));

@@ -97,9 +97,38 @@ fn lines_files_and_functions_are_short_enough_to_read() {
     none_of(complaints);
 }
 
-/// The modules of a crate in src/, and the others that each uses.
-fn arrows(part: &str) -> BTreeMap<String, BTreeSet<String>> {
-    let source = Path::new(ROOT).join("src").join(part).join("src");
+/// What follows each `crate::` in `code`: one name, or all that a list in braces contains.
+fn names_in_crate(code: &str) -> impl Iterator<Item = &str> {
+    code.split("crate::").skip(1).flat_map(|path| {
+        let list = path.strip_prefix('{').and_then(|list| list.split(';').next());
+        let paths = list.map_or(vec![path], |list| list.split(',').collect());
+        paths.into_iter().filter_map(|path| words(path).next())
+    })
+}
+
+fn words(code: &str) -> impl Iterator<Item = &str> {
+    code.split(|c: char| !c.is_alphanumeric() && c != '_')
+        .filter(|word| !word.is_empty())
+}
+
+/// The module that `crate::name` belongs to: `name` itself, or the one from which the crate's `root` re-exports it.
+fn module_of<'a>(name: &'a str, root: &'a str) -> Option<&'a str> {
+    let exports = root.split("\npub use ").skip(1);
+    let mut exports = exports.filter_map(|export| export.split(';').next()?.split_once("::"));
+    let named = exports.clone().find(|(_, items)| words(items).any(|item| item == name));
+    let is_module = name.starts_with(|c: char| c.is_ascii_lowercase());
+    match named {
+        _ if root.contains(&format!("mod {name};")) => Some(name),
+        Some((module, _)) => Some(module),
+        None if is_module => Some(name),
+        None => exports.find(|(_, items)| *items == "*").map(|(module, _)| module),
+    }
+}
+
+/// The modules of the crate in this directory, and the others that each uses.
+fn arrows(package: &str) -> BTreeMap<String, BTreeSet<String>> {
+    let source = Path::new(ROOT).join(package).join("src");
+    let root = fs::read_to_string(source.join("lib.rs")).unwrap();
     let mut arrows = BTreeMap::<String, BTreeSet<String>>::new();
     for file in files("rs").into_iter().filter(|file| file.starts_with(&source)) {
         let inside = file.strip_prefix(&source).unwrap().with_extension("");
@@ -113,18 +142,15 @@ fn arrows(part: &str) -> BTreeMap<String, BTreeSet<String>> {
         let text = fs::read_to_string(&file).unwrap();
         let code = text.split("#[cfg(test)]\nmod ").next().unwrap();
         let code = code.lines().filter(|line| !line.trim_start().starts_with("//"));
+        let code = code.collect::<Vec<_>>().join(
+            "
+",
+        );
         let used = arrows.entry(room.clone()).or_default();
-        for path in code.flat_map(|line| line.split("crate::").skip(1)) {
-            let other: String = path
-                .chars()
-                .take_while(|c| c.is_ascii_lowercase() || *c == '_')
-                .collect();
-            assert!(
-                !other.is_empty(),
-                "{}: write `use crate::MODULE::...` for each module",
-                name(&file)
-            );
-            used.insert(other);
+        for item in names_in_crate(&code) {
+            let module = module_of(item, &root);
+            let module = module.unwrap_or_else(|| panic!("{}: crate::{item} is in no module", name(&file)));
+            used.insert(module.to_owned());
         }
         used.remove(&room);
     }
@@ -133,13 +159,20 @@ fn arrows(part: &str) -> BTreeMap<String, BTreeSet<String>> {
 
 #[test]
 fn modules_use_only_lower_ones() {
-    assert_eq!(arrows("protocol")["log"], BTreeSet::new(), "log/ uses none of them");
+    assert_eq!(arrows("src/protocol")["log"], BTreeSet::new(), "log/ uses none of them");
     assert!(
-        !arrows("guest")["state"].contains("files"),
+        !arrows("src/guest")["state"].contains("files"),
         "the pure state uses no files"
     );
-    for part in ["protocol", "guest", "node"] {
-        has_layers(arrows(part));
+    for package in [
+        "src/protocol",
+        "src/guest",
+        "src/node",
+        "machine",
+        "machine/diskimage",
+        "netbridge",
+    ] {
+        has_layers(arrows(package));
     }
 }
 

@@ -4,47 +4,10 @@
 //! that is made from the changed definition has the same slots. The guest gets no interrupt for a new device: it finds the device when
 //! it scans its bus again, or when it boots.
 
-use crate::board::Board;
-use crate::definition::{self, BootDigest, DefinitionError};
+use crate::defined::Defined;
+use crate::definition::{self, DefinitionError};
 use crate::disk::Disk;
-use crate::{Added, Boot, Definition, Digest, Machine};
-
-/// What a machine keeps of its definition.
-pub(crate) struct Defined {
-    board: &'static Board,
-    /// Without the files that it boots: they have many megabytes, and devices that are added do not need them.
-    definition: Definition,
-    boot: BootDigest,
-    /// [`Definition::hardware_digest`].
-    pub hardware: Digest,
-    /// [`Definition::digest`].
-    pub digest: Digest,
-}
-
-impl Defined {
-    pub fn new(board: &'static Board, definition: &Definition) -> Defined {
-        let kept = Definition {
-            board: definition.board.clone(),
-            boot: Boot::Firmware(Vec::new()),
-            macs: definition.macs.clone(),
-            disks: definition.disks.clone(),
-            added: definition.added.clone(),
-            ..*definition
-        };
-        Defined::of(board, kept, BootDigest::of(&definition.boot))
-    }
-
-    fn of(board: &'static Board, definition: Definition, boot: BootDigest) -> Defined {
-        let hardware = definition.hardware_digest_with(&boot);
-        Defined {
-            board,
-            digest: definition.digest_on(&hardware),
-            definition,
-            boot,
-            hardware,
-        }
-    }
-}
+use crate::{Added, Definition, Machine};
 
 impl Machine {
     /// The machine has these network cards and disks from now on. Those that it had must come first. A disk may be longer than before,

@@ -18,8 +18,8 @@ pub struct Ticks(pub u64);
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AgreedTime(pub u64);
 
-/// A BLAKE3 hash over machine state.
-pub type Digest = [u8; 32];
+/// Lengths of Ethernet frames without FCS that a NIC receives. Longer ones are large segments, or dropped.
+pub const FRAME_BYTES: RangeInclusive<usize> = 14..=1518;
 
 /// An input of an entry for the machine. Inputs are only processed at the start of an entry, in order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -272,15 +272,12 @@ impl std::fmt::Display for Transport {
     }
 }
 
-/// No machine has more processors: a GICv2 serves eight.
-pub const CPUS_MAX: u8 = 8;
-
 /// The processors of a machine that can have several. Only `virt-arm64` can.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cpus {
     /// How many the guest may start until an [`Input::Processors`] says otherwise: 1 to `max`.
     pub boot: u8,
-    /// How many there are: 2 to [`CPUS_MAX`].
+    /// How many there are: 2 to [`CPUS_MAX`](crate::CPUS_MAX).
     pub max: u8,
 }
 

@@ -1,14 +1,13 @@
-//! The parts around the CPU, for all architectures: its interrupt controller, its timers, and the reaction when the CPU
-//! stops. While an entry runs, only this module distinguishes them.
+//! The parts around the CPU, for all architectures: its interrupt controller and its timers.
+//! While an entry runs, only this module and `processor` distinguish them.
 
 use crate::AgreedTime;
 use crate::access::Operation;
 use crate::architecture::Architecture;
 use crate::arm64;
+use crate::arm64::cores::Cores;
 use crate::cortexm::{self, Lockup, scs};
-use crate::cpu::{Region, Stop, TimerRegister};
-use crate::processor::Processor;
-use crate::smp::Cores;
+use crate::cpu::{Region, TimerRegister};
 use crate::x86;
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +25,7 @@ pub enum Core {
 }
 
 /// A processor and a core of different architectures: a machine makes both from one board.
-const MIXED: &str = "processor and core were made from one board";
+pub const MIXED: &str = "processor and core were made from one board";
 
 impl Core {
     /// A core after power on at `start`.
@@ -281,46 +280,6 @@ impl Core {
             Ok(())
         } else {
             Err(format!("interrupt lines {levels:#x} where devices drive {lines:#x}"))
-        }
-    }
-
-    /// Enters the exception that the CPU would take now, if there is one that it does not take itself.
-    pub fn take_exception(&mut self, processor: &mut Processor) -> bool {
-        let Core::CortexM(core) = self else { return false };
-        let cpu = processor.m_profile().expect(MIXED);
-        let exception = core.nvic.takeable(cortexm::CoreSystem::primask(cpu));
-        if let Some(exception) = exception {
-            core.enter(cpu, exception);
-        }
-        exception.is_some()
-    }
-
-    /// Handles the event for which the CPU stopped.
-    pub fn handle(&mut self, processor: &mut Processor, stop: Stop) {
-        match (self, processor) {
-            (Core::CortexM(core), processor) => {
-                let cpu = processor.m_profile().expect(MIXED);
-                match stop {
-                    Stop::Boundary => {}
-                    Stop::Waiting => core.sleeping = true,
-                    Stop::SupervisorCall => core.supervisor_call(cpu),
-                    Stop::ExceptionReturn(value) => core.leave(cpu, value),
-                    Stop::Fault | Stop::BusFault => core.fault(cpu),
-                    Stop::FirmwareCall => unreachable!("an M-profile CPU has no firmware call"),
-                }
-            }
-            (Core::Arm64(core), Processor::CortexA53(cpu)) => match stop {
-                Stop::Boundary => {}
-                Stop::Waiting => core.sleeping = true,
-                Stop::FirmwareCall => core.firmware_call(cpu),
-                other => unreachable!("{other:?}: an A-profile CPU takes exceptions itself"),
-            },
-            (Core::X86(core), Processor::X86_64(cpu)) => match stop {
-                Stop::Boundary => {}
-                Stop::Waiting => core.halt(cpu),
-                other => unreachable!("{other:?}: an x86 CPU takes exceptions itself"),
-            },
-            (Core::Arm64(_) | Core::X86(_) | Core::Several(_), _) => unreachable!("{MIXED}"),
         }
     }
 }

@@ -51,8 +51,10 @@ mod contract;
 mod core;
 pub mod cortexm;
 pub mod cpu;
+mod defined;
 mod definition;
 pub mod devices;
+mod digest;
 pub mod disk;
 mod failure;
 mod inspect;
@@ -71,10 +73,11 @@ pub mod x86;
 pub use contract::*;
 #[doc(hidden)]
 pub use cpu::CODE_BUFFER_BYTES_MIN;
-pub use cpu::{ENGINE_ID, host_processor};
+pub use cpu::{CPUS_MAX, ENGINE_ID, host_processor};
 pub use definition::DefinitionError;
+pub use digest::Digest;
 pub use failure::{FAILURE_CHARS_MAX, caught};
-pub use machine::{Counters, FRAME_BYTES, Machine};
+pub use machine::{Counters, Machine};
 #[doc(hidden)]
 pub use machine::{Disturbance, Flush};
 pub use pieces::Pieces;

@@ -16,10 +16,10 @@
 //! 2. Between entries, `now` is the end of the last entry, and all outputs have been taken.
 
 use crate::arm64;
+use crate::arm64::cores::Cores;
 use crate::board::{Architecture, Board, Kind};
 use crate::boot::Loaded;
 use crate::bus::Bus;
-use crate::change::Defined;
 use crate::core::Core;
 use crate::cortexm::Lockup;
 use crate::cpu::cortex_a53::CortexA53;
@@ -27,22 +27,22 @@ use crate::cpu::cortex_m0::CortexM0;
 use crate::cpu::group::Group;
 use crate::cpu::x86_64::X86_64;
 use crate::cpu::{BYTES_PER_TICK, Engine, MemoryBlock, Stop, host_bytes_min};
+use crate::defined::Defined;
 use crate::definition::{self, DefinitionError};
 use crate::devices::DeviceInput;
 use crate::devices::tso::LargeSegment;
 use crate::processor::Processor;
 use crate::ram::ask_for;
-use crate::smp::{Cores, Helper, Processors};
+use crate::smp::{Helper, Processors};
 use crate::strict::{Accesses, Hal, HalError, Observed};
 use crate::system::{System, Trace};
 use crate::time::Span;
 use crate::x86;
-use crate::{Activity, AgreedTime, BoardOptions, Definition, Entry, FrameOut, Grant, Input, Outputs, Ticks, failure};
+use crate::{
+    Activity, AgreedTime, BoardOptions, Definition, Entry, FRAME_BYTES, FrameOut, Grant, Input, Outputs, Ticks, failure,
+};
 use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
-
-/// Lengths of Ethernet frames without FCS that a card receives. Longer ones are large segments, or dropped.
-pub const FRAME_BYTES: std::ops::RangeInclusive<usize> = 14..=1518;
 
 fn is_frame(bytes: &[u8]) -> bool {
     FRAME_BYTES.contains(&bytes.len()) || LargeSegment::parse(bytes).is_some()
@@ -393,7 +393,7 @@ impl Machine {
         } else if self.system.core.is_sleeping() {
             let next = self.system.next_stop();
             self.cpu.set_position(next);
-        } else if !self.system.core.take_exception(&mut self.cpu) {
+        } else if !self.cpu.take_exception(&mut self.system.core) {
             return Some(self.execute(position));
         }
         Some(0)
@@ -413,7 +413,7 @@ impl Machine {
         self.system.arm(self.cpu.control_mut());
         let stop = self.cpu.run(&mut self.system);
         self.counters.bus_faults += u64::from(stop == Stop::BusFault);
-        self.system.core.handle(&mut self.cpu, stop);
+        self.cpu.handle(&mut self.system.core, stop);
         self.executed_since(position)
     }
 

@@ -1,5 +1,7 @@
 //! The processor of a machine, whichever it is: on the CPU engine, or the reference model.
 
+use crate::core::{Core, MIXED};
+use crate::cortexm;
 use crate::cpu::cortex_a53::CortexA53;
 use crate::cpu::cortex_m0::CortexM0;
 use crate::cpu::x86_64::X86_64;
@@ -30,6 +32,46 @@ impl Processor {
             Processor::X86_64(cpu) => cpu.run(environment),
             Processor::Several(_) => unreachable!("several processors run by their schedule"),
             Processor::Strict(cpu) => cpu.model.run(environment),
+        }
+    }
+
+    /// Enters the exception that the CPU would take now, if there is one that it does not take itself.
+    pub fn take_exception(&mut self, core: &mut Core) -> bool {
+        let Core::CortexM(core) = core else { return false };
+        let cpu = self.m_profile().expect(MIXED);
+        let exception = core.nvic.takeable(cortexm::CoreSystem::primask(cpu));
+        if let Some(exception) = exception {
+            core.enter(cpu, exception);
+        }
+        exception.is_some()
+    }
+
+    /// Handles the event for which the CPU stopped.
+    pub fn handle(&mut self, core: &mut Core, stop: Stop) {
+        match (core, self) {
+            (Core::CortexM(core), processor) => {
+                let cpu = processor.m_profile().expect(MIXED);
+                match stop {
+                    Stop::Boundary => {}
+                    Stop::Waiting => core.sleeping = true,
+                    Stop::SupervisorCall => core.supervisor_call(cpu),
+                    Stop::ExceptionReturn(value) => core.leave(cpu, value),
+                    Stop::Fault | Stop::BusFault => core.fault(cpu),
+                    Stop::FirmwareCall => unreachable!("an M-profile CPU has no firmware call"),
+                }
+            }
+            (Core::Arm64(core), Processor::CortexA53(cpu)) => match stop {
+                Stop::Boundary => {}
+                Stop::Waiting => core.sleeping = true,
+                Stop::FirmwareCall => core.firmware_call(cpu),
+                other => unreachable!("{other:?}: an A-profile CPU takes exceptions itself"),
+            },
+            (Core::X86(core), Processor::X86_64(cpu)) => match stop {
+                Stop::Boundary => {}
+                Stop::Waiting => core.halt(cpu),
+                other => unreachable!("{other:?}: an x86 CPU takes exceptions itself"),
+            },
+            (Core::Arm64(_) | Core::X86(_) | Core::Several(_), _) => unreachable!("{MIXED}"),
         }
     }
 

@@ -25,7 +25,6 @@ use crate::devices::uart::Uart;
 use crate::devices::virtio::empty::Empty;
 use crate::devices::virtio::{Pci, mem};
 use crate::devices::zero::Zero;
-use crate::smp;
 use crate::{BoardOptions, Boot, Definition, Screens, Transport};
 
 use std::ops::RangeInclusive;
@@ -302,14 +301,14 @@ impl Board {
         });
         devices
             .chain(Core::regions(self.architecture).iter().copied())
-            .chain(definition.options.cpus.map(|_| smp::WANTED))
+            .chain(definition.options.cpus.map(|_| arm64::cores::WANTED))
             .collect()
     }
 
     /// What a device tree says of it to what it boots.
     pub fn described(&self, definition: &Definition) -> Vec<DtDevice> {
         let processors = definition.options.cpus.map(|cpus| DtDevice::Processors {
-            registers: smp::WANTED,
+            registers: arm64::cores::WANTED,
             count: cpus.max,
         });
         let controller = DtDevice::GicV2 {

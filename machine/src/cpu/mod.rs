@@ -27,6 +27,9 @@ pub use engine::{ENGINE_ID, Engine};
 pub(crate) use handle::BYTES_PER_TICK;
 pub use host::host_processor;
 
+/// No machine has more processors: a GICv2 serves eight.
+pub const CPUS_MAX: u8 = 8;
+
 /// The host could not access guest memory: part of the range does not exist or is read-only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("no memory at {address:#010x} for {length} bytes")]
@@ -110,7 +113,7 @@ fn known_code(memory: &[MemoryBlock]) -> MemoryBlock {
 /// Each processor has its own known code, so far behind that of the one before.
 const KNOWN_CODE_STRIDE: u64 = 1 << 30;
 /// Behind them is a byte for each page of the address space: which of several processors hold it (patch `arm64-smp`).
-const HOLDERS_BASE: u64 = KNOWN_CODE_BASE + crate::CPUS_MAX as u64 * KNOWN_CODE_STRIDE;
+const HOLDERS_BASE: u64 = KNOWN_CODE_BASE + CPUS_MAX as u64 * KNOWN_CODE_STRIDE;
 
 /// All blocks from [`KNOWN_CODE_BASE`] on, of a guest with this `memory` and `count` processors.
 fn hidden(memory: &[MemoryBlock], count: u8) -> Vec<MemoryBlock> {

@@ -18,6 +18,7 @@ pub mod acpi_pm;
 pub(crate) mod bench;
 pub mod cmos;
 mod context;
+pub(crate) mod description;
 pub mod flash;
 pub mod fw_cfg;
 pub mod lan9118;

@@ -10,29 +10,28 @@
 //!
 //! In a **turn** one processor runs alone, and may do anything. In a **phase** all that are awake run from the same position, on
 //! several threads if there are [`Helper`]s. A processor is **blocked** in front of whatever another one could notice
-//! ([`crate::cpu::group`]), and gets a turn after the phase. `schedule` falls back to turns while phases do not pay. If that
-//! lasts, the turns share one engine: then no page changes hands, and the host's caches have only one copy of the code.
+//! ([`crate::cpu::group`]), and gets a turn after the phase. [`crate::arm64::schedule`] falls back to turns while phases do not
+//! pay. If that lasts, the turns share one engine: then no page changes hands, and the host's caches have only one copy of
+//! the code.
 //!
 //! Invariants:
 //! 1. Devices, timers, the interrupt controller and the holders of pages do not change in a phase.
 //! 2. A phase ends within its entry; a turn may go on in the next one.
 //! 3. An unnecessary stop, in a turn or in a phase, never affects the state.
 
-mod cores;
 mod helpers;
 mod job;
-mod schedule;
 
-pub use cores::{Cores, WANTED};
 pub use helpers::Helper;
 
+use crate::arm64::cores::Cores;
+use crate::arm64::schedule::{Set, members};
 use crate::cpu::cortex_a53::CortexA53;
 use crate::cpu::group::{Group, Ran};
 use crate::cpu::{Control, Stop};
 use crate::system::System;
 use helpers::Jobs;
 use job::{Clock, Job};
-use schedule::{Set, members};
 
 /// What hosts need long for counts as ticks, as in the engine: a turn that ends early, or each processor of a phase;
 const SWITCH_COST: u64 = 100;

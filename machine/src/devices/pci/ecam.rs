@@ -11,7 +11,8 @@
 
 use super::config::{CONFIG_BYTES, Config, Function};
 use super::{DEVICES_MAX, FIRST_LINE, NOTHING, answering, described, restore, saved};
-use crate::boot::device_tree::{DtDevice, Region};
+use crate::cpu::Region;
+use crate::devices::description::DtDevice;
 use crate::devices::{Context, Device, DeviceStateError, decode_state, encode_state};
 
 /// Where all of it begins. Devices see the addresses that the CPU uses.

@@ -35,10 +35,10 @@ const PAUSE_SHARED: u64 = 8_000_000;
 const SLOW_PAUSE: u64 = 4;
 
 /// A set of processors: bit n is processor n.
-pub(super) type Set = u8;
+pub(crate) type Set = u8;
 
 /// The processors in `set`, ascending.
-pub(super) fn members(set: Set) -> impl Iterator<Item = usize> + Clone {
+pub(crate) fn members(set: Set) -> impl Iterator<Item = usize> + Clone {
     let mut rest = set;
     std::iter::from_fn(move || {
         let lowest = (rest != 0).then(|| rest.trailing_zeros() as usize);
@@ -48,7 +48,7 @@ pub(super) fn members(set: Set) -> impl Iterator<Item = usize> + Clone {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Schedule {
+pub(crate) struct Schedule {
     /// The processor whose turn it is, or was last.
     turn: u8,
     /// What is left of that turn.
@@ -72,7 +72,7 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Schedule {
             turn: 0,
             left: 0,
@@ -88,32 +88,32 @@ impl Schedule {
     }
 
     /// The processor whose turn it is, or was last.
-    pub(super) fn turn(&self) -> usize {
+    pub(crate) fn turn(&self) -> usize {
         self.turn.into()
     }
 
     /// What is left of the turn; 0: call [`Schedule::choose`].
-    pub(super) fn left(&self) -> u64 {
+    pub(crate) fn left(&self) -> u64 {
         self.left
     }
 
     /// Whether a turn takes over the engine of the one before.
-    pub(super) fn shares_engine(&self) -> bool {
+    pub(crate) fn shares_engine(&self) -> bool {
         self.shares_engine
     }
 
     /// Whether phases have failed so often that [`SLOW_PAUSE`] applies.
-    pub(super) fn is_in_slow_pause(&self) -> bool {
+    pub(crate) fn is_in_slow_pause(&self) -> bool {
         self.pause_left != 0 && self.pause == PAUSE_MAX
     }
 
     /// In a slow pause: lets a whole turn that has just ended count in full.
-    pub(super) fn hasten(&mut self) {
+    pub(crate) fn hasten(&mut self) {
         self.pause_left = self.pause_left.saturating_sub(TURN - TURN / SLOW_PAUSE);
     }
 
     /// Begins a turn of one of the processors that are `awake`, or returns the length of a phase for all of them.
-    pub(super) fn choose(&mut self, awake: Set) -> Option<u64> {
+    pub(crate) fn choose(&mut self, awake: Set) -> Option<u64> {
         self.blocked &= awake;
         if self.credit == 0 {
             (self.pause_left, self.credit) = (self.pause, CREDIT_FIRST);
@@ -139,7 +139,7 @@ impl Schedule {
 
     /// The processor ran so many `ticks` of its turn, took so many pages, and `ends` the turn or not. To report a run in parts
     /// gives the same.
-    pub(super) fn ran_alone(&mut self, ticks: u64, taken: u32, ends: bool) {
+    pub(crate) fn ran_alone(&mut self, ticks: u64, taken: u32, ends: bool) {
         let left = self.left.saturating_sub(ticks);
         let passed = if self.is_in_slow_pause() {
             self.left.div_ceil(SLOW_PAUSE) - left.div_ceil(SLOW_PAUSE)
@@ -159,7 +159,7 @@ impl Schedule {
     }
 
     /// A phase has ended. Turns would have taken `saved` ticks longer. It was `whole` if all ran up to its end.
-    pub(super) fn ran_in_parallel(&mut self, saved: u64, blocked: Set, whole: bool) {
+    pub(crate) fn ran_in_parallel(&mut self, saved: u64, blocked: Set, whole: bool) {
         self.blocked = blocked;
         let phase = if whole {
             self.phase + self.phase / 8
@@ -174,7 +174,7 @@ impl Schedule {
     }
 
     /// Whether a machine with `count` processors, of which these are `awake`, can go on with it.
-    pub(super) fn is_sound(&self, count: usize, awake: Set) -> bool {
+    pub(crate) fn is_sound(&self, count: usize, awake: Set) -> bool {
         self.turn() < count
             && (self.left == 0 || awake >> self.turn & 1 != 0)
             && self.left <= TURN

@@ -2,11 +2,11 @@
 //!
 //! Invariant: a processor wakes in the call that gives it an interrupt, so it does not matter when the machine looks.
 
+use super::gic::Routing;
+use super::psci::{self, Power};
 use super::schedule::{Schedule, Set};
+use super::{CoreSystem, REGIONS};
 use crate::access::Operation;
-use crate::arm64::gic::Routing;
-use crate::arm64::psci::{self, Power};
-use crate::arm64::{CoreSystem, REGIONS};
 use crate::cpu::group::Group;
 use crate::cpu::{Region, Stop};
 use crate::{AgreedTime, CpuCount, Cpus};
@@ -22,11 +22,11 @@ pub const WANTED: Region = Region {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cores {
     /// By number. `off` says here that this processor is off; the machine is off when all are.
-    pub(super) each: Vec<CoreSystem>,
+    pub(crate) each: Vec<CoreSystem>,
     routing: Routing,
     /// The firmware starts only processors with a lower number. A reset does not change it.
     wanted: u8,
-    pub(super) schedule: Schedule,
+    pub(crate) schedule: Schedule,
 }
 
 impl Cores {
@@ -137,7 +137,7 @@ impl Cores {
     }
 
     /// Handles the event for which processor `number` stopped. Returns whether it started another one.
-    pub(super) fn handle(&mut self, group: &mut Group, number: usize, stop: Stop) -> bool {
+    pub(crate) fn handle(&mut self, group: &mut Group, number: usize, stop: Stop) -> bool {
         let mut started = false;
         match stop {
             Stop::Boundary => return false,

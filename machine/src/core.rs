@@ -252,7 +252,7 @@ impl Core {
         let levels = match (&mut *self, saved) {
             (Core::CortexM(core), Core::CortexM(saved)) => {
                 if !saved.nvic.is_sound() || saved.reset_requested {
-                    return Err("an interrupt controller that contradicts itself".into());
+                    return Err("the interrupt controller is inconsistent".into());
                 }
                 if executing != u32::from(saved.nvic.executing()) {
                     return Err(format!(
@@ -274,7 +274,7 @@ impl Core {
                 core.restore(*saved, now)?;
                 core.pic.lines()
             }
-            _ => return Err("the core of another architecture".into()),
+            _ => return Err("the state is of another CPU architecture".into()),
         };
         if levels == lines {
             Ok(())

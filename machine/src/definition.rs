@@ -21,13 +21,13 @@ pub enum DefinitionError {
         known: String,
     },
     /// The feature `all-boards` is off.
-    #[error("this program was built for the first demo, without the processor of {board}")]
+    #[error("this program was built for the first demo, without the CPU of {board}")]
     NotBuilt {
         /// The board.
         board: &'static str,
     },
     /// The board has another number of network cards.
-    #[error("the board has {min} to {max} network cards, the definition gives {found} addresses")]
+    #[error("the board has {min} to {max} NICs, the definition gives {found} MAC addresses")]
     Macs {
         /// Cards it has at least.
         min: usize,
@@ -61,7 +61,7 @@ pub enum DefinitionError {
         known: &'static [Transport],
     },
     /// The board does not take that many processors.
-    #[error("the board has 1 to {max} processors, the definition says {} of {}", found.boot, found.max)]
+    #[error("the board has 1 to {max} vCPUs, the definition says {} of {}", found.boot, found.max)]
     Cpus {
         /// What it can have.
         max: u8,
@@ -72,7 +72,7 @@ pub enum DefinitionError {
     #[error("ACPI tables can be chosen only for a firmware on virt-arm64")]
     Acpi,
     /// Too many seats, or screens of an impossible size.
-    #[error("no board has such screens: {0}")]
+    #[error("no board supports this screen configuration: {0}")]
     Screens(Screens),
     /// The guest could not find a frame buffer.
     #[error("a plain frame buffer needs virt-arm64 with a device tree; use the device virtio-gpu")]
@@ -102,13 +102,13 @@ pub enum DefinitionError {
         found: usize,
     },
     /// More devices were added than there are.
-    #[error("the definition names more added cards or disks than it has")]
+    #[error("the definition names more added NICs or disks than it has")]
     Added,
     /// The guest would lose something that it uses.
-    #[error("a running machine keeps its cards and disks, and no disk gets shorter, other contents or a lower quota")]
+    #[error("a running machine cannot remove a NIC or disk, shrink a disk, replace its image or lower its quota")]
     Change,
     /// The host does not give as much memory as the guest and the engine need.
-    #[error("this process cannot get {mib} MiB of memory from the host")]
+    #[error("this process cannot allocate {mib} MiB of memory from the host")]
     Memory {
         /// So much.
         mib: u64,
@@ -123,7 +123,7 @@ pub enum DefinitionError {
         expected: &'static str,
     },
     /// The machine is switched on too late.
-    #[error("start {found} ns is later than any agreed time ({max} ns)")]
+    #[error("the start time {found} ns is later than any agreed time ({max} ns)")]
     Start {
         /// The start asked for.
         found: u64,

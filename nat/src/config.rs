@@ -48,10 +48,10 @@ pub enum ConfigError {
         network: ipnetwork::Ipv4Network,
     },
     /// Guest and gateway have the same address or station address.
-    #[error("gateway: the guest and its gateway need different addresses and station addresses")]
+    #[error("gateway: the guest and its gateway need different IP addresses and MAC addresses")]
     SameAddress,
     /// Not the address of one station.
-    #[error("{what}: {address:02x?} is not the address of one station")]
+    #[error("{what}: {address:02x?} is not a unicast MAC address")]
     StationAddress {
         /// Which setting.
         what: &'static str,
@@ -86,7 +86,7 @@ pub enum ConfigError {
     #[error("forward: \"{0}\" {1}")]
     Rule(Rule, &'static str),
     /// Two rules for the same packets.
-    #[error("forward: \"{0}\" and \"{1}\" lead the same port to different ports of the guest")]
+    #[error("forward: \"{0}\" and \"{1}\" map the same port to different ports of the guest")]
     Contradiction(Rule, Rule),
     /// An MTU out of range, and the lowest one.
     #[error("mtu: {0}; use {1} to {MTU_BYTES}")]
@@ -95,7 +95,7 @@ pub enum ConfigError {
     #[error("external: {0} is not a unicast address outside the guest's prefix")]
     ExternalIpv6(Ipv6Addr),
     /// The first revision has no options.
-    #[error("the first revision of the translation has no mtu, no external IPv6 address, and only plain rules")]
+    #[error("the first revision of the NAT has no mtu, no external IPv6 address, and only plain rules")]
     Revision,
 }
 

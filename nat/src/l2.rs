@@ -120,10 +120,12 @@ impl Owners {
         let order: BTreeMap<u64, [u8; 6]> = stations.iter().map(|(&mac, station)| (station.frame, mac)).collect();
         let is_early = order.last_key_value().is_none_or(|(&last, _)| last < frames) && frames <= COUNT_MAX;
         if vlans.len() > VLANS_MAX {
-            return Err(RestoreError::Invariant("VLANs are too many"));
+            return Err(RestoreError::Invariant("there are too many VLANs"));
         }
         if stations.len() > STATIONS_MAX || order.len() != stations.len() || !is_early {
-            return Err(RestoreError::Invariant("stations are too many or share a frame"));
+            return Err(RestoreError::Invariant(
+                "there are too many MAC addresses, or two share a frame",
+            ));
         }
         Ok(Self {
             stations,

@@ -37,7 +37,7 @@ pub enum RestoreError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// Too short for a header, or not as long as the header says.
-    #[error("saved state of {0} bytes: not the length its header asks for")]
+    #[error("saved state of {0} bytes: the length does not match its header")]
     Length(usize),
     /// Something else was saved here.
     #[error("saved state begins with {found:02x?}, not {expected:02x?}")]
@@ -126,7 +126,7 @@ impl Nat {
         nat.advertise_at = state.advertise_at;
         nat.counters = state.counters;
         let table = Table::of(&nat.settings).filled(state.next_id, state.flows);
-        nat.table = table.ok_or(RestoreError::Invariant("flows are too many or share a name"))?;
+        nat.table = table.ok_or(RestoreError::Invariant("there are too many flows, or two share a name"))?;
         let wrong = RestoreError::Invariant("former flows, fragments or the guest's IPv6 address do not fit");
         nat.take_further(further).ok_or(wrong)?;
         Ok(nat)
@@ -328,7 +328,7 @@ mod test {
         type Change = fn(&mut State);
         let cases: [(Change, &str); 7] = [
             (|state| state.flows[1] = state.flows[0].clone(), "share a name"),
-            (|state| state.next_id = 1, "too many or share"),
+            (|state| state.next_id = 1, "two share a name"),
             (|state| state.flows = vec![state.flows[0].clone(); 17], "too many"),
             (|state| state.flows[0].guest.local.address = CLIENT, "foreign"),
             (

@@ -161,7 +161,7 @@ impl Contents for Patience<'_> {
         if self.reads_left.fetch_update(Relaxed, Relaxed, one_less).is_err()
             || self.disk.unpacked_bytes() > self.unpacked_bytes_max
         {
-            let what = "damaged: its partitions and folders have no end";
+            let what = "damaged: its partitions or directories exceed the read limit";
             return Err(io::Error::new(io::ErrorKind::InvalidData, what));
         }
         self.disk.read(offset, buffer)

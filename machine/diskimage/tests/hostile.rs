@@ -92,7 +92,7 @@ fn a_small_file_cannot_claim_a_huge_disk() {
     vdi[368..376].copy_from_slice(&(100_u64 << 10).to_le_bytes());
     let disk = open(vec![Box::new(vdi.clone())]).unwrap();
     let refused = hash(&*disk, false, |_, _| Ok(())).expect_err("more than the file has");
-    assert!(refused.to_string().contains("than its length allows"), "{refused}");
+    assert!(refused.to_string().contains("than its file size allows"), "{refused}");
     vdi[376..380].copy_from_slice(&(1_u32 << 31).to_le_bytes());
     assert!(open(vec![Box::new(vdi)]).is_err());
 }
@@ -134,7 +134,7 @@ fn looking_into_a_disk_ends() {
     let refused = inspect(&disk).err().map(|error| error.to_string());
     assert_eq!(
         refused.as_deref(),
-        Some("damaged: its partitions and folders have no end")
+        Some("damaged: its partitions or directories exceed the read limit")
     );
 }
 
@@ -180,7 +180,7 @@ fn looking_into_a_disk_unpacks_only_so_much() {
     }
     let image = packed(21, &[deflated(&first), deflated(&vec![0xe5; 2 << 20])]);
     let disk = open(vec![Box::new(image)]).unwrap();
-    assert!(inspect(&*disk).is_err_and(|error| error.to_string().contains("no end")));
+    assert!(inspect(&*disk).is_err_and(|error| error.to_string().contains("read limit")));
     assert!((1..1 << 30).contains(&disk.unpacked_bytes()));
 }
 
@@ -193,7 +193,7 @@ fn one_cluster_cannot_stand_for_many() {
         image[2 * cluster..][..cluster].copy_from_slice(&table);
         let disk = open(vec![Box::new(image)]).unwrap();
         let refused = hash(&*disk, false, |_, _| panic!("nothing is kept of it")).unwrap_err();
-        assert!(refused.to_string().contains("than its length allows"), "{refused}");
+        assert!(refused.to_string().contains("than its file size allows"), "{refused}");
     }
 }
 

@@ -185,10 +185,10 @@ impl Cores {
     pub fn restore(&mut self, saved: Cores, now: AgreedTime) -> Result<(), &'static str> {
         let count = self.each.len();
         if saved.each.len() != count || !self.want(saved.wanted) {
-            return Err("another number of processors");
+            return Err("the number of vCPUs differs");
         }
         if !saved.routing.is_sound(count) || !saved.schedule.is_sound(count, saved.awake()) {
-            return Err("interrupt targets or a schedule that cannot be");
+            return Err("the interrupt targets or the vCPU schedule are invalid");
         }
         (self.routing, self.schedule) = (saved.routing, saved.schedule);
         for (core, saved) in self.each.iter_mut().zip(saved.each) {

@@ -160,7 +160,7 @@ impl CoreSystem {
     /// Replaces `self` by the saved state, restored at `now`. An error describes the invalid part.
     pub fn restore(&mut self, saved: CoreSystem, now: AgreedTime) -> Result<(), &'static str> {
         if !saved.gic.is_sound() || !saved.timers.is_sound(now) || saved.reset_requested {
-            return Err("an interrupt controller or a timer that contradicts itself");
+            return Err("the interrupt controller or a timer is inconsistent");
         }
         *self = saved;
         let levels = self.gic.ppis();
@@ -168,7 +168,7 @@ impl CoreSystem {
         if self.gic.ppis() == levels {
             Ok(())
         } else {
-            Err("timer interrupts that the timers do not drive")
+            Err("the timer interrupts do not match the timers")
         }
     }
 }

@@ -15,7 +15,7 @@ const LOOKALIKES: [(&[u8], &str); 3] = [
         b"QFI\xfb",
         "it is a qcow2 image: only if you trust it, convert it (qemu-img convert -O raw)",
     ),
-    (b"MZ", "it is a program for UEFI, not UEFI itself: put it on a disk"),
+    (b"MZ", "it is a UEFI application, not UEFI firmware: put it on a disk"),
 ];
 
 /// Why an image was refused.
@@ -33,7 +33,7 @@ pub enum ImageError {
         bytes_max: u64,
     },
     /// It is something else.
-    #[error("the firmware is no flash image: {0}")]
+    #[error("the firmware is not a flash image: {0}")]
     Lookalike(&'static str),
 }
 

@@ -125,7 +125,7 @@ impl Group {
     pub fn restore_registers(&mut self, values: &[u64]) -> Result<(), String> {
         let count = self.members.len();
         if values.len() <= count || !values.len().is_multiple_of(count) {
-            return Err(format!("{} registers of {count} processors", values.len()));
+            return Err(format!("{} registers of {count} vCPUs", values.len()));
         }
         let (engines, values) = values.split_at(count);
         for (number, &engine) in engines.iter().enumerate() {

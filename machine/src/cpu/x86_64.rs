@@ -206,8 +206,8 @@ impl X86_64 {
     pub fn restore_registers(&mut self, values: &[u64]) -> Result<(), String> {
         let values: &[u64; NAMES.len()] = values
             .try_into()
-            .map_err(|_| format!("{} registers of an x86-64 processor", values.len()))?;
-        let refuse = |name| Err(format!("{name} with a value that an x86-64 processor cannot have"));
+            .map_err(|_| format!("{} registers of an x86-64 vCPU", values.len()))?;
+        let refuse = |name| Err(format!("{name} has a value that is invalid on x86-64"));
         if let Some(name) = impossible(values) {
             return refuse(name);
         }

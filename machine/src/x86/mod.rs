@@ -148,10 +148,10 @@ impl CoreSystem {
     /// Replaces `self` by the saved state, restored at `now`. An error describes the invalid part.
     pub fn restore(&mut self, saved: CoreSystem, now: AgreedTime) -> Result<(), &'static str> {
         if !saved.pic.is_sound() || saved.reset_requested {
-            return Err("an interrupt controller that contradicts itself");
+            return Err("the interrupt controller is inconsistent");
         }
         if saved.time_stamp_zero > now {
-            return Err("a time stamp counter from the future");
+            return Err("the time stamp counter is ahead of agreed time");
         }
         *self = saved;
         Ok(())

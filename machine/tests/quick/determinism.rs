@@ -356,7 +356,7 @@ fn definitions_that_make_no_machine_say_why() {
             macs: vec![],
             ..good.clone()
         })
-        .contains("1 to 1 network cards")
+        .contains("1 to 1 NICs")
     );
     assert!(
         error(Definition {

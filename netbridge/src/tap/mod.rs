@@ -215,7 +215,7 @@ impl Tap {
     /// # Errors
     /// The device is gone.
     pub fn kernel_mac(&self) -> Result<Mac, TapError> {
-        let mac = self.ask("read the station address of", Control::mac)?;
+        let mac = self.ask("read the MAC address of", Control::mac)?;
         Ok(mac.expect("a TAP is an Ethernet interface: opening it as one succeeded"))
     }
 

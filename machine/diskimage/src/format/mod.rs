@@ -54,16 +54,16 @@ pub enum ImageError {
     #[error("damaged: {0}")]
     Damaged(&'static str),
     /// It needs something that is not done here.
-    #[error("{0} cannot be read here")]
+    #[error("{0} is not supported")]
     Unsupported(&'static str),
     /// The image holds only what differs from another one.
-    #[error("it holds only what differs from another image, which it calls {name:?}")]
+    #[error("it is an overlay on the backing file {name:?}")]
     Based {
         /// What it calls the other one. A stranger may have written this.
         name: String,
     },
     /// Another image was named for nothing.
-    #[error("it is complete, and not based on another image")]
+    #[error("it is a complete image, without a backing file")]
     NotBased,
 }
 
@@ -257,7 +257,7 @@ impl<T: Table> Pieces<T> {
         }
         let piece_bytes = self.table.piece_bytes();
         if piece_bytes > PACKED_PIECE_BYTES_MAX || length > 2 * PACKED_PIECE_BYTES_MAX {
-            return Err(damaged("a compressed piece is too long"));
+            return Err(damaged("a compressed cluster is too long"));
         }
         // What follows the last piece may be shorter than a table can say.
         let length = length.min(self.file.bytes().saturating_sub(offset));
@@ -365,7 +365,7 @@ impl<T: Table> Contents for Pieces<T> {
             };
             left = left
                 .checked_sub(stored)
-                .ok_or_else(|| damaged("it says that it holds more than its length allows"))?;
+                .ok_or_else(|| damaged("it claims more data than its file size allows"))?;
             number += count;
         }
         self.below.as_ref().map_or(Ok(()), |below| below.check())
@@ -392,17 +392,17 @@ fn unpack(packing: Packing, packed: &[u8], bytes: &mut [u8]) -> io::Result<()> {
             TINFLStatus::BlockBoundary => {}
             // The last grain of a VMDK ends with the disk.
             TINFLStatus::Done if length == bytes.len() || is_zlib => return Ok(()),
-            _ => return Err(damaged("a piece does not unpack")),
+            _ => return Err(damaged("a cluster does not decompress")),
         }
     }
-    Err(damaged("a compressed piece has too many blocks"))
+    Err(damaged("a compressed cluster has too many blocks"))
 }
 
 /// No two tables have the same place in an honest file, so its length limits how many look-ups a disk takes. `tables`: 0 is none.
 fn check_room(file: &dyn Contents, tables: &[u64], table_bytes: u64) -> Result<(), ImageError> {
     let used = tables.iter().filter(|at| **at != 0).count() as u64;
     if used * table_bytes > file.bytes() {
-        return Err(ImageError::Damaged("it has more tables than its length allows"));
+        return Err(ImageError::Damaged("it has more tables than its file size allows"));
     }
     Ok(())
 }

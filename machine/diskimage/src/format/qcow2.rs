@@ -55,7 +55,7 @@ impl Clusters {
             return Err(ImageError::Unsupported("an encrypted image"));
         }
         if !CLUSTER_BITS.contains(&cluster_bits) {
-            return Err(ImageError::Damaged("clusters have an impossible length"));
+            return Err(ImageError::Damaged("the cluster size is invalid"));
         }
         let (header_bytes, packing) = if version == 2 {
             (72, Packing::Deflate)
@@ -69,7 +69,7 @@ impl Clusters {
         }
         // The file's own length limits what is allocated.
         if l1_at.checked_add(tables * 8).is_none_or(|end| end > file.bytes()) {
-            return Err(ImageError::Damaged("the first table is beyond the end"));
+            return Err(ImageError::Damaged("the L1 table is beyond the end of the file"));
         }
         let mut l1 = vec![0; tables as usize * 8];
         file.read(l1_at, &mut l1)?;
@@ -101,7 +101,7 @@ fn features(file: &dyn Contents) -> Result<(u32, Packing), ImageError> {
         field!(new, 100, u32, from_be_bytes),
     );
     if incompatible & EXTERNAL_DATA != 0 {
-        return Err(ImageError::Unsupported("an image with its data in another file"));
+        return Err(ImageError::Unsupported("an image with an external data file"));
     }
     // Who did not finish writing left only wrong counts of references, which no reader needs.
     if incompatible & !(DIRTY | COMPRESSION) != 0 {
@@ -122,7 +122,7 @@ fn features(file: &dyn Contents) -> Result<(u32, Packing), ImageError> {
 
 fn base(file: &dyn Contents, name_at: u64, name_bytes: u32, header_bytes: u32) -> Result<Base, ImageError> {
     if name_bytes > NAME_BYTES_MAX {
-        return Err(ImageError::Damaged("the name of the image below is too long"));
+        return Err(ImageError::Damaged("the name of the backing file is too long"));
     }
     let mut name = vec![0; name_bytes as usize];
     file.read(name_at, &mut name)?;

@@ -35,7 +35,7 @@ impl Map {
             return Err(ImageError::Unsupported("this version of the VDI format"));
         }
         if ![DYNAMIC, FIXED].contains(&number(76)) {
-            return Err(ImageError::Unsupported("a VDI image that holds only differences"));
+            return Err(ImageError::Unsupported("a differencing VDI image"));
         }
         let map = Map {
             disk_bytes: field!(header, 368, u64, from_le_bytes),

@@ -37,9 +37,9 @@ impl Grains {
         let mut header: [u8; 80] = header(file)?;
         if field!(header, 56, u64, from_le_bytes) == AT_END {
             let footer = file.bytes().checked_sub(2 * SECTOR_BYTES);
-            header = array(file, footer.ok_or(ImageError::Damaged("the end is missing"))?)?;
+            header = array(file, footer.ok_or(ImageError::Damaged("the footer is missing"))?)?;
             if !header.starts_with(b"KDMV") {
-                return Err(ImageError::Damaged("the end is missing"));
+                return Err(ImageError::Damaged("the footer is missing"));
             }
         }
         let (number, long) = (
@@ -52,7 +52,7 @@ impl Grains {
             return Err(ImageError::Unsupported("this version of the VMDK format"));
         }
         if grain_sectors == 0 || grain_sectors > GRAIN_SECTORS_MAX || entries == 0 || entries > ENTRIES_MAX {
-            return Err(ImageError::Damaged("grains or tables have an impossible length"));
+            return Err(ImageError::Damaged("the size of grains or tables is invalid"));
         }
         if sectors > DISK_SECTORS_MAX || directory_at > file.bytes() / SECTOR_BYTES {
             return Err(ImageError::Damaged(
@@ -100,7 +100,7 @@ fn check_complete(file: &dyn Contents, sector: u64, sectors: u64) -> Result<(), 
     let parent = text.lines().find_map(|line| line.trim().strip_prefix("parentcid="));
     match parent.map(|parent| parent.trim_end_matches('\0').trim()) {
         None | Some("ffffffff") => Ok(()),
-        Some(_) => Err(ImageError::Unsupported("a VMDK image that holds only differences")),
+        Some(_) => Err(ImageError::Unsupported("a differencing VMDK image")),
     }
 }
 

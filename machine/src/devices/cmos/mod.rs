@@ -91,7 +91,7 @@ impl Device for Cmos {
     fn restore(&mut self, saved: &[u8]) -> Result<(), DeviceStateError> {
         let registers: Registers = decode_state(VERSION, saved)?;
         if !registers.is_sound() {
-            return Err(DeviceStateError::Impossible("a clock that cannot be".into()));
+            return Err(DeviceStateError::Impossible("the CMOS clock is invalid".into()));
         }
         self.registers = registers;
         Ok(())

@@ -51,7 +51,7 @@ fn saved_beside<C: DeserializeOwned>(contents: &Overlay, version: u8, saved: &[u
     let (commands, digest): (C, Digest) = decode_state(version, saved)?;
     if digest != contents.digest() {
         return Err(DeviceStateError::Impossible(
-            "the contents are others than those saved with it".into(),
+            "the flash contents differ from the saved ones".into(),
         ));
     }
     Ok(commands)

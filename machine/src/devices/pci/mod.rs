@@ -196,7 +196,7 @@ fn described(configs: &[Config]) -> Vec<String> {
 fn restore(configs: &mut [Config], saved: &[Vec<u8>]) -> Result<(), DeviceStateError> {
     let impossible = |what: &str| DeviceStateError::Impossible(what.into());
     if saved.len() != configs.len() {
-        return Err(impossible("another number of PCI devices"));
+        return Err(impossible("the number of PCI devices differs"));
     }
     for (config, saved) in configs.iter_mut().zip(saved) {
         if !config.restore(saved) {

@@ -83,7 +83,7 @@ impl Device for Pit {
     fn restore(&mut self, saved: &[u8]) -> Result<(), DeviceStateError> {
         let registers: Registers = decode_state(VERSION, saved)?;
         if !registers.is_sound() {
-            return Err(DeviceStateError::Impossible("a counter that cannot be".into()));
+            return Err(DeviceStateError::Impossible("a PIT counter is invalid".into()));
         }
         self.registers = registers;
         Ok(())

@@ -26,7 +26,7 @@ pub(super) fn restore(saved: &[u8], disk: Digest) -> Result<(Counters, u32), Dev
     };
     if expected != disk {
         return Err(DeviceStateError::Impossible(
-            "the disk's contents are others than those saved with it".into(),
+            "the disk's contents differ from the saved ones".into(),
         ));
     }
     Ok((counters, generation))

@@ -189,7 +189,7 @@ impl VirtioDevice for Gpu {
     fn restore(&mut self, saved: &[u8]) -> Result<(), DeviceStateError> {
         let resources: Resources = decode_state(STATE_VERSION, saved)?;
         if !resources.are_possible() {
-            return Err(DeviceStateError::Impossible("resources that no driver can make".into()));
+            return Err(DeviceStateError::Impossible("the GPU's resources are invalid".into()));
         }
         self.resources = resources;
         Ok(())

@@ -5,7 +5,7 @@
 
 use super::encodings::{Case, Forms, Random, UNALLOCATED, forms, sweep};
 use crate::support::{image, kernel, printed, run, skip, with_kernel};
-use machine::{Activity, Boot, Definition, Machine};
+use machine::{Activity, Definition, Machine};
 use std::process::{Command, Stdio};
 
 /// Bytes of cases in one image.

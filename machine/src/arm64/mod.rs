@@ -1,11 +1,14 @@
 //! The parts around an arm64 core: the interrupt controller ([`gic`]), the generic timers ([`timers`]) and the firmware
 //! that the guest calls ([`psci`]). The engine executes instructions and takes exceptions. It reads the timers' registers
-//! from this module, which also sets the level of the engine's interrupt input.
+//! from this module, which also sets the level of the engine's interrupt input. `cores` holds these parts for several
+//! vCPUs, and `schedule` the state that decides which of them runs next.
 //!
 //! The controller's FIQ output is not connected: no guest of ours uses it, and the engine has no input for it.
 
+pub(crate) mod cores;
 pub mod gic;
 pub mod psci;
+pub(crate) mod schedule;
 pub mod timers;
 
 use crate::AgreedTime;
@@ -157,7 +160,7 @@ impl CoreSystem {
     /// Replaces `self` by the saved state, restored at `now`. An error describes the invalid part.
     pub fn restore(&mut self, saved: CoreSystem, now: AgreedTime) -> Result<(), &'static str> {
         if !saved.gic.is_sound() || !saved.timers.is_sound(now) || saved.reset_requested {
-            return Err("an interrupt controller or a timer that contradicts itself");
+            return Err("the interrupt controller or a timer is inconsistent");
         }
         *self = saved;
         let levels = self.gic.ppis();
@@ -165,7 +168,7 @@ impl CoreSystem {
         if self.gic.ppis() == levels {
             Ok(())
         } else {
-            Err("timer interrupts that the timers do not drive")
+            Err("the timer interrupts do not match the timers")
         }
     }
 }

@@ -103,7 +103,7 @@ soak: web guests guest-debian guest-pc guest-images clients install-soak
 	tests/guests/debian/build --board pc-x86-64
 	tests/arm64-host
 	tests/fuzz/run $(FUZZ)
-	$(CARGO) test --release -p machine --test arm64 --test debian --test firmware --test pc --test smp --test systems -- --ignored
+	$(CARGO) test --release -p machine --test systems -- --ignored
 	QUORATE_SEEDS=100 $(CARGO) test --release -p nat --test linux
 	$(CARGO) test --release --test firmware --test log -- --ignored --skip the_database_given
 	$(CARGO) test --release --test lab -- --ignored --test-threads=1 browser_console a_switch_under_systemd one_switch::

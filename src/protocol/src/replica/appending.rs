@@ -1,13 +1,13 @@
 //! Asks the store for the barrier and for the entries under way, and commits them in order when it has answered.
 
+use super::commit_notice::commit_notice_for;
 use super::pace::{Backlog, Share};
 use super::pipeline::{self, Pending, State};
 use super::placement::Nomination;
-use super::requests::{HOLE_PAUSE_NS, Kind};
 use super::roles::{RoleState, SequencerState};
 use super::sequencer::Sequencer;
-use super::{Action, Cause, LogReply, LogRequest, Mono, Replica, ns};
-use crate::log::{Appended, LogError};
+use super::{Action, Cause, LogReply, LogRequest, Mono, PeerMessage, Replica, ns};
+use crate::log::{Appended, Entry, LogError, NodeId, Row};
 
 impl Replica {
     /// For how many appends at once the store should keep sessions (see [`crate::log::Log::keep_sessions`]). A candidate
@@ -19,14 +19,14 @@ impl Replica {
             RoleState::Sequencer(own) => own.sequencer.pipeline.distance().lately_ns(),
             _ => None,
         };
-        let writes_ns = self.writes.shortest_us().map(|us| u64::from(us) * 1000);
+        let writes_ns = self.write_us().map(|us| u64::from(us) * 1000);
         pipeline::depth(appends_ns.or(writes_ns).unwrap_or(0), &self.settings.apart)
     }
 
     /// How many appends may be under way now.
     #[must_use]
     pub fn depth(&self) -> u8 {
-        self.sessions_wanted().min(self.sessions)
+        self.sessions_wanted().min(self.requests.sessions())
     }
 
     /// Ask for the pending rows that are due, if this node may append.
@@ -40,7 +40,7 @@ impl Replica {
         for (ahead, pending) in (0..).zip(self.role_state.pending_mut()) {
             let State::Due(at) = pending.state else { continue };
             // Requests of an earlier term may still have sessions. Older rows go first: the others count only after them.
-            if self.requests.count(Kind::Append) >= self.sessions.into() {
+            if !self.requests.may_append() {
                 break;
             }
             if now < at {
@@ -56,7 +56,7 @@ impl Replica {
             pending.state = State::Asked(self.requests.ask(request, now, actions));
         }
         if let Some(at) = later {
-            self.wake(at);
+            self.schedule.wake(at);
         }
     }
 
@@ -85,7 +85,7 @@ impl Replica {
                 // A row that was not visible yet, or the predecessor's last one: read on.
                 RoleState::Barrier { reign, .. } => {
                     self.role_state = RoleState::Reading { reign, since: now };
-                    self.tail_at = now + HOLE_PAUSE_NS;
+                    self.reads.pause_tail(now);
                 }
                 _ => self.step_down(Cause::Replaced),
             },
@@ -99,17 +99,15 @@ impl Replica {
     /// The store has a pending row of `bytes`, as it answered to a request of `asked_at`.
     fn append_stored(&mut self, bytes: usize, asked_at: Mono, actions: &mut Vec<Action>) {
         let now = self.now.mono;
-        if now.since(asked_at) > ns(self.settings.lease)
-            && let Some((_, at)) = &mut self.stuck
-        {
-            *at = now; // it still needs the patience that it has learned
+        if now.since(asked_at) > ns(self.settings.lease) {
+            self.tenure.note_slow_append(now);
         }
         let RoleState::Sequencer(own) = &mut self.role_state else {
             let barrier = self.begin_term();
             return self.commit(&barrier, asked_at, actions);
         };
         own.sequencer.pipeline.note(bytes, now.since(asked_at), now);
-        while !self.halted
+        while !self.schedule.is_halted()
             && let RoleState::Sequencer(own) = &mut self.role_state
             && let Some((pending, asked_at)) = own.sequencer.pipeline.pop_committed()
         {
@@ -161,17 +159,20 @@ impl Replica {
         self.ring(&pending.entry, &pending.row, actions);
     }
 
-    /// A name no other append has: of this node, this start of it, and this attempt.
-    pub(super) fn append_id(&mut self) -> u128 {
-        self.ids += 1;
-        let mut hash = blake3::Hasher::new();
-        hash.update(&self.settings.seed.to_le_bytes());
-        hash.update(&self.settings.me.0.to_le_bytes());
-        hash.update(&self.settings.incarnation.to_le_bytes());
-        hash.update(&self.ids.to_le_bytes());
-        let bytes = hash.finalize().as_bytes()[..16]
-            .try_into()
-            .expect("a hash has 32 bytes");
-        u128::from_le_bytes(bytes)
+    /// This node's append of `entry` is committed.
+    fn ring(&mut self, entry: &Entry, row: &Row, actions: &mut Vec<Action>) {
+        let nodes: Vec<NodeId> = self.peers.nodes().collect();
+        for node in nodes {
+            let has_room = self
+                .peers
+                .get(node)
+                .is_some_and(|peer| peer.bandwidth.room_at() <= self.now.mono);
+            let Row { index, term, .. } = *row;
+            let commit_notice = match has_room {
+                true => commit_notice_for(node, entry, row),
+                false => PeerMessage::Bare { index, term },
+            };
+            self.send_own(node, commit_notice, actions);
+        }
     }
 }

@@ -12,8 +12,9 @@
 
 use std::collections::BTreeMap;
 
-use super::roles::RoleState;
-use super::{Action, Mono, PeerMessage, Replica};
+use super::Mono;
+use super::context::Context;
+use super::schedule::Schedule;
 use crate::log::{APPENDS_MAX, Index, InputId, NodeId, Offer, Term};
 use crate::replica::cluster_state::Place;
 
@@ -42,9 +43,18 @@ impl Wait {
     }
 }
 
+/// What [`Censorship::watch`] found.
+#[derive(Debug, Default)]
+pub(super) struct Alarms {
+    /// The peers must be told that this node's oldest offer is overdue.
+    pub is_overdue: bool,
+    /// Most nodes have just begun to suspect the sequencer.
+    pub is_voted_out: bool,
+}
+
 /// What this node knows of inputs that the present sequencer leaves out.
 #[derive(Debug, Default)]
-pub struct Censorship {
+pub(super) struct Censorship {
     term: Term,
     /// The oldest input of this node, and of those that said that theirs is overdue.
     waits: BTreeMap<NodeId, Wait>,
@@ -83,110 +93,77 @@ impl Censorship {
         }
         wait
     }
-}
 
-impl Replica {
-    /// Sees whether the sequencer appends what is offered to it.
-    pub(super) fn watch_sequencer(&mut self, actions: &mut Vec<Action>) {
-        let (now, me, end) = (self.now.mono, self.settings.me, self.follower.end().index);
-        let (term, holder) = match self.holder.sequencer() {
-            Some(known) if self.own_readiness.votes() && known.1 != me => known,
+    /// Sees whether the sequencer appends what is offered to it. `oldest`: the oldest input that this node has on offer.
+    pub fn watch(&mut self, context: Context<'_>, oldest: Option<InputId>, schedule: &mut Schedule) -> Alarms {
+        let mut alarms = Alarms::default();
+        let (now, me, end) = (context.now, context.settings.me, context.follower.end().index);
+        let (term, holder) = match context.holder.sequencer() {
+            Some(known) if context.readiness.votes() && known.1 != me => known,
             _ => {
-                self.censorship.waits.clear();
-                self.censorship.voted_out_at = None;
-                return;
+                self.waits.clear();
+                self.voted_out_at = None;
+                return alarms;
             }
         };
-        if self.censorship.term != term {
-            (self.censorship.term, self.censorship.voted_out_at) = (term, None);
-            self.censorship.waits.clear();
+        if self.term != term {
+            (self.term, self.voted_out_at) = (term, None);
+            self.waits.clear();
         }
-        let marks = self.follower.cluster_state().marks();
-        self.censorship
-            .waits
-            .retain(|_, wait| marks.place(wait.id) == Place::Next);
-        match self.offers.oldest() {
-            None => drop(self.censorship.waits.remove(&me)),
+        let marks = context.cluster_state().marks();
+        self.waits.retain(|_, wait| marks.place(wait.id) == Place::Next);
+        match oldest {
+            None => drop(self.waits.remove(&me)),
             Some(oldest) => {
-                let wait = self.censorship.note(me, oldest, end, now);
+                let wait = self.note(me, oldest, end, now);
                 if !wait.is_overdue(end, now) {
                     let at = wait.since + OVERDUE_NS;
                     if now < at {
-                        self.wake(at);
+                        schedule.wake(at);
                     }
                 } else if now.since(wait.told_at) >= TELL_EVERY_NS {
                     wait.told_at = now;
-                    let offer = self.signed_offer(self.offers.oldest_offer());
-                    self.send_all(&PeerMessage::Overdue(offer), actions);
+                    alarms.is_overdue = true;
                 }
             }
         }
-        let suspecting = self.peers.suspecting(term, now) + usize::from(self.suspects().is_some());
-        if 2 * suspecting > usize::from(self.settings.nodes) && self.censorship.voted_out_at.is_none() {
-            self.censorship.voted_out_at = Some(now);
-            self.censorship.distrusted.insert(holder, now);
-            self.watched_at = None; // the lease must be read before it is taken
+        let suspecting = context.peers.suspecting(term, now) + usize::from(self.suspects(context).is_some());
+        if 2 * suspecting > usize::from(context.settings.nodes) && self.voted_out_at.is_none() {
+            self.voted_out_at = Some(now);
+            self.distrusted.insert(holder, now);
+            alarms.is_voted_out = true;
         }
+        alarms
     }
 
     /// The term whose sequencer leaves something out, as far as this node can tell.
-    pub(super) fn suspects(&self) -> Option<Term> {
-        let (term, holder) = self.holder.sequencer()?;
-        let (now, end) = (self.now.mono, self.follower.end().index);
-        let was_voted_out = self.censorship.distrusts(holder, now);
-        let is_overdue = self.censorship.waits.values().any(|wait| wait.is_overdue(end, now));
-        let is_out = self.follower.cluster_state().is_evicted(holder);
-        (self.censorship.term == term && (was_voted_out || is_overdue || is_out)).then_some(term)
+    pub fn suspects(&self, context: Context<'_>) -> Option<Term> {
+        let (term, holder) = context.holder.sequencer()?;
+        let (now, end) = (context.now, context.follower.end().index);
+        let was_voted_out = self.distrusts(holder, now);
+        let is_overdue = self.waits.values().any(|wait| wait.is_overdue(end, now));
+        let is_out = context.cluster_state().is_evicted(holder);
+        (self.term == term && (was_voted_out || is_overdue || is_out)).then_some(term)
     }
 
-    /// As the sequencer: most nodes say that it leaves something out.
-    pub(super) fn is_voted_out(&self) -> bool {
-        let term = self.sequencing_term();
-        term.is_some_and(|term| 2 * self.peers.suspecting(term, self.now.mono) > usize::from(self.settings.nodes))
+    /// `node` says that `offer`, which begins with the input `first`, is overdue. Returns the sequencer, if this node should pass the offer on.
+    pub fn hear(&mut self, context: Context<'_>, node: NodeId, first: InputId, offer: &Offer) -> Option<NodeId> {
+        let (_, sequencer) = context.holder.sequencer()?;
+        let is_recent = |at: &Mono| context.now.since(*at) < TELL_EVERY_NS / 2;
+        if context.cluster_state().is_evicted(node) || self.heard_at.get(&node).is_some_and(is_recent) {
+            return None;
+        }
+        self.heard_at.insert(node, context.now);
+        let keys = context.settings.keys.as_ref();
+        if keys.is_some_and(|keys| keys.check_offer(node, offer).is_err()) {
+            return None;
+        }
+        self.note(node, first, context.follower.end().index, context.now);
+        Some(sequencer)
     }
+}
 
-    /// `node` says that the sequencer does not append this. It is offered once more, from here.
-    pub(super) fn overdue(&mut self, node: NodeId, offer: Offer, actions: &mut Vec<Action>) {
-        let (now, end) = (self.now.mono, self.follower.end().index);
-        let marks = self.follower.cluster_state().marks();
-        let first = offer.inputs.first().map(|input| input.id);
-        // What no sequencer could append says nothing against this one.
-        let Some(first) = first.filter(|id| marks.place(*id) == Place::Next && offer.is_sound(node)) else {
-            return;
-        };
-        if matches!(self.role_state, RoleState::Sequencer(_)) {
-            return self.take_offer(offer);
-        }
-        let Some((_, sequencer)) = self
-            .holder
-            .sequencer()
-            .filter(|_| !self.follower.cluster_state().is_evicted(node))
-        else {
-            return;
-        };
-        let heard_at = self.censorship.heard_at.get(&node);
-        if heard_at.is_some_and(|at| now.since(*at) < TELL_EVERY_NS / 2) {
-            return;
-        }
-        self.censorship.heard_at.insert(node, now);
-        let keys = self.settings.keys.as_ref();
-        if keys.is_none_or(|keys| keys.check_offer(node, &offer).is_ok()) {
-            self.censorship.note(node, first, end, now);
-            self.send(sequencer, PeerMessage::Offer(offer), actions);
-        }
-    }
-
-    /// As the sequencer: append this, whoever passed it on.
-    pub(super) fn take_offer(&mut self, offer: Offer) {
-        let Some(origin) = offer.inputs.first().map(|input| input.id.origin) else {
-            return;
-        };
-        if let RoleState::Sequencer(own) = &mut self.role_state
-            && !self.follower.cluster_state().is_evicted(origin)
-        {
-            let keys = self.settings.keys.as_ref();
-            let is_signed = |offer: &Offer| keys.is_none_or(|keys| keys.check_offer(origin, offer).is_ok());
-            own.sequencer.enqueue(origin, offer, is_signed);
-        }
-    }
+/// As the sequencer of `term`: most nodes say that it leaves something out.
+pub(super) fn is_voted_out(context: Context<'_>, term: Term) -> bool {
+    2 * context.peers.suspecting(term, context.now) > usize::from(context.settings.nodes)
 }

@@ -8,12 +8,9 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Action, PeerMessage, Replica};
+use super::PeerMessage;
 use crate::log::{ENTRY_BYTES_MAX, Entry, Index, InputId, NodeId, Row, Term};
 
-/// A node that lies could speak of a new term all the time. Each such word costs the time of a question to the store, so it
-/// counts only this often.
-const DOUBT_EVERY_NS: u64 = 100_000_000;
 /// Shorter frames are not worth leaving out.
 const OMITTED_BYTES_MIN: usize = 256;
 
@@ -55,7 +52,7 @@ impl Abridged {
     }
 
     /// The row, with the frames that `frame` knows. `None`: one is missing, or no row is like that.
-    fn complete<'a>(&self, frame: impl Fn(InputId) -> Option<&'a [u8]>) -> Option<Row> {
+    pub(super) fn complete<'a>(&self, frame: impl Fn(InputId) -> Option<&'a [u8]>) -> Option<Row> {
         // No frame twice: a few bytes of a liar must not cost megabytes.
         if !self.omitted.is_sorted_by(|(_, a), (_, b)| a < b) {
             return None;
@@ -93,57 +90,5 @@ pub(super) fn commit_notice_for(node: NodeId, entry: &Entry, row: &Row) -> PeerM
     match own.peek() {
         Some(_) => PeerMessage::Abridged(Abridged::new(row, own)),
         None => commit_notice(row),
-    }
-}
-
-impl Replica {
-    /// This node's append of `entry` is committed.
-    pub(super) fn ring(&mut self, entry: &Entry, row: &Row, actions: &mut Vec<Action>) {
-        let nodes: Vec<NodeId> = self.peers.nodes().collect();
-        for node in nodes {
-            let has_room = self
-                .peers
-                .get(node)
-                .is_some_and(|peer| peer.bandwidth.room_at() <= self.now.mono);
-            let Row { index, term, .. } = *row;
-            let commit_notice = match has_room {
-                true => commit_notice_for(node, entry, row),
-                false => PeerMessage::Bare { index, term },
-            };
-            self.send_own(node, commit_notice, actions);
-        }
-    }
-
-    /// `node` says that `row` is committed.
-    pub(super) fn rung(&mut self, node: NodeId, row: Row, actions: &mut Vec<Action>) {
-        self.note_ringer(node, row.term);
-        // What does not fit is not believed; the store is asked, and it decides.
-        if let Ok(taken) = self.follower.take_in_told(row) {
-            self.acknowledge(&taken, actions);
-        }
-    }
-
-    /// The same, without this node's frames.
-    pub(super) fn rung_abridged(&mut self, node: NodeId, abridged: &Abridged, actions: &mut Vec<Action>) {
-        let is_sequencer = node == self.follower.end().author;
-        match abridged.complete(|input| self.offers.frame(input).filter(|_| is_sequencer)) {
-            Some(row) => self.rung(node, row, actions),
-            None => self.rung_bare(node, abridged.index, abridged.term),
-        }
-    }
-
-    /// The same, without the entry: it has to be read.
-    pub(super) fn rung_bare(&mut self, node: NodeId, index: Index, term: Term) {
-        self.note_ringer(node, term);
-        self.follower.note_rumour(index);
-    }
-
-    fn note_ringer(&mut self, node: NodeId, term: Term) {
-        self.note_sequencer(term, node);
-        if term > self.follower.end().term && self.now.mono.since(self.doubted_at) >= DOUBT_EVERY_NS {
-            self.doubted_at = self.now.mono;
-            self.follower.doubt();
-            self.tail_at = self.now.mono; // the executor waits for the answer
-        }
     }
 }

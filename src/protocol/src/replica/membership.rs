@@ -16,7 +16,8 @@ use crate::log::{Index, NodeId, Term};
 use super::bandwidth::Bandwidth;
 use super::grants::is_hopeless;
 use super::placement::is_faster;
-use super::{Beat, Detect, Mono, Placement, Readiness, ns};
+use super::relay::Relay;
+use super::{Action, Beat, Detect, Mono, PeerMessage, Placement, Readiness, Settings, ns};
 
 /// Two peers whose last signs of life lie closer together than this are thought to be lost by one cause. A link that went
 /// silent is noticed within about a second.
@@ -108,6 +109,7 @@ pub struct Peers {
     heartbeat_ns_max: u64,
     /// When heartbeats were read last.
     beats_at: Option<Mono>,
+    relay: Relay,
 }
 
 impl Peers {
@@ -121,6 +123,7 @@ impl Peers {
             status_ns_max: ns(detect.status_max),
             heartbeat_ns_max: ns(detect.heartbeat_max),
             beats_at: None,
+            relay: Relay::default(),
         }
     }
 
@@ -154,6 +157,15 @@ impl Peers {
         others
             .find(|(_, peer)| self.speaks(peer, now_mono))
             .map(|(other, _)| *other)
+    }
+
+    /// The action that sends `message` to a peer, over its link or through another peer. `None`: there is neither.
+    pub fn route(&mut self, settings: &Settings, to: NodeId, message: PeerMessage, now_mono: Mono) -> Option<Action> {
+        if self.linked(to) {
+            return Some(Action::Send(to, message));
+        }
+        let between = self.between(to, now_mono)?;
+        Some(Action::Send(between, self.relay.wrap(settings, to, &message)))
     }
 
     /// Whether there is a way to `node`.

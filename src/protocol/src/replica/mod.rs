@@ -9,6 +9,9 @@
 //!   offered inputs -> sequencer -> Append -> follower, doorbells   pace: speed, latency, work left
 //! ```
 //!
+//! [`Replica`] coordinates parts. Each part owns its state, and reads what it needs of the others through a `Context`. The
+//! coordination itself is in this file and in `roles`, `reading`, `proposals`, `appending` and `peers`.
+//!
 //! [`Replica::handle`] first checks the clock: a node that was stopped for a while must not act on outdated knowledge. Then
 //! it processes the event, and finally everything that is due, in a fixed order: roles, readiness, executing, offering,
 //! appending, reading, sending the status. So readiness is always announced before an entry is handed out.
@@ -25,6 +28,9 @@ mod censorship;
 mod clock;
 pub mod cluster_state;
 mod commit_notice;
+mod condition;
+mod confirmation;
+mod context;
 mod contract;
 mod distance;
 mod fair;
@@ -40,10 +46,13 @@ mod placement;
 mod proposals;
 mod queue;
 mod reading;
+mod reads;
 mod relay;
 mod reload;
 mod requests;
 mod roles;
+mod roster;
+mod schedule;
 mod sequencer;
 mod silence;
 mod snapshots;
@@ -51,6 +60,7 @@ mod sparse;
 mod status;
 mod stored;
 mod switch;
+mod tenure;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod test;
 mod throttle;
@@ -64,27 +74,31 @@ pub use follower::{FollowError, Start};
 pub use membership::{PeerStatus, PeerView};
 pub use votes::Votes;
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use crate::log::{APPENDS_MAX, Entry, Index, InputId, LogError, NodeId, Payload, Row, Term};
+use crate::log::{Chain, Entry, Index, LogError, NodeId, Payload};
 
 use crate::replica::cluster_state::{ClusterEvent, ClusterState};
 use censorship::Censorship;
-use commit_notice::commit_notice;
+use condition::{Condition, Standing};
+use confirmation::Confirmation;
+use context::context;
 use follower::Follower;
 use holder::Holder;
 use membership::Peers;
 use offers::Offers;
 use pace::{Latency, Work};
-use placement::{Nominations, Writes};
+use placement::Locality;
+use reads::Reads;
 use reload::Kept;
 use requests::{Kind, Requests};
 use roles::RoleState;
+use roster::Roster;
+use schedule::Schedule;
 use snapshots::Snapshots;
-use status::{STATUS_EVERY_NS, Said};
+use status::{Reports, STATUS_EVERY_NS};
 use stored::Stored;
-use throttle::Throttle;
+use tenure::Tenure;
 
 // Names of release 0.1.0.
 #[doc(hidden)]
@@ -100,63 +114,21 @@ pub struct Replica {
     peers: Peers,
     holder: Holder,
     requests: Requests,
+    reads: Reads,
     work: Work,
     latency: Latency,
-    writes: Writes,
-    nominations: Nominations,
-    /// For how many appends at once the store has sessions.
-    sessions: u8,
+    locality: Locality,
     role_state: RoleState,
-    /// The whole log as of then was known here: start of the newest question that proved it.
-    confirmed_at: Option<Mono>,
-    /// The log as of that question will be known once its end is this entry.
-    confirms: Option<(Index, Mono)>,
-    edge_fit: bool,
-    draining: bool,
-    /// It keeps a term until then, though it is drained.
-    hand_over_at: Mono,
-    caught_up: bool,
-    /// What this node thinks of itself and tells its peers; see [`Replica::readiness`] for what counts.
-    own_readiness: Readiness,
-    /// What was announced last.
-    readiness: Readiness,
-    role: Role,
-    status_sent: Option<Said>,
-    status_at: Mono,
-    /// Earliest time of the next read of each kind.
-    tail_at: Mono,
-    /// The entry that the read must show first, because this node knows it.
-    tail_own: Option<Index>,
-    /// The last read did not show that entry.
-    misses_own: bool,
-    tail_limit: u32,
-    watch_at: Mono,
-    /// When the lease was last read, or asked for, and last renewed.
-    watched_at: Option<Mono>,
-    renew_asked_at: Mono,
-    /// The term the last renewal was for.
-    renewing: Term,
-    /// Rows asked for by id so far: makes the next id.
-    ids: u64,
-    deadline: Option<Mono>,
-    halted: bool,
+    tenure: Tenure,
+    confirmation: Confirmation,
+    condition: Condition,
+    reports: Reports,
+    roster: Roster,
     kept: Kept,
-    /// It got nothing into the log lately: the others go first until then.
-    not_before: Mono,
-    /// How often in a row that happened, and when last.
-    stuck: Option<(u32, Mono)>,
-    /// Why the role is about to change.
-    cause: Option<Cause>,
-    /// When this node learned of the split.
-    split_at: Option<Mono>,
-    censorship: Censorship,
     stored: Stored,
-    /// When a peer last spoke of a term that the store had not shown.
-    doubted_at: Mono,
-    /// Messages that other nodes were to pass on.
-    relayed: u64,
+    censorship: Censorship,
     snapshots: Snapshots,
-    throttle: Throttle,
+    schedule: Schedule,
 }
 
 impl Replica {
@@ -171,60 +143,44 @@ impl Replica {
                 .with_transparent(settings.transparent.clone()),
             peers: Peers::new(settings.me, settings.nodes, &settings.detect),
             holder: Holder::default(),
-            requests: Requests::default(),
+            requests: Requests::new(),
+            reads: Reads::default(),
             work: Work::default(),
             latency: Latency::default(),
-            writes: Writes::default(),
-            nominations: Nominations::default(),
-            sessions: 1,
+            locality: Locality::default(),
             role_state: RoleState::Follower,
-            confirmed_at: None,
-            confirms: None,
-            edge_fit: false,
-            draining: false,
-            hand_over_at: Mono::default(),
-            caught_up: false,
-            own_readiness: Readiness::Unconfirmed,
-            readiness: Readiness::Unconfirmed,
-            role: Role::Follower(None),
-            status_sent: None,
-            status_at: Mono::default(),
-            tail_at: Mono::default(),
-            tail_own: None,
-            misses_own: false,
-            tail_limit: 0,
-            watch_at: Mono::default(),
-            watched_at: None,
-            renew_asked_at: Mono::default(),
-            renewing: Term(0),
-            ids: 0,
-            deadline: Some(Mono::default()),
-            halted: false,
+            tenure: Tenure::new(),
+            confirmation: Confirmation::default(),
+            condition: Condition::new(),
+            reports: Reports::default(),
+            roster: Roster::default(),
             kept: Kept::default(),
-            not_before: Mono::default(),
-            stuck: None,
-            cause: None,
-            split_at: None,
-            censorship: Censorship::default(),
             stored: Stored::default(),
-            doubted_at: Mono::default(),
-            relayed: 0,
+            censorship: Censorship::default(),
             snapshots: Snapshots::new(start.end.index),
-            throttle: Throttle::default(),
+            schedule: Schedule::new(),
             settings,
         }
     }
 
+    /// Tells a new replica the highest entry that its node has run. The store may lose that entry after it was
+    /// judged, while the node loads a checkpoint and catches up.
+    #[must_use]
+    pub fn having_run(mut self, index: Index, chain: Chain) -> Replica {
+        self.kept.note_ran(index, chain);
+        self
+    }
+
     /// Processes an event at `now`, and adds the resulting actions to `actions`.
     pub fn handle(&mut self, event: Event, now: Now, actions: &mut Vec<Action>) {
-        if self.halted {
+        if self.schedule.is_halted() {
             return;
         }
         if let Event::Frame(payload) = event {
             return self.take_in(payload, actions);
         }
         let slept_ns = now.mono.since(self.now.mono);
-        if slept_ns > 2 * STATUS_EVERY_NS && self.sequencing_term().is_some() {
+        if slept_ns > 2 * STATUS_EVERY_NS && self.role_state.sequencing_term().is_some() {
             self.peers.slept(slept_ns); // or it would take healthy nodes off the membership
         }
         self.now = Now {
@@ -235,21 +191,24 @@ impl Replica {
         match event {
             Event::Tick => {}
             Event::Local(payload) | Event::Frame(payload) => self.take_in(payload, actions),
-            Event::Edge { fit } => self.edge_fit = fit,
-            Event::Drain(draining) => (self.draining, self.hand_over_at) = (draining, self.now.mono),
+            Event::Edge { fit } => self.condition.set_edge_fit(fit),
+            Event::Drain(draining) => {
+                self.condition.set_draining(draining);
+                self.tenure.note_drain(self.now.mono);
+            }
             Event::PeerUp(peer) => self.peer_up(peer, actions),
             Event::PeerDown(peer) => self.peer_down(peer),
             Event::Peer(peer, message) => self.peer_said(peer, message, actions),
             Event::Log(tag, reply) => self.log_answered(tag, reply, actions),
             Event::Heartbeats(beats) => self.peers.note_beats(&beats, self.now.mono),
-            Event::Wrote(took_ns) => self.writes.note(took_ns),
-            Event::Sessions(count) => self.sessions = count.clamp(1, APPENDS_MAX),
+            Event::Wrote(took_ns) => self.locality.note_write(took_ns),
+            Event::Sessions(count) => self.requests.set_sessions(count),
             Event::Storing(index) => {
-                self.note_storing(self.settings.me, index);
+                self.snapshots.note_storing(context!(self), self.settings.me, index);
                 self.send_all(&PeerMessage::Storing(index), actions);
             }
-            Event::Written(written) => self.throttle.note(written),
-            Event::Part => self.snapshots.is_parting = true,
+            Event::Written(written) => self.snapshots.note_written(written),
+            Event::Part => self.snapshots.part(),
             Event::Applied(applied) => match self.follower.applied_one(applied.index) {
                 Ok(()) => self.work.note(applied, self.rate(), self.now.mono),
                 Err(what) => self.fatal(what, actions),
@@ -260,13 +219,12 @@ impl Replica {
 
     /// Queues an input of this node.
     fn take_in(&mut self, mut payload: Payload, actions: &mut Vec<Action>) {
-        if let Payload::Digest { index, nodes, .. } = &mut payload {
+        if let Payload::Digest { nodes, .. } = &mut payload {
             *nodes = self.settings.nodes;
-            if *index > self.stored.up_to {
-                return self.stored.hold(*index, payload);
-            }
         }
-        if let Err(payload) = self.offers.push(payload) {
+        if let Some(payload) = self.stored.pass(payload)
+            && let Err(payload) = self.offers.push(payload)
+        {
             actions.push(Action::Refused(payload));
         }
     }
@@ -275,19 +233,19 @@ impl Replica {
     /// [`Action::Fatal`].
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
-        self.deadline
+        self.schedule.deadline()
     }
 
     /// The role of this node in the agreement.
     #[must_use]
     pub fn role(&self) -> Role {
-        self.role
+        self.tenure.announced()
     }
 
     /// Whether this node may let outputs out.
     #[must_use]
     pub fn readiness(&self) -> Readiness {
-        self.readiness
+        self.condition.announced()
     }
 
     /// The newest entry known to be committed, without a hole before it.
@@ -358,14 +316,45 @@ impl Replica {
         (inputs, self.follower.rejected())
     }
 
+    /// How long a write to the database takes this node, in microseconds; `None`: not known yet.
+    #[must_use]
+    pub fn write_us(&self) -> Option<u32> {
+        self.locality.write_us()
+    }
+
+    /// Whether the guest has not run since the newest snapshot.
+    #[must_use]
+    pub fn is_snapshot_last(&self) -> bool {
+        self.snapshots.is_last(self.cluster_state())
+    }
+
+    /// This node's vote on the snapshot at `index`, if a checkpoint still waits for that. A node that is catching up casts no other votes,
+    /// and taking a large snapshot is enough to fall behind.
+    #[must_use]
+    pub fn vote_on_snapshot(&self, index: Index, digest: [u8; 32]) -> Option<Payload> {
+        snapshots::vote(self.cluster_state(), index, digest)
+    }
+
+    /// The newest entry, if it is a switch.
+    #[must_use]
+    pub fn switched_at(&self) -> Option<&Entry> {
+        self.follower.is_switched().then(|| self.follower.end())
+    }
+
+    /// Takes this node's inputs that are not in the log and that its successor should offer. A client would otherwise wait for its
+    /// retransmission timer, and a checkpoint for a vote.
+    pub fn leave_inputs(&mut self) -> Vec<Payload> {
+        self.offers.take_all().filter(switch::is_inherited).collect()
+    }
+
     /// All that is due now, in order.
     fn proceed(&mut self, actions: &mut Vec<Action>) {
-        self.deadline = None;
-        if self.halted {
+        self.schedule.clear();
+        if self.schedule.is_halted() {
             return;
         }
-        if self.compare_with_store(actions) {
-            return;
+        if let Err(index) = self.stored.compare(&self.follower, &mut self.offers) {
+            return self.differs_from_store(index, actions);
         }
         self.kept.reaches(self.follower.end().index);
         self.note_turns(actions);
@@ -379,17 +368,14 @@ impl Replica {
         if self.reload(actions) {
             return;
         }
-        self.propose_membership();
-        self.propose_snapshot();
-        self.propose_disk_pause();
-        self.propose_real_time();
-        self.state_operators();
+        self.propose();
         self.offer(actions);
         self.watch_sequencer(actions);
         self.sequence(actions);
-        self.look_for_nominee();
+        self.locality
+            .look_for_nominee(context!(self), &mut self.role_state, &self.censorship);
         self.read(actions);
-        self.announce_role(actions);
+        self.tenure.announce(context!(self), &self.role_state, actions);
         self.tell_status(actions);
     }
 
@@ -398,19 +384,19 @@ impl Replica {
         for turn in self.follower.take_turns() {
             // What the log says of the past was acted on then.
             match &turn {
-                ClusterEvent::Ordered(operator, deed) if self.caught_up => {
+                ClusterEvent::Ordered(operator, deed) if self.condition.is_caught_up() => {
                     actions.push(Action::Ordered(operator.clone(), *deed));
                 }
-                ClusterEvent::Ignored { origin, why, .. } if self.caught_up => {
+                ClusterEvent::Ignored { origin, why, .. } if self.condition.is_caught_up() => {
                     actions.push(Action::Ignored(*origin, *why))
                 }
                 _ => {}
             }
             match (&turn, self.follower.cluster_state().requested()) {
-                (ClusterEvent::Snapshot(_), _) => self.snapshots.unstored += 1,
+                (ClusterEvent::Snapshot(_), _) => self.snapshots.note_requested(),
                 (ClusterEvent::Stored(index, uploader), Some(requested)) => {
-                    self.snapshots.unstored = 0;
-                    self.snapshots.took_ns = self.follower.end().grant.until.0.saturating_sub(requested.at.0);
+                    let took_ns = self.follower.end().grant.until.0.saturating_sub(requested.at.0);
+                    self.snapshots.note_stored(took_ns);
                     if *uploader == self.settings.me {
                         actions.push(Action::Stored(*index));
                     }
@@ -421,118 +407,85 @@ impl Replica {
                 && node != self.settings.me
             {
                 self.holder.lost(node, self.now.mono);
-                if self.caught_up {
+                if self.condition.is_caught_up() {
                     actions.push(Action::PeerEvicted(node, index));
                 }
             }
         }
     }
 
-    /// Ask for a tick at `at` or before.
-    fn wake(&mut self, at: Mono) {
-        self.deadline = Some(self.deadline.map_or(at, |deadline| deadline.min(at)));
-    }
-
     fn fatal(&mut self, what: String, actions: &mut Vec<Action>) {
-        actions.push(Action::Fatal(what));
-        self.halted = true;
-        self.deadline = None;
+        self.halt(Action::Fatal(what), actions);
     }
 
-    /// Within how many nanoseconds the store must have confirmed the log: a sequencer that missed its lease may have been
-    /// replaced.
-    fn confirm_ns_max(&self) -> u64 {
-        let confirm_ns_max = ns(self.settings.confirm_max);
-        match self.role_state {
-            RoleState::Sequencer(_) => confirm_ns_max.min(ns(self.settings.lease)),
-            _ => confirm_ns_max,
-        }
+    /// Whether this node starts over. It must see the log's end for that: another one's vote may have decided.
+    fn reload(&mut self, actions: &mut Vec<Action>) -> bool {
+        let Some(index) = reload::doubted_split(context!(self)).filter(|_| self.is_confirmed()) else {
+            return false;
+        };
+        self.start_over(ReloadCause::Split(index), actions);
+        true
     }
 
-    /// The store showed, to a question asked at `asked_at`, that the log ended at `end`. That confirms the log here as soon
-    /// as this node knows everything up to there; an answer alone, from a log that has moved on, confirms nothing.
+    /// A row of the store does not fit what this node knows.
+    fn misfit(&mut self, what: impl std::fmt::Display, actions: &mut Vec<Action>) {
+        let (end, what) = (self.follower.end().index, what.to_string());
+        self.start_over(ReloadCause::Misfit { end, what }, actions);
+    }
+
+    fn differs_from_store(&mut self, index: Index, actions: &mut Vec<Action>) {
+        self.misfit(
+            format_args!("entry {} is another one in the database", index.0),
+            actions,
+        );
+    }
+
+    fn start_over(&mut self, cause: ReloadCause, actions: &mut Vec<Action>) {
+        self.halt(Action::Reload(cause), actions);
+    }
+
+    /// Ends this replica with the action `last`.
+    fn halt(&mut self, last: Action, actions: &mut Vec<Action>) {
+        actions.push(last);
+        self.schedule.halt();
+        self.schedule.clear();
+    }
+
+    /// The store showed, to a question asked at `asked_at`, that the log ended at `end`.
     fn confirm(&mut self, end: Index, asked_at: Mono) {
-        if end <= self.follower.end().index {
-            self.confirmed_at = self.confirmed_at.max(Some(asked_at));
-        } else {
-            // The older question is answered first.
-            self.confirms.get_or_insert((end, asked_at));
-        }
-    }
-
-    fn note_confirmed(&mut self) {
-        if let Some((_, asked_at)) = self.confirms.take_if(|(index, _)| *index <= self.follower.end().index) {
-            self.confirmed_at = self.confirmed_at.max(Some(asked_at));
-        }
+        self.confirmation.note(end, asked_at, self.follower.end().index);
     }
 
     /// Whether the store showed lately that this node knows the whole log.
     fn is_confirmed(&self) -> bool {
-        let recent = |at| self.now.mono.since(at) <= self.confirm_ns_max();
-        self.confirmed_at.is_some_and(recent)
+        let limit_ns = confirmation::limit_ns(&self.settings, &self.role_state);
+        self.confirmation.is_within(limit_ns, self.now.mono)
     }
 
     fn announce_readiness(&mut self, actions: &mut Vec<Action>) {
-        self.note_confirmed();
-        let (now, limit_ns, lag_ns_max) = (self.now.mono, self.confirm_ns_max(), ns(self.settings.lag_max));
-        let confirmed = self.is_confirmed();
-        let is_outrun = self.is_outrun();
-        let is_current = self.kept.is_current(is_outrun, self.confirmed_at, now);
-        self.caught_up = self.follower.caught_up(now, lag_ns_max, confirmed && is_current);
-        let (me, cluster_state) = (self.settings.me, self.follower.cluster_state());
-        let evicted = cluster_state.evicted().get(&me).copied();
-        let readiness = match (confirmed, self.caught_up, self.edge_fit) {
-            _ if evicted.is_some() => Readiness::Evicted,
-            _ if cluster_state.split().is_some() => Readiness::Split,
-            (false, _, _) => Readiness::Unconfirmed,
-            _ if is_outrun => Readiness::DatabaseBehind,
-            (_, false, _) => Readiness::CatchingUp,
-            (_, _, false) => Readiness::EdgeUnfit,
-            _ if self.draining => Readiness::Draining,
-            (true, true, true) => Readiness::Ready,
+        self.confirmation.reaches(self.follower.end().index);
+        let (now, me, lag_ns_max) = (self.now.mono, self.settings.me, ns(self.settings.lag_max));
+        let (is_confirmed, is_outrun) = (self.is_confirmed(), context!(self).is_outrun());
+        let is_current = self.kept.is_current(is_outrun, self.confirmation.at(), now);
+        let is_caught_up = self.follower.caught_up(now, lag_ns_max, is_confirmed && is_current);
+        if is_confirmed && let Some(at) = self.confirmation.at() {
+            self.schedule
+                .wake(at + confirmation::limit_ns(&self.settings, &self.role_state) + 1);
+        }
+        if is_caught_up && let Some(at) = self.follower.late_at(lag_ns_max) {
+            self.schedule.wake(at);
+        }
+        let standing = Standing {
+            is_confirmed,
+            is_outrun,
+            is_caught_up,
         };
-        if confirmed && let Some(at) = self.confirmed_at {
-            self.wake(at + limit_ns + 1);
-        }
-        if self.caught_up
-            && let Some(at) = self.follower.late_at(lag_ns_max)
-        {
-            self.wake(at);
-        }
-        self.own_readiness = readiness;
-        // What the guest sends would leave elsewhere, and what this node takes in reaches no sequencer.
-        let listed = self.follower.ready().contains(&self.settings.me);
-        let announced = if readiness == Readiness::Ready && !listed {
-            Readiness::Unlisted
-        } else {
-            readiness
-        };
-        if announced != self.readiness {
-            self.readiness = announced;
-            actions.push(Action::Readiness(announced));
-        }
+        let cluster_state = self.follower.cluster_state();
+        self.condition.update(standing, me, cluster_state, actions);
         // Last: it must be silent before anything else.
-        if let (Some(index), true) = (evicted, confirmed) {
-            actions.push(Action::Evicted(index));
-            self.halted = true;
-        }
-    }
-
-    fn announce_role(&mut self, actions: &mut Vec<Action>) {
-        let role = match &self.role_state {
-            RoleState::Follower | RoleState::Taking { .. } => {
-                let holder = self.holder.newest().map(|(_, node)| node);
-                Role::Follower(holder.filter(|node| *node != self.settings.me))
-            }
-            RoleState::Reading { reign, .. } | RoleState::Barrier { reign, .. } => Role::Candidate(reign.term),
-            RoleState::Sequencer(own) => Role::Sequencer(own.reign.term),
-        };
-        if role != self.role {
-            self.role = role;
-            actions.push(Action::Role(role, self.cause.take()));
-        }
-        if matches!(self.role_state, RoleState::Follower) {
-            self.cause = None;
+        if is_confirmed && let Some(index) = cluster_state.evicted().get(&me) {
+            actions.push(Action::Evicted(*index));
+            self.schedule.halt();
         }
     }
 
@@ -556,8 +509,4 @@ impl Replica {
 /// A duration in nanoseconds; half a millennium is enough.
 fn ns(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX / 4)
-}
-
-fn acknowledged(id: InputId, index: Index) -> Action {
-    Action::Acknowledged(id, index)
 }

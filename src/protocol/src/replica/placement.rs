@@ -11,9 +11,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::censorship::Censorship;
+use super::context::Context;
 use super::distance::CLOSE_NS;
 use super::roles::RoleState;
-use super::{Mono, Placement, Readiness, Replica, ns};
+use super::{Mono, Placement, Readiness, ns};
 use crate::log::NodeId;
 
 /// The shortest of so many writes counts.
@@ -35,11 +37,11 @@ pub fn is_faster(one_us: Option<u32>, other_us: Option<u32>) -> bool {
 
 /// How long this node's last heartbeats took, in microseconds.
 #[derive(Debug, Default)]
-pub struct Writes(VecDeque<u32>);
+struct Writes(VecDeque<u32>);
 
 impl Writes {
     /// One took `took_ns`.
-    pub fn note(&mut self, took_ns: u64) {
+    fn note(&mut self, took_ns: u64) {
         if self.0.len() == WRITES_KEPT {
             self.0.pop_front();
         }
@@ -47,8 +49,7 @@ impl Writes {
     }
 
     /// The shortest. The first one alone says nothing: it included the login.
-    #[must_use]
-    pub fn shortest_us(&self) -> Option<u32> {
+    fn shortest_us(&self) -> Option<u32> {
         self.0.iter().copied().min().filter(|_| self.0.len() > 1)
     }
 }
@@ -64,7 +65,7 @@ pub struct Nomination {
 
 /// How often this node named each other one as its nominee lately, and when last.
 #[derive(Debug, Default)]
-pub struct Nominations(BTreeMap<NodeId, (u32, Mono)>);
+struct Nominations(BTreeMap<NodeId, (u32, Mono)>);
 
 impl Nominations {
     fn lately(&self, node: NodeId, now_mono: Mono) -> u32 {
@@ -73,38 +74,42 @@ impl Nominations {
     }
 }
 
-impl Replica {
+/// How close this node is to the database, and which closer nodes it has named as its successor.
+#[derive(Debug, Default)]
+pub(super) struct Locality {
+    writes: Writes,
+    nominations: Nominations,
+}
+
+impl Locality {
+    /// A heartbeat took `took_ns`.
+    pub fn note_write(&mut self, took_ns: u64) {
+        self.writes.note(took_ns);
+    }
+
     /// How long a write to the database takes this node, in microseconds; `None`: not known yet.
-    #[must_use]
     pub fn write_us(&self) -> Option<u32> {
         self.writes.shortest_us()
     }
 
     /// This node's part of its status.
-    pub(super) fn placement(&self) -> Placement {
+    pub fn placement(&self, role: &RoleState) -> Placement {
         Placement {
             write_us: self.write_us(),
-            nominee: self.nominee(),
-            holds: self.role_state.reign().map(|reign| reign.term),
-        }
-    }
-
-    fn nominee(&self) -> Option<NodeId> {
-        match &self.role_state {
-            RoleState::Sequencer(own) => own.nomination.nominee.map(|(node, _)| node),
-            _ => None,
+            nominee: nominee(role),
+            holds: role.reign().map(|reign| reign.term),
         }
     }
 
     /// As the sequencer: name a nominee when one has been clearly faster for long enough. While clients are active it waits twice
     /// as long, for a moment in which nobody would notice.
-    pub(super) fn look_for_nominee(&mut self) {
-        let (now, lease_ns) = (self.now.mono, ns(self.settings.lease));
-        let Some(move_after) = self.settings.apart.move_after else {
+    pub fn look_for_nominee(&mut self, context: Context<'_>, role: &mut RoleState, censorship: &Censorship) {
+        let (now, lease_ns) = (context.now, context.lease_ns());
+        let Some(move_after) = context.settings.apart.move_after else {
             return;
         };
-        let faster = self.faster_nodes();
-        let RoleState::Sequencer(own) = &mut self.role_state else {
+        let faster = self.faster_nodes(context, role, censorship);
+        let RoleState::Sequencer(own) = role else {
             return;
         };
         let (is_quiet, nomination) = (own.sequencer.is_quiet(now), &mut own.nomination);
@@ -130,41 +135,45 @@ impl Replica {
     }
 
     /// As the sequencer: the nodes that could have its place and are clearly faster, the fastest first.
-    fn faster_nodes(&self) -> Vec<NodeId> {
+    fn faster_nodes(&self, context: Context<'_>, role: &RoleState, censorship: &Censorship) -> Vec<NodeId> {
         let is_far = |own: &super::roles::SequencerState| !own.sequencer.pipeline.distance().is_close();
-        if !matches!(&self.role_state, RoleState::Sequencer(own) if is_far(own))
-            || self.cluster_state().split().is_some()
-        {
+        if !matches!(role, RoleState::Sequencer(own) if is_far(own)) || context.cluster_state().split().is_some() {
             return Vec::new();
         }
-        let now = self.now.mono;
-        let mut fit: Vec<_> = self.peers.fit(now, self.usual_speed()).collect();
+        let now = context.now;
+        let mut fit: Vec<_> = context.peers.fit(now, context.usual_speed()).collect();
         fit.retain(|(node, write_us)| {
             is_faster(*write_us, self.write_us())
-                && self.ready_nodes().contains(node)
-                && !self.censorship.distrusts(*node, now)
+                && context.follower.ready().contains(node)
+                && !censorship.distrusts(*node, now)
         });
         fit.sort_unstable_by_key(|(node, write_us)| (*write_us, *node));
         fit.into_iter().map(|(node, _)| node).collect()
     }
+}
 
-    /// As the sequencer: its nominee says that it holds the lease. If that is a lie, the others take over as from any lost sequencer.
-    pub(super) fn has_nominee_taken_over(&self) -> bool {
-        let status = self.nominee().and_then(|node| self.peers.get(node)?.status);
-        status.is_some_and(|status| status.placement.holds > self.sequencing_term())
+fn nominee(role: &RoleState) -> Option<NodeId> {
+    match role {
+        RoleState::Sequencer(own) => own.nomination.nominee.map(|(node, _)| node),
+        _ => None,
     }
+}
 
-    /// As a follower: the sequencer names this node as its nominee, and it can be one.
-    pub(super) fn is_nominated(&self) -> bool {
-        let Some((term, node)) = self.holder.sequencer() else {
-            return false;
-        };
-        let status = self.peers.get(node).and_then(|peer| peer.status);
-        let status = status.filter(|status| status.sequencing == Some(term));
-        status.is_some_and(|status| status.placement.nominee == Some(self.settings.me))
-            && self.own_readiness == Readiness::Ready
-            && self.stuck_lately() == 0
-    }
+/// As the sequencer: its nominee says that it holds the lease. If that is a lie, the others take over as from any lost sequencer.
+pub(super) fn has_nominee_taken_over(context: Context<'_>, role: &RoleState) -> bool {
+    let status = nominee(role).and_then(|node| context.peers.get(node)?.status);
+    status.is_some_and(|status| status.placement.holds > role.sequencing_term())
+}
+
+/// As a follower: the sequencer names this node as its nominee, and it is ready.
+pub(super) fn is_nominated(context: Context<'_>) -> bool {
+    let Some((term, node)) = context.holder.sequencer() else {
+        return false;
+    };
+    let status = context.peers.get(node).and_then(|peer| peer.status);
+    let status = status.filter(|status| status.sequencing == Some(term));
+    status.is_some_and(|status| status.placement.nominee == Some(context.settings.me))
+        && context.readiness == Readiness::Ready
 }
 
 #[cfg(test)]

@@ -1,21 +1,19 @@
 //! Connects the sequencer with the other parts: passes this node's inputs to it, keeps the membership current, and appends
 //! entries.
 
+use super::context::context;
 use super::pace::Share;
 use super::pipeline::{Pending, Pipeline};
 use super::roles::RoleState;
 use super::sequencer::{Due, Outlook};
-use super::{Action, Activity, Mono, PeerMessage, Readiness, Replica, grants, ns};
-use crate::log::{Entry, Index, Input, NodeId, Offer, OfferSignature, Payload};
-
-/// Who voted in a split has so long to compute its state again; then it is not waited for any more.
-const SPLIT_WAITS_NS: u64 = 60_000_000_000;
+use super::{Action, Activity, Mono, PeerMessage, Readiness, Replica, grants, ns, switch};
+use crate::log::{Entry, Index, Input, NodeId, Offer, OfferSignature, Payload, Term};
 
 impl Replica {
     /// Instructions a second to grant.
     pub(super) fn rate(&self) -> u64 {
         // This node is not waited for as one that catches up: it would hand over.
-        let readiness = match self.own_readiness {
+        let readiness = match self.condition.own() {
             witness if witness.is_witness() => witness,
             _ => Readiness::Ready,
         };
@@ -71,34 +69,22 @@ impl Replica {
         }
     }
 
-    /// As a sequencer: put the ready nodes into the log when they are not those the log says. A new sequencer does so anyway: that
-    /// makes it the speaker, long before a silent predecessor leaves the membership.
-    pub(super) fn propose_membership(&mut self) {
-        let now = self.now.mono;
-        if self.follower.cluster_state().split().is_none() {
-            self.split_at = None;
-        } else {
-            let again_at = *self.split_at.get_or_insert(now) + SPLIT_WAITS_NS;
-            if now < again_at {
-                return self.wake(again_at);
-            }
+    /// Queues the inputs that the replica itself has for the log.
+    pub(super) fn propose(&mut self) {
+        let (context, is_sequencer) = (context!(self), self.role_state.sequencing_term().is_some());
+        self.roster
+            .propose(context, is_sequencer, &mut self.offers, &mut self.schedule);
+        if is_sequencer {
+            self.snapshots.propose(context, &mut self.offers);
         }
-        if self.sequencing_term().is_none() {
-            return;
-        }
-        if let Some(at) = self.peers.expires_at(now) {
-            self.wake(at);
-        }
-        let (membership, cluster_state) = (self.membership(), self.follower.cluster_state());
-        let is_new = cluster_state.leader().is_some_and(|leader| leader != self.settings.me);
-        if (is_new || membership != cluster_state.listed()) && !self.offers.membership_waits() {
-            // Filled in when it is appended. If the queue is full, a later event tries again.
-            let _ = self.offers.push(membership);
-        }
+        self.snapshots
+            .propose_disk_pause(context, is_sequencer, &mut self.offers);
+        self.propose_real_time();
+        self.state_operators();
     }
 
     /// As a sequencer: put real time into the log when the log says another one.
-    pub(super) fn propose_real_time(&mut self) {
+    fn propose_real_time(&mut self) {
         let cluster_state = self.follower.cluster_state();
         let RoleState::Sequencer(own) = &self.role_state else {
             return;
@@ -115,31 +101,23 @@ impl Replica {
     }
 
     /// Says in the log whom this node's settings list as operators, when the log does not know it.
-    pub(super) fn state_operators(&mut self) {
+    fn state_operators(&mut self) {
         let operators = &self.settings.operators;
         let lacks = self
             .follower
             .cluster_state()
             .operators()
             .lacks(self.settings.me, operators);
-        if self.caught_up && lacks && !self.offers.operators_wait() {
+        if self.condition.is_caught_up() && lacks && !self.offers.operators_wait() {
             // If the queue is full, a later event tries again.
             let _ = self.offers.push(Payload::Operators(operators.clone()));
         }
     }
 
-    /// Whether a node's executor has been at `index`, as far as is known here.
-    fn has_applied(&self, node: NodeId, index: Index) -> bool {
-        if node == self.settings.me {
-            return self.follower.applied() >= index;
-        }
-        let status = self.peers.get(node).and_then(|peer| peer.status);
-        status.is_some_and(|status| status.applied >= index)
-    }
-
     /// Offer what waits to the sequencer, a peer or this node.
     pub(super) fn offer(&mut self, actions: &mut Vec<Action>) {
-        let Some((_, node)) = self.holder.sequencer().filter(|(term, _)| self.may_offer_in(*term)) else {
+        let may_offer = |(term, _): &(Term, NodeId)| switch::may_offer_in(context!(self), &self.confirmation, *term);
+        let Some((_, node)) = self.holder.sequencer().filter(may_offer) else {
             return;
         };
         let now = self.now.mono;
@@ -149,7 +127,7 @@ impl Replica {
         }
         let next_at = self.offers.next_at(now);
         if !is_sequencer && next_at > now {
-            return self.wake(next_at);
+            return self.schedule.wake(next_at);
         }
         loop {
             let room_at = self
@@ -157,7 +135,7 @@ impl Replica {
                 .get(node)
                 .map_or(Mono::default(), |peer| peer.bandwidth.room_at());
             if room_at > now {
-                return self.wake(room_at);
+                return self.schedule.wake(room_at);
             }
             let Some(inputs) = self.offers.next_offer(now) else {
                 break;
@@ -172,11 +150,25 @@ impl Replica {
             }
         }
         if let Some(at) = self.offers.again_at() {
-            self.wake(at);
+            self.schedule.wake(at);
         }
     }
 
-    pub(super) fn signed_offer(&self, inputs: Vec<Input>) -> Offer {
+    /// Sees whether the sequencer appends what is offered to it.
+    pub(super) fn watch_sequencer(&mut self, actions: &mut Vec<Action>) {
+        let alarms = self
+            .censorship
+            .watch(context!(self), self.offers.oldest(), &mut self.schedule);
+        if alarms.is_overdue {
+            let offer = self.signed_offer(self.offers.oldest_offer());
+            self.send_all(&PeerMessage::Overdue(offer), actions);
+        }
+        if alarms.is_voted_out {
+            self.reads.forget_lease(); // the lease must be read before it is taken
+        }
+    }
+
+    fn signed_offer(&self, inputs: Vec<Input>) -> Offer {
         let keys = self.settings.keys.as_ref();
         let signature = keys.map(|keys| keys.sign_offer(&inputs));
         Offer { inputs, signature }
@@ -195,7 +187,7 @@ impl Replica {
         if self.follower.is_switched() {
             return;
         }
-        while !self.may_be_switching() && self.build_entry() {}
+        while !switch::may_be_switching(context!(self), &self.role_state) && self.build_entry() {}
         self.ask_pending(actions);
     }
 
@@ -208,12 +200,15 @@ impl Replica {
         let purpose = match own.sequencer.due(&outlook) {
             Due::Now(purpose) => purpose,
             Due::At(at) => {
-                self.wake(at);
+                self.schedule.wake(at);
                 return false;
             }
             Due::WhenApplied => return false,
         };
-        let (id, membership) = (self.append_id(), self.membership());
+        let (id, membership) = (
+            self.requests.append_id(&self.settings),
+            self.roster.membership(context!(self)),
+        );
         let RoleState::Sequencer(own) = &mut self.role_state else {
             return false;
         };
@@ -233,45 +228,6 @@ impl Replica {
         true
     }
 
-    /// What the log should say of the nodes, as this one sees them.
-    fn membership(&self) -> Payload {
-        let ready = self.ready();
-        let in_office = |node: &NodeId| !ready.contains(node) && !self.follower.cluster_state().is_evicted(*node);
-        let mut witnesses = self.peers.voting(self.now.mono);
-        if self.own_readiness.is_witness() {
-            witnesses.push(self.settings.me);
-            witnesses.sort_unstable();
-        }
-        witnesses.retain(in_office);
-        Payload::Membership {
-            ready,
-            witnesses,
-            nodes: self.settings.nodes,
-        }
-    }
-
-    /// Who should be listed as ready, ascending: those that are, as this node sees them, or a fixed set.
-    fn ready(&self) -> Vec<NodeId> {
-        let mut ready = if self.settings.detect.enabled {
-            self.seen_ready()
-        } else {
-            (0..self.settings.nodes).map(NodeId).collect()
-        };
-        ready.retain(|node| !self.follower.cluster_state().is_evicted(*node));
-        if let (Some(split), Some(since)) = (self.follower.cluster_state().split(), self.split_at)
-            && self.now.mono >= since + SPLIT_WAITS_NS
-        {
-            // Who has not come back, or crawls, is not waited for.
-            ready.retain(|node| self.has_applied(*node, split));
-        }
-        ready
-    }
-
-    /// The nodes that are ready as this one sees them, ascending.
-    pub(super) fn seen_ready(&self) -> Vec<NodeId> {
-        self.peers.ready(self.now.mono, self.own_readiness.takes_part())
-    }
-
     /// What decides about the next entry. `None`: this node may not build one now.
     fn outlook(&mut self) -> Option<Outlook> {
         let (now, depth) = (self.now.mono, self.depth());
@@ -282,10 +238,10 @@ impl Replica {
         let room_at = pipeline.room_at(depth, self.latency.average_ns(), now);
         let room_at = room_at.filter(|_| own.reign.holds(now, ns(self.settings.lease)))?;
         if room_at > now {
-            self.wake(room_at);
+            self.schedule.wake(room_at);
             return None;
         }
-        let frozen = self.snapshots.is_parting || pipeline.ends_in_split(end.index, self.follower.cluster_state());
+        let frozen = self.snapshots.is_parting() || pipeline.ends_in_split(end.index, self.follower.cluster_state());
         let (until, until_max) = (
             pipeline.newest().unwrap_or(end).grant.until,
             pipeline.until_max(end.grant.until),

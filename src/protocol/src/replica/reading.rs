@@ -2,31 +2,19 @@
 //!
 //! Doorbells normally deliver every entry. The store is the fallback, and only the store can confirm the log.
 
-use crate::log::{Index, Lease, LogError, TAIL_BYTES_MAX};
+use crate::log::{Index, Lease, LogError};
 
-use super::requests::{HOLE_PAUSE_NS, Kind};
+use super::context::context;
+use super::requests::Kind;
 use super::roles::RoleState;
-use super::{Action, LogReply, LogRequest, Mono, ReloadCause, Replica, ns};
-
-/// Pause before a read is repeated that failed.
-const FAILED_PAUSE_NS: u64 = 50_000_000;
-/// Least time between two looks at the lease.
-const WATCH_PAUSE_NS: u64 = 10_000_000;
-/// The lease and head are looked at this often while no doorbells can come, because there is no link to the sequencer.
-const WATCH_UNLINKED_NS: u64 = 50_000_000;
-/// The same while there is a link and nothing comes from it for [`SILENCE_NS`]: to see the lease stand still early.
-const WATCH_SILENT_NS: u64 = 100_000_000;
-/// Rows that are read to see whether an entry is in the store: on a quiet log they reach its end, and confirm it.
-const PROOF_ROWS: u32 = 4;
-/// More than two statuses are missing.
-const SILENCE_NS: u64 = 250_000_000;
+use super::{Action, LogReply, LogRequest, Mono, ReloadCause, Replica, reads};
 
 impl Replica {
     /// Ask the store for what is due.
     pub(super) fn read(&mut self, actions: &mut Vec<Action>) {
         self.read_tail(actions);
         // A candidate that does not find its own end would wait for it for ever: only these answers show that it is lost.
-        let misses_own = matches!(self.role_state, RoleState::Reading { .. }) && self.misses_own;
+        let misses_own = matches!(self.role_state, RoleState::Reading { .. }) && self.reads.misses_own();
         if matches!(self.role_state, RoleState::Follower) || misses_own {
             self.read_lease(actions);
         }
@@ -39,21 +27,10 @@ impl Replica {
         if self.requests.is_open(Kind::Tail) || !(to_end || self.follower.wants_reading() || unproved.is_some()) {
             return;
         }
-        if now < self.tail_at {
-            return self.wake(self.tail_at);
+        if now < self.reads.tail_at() {
+            return self.schedule.wake(self.reads.tail_at());
         }
-        let end = self.follower.end().index;
-        let is_behind = self.follower.wants_reading();
-        // A candidate writes its barrier behind its own end, so it looks whether that is still there.
-        self.tail_own = to_end.then_some(end).or(unproved.filter(|_| !is_behind));
-        self.tail_limit = match self.tail_own {
-            Some(_) if !to_end => PROOF_ROWS,
-            own => self.follower.room().max(1) + u32::from(own.is_some()),
-        };
-        let request = LogRequest::Tail {
-            from: self.tail_own.unwrap_or(end.next()),
-            limit: self.tail_limit,
-        };
+        let request = self.reads.ask_tail(&self.follower, to_end, unproved);
         self.follower.note_reading();
         self.requests.ask(request, now, actions);
     }
@@ -67,28 +44,19 @@ impl Replica {
         let now = self.now.mono;
         self.follower.doubt_no_more();
         let Ok(LogReply::Tail(rows)) = reply else {
-            self.tail_at = now + FAILED_PAUSE_NS;
-            return;
+            return self.reads.tail_failed(now);
         };
         let before = self.follower.end().index;
-        self.misses_own = self.tail_own.is_some() && rows.first().map(|row| row.index) != self.tail_own;
-        if self.misses_own {
-            self.tail_at = now + HOLE_PAUSE_NS;
+        let Some(reached_end) = self.reads.tail_answered(&rows, now) else {
             return;
-        }
-        // The store cuts an answer of many bytes.
-        let bytes: usize = rows.iter().map(|row| row.entry.len()).sum();
-        let reached_end = rows.len() < self.tail_limit as usize && bytes < TAIL_BYTES_MAX / 2;
+        };
         let last = rows.last().map_or(Index(0), |row| row.index);
         self.follower.note_head(last);
         for row in rows {
             let (index, known_to) = (row.index, self.follower.end().index);
             let is_same = self.follower.is_same(&row);
             if is_same == Some(false) {
-                return self.misfit(
-                    format_args!("entry {} is another one in the database", index.0),
-                    actions,
-                );
+                return self.differs_from_store(index, actions);
             }
             match self.follower.take_in(row) {
                 Ok(taken) => self.acknowledge(&taken, actions),
@@ -98,13 +66,16 @@ impl Replica {
                 self.stored.has(index);
             }
         }
-        let moved = self.follower.end().index > before;
-        self.tail_at = if moved { now } else { now + HOLE_PAUSE_NS };
+        if self.follower.end().index > before {
+            self.reads.hurry_tail(now);
+        } else {
+            self.reads.pause_tail(now);
+        }
         if !reached_end {
             self.follower.note_rumour(last.next());
         }
         if reached_end && last <= self.follower.end().index {
-            self.watched_at = self.watched_at.map(|_| now); // the lease need not be looked at soon: the log is confirmed
+            self.reads.postpone_watch(now);
             self.follower.note_end_read();
             self.confirm(last, asked_at);
             self.end_was_read(asked_at);
@@ -116,38 +87,14 @@ impl Replica {
         if self.requests.is_open(Kind::Watch) {
             return;
         }
-        let due = self.watched_at.map_or(now, |at| {
-            let regular = at + self.watch_every_ns();
-            let challenge = self.challenge_at().map(|due| due.max(at + WATCH_PAUSE_NS));
-            challenge.map_or(regular, |challenge| challenge.min(regular))
-        });
-        let due = due.max(self.watch_at);
+        let every_ns = reads::watch_every_ns(context!(self), self.kept.is_lacking());
+        let due = self.reads.watch_due(now, every_ns, self.challenge_at());
         if now < due {
-            return self.wake(due);
+            return self.schedule.wake(due);
         }
-        self.watched_at = Some(now);
+        self.reads.watch_asked(now);
         self.kept.asks(self.follower.end().index);
         self.requests.ask(LogRequest::Watch, now, actions);
-    }
-
-    fn watch_every_ns(&self) -> u64 {
-        let every_ns = ns(self.settings.watch_every);
-        if self.kept.is_lacking() {
-            return every_ns.min(WATCH_SILENT_NS);
-        }
-        let Some((_, holder)) = self.holder.newest() else {
-            return every_ns;
-        };
-        let Some(peer) = self.peers.get(holder) else {
-            return every_ns.min(WATCH_UNLINKED_NS);
-        };
-        if !self.peers.reaches(holder, self.now.mono) {
-            every_ns.min(WATCH_UNLINKED_NS)
-        } else if self.now.mono.since(peer.heard_at) > SILENCE_NS {
-            every_ns.min(WATCH_SILENT_NS)
-        } else {
-            every_ns
-        }
     }
 
     pub(super) fn watch_answered(
@@ -158,8 +105,7 @@ impl Replica {
     ) {
         let now = self.now.mono;
         let Ok(LogReply::Watch(lease, head)) = reply else {
-            self.watch_at = now + FAILED_PAUSE_NS;
-            return;
+            return self.reads.watch_failed(now);
         };
         if lease.incarnation == Lease::RECOVERING {
             return self.start_over(ReloadCause::Recovering, actions);

@@ -11,7 +11,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{Action, Mono, Readiness, ReloadCause, Replica};
+use super::context::Context;
+use super::{Mono, Readiness};
 use crate::log::{Chain, Entry, Index, NodeId};
 
 /// A commit that readers do not see yet is seen soon. So many answers in a row lacked what was known before they were asked
@@ -65,6 +66,11 @@ impl Claim {
 }
 
 impl Kept {
+    /// An earlier process of this node has run the entry at `index`.
+    pub fn note_ran(&mut self, index: Index, chain: Chain) {
+        self.ran = Some((index, chain));
+    }
+
     /// `node` says that it knows the log up to this entry.
     pub fn hear(&mut self, node: NodeId, known: Index, readiness: Readiness, now: Mono) {
         let claim = self.claims.entry(node).or_default();
@@ -125,44 +131,10 @@ impl Kept {
     }
 }
 
-impl Replica {
-    /// Tells a new replica the highest entry that its node has run. The store may lose that entry after it was
-    /// judged, while the node loads a checkpoint and catches up.
-    #[must_use]
-    pub fn having_run(mut self, index: Index, chain: Chain) -> Replica {
-        self.kept.ran = Some((index, chain));
-        self
-    }
-
-    /// Whether a peer waits because it has run entries beyond the end of the log that is known here.
-    pub(super) fn is_outrun(&self) -> bool {
-        let said = self.peers.views(self.now.mono).filter(|peer| peer.fresh);
-        let mut said = said.filter_map(|peer| peer.status);
-        said.any(|said| said.readiness == Readiness::DatabaseBehind && said.known > self.follower.end().index)
-    }
-
-    /// Whether this node starts over. It must see the log's end for that: another one's vote may have decided.
-    pub(super) fn reload(&mut self, actions: &mut Vec<Action>) -> bool {
-        let (cluster_state, me) = (self.follower.cluster_state(), self.settings.me);
-        let Some(index) = cluster_state.split() else {
-            return false;
-        };
-        if !cluster_state.is_doubted(me, self.settings.incarnation) || !self.is_confirmed() {
-            return false;
-        }
-        self.start_over(ReloadCause::Split(index), actions);
-        true
-    }
-
-    /// A row of the store does not fit what this node knows.
-    pub(super) fn misfit(&mut self, what: impl std::fmt::Display, actions: &mut Vec<Action>) {
-        let (end, what) = (self.follower.end().index, what.to_string());
-        self.start_over(ReloadCause::Misfit { end, what }, actions);
-    }
-
-    pub(super) fn start_over(&mut self, cause: ReloadCause, actions: &mut Vec<Action>) {
-        actions.push(Action::Reload(cause));
-        self.halted = true;
-        self.deadline = None;
-    }
+/// The split after which this process must reload, if there is one.
+pub(super) fn doubted_split(context: Context<'_>) -> Option<Index> {
+    let (cluster_state, settings) = (context.cluster_state(), context.settings);
+    cluster_state
+        .split()
+        .filter(|_| cluster_state.is_doubted(settings.me, settings.incarnation))
 }

@@ -1,7 +1,7 @@
 //! Pending requests to the store: at most one of each kind, except for appends.
 
-use super::{Action, LogRequest, Mono};
-use crate::log::APPENDS_MAX;
+use super::{Action, LogRequest, Mono, Settings};
+use crate::log::{APPENDS_MAX, Term};
 
 /// Pause before a read is repeated that showed less than is known to exist: visibility lags behind a commit.
 pub const HOLE_PAUSE_NS: u64 = 10_000_000;
@@ -45,13 +45,68 @@ pub struct Open {
 }
 
 /// The open questions.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Requests {
     tags: u64,
     open: Vec<Open>,
+    /// For how many appends at once the store has sessions.
+    sessions: u8,
+    /// The term of the last renewal of the lease, and when that was asked for.
+    renewal: (Term, Mono),
+    /// Rows asked for by id so far: makes the next id.
+    ids: u64,
 }
 
 impl Requests {
+    /// None is open, and the store has one session.
+    #[must_use]
+    pub fn new() -> Requests {
+        Requests {
+            tags: 0,
+            open: Vec::new(),
+            sessions: 1,
+            renewal: (Term(0), Mono::default()),
+            ids: 0,
+        }
+    }
+
+    /// For how many appends at once the store has sessions.
+    #[must_use]
+    pub fn sessions(&self) -> u8 {
+        self.sessions
+    }
+
+    /// The store has sessions for `count` appends now.
+    pub fn set_sessions(&mut self, count: u8) {
+        self.sessions = count.clamp(1, APPENDS_MAX);
+    }
+
+    /// Whether a session is free for another append.
+    #[must_use]
+    pub fn may_append(&self) -> bool {
+        self.count(Kind::Append) < self.sessions.into()
+    }
+
+    /// The term of the last renewal of the lease, and when that was asked for.
+    #[must_use]
+    pub fn last_renewal(&self) -> (Term, Mono) {
+        self.renewal
+    }
+
+    /// A name no other append has: of this node, this start of it, and this attempt.
+    pub fn append_id(&mut self, settings: &Settings) -> u128 {
+        self.ids += 1;
+        let mut hash = blake3::Hasher::new();
+        hash.update(&settings.seed.to_le_bytes());
+        hash.update(&settings.me.0.to_le_bytes());
+        hash.update(&settings.incarnation.to_le_bytes());
+        hash.update(&self.ids.to_le_bytes());
+        let bytes = hash.finalize().as_bytes()[..16]
+            .try_into()
+            .expect("a hash has 32 bytes");
+        u128::from_le_bytes(bytes)
+    }
+
     /// Whether one of this kind is open.
     #[must_use]
     pub fn is_open(&self, kind: Kind) -> bool {
@@ -59,8 +114,7 @@ impl Requests {
     }
 
     /// How many of this kind are open.
-    #[must_use]
-    pub fn count(&self, kind: Kind) -> usize {
+    fn count(&self, kind: Kind) -> usize {
         self.open.iter().filter(|open| open.kind == kind).count()
     }
 
@@ -72,6 +126,9 @@ impl Requests {
         let kind = Kind::of(&request);
         let most = if kind == Kind::Append { APPENDS_MAX } else { 1 };
         assert!(self.count(kind) < most.into(), "too many questions of kind {kind:?}");
+        if let LogRequest::Renew { term, .. } = request {
+            self.renewal = (term, now_mono);
+        }
         self.tags += 1;
         let tag = self.tags;
         self.open.push(Open {

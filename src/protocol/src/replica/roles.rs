@@ -12,26 +12,17 @@
 
 use crate::log::{Entry, Grant, Index, Lease, LogError, Term};
 
+use super::context::context;
 use super::pace::{Backlog, Share};
 use super::pipeline::Pending;
-use super::placement::Nomination;
+use super::placement::{self, Nomination};
 use super::requests::Kind;
 use super::sequencer::Sequencer;
-use super::{Action, Activity, Cause, LogReply, LogRequest, Mono, Readiness, Replica, Settings, grants, ns};
+use super::tenure::Duties;
+use super::{Action, Cause, LogReply, LogRequest, Mono, Readiness, Replica, Settings, grants, ns};
 
 /// Pause before a question about the lease is repeated that the store could not answer, in nanoseconds.
 const LEASE_PAUSE_NS: u64 = 20_000_000;
-
-/// A node that held the lease, and got nothing into the log or was too slow, lets the others go first for so many leases: one to
-/// run out, and one for who takes the next.
-const UNFIT_LEASES: u64 = 2;
-/// A sequencer that is too slow while the guest works hands over after so many leases.
-const HOPELESS_LEASES: u64 = 3;
-/// A drained node that had to take the term keeps it for so long.
-const DRAINED_KEEPS_NS: u64 = 300_000_000_000;
-/// The patience of one that got nothing into the log is doubled so often at most, and is what it was when it was not stuck for this long.
-const STUCK_DOUBLED_MAX: u32 = 5;
-const STUCK_FORGOTTEN_NS: u64 = 60_000_000_000;
 
 /// The role of this node, with all data that belongs to the role.
 #[derive(Debug)]
@@ -90,7 +81,7 @@ pub struct Reign {
     /// Start of the newest request whose answer proved that the term was this node's.
     pub confirmed_at: Mono,
     /// Since when the store confirmed it without a gap.
-    held_since: Mono,
+    pub held_since: Mono,
     /// When to renew.
     renew_at: Mono,
 }
@@ -122,6 +113,25 @@ impl RoleState {
         }
     }
 
+    /// The term in which this node appends.
+    #[must_use]
+    pub fn sequencing_term(&self) -> Option<Term> {
+        match self {
+            RoleState::Sequencer(own) => Some(own.reign.term),
+            _ => None,
+        }
+    }
+
+    /// The term this node sequences in, while the store confirms it. To say so without that would keep the others from
+    /// taking over from a sequencer that they can reach and the store cannot.
+    #[must_use]
+    pub fn upheld_term(&self, now_mono: Mono, lease_ns: u64) -> Option<Term> {
+        match self {
+            RoleState::Sequencer(own) if own.reign.holds(now_mono, lease_ns) => Some(own.reign.term),
+            _ => None,
+        }
+    }
+
     pub(super) fn reign_mut(&mut self) -> Option<&mut Reign> {
         match self {
             RoleState::Follower | RoleState::Taking { .. } => None,
@@ -143,163 +153,36 @@ impl RoleState {
 impl Replica {
     /// Leave a role that what is known now contradicts.
     pub(super) fn review_part(&mut self) {
-        let superseded = match &self.role_state {
-            RoleState::Follower => false,
-            RoleState::Taking { seen, .. } => self.holder.term() > seen.term,
-            part => part
-                .reign()
-                .is_some_and(|reign| self.holder.term() > reign.term || self.follower.end().term > reign.term),
+        let duties = Duties {
+            is_draining: self.condition.is_draining(),
+            is_parting: self.snapshots.is_parting(),
         };
-        let (now, lease_ns) = (self.now.mono, ns(self.settings.lease));
-        let cause = if self.has_nominee_taken_over() {
-            Cause::Moved
-        } else if superseded {
-            Cause::Replaced
-        } else if self.own_readiness == Readiness::DatabaseBehind && self.role_state.reign().is_some() {
-            Cause::LogStuck
-        } else if self.hands_over() {
-            Cause::Draining
-        } else if self.is_voted_out() {
-            Cause::VotedOut
-        } else if self.is_stuck() {
-            Cause::LogStuck
-        } else if self.serves_nobody() {
-            Cause::Alone
-        } else if self.is_too_slow() {
-            Cause::TooSlow
-        } else {
-            return;
-        };
-        if matches!(cause, Cause::LogStuck | Cause::Alone) {
-            self.stuck = Some((self.stuck_lately() + 1, now));
+        if let Some(cause) = self
+            .tenure
+            .review(context!(self), &mut self.role_state, duties, &mut self.schedule)
+        {
+            self.step_down(cause);
         }
-        if !superseded && cause != Cause::Moved {
-            self.not_before = now + UNFIT_LEASES * lease_ns;
-        }
-        self.step_down(cause);
-    }
-
-    /// The lease is renewed, and for as long as it lasts nothing got into the log, or it could not be read to its end: the way to
-    /// the log's table is broken, and another node's may not be. Where it is the same for all, each has twice the patience the
-    /// next time: an append that takes longer than a lease must succeed somewhere.
-    fn is_stuck(&mut self) -> bool {
-        let (now, lease_ns) = (self.now.mono, ns(self.settings.lease));
-        let Some(reign) = self.role_state.reign().filter(|reign| reign.holds(now, lease_ns)) else {
-            return false;
-        };
-        let since = match &self.role_state {
-            RoleState::Reading { since, .. } => Some(*since),
-            RoleState::Barrier { pending, .. } => Some(pending.since),
-            RoleState::Sequencer(own) => own.sequencer.pipeline.waits_since(),
-            RoleState::Follower | RoleState::Taking { .. } => None,
-        };
-        let Some(since) = since.map(|since| since.max(reign.held_since)) else {
-            return false;
-        };
-        let time_limit_ns = lease_ns << self.stuck_lately().min(STUCK_DOUBLED_MAX);
-        if now.since(since) <= time_limit_ns {
-            self.wake(since + time_limit_ns + 1);
-            return false;
-        }
-        // Whoever sees the log can append, with an uplink or without.
-        self.is_anybody(|readiness| readiness.votes() || readiness == Readiness::Split)
-    }
-
-    /// Whether there may be a peer that is `fit`: it says so, or it is not heard here, and its heartbeat does not stand still.
-    fn is_anybody(&self, fit: impl Fn(Readiness) -> bool) -> bool {
-        self.peers.views(self.now.mono).any(|peer| match peer.status {
-            Some(status) if peer.fresh => fit(status.readiness),
-            _ => peer.still != Some(true),
-        })
-    }
-
-    /// A sequencer that does not serve, while nobody else does, though there may be somebody who could and whom it cannot list. Where
-    /// there was none, it has twice the patience the next time.
-    fn serves_nobody(&mut self) -> bool {
-        let now = self.now.mono;
-        let one_may = self.is_anybody(|readiness| !readiness.is_witness() && readiness != Readiness::Evicted);
-        let serves = !self.own_readiness.is_witness() || self.snapshots.is_parting;
-        let alone = !serves && self.peers.ready(now, false).is_empty() && one_may;
-        let time_limit_ns = ns(self.settings.lease) << self.stuck_lately().min(STUCK_DOUBLED_MAX);
-        let RoleState::Sequencer(own) = &mut self.role_state else {
-            return false;
-        };
-        if !alone {
-            own.alone_since = None;
-            return false;
-        }
-        let until = *own.alone_since.get_or_insert(now) + time_limit_ns;
-        if now <= until {
-            self.wake(until + 1);
-        }
-        now > until
-    }
-
-    /// Out of service, while another node could sequence. A term that it took since nobody else did it keeps for a while: the others
-    /// may be ready, and their way to the log broken.
-    fn hands_over(&mut self) -> bool {
-        let holds = self.draining && !matches!(self.role_state, RoleState::Follower);
-        if !holds || self.peers.ready(self.now.mono, false).is_empty() {
-            return false;
-        }
-        if self.now.mono < self.hand_over_at {
-            self.wake(self.hand_over_at);
-        }
-        self.now.mono >= self.hand_over_at
-    }
-
-    /// How often in a row it was stuck, unless that is long ago.
-    pub(super) fn stuck_lately(&self) -> u32 {
-        let lately = |(_, at): &(u32, Mono)| self.now.mono.since(*at) < STUCK_FORGOTTEN_NS;
-        self.stuck.filter(lately).map_or(0, |(times, _)| times)
-    }
-
-    /// A sequencer whose own executor is behind for a lease, or too slow for longer, holds everybody up: another node should
-    /// have the term.
-    fn is_too_slow(&mut self) -> bool {
-        let (now, lease_ns) = (self.now.mono, ns(self.settings.lease));
-        let others = self.peers.ready(now, false).len();
-        // What was measured before the guest had nothing to do says nothing any more.
-        let busy = self.work.activity() == Activity::Busy;
-        let hopeless = busy && grants::is_hopeless(self.work.ticks_per_s(), self.usual_speed());
-        let RoleState::Sequencer(own) = &mut self.role_state else {
-            return false;
-        };
-        if self.own_readiness != Readiness::CatchingUp && !hopeless || others == 0 {
-            own.behind_since = None;
-            return false;
-        }
-        // On a busy host each speed is now and then half of what it is.
-        let time_limit_ns = if hopeless { HOPELESS_LEASES * lease_ns } else { lease_ns };
-        now.since(*own.behind_since.get_or_insert(now)) > time_limit_ns
-    }
-
-    /// [`grants::usual`] of the nodes that keep up, in instructions a second; 0: not known.
-    pub(super) fn usual_speed(&self) -> u64 {
-        let others = self.peers.speeds(self.now.mono);
-        let others = others.filter(|(readiness, _)| readiness.takes_part());
-        let others = others.map(|(_, speed)| speed);
-        grants::usual(others.chain([self.work.ticks_per_s()])).unwrap_or_default()
     }
 
     /// Back to following. What others offered is forgotten: they offer it again; so are the appends under way:
     /// those that landed will be read.
     pub(super) fn step_down(&mut self, cause: Cause) {
-        self.cause = Some(cause);
+        self.tenure.note_step_down(cause);
         self.role_state = RoleState::Follower;
         self.offers.start_over();
-        self.watched_at = None;
+        self.reads.forget_lease();
     }
 
     /// When this node may challenge the lease, if it is fit to sequence.
     pub(super) fn challenge_at(&self) -> Option<Mono> {
-        let is_behind = self.kept.is_lacking() || self.own_readiness == Readiness::DatabaseBehind;
-        if !self.caught_up || is_behind || !matches!(self.role_state, RoleState::Follower) {
+        let is_behind = self.kept.is_lacking() || self.condition.own() == Readiness::DatabaseBehind;
+        if !self.condition.is_caught_up() || is_behind || !matches!(self.role_state, RoleState::Follower) {
             return None;
         }
         let now = self.now.mono;
         if self.is_nominated() {
-            return Some(self.not_before);
+            return Some(self.tenure.not_before());
         }
         let voted_out = self.censorship.voted_out_at().zip(self.holder.newest());
         let voted_out = voted_out.map(|(at, (_, node))| (node, at));
@@ -310,25 +193,27 @@ impl Replica {
         let believed = lost.filter(|(node, at)| {
             voted_out.is_some()
                 || *node != self.settings.me
-                    && !self.own_readiness.is_witness()
+                    && !self.condition.own().is_witness()
                     && !self.peers.all_silent(now, *node, *at)
                     && !self.peers.is_heard(self.holder.term(), now)
         });
-        let usual = self.usual_speed();
-        let me_fit = self.own_readiness == Readiness::Ready && !grants::is_hopeless(self.work.ticks_per_s(), usual);
-        let rank = self.peers.rank(
-            now,
-            (me_fit, self.writes.shortest_us()),
-            usual,
-            lost.map(|(node, _)| node),
-        );
+        let usual = context!(self).usual_speed();
+        let me_fit = self.condition.own() == Readiness::Ready && !grants::is_hopeless(self.work.ticks_per_s(), usual);
+        let rank = self
+            .peers
+            .rank(now, (me_fit, self.write_us()), usual, lost.map(|(node, _)| node));
         let Settings {
             me, incarnation, lease, ..
         } = self.settings;
         let at = self
             .holder
             .challenge_at(me, incarnation, ns(lease), rank, believed.map(|(_, at)| at));
-        at.map(|at| at.max(self.not_before))
+        at.map(|at| at.max(self.tenure.not_before()))
+    }
+
+    /// The sequencer names this node as its nominee, and it can be one.
+    fn is_nominated(&self) -> bool {
+        placement::is_nominated(context!(self)) && self.tenure.stuck_lately(self.now.mono) == 0
     }
 
     /// The lease was just read, by a question of `asked_at`: challenge it if that is due.
@@ -343,8 +228,7 @@ impl Replica {
             if matches!(cause, Cause::VotedOut | Cause::Moved) {
                 seen.renewal = Lease::ANY_RENEWAL; // the holder still renews it
             }
-            self.cause = Some(cause);
-            self.hand_over_at = self.now.mono + DRAINED_KEEPS_NS;
+            self.tenure.note_challenge(cause, self.now.mono);
             self.role_state = RoleState::Taking {
                 seen,
                 ask_at: self.now.mono,
@@ -360,25 +244,25 @@ impl Replica {
             return;
         };
         if !reign.holds(now, lease_ns) {
-            reign.renew_at = reign.renew_at.min(self.renew_asked_at + LEASE_PAUSE_NS);
+            let (_, asked_at) = self.requests.last_renewal();
+            reign.renew_at = reign.renew_at.min(asked_at + LEASE_PAUSE_NS);
         }
         let Reign { term, renew_at, .. } = *reign;
         if self.requests.is_open(Kind::Renew) {
             return;
         }
         if now < renew_at {
-            return self.wake(renew_at);
+            return self.schedule.wake(renew_at);
         }
         reign.renew_at = now + lease_ns / 3;
         let wake_at = reign.renew_at;
-        self.renew_asked_at = now;
-        self.renewing = term;
         self.requests.ask(LogRequest::Renew { term, lease }, now, actions);
-        self.wake(wake_at);
+        self.schedule.wake(wake_at);
     }
 
     pub(super) fn renew_answered(&mut self, asked_at: Mono, reply: Result<LogReply, LogError>) {
-        let (now, lease_ns, renewing) = (self.now.mono, ns(self.settings.lease), self.renewing);
+        let (now, lease_ns) = (self.now.mono, ns(self.settings.lease));
+        let (renewing, _) = self.requests.last_renewal();
         let Some(reign) = self.role_state.reign_mut().filter(|reign| reign.term == renewing) else {
             return;
         };
@@ -386,7 +270,7 @@ impl Replica {
             Ok(LogReply::Renew(Some(_))) => {
                 reign.confirm(asked_at, now, lease_ns);
                 // While the term is a sequencer's, the log ends where it appended last.
-                if self.sequencing_term().is_some() {
+                if self.role_state.sequencing_term().is_some() {
                     self.confirm(Index(0), asked_at);
                 }
             }
@@ -409,7 +293,7 @@ impl Replica {
                     renew_at: now + ns(self.settings.lease) / 3,
                 };
                 self.role_state = RoleState::Reading { reign, since: now };
-                self.tail_at = now;
+                self.reads.hurry_tail(now);
                 self.holder.taken(term, self.settings.me, now);
             }
             Ok(_) => self.step_down(Cause::Replaced),
@@ -426,10 +310,10 @@ impl Replica {
         if asked_at < since || self.follower.end().term >= reign.term {
             return;
         }
-        if self.is_outrun() || !self.kept.allows_barrier(self.follower.end().index, self.now.mono) {
+        if context!(self).is_outrun() || !self.kept.allows_barrier(self.follower.end().index, self.now.mono) {
             return;
         }
-        let id = self.append_id();
+        let id = self.requests.append_id(&self.settings);
         let end = self.follower.end();
         // The barrier lets no time pass: it only closes the older terms.
         let grant = Grant {
@@ -447,7 +331,7 @@ impl Replica {
         match &self.role_state {
             RoleState::Taking { seen, ask_at } if !self.requests.is_open(Kind::Take) => {
                 if now < *ask_at {
-                    return self.wake(*ask_at);
+                    return self.schedule.wake(*ask_at);
                 }
                 let request = LogRequest::Take { seen: *seen, lease };
                 self.requests.ask(request, now, actions);

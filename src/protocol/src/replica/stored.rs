@@ -6,7 +6,8 @@
 
 use std::collections::VecDeque;
 
-use super::{Action, Replica};
+use super::follower::Follower;
+use super::offers::Offers;
 use crate::log::{Head, Index, Payload};
 
 /// Votes that wait: as many as a node remembers.
@@ -16,7 +17,7 @@ const VOTES_MAX: usize = 64;
 #[derive(Debug, Default)]
 pub struct Stored {
     /// The newest entry that the store has as this node has it.
-    pub up_to: Index,
+    up_to: Index,
     /// The store's last entry, not compared yet.
     shown: Option<Head>,
     votes: VecDeque<(Index, Payload)>,
@@ -39,31 +40,34 @@ impl Stored {
         self.votes.back().map(|(index, _)| *index)
     }
 
-    /// Keeps a vote on the state after `index` until then.
-    pub fn hold(&mut self, index: Index, vote: Payload) {
-        if self.votes.len() == VOTES_MAX {
-            self.votes.pop_front();
+    /// Returns an input that may be offered now. A vote on entries that the store has not shown yet is kept until it has.
+    pub fn pass(&mut self, payload: Payload) -> Option<Payload> {
+        match payload {
+            Payload::Digest { index, .. } if index > self.up_to => {
+                if self.votes.len() == VOTES_MAX {
+                    self.votes.pop_front();
+                }
+                self.votes.push_back((index, payload));
+                None
+            }
+            _ => Some(payload),
         }
-        self.votes.push_back((index, vote));
     }
-}
 
-impl Replica {
-    /// Compares the store's last entry with this node's, and offers the votes that waited for it. Whether they differ.
-    pub(super) fn compare_with_store(&mut self, actions: &mut Vec<Action>) -> bool {
-        let end = self.follower.end().index;
-        if let Some(head) = self.stored.shown.take_if(|head| head.index <= end)
-            && self.follower.is_known(&head) == Some(false)
+    /// Compares the store's last entry with this node's, and offers the votes that waited for it.
+    ///
+    /// # Errors
+    /// The two differ at this index.
+    pub fn compare(&mut self, follower: &Follower, offers: &mut Offers) -> Result<(), Index> {
+        if let Some(head) = self.shown.take_if(|head| head.index <= follower.end().index)
+            && follower.is_known(&head) == Some(false)
         {
-            let index = head.index.0;
-            self.misfit(format_args!("entry {index} is another one in the database"), actions);
-            return true;
+            return Err(head.index);
         }
-        let up_to = self.stored.up_to;
-        while let Some((_, vote)) = self.stored.votes.pop_front_if(|(index, _)| *index <= up_to) {
+        while let Some((_, vote)) = self.votes.pop_front_if(|(index, _)| *index <= self.up_to) {
             // If the queue is full, the next vote says more.
-            let _ = self.offers.push(vote);
+            let _ = offers.push(vote);
         }
-        false
+        Ok(())
     }
 }

@@ -4,7 +4,8 @@
 //! larger the backlog is. So the guest settles at the speed of the checkpoints, which nobody has to measure. The sequencer puts that
 //! time into the log as pauses of the disks; processors and network go on.
 
-use super::{Replica, Written};
+use super::Written;
+use super::offers::Offers;
 use crate::log::{AgreedTime, Index, Payload};
 
 /// With this backlog a checkpoint is due, however young the last one is.
@@ -61,21 +62,19 @@ impl Throttle {
         self.paused_until = AgreedTime(self.paused_until.max(now).0 + ns);
         u16::try_from(ns / 1_000_000).ok()
     }
-}
 
-impl Replica {
-    /// As a sequencer: put a pause of the disks into the log if the guest owes one. Where no checkpoint can count, waiting would not help.
-    pub(super) fn propose_disk_pause(&mut self) {
-        if self.throttle.owed_ns == 0 || self.sequencing_term().is_none() || !self.can_checkpoint() {
-            self.throttle.owed_ns = 0;
+    /// Offers a pause of the disks at `now` if the guest owes one. Unless this node `may_pause` them, the guest owes nothing.
+    pub fn propose(&mut self, may_pause: bool, now: AgreedTime, offers: &mut Offers) {
+        if self.owed_ns == 0 || !may_pause {
+            self.owed_ns = 0;
             return;
         }
         let is_pause = |payload: &Payload| matches!(payload, Payload::DiskPause { .. });
-        if !self.offers.waits(is_pause)
-            && let Some(ms) = self.throttle.next_pause(self.follower.end().grant.until)
+        if !offers.waits(is_pause)
+            && let Some(ms) = self.next_pause(now)
         {
             // If the queue is full, the guest's next write brings another one.
-            let _ = self.offers.push(Payload::DiskPause { ms });
+            let _ = offers.push(Payload::DiskPause { ms });
         }
     }
 }

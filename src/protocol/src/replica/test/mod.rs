@@ -20,8 +20,9 @@ pub use words::fuzz_conversation;
 
 use std::time::Duration;
 
+use super::commit_notice::commit_notice;
 use super::*;
-use crate::log::{Input, Log, Payload};
+use crate::log::{Input, InputId, Log, Payload, Row, Term};
 use node::*;
 
 #[test]
@@ -472,10 +473,7 @@ fn a_sequencer_without_the_store_says_that_it_does_not_sequence() {
     let mut node = sequencer(3);
     node.event(Event::PeerUp(NodeId(1)));
     node.settle();
-    let sequencing = |node: &Node| match node.replica.status() {
-        PeerMessage::Status { sequencing, .. } => sequencing,
-        other => panic!("no status: {other:?}"),
-    };
+    let sequencing = |node: &Node| node.replica.said().sequencing;
     let lost_at_ms = node.now_ms;
     while sequencing(&node).is_some() {
         let deadline = node.replica.deadline().expect("it wants to renew, at least");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::super::*;
 use crate::log::signing::{NodeKey, PublicKeys};
-use crate::log::{AgreedTime, Grant, Input, Keys, Log, MemoryLog, Payload};
+use crate::log::{AgreedTime, Grant, Input, InputId, Keys, Log, MemoryLog, Payload, Row, Term};
 
 pub(super) const MS: u64 = 1_000_000;
 /// The wall clock's and the genesis entry's time at the start.

@@ -1,0 +1,69 @@
+//! What the parts of a replica may read of each other when they decide something.
+
+use super::cluster_state::ClusterState;
+use super::follower::Follower;
+use super::holder::Holder;
+use super::membership::Peers;
+use super::pace::Work;
+use super::{Mono, Readiness, Settings, grants, ns};
+use crate::log::NodeId;
+
+/// A read-only view of what a node knows now.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Context<'a> {
+    pub settings: &'a Settings,
+    pub now: Mono,
+    pub follower: &'a Follower,
+    pub peers: &'a Peers,
+    pub holder: &'a Holder,
+    pub work: &'a Work,
+    /// The readiness that this node reports to its peers.
+    pub readiness: Readiness,
+}
+
+/// The [`Context`] of a replica. A method would borrow the whole replica; the macro leaves the other parts free to change.
+macro_rules! context {
+    ($replica:ident) => {
+        $crate::replica::context::Context {
+            settings: &$replica.settings,
+            now: $replica.now.mono,
+            follower: &$replica.follower,
+            peers: &$replica.peers,
+            holder: &$replica.holder,
+            work: &$replica.work,
+            readiness: $replica.condition.own(),
+        }
+    };
+}
+pub(super) use context;
+
+impl Context<'_> {
+    /// The cluster's state at the end of the log.
+    pub fn cluster_state(&self) -> &ClusterState {
+        self.follower.cluster_state()
+    }
+
+    pub fn lease_ns(&self) -> u64 {
+        ns(self.settings.lease)
+    }
+
+    /// The nodes that are ready as this one sees them, ascending.
+    pub fn seen_ready(&self) -> Vec<NodeId> {
+        self.peers.ready(self.now, self.readiness.takes_part())
+    }
+
+    /// [`grants::usual`] of the nodes that keep up, in instructions a second; 0: not known.
+    pub fn usual_speed(&self) -> u64 {
+        let others = self.peers.speeds(self.now);
+        let others = others.filter(|(readiness, _)| readiness.takes_part());
+        let others = others.map(|(_, speed)| speed);
+        grants::usual(others.chain([self.work.ticks_per_s()])).unwrap_or_default()
+    }
+
+    /// Whether a peer waits because it has run entries beyond the end of the log that is known here.
+    pub fn is_outrun(&self) -> bool {
+        let said = self.peers.views(self.now).filter(|peer| peer.fresh);
+        let mut said = said.filter_map(|peer| peer.status);
+        said.any(|said| said.readiness == Readiness::DatabaseBehind && said.known > self.follower.end().index)
+    }
+}

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Act, AgreedTime, Button, Chain, Finding, Index, NodeId, Operator, Order, SeatInput, Signatures, Size, Step, Term,
+    ActRef, AgreedTime, Button, Chain, Finding, Index, NodeId, Operator, Order, SeatInput, Signatures, Size, Step, Term,
 };
 
 /// Names one offered input for ever: an input is in the log at most once.
@@ -129,26 +129,14 @@ impl Payload {
     /// next entry.
     #[must_use]
     pub fn is_for_guest(&self) -> bool {
-        match self {
-            Payload::Order(order) => !matches!(order.act, Act::Readmit { .. } | Act::Upgrade(_)),
-            Payload::Frame { .. }
-            | Payload::Serial { .. }
-            | Payload::Button(_)
-            | Payload::Resize(_)
-            | Payload::Seat(_) => true,
-            _ => false,
-        }
+        matches!(self, Payload::Frame { .. }) || self.act().is_some_and(ActRef::is_for_guest)
     }
 
     /// The step of an upgrade that it brings, signed or not.
     #[must_use]
     pub fn step(&self) -> Option<&Step> {
-        match self {
-            Payload::Upgrade(step) => Some(step),
-            Payload::Order(order) => match &order.act {
-                Act::Upgrade(step) => Some(step),
-                _ => None,
-            },
+        match self.act()? {
+            ActRef::Upgrade(step) => Some(step),
             _ => None,
         }
     }
@@ -214,12 +202,8 @@ pub struct Entry {
 impl Entry {
     /// The seats for which it has input, whether that counts or not.
     pub fn seats_used(&self) -> impl Iterator<Item = u8> {
-        self.inputs.iter().filter_map(|input| match &input.payload {
-            Payload::Seat(used) => Some(used.seat),
-            Payload::Order(order) => match &order.act {
-                Act::Seat(used) => Some(used.seat),
-                _ => None,
-            },
+        self.inputs.iter().filter_map(|input| match input.payload.act()? {
+            ActRef::Seat(used) => Some(used.seat),
             _ => None,
         })
     }

@@ -17,6 +17,7 @@
 //! # Ok::<(), quorate_protocol::log::CodecError>(())
 //! ```
 
+mod act;
 pub mod codec;
 mod contract;
 pub mod entry;
@@ -30,6 +31,7 @@ mod seat;
 pub mod signing;
 pub mod upgrade;
 
+pub use act::ActRef;
 pub use codec::{CodecError, ENTRY_BYTES_MAX, INPUT_BYTES_MAX, INPUTS_MAX};
 pub use contract::{APPENDS_MAX, Appended, Head, Lease, Log, LogError, NewRow, Row, TAIL_BYTES_MAX};
 pub use entry::{Entry, Grant, Input, InputId, Payload};

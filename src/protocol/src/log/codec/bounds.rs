@@ -3,9 +3,9 @@
 //! The roll adds these bounds up, so they are part of the replicated state: another number for an existing input is another format.
 
 use super::{CodecError, INPUT_BYTES_MAX, READY_MAX, limit};
-use crate::log::order::{Act, OPERATOR_BYTES_MAX, OPERATORS_MAX, Operator};
+use crate::log::order::{OPERATOR_BYTES_MAX, OPERATORS_MAX, Operator};
 use crate::log::upgrade::UPGRADE_BYTES_MAX;
-use crate::log::{Input, NodeId, Offer, Payload, SeatInput};
+use crate::log::{ActRef, Input, NodeId, Offer, Payload, SeatInput};
 
 /// Most bytes an input takes beyond those it carries: kind, port and length, and its name as varints.
 const INPUT_OVERHEAD_BYTES_MAX: usize = 32;
@@ -37,8 +37,6 @@ impl Payload {
     pub fn check(&self) -> Result<(), CodecError> {
         match self {
             Payload::Frame { bytes, .. } => limit("bytes of a frame", bytes.len(), INPUT_BYTES_MAX),
-            Payload::Seat(input) => limit("events of a seat", input.events.len(), SeatInput::EVENTS_MAX),
-            Payload::Serial { bytes, .. } => limit("bytes of serial input", bytes.len(), INPUT_BYTES_MAX),
             Payload::Membership { ready, witnesses, .. } => {
                 limit("listed nodes", ready.len() + witnesses.len(), READY_MAX)
             }
@@ -51,27 +49,14 @@ impl Payload {
                 {
                     limit("bytes of a name", name.len(), OPERATOR_BYTES_MAX)?;
                 }
-                match &order.act {
-                    Act::Seat(input) => limit("events of a seat", input.events.len(), SeatInput::EVENTS_MAX),
-                    Act::Type { bytes, .. } => limit("bytes of serial input", bytes.len(), INPUT_BYTES_MAX),
-                    Act::Press(_) | Act::Readmit { .. } | Act::Resize(_) | Act::Upgrade(_) => Ok(()),
-                }
+                ActRef::from(&order.act).check()
             }
             Payload::Operators(operators) => {
                 limit("operators", operators.len(), OPERATORS_MAX)?;
                 let name = |operator: &Operator| limit("bytes of a name", operator.name.len(), OPERATOR_BYTES_MAX);
                 operators.iter().try_for_each(name)
             }
-            Payload::Button(_)
-            | Payload::Resize(_)
-            | Payload::Upgrade(_)
-            | Payload::Tried { .. }
-            | Payload::Snapshot { .. }
-            | Payload::Digest { .. }
-            | Payload::Stored { .. }
-            | Payload::Readmit { .. }
-            | Payload::DiskPause { .. }
-            | Payload::RealTime { .. } => Ok(()),
+            _ => self.act().map_or(Ok(()), ActRef::check),
         }
     }
 
@@ -79,28 +64,43 @@ impl Payload {
     /// within its limit.
     #[must_use]
     pub fn encoded_bytes_max(&self) -> usize {
-        let carried = match self {
-            Payload::Frame { bytes, .. } | Payload::Serial { bytes, .. } => bytes.len(),
+        let own = match self {
+            Payload::Frame { bytes, .. } => bytes.len(),
             Payload::Membership { ready, witnesses, .. } => 3 * (ready.len() + witnesses.len() + 2),
             Payload::Digest { .. } => INDEX_AND_DIGEST_BYTES_MAX + 3,
-            Payload::Seat(input) => input.encoded_bytes_max(),
-            Payload::Upgrade(step) => step.encoded_bytes_max(),
             Payload::Tried { .. } => UPGRADE_BYTES_MAX,
             Payload::Stored { .. } => INDEX_AND_DIGEST_BYTES_MAX,
             Payload::RealTime { .. } | Payload::Resize(_) | Payload::DiskPause { .. } => VARINT_BYTES_MAX,
-            Payload::Order(order) => {
-                let typed = match &order.act {
-                    Act::Seat(input) => input.encoded_bytes_max(),
-                    Act::Type { bytes, .. } => bytes.len(),
-                    Act::Upgrade(step) => step.encoded_bytes_max(),
-                    Act::Press(_) | Act::Readmit { .. } | Act::Resize(_) => 0,
-                };
-                ORDER_BYTES_MAX + typed + order.pass.as_ref().map_or(0, |_| PASS_BYTES_MAX)
-            }
+            Payload::Order(order) => ORDER_BYTES_MAX + order.pass.as_ref().map_or(0, |_| PASS_BYTES_MAX),
             Payload::Operators(operators) => 1 + operators.len() * NAME_AND_KEY_BYTES_MAX,
-            Payload::Button(_) | Payload::Snapshot { .. } | Payload::Readmit { .. } => 0,
+            Payload::Snapshot { .. }
+            | Payload::Serial { .. }
+            | Payload::Button(_)
+            | Payload::Readmit { .. }
+            | Payload::Seat(_)
+            | Payload::Upgrade(_) => 0,
         };
-        INPUT_OVERHEAD_BYTES_MAX + carried
+        INPUT_OVERHEAD_BYTES_MAX + own + self.act().map_or(0, ActRef::carried_bytes_max)
+    }
+}
+
+impl ActRef<'_> {
+    fn check(self) -> Result<(), CodecError> {
+        match self {
+            ActRef::Type { bytes, .. } => limit("bytes of serial input", bytes.len(), INPUT_BYTES_MAX),
+            ActRef::Seat(input) => limit("events of a seat", input.events.len(), SeatInput::EVENTS_MAX),
+            ActRef::Press(_) | ActRef::Readmit { .. } | ActRef::Resize(_) | ActRef::Upgrade(_) => Ok(()),
+        }
+    }
+
+    /// Most bytes of its part of variable length.
+    fn carried_bytes_max(self) -> usize {
+        match self {
+            ActRef::Type { bytes, .. } => bytes.len(),
+            ActRef::Seat(input) => input.encoded_bytes_max(),
+            ActRef::Upgrade(step) => step.encoded_bytes_max(),
+            ActRef::Press(_) | ActRef::Readmit { .. } | ActRef::Resize(_) => 0,
+        }
     }
 }
 

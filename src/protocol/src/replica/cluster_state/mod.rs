@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::log::{Act, AgreedTime, Button, Entry, Index, Input, InputId, NodeId, Order, Payload, Size};
+use crate::log::{ActRef, AgreedTime, Button, Entry, Index, Input, InputId, NodeId, Order, Payload, Size};
 
 pub use ballot::{Ballot, Verdict};
 pub use marks::{Marks, Place};
@@ -202,16 +202,7 @@ impl ClusterState {
                     forgers.insert(origin);
                 }
             }),
-            Payload::Serial { .. }
-            | Payload::Button(_)
-            | Payload::Resize(_)
-            | Payload::Seat(_)
-            | Payload::Upgrade(_)
-            | Payload::Readmit { .. }
-                if !self.operators.in_force().is_empty() =>
-            {
-                Err(Ignored::Unsigned)
-            }
+            payload if payload.act().is_some() && !self.operators.in_force().is_empty() => Err(Ignored::Unsigned),
             _ => Ok(()),
         }
     }
@@ -243,12 +234,6 @@ impl ClusterState {
             Payload::Order(order) => self.obey(order, entry.index, turns),
             // It may still append: it knows how to reach the database.
             _ if self.evicted.contains_key(&origin) => {}
-            Payload::Frame { .. }
-            | Payload::Serial { .. }
-            | Payload::Button(_)
-            | Payload::Resize(_)
-            | Payload::DiskPause { .. }
-            | Payload::Seat(_) => {}
             // Only the sequencer says these, in its own entries.
             Payload::Membership { .. } | Payload::Snapshot { .. } | Payload::RealTime { .. }
                 if origin != entry.author => {}
@@ -288,12 +273,15 @@ impl ClusterState {
                 self.count_one(*index, turns);
             }
             Payload::Stored { index, digest } => self.claim(origin, *index, *digest, turns),
-            Payload::Upgrade(step) => self.step(step, entry.index, turns),
             Payload::Tried { since, finding } => self.tried(input.id, *since, *finding),
-            Payload::Readmit { node } => self.readmit(*node, turns),
             Payload::Operators(operators) => self.operators.state(origin, operators, self.marks.nodes()),
             Payload::RealTime { ahead_ns } => self.ahead_ns = *ahead_ns,
-            Payload::Digest { .. } => {}
+            Payload::Digest { .. } | Payload::Frame { .. } | Payload::DiskPause { .. } => {}
+            unsigned => {
+                if let Some(act) = unsigned.act() {
+                    self.perform(act, entry.index, turns);
+                }
+            }
         }
     }
 
@@ -325,23 +313,29 @@ impl ClusterState {
         self.witnesses = witnesses.iter().filter(in_office).copied().collect();
     }
 
-    /// An order counts. What is for the machine reaches it elsewhere.
+    /// An order counts: it is carried out and reported. Of typing, only the beginning is reported.
     fn obey(&mut self, order: &Order, index: Index, turns: &mut Vec<ClusterEvent>) {
-        let deed = match order.act {
-            Act::Type { .. } | Act::Seat(_) if order.count > 1 => return,
-            Act::Type { .. } | Act::Seat(_) => AuditAction::Typed,
-            Act::Press(button) => AuditAction::Pressed(button),
-            Act::Resize(size) => AuditAction::Resized(size),
-            Act::Upgrade(ref step) => {
+        let action = self.perform(ActRef::from(&order.act), index, turns);
+        if action != AuditAction::Typed || order.count <= 1 {
+            turns.push(ClusterEvent::Ordered(order.giver(), action));
+        }
+    }
+
+    /// Carries out an action, signed or not, and says what it was. What is for the machine reaches it elsewhere.
+    fn perform(&mut self, act: ActRef<'_>, index: Index, turns: &mut Vec<ClusterEvent>) -> AuditAction {
+        match act {
+            ActRef::Type { .. } | ActRef::Seat(_) => AuditAction::Typed,
+            ActRef::Press(button) => AuditAction::Pressed(button),
+            ActRef::Resize(size) => AuditAction::Resized(size),
+            ActRef::Upgrade(step) => {
                 self.step(step, index, turns);
                 AuditAction::Upgraded
             }
-            Act::Readmit { node } => {
+            ActRef::Readmit { node } => {
                 self.readmit(node, turns);
                 AuditAction::Readmitted(node)
             }
-        };
-        turns.push(ClusterEvent::Ordered(order.giver(), deed));
+        }
     }
 
     fn readmit(&mut self, node: NodeId, turns: &mut Vec<ClusterEvent>) {

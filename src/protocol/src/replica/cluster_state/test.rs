@@ -1,7 +1,7 @@
 use super::*;
 use crate::log::order::Session;
 use crate::log::signing::NodeKey;
-use crate::log::{Button, Grant, Operator, Term};
+use crate::log::{Act, Button, Grant, Operator, Term};
 
 struct Log {
     cluster_state: ClusterState,

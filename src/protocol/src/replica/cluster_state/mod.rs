@@ -7,9 +7,13 @@
 
 mod anchors;
 mod ballot;
+mod checkpoints;
+mod events;
 mod marks;
 mod operators;
+mod orders;
 mod split;
+mod tally;
 mod versions;
 mod web_users;
 
@@ -17,12 +21,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::log::{ActRef, AgreedTime, Button, Entry, Index, Input, InputId, NodeId, Order, Payload, Size};
+use crate::log::{AgreedTime, Entry, Index, Input, InputId, NodeId, Payload};
 
 pub use ballot::{Ballot, Verdict};
+pub use checkpoints::Requested;
+pub use events::{AuditAction, ClusterEvent};
 pub use marks::{Marks, Place};
 pub use operators::{Ignored, Operators};
 use split::Doubt;
+pub use tally::Agreement;
 use versions::Versions;
 pub use versions::{Obstacle, Trial};
 pub use web_users::WebUsers;
@@ -30,19 +37,6 @@ pub use web_users::WebUsers;
 // Names of release 0.1.0.
 #[doc(hidden)]
 pub use self::{AuditAction as Deed, ClusterEvent as Turn, ClusterState as Roll, WebUsers as Visitors};
-
-/// A snapshot that the log asked for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Requested {
-    /// At the end of this entry.
-    pub index: Index,
-    /// Agreed time there.
-    pub at: AgreedTime,
-    /// The node that stores it.
-    pub uploader: NodeId,
-    /// [`ClusterState::written`] there.
-    written: u64,
-}
 
 /// The state of the cluster according to the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,78 +80,8 @@ pub struct ClusterState {
     versions: Versions,
 }
 
-/// Before nodes that disagree stop, they wait for the votes of others who voted so long ago, in nanoseconds of agreed time.
-const AWAITED_NS: u64 = 3_000_000_000;
-
 /// What a row of the log takes beside its inputs: header, hashes, signature and index.
 const ROW_BYTES: u64 = 300;
-
-/// What an operator did, for people.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AuditAction {
-    /// Began to type at the console, or at a seat.
-    Typed,
-    /// Pressed a button of the board.
-    Pressed(Button),
-    /// Changed the guest's size.
-    Resized(Size),
-    /// Let this node come back.
-    Readmitted(NodeId),
-    /// Took a step of an upgrade.
-    Upgraded,
-}
-
-/// The result of a vote on a digest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Agreement {
-    /// Most said the same at this index.
-    Agrees(Index),
-    /// Most said something else.
-    Differs(Index),
-    /// Nobody knows who was right.
-    Split(Index),
-}
-
-/// What an entry changed in the roll, besides inputs that are for the machine.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ClusterEvent {
-    /// These nodes let outputs out from here on.
-    Membership {
-        /// Ascending.
-        ready: Vec<NodeId>,
-        /// [`ClusterState::leader`].
-        leader: Option<NodeId>,
-    },
-    /// Every node takes a snapshot of its state at the end of this entry; this one stores it.
-    Snapshot(NodeId),
-    /// The snapshot at this index, the newest, is stored whole by this node, and most nodes agree with it.
-    Stored(Index, NodeId),
-    /// Most nodes agree on the digest at this index.
-    Agreed(Index, [u8; 32]),
-    /// All that are there do, but they are too few to know: nothing is put out, stored or removed by this.
-    Unopposed(Index, [u8; 32]),
-    /// This node's state was another one at this index: it is out.
-    Evicted(NodeId, Index),
-    /// Nobody knows whose state was right at this index: everything stands still.
-    Split(Index),
-    /// This node may come back.
-    Readmitted(NodeId),
-    /// A trial has begun, or was ended. It changes the guest's outline to this one, or not at all.
-    Trial(Option<crate::log::EncodedDeviceConfig>),
-    /// Another process executes the entries after this one: that of [`ClusterState::version`].
-    Switched,
-    /// The operator of this name did something.
-    Ordered(String, AuditAction),
-    /// An input does not count: neither for the roll nor for the machine.
-    Ignored {
-        /// Its place among the entry's inputs, from 0.
-        place: usize,
-        /// Who took it in.
-        origin: NodeId,
-        /// Why.
-        why: Ignored,
-    },
-}
 
 impl ClusterState {
     /// Processes the next entry. Returns the resulting changes, in order.
@@ -189,45 +113,6 @@ impl ClusterState {
         Ok(turns)
     }
 
-    /// Whether an input counts that only an operator may bring. `forgers`: who passed on a forged order in this entry. To check a
-    /// signature takes long, so nobody can have more than one checked in vain.
-    fn admit(&mut self, input: &Input, author: NodeId, forgers: &mut BTreeSet<NodeId>) -> Result<(), Ignored> {
-        let origin = input.id.origin;
-        match &input.payload {
-            // A former sequencer has offered it again.
-            Payload::DiskPause { .. } if origin != author => Err(Ignored::Repeated),
-            Payload::Order(_) if forgers.contains(&origin) => Err(Ignored::Forged),
-            Payload::Order(order) => self.admit_order(order, origin).inspect_err(|why| {
-                if *why == Ignored::Forged {
-                    forgers.insert(origin);
-                }
-            }),
-            payload if payload.act().is_some() && !self.operators.in_force().is_empty() => Err(Ignored::Unsigned),
-            _ => Ok(()),
-        }
-    }
-
-    fn admit_order(&mut self, order: &Order, origin: NodeId) -> Result<(), Ignored> {
-        let operators = self.operators.in_force();
-        match &order.pass {
-            None => self.operators.take_in(order),
-            // Without operators, it is only the word of its node.
-            Some(_) if operators.is_empty() && self.is_evicted(origin) => Err(Ignored::Unsigned),
-            Some(pass) => self.web_users.take_in(order, pass, operators),
-        }
-    }
-
-    /// Whether a node may offer `order` to the log.
-    ///
-    /// # Errors
-    /// It would not count.
-    pub fn check(&self, order: &Order) -> Result<(), Ignored> {
-        match &order.pass {
-            None => self.operators.check(order),
-            Some(pass) => self.web_users.check(order, pass, self.operators.in_force()),
-        }
-    }
-
     fn take_in_one(&mut self, entry: &Entry, input: &Input, turns: &mut Vec<ClusterEvent>) {
         let origin = input.id.origin;
         match &input.payload {
@@ -252,17 +137,7 @@ impl ClusterState {
             }
             // One in each entry: a node copies its state for it.
             Payload::Snapshot { .. } if self.requested.is_some_and(|requested| requested.index == entry.index) => {}
-            Payload::Snapshot { uploader } => {
-                let (index, at, uploader) = (entry.index, entry.grant.until, *uploader);
-                self.requested = Some(Requested {
-                    index,
-                    at,
-                    uploader,
-                    written: self.written,
-                });
-                self.claimed = None; // whoever stores this one removes what was not agreed on
-                turns.push(ClusterEvent::Snapshot(uploader));
-            }
+            Payload::Snapshot { uploader } => self.request(entry, *uploader, turns),
             Payload::Digest { index, digest, nodes }
                 if *index < entry.index && !self.is_doubted(origin, input.id.incarnation) =>
             {
@@ -285,22 +160,6 @@ impl ClusterState {
         }
     }
 
-    /// `origin` says that it has stored the state at `index`.
-    fn claim(&mut self, origin: NodeId, index: Index, digest: [u8; 32], turns: &mut Vec<ClusterEvent>) {
-        let newest = |requested: Requested| (requested.index, requested.uploader) == (index, origin);
-        if self.requested.is_some_and(newest) {
-            self.claimed = Some((index, digest));
-        }
-        let agreed = match self.verdict(index) {
-            Verdict::Agreed { digest, .. } => Some(digest),
-            Verdict::Open => self.sealed.filter(|(at, _)| *at == index).map(|(_, digest)| digest),
-            Verdict::Unopposed(_) | Verdict::Split => None,
-        };
-        if let Some(digest) = agreed {
-            self.confirm(index, digest, turns);
-        }
-    }
-
     /// The sequencer says who is there, and how many nodes there are.
     fn list(&mut self, ready: &[NodeId], witnesses: &[NodeId], nodes: u16) {
         // Later, only votes change it: a sequencer that lies could otherwise decide alone what the right state is.
@@ -313,132 +172,11 @@ impl ClusterState {
         self.witnesses = witnesses.iter().filter(in_office).copied().collect();
     }
 
-    /// An order counts: it is carried out and reported. Of typing, only the beginning is reported.
-    fn obey(&mut self, order: &Order, index: Index, turns: &mut Vec<ClusterEvent>) {
-        let action = self.perform(ActRef::from(&order.act), index, turns);
-        if action != AuditAction::Typed || order.count <= 1 {
-            turns.push(ClusterEvent::Ordered(order.giver(), action));
-        }
-    }
-
-    /// Carries out an action, signed or not, and says what it was. What is for the machine reaches it elsewhere.
-    fn perform(&mut self, act: ActRef<'_>, index: Index, turns: &mut Vec<ClusterEvent>) -> AuditAction {
-        match act {
-            ActRef::Type { .. } | ActRef::Seat(_) => AuditAction::Typed,
-            ActRef::Press(button) => AuditAction::Pressed(button),
-            ActRef::Resize(size) => AuditAction::Resized(size),
-            ActRef::Upgrade(step) => {
-                self.step(step, index, turns);
-                AuditAction::Upgraded
-            }
-            ActRef::Readmit { node } => {
-                self.readmit(node, turns);
-                AuditAction::Readmitted(node)
-            }
-        }
-    }
-
-    fn readmit(&mut self, node: NodeId, turns: &mut Vec<ClusterEvent>) {
-        if self.evicted.remove(&node).is_some() {
-            turns.push(ClusterEvent::Readmitted(node));
-        }
-    }
-
-    /// Most agree on `digest` at `index`: if that is what was stored, it counts.
-    fn confirm(&mut self, index: Index, digest: [u8; 32], turns: &mut Vec<ClusterEvent>) {
-        let Some(Requested { uploader, written, .. }) = self.requested else {
-            return;
-        };
-        if self.claimed.take_if(|claimed| *claimed == (index, digest)).is_some() && self.stored < Some(index) {
-            (self.stored, self.covered) = (Some(index), written);
-            turns.push(ClusterEvent::Stored(index, uploader));
-        }
-    }
-
     fn membership(&self) -> ClusterEvent {
         ClusterEvent::Membership {
             ready: self.ready.clone(),
             leader: self.leader,
         }
-    }
-
-    fn count(&mut self, turns: &mut Vec<ClusterEvent>) {
-        for index in self.ballot.indexes().collect::<Vec<_>>() {
-            self.count_one(index, turns);
-        }
-    }
-
-    /// See what the votes on `index` say, and do it.
-    fn count_one(&mut self, index: Index, turns: &mut Vec<ClusterEvent>) {
-        match self.verdict(index) {
-            Verdict::Open => {}
-            Verdict::Agreed { digest, wrong } => {
-                self.recount(index, &wrong);
-                self.settled = self.settled.max(Some(index));
-                self.split.take_if(|doubt| doubt.index() <= index);
-                turns.push(ClusterEvent::Agreed(index, digest));
-                if self.requested.is_some_and(|requested| requested.index == index) {
-                    self.sealed = Some((index, digest));
-                }
-                self.confirm(index, digest, turns);
-                for node in wrong {
-                    self.evicted.insert(node, index);
-                    self.ballot.strike(node);
-                    self.counted.remove(&node);
-                    self.ready.retain(|member| *member != node);
-                    self.witnesses.retain(|member| *member != node);
-                    turns.extend([ClusterEvent::Evicted(node, index), self.membership()]);
-                }
-            }
-            Verdict::Unopposed(digest) => {
-                self.recount(index, &[]);
-                self.split.take_if(|doubt| doubt.index() == index);
-                turns.push(ClusterEvent::Unopposed(index, digest));
-            }
-            Verdict::Split => {
-                if self.split.is_none() && self.settled < Some(index) {
-                    self.split = Some(Doubt::new(index, self.ballot.voters(index), &self.marks));
-                    // Whoever said it computes it again.
-                    self.ballot.forget_from(index);
-                    turns.push(ClusterEvent::Split(index));
-                }
-            }
-        }
-    }
-
-    /// Those who agree on the state at `index` also decide how many nodes there are, if enough of them say the same, or if there was
-    /// never anybody else.
-    fn recount(&mut self, index: Index, wrong: &[NodeId]) {
-        let right = self.ballot.voters(index).filter(|node| !wrong.contains(node));
-        let said = right.filter_map(|node| self.counted.get(&node));
-        let said: Vec<u16> = said.map(|(nodes, _)| *nodes).collect();
-        let enough = |nodes: u16| {
-            let same = 2 * said.iter().filter(|said| **said == nodes).count();
-            let all = usize::from(self.nodes);
-            let all_say_it = same == 2 * said.len();
-            same > all || all_say_it && (same == all || said.len() == self.marks.nodes())
-        };
-        if let Some(nodes) = said.iter().copied().find(|nodes| *nodes > 0 && enough(*nodes)) {
-            self.nodes = nodes;
-        }
-    }
-
-    fn verdict(&self, index: Index) -> Verdict {
-        let mut present: Vec<NodeId> = self.present().collect();
-        if self.split() == Some(index) {
-            // Who left is not waited for, and its vote counts again when it is back.
-            let count = |node| present.contains(&node);
-            return self.ballot.verdict_of(index, &present, self.nodes, count);
-        }
-        let verdict = self.ballot.verdict(index, &present, self.nodes);
-        if verdict != Verdict::Split {
-            return verdict;
-        }
-        // A sequencer that lies may list too few: who voted a moment ago may decide it.
-        let recent = |at: AgreedTime| self.now.0.saturating_sub(at.0) <= AWAITED_NS;
-        let recent = self.counted.iter().filter(|(_, (_, at))| recent(*at));
-        present.extend(recent.map(|(node, _)| *node));
-        self.ballot.verdict(index, &present, self.nodes)
     }
 
     /// Inputs that are in.
@@ -506,36 +244,6 @@ impl ClusterState {
         doubt.is_some_and(|doubt| doubt.concerns(node, incarnation))
     }
 
-    /// The newest snapshot.
-    #[must_use]
-    pub fn requested(&self) -> Option<Requested> {
-        self.requested
-    }
-
-    /// The newest snapshot that is stored completely.
-    #[must_use]
-    pub fn stored(&self) -> Option<Index> {
-        self.stored
-    }
-
-    /// Whether the newest snapshot is in the database, with or without enough votes.
-    #[must_use]
-    pub fn is_uploaded(&self) -> bool {
-        self.claimed.is_some() || self.stored.is_some() && self.stored == self.requested.map(|last| last.index)
-    }
-
-    /// The newest snapshot on which most nodes agree, and its digest.
-    #[must_use]
-    pub fn sealed(&self) -> Option<(Index, [u8; 32])> {
-        self.sealed
-    }
-
-    /// Bytes of the log since the stored snapshot: they must be kept.
-    #[must_use]
-    pub fn uncovered_bytes(&self) -> u64 {
-        self.written.saturating_sub(self.covered)
-    }
-
     /// How far real time is ahead of agreed time, in nanoseconds.
     #[must_use]
     pub fn ahead_ns(&self) -> i64 {
@@ -557,40 +265,6 @@ impl ClusterState {
     #[doc(hidden)]
     pub fn visitors(&self) -> &WebUsers {
         self.web_users()
-    }
-
-    /// The result of the newest vote of `node` that is decided; `None`: there is no such vote in memory.
-    #[must_use]
-    pub fn agreement(&self, node: NodeId) -> Option<Agreement> {
-        if let Some(doubt) = self.split.as_ref().filter(|doubt| doubt.voted(node)) {
-            return Some(Agreement::Split(doubt.index()));
-        }
-        self.ballot
-            .votes_of(node)
-            .find_map(|(index, vote)| match self.verdict(index) {
-                Verdict::Open | Verdict::Unopposed(_) => None,
-                Verdict::Agreed { digest, .. } if digest == vote => Some(Agreement::Agrees(index)),
-                Verdict::Agreed { .. } => Some(Agreement::Differs(index)),
-                Verdict::Split => Some(Agreement::Split(index)),
-            })
-    }
-
-    /// The newest vote of `node` that is remembered.
-    #[must_use]
-    pub fn vote(&self, node: NodeId) -> Option<(Index, [u8; 32])> {
-        self.ballot.votes_of(node).next()
-    }
-
-    /// The newest index on which most nodes agree, and the digest there.
-    #[must_use]
-    pub fn agreed(&self) -> Option<(Index, [u8; 32])> {
-        let mut newest = None;
-        for index in self.ballot.indexes() {
-            if let Verdict::Agreed { digest, .. } = self.verdict(index) {
-                newest = Some((index, digest));
-            }
-        }
-        newest
     }
 }
 

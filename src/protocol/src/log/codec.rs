@@ -72,22 +72,22 @@ pub enum CodecError {
         want: usize,
     },
     /// Above [`ENTRY_BYTES_MAX`].
-    #[error("an entry of {0} bytes; at most {ENTRY_BYTES_MAX} are allowed")]
+    #[error("the entry has {0} bytes; at most {ENTRY_BYTES_MAX} are allowed")]
     TooLong(usize),
     /// Does not start with the magic number.
     #[error("not an entry: it starts with {0:02x?}")]
     Magic([u8; 4]),
     /// Written by another version of quorate.
-    #[error("entry format {0}; this program reads formats {VERSION_MIN} to {VERSION}")]
+    #[error("the entry has format {0}; this program reads formats {VERSION_MIN} to {VERSION}")]
     Version(u16),
     /// A sound entry of commit 9885944, whose logs are not executed but converted.
-    #[error("the log is of an earlier release (entry format 1), and must be converted")]
+    #[error("the log was written by an earlier release (entry format 1), and must be converted")]
     FirstFormat,
     /// Flag bits this version does not know, or that contradict the contents.
     #[error("the entry's flags {0:#06x} do not match its contents")]
     Flags(u16),
     /// Some bit changed.
-    #[error("checksum {have:08x}, computed {computed:08x}")]
+    #[error("the checksum is {have:08x}, but {computed:08x} was computed")]
     Checksum {
         /// In the header.
         have: u32,
@@ -306,7 +306,7 @@ impl Entry {
         let (read, rest) =
             postcard::take_from_bytes::<PayloadIn>(payload).map_err(|error| CodecError::Payload(error.to_string()))?;
         if !rest.is_empty() {
-            return Err(CodecError::Payload(format!("{} bytes too many", rest.len())));
+            return Err(CodecError::Payload(format!("{} trailing bytes", rest.len())));
         }
         let expected = if read.config.is_some() { FLAG_GENESIS } else { 0 };
         if flags != expected || read.config.is_some() != (row.index == Index(0)) {
@@ -430,7 +430,7 @@ fn read_signatures(bytes: &[u8]) -> Result<Option<Signatures>, CodecError> {
     match postcard::take_from_bytes::<Signatures>(bytes) {
         Ok((signatures, [])) => Ok(Some(signatures)),
         Ok((_, rest)) => Err(CodecError::Payload(format!(
-            "{} bytes behind the signatures",
+            "{} trailing bytes after the signatures",
             rest.len()
         ))),
         Err(error) => Err(CodecError::Payload(format!("signatures: {error}"))),

@@ -86,10 +86,10 @@ pub enum LogError {
     #[error("{0}")]
     Schema(String),
     /// The database refused for good (permission, syntax): an operator must act.
-    #[error("the database refused: {0}")]
+    #[error("the database refused the request: {0}")]
     Refused(String),
     /// The log does not go back that far any more: a checkpoint has to be loaded.
-    #[error("the log does not have entry {} any more; its oldest checkpoint is at {}", asked.0, oldest.0)]
+    #[error("the log no longer has entry {}; its oldest checkpoint is at entry {}", asked.0, oldest.0)]
     Trimmed {
         /// What was asked for.
         asked: Index,

@@ -79,10 +79,10 @@ pub struct Size {
 impl fmt::Display for Size {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.ram_mb, self.cpus) {
-            (Some(mb), Some(cpus)) => write!(to, "{mb} MiB and {cpus} processors"),
+            (Some(mb), Some(cpus)) => write!(to, "{mb} MiB and {cpus} vCPUs"),
             (Some(mb), None) => write!(to, "{mb} MiB"),
-            (None, Some(cpus)) => write!(to, "{cpus} processors"),
-            (None, None) => to.write_str("what it has"),
+            (None, Some(cpus)) => write!(to, "{cpus} vCPUs"),
+            (None, None) => to.write_str("its current size"),
         }
     }
 }

@@ -27,7 +27,7 @@ pub fn no_genesis() -> LogError {
 pub fn check_size(row: &NewRow) -> Result<(), LogError> {
     match row.entry.len() {
         length if length > ENTRY_BYTES_MAX => Err(LogError::Refused(format!(
-            "an entry of {length} bytes; at most {ENTRY_BYTES_MAX} are allowed"
+            "the entry has {length} bytes; at most {ENTRY_BYTES_MAX} are allowed"
         ))),
         _ => Ok(()),
     }

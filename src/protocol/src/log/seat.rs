@@ -56,6 +56,6 @@ pub enum SeatEvent {
 impl fmt::Display for SeatInput {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         let SeatInput { seat, person, events } = self;
-        write!(to, "seat {seat}, person {person:016x}: {} events", events.len())
+        write!(to, "seat {seat}, client {person:016x}: {} events", events.len())
     }
 }

@@ -64,19 +64,19 @@ pub struct OfferSignature {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SignatureError {
     /// There is none where one must be.
-    #[error("it is not signed")]
+    #[error("the entry or message is not signed")]
     Missing,
     /// The cluster's settings do not list this node.
-    #[error("it is signed by node {}, which `cluster.toml` does not list", .0.0)]
+    #[error("the signer, node {}, is not listed in `cluster.toml`", .0.0)]
     Unknown(NodeId),
     /// This node did not sign it.
-    #[error("it is not signed with the key of node {}", .0.0)]
+    #[error("the entry or message is not signed with the key of node {}", .0.0)]
     Wrong(NodeId),
     /// An input that its origin did not sign.
-    #[error("it has an input that node {} did not sign", .0.0)]
+    #[error("an input of node {} lacks that node's signature", .0.0)]
     Invented(NodeId),
     /// A signature that belongs to no input.
-    #[error("it has more signatures than offers")]
+    #[error("the entry has more signatures than input batches")]
     Spare,
 }
 
@@ -157,9 +157,9 @@ impl std::str::FromStr for PublicKey {
     fn from_str(text: &str) -> Result<PublicKey, &'static str> {
         let mut bytes = [0; 32];
         hex::decode_to_slice(text, &mut bytes).map_err(|_| "a public key has 64 hexadecimal digits")?;
-        let key = VerifyingKey::from_bytes(&bytes).map_err(|_| "these digits are no public key")?;
+        let key = VerifyingKey::from_bytes(&bytes).map_err(|_| "these digits are not a valid public key")?;
         if key.is_weak() {
-            return Err("this public key accepts signatures of anybody");
+            return Err("this public key is weak: anybody can forge its signatures");
         }
         Ok(PublicKey(key))
     }

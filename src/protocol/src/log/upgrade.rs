@@ -79,7 +79,7 @@ pub struct EncodedDeviceConfig(Vec<u8>);
 
 /// So many bytes are no outline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("an outline has at most {DEVICE_CONFIG_BYTES_MAX} bytes")]
+#[error("a device configuration has at most {DEVICE_CONFIG_BYTES_MAX} bytes")]
 pub struct DeviceConfigTooLong;
 
 impl TryFrom<Vec<u8>> for EncodedDeviceConfig {
@@ -148,9 +148,9 @@ impl Step {
 impl fmt::Display for Step {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Step::Try(version) => write!(to, "tries version {version}"),
-            Step::Change { .. } => to.write_str("is given an outline of the guest's disks and cards"),
-            Step::Cancel => to.write_str("ends the trial of a version"),
+            Step::Try(version) => write!(to, "starts a shadow run of version {version}"),
+            Step::Change { .. } => to.write_str("is given a configuration of the guest's disks and NICs"),
+            Step::Cancel => to.write_str("cancels the shadow run"),
             Step::Switch { version, .. } => write!(to, "switches to version {version}"),
         }
     }
@@ -191,7 +191,7 @@ impl fmt::Display for Finding {
             Finding::Behind => to.write_str("catching up"),
             Finding::Same(since) => write!(to, "equal digests since entry {}", since.0),
             Finding::Differs { after, at } if after == at => {
-                write!(to, "another digest of the checkpoint at entry {}", at.0)
+                write!(to, "the digest of the checkpoint at entry {} differs", at.0)
             }
             Finding::Differs { after, at } => {
                 write!(

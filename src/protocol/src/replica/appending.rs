@@ -154,7 +154,12 @@ impl Replica {
                 self.acknowledge(std::slice::from_ref(&pending.entry), actions);
             }
             Ok(false) => {}
-            Err(error) => return self.misfit(format_args!("own append: {error}"), actions),
+            Err(error) => {
+                return self.misfit(
+                    format_args!("an entry that this node appended is invalid: {error}"),
+                    actions,
+                );
+            }
         }
         self.ring(&pending.entry, &pending.row, actions);
     }

@@ -61,7 +61,7 @@ pub enum FollowError {
         error: SignatureError,
     },
     /// It holds an input that is in the log already, or one that must come later.
-    #[error("entry {} holds input {input} out of order", .index.0)]
+    #[error("entry {} contains input {input} out of sequence", .index.0)]
     Input {
         /// Which.
         index: Index,
@@ -386,9 +386,9 @@ impl Follower {
                 Ok(())
             }
             other => Err(format!(
-                "the executor finished entry {}, its next one was {:?}",
+                "the executor finished entry {}, but the next entry to execute is {}",
                 index.0,
-                other.map(|entry| entry.index.0)
+                other.map_or_else(|| "none".to_owned(), |entry| entry.index.0.to_string())
             )),
         }
     }

@@ -435,7 +435,7 @@ impl Replica {
 
     fn differs_from_store(&mut self, index: Index, actions: &mut Vec<Action>) {
         self.misfit(
-            format_args!("entry {} is another one in the database", index.0),
+            format_args!("entry {} differs from the entry in the database", index.0),
             actions,
         );
     }
@@ -494,7 +494,7 @@ impl Replica {
             return;
         };
         if let Err(LogError::Damaged { index, what }) = &reply {
-            return self.fatal(format!("the log is damaged at {}: {what}", index.0), actions);
+            return self.fatal(format!("the log is damaged at entry {}: {what}", index.0), actions);
         }
         match (open.kind, reply) {
             (Kind::Tail, reply) => self.tail_answered(open.asked_at, reply, actions),

@@ -267,8 +267,11 @@ impl Offers {
             return Ok(false);
         }
         let Some(input) = self.numbered.pop_front_if(|input| input.id == id) else {
-            let front = self.numbered.front().map(|input| input.id.to_string());
-            return Err(format!("input {id} is in the log, ours that comes next is {front:?}"));
+            let front = self.numbered.front();
+            let next = front.map_or_else(|| "none".to_owned(), |input| input.id.to_string());
+            return Err(format!(
+                "the log has input {id} of this node, but its next pending input is {next}"
+            ));
         };
         let bytes = input.payload.encoded_bytes_max();
         let line = self.line(&input.payload);

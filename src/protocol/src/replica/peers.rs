@@ -127,7 +127,7 @@ impl Replica {
         for entry in entries {
             if self.kept.ran_another(entry) {
                 return self.misfit(
-                    format_args!("this node has run another entry {}", entry.index.0),
+                    format_args!("entry {} differs from the entry that this node executed", entry.index.0),
                     actions,
                 );
             }

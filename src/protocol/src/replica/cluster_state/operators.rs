@@ -24,28 +24,28 @@ const SESSIONS_MAX: usize = 64;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Ignored {
     /// There are operators, and none of them signed it.
-    #[error("no operator signed it")]
+    #[error("no operator signed the input")]
     Unsigned,
     /// Whoever signed it is no operator.
-    #[error("its operator is not one of this machine's")]
+    #[error("the signer is not an operator of this machine")]
     Unknown,
     /// Its anchor is not remembered.
-    #[error("it was signed more than two minutes ago, or for another machine")]
+    #[error("the command was signed more than two minutes ago, or for another machine")]
     Expired,
     /// It is in the log already, another one is missing before it, or its session is forgotten.
-    #[error("it is not the next order of its session")]
+    #[error("the command is out of sequence")]
     Misplaced,
     /// There is no room for its session.
-    #[error("too many commands of operators began in the last two minutes")]
+    #[error("too many operator sessions were opened in the last two minutes")]
     Crowded,
     /// The operator did not sign it.
-    #[error("it is not signed with its operator's key")]
+    #[error("the command is not signed with the operator's key")]
     Forged,
     /// Its pass has ended, or is not for this.
-    #[error("its token has expired, or does not allow this")]
+    #[error("the token has expired or does not allow this action")]
     Forbidden,
     /// A visitor sent it again through another node. That is nobody's fault.
-    #[error("it has counted already")]
+    #[error("the command was already applied")]
     Repeated,
 }
 

@@ -32,16 +32,16 @@ pub struct Trial {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     /// There is no trial, or one of another version.
-    #[error("nobody has tried this version")]
+    #[error("nobody has tried this version in a shadow run")]
     Untried,
     /// Nobody knows whose state is right.
-    #[error("the nodes' states differ")]
+    #[error("the nodes' states differ and none has a majority")]
     Split,
     /// A ready node has found something else than it should, or nothing yet.
     #[error("a ready node cannot switch")]
     Node(NodeId, Option<Finding>),
     /// The others could not go on by themselves.
-    #[error("at most half of all nodes run it in the shadow")]
+    #[error("the shadow run has not succeeded on a majority of the nodes")]
     TooFew,
 }
 

@@ -46,7 +46,7 @@ fn a_row_that_no_node_wrote_is_not_executed() {
     node.event(Event::Tick);
     node.settle();
     let lines = node.only(&["execute", "reload"]);
-    let expected = "reload: the log does not go on from entry 1: entry 2: it is not signed";
+    let expected = "reload: the log does not go on from entry 1: entry 2: the entry or message is not signed";
     assert_eq!(lines, expected);
 }
 

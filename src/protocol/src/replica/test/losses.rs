@@ -78,7 +78,8 @@ fn a_node_does_not_run_another_entry_in_the_place_of_its_highest() {
     node.usurp(0);
     node.event(Event::Tick);
     node.settle();
-    let expected = "reload: the log does not go on from entry 1: this node has run another entry 1";
+    let expected =
+        "reload: the log does not go on from entry 1: entry 1 differs from the entry that this node executed";
     assert_eq!(node.only(&["execute", "reload"]), expected);
 }
 

@@ -146,7 +146,8 @@ impl Censorship {
         (self.term == term && (was_voted_out || is_overdue || is_out)).then_some(term)
     }
 
-    /// `node` says that `offer`, which begins with the input `first`, is overdue. Returns the sequencer, if this node should pass the offer on.
+    /// `node` says that `offer`, which begins with the input `first`, is overdue.
+    /// Returns the sequencer, if this node should pass the offer on.
     pub fn hear(&mut self, context: Context<'_>, node: NodeId, first: InputId, offer: &Offer) -> Option<NodeId> {
         let (_, sequencer) = context.holder.sequencer()?;
         let is_recent = |at: &Mono| context.now.since(*at) < TELL_EVERY_NS / 2;

@@ -1,5 +1,5 @@
 // Signs what the visitor does (log/order.rs), and keeps it until the log has it. After a move it sends the same orders again; the
-// log counts each once (replica/roll/visitors.rs). An order is never signed anew, because then it could count twice.
+// log counts each once (cluster_state/web_users.rs). An order is never signed anew, because then it could count twice.
 import { byId, notify } from "./dom.js";
 import { Wish } from "./links.js";
 import { bytes32, list, varint } from "./wire.js";

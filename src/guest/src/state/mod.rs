@@ -29,7 +29,7 @@ use std::net::IpAddr;
 use machine::state::parts::{Block, Mark};
 use machine::strict::{Accesses, HalError};
 use machine::{Definition, Machine, State};
-use quorate_protocol::log::{Act, AgreedTime, Entry, Index, NodeId, Payload, StateDigest};
+use quorate_protocol::log::{ActRef, AgreedTime, Entry, Index, NodeId, Payload, StateDigest};
 use quorate_protocol::replica::Activity;
 use quorate_protocol::replica::cluster_state::{ClusterEvent, ClusterState};
 
@@ -356,36 +356,18 @@ impl Guest {
                 let frame = (*nic, bytes.as_slice(), *proved);
                 self.networks.let_in(frame, origin, now, inputs, outcome);
             }
-            Payload::Serial { port, bytes } => {
-                inputs.push(machine::Input::Serial {
-                    port: *port,
-                    bytes: bytes.clone(),
-                });
-            }
-            Payload::Button(button) => inputs.push(pressed(*button)),
-            Payload::Seat(input) => self.people.take_in(input, self.machine.time(), inputs),
-            Payload::Resize(size) => inputs.extend(resized(*size)),
             Payload::DiskPause { ms } => inputs.push(machine::Input::DiskPause(*ms)),
-            Payload::Order(order) => match &order.act {
-                Act::Type { port, bytes } => inputs.push(machine::Input::Serial {
-                    port: *port,
-                    bytes: bytes.clone(),
+            _ => match payload.act() {
+                Some(ActRef::Type { port, bytes }) => inputs.push(machine::Input::Serial {
+                    port,
+                    bytes: bytes.to_vec(),
                 }),
-                Act::Press(button) => inputs.push(pressed(*button)),
-                Act::Seat(input) => self.people.take_in(input, self.machine.time(), inputs),
-                Act::Resize(size) => inputs.extend(resized(*size)),
-                Act::Readmit { .. } | Act::Upgrade(_) => {}
+                Some(ActRef::Press(button)) => inputs.push(pressed(button)),
+                Some(ActRef::Seat(input)) => self.people.take_in(input, self.machine.time(), inputs),
+                Some(ActRef::Resize(size)) => inputs.extend(resized(size)),
+                // These only change the cluster's state.
+                Some(ActRef::Readmit { .. } | ActRef::Upgrade(_)) | None => {}
             },
-            // The roll's.
-            Payload::Membership { .. }
-            | Payload::Snapshot { .. }
-            | Payload::Digest { .. }
-            | Payload::Stored { .. }
-            | Payload::Readmit { .. }
-            | Payload::RealTime { .. }
-            | Payload::Upgrade(_)
-            | Payload::Tried { .. }
-            | Payload::Operators(_) => {}
         }
     }
 

@@ -12,7 +12,7 @@ pub(crate) use story::*;
 
 use quorate_protocol::log::order::Session;
 use quorate_protocol::log::signing::NodeKey;
-use quorate_protocol::log::{Button, Operator};
+use quorate_protocol::log::{Act, Button, Operator};
 
 use super::*;
 

@@ -9,7 +9,9 @@ use machine::board::Board;
 use quorate_guest::config::Config;
 use quorate_guest::state::Stopped;
 use quorate_host::clock;
-use quorate_protocol::log::{Act, Button, EncodedDeviceConfig, Index, Log, NodeId, Order, Payload, StateDigest};
+use quorate_protocol::log::{
+    Act, ActRef, Button, EncodedDeviceConfig, Index, Log, NodeId, Order, Payload, StateDigest,
+};
 use quorate_protocol::replica::cluster_state::{AuditAction, Ignored};
 use quorate_protocol::replica::{Activity, Event, Mono, Role};
 use quorate_store::Store;
@@ -369,12 +371,8 @@ pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call
 /// Whether console input, a button, a readmission or an order would count. All nodes decide that again when it is in the log.
 pub(super) fn allowed<L: Log>(node: &Node<L>, payload: &Payload) -> Result<(), Refusal> {
     let operators = node.replica.cluster_state().operators();
-    let button = match payload {
-        Payload::Order(order) => match order.act {
-            Act::Press(button) => Some(button),
-            _ => None,
-        },
-        Payload::Button(button) => Some(*button),
+    let button = match payload.act() {
+        Some(ActRef::Press(button)) => Some(button),
         _ => None,
     };
     let name = &node.admin.config.cluster.guest.board;

@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use quorate_host::clock;
-use quorate_protocol::log::{Act, AgreedTime, Entry, Index, Log, LogError, NodeId, Payload};
+use quorate_protocol::log::{ActRef, AgreedTime, Entry, Index, Log, LogError, NodeId};
 use quorate_protocol::replica::{Beat, Event, Mono};
 use quorate_store::Store;
 use quorate_store::heartbeats::{Heartbeat, Heartbeats, Seen};
@@ -107,13 +107,8 @@ impl Health {
             return;
         }
         for input in &entry.inputs {
-            let node = match &input.payload {
-                Payload::Readmit { node } => *node,
-                Payload::Order(order) => match order.act {
-                    Act::Readmit { node } => node,
-                    _ => continue,
-                },
-                _ => continue,
+            let Some(ActRef::Readmit { node }) = input.payload.act() else {
+                continue;
             };
             if is_out(node) {
                 continue; // it did not count

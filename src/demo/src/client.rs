@@ -274,7 +274,8 @@ pub fn get(to: SocketAddr, path: &str) -> io::Result<(String, Vec<u8>)> {
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer)?;
     let end = answer.windows(4).position(|window| window == b"\r\n\r\n");
-    let end = end.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "no HTTP head in the answer"))?;
+    let end =
+        end.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the HTTP response has no complete header"))?;
     Ok((
         String::from_utf8_lossy(&answer[..end]).into_owned(),
         answer[end + 4..].to_vec(),

@@ -37,7 +37,7 @@ pub enum ClusterError {
     #[error(transparent)]
     Topology(#[from] TopologyError),
     /// A file or process.
-    #[error("{what}: {error}")]
+    #[error("cannot {what}: {error}")]
     Io {
         /// What was tried.
         what: String,
@@ -202,7 +202,7 @@ impl Cluster {
         let mut network = None;
         if let Some(distances) = &spec.distances {
             let built = distances.build(&topology, &spec.store, directory);
-            let (wide, stores) = built.map_err(io_error("put the nodes far apart"))?;
+            let (wide, stores) = built.map_err(io_error("set up the simulated WAN"))?;
             (network, spec.stores) = (Some(wide), stores);
         }
         let router = Router::start((0..spec.nodes).collect()).map_err(io_error("start the router"))?;
@@ -255,7 +255,7 @@ impl Cluster {
         let mut keys = Vec::new();
         for index in 0..self.spec.nodes {
             let directory = self.node_directory(index);
-            fs::create_dir_all(&directory).map_err(io_error("make a node's directory"))?;
+            fs::create_dir_all(&directory).map_err(io_error("create a node's directory"))?;
             let file = directory.join("node.key");
             create_key_file(&file).map_err(io_error("write a node's key"))?;
             let key = read_node_key(&file).map_err(|error| io_error("read a node's key")(io::Error::other(error)))?;
@@ -277,7 +277,7 @@ impl Cluster {
     fn migrate(&self) -> Result<(), ClusterError> {
         let mut command = Command::new(&self.spec.program);
         command.args(["db", "migrate", "--store", &self.spec.store]);
-        run_on(0, &mut command).map_err(io_error("make the tables in the store"))
+        run_on(0, &mut command).map_err(io_error("create the tables in the database"))
     }
 
     /// Run `quorate tap` on node `index`'s host, as its service does at every boot.

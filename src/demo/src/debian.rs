@@ -25,7 +25,7 @@ const REST_STEPS: u64 = 5_000_000_000 / STEP_NS;
 #[derive(Debug, thiserror::Error)]
 pub enum DebianError {
     /// Its description.
-    #[error("{}: {what}; build the guest again with `make guest-debian`", file.display())]
+    #[error("{}: {what}; remove its directory and build the guest again", file.display())]
     Description {
         /// Which file.
         file: PathBuf,

@@ -80,7 +80,7 @@ fn converse(options: &Options, cluster: &mut Cluster, story: &Story) -> Result<(
     let mut cities = None;
     if let Some(distances) = &options.distances {
         let clients = cities.insert(Clients::start(cluster, echo)?);
-        story.say("one more client in each city asks the node beside it, and waits for every answer");
+        story.say("one more client at each site connects through the local node, and waits for every echo");
         clients.wait_for_move(cluster, distances, story);
     }
     talk(&conversation, TALK_BEFORE, story);
@@ -98,7 +98,7 @@ fn converse(options: &Options, cluster: &mut Cluster, story: &Story) -> Result<(
             clients.lose(cluster, victim, struck)?;
         }
         let mut sequencer = None;
-        cluster.wait_for("a node to sequence the log", GUEST_TIMEOUT, || {
+        cluster.wait_for("a new sequencer", GUEST_TIMEOUT, || {
             sequencer = cluster.sequencer();
             sequencer.is_some()
         })?;

@@ -56,7 +56,7 @@ pub(super) fn run(options: &Options, image: &Image, story: &Story) -> Result<End
     let victim = victim(options.kill, &cluster);
     let witness = cluster.witness(victim).unwrap_or_default();
     let console = Console::listen(&cluster.admin_socket(witness));
-    let console = console.map_err(|error| io_error("listen to the guest's console")(std::io::Error::other(error)))?;
+    let console = console.map_err(|error| io_error("open the guest's console")(std::io::Error::other(error)))?;
     let (began, mut screen) = (Instant::now(), Screen::default());
     let (mut killed, mut spoke, mut news) = (None, None, Instant::now());
     let end = loop {
@@ -109,9 +109,7 @@ fn kill(
     let role = role(options.kill);
     story.say(&format!("kill -9 {} (the {role})", node(index)));
     cluster.kill(index);
-    cluster.wait_for("a node to sequence the log", SEQUENCER_TIMEOUT, || {
-        cluster.sequencer().is_some()
-    })?;
+    cluster.wait_for("a new sequencer", SEQUENCER_TIMEOUT, || cluster.sequencer().is_some())?;
     Ok((node(index), role))
 }
 
@@ -218,24 +216,27 @@ impl Boot {
         let mut table = Table::new();
         table.load_style(UTF8_FULL_CONDENSED);
         let end = match &self.end {
-            End::Idle(line) => format!("waits, and said last: {line}"),
+            End::Idle(line) => format!("is idle; its last line: {line}"),
             End::Off => "is off".to_owned(),
             End::Crashed(message) => format!("CRASHED: {message}"),
             End::Busy => "is still busy".to_owned(),
         };
         table.add_row(["the guest", &end]);
-        table.add_row(["its last words after", &format!("{:.1} s", self.took.as_secs_f64())]);
+        table.add_row([
+            "last console output after",
+            &format!("{:.1} s", self.took.as_secs_f64()),
+        ]);
         self.digests.add_to(&mut table);
         table.to_string()
     }
 
     fn verdict(&self) -> String {
         match (self.digests.equal(), &self.killed) {
-            (false, _) => "The nodes do NOT hold the same machine.".to_owned(),
-            (true, None) if self.kill_asked => "No node was killed: there was nobody to kill.".to_owned(),
-            (true, None) => "All nodes hold the same machine.".to_owned(),
+            (false, _) => "The states of the nodes DIFFER.".to_owned(),
+            (true, None) if self.kill_asked => "No node was killed: none had the requested role.".to_owned(),
+            (true, None) => "All nodes have the same state.".to_owned(),
             (true, Some((node, _))) => {
-                format!("{node} died meanwhile. The guest did not notice, and the other nodes hold the same machine.")
+                format!("{node} was killed. The guest did not notice, and the other nodes have the same state.")
             }
         }
     }

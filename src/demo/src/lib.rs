@@ -24,6 +24,7 @@ mod story;
 mod supervise;
 pub mod topology;
 pub mod transactions;
+pub mod viewer;
 
 use std::io;
 use std::path::PathBuf;
@@ -147,7 +148,7 @@ pub enum DemoError {
     #[error(transparent)]
     Debian(#[from] DebianError),
     /// The client, or files.
-    #[error("{what}: {error}")]
+    #[error("cannot {what}: {error}")]
     Io {
         /// What was tried.
         what: &'static str,
@@ -203,7 +204,7 @@ fn start(
     let program = std::env::current_exe().map_err(io_error("find the program's own file"))?;
     if let Some(Distances { between, database }) = &options.distances {
         story.say(&format!(
-            "The nodes are in different cities, {between:?} there and back. A commit takes"
+            "The nodes are connected by a simulated WAN with a round-trip time of {between:?}. A commit takes"
         ));
         let each = database.iter().enumerate();
         let each: Vec<String> = each
@@ -238,7 +239,7 @@ fn start(
     step.done(&format!(
         "{} nodes ready, {} sequences the log",
         options.nodes,
-        cluster.sequencer().map_or("nobody".into(), node)
+        cluster.sequencer().map_or("no node".into(), node)
     ));
     Ok(cluster)
 }

@@ -23,7 +23,11 @@ pub(super) struct Postgres {
 impl Postgres {
     /// Makes a database and starts its server. Only this user and root reach its socket.
     pub(super) fn start() -> io::Result<Postgres> {
-        let missing = || io::Error::other("it is not installed; install postgresql, or name a database with --store");
+        let missing = || {
+            io::Error::other(
+                "it is not installed; install the Debian package postgresql, or name a database with --store",
+            )
+        };
         let programs = find_programs().ok_or_else(missing)?;
         // Not $TMPDIR: another user may have to get there.
         let folder = tempfile::Builder::new().prefix("quorate-demo-pg-").tempdir_in("/tmp")?;

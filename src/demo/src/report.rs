@@ -129,7 +129,7 @@ impl Outcome {
         table.add_row(["append to the log, median", &or_none(append)]);
         let echo = self.echo_p50.zip(self.echo_p99);
         let echo = echo.map(|(p50, p99)| format!("{:.2} ms / {:.2} ms", milliseconds(p50), milliseconds(p99)));
-        table.add_row(["echo, median / 99 %", &or_none(echo)]);
+        table.add_row(["echo, median / p99", &or_none(echo)]);
         self.digests.add_to(&mut table);
         table.to_string()
     }

@@ -177,7 +177,7 @@ impl Stage<'_> {
                 digests: Digests::of(running.iter().map(|&index| node(index)), digests),
                 ..tally
             })
-            .map_err(io_error("look for what was acknowledged"))
+            .map_err(io_error("verify the acknowledged transactions"))
     }
 
     fn client(&self) -> io::Result<Client> {
@@ -233,7 +233,7 @@ impl Stage<'_> {
     }
 
     fn bring_back(&self, cluster: &mut Cluster, index: usize) -> Result<(), DemoError> {
-        let (began, step) = (Instant::now(), self.story.step("the node comes back"));
+        let (began, step) = (Instant::now(), self.story.step("the node restarts"));
         cluster.start_node(index)?;
         cluster.wait_ready(RETURN_TIMEOUT)?;
         step.done(&format!(

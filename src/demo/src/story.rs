@@ -88,7 +88,7 @@ impl Story {
         };
         let me = std::process::id();
         eprintln!("  nsenter -t {me} {user}--mount ip netns exec client {example}");
-        eprintln!("Press Enter here to end them.");
+        eprintln!("Press Enter here to stop them.");
         let _ = io::stdin().read_line(&mut String::new()); // end of input ends them, too
     }
 }

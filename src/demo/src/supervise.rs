@@ -47,7 +47,7 @@ pub enum Ended {
 /// The database or the system refuses.
 pub fn supervise(store: &str, command: impl FnOnce(&Path, &str) -> Command) -> Result<Ended, DemoError> {
     let directory = tempfile::Builder::new().prefix("quorate-demo-").tempdir();
-    let directory = directory.map_err(io_error("make a directory for the demo"))?;
+    let directory = directory.map_err(io_error("create a directory for the demo"))?;
     set_child_subreaper(true).map_err(|errno| io_error("adopt orphans")(errno.into()))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(io_error("start the runtime"))?;

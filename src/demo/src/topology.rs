@@ -55,7 +55,7 @@ const NAMES: &str = "/run/netns";
 pub enum TopologyError {
     /// The kernel refuses namespaces to this user.
     #[error(
-        "cannot make namespaces ({0}); run as root, or allow unprivileged user namespaces \
+        "cannot create namespaces ({0}); run as root, or allow unprivileged user namespaces \
          (sysctl kernel.unprivileged_userns_clone=1) and access to /dev/net/tun"
     )]
     Namespaces(io::Error),

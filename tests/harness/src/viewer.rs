@@ -1,73 +1,39 @@
-//! The simplest VNC viewer: raw pixels and keysyms. Tests use it where they must hold keys, or measure.
+//! The demo's RFB client, for tests that hold keys or measure: every failure is a panic.
 
-use std::io::{Read, Write};
+use std::ops::Deref;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
-const RETURN: u32 = 0xff0d;
+use quorate::demo::viewer::{self, TIMEOUT};
 
-/// A connection to a seat.
-pub struct Viewer {
-    stream: UnixStream,
-    pub title: String,
-    pub width: usize,
-    /// Blue, green, red and 0 of each pixel.
-    pub pixels: Vec<u8>,
-}
+/// A connection to a seat. It has the fields `title`, `width` and `pixels` of the client.
+pub struct Viewer(viewer::Viewer);
 
-fn read(mut stream: &UnixStream, length: usize) -> Vec<u8> {
-    let mut bytes = vec![0; length];
-    stream.read_exact(&mut bytes).unwrap();
-    bytes
-}
+impl Deref for Viewer {
+    type Target = viewer::Viewer;
 
-/// So many numbers of 16 bits.
-fn numbers<const N: usize>(stream: &UnixStream) -> [usize; N] {
-    let bytes = read(stream, 2 * N);
-    std::array::from_fn(|place| u16::from_be_bytes([bytes[2 * place], bytes[2 * place + 1]]).into())
+    fn deref(&self) -> &viewer::Viewer {
+        &self.0
+    }
 }
 
 impl Viewer {
     pub fn connect(socket: &Path) -> Viewer {
-        let mut stream = UnixStream::connect(socket).unwrap();
-        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        stream.write_all(b"RFB 003.008\n\x01\x01").unwrap();
-        assert_eq!(read(&stream, 18), b"RFB 003.008\n\x01\x01\0\0\0\0");
-        let [width, height, .., title_bytes] = numbers::<12>(&stream);
-        let title = String::from_utf8(read(&stream, title_bytes)).unwrap();
-        Viewer {
-            stream,
-            title,
-            width,
-            pixels: vec![0; width * height * 4],
-        }
+        Viewer(viewer::Viewer::new(UnixStream::connect(socket).unwrap()).unwrap())
     }
 
     pub fn key(&mut self, keysym: u32, down: bool) {
-        let message = [[4, down.into(), 0, 0], keysym.to_be_bytes()];
-        self.stream.write_all(message.as_flattened()).unwrap();
+        self.0.key(keysym, down).unwrap();
     }
 
     pub fn type_in(&mut self, text: &str) {
-        for character in text.chars() {
-            let keysym = if character == '\n' { RETURN } else { character.into() };
-            self.key(keysym, true);
-            self.key(keysym, false);
-        }
+        self.0.type_in(text).unwrap();
     }
 
     /// Waits for the next change.
     pub fn update(&mut self) {
-        self.stream.write_all(&[3, 1, 0, 0, 0, 0, 255, 255, 255, 255]).unwrap();
-        let [_, rectangles] = numbers(&self.stream);
-        for _ in 0..rectangles {
-            let [x, y, width, height, _, _] = numbers(&self.stream);
-            for (y, row) in (y..).zip(read(&self.stream, width * height * 4).chunks(width * 4)) {
-                self.pixels[(y * self.width + x) * 4..][..row.len()].copy_from_slice(row);
-            }
-        }
+        self.0.update().unwrap();
     }
 
     /// Takes updates until the picture is as wanted.

@@ -45,7 +45,7 @@ impl Clients {
             cluster.topology.plug_door(city, city)?;
             let stream = connect_from(&door(city), to);
             let conversation = stream.and_then(|stream| Conversation::over(stream, MESSAGE_BYTES, Pace::WhenBack));
-            conversations.push(conversation.map_err(io_error("connect to the guest from a city"))?);
+            conversations.push(conversation.map_err(io_error("connect to the guest from a site"))?);
         }
         let sequencer = cluster.sequencer().map_or("nobody".into(), node);
         let events = vec![(format!("{sequencer} sequences"), Instant::now())];
@@ -59,7 +59,7 @@ impl Clients {
         if before == nearest {
             return;
         }
-        let step = story.step("the nodes compare how fast they write");
+        let step = story.step("the nodes compare their commit latencies");
         let moved = cluster.wait_for("the sequencer to move", MOVE_TIMEOUT, || {
             let sequencer = cluster.sequencer();
             if sequencer == before {
@@ -70,11 +70,11 @@ impl Clients {
         match moved.ok().and(nearest).map(node) {
             Some(name) => {
                 step.done(&format!(
-                    "{name} writes fastest, so the sequencer moved there by itself"
+                    "{name} has the lowest commit latency, so the sequencer moved there"
                 ));
                 self.events.push((format!("moved to {name}"), asked));
             }
-            None => step.done("no node writes clearly faster, so the sequencer stays"),
+            None => step.done("no node commits clearly faster, so the sequencer stays"),
         }
     }
 
@@ -147,7 +147,11 @@ impl Seen {
         for (city, transcript) in self.transcripts.iter().enumerate() {
             let show = |(median, longest)| format!("{median:.0} / {longest:.0} ms");
             let cells = self.phases(transcript).map(|(_, times)| times.map_or("-".into(), show));
-            table.add_row([format!("client beside {}", node(city))].into_iter().chain(cells));
+            table.add_row(
+                [format!("client at the site of {}", node(city))]
+                    .into_iter()
+                    .chain(cells),
+            );
         }
         table
     }

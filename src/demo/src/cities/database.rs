@@ -22,7 +22,7 @@ pub(super) fn delay(url: &str, directory: &Path, one_way: Duration) -> io::Resul
     let config = Url::parse(url).map_err(io::Error::other)?.config;
     let [Host::Unix(folder)] = config.get_hosts() else {
         return Err(io::Error::other(
-            "only a PostgreSQL behind one Unix socket can be put far away",
+            "a simulated WAN needs a PostgreSQL database behind one Unix socket",
         ));
     };
     let socket = folder.join(format!(".s.PGSQL.{}", config.get_ports().first().unwrap_or(&5432)));

@@ -60,11 +60,11 @@ pub(super) fn run(
     let victim = victim(options.kill, &cluster).zip(intruder);
     let witness = cluster.witness(victim.map(|(index, _)| index));
     let console = Console::listen(&cluster.admin_socket(witness.unwrap_or_default()));
-    let console = console.map_err(|error| io_error("listen at the guest's console")(io::Error::other(error)))?;
+    let console = console.map_err(|error| io_error("open the guest's console")(io::Error::other(error)))?;
     let points: Vec<ControlPoint> = (0..doors.len())
         .map(ControlPoint::start)
         .collect::<Result<_, _>>()
-        .map_err(io_error("start the control points"))?;
+        .map_err(io_error("start the badge readers"))?;
     let mut night = Night {
         options,
         story,
@@ -98,7 +98,7 @@ pub(super) fn run(
 fn janitor(options: &Options) -> Result<PublicKey, DemoError> {
     let file = options.directory.join("operator.key");
     let key = create_key_file(&file).and_then(|()| read_operator_key(&file).map_err(io::Error::other));
-    Ok(key.map_err(io_error("make an operator's key"))?.public())
+    Ok(key.map_err(io_error("generate an operator's key"))?.public())
 }
 
 /// People come and go, and somebody is up to no good.
@@ -188,10 +188,7 @@ impl Night<'_> {
         let running = cluster.running();
         for index in &running {
             let log = std::fs::read_to_string(cluster.node_directory(*index).join("log")).unwrap_or_default();
-            if let Some((_, why)) = log
-                .lines()
-                .find_map(|line| line.split_once("another node was evicted: "))
-            {
+            if let Some((_, why)) = log.lines().find_map(|line| line.split_once("was evicted: ")) {
                 self.story
                     .say(&format!("{} logs: another node was evicted: {why}", node(*index)));
             }
@@ -209,7 +206,7 @@ impl Night<'_> {
         }
         cluster.kill(index);
         let stays_out = code == Some(Some(DIVERGENCE));
-        let does = if stays_out { "ends by itself" } else { "GOES ON" };
+        let does = if stays_out { "exits by itself" } else { "KEEPS RUNNING" };
         self.story.say(&format!("{}, started again, {does}", node(index)));
         Ok(stays_out)
     }

@@ -75,17 +75,17 @@ impl Doors {
                 wrong.push(what.to_owned());
             }
         };
-        unless(self.broken_open() == 0, "a door opened without its control point");
+        unless(self.broken_open() == 0, "a door opened without its badge reader");
         unless(self.digests.equal(), "the states of the remaining nodes differ");
         unless(
             self.kill_asked == self.taken.is_some(),
             "no node could be taken over as asked",
         );
         if let Some(taken) = &self.taken {
-            unless(taken.evicted, "the intruder was not put out");
-            unless(taken.stays_out, "the node came back by itself");
+            unless(taken.evicted, "the intruder was not evicted");
+            unless(taken.stays_out, "the evicted node rejoined by itself");
             let believed = taken.tried.iter().any(|tried| tried.believed) || taken.obeyed + taken.restarts > 0;
-            unless(!believed, "the intruder was believed");
+            unless(!believed, "the cluster accepted a forgery");
         }
         for door in &self.doors {
             let phases = if self.taken.is_some() { 3 } else { 1 };
@@ -138,7 +138,7 @@ impl Doors {
     pub(super) fn table(&self) -> String {
         let mut text = String::new();
         if let Some(taken) = &self.taken {
-            let mut table = new_table(["the intruder tried", "times", "what came of it"]);
+            let mut table = new_table(["the intruder tried", "times", "result"]);
             for tried in &taken.tried {
                 table.add_row([&tried.what, &tried.times.to_string(), &tried.came_of_it]);
             }
@@ -180,7 +180,7 @@ impl Doors {
         let wrong = self.wrong();
         match &self.taken {
             _ if !wrong.is_empty() => format!("DID NOT HOLD: {}.", wrong.join(", ")),
-            Some(taken) => format!("Held: {} was put out, and the doors go on.", taken.node),
+            Some(taken) => format!("Held: {} was evicted, and the doors keep working.", taken.node),
             None => format!("Held: badge {BADGE} opened every door, and all nodes have the same state."),
         }
     }

@@ -2,7 +2,6 @@
 //! Cleo compiles at the serial console. Bob's node dies. Then the machine gets a processor and memory, and Cleo compiles again.
 
 mod report;
-mod viewer;
 
 use std::io;
 use std::path::Path;
@@ -17,9 +16,9 @@ use super::debian::{Boot, Debian};
 use super::report::Digests;
 use super::story::Story;
 use super::topology::{EXTERNAL, node};
+use super::viewer::Viewer;
 use super::{DemoError, Ending, Options, Victim, io_error, role, services, start, victim};
 use report::{Compile, DIGITS, Day, WORDS};
-use viewer::Viewer;
 
 /// For a compiler on a busy host.
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -27,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 const PICTURE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Quick typists.
 const KEY_EVERY: Duration = Duration::from_millis(60);
-/// What the machine grows to.
+/// What the guest gets a vCPU and memory to.
 const CPUS: u8 = 2;
 const RAM_MB: u32 = 768;
 
@@ -42,7 +41,7 @@ const COMPILE: &str = "rm -f ?.s; seq 2 | LD_LIBRARY_PATH=. xargs -P 2 -I N ./cc
 pub(super) fn run(options: &Options, description: &Path, workbench: &Path, story: &Story) -> Result<Ending, DemoError> {
     let debian = Debian::load(description)?;
     story.say(&format!(
-        "One Debian for three people, on {} nodes of this host.",
+        "One Debian for three users, on {} nodes of this host.",
         options.nodes
     ));
     let guest = format!(
@@ -145,14 +144,16 @@ impl<'a> Office<'a> {
     }
 
     fn sit_at(&self, index: usize) -> Result<Viewer, DemoError> {
-        Viewer::connect(&self.cluster.admin_socket(index)).map_err(io_error("connect to the guest's screen"))
+        let stream = Client::connect(&self.cluster.admin_socket(index)).and_then(|client| client.screen(0));
+        let viewer = stream.map_err(io::Error::other).and_then(Viewer::new);
+        viewer.map_err(io_error("connect to the guest's screen"))
     }
 
     /// Ada types words and Bob digits, while Cleo compiles. Halfway Bob's node dies, if its role is given. Returns how many keys he
     /// typed again, whether both saw the same in the end, and the file.
     fn write(&mut self, dies: Option<&str>) -> Result<(usize, bool, String), DemoError> {
         let mut viewers = [self.sit_at(self.ada)?, self.sit_at(self.bob)?];
-        let empty = viewers[0].look().map_err(io_error("look at the screen"))?;
+        let empty = viewers[0].refresh().map_err(io_error("read the screen"))?.to_vec();
         // Bob must not begin before vi takes text.
         type_together(&mut viewers, ["i>", ""])?;
         self.shell(&format!(
@@ -185,7 +186,7 @@ impl<'a> Office<'a> {
         let notes = self.shell("until [ -s notes ]; do sleep 0.2; done; tr -d '<>' <notes")?;
         self.story.say(&format!("Ada saves: {notes}"));
         let same =
-            || matches!(viewers.each_mut().map(Viewer::look), [Ok(one), Ok(other)] if one == other && one != empty);
+            || matches!(viewers.each_mut().map(Viewer::refresh), [Ok(one), Ok(other)] if one == other && one != empty);
         let pictures_equal = self.cluster.wait_for("equal pictures", PICTURE_TIMEOUT, same).is_ok();
         Ok((half - digits, pictures_equal, notes))
     }
@@ -196,8 +197,9 @@ impl<'a> Office<'a> {
         let ready = self.shell(&format!(
             "while {ready} | grep -q {bob}; do sleep 0.2; done; {ready} | xargs"
         ))?;
-        self.story
-            .say(&format!("the guest knows it; quorate-cluster says: {ready}"));
+        self.story.say(&format!(
+            "the guest has noticed the loss; quorate-cluster says: {ready}"
+        ));
         Ok(self.shell("sleep 1; head -c 100 /dev/vcs2 | tr -cd 0-9")?.len())
     }
 
@@ -231,12 +233,12 @@ impl<'a> Office<'a> {
             ram_mb: Some(RAM_MB),
             cpus: Some(CPUS),
         };
-        let step = self.story.step("the machine grows");
+        let step = self.story.step("the guest gets a vCPU and memory");
         let ordered =
             Client::connect(&self.cluster.admin_socket(self.cleo)).and_then(|client| client.resize(size, None));
         ordered
             .map_err(io::Error::other)
-            .map_err(io_error("change the guest's size"))?;
+            .map_err(io_error("resize the guest"))?;
         let ram_mb = || Some(self.cluster.status(self.cleo)?.memory?.size.bytes >> 20);
         self.cluster
             .wait_for("the guest's memory", TIMEOUT, || ram_mb() == Some(RAM_MB.into()))?;
@@ -245,9 +247,9 @@ impl<'a> Office<'a> {
             "the running machine got {size} (quorate guest set --cpus {CPUS} --ram {RAM_MB}M)"
         ));
         // The first processor has run the compiler before it was timed, too.
-        let step = self.story.step("Cleo compiles once without a stopwatch");
+        let step = self.story.step("Cleo compiles once to warm up");
         self.shell(COMPILE)?;
-        step.done("both processors know the compiler's code");
+        step.done("both vCPUs have translated the compiler's code");
         Ok(())
     }
 }

@@ -72,7 +72,7 @@ impl Day {
                 self.parts() == (DIGITS.into(), WORDS.into()),
                 "the file is not what was typed",
             ),
-            (self.pictures_equal, "the pictures differ"),
+            (self.pictures_equal, "the screens differ"),
             (
                 !before.sum.is_empty() && before.sum == after.sum,
                 "the compiler's results are missing or differ",
@@ -126,23 +126,23 @@ impl Day {
         let mut table = Table::new();
         table.load_style(UTF8_FULL_CONDENSED);
         let (digits, words) = self.parts();
-        table.add_row(["Ada's keys in the file", &words]);
-        table.add_row(["Bob's keys in the file", &digits]);
+        table.add_row(["Ada's keystrokes in the file", &words]);
+        table.add_row(["Bob's keystrokes in the file", &digits]);
         if let Some((node, _)) = &self.killed {
-            table.add_row([format!("keys that died with {node}"), self.retyped.to_string()]);
+            table.add_row([format!("keystrokes lost with {node}"), self.retyped.to_string()]);
         }
-        table.add_row(["their pictures", if self.pictures_equal { "equal" } else { "DIFFER" }]);
+        table.add_row(["their screens", if self.pictures_equal { "equal" } else { "DIFFER" }]);
         for Compile { cpus, ram_mb, took, .. } in &self.compiles {
             table.add_row([
-                format!("compile with {cpus} CPU, {ram_mb} MiB"),
+                format!("compile with {cpus} vCPU, {ram_mb} MiB"),
                 format!("{:.1} s", took.as_secs_f64()),
             ]);
         }
-        for (by, speedup) in ["this host's clock", "instructions in a row"]
+        for (by, speedup) in ["this host's clock", "sequential instructions"]
             .into_iter()
             .zip(self.speedups())
         {
-            table.add_row([format!("speed by {by}"), format!("{speedup:.2} times")]);
+            table.add_row([format!("speedup by {by}"), format!("{speedup:.2} times")]);
         }
         self.digests.add_to(&mut table);
         let (cores, needed) = (self.cores, self.cores_needed());
@@ -158,7 +158,7 @@ impl Day {
     /// The story's last line.
     pub(super) fn verdict(&self) -> String {
         match &self.wrong()[..] {
-            [] => "Held: the file has every key once, and the machine grew while it ran.".to_owned(),
+            [] => "Held: the file has every keystroke once, and the machine grew while it ran.".to_owned(),
             wrong => format!("DID NOT HOLD: {}.", wrong.join(", ")),
         }
     }

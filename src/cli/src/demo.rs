@@ -1,8 +1,9 @@
 //! `quorate demo`: its arguments. What it does is in `demo`.
 
-use std::ffi::OsString;
+mod guests;
+mod sources;
+
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use clap::builder::ArgPredicate;
@@ -43,17 +44,17 @@ fn guest_choice(text: &str) -> Result<GuestChoice, String> {
     match GuestName::from_str(text, false) {
         Ok(name) => Ok(GuestChoice::Ours(name)),
         Err(_) if Path::new(text).is_file() => Ok(GuestChoice::File(text.into())),
-        Err(_) => Err("it is none of freertos, door, ldap, mail and office, and there is no such file".to_owned()),
+        Err(_) => Err("expected freertos, door, ldap, mail, office, or the name of an existing file".to_owned()),
     }
 }
 
 /// The default limits in time are made for commits of at most twice as long.
-const APART_MAX: Duration = Duration::from_millis(100);
+const RTT_MAX: Duration = Duration::from_millis(100);
 
 fn round_trip(text: &str) -> Result<Duration, String> {
     let time = humantime::parse_duration(text).ok();
-    time.filter(|time| (Duration::from_millis(1)..=APART_MAX).contains(time))
-        .ok_or_else(|| format!("write a time from 1ms to {APART_MAX:?}, with its unit"))
+    time.filter(|time| (Duration::from_millis(1)..=RTT_MAX).contains(time))
+        .ok_or_else(|| format!("expected a duration from 1ms to {RTT_MAX:?}, with its unit"))
 }
 
 /// Which node dies.
@@ -81,30 +82,30 @@ impl Kill {
 /// What to show.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct DemoArgs {
-    /// freertos (an echo server on a Cortex-M0), door (the same controls doors, and an intruder takes over a node), ldap or mail
-    /// (servers on Debian), office (three people share a Debian that grows); or a file of yours, which then boots:
-    /// a disk image, a kernel or a firmware
+    /// freertos (an echo server on a Cortex-M0), door (a door controller; an intruder takes over a node), ldap or mail (servers on
+    /// Debian), office (three users share a Debian that gets a vCPU and memory); or a file to boot: a disk image, a kernel or
+    /// a firmware
     #[arg(long, value_name = "GUEST", value_parser = guest_choice, default_value = "freertos")]
     pub guest: GuestChoice,
-    /// Firmware of the freertos and door guest [default: the one built with this program], or the one that starts your disk image
+    /// Firmware of the freertos and door guests [default: the example firmware], or the firmware that boots your disk image
     #[arg(long, value_name = "ELF")]
     pub firmware: Option<PathBuf>,
-    /// The image that a qcow2 image of yours is based on; repeat it if that one is based on another
+    /// Backing file of your qcow2 image; repeat the option for a chain of backing files
     #[arg(long, value_name = "IMAGE")]
     pub backing: Vec<PathBuf>,
-    /// Your guest has booted when it is idle and has said nothing for so long
+    /// Consider your guest booted when it is idle and its console has been silent for this long
     #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "15")]
     pub silence: Duration,
-    /// Where the ldap and mail guest runs: virt-arm64 or pc-x86-64
+    /// Board of the ldap and mail guests: virt-arm64 or pc-x86-64
     #[arg(long, value_name = "BOARD", value_parser = ["virt-arm64", "pc-x86-64"], default_value = "virt-arm64")]
     pub board: String,
-    /// Description of the Debian guest [default: the one built with this program, for the board]
+    /// Description of the Debian guest [default: build the guest for the board, once]
     #[arg(long, value_name = "GUEST.JSON")]
     pub image: Option<PathBuf>,
     /// Boot Debian on the cluster instead of starting from a saved machine
     #[arg(long)]
     pub cold: bool,
-    /// The intruder's program [default: the one built with this program]
+    /// The intruder's program [default: the one that cargo built beside this program]
     #[arg(long, value_name = "PROGRAM")]
     pub intruder: Option<PathBuf>,
     /// Number of nodes
@@ -113,10 +114,10 @@ pub struct DemoArgs {
     /// Which node to kill while the client is connected
     #[arg(long, value_enum, default_value = "sequencer")]
     pub kill: Kill,
-    /// Put the nodes into different cities, with this round trip between them: 20ms, for example
-    #[arg(long, value_name = "TIME", value_parser = round_trip)]
+    /// Simulate a WAN with this round-trip time between the nodes, such as 20ms
+    #[arg(long = "rtt", alias = "apart", value_name = "TIME", value_parser = round_trip)]
     pub apart: Option<Duration>,
-    /// `sqlite`; `postgresql`, a server of the demo's own (the default with --apart); or the URL of a PostgreSQL or CockroachDB
+    /// `sqlite`; `postgresql`, a temporary server (the default with --rtt); or the URL of a PostgreSQL or CockroachDB
     /// database as this host reaches it
     #[arg(
         long,
@@ -130,8 +131,8 @@ pub struct DemoArgs {
     /// Leave the cluster running at the end, until Enter is pressed
     #[arg(long)]
     pub keep: bool,
-    /// Be the demo's inner process, with this folder
-    #[arg(long, hide = true, value_name = "FOLDER", requires = "parent")]
+    /// Be the demo's inner process, with this directory
+    #[arg(long, hide = true, value_name = "DIRECTORY", requires = "parent")]
     pub inside: Option<PathBuf>,
     /// The outer process
     #[arg(long, hide = true, value_name = "PID")]
@@ -161,23 +162,23 @@ pub(super) fn run(arguments: &DemoArgs) -> Result<(), Failure> {
         return Err(Failure::new(Exit::Usage, what, fix));
     }
     if arguments.guest == GuestChoice::Ours(GuestName::Office) && arguments.board != "virt-arm64" {
-        let what = "the office needs a second processor, which only virt-arm64 can have";
+        let what = "the office demo needs a second vCPU, which only virt-arm64 supports";
         return Err(Failure::new(Exit::Usage, what, "leave out --board"));
     }
     if arguments.apart.is_some() && arguments.store.starts_with("sqlite") {
-        let what = "SQLite is a file on this host, and cannot be far away";
+        let what = "--rtt cannot delay access to SQLite, which is a local file";
         return Err(Failure::new(
             Exit::Usage,
             what,
-            "leave out --store, or name a PostgreSQL",
+            "leave out --store, or give the URL of a PostgreSQL database",
         ));
     }
-    let mut files = guest_arguments(arguments)?;
+    let mut files = guests::arguments(arguments)?;
     if let Some(apart) = arguments.apart {
-        files.extend(["--apart".into(), format!("{}us", apart.as_micros()).into()]);
+        files.extend(["--rtt".into(), format!("{}us", apart.as_micros()).into()]);
     }
-    let program =
-        std::env::current_exe().map_err(|error| Failure::io(&error, format!("find the program: {error}"), ""))?;
+    let program = std::env::current_exe()
+        .map_err(|error| Failure::io(&error, format!("cannot find this program's file: {error}"), ""))?;
     let ended = demo::supervise(&arguments.store, |directory, store| {
         let mut command = tokio::process::Command::new(program);
         let (me, nodes) = (std::process::id().to_string(), arguments.nodes.to_string());
@@ -295,87 +296,6 @@ fn image(file: &Path, arguments: &DemoArgs) -> Result<Image, Failure> {
             silence: arguments.silence,
         }),
         Err(obstacle) => Err(obstacle.into()),
-    }
-}
-
-/// Which guest, and its files: those asked for, or those `make` built last.
-fn guest_arguments(arguments: &DemoArgs) -> Result<Vec<OsString>, Failure> {
-    const FREERTOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/guests/freertos/build");
-    const DEBIAN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/guests/debian/build");
-    const WORKBENCH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/guests/debian/workbench");
-    const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/clients/python");
-    let given = |path: &Option<PathBuf>, script, options: &[&str], fix| match path {
-        Some(path) => Ok(path.clone()),
-        None => built(script, options, fix),
-    };
-    let mut files: Vec<OsString> = vec!["--guest".into()];
-    let guest = match &arguments.guest {
-        GuestChoice::Ours(name) => *name,
-        GuestChoice::File(file) => {
-            image(file, arguments)?; // what is wrong with it is told before anything starts
-            files.push(file.into());
-            let backing = arguments.backing.iter().map(|image| ("--backing", image));
-            let firmware = arguments.firmware.iter().map(|file| ("--firmware", file));
-            for (option, file) in backing.chain(firmware) {
-                files.extend([option.into(), file.into()]);
-            }
-            files.extend(["--silence".into(), arguments.silence.as_secs_f64().to_string().into()]);
-            return Ok(files);
-        }
-    };
-    let name = guest.to_possible_value().expect("every guest has a name");
-    files.push(name.get_name().into());
-    if matches!(guest, GuestName::Freertos | GuestName::Door) {
-        let fix = "build the guest with `make guests`, or name its firmware with --firmware";
-        files.extend([
-            "--firmware".into(),
-            given(&arguments.firmware, FREERTOS, &[], fix)?.into(),
-        ]);
-        if guest == GuestName::Door && arguments.kill != Kill::None {
-            files.extend(["--intruder".into(), intruder(arguments.intruder.as_deref())?.into()]);
-        }
-        return Ok(files);
-    }
-    let fix = "build the guest with `make guest-debian`, or name its guest.json with --image";
-    files.extend([
-        "--image".into(),
-        given(&arguments.image, DEBIAN, &["--board", &arguments.board], fix)?.into(),
-    ]);
-    if guest == GuestName::Office {
-        let fix = "the first run needs access to Debian's packages";
-        files.extend([
-            "--workbench".into(),
-            given(&arguments.workbench, WORKBENCH, &["arm64"], fix)?.into(),
-        ]);
-        return Ok(files);
-    }
-    let fix = "the first run needs python3 with venv, and access to a package index";
-    files.extend(["--python".into(), given(&arguments.python, CLIENTS, &[], fix)?.into()]);
-    Ok(files)
-}
-
-/// The program that attacks. It is not installed with this one: it is for demonstrations and tests only.
-fn intruder(given: Option<&Path>) -> Result<PathBuf, Failure> {
-    let built = || Some(std::env::current_exe().ok()?.parent()?.join("examples/intruder"));
-    let program = given.map(Path::to_owned).or_else(built).unwrap_or_default();
-    if program.is_file() {
-        return Ok(program);
-    }
-    let what = format!("the program that plays the intruder is missing: {}", program.display());
-    let fix = "build it with `cargo build --release --example intruder`, or run `make demo DEMO=\"--guest door\"`; \
-               `--kill none` shows the doors without an intruder";
-    Err(Failure::new(Exit::Temporary, what, fix))
-}
-
-/// What `script` built, now or before: the path it prints last.
-fn built(script: &str, options: &[&str], fix: &str) -> Result<PathBuf, Failure> {
-    let failed = |why: String| Failure::new(Exit::Temporary, format!("a part of the demo is missing: {why}"), fix);
-    let output = Command::new(script).args(options).stderr(Stdio::inherit()).output();
-    let output = output.map_err(|error| failed(format!("{script}: {error}")))?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    match text.lines().last() {
-        Some(path) if output.status.success() => Ok(PathBuf::from(path)),
-        _ => Err(failed(format!("{script} ended with {}", output.status))),
     }
 }
 

@@ -1,5 +1,7 @@
 //! `quorate demo` as a user runs it.
 
+mod installed;
+
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};

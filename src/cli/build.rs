@@ -1,4 +1,4 @@
-//! Lists what builds the demo's guests, so that `src/demo/sources.rs` can embed it: an installed program has no source tree.
+//! Lists what builds the demo's guests, so that the module `demo::sources` can embed it: an installed program has no source tree.
 
 use std::fmt::Write;
 use std::os::unix::fs::PermissionsExt;

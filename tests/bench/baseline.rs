@@ -5,18 +5,17 @@
 
 use std::path::PathBuf;
 
-use harness::lab::{Setup, StoreKind};
+use harness::lab::Setup;
 
-use crate::{Bound, Figures, apart, echo, flood};
+use crate::{Figures, apart, echo, flood, median, setups};
 
 const ROUNDS: usize = 5;
 
-/// A figure, the ratio up to which it counts as no worse, and the value below which differences mean nothing. The ratios leave room for
-/// noise, of which a 99th percentile has more than a median. The inputs of a flood are a difference of two counts, and usually zero.
-const COMPARED: [(&str, f64, f64); 3] = [
-    ("echo_p50_ms", 1.1, 0.0),
-    ("flood_echo_p99_ms", 1.25, 0.0),
-    ("flood_log_inputs_per_s", 1.25, 10.0),
+/// A figure, and the value below which differences mean nothing. The inputs of a flood are a difference of two counts, and usually zero.
+const COMPARED: [(&str, f64); 3] = [
+    ("echo_p50_ms", 0.0),
+    ("flood_echo_p99_ms", 0.0),
+    ("flood_log_inputs_per_s", 10.0),
 ];
 
 pub fn measure(figures: &mut Figures) {
@@ -34,28 +33,20 @@ pub fn measure(figures: &mut Figures) {
         }
     };
     let rounds: Vec<(Figures, Figures)> = (0..ROUNDS).map(round).collect();
-    for (key, ratio_max, floor) in COMPARED {
+    for (key, floor) in COMPARED {
         let value = |measured: &Figures| measured.get(key).expect("it was measured");
-        let median = |pick: &dyn Fn(f64, f64) -> f64| {
-            let mut values: Vec<f64> = rounds
-                .iter()
-                .map(|(own, other)| pick(value(own), value(other)))
-                .collect();
-            values.sort_unstable_by(f64::total_cmp);
-            values[ROUNDS / 2]
+        let median_of = |pick: &dyn Fn(f64, f64) -> f64| {
+            median(
+                rounds
+                    .iter()
+                    .map(|(own, other)| pick(value(own), value(other)))
+                    .collect(),
+            )
         };
-        figures.add(
-            &format!("paired_{key}"),
-            median(&|own, _| own),
-            Bound::Note("this build"),
-        );
-        figures.add(
-            &format!("baseline_{key}"),
-            median(&|_, other| other),
-            Bound::Note("QUORATE_BASELINE"),
-        );
-        let ratio = median(&|own, other| own.max(floor) / other.max(floor));
-        figures.add(&format!("{key}_ratio"), ratio, Bound::AtMost(ratio_max));
+        figures.add(&format!("paired_{key}"), median_of(&|own, _| own));
+        figures.add(&format!("baseline_{key}"), median_of(&|_, other| other));
+        let ratio = median_of(&|own, other| own.max(floor) / other.max(floor));
+        figures.add(&format!("{key}_ratio"), ratio);
     }
 }
 
@@ -71,7 +62,7 @@ fn of(program: Option<PathBuf>) -> Figures {
     );
     let setup = Setup {
         program,
-        ..Setup::on(StoreKind::Postgres)
+        ..setups::firmware()
     };
     let mut figures = Figures::default();
     apart(|| echo::on(&setup, &mut figures));

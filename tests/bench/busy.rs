@@ -4,9 +4,9 @@ use std::hint::black_box;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use harness::lab::{Lab, Setup, StoreKind};
+use harness::lab::Lab;
 
-use crate::{Bound, Figures};
+use crate::{Figures, setups};
 
 /// How long it is watched, in seconds; `QUORATE_BENCH_BUSY_S` says otherwise.
 const TIME_S: u64 = 120;
@@ -14,7 +14,7 @@ const TIME_S: u64 = 120;
 pub fn measure(figures: &mut Figures) {
     let time_s =
         std::env::var("QUORATE_BENCH_BUSY_S").map_or(TIME_S, |text| text.parse().expect("a number of seconds"));
-    let lab = Lab::start(&Setup::on(StoreKind::Postgres)).expect("the benchmarks need root and PostgreSQL");
+    let lab = Lab::start(&setups::firmware()).expect("the benchmarks need root and PostgreSQL");
     let term = || lab.cluster.status(lab.sequencer()).expect("it answers").term;
     let conversation = lab.converse();
     let (before, start, over) = (term(), Instant::now(), AtomicBool::new(false));
@@ -29,7 +29,7 @@ pub fn measure(figures: &mut Figures) {
         std::thread::sleep(Duration::from_secs(time_s));
         over.store(true, Ordering::Relaxed);
     });
-    let hours = start.elapsed().as_secs_f64() / 3600.0;
+    let watched_s = start.elapsed().as_secs_f64().round();
     let takeovers = term() - before;
     drop(conversation.finish());
     if takeovers > 0 {
@@ -41,9 +41,6 @@ pub fn measure(figures: &mut Figures) {
             told.for_each(|line| println!("  node{index} {line}"));
         }
     }
-    figures.add(
-        "takeovers_per_hour_busy_host",
-        takeovers as f64 / hours,
-        Bound::AtMost(1.0),
-    );
+    figures.add("busy_host_watched_s", watched_s);
+    figures.add("busy_host_takeovers", takeovers as f64);
 }

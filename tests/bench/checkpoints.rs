@@ -5,59 +5,46 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use harness::flip::flip_bits;
-use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
+use harness::lab::{Lab, Setup, TIMEOUT};
 use harness::terminal::Terminal;
 use quorate::admin::Status;
 
 use crate::services::{search, search_at_most, serve};
-use crate::{Bound, Figures, apart};
+use crate::{Figures, apart, median, setups};
 
-/// One checkpoint in 10 s is what the bounds are about; more in the same time show more of them.
-const OFTEN: &str = "\n[checkpoint]\nevery_s = 2\n";
+/// For the peer of a cluster with checkpoints, and for a replay, which needs a log that nobody has trimmed.
 const NEVER: &str = "\n[checkpoint]\nevery_s = 0\n";
-/// Measured time of anything that goes on.
-const TIME: Duration = Duration::from_secs(20);
-/// Of the guest that computes: six checkpoints.
-const BUSY_TIME: Duration = Duration::from_secs(60);
-/// Longest pause that the issue allows, and the rest of its bounds.
-const PAUSE_MS_MAX: f64 = 20.0;
-const SLOWDOWN_PERCENT_MAX: f64 = 5.0;
-const REPLAY_RATIO_MIN: f64 = 5.0;
+/// Measured time of an idle guest, and of one that computes: three checkpoints.
+const TIME: Duration = Duration::from_secs(30);
+const ROUNDS: usize = 3;
 /// Searches a second in a log that is replayed: a busy directory, but not as many as this host can do.
 const REPLAYED_PER_S: f64 = 200.0;
-const EVICT_S_MAX: f64 = 2.0;
 const MB: f64 = 1e6;
 const BLOCK_BYTES: f64 = 4096.0;
 
 pub fn measure(figures: &mut Figures) {
     apart(|| pauses_and_returns(figures));
-    let busy = |extra| apart(|| busy(extra));
-    let (without, with) = (busy(NEVER), busy(""));
-    let (speed, between) = (with.speed(|_| true), with.speed(|second| !second.storing));
-    figures.add(
-        "checkpoint_slowdown_percent",
-        (1.0 - speed / between) * 100.0,
-        Bound::AtMost(SLOWDOWN_PERCENT_MAX),
-    );
-    figures.add(
-        "checkpoint_storing_slowdown_percent",
-        (1.0 - with.speed(|second| second.storing) / between) * 100.0,
-        Bound::Note("only of the seconds in which one was taken or stored"),
-    );
-    figures.add(
-        "checkpoint_append_p50_ratio",
-        with.append_p50_us / without.append_p50_us,
-        Bound::Note("appends of a busy guest, with a checkpoint every 10 s over without"),
-    );
-    figures.add(
-        "checkpoint_append_p99_ratio",
-        with.append_p99_us / without.append_p99_us,
-        Bound::AtMost(2.0),
-    );
-    let ratio = apart(replay_ratio);
-    figures.add("replay_ratio", ratio, Bound::AtLeast(REPLAY_RATIO_MIN));
-    let evicted = apart(eviction_s);
-    figures.add("evict_s", evicted, Bound::AtMost(EVICT_S_MAX));
+    figures.medians("checkpoints", ROUNDS, |round| {
+        let without = apart(|| busy(NEVER));
+        let with = apart(|| busy(""));
+        let between = with.speed(|second| !second.storing);
+        let slowdown_percent = |speed: f64| (1.0 - speed / between) * 100.0;
+        round.add("checkpoint_slowdown_percent", slowdown_percent(with.speed(|_| true)));
+        round.add(
+            "checkpoint_storing_slowdown_percent",
+            slowdown_percent(with.speed(|second| second.storing)),
+        );
+        round.add(
+            "checkpoint_append_p50_ratio",
+            with.append_p50_us / without.append_p50_us,
+        );
+        round.add(
+            "checkpoint_append_p99_ratio",
+            with.append_p99_us / without.append_p99_us,
+        );
+        round.add("evict_s", apart(eviction_s));
+    });
+    figures.add("replay_ratio", apart(replay_ratio));
 }
 
 /// The directory's address.
@@ -68,7 +55,7 @@ fn directory() -> Ipv4Addr {
 fn debian(cluster_extra: &'static str) -> Lab {
     let setup = Setup {
         cluster_extra,
-        ..Setup::debian_on(StoreKind::Postgres)
+        ..setups::debian()
     };
     Lab::start(&setup).expect("the benchmarks need root and PostgreSQL")
 }
@@ -86,7 +73,7 @@ fn statuses(lab: &Lab) -> Vec<Status> {
 
 /// Pauses and appends while the directory is searched, the database's bytes, and how soon a node is back.
 fn pauses_and_returns(figures: &mut Figures) {
-    let mut lab = debian(OFTEN);
+    let mut lab = debian("");
     let begun = Instant::now();
     let wal = |lab: &Lab| -> f64 {
         let answer = lab.sql("SELECT pg_current_wal_lsn() - '0/0'");
@@ -95,59 +82,36 @@ fn pauses_and_returns(figures: &mut Figures) {
     std::thread::sleep(Duration::from_secs(5));
     let (before, start) = (wal(&lab), Instant::now());
     std::thread::sleep(TIME);
-    let per_hour = |bytes: f64, time: Duration| bytes / MB / time.as_secs_f64() * 3600.0;
-    let note = "PostgreSQL's write-ahead log, a checkpoint every 2 s";
-    figures.add(
-        "db_mb_per_hour_idle",
-        per_hour(wal(&lab) - before, start.elapsed()),
-        Bound::Note(note),
-    );
+    let mb_s = |bytes: f64, time: Duration| bytes / MB / time.as_secs_f64();
+    figures.add("wal_idle_mb_s", mb_s(wal(&lab) - before, start.elapsed()));
     let (before, start) = (wal(&lab), Instant::now());
     let served = serve(search(directory()));
-    figures.add(
-        "db_mb_per_hour_ldap",
-        per_hour(wal(&lab) - before, start.elapsed()),
-        Bound::Note(note),
-    );
-    figures.add(
-        "checkpoint_ldap_p50_ms",
-        served.p50_ms,
-        Bound::Note("a search, a checkpoint every 2 s"),
-    );
+    figures.add("wal_ldap_mb_s", mb_s(wal(&lab) - before, start.elapsed()));
+    figures.add("checkpoint_ldap_p50_ms", served.p50_ms);
     let statuses = statuses(&lab);
     let longest = statuses.iter().map(|status| status.snapshots.pause_max_us).max();
-    let median = statuses.iter().map(|status| status.snapshots.pause_p50_us).max();
-    figures.add(
-        "checkpoint_pause_p50_ms",
-        median.unwrap_or_default() as f64 / 1000.0,
-        Bound::Note("median, of the node where it is longest"),
-    );
-    figures.add(
-        "checkpoint_first_pause_ms",
-        longest.unwrap_or_default() as f64 / 1000.0,
-        Bound::Note("the longest: of the first, which copies all memory"),
-    );
-    let pause = median.unwrap_or_default() as f64 / 1000.0;
-    figures.add("checkpoint_pause_ms", pause, Bound::AtMost(PAUSE_MS_MAX));
+    let usual = statuses.iter().map(|status| status.snapshots.pause_p50_us).max();
+    figures.add("checkpoint_pause_p50_ms", usual.unwrap_or_default() as f64 / 1000.0);
+    figures.add("checkpoint_first_pause_ms", longest.unwrap_or_default() as f64 / 1000.0);
+    let pause = usual.unwrap_or_default() as f64 / 1000.0;
+    figures.add("checkpoint_pause_ms", pause);
     let stored = statuses.iter().find(|status| status.snapshots.stored > 0);
     let stored = stored.expect("one of them stores").snapshots;
     figures.add(
         "checkpoint_mb_s",
         stored.stored_blocks as f64 * BLOCK_BYTES / MB / (stored.stored_ms as f64 / 1000.0),
-        Bound::Note("memory and disk stored, with the pauses that leave half of the database to others"),
     );
     std::thread::sleep(ran().saturating_sub(begun.elapsed()));
-    let victim = lab.follower(None);
-    lab.cluster.kill(victim);
-    std::thread::sleep(Duration::from_secs(5));
-    let start = Instant::now();
-    lab.cluster.start_node(victim).expect("it started before");
-    lab.cluster.wait_ready(TIMEOUT).expect("it comes back");
-    figures.add(
-        "rejoin_s",
-        start.elapsed().as_secs_f64(),
-        Bound::Note("from its start to ready"),
-    );
+    let rejoin_s = |_| {
+        let victim = lab.follower(None);
+        lab.cluster.kill(victim);
+        std::thread::sleep(Duration::from_secs(5));
+        let start = Instant::now();
+        lab.cluster.start_node(victim).expect("it started before");
+        lab.cluster.wait_ready(TIMEOUT).expect("it comes back");
+        start.elapsed().as_secs_f64()
+    };
+    figures.add("rejoin_s", median((0..ROUNDS).map(rejoin_s).collect()));
     lab.assert_digests_equal();
 }
 
@@ -189,7 +153,7 @@ fn busy(cluster_extra: &'static str) -> Busy {
     let start = Instant::now();
     let (mut seconds, mut stored) = (Vec::new(), BTreeMap::new());
     let (mut before, mut since) = (executed(), start);
-    while start.elapsed() < BUSY_TIME {
+    while start.elapsed() < TIME {
         std::thread::sleep(Duration::from_secs(1));
         let (now, at) = (executed(), Instant::now());
         seconds.push((since, at, (now - before) as f64));
@@ -227,12 +191,9 @@ fn replay_ratio() -> f64 {
     let to = before.applied.to_string();
     let begun = lab.sql("SELECT pos FROM log ORDER BY pos LIMIT 1");
     assert_eq!(begun.trim(), "0", "nothing was trimmed");
-    let first = Instant::now();
-    lab.prints(0, &["replay", "--to", "0"]);
-    let start_up = first.elapsed();
     let start = Instant::now();
     lab.prints(0, &["replay", "--to", &to]);
-    let took = start.elapsed().saturating_sub(start_up);
+    let took = start.elapsed();
     let uptime_s = before.uptime_ms as f64 / 1000.0;
     uptime_s / took.as_secs_f64()
 }

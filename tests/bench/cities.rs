@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, guest};
+use harness::lab::{GuestKind, Lab, Setup, TIMEOUT, guest};
 use quorate::demo::client::{Conversation, Pace};
 use quorate::demo::topology::EXTERNAL;
 
-use crate::throughput::{CUBIC, NO_CHECKPOINTS, SINKS, listen, median, push, put_into_use};
-use crate::{Bound, Figures, apart, clock};
+use crate::throughput::{CUBIC, SINKS, listen, push};
+use crate::{Figures, apart, clock, median, setups};
 
 const MESSAGE_BYTES: usize = 64;
 const MESSAGES: u64 = 150;
@@ -16,37 +16,35 @@ const UPLOAD_BYTES: usize = 32_000_000;
 /// For a comparison with the same cities and only one append under way.
 const ONE_APPEND: &str = "\n[apart]\nappends_max = 1\n";
 const ROUNDS: usize = 5;
+/// Through each of the two nodes, in alternation.
+const UPLOADS: u16 = 3;
+const DISTANCES_MS: [u64; 2] = [20, 50];
 
 pub fn measure(figures: &mut Figures) {
-    for ms in [20, 50] {
-        let bound = |bound, note| if ms == 20 { bound } else { Bound::Note(note) };
-        let setup = Setup::apart(ms);
+    figures.medians("cities", ROUNDS, |round| {
+        let speed = |setup: &Setup| apart(|| clock::replicated_ticks_per_s(setup));
+        let in_one_room = speed(&setups::firmware());
+        for ms in DISTANCES_MS {
+            round.add(&format!("busy_speed_{ms}ms"), speed(&setups::cities(ms)) / in_one_room);
+        }
+    });
+    figures.add("rounds_cities_upload", UPLOADS.into());
+    for ms in DISTANCES_MS {
+        let setup = setups::cities(ms);
         let one = Setup {
             cluster_extra: ONE_APPEND,
             ..setup.clone()
         };
         let [alone, beside] = apart(|| echo_over_append(&setup));
         let key = format!("echo_over_append_{ms}ms");
-        figures.add(&key, alone, bound(Bound::AtMost(1.15), "a client beside the sequencer"));
-        let note = Bound::Note("while another client sends all the time");
-        figures.add(&format!("{key}_beside_stream"), beside, note);
+        figures.add(&key, alone);
+        figures.add(&format!("{key}_beside_stream"), beside);
         let [_, beside] = apart(|| echo_over_append(&one));
-        let note = Bound::Note("the same with one append under way");
-        figures.add(&format!("{key}_beside_stream_one_append"), beside, note);
-
-        let speed = |setup: &Setup| apart(|| clock::replicated_ticks_per_s(setup));
-        let round = |_| speed(&setup) / speed(&Setup::on(StoreKind::Postgres));
-        let rounds: Vec<f64> = (0..ROUNDS).map(round).collect();
-        println!("  busy: {rounds:.2?}");
-        let ratio = median(rounds);
-        let note = "beside three nodes in one room";
-        figures.add(&format!("busy_speed_{ms}ms"), ratio, bound(Bound::AtLeast(0.95), note));
+        figures.add(&format!("{key}_beside_stream_one_append"), beside);
 
         let [near, far] = apart(|| upload_mb_s(setup));
-        let note = "a client beside the sequencer";
-        figures.add(&format!("tcp_in_{ms}ms_sequencer_mb_s"), near, Bound::Note(note));
-        let note = "a client beside another node";
-        figures.add(&format!("tcp_in_{ms}ms_mb_s"), far, bound(Bound::AtLeast(5.0), note));
+        figures.add(&format!("tcp_in_{ms}ms_sequencer_mb_s"), near);
+        figures.add(&format!("tcp_in_{ms}ms_mb_s"), far);
     }
 }
 
@@ -76,16 +74,18 @@ fn echo_over_append(setup: &Setup) -> [f64; 2] {
 fn upload_mb_s(setup: Setup) -> [f64; 2] {
     let setup = Setup {
         guest: GuestKind::Debian,
-        cluster_extra: NO_CHECKPOINTS,
         ..setup
     };
     let lab = Lab::start(&setup).expect("the benchmarks need root and PostgreSQL");
-    put_into_use(&lab);
-    listen(EXTERNAL, 2, 0);
-    let speeds = [(lab.sequencer(), SINKS), (lab.follower(None), SINKS + 1)].map(|(node, port)| {
-        lab.prefer(node);
-        UPLOAD_BYTES as f64 / 1e6 / push(SocketAddr::from((EXTERNAL, port)), CUBIC, UPLOAD_BYTES).as_secs_f64()
-    });
+    listen(EXTERNAL, 2 * UPLOADS, 0);
+    let round = |number: u16| {
+        [(lab.sequencer(), 0), (lab.follower(None), 1)].map(|(node, side)| {
+            lab.prefer(node);
+            let sink = SocketAddr::from((EXTERNAL, SINKS + 2 * number + side));
+            UPLOAD_BYTES as f64 / 1e6 / push(sink, CUBIC, UPLOAD_BYTES).as_secs_f64()
+        })
+    };
+    let rounds: Vec<[f64; 2]> = (0..UPLOADS).map(round).collect();
     lab.assert_digests_equal();
-    speeds
+    [0, 1].map(|side| median(rounds.iter().map(|round| round[side]).collect()))
 }

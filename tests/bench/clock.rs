@@ -7,12 +7,12 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use harness::lab::guests::firmware;
-use harness::lab::{Lab, Setup, StoreKind};
+use harness::lab::{Lab, Setup};
 use machine::{AgreedTime, Boot, Definition, Entry, Grant, Input, Machine, Ticks};
 use quorate::admin::Client;
 
 use crate::noise::Noise;
-use crate::{Bound, Figures};
+use crate::{Figures, naive, setups};
 
 /// What the shell is told: burn CPU for this many milliseconds of guest time (it takes no more than 30,000).
 const BUSY: &[u8] = b"busy 30000\r";
@@ -20,45 +20,37 @@ const BUSY: &[u8] = b"busy 30000\r";
 const TIME: Duration = Duration::from_secs(4);
 /// From the command to the first measurement.
 const SETTLE: Duration = Duration::from_millis(500);
+const ROUNDS: usize = 5;
 
 pub fn measure(figures: &mut Figures) {
+    figures.medians("clock", ROUNDS, round);
+}
+
+fn round(figures: &mut Figures) {
+    let naive = naive::accesses_per_s();
     // before and after, because what others take of the host changes by the second
     let noise = Noise::start();
     let before = beside_ticks_per_s();
     let noise_before = noise.percent();
     let noise = Noise::start();
-    let effective = replicated_ticks_per_s(&Setup::on(StoreKind::Postgres));
+    let effective = replicated_ticks_per_s(&setups::firmware());
     let noise_replicated = noise.percent();
     let noise = Noise::start();
     let beside = (before + beside_ticks_per_s()) / 2.0;
     let noise_beside = (noise_before + noise.percent()) / 2.0;
     let alone = local_ticks_per_s(TIME);
-    figures.add(
-        "effective_ticks_per_s",
-        effective,
-        Bound::Note("instructions, on three nodes"),
-    );
-    if let Some(naive) = figures.get("naive_accesses_per_s") {
-        figures.add("clock_ratio", effective / naive, Bound::AtLeast(200_000.0));
-    }
-    figures.add("local_ticks_per_s", alone, Bound::Note("one machine alone"));
-    figures.add(
-        "local_beside_ticks_per_s",
-        beside,
-        Bound::Note("three beside each other"),
-    );
+    figures.add("effective_ticks_per_s", effective);
+    figures.add("clock_ratio", effective / naive);
+    figures.add("local_ticks_per_s", alone);
+    figures.add("local_beside_ticks_per_s", beside);
     for (key, noise) in [
         ("noise_beside_percent", noise_beside),
         ("noise_replicated_percent", noise_replicated),
     ] {
-        figures.add(key, noise, Bound::Note("if the two differ, so does what is compared"));
+        figures.add(key, noise);
     }
-    figures.add("replicated_over_local", effective / beside, Bound::AtLeast(0.8));
-    figures.add(
-        "replicated_over_alone",
-        effective / alone,
-        Bound::Note("three replicas on two cores: at most 0.67"),
-    );
+    figures.add("replicated_over_local", effective / beside);
+    figures.add("replicated_over_alone", effective / alone);
 }
 
 /// Instructions a second of a cluster's guest.

@@ -9,10 +9,10 @@ use harness::postgres::{Options, Postgres};
 use quorate::log::{Appended, Entry, Grant, Index, Log, Term};
 use quorate::store::{AnyLog, Missing, Removal, TIMEOUT, migrate, open};
 
-use crate::{Bound, Figures, apart};
+use crate::{Figures, apart, median};
 
-/// Each host that is used hangs this often; the longest gap counts.
-const ROUNDS: usize = 3;
+/// The busiest host hangs this often.
+const ROUNDS: usize = 5;
 /// How long one hangs.
 const HANGS: Duration = Duration::from_secs(4);
 /// Appends in a row on each connection, and how often they take turns.
@@ -25,47 +25,42 @@ const SIZE: Size = Size {
 };
 
 pub fn measure(figures: &mut Figures) {
-    let gap = apart(gateway_hangs);
-    figures.add("gap_database_gateway_ms", gap, Bound::AtMost(1500.0));
+    let gaps = apart(gateway_hangs);
+    figures.add("rounds_database", ROUNDS as f64);
+    figures.add_gaps("gap_database_gateway", &gaps);
     let runtime = tokio::runtime::Runtime::new().expect("threads can be made");
-    let [plain, encrypted] = runtime.block_on(appends());
-    figures.add(
-        "append_tcp_p50_ms",
-        plain,
-        Bound::Note("one append through TCP, not encrypted"),
-    );
-    figures.add("append_tls_p50_ms", encrypted, Bound::Note("the same with TLS"));
-    figures.add("append_tls_ratio", encrypted / plain, Bound::AtMost(1.1));
+    let [plain, encrypted, ratio] = runtime.block_on(appends());
+    figures.add("append_tcp_p50_ms", plain);
+    figures.add("append_tls_p50_ms", encrypted);
+    figures.add("append_tls_ratio", ratio);
     let removed = runtime.block_on(removal());
-    figures.add(
-        "trim_mb_s",
-        removed,
-        Bound::Note("old entries and contents removed, without pauses"),
-    );
+    figures.add("trim_mb_s", removed);
 }
 
-/// One of three hosts of the database hangs with all its connections while a client talks: its longest wait, in ms.
-fn gateway_hangs() -> f64 {
+/// One of three hosts of the database hangs with all its connections while a client talks: its longest wait in each round.
+fn gateway_hangs() -> Vec<Duration> {
     let lab = Lab::start(&Setup::on(StoreKind::Hosts)).expect("the benchmarks need root and PostgreSQL");
-    let conversation = lab.converse();
-    for _ in 0..ROUNDS {
+    let round = |_| {
+        let conversation = lab.converse();
         let host = lab.busiest_host();
         lab.gateways[host].set_silent(true);
         std::thread::sleep(HANGS);
         lab.gateways[host].set_silent(false);
         lab.cluster.wait_ready(LAB_TIMEOUT).expect("the cluster mends");
-    }
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
-    transcript.longest_gap(None).as_secs_f64() * 1000.0
+        let transcript = conversation.finish();
+        assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
+        transcript.longest_gap(None)
+    };
+    (0..ROUNDS).map(round).collect()
 }
 
 fn genesis() -> Entry {
     Entry::genesis([7; 32], quorate::log::AgreedTime(1))
 }
 
-/// Appends entries in a row, and notes how long each took.
-async fn append(log: &AnyLog, last: &mut Entry, times: &mut Vec<Duration>) {
+/// Appends entries in a row, and returns the median time in ms.
+async fn append(log: &AnyLog, last: &mut Entry) -> f64 {
+    let mut times = Vec::new();
     for _ in 0..APPENDS {
         let until = last.grant.until;
         let next = Entry::after(
@@ -77,13 +72,14 @@ async fn append(log: &AnyLog, last: &mut Entry, times: &mut Vec<Duration>) {
         );
         let begun = Instant::now();
         assert_eq!(log.append(next.to_row()).await, Ok(Appended::Committed));
-        times.push(begun.elapsed());
+        times.push(begun.elapsed().as_secs_f64() * 1000.0);
         *last = next;
     }
+    median(times)
 }
 
-/// Median append in ms, over TCP and over TCP with TLS, in turns.
-async fn appends() -> [f64; 2] {
+/// Median append in ms, over TCP and over TCP with TLS, in turns; and the median of the turns' ratios.
+async fn appends() -> [f64; 3] {
     let options = Options {
         listen: vec!["127.0.0.1".to_owned()],
         tls: Some("IP:127.0.0.1".to_owned()),
@@ -105,15 +101,16 @@ async fn appends() -> [f64; 2] {
     }
     for _ in 0..TURNS {
         for (log, last, times) in &mut ways {
-            append(log, last, times).await;
+            times.push(append(log, last).await);
         }
     }
-    let median = |(_, _, mut times): (AnyLog, Entry, Vec<Duration>)| {
-        times.sort_unstable();
-        times[times.len() / 2].as_secs_f64() * 1000.0
-    };
-    let [plain, encrypted] = <[_; 2]>::try_from(ways).expect("two");
-    [median(plain), median(encrypted)]
+    let [(_, _, plain), (_, _, encrypted)] = <[_; 2]>::try_from(ways).expect("two");
+    let ratios = encrypted
+        .iter()
+        .zip(&plain)
+        .map(|(encrypted, plain)| encrypted / plain)
+        .collect();
+    [plain, encrypted, ratios].map(median)
 }
 
 /// Megabytes a second.

@@ -5,16 +5,19 @@ use std::time::Duration;
 use harness::lab::{Lab, Setup, StoreKind, guest};
 use quorate::demo::client::{Conversation, Pace};
 
-use crate::{Bound, Figures, apart, key};
+use crate::{Figures, apart, key, setups};
 
 /// A small message, and how many.
 const MESSAGE_BYTES: usize = 64;
 const MESSAGES: u64 = 3000;
+const ROUNDS: usize = 5;
 
 pub fn measure(figures: &mut Figures) {
-    for store in [StoreKind::Postgres, StoreKind::Sqlite] {
-        apart(|| on(&Setup::on(store), figures));
-    }
+    figures.medians("echo", ROUNDS, |round| {
+        for store in [StoreKind::Postgres, StoreKind::Sqlite] {
+            apart(|| on(&setups::firmware_on(store), round));
+        }
+    });
 }
 
 pub fn on(setup: &Setup, figures: &mut Figures) {
@@ -31,18 +34,11 @@ pub fn on(setup: &Setup, figures: &mut Figures) {
     let (p50, p99) = conversation.finish().round_trips(None).expect("messages came back");
     let append = status.append_p50_us as f64 / 1000.0;
     let append_p99 = status.append_p99_us as f64 / 1000.0;
-    figures.add(
-        &key(store, "append_p50_ms"),
-        append,
-        Bound::Note("request to answer, on the sequencer"),
-    );
-    figures.add(
-        &key(store, "append_p99_ms"),
-        append_p99,
-        Bound::Note("what the store adds to the echo's tail"),
-    );
-    figures.add(&key(store, "echo_p50_ms"), ms(p50), Bound::AtMost(append + 1.0));
-    figures.add(&key(store, "echo_p99_ms"), ms(p99), Bound::AtMost(5.0));
+    figures.add(&key(store, "append_p50_ms"), append);
+    figures.add(&key(store, "append_p99_ms"), append_p99);
+    figures.add(&key(store, "echo_p50_ms"), ms(p50));
+    figures.add(&key(store, "echo_p99_ms"), ms(p99));
+    figures.add(&key(store, "echo_over_append"), ms(p50) / append);
 }
 
 fn ms(time: Duration) -> f64 {

@@ -1,16 +1,19 @@
-//! The figures of `make bench`: measured in one run on this host, printed as a table, written to `target/bench.json` as one
-//! flat object. Ratios within one run are what to compare between hosts; `noise_*_percent` says how much of the host
-//! others used while a group ran.
+//! `make bench`: measures each group on this host, adds its figures to `target/bench.json`, and fails if a figure misses its bound
+//! (`bounds.rs`). Speed is measured with the default settings (`setups.rs`), in paired rounds, and the median counts.
 //!
-//! `QUORATE_BENCH=name,...` runs only some groups: naive, strict, clock, echo, frames, flood, baseline, answers, gaps, switch,
-//! installed, idle, processor, firmware, native, smp, worst, services, throughput, cities, idle_linux, screen, checkpoints, sizes,
-//! database, upgrade, busy. Keys of groups that did not run are left out of the file. `QUORATE_BENCH_RAN_S=600` lets the guest run for
-//! ten minutes before a node has to come back (`rejoin_s`), instead of one. `QUORATE_BASELINE=PATH` names the build that `baseline`
-//! compares with. `sizes` needs 40 GB of disk space; `QUORATE_BENCH_GB=3` lets its guest write 3 GiB instead of 10.
+//! | variable | effect |
+//! |---|---|
+//! | `QUORATE_BENCH=echo,gaps` | runs only these of the [`GROUPS`]; the file keeps the figures of the others |
+//! | `QUORATE_BENCH=page` | measures nothing, and writes `docs/figures.md` from the file and `catalogue.txt` |
+//! | `QUORATE_BASELINE=PATH` | names the build that `baseline` compares with |
+//! | `QUORATE_BENCH_RAN_S=600` | lets the guest run for ten minutes before a node has to come back (`rejoin_s`) |
+//! | `QUORATE_BENCH_BUSY_S=3600` | lets `busy` watch for an hour |
+//! | `QUORATE_BENCH_GB=3` | lets the guest of `sizes` write 3 GiB instead of 10, which need 40 GB of disk space |
 #![allow(clippy::unwrap_used)] // in the helpers it shares with the tests
 
 mod answers;
 mod baseline;
+mod bounds;
 mod busy;
 mod checkpoints;
 mod cities;
@@ -20,15 +23,20 @@ mod echo;
 mod flood;
 mod frames;
 mod gaps;
+mod hardware;
 mod idle;
 mod installed;
+mod measured;
 mod naive;
 mod native;
 mod noise;
+mod page;
 mod processor;
 mod qemu;
+mod results;
 mod screen;
 mod services;
+mod setups;
 mod shell;
 mod sizes;
 mod smp;
@@ -39,142 +47,143 @@ mod turns;
 mod upgrade;
 mod worst;
 
-use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::process::ExitCode;
 
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use comfy_table::{CellAlignment, Table};
 use harness::lab::StoreKind;
 
-/// What is said about a figure in the table.
-#[derive(Debug, Clone, Copy)]
-pub enum Bound {
-    /// The project's bound: not less than this.
-    AtLeast(f64),
-    /// The project's bound: not more than this.
-    AtMost(f64),
-    /// No bound; what the figure is.
-    Note(&'static str),
-}
+use crate::measured::{Figures, median};
+use crate::results::Results;
 
-impl Bound {
-    /// The bound in words, and whether `value` keeps it.
-    fn judge(self, value: f64) -> (String, &'static str) {
-        let (text, kept) = match self {
-            Bound::AtLeast(bound) => (format!("at least {}", rounded(bound)), value >= bound),
-            Bound::AtMost(bound) => (format!("at most {}", rounded(bound)), value <= bound),
-            Bound::Note(note) => return (note.to_owned(), ""),
-        };
-        (text, if kept { "holds" } else { "MISSED" })
-    }
-}
-
-/// Key, value and bound of every figure, in the order in which they were measured.
-#[derive(Debug, Default)]
-pub struct Figures(Vec<(String, f64, Bound)>);
-
-impl Figures {
-    /// Record a figure.
-    pub fn add(&mut self, key: &str, value: f64, bound: Bound) {
-        println!("  {key} = {}", rounded(value));
-        self.0.push((key.to_owned(), rounded(value), bound));
-    }
-
-    /// A figure recorded before.
-    pub fn get(&self, key: &str) -> Option<f64> {
-        self.0.iter().find(|(of, _, _)| of == key).map(|(_, value, _)| *value)
-    }
-
-    fn table(&self) -> Table {
-        let mut table = Table::new();
-        table
-            .load_style(UTF8_FULL_CONDENSED)
-            .set_header(["figure", "measured", "bound", ""]);
-        for (key, value, bound) in &self.0 {
-            let (text, kept) = bound.judge(*value);
-            table.add_row([key, &value.to_string(), &text, kept]);
-        }
-        if let Some(measured) = table.column_mut(1) {
-            measured.set_cell_alignment(CellAlignment::Right);
-        }
-        table
-    }
-}
-
-/// Four significant digits are more than such a measurement has.
-fn rounded(value: f64) -> f64 {
-    if value == 0.0 || !value.is_finite() {
-        return value;
-    }
-    let digits = 3 - value.abs().log10().floor() as i32;
-    let scale = 10f64.powi(digits.abs()); // exact, unlike its inverse
-    if digits < 0 {
-        (value / scale).round() * scale
-    } else {
-        (value * scale).round() / scale
-    }
-}
+const RESULTS: &str = "target/bench.json";
+const PAGE: &str = "docs/figures.md";
 
 /// Measures and records.
 type Group = fn(&mut Figures);
 
-fn main() {
-    let wanted = std::env::var("QUORATE_BENCH").ok();
-    let runs = |group: &str| {
-        wanted
-            .as_ref()
-            .is_none_or(|list| list.split(',').any(|name| name == group))
+/// `sizes` is last, because it takes as long as all others together.
+const GROUPS: &[(&str, Group)] = &[
+    ("naive", naive::measure),
+    ("strict", strict::measure),
+    ("clock", clock::measure),
+    ("echo", echo::measure),
+    ("frames", frames::measure),
+    ("flood", flood::measure),
+    ("baseline", baseline::measure),
+    ("answers", answers::measure),
+    ("gaps", gaps::measure),
+    ("switch", switch::measure),
+    ("installed", installed::measure),
+    ("idle", idle::measure),
+    ("processor", processor::measure),
+    ("firmware", processor::measure_firmware),
+    ("native", native::measure),
+    ("smp", smp::measure),
+    ("worst", worst::measure),
+    ("services", services::measure),
+    ("throughput", throughput::measure),
+    ("cities", cities::measure),
+    ("idle_linux", idle::measure_linux),
+    ("screen", screen::measure),
+    ("checkpoints", checkpoints::measure),
+    ("database", database::measure),
+    ("upgrade", upgrade::measure),
+    ("busy", busy::measure),
+    ("sizes", sizes::measure),
+];
+
+fn main() -> ExitCode {
+    let outcome = match std::env::var("QUORATE_BENCH").ok().as_deref() {
+        Some("page") => write_page(),
+        wanted => measure(wanted),
     };
-    let mut figures = Figures::default();
-    let groups: [(&str, Group); _] = [
-        ("naive", naive::measure),
-        ("strict", strict::measure),
-        ("clock", clock::measure),
-        ("echo", echo::measure),
-        ("frames", frames::measure),
-        ("flood", flood::measure),
-        ("baseline", baseline::measure),
-        ("answers", answers::measure),
-        ("gaps", gaps::measure),
-        ("switch", switch::measure),
-        ("installed", installed::measure),
-        ("idle", idle::measure),
-        ("processor", processor::measure),
-        ("firmware", processor::measure_firmware),
-        ("native", native::measure),
-        ("smp", smp::measure),
-        ("worst", worst::measure),
-        ("services", services::measure),
-        ("throughput", throughput::measure),
-        ("cities", cities::measure),
-        ("idle_linux", idle::measure_linux),
-        ("screen", screen::measure),
-        ("checkpoints", checkpoints::measure),
-        ("sizes", sizes::measure),
-        ("database", database::measure),
-        ("upgrade", upgrade::measure),
-        ("busy", busy::measure),
-    ];
-    for (name, measure) in groups {
-        if runs(name) {
-            println!("{name}");
-            let noise = noise::Noise::start();
-            apart(|| measure(&mut figures));
-            figures.add(
-                &format!("noise_{name}_percent"),
-                noise.percent(),
-                Bound::Note("of the host, used by others"),
-            );
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(reason) => {
+            eprintln!("{reason}");
+            ExitCode::FAILURE
         }
     }
-    println!("{}", figures.table());
-    let flat: BTreeMap<_, _> = figures.0.iter().map(|(key, value, _)| (key, value)).collect();
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/target/bench.json");
-    std::fs::write(
-        path,
-        serde_json::to_string_pretty(&flat).expect("numbers and names can be written"),
-    )
-    .expect("target/ can be written");
-    println!("written to target/bench.json");
+}
+
+/// Runs all groups that are wanted, even after one has failed.
+fn measure(wanted: Option<&str>) -> Result<(), String> {
+    let names: Vec<&str> = GROUPS.iter().map(|(name, _)| *name).collect();
+    let wanted = wanted.map_or(names.clone(), |list| list.split(',').collect());
+    if let Some(unknown) = wanted.iter().find(|name| !names.contains(name)) {
+        return Err(format!(
+            "there is no group {unknown:?}; the groups are {}",
+            names.join(", ")
+        ));
+    }
+    load()?; // a damaged file must not cost a measurement
+    let hardware = hardware::describe();
+    let (mut all, mut faults) = (Vec::new(), Vec::new());
+    for (name, measure) in GROUPS.iter().filter(|(name, _)| wanted.contains(name)) {
+        println!("{name}");
+        let (mut figures, noise, start) = (Figures::default(), noise::Noise::start(), std::time::Instant::now());
+        if std::thread::scope(|scope| scope.spawn(|| measure(&mut figures)).join()).is_err() {
+            faults.push(format!("the group {name} failed, and {RESULTS} has nothing new of it"));
+        } else if !figures.all().is_empty() {
+            figures.add(&format!("noise_{name}_percent"), noise.percent());
+            figures.add(&format!("duration_{name}_s"), start.elapsed().as_secs_f64());
+            let mut results = load()?;
+            results.replace_group(name, &hardware, figures.all());
+            write(RESULTS, &results.to_json())?;
+            all.extend_from_slice(figures.all());
+        }
+    }
+    println!("{}\nThe figures are in {RESULTS}.", table(&all));
+    faults.extend(bounds::missed(&all));
+    if faults.is_empty() {
+        Ok(())
+    } else {
+        Err(faults.join("\n"))
+    }
+}
+
+fn write_page() -> Result<(), String> {
+    write(PAGE, &page::render(page::CATALOGUE, &load()?)?)?;
+    println!("The page is in {PAGE}.");
+    Ok(())
+}
+
+fn load() -> Result<Results, String> {
+    match std::fs::read_to_string(harness::source(RESULTS)) {
+        Ok(text) => Results::parse(&text).map_err(|error| format!("{RESULTS} is damaged: {error}")),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Results::default()),
+        Err(error) => Err(format!("{RESULTS} cannot be read: {error}")),
+    }
+}
+
+/// Replaces a file of the source tree at once, so that an interrupted run leaves a whole one.
+fn write(name: &str, text: &str) -> Result<(), String> {
+    let path = harness::source(name);
+    let new = path.with_extension("new");
+    std::fs::create_dir_all(path.parent().expect("it is in a directory"))
+        .and_then(|()| std::fs::write(&new, text))
+        .and_then(|()| std::fs::rename(&new, &path))
+        .map_err(|error| format!("{name} cannot be written: {error}"))
+}
+
+fn table(figures: &[(String, f64)]) -> Table {
+    let mut table = Table::new();
+    table
+        .load_style(UTF8_FULL_CONDENSED)
+        .set_header(["figure", "measured", "bound"]);
+    for (key, value) in figures {
+        table.add_row([
+            key,
+            &results::rounded(*value, 4).to_string(),
+            &bounds::verdict(key, *value),
+        ]);
+    }
+    if let Some(measured) = table.column_mut(1) {
+        measured.set_cell_alignment(CellAlignment::Right);
+    }
+    table
 }
 
 /// Measures on a thread of its own: each cluster enters namespaces, which a thread cannot leave again.

@@ -3,19 +3,20 @@
 use std::time::Duration;
 
 use harness::flood::{forged_syns, station};
-use harness::lab::{Lab, Setup, StoreKind, guest};
+use harness::lab::{Lab, Setup, guest};
 use quorate::demo::client::{Conversation, Pace};
 use quorate::demo::topology::{TAP, node};
 
-use crate::{Bound, Figures};
+use crate::{Figures, setups};
 
 const PER_S: u32 = 100_000;
 const SECONDS: u32 = 10;
 /// Half connections are let in until there are too many, and the flood's frames must be made first.
 const BEGINS_S: u32 = 4;
+const ROUNDS: usize = 3;
 
 pub fn measure(figures: &mut Figures) {
-    on(&Setup::on(StoreKind::Postgres), figures);
+    figures.medians("flood", ROUNDS, |round| on(&setups::firmware(), round));
 }
 
 pub fn on(setup: &Setup, figures: &mut Figures) {
@@ -36,7 +37,7 @@ pub fn on(setup: &Setup, figures: &mut Figures) {
     let per_s = (inputs() - before) as f64 / f64::from(measured_s) - usual as f64;
     flood.wait().expect("it ends by itself");
     let (_, p99) = conversation.finish().round_trips(None).expect("messages came back");
-    figures.add("flood_log_inputs_per_s", per_s.max(0.0), Bound::AtMost(50.0));
-    figures.add("flood_echo_p99_ms", p99.as_secs_f64() * 1000.0, Bound::AtMost(10.0));
+    figures.add("flood_log_inputs_per_s", per_s.max(0.0));
+    figures.add("flood_echo_p99_ms", p99.as_secs_f64() * 1000.0);
     lab.assert_digests_equal();
 }

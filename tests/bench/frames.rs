@@ -7,29 +7,39 @@ use std::time::{Duration, Instant};
 use harness::lab::{Lab, Setup, StoreKind, guest};
 use quorate::demo::topology::inside;
 
-use crate::{Bound, Figures, apart, key};
+use crate::{Figures, apart, key, setups};
 
-/// Offered: twice the bound, so that the log and not the client is what is measured.
+/// Twice what the default limit lets in from one source. No figure can exceed it.
 const OFFERED_PER_S: u32 = 40_000;
 /// Datagrams sent at once, as a network card would hand them over.
 const BURST: u32 = 40;
-/// The limits of what a node lets in are near the bound; here they are out of the way.
+/// For the figure that shows what the log can do without the limits of a node.
 const UNLIMITED: &str = "[limits]\ningress_per_s = 1000000\nsource_per_s = 1000000\n";
 /// Payload: 64-byte packets are the hardest per byte.
 const PAYLOAD: [u8; 22] = [0x51; 22];
 const SETTLE: Duration = Duration::from_secs(1);
 const TIME: Duration = Duration::from_secs(4);
+const ROUNDS: usize = 3;
 
 pub fn measure(figures: &mut Figures) {
-    for store in [StoreKind::Postgres, StoreKind::Sqlite] {
-        apart(|| on(store, figures));
-    }
+    figures.medians("frames", ROUNDS, |round| {
+        round.add(
+            "default_limits_frames_per_s",
+            apart(|| agreed_per_s(StoreKind::Postgres, "")),
+        );
+        for store in [StoreKind::Postgres, StoreKind::Sqlite] {
+            round.add(
+                &key(store, "agreed_frames_per_s"),
+                apart(|| agreed_per_s(store, UNLIMITED)),
+            );
+        }
+    });
 }
 
-fn on(store: StoreKind, figures: &mut Figures) {
+fn agreed_per_s(store: StoreKind, node_extra: &'static str) -> f64 {
     let lab = Lab::start(&Setup {
-        node_extra: UNLIMITED,
-        ..Setup::on(store)
+        node_extra,
+        ..setups::firmware_on(store)
     })
     .expect("the benchmarks need root and PostgreSQL");
     let through = lab.sequencer();
@@ -40,18 +50,18 @@ fn on(store: StoreKind, figures: &mut Figures) {
         .expect("it is ready");
     let stop = AtomicBool::new(false);
     let inputs = || lab.cluster.status(through).map(|status| status.inputs);
-    std::thread::scope(|scope| {
+    let per_s = std::thread::scope(|scope| {
         scope.spawn(|| flood(&stop));
         std::thread::sleep(SETTLE);
         let (before, start) = (inputs().expect("it answers"), Instant::now());
         std::thread::sleep(TIME);
         let after = inputs();
         stop.store(true, Ordering::Relaxed);
-        let per_s = (after.expect("it answers") - before) as f64 / start.elapsed().as_secs_f64();
-        figures.add(&key(store, "agreed_frames_per_s"), per_s, Bound::AtLeast(20_000.0));
+        (after.expect("it answers") - before) as f64 / start.elapsed().as_secs_f64()
     });
     // every node must come to rest with the same machine
     lab.assert_digests_equal();
+    per_s
 }
 
 /// Datagrams to the guest's discard port at the offered rate, until told to stop (and for 30 s at most).

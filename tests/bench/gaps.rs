@@ -1,10 +1,10 @@
 //! How long a client waits when a node is lost.
 //!
-//! Two clients talk to the guest through each fault, at the same time. `gap_*_ms` is the longest silence of one that
-//! says something every few milliseconds, less the time the route took to move: what the cluster costs. `gap_*_asking_ms`
-//! is the longest silence of one that waits for each answer, routing included: when its only packet under way is lost,
-//! Linux sends it again after 200 ms at the earliest, however fast everything else is.
+//! Two clients talk to the guest through each fault, at the same time. `gap_*_streaming_*` is the longest silence of one that says
+//! something every few milliseconds, and `gap_*_asking_*` that of one that waits for each answer. Both include routing and the client's
+//! timer: when its only packet under way is lost, Linux sends it again after 200 ms at the earliest, however fast everything else is.
 //!
+//! `gap_*_ms` is for developers, and is not published: the streaming client's longest silence, less the time the route took to move.
 //! Nothing is taken off for silent faults. (A route may move then too: a sequencer that lost its peers and still has the
 //! SQLite file they share writes into the log that they are not ready, and they believe the log.)
 //!
@@ -16,10 +16,10 @@ use std::time::{Duration, Instant};
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
 use quorate::demo::client::{Conversation, Pace, Transcript};
 
-use crate::{Bound, Figures, apart, key};
+use crate::{Figures, apart, key};
 
-/// Each fault this often; the longest gap counts.
-const ROUNDS: usize = 3;
+/// Each fault this often.
+const ROUNDS: usize = 5;
 /// Conversation before each fault.
 const BEFORE: Duration = Duration::from_secs(1);
 /// What a client says, and how often the one that does not wait.
@@ -34,11 +34,12 @@ const TRANSACTION_MAX: Duration = Duration::from_millis(50);
 /// What happens to which node, and how it is mended.
 struct Fault {
     name: &'static str,
-    bound_ms: f64,
     /// The sequencer is struck; otherwise the follower that takes the clients' packets in.
     sequencer: bool,
     /// Nobody is told: no link goes down, no connection is closed.
     silent: bool,
+    /// The fault cuts the wire to the database, so the fault injector must be on that wire.
+    needs_injector: bool,
     /// Conversation after the fault.
     after: Duration,
     strike: fn(&mut Lab, usize),
@@ -48,9 +49,9 @@ struct Fault {
 const FAULTS: [Fault; 5] = [
     Fault {
         name: "follower",
-        bound_ms: 100.0,
         sequencer: false,
         silent: false,
+        needs_injector: false,
         after: Duration::from_secs(1),
         strike: |lab, victim| {
             lab.cluster.kill(victim);
@@ -59,18 +60,18 @@ const FAULTS: [Fault; 5] = [
     },
     Fault {
         name: "uplink",
-        bound_ms: 100.0,
         sequencer: false,
         silent: false,
+        needs_injector: false,
         after: Duration::from_secs(1),
         strike: |lab, victim| set_uplink(lab, victim, false),
         mend: |lab, victim| set_uplink(lab, victim, true),
     },
     Fault {
         name: "sequencer",
-        bound_ms: 500.0,
         sequencer: true,
         silent: false,
+        needs_injector: false,
         after: Duration::from_secs(2),
         strike: |lab, victim| {
             lab.cluster.kill(victim);
@@ -79,18 +80,18 @@ const FAULTS: [Fault; 5] = [
     },
     Fault {
         name: "sequencer_silent",
-        bound_ms: 250.0,
         sequencer: true,
         silent: true,
+        needs_injector: false,
         after: Duration::from_secs(3),
         strike: pause_outside_a_transaction,
         mend: |lab, victim| lab.cluster.resume(victim),
     },
     Fault {
         name: "sequencer_cut",
-        bound_ms: 250.0,
         sequencer: true,
         silent: true,
+        needs_injector: true,
         after: Duration::from_secs(3),
         strike: |lab, victim| set_cut(lab, victim, true),
         mend: |lab, victim| set_cut(lab, victim, false),
@@ -144,27 +145,28 @@ fn holds_write_lock(pid: u32) -> bool {
 }
 
 pub fn measure(figures: &mut Figures) {
+    figures.add("rounds_gaps", ROUNDS as f64);
     for store in [StoreKind::Postgres, StoreKind::Sqlite] {
-        apart(|| on(store, figures));
+        for has_injector in [false, true] {
+            apart(|| on(store, has_injector, figures));
+        }
     }
 }
 
-fn on(store: StoreKind, figures: &mut Figures) {
-    let mut lab = Lab::start(&Setup::on(store)).expect("the benchmarks need root and PostgreSQL");
-    for fault in &FAULTS {
+fn on(store: StoreKind, has_injector: bool, figures: &mut Figures) {
+    let setup = Setup {
+        direct: !has_injector,
+        ..Setup::on(store)
+    };
+    let mut lab = Lab::start(&setup).expect("the benchmarks need root and PostgreSQL");
+    for fault in FAULTS.iter().filter(|fault| fault.needs_injector == has_injector) {
         let gaps: Vec<Gaps> = (0..ROUNDS).map(|_| round(&mut lab, fault)).collect();
         println!("  {}: {gaps:.0?}", fault.name);
-        let longest = |of: fn(&Gaps) -> Duration| {
-            let longest = gaps.iter().map(of).max().expect("there are rounds");
-            longest.as_secs_f64() * 1000.0
-        };
-        let name = |suffix: &str| key(store, &format!("gap_{}_{suffix}", fault.name));
-        figures.add(&name("ms"), longest(|gaps| gaps.cluster), Bound::AtMost(fault.bound_ms));
-        figures.add(
-            &name("asking_ms"),
-            longest(|gaps| gaps.asking),
-            Bound::Note("a client that waits, all of it"),
-        );
+        let all = |of: fn(&Gaps) -> Duration| gaps.iter().map(of).collect::<Vec<_>>();
+        let name = key(store, &format!("gap_{}", fault.name));
+        figures.add_gaps(&format!("{name}_streaming"), &all(|gaps| gaps.streaming));
+        figures.add_gaps(&format!("{name}_asking"), &all(|gaps| gaps.asking));
+        figures.add_gaps(&name, &all(|gaps| gaps.cluster));
     }
 }
 
@@ -173,6 +175,8 @@ fn on(store: StoreKind, figures: &mut Figures) {
 struct Gaps {
     /// The streaming client's longest silence, less the time until the route had moved where a link told of the fault.
     cluster: Duration,
+    /// The streaming client's longest silence.
+    streaming: Duration,
     /// The longest silence of the client that waits.
     asking: Duration,
     /// From the fault until the route had moved for the last time; zero: it stayed. (For the reader of the output.)
@@ -209,6 +213,7 @@ fn round(lab: &mut Lab, fault: &Fault) -> Gaps {
     let told = !fault.silent && moved.saturating_duration_since(struck) <= ROUTING_MAX;
     Gaps {
         cluster: longest_gap(&streaming, struck, if told { moved } else { struck }),
+        streaming: streaming.longest_gap(Some(struck)),
         asking: asking.longest_gap(Some(struck)),
         moved_after: moved.saturating_duration_since(struck),
     }

@@ -5,12 +5,10 @@ use std::time::{Duration, Instant};
 use harness::lab::{Lab, Setup, StoreKind};
 
 use crate::noise::process_times;
-use crate::{Bound, Figures, apart, key};
+use crate::{Figures, apart, key, setups};
 
 /// Let the boot and the last connections settle, then measure.
 const SETTLE: Duration = Duration::from_secs(3);
-/// What is counted there.
-const TRANSACTIONS: &str = "all of the database: checkpoints, and what it does by itself";
 const TIME: Duration = Duration::from_secs(20);
 
 /// What one second costs.
@@ -25,29 +23,21 @@ struct Cost {
 
 pub fn measure(figures: &mut Figures) {
     for store in [StoreKind::Postgres, StoreKind::Sqlite] {
-        let cost = apart(|| cost(&Setup::on(store)));
-        figures.add(&key(store, "idle_node_cpu_percent"), cost.percent, Bound::AtMost(5.0));
-        figures.add(
-            &key(store, "idle_statements_per_s"),
-            cost.statements,
-            Bound::AtMost(30.0),
-        );
+        let cost = apart(|| cost(&setups::firmware_on(store)));
+        figures.add(&key(store, "idle_node_cpu_percent"), cost.percent);
+        figures.add(&key(store, "idle_statements_per_s"), cost.statements);
         if store == StoreKind::Postgres {
-            figures.add("idle_transactions_per_s", cost.transactions, Bound::Note(TRANSACTIONS));
+            figures.add("idle_transactions_per_s", cost.transactions);
         }
     }
 }
 
 /// The same for Debian, which has timers and services of its own.
 pub fn measure_linux(figures: &mut Figures) {
-    let cost = apart(|| cost(&Setup::debian_on(StoreKind::Postgres)));
-    figures.add(
-        "idle_linux_transactions_per_s",
-        cost.transactions,
-        Bound::Note(TRANSACTIONS),
-    );
-    figures.add("idle_linux_cpu_percent", cost.percent, Bound::AtMost(10.0));
-    figures.add("idle_linux_statements_per_s", cost.statements, Bound::AtMost(40.0));
+    let cost = apart(|| cost(&setups::debian()));
+    figures.add("idle_linux_transactions_per_s", cost.transactions);
+    figures.add("idle_linux_cpu_percent", cost.percent);
+    figures.add("idle_linux_statements_per_s", cost.statements);
 }
 
 fn cost(setup: &Setup) -> Cost {

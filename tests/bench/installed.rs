@@ -1,50 +1,40 @@
 //! What a client notices of whole hosts on which the package is installed (tests/lab): it has one message under way, and waits for its
 //! answer. A packet that is lost costs its own timer, 200 ms on Linux.
 
-use std::time::Duration;
-
 use harness::hosts::Lab;
 use harness::network::{ANYCAST, HOSTS, Layout};
 
-use crate::{Bound, Figures};
+use crate::Figures;
 
-/// What happens, how often, and the longest wait that we allow ourselves.
-type Fault = (&'static str, usize, f64, fn(&mut Lab, &'static str));
+/// What happens, and how often.
+type Fault = (&'static str, usize, fn(&mut Lab, &'static str));
 
 const FAULTS: [Fault; 5] = [
-    ("drained", 20, 60.0, |lab, host| {
-        drop(lab.on(host, "quorate node drain"))
-    }),
-    ("rebooted", 20, 60.0, |lab, host| {
-        drop(lab.try_on(host, "systemctl reboot"))
-    }),
-    ("stopped", 5, 100.0, |lab, host| {
+    ("drained", 9, |lab, host| drop(lab.on(host, "quorate node drain"))),
+    ("rebooted", 9, |lab, host| drop(lab.try_on(host, "systemctl reboot"))),
+    ("stopped", 5, |lab, host| {
         drop(lab.on(host, "systemctl stop quorate@door"))
     }),
-    ("hangs", 3, 600.0, |lab, host| {
+    ("hangs", 3, |lab, host| {
         lab.on(host, "systemctl kill --kill-whom=main -s STOP quorate@door");
     }),
-    ("powered_off", 5, 230.0, |lab, host| lab.power_off(host)),
+    ("powered_off", 5, |lab, host| lab.power_off(host)),
 ];
 
 pub fn measure(figures: &mut Figures) {
     let Some(mut lab) = Lab::start(Layout::Anycast) else {
         return;
     };
-    figures.add(
-        "install_to_answer_s",
-        lab.installed_after.as_secs_f64(),
-        Bound::AtMost(15.0),
-    );
-    for (name, rounds, bound_ms, strike) in FAULTS {
-        let mut longest = Duration::ZERO;
+    figures.add("install_to_answer_s", lab.installed_after.as_secs_f64());
+    for (name, rounds, strike) in FAULTS {
+        let mut gaps = Vec::new();
         for _ in 0..rounds {
             let mut struck = HOSTS[0];
             let gap = lab.survives(ANYCAST, name, |lab, host, _| {
                 struck = host;
                 strike(lab, host);
             });
-            longest = longest.max(gap);
+            gaps.push(gap);
             match name {
                 "drained" => drop(lab.on(struck, "quorate node undrain")),
                 // systemd takes so many starts in a minute for crashes.
@@ -57,10 +47,7 @@ pub fn measure(figures: &mut Figures) {
             }
             lab.settle();
         }
-        figures.add(
-            &format!("gap_host_{name}_ms"),
-            longest.as_secs_f64() * 1000.0,
-            Bound::AtMost(bound_ms),
-        );
+        figures.add(&format!("rounds_host_{name}"), rounds as f64);
+        figures.add_gaps(&format!("gap_host_{name}"), &gaps);
     }
 }

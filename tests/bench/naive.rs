@@ -4,18 +4,25 @@ use std::time::{Duration, Instant};
 
 use harness::postgres::{Options, Postgres};
 
-use crate::{Bound, Figures};
+use crate::Figures;
 
 /// Long enough for some thousand accesses.
 const TIME: Duration = Duration::from_secs(3);
+const ROUNDS: usize = 3;
 
 pub fn measure(figures: &mut Figures) {
+    figures.medians("naive", ROUNDS, |round| {
+        round.add("naive_accesses_per_s", accesses_per_s())
+    });
+}
+
+pub fn accesses_per_s() -> f64 {
     let postgres = Postgres::start_or_skip(Options::default()).expect("the benchmarks need PostgreSQL");
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .expect("a runtime can be made");
-    let per_s = runtime.block_on(async {
+    runtime.block_on(async {
         let (client, connection) = tokio_postgres::connect(&postgres.url(), tokio_postgres::NoTls)
             .await
             .expect("connects");
@@ -43,6 +50,5 @@ pub fn measure(figures: &mut Figures) {
             accesses += 1;
         }
         accesses as f64 / start.elapsed().as_secs_f64()
-    });
-    figures.add("naive_accesses_per_s", per_s, Bound::Note("the reference"));
+    })
 }

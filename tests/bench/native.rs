@@ -8,7 +8,7 @@ use harness::lab::debian;
 use harness::lab::guests::built_with;
 
 use crate::shell::Shell;
-use crate::{Bound, Figures};
+use crate::{Figures, median};
 
 /// Each of them long enough for a clock that ticks a hundred times a second.
 const WORKS: [(&str, &str); 16] = [
@@ -54,7 +54,7 @@ const WORKS: [(&str, &str); 16] = [
 ];
 /// Once, in the folder where `tests/guests/debian/workbench` is unpacked.
 pub const PREPARE: &str = "LD_LIBRARY_PATH=. ./slapd -T add -q -f slapd.conf -l people.ldif";
-/// The middle of so many rounds.
+/// Each runs the work in the guest, and then on this host.
 const ROUNDS: usize = 5;
 
 pub fn measure(figures: &mut Figures) {
@@ -64,23 +64,17 @@ pub fn measure(figures: &mut Figures) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let archive = workbench(if cfg!(target_arch = "x86_64") { "amd64" } else { "arm64" });
     native(folder.path(), &format!("tar -xf {archive:?} && {PREPARE}"));
+    figures.add("rounds_native", ROUNDS as f64);
     let mut logarithms = 0.0;
     for (name, command) in WORKS {
-        let there = median(|| guest.run(command));
-        let here = median(|| native(folder.path(), command));
-        println!("  {name}: {there:.2} s in the guest, {here:.3} s on this host");
-        logarithms += (there / here).ln();
-        let note = Bound::Note("processor seconds, the guest's over this host's");
-        figures.add(&format!("native_ratio_{name}"), there / here, note);
+        let rounds = [(); ROUNDS].map(|()| [guest.run(command), native(folder.path(), command)]);
+        println!("  {name}, seconds in the guest and on this host: {rounds:.3?}");
+        let ratio = median(rounds.map(|[there, here]| there / here).into());
+        logarithms += ratio.ln();
+        figures.add(&format!("native_ratio_{name}"), ratio);
     }
     let mean = (logarithms / WORKS.len() as f64).exp();
-    figures.add("native_ratio_geomean", mean, Bound::AtMost(5.0));
-}
-
-fn median(mut measure: impl FnMut() -> f64) -> f64 {
-    let mut rounds = [(); ROUNDS].map(|()| measure());
-    rounds.sort_unstable_by(f64::total_cmp);
-    rounds[ROUNDS / 2]
+    figures.add("native_ratio_geomean", mean);
 }
 
 /// Processor seconds of `command` and all it starts.

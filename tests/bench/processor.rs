@@ -6,23 +6,26 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use harness::lab::guests::debian_on;
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, built, debian};
+use harness::lab::{GuestKind, Lab, Setup, built, debian};
 use harness::terminal::Terminal;
 use quorate::demo::debian::{Boot, First, Parts};
 use quorate::demo::topology::{Topology, isolate};
 
 use crate::noise::process_times;
 use crate::qemu::{ARM64, Model, PC, Qemu};
-use crate::throughput::median;
 use crate::turns::{Turn, in_turns};
-use crate::{Bound, Figures, apart};
+use crate::{Figures, apart, median, setups};
 
-/// From power on to the shell, then the work of `quorate-bench` (tests/guests/debian/programs).
-const WORKS: [&str; 5] = ["boot", "loop", "fork", "sha256", "syscall"];
-/// Processor seconds for each work.
-type Spent = [f64; WORKS.len()];
-/// Each is done so often, and the median counts. All are printed.
+/// The work of `quorate-bench` (tests/guests/debian/programs).
+const WORKS: [&str; 4] = ["loop", "fork", "sha256", "syscall"];
+/// Processor seconds of the boot to the shell, and of each work in each round.
+struct Spent {
+    boot: f64,
+    works: [[f64; ROUNDS]; WORKS.len()],
+}
 const ROUNDS: usize = 5;
+/// A boot needs new machines on both sides.
+const BOOT_ROUNDS: usize = 3;
 const PROMPT: &str = "quorate# ";
 /// A server's disk on three machines that share two cores.
 const BOOT_TIMEOUT: Duration = Duration::from_secs(600);
@@ -30,7 +33,7 @@ const BOOT_TIMEOUT: Duration = Duration::from_secs(600);
 pub fn measure(figures: &mut Figures) {
     let parts = debian().parts(Boot::Shell);
     let longest = OnceLock::new();
-    let [mut ours, mut qemu, icount] = in_turns([
+    let [ours, qemu, icount] = in_turns([
         &|turn| {
             let (spent, longest_ms) = replicated(GuestKind::Shell, works(turn));
             longest.get_or_init(|| longest_ms);
@@ -39,35 +42,38 @@ pub fn measure(figures: &mut Figures) {
         &|turn| plain(ARM64, &parts, false, works(turn)),
         &|turn| plain(ARM64, &parts, true, works(turn)),
     ]);
-    [ours[0], qemu[0]] = boots(&parts);
-    let longest_ms = *longest.wait();
-    figures.add("longest_entry_ms", longest_ms, Bound::AtMost(100.0)); // of Debian's boot and these works
-    for (name, of) in [("a node", ours), ("QEMU", qemu), ("QEMU -icount", icount)] {
-        println!("  {name}: {of:.2?} processor seconds for {WORKS:?}");
+    figures.add("rounds_processor", ROUNDS as f64);
+    figures.add("rounds_processor_boot", BOOT_ROUNDS as f64);
+    figures.add("longest_entry_ms", *longest.wait()); // of Debian's boot and these works
+    figures.add("qemu_ratio_boot", boot_ratio(GuestKind::Shell, ARM64, &parts));
+    for (work, ratio) in ratios(&ours, &qemu) {
+        figures.add(&format!("qemu_ratio_{work}"), ratio);
     }
     let mut ahead = 0;
-    for (index, work) in WORKS.iter().enumerate() {
-        let ratio = ours[index] / qemu[index];
-        figures.add(&format!("qemu_ratio_{work}"), ratio, Bound::AtMost(0.9));
-    }
-    for (index, work) in WORKS.iter().enumerate() {
-        let ratio = ours[index] / icount[index];
+    for (work, ratio) in ratios(&ours, &icount).chain([("boot", ours.boot / icount.boot)]) {
         ahead += usize::from(ratio < 1.0);
-        let note = Bound::Note("processor seconds, a node's over QEMU's with -icount");
-        figures.add(&format!("icount_ratio_{work}"), ratio, note);
+        figures.add(&format!("icount_ratio_{work}"), ratio);
     }
-    figures.add("icount_ahead", ahead as f64, Bound::AtLeast(3.0)); // of five
+    figures.add("icount_ahead", ahead as f64); // of five
 }
 
-/// The median boot of a node and of QEMU. Each round needs new machines.
-fn boots(parts: &Parts) -> [f64; 2] {
+/// For each work, the median of the rounds' ratios.
+fn ratios(ours: &Spent, peer: &Spent) -> impl Iterator<Item = (&'static str, f64)> {
+    WORKS.into_iter().enumerate().map(move |(index, work)| {
+        let pairs = ours.works[index].iter().zip(peer.works[index]);
+        (work, median(pairs.map(|(ours, peer)| ours / peer).collect()))
+    })
+}
+
+/// A node's boot over QEMU's: the median of the rounds' ratios.
+fn boot_ratio(guest: GuestKind, model: Model, parts: &Parts) -> f64 {
     let shell = |terminals: &mut [&mut Terminal], pids: &[u32]| boot(pids, terminals, PROMPT);
-    let rounds = [(); ROUNDS].map(|()| {
-        let ours = apart(|| replicated(GuestKind::Shell, shell).0);
-        [ours, apart(|| plain(ARM64, parts, false, shell))]
+    let rounds = [(); BOOT_ROUNDS].map(|()| {
+        let ours = apart(|| replicated(guest, shell).0);
+        [ours, apart(|| plain(model, parts, false, shell))]
     });
     println!("  boot, a node and QEMU: {rounds:.2?}");
-    [0, 1].map(|side| median(rounds.map(|both| both[side]).into()))
+    median(rounds.map(|[ours, qemu]| ours / qemu).into())
 }
 
 /// The same on the board `pc-x86-64`, and the way through UEFI on `virt-arm64`.
@@ -75,10 +81,11 @@ pub fn measure_firmware(figures: &mut Figures) {
     let parts = debian_on("pc-x86-64").parts(Boot::Shell);
     let on_nodes = |turn: &Turn| replicated(GuestKind::PcShell, works(turn)).0;
     let [ours, qemu] = in_turns([&on_nodes, &|turn| plain(PC, &parts, false, works(turn))]);
-    println!("  a node: {ours:.2?}, QEMU: {qemu:.2?} processor seconds for {WORKS:?}");
-    for (index, work) in WORKS.iter().enumerate() {
-        let ratio = ours[index] / qemu[index];
-        figures.add(&format!("x86_qemu_ratio_{work}"), ratio, Bound::AtMost(1.0));
+    figures.add("rounds_firmware", ROUNDS as f64);
+    figures.add("rounds_firmware_boot", BOOT_ROUNDS as f64);
+    figures.add("x86_qemu_ratio_boot", boot_ratio(GuestKind::PcShell, PC, &parts));
+    for (work, ratio) in ratios(&ours, &qemu) {
+        figures.add(&format!("x86_qemu_ratio_{work}"), ratio);
     }
     let login = |terminals: &mut [&mut Terminal], pids: &[u32]| boot(pids, terminals, "login: ");
     let parts = Parts {
@@ -89,15 +96,14 @@ pub fn measure_firmware(figures: &mut Figures) {
     let (ours, _) = apart(|| replicated(GuestKind::Uefi, login));
     let qemu = apart(|| plain(ARM64, &parts, false, login));
     println!("  a node: {ours:.2}, QEMU: {qemu:.2} processor seconds from power on through UEFI to the login");
-    figures.add("qemu_ratio_uefi_boot", ours / qemu, Bound::AtMost(1.0));
+    figures.add("qemu_ratio_uefi_boot", ours / qemu);
 }
 
-/// A cluster's nodes, on PostgreSQL: all threads of their processes. And the longest entry, in ms, of the node on which that took
-/// the least: the three share this host's two cores, and one that waits for them says nothing.
+/// A cluster's nodes, on PostgreSQL: all threads of their processes. And the median of the nodes' longest entries, in ms.
 fn replicated<T>(guest: GuestKind, measure: impl FnOnce(&mut [&mut Terminal], &[u32]) -> T) -> (T, f64) {
     let setup = Setup {
         guest,
-        ..Setup::on(StoreKind::Postgres)
+        ..setups::firmware()
     };
     let lab = Lab::start_nodes(&setup).expect("the benchmarks need root and PostgreSQL");
     let running = lab.cluster.running();
@@ -108,14 +114,14 @@ fn replicated<T>(guest: GuestKind, measure: impl FnOnce(&mut [&mut Terminal], &[
     lab.wait_answering();
     let measured = measure(&mut [&mut Terminal::open(&lab, lab.sequencer())], &pids);
     let longest = running.iter().filter_map(|index| lab.cluster.status(*index));
-    let longest_us = longest.map(|status| status.longest_entry_us).min();
-    (measured, longest_us.expect("nodes answer") as f64 / 1000.0)
+    let longest_ms = longest.map(|status| status.longest_entry_us as f64 / 1000.0);
+    (measured, median(longest_ms.collect()))
 }
 
 /// As many QEMUs beside each other.
 fn plain<T>(model: Model, parts: &Parts, icount: bool, measure: impl FnOnce(&mut [&mut Terminal], &[u32]) -> T) -> T {
     isolate().expect("the benchmarks need root");
-    let nodes = Setup::on(StoreKind::Postgres).nodes;
+    let nodes = setups::firmware().nodes;
     let _topology = Topology::build(nodes).expect("the benchmarks need root");
     let mut machines: Vec<Qemu> = (0..nodes)
         .map(|index| Qemu::start(model, parts, index, icount))
@@ -151,11 +157,9 @@ fn spent(pids: &[u32], terminals: &mut [&mut Terminal], turn: &Turn) -> Spent {
     let wait = |terminals: &mut [&mut Terminal], text: &str| {
         terminals.iter_mut().for_each(|terminal| terminal.wait(text));
     };
-    WORKS.map(|work| {
-        if work == "boot" {
-            return boot(pids, terminals, PROMPT);
-        }
-        let mut rounds = [(); ROUNDS].map(|()| {
+    let boot = boot(pids, terminals, PROMPT);
+    let works = WORKS.map(|work| {
+        let rounds = [(); ROUNDS].map(|()| {
             turn.pass();
             let before = seconds(pids);
             for terminal in terminals.iter_mut() {
@@ -166,7 +170,7 @@ fn spent(pids: &[u32], terminals: &mut [&mut Terminal], turn: &Turn) -> Spent {
             seconds(pids) - before
         });
         println!("  {work}: {rounds:.2?}");
-        rounds.sort_unstable_by(f64::total_cmp);
-        rounds[ROUNDS / 2]
-    })
+        rounds
+    });
+    Spent { boot, works }
 }

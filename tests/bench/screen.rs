@@ -3,12 +3,12 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use harness::lab::{GuestKind, Lab, Setup, StoreKind};
+use harness::lab::{GuestKind, Lab, Setup};
 use harness::terminal::Terminal;
 use harness::viewer::Viewer;
 use quorate::screen::socket_path;
 
-use crate::{Bound, Figures, apart};
+use crate::{Figures, apart, setups};
 
 const KEYS: usize = 60;
 /// As a fast person types, and not in step with any timer.
@@ -16,10 +16,11 @@ const KEY_EVERY: Duration = Duration::from_millis(113);
 const IDLE_TIME: Duration = Duration::from_secs(10);
 
 pub fn measure(figures: &mut Figures) {
+    figures.add("rounds_screen", KEYS as f64);
     for (prefix, screen) in [("", "screen = {}\n"), ("gpu_", "screen.device = \"virtio-gpu\"\n")] {
         let (key_ms, percent) = apart(|| measure_with(screen));
-        figures.add(&format!("{prefix}key_to_screen_p50_ms"), key_ms, Bound::AtMost(25.0));
-        figures.add(&format!("{prefix}screen_idle_cpu_percent"), percent, Bound::AtMost(1.0));
+        figures.add(&format!("{prefix}key_to_screen_p50_ms"), key_ms);
+        figures.add(&format!("{prefix}screen_idle_cpu_percent"), percent);
     }
 }
 
@@ -28,8 +29,7 @@ fn measure_with(guest_extra: &'static str) -> (f64, f64) {
     let setup = Setup {
         guest: GuestKind::Shell,
         guest_extra,
-        cluster_extra: "[checkpoint]\nevery_s = 0\n", // storing one costs more than the viewer
-        ..Setup::on(StoreKind::Postgres)
+        ..setups::firmware()
     };
     let lab = Lab::start(&setup).expect("the benchmarks need root and PostgreSQL");
     Terminal::open(&lab, 0).wait("quorate# ");

@@ -4,20 +4,21 @@ use std::net::Ipv4Addr;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
-use harness::lab::{Lab, Setup, StoreKind, debian, python};
+use harness::lab::{Lab, Setup, debian, python};
 use quorate::demo::debian::Boot;
 use quorate::demo::s3::S3;
 use quorate::demo::topology::{EXTERNAL, TAP, Topology, inside, isolate, node, output, spawn, uplink_address};
 use quorate::demo::transactions::{Client, MAIL};
 
 use crate::qemu::{ARM64, Qemu};
-use crate::{Bound, Figures, apart};
+use crate::{Figures, apart, setups};
 
 /// A client that only searches.
 const SEARCH: &str = include_str!("search.py");
 /// The guest translates its code and fills its caches first.
 const SETTLE: Duration = Duration::from_secs(3);
 const TIME: Duration = Duration::from_secs(10);
+const ROUNDS: usize = 3;
 /// Messages are this long.
 const MESSAGE_BYTES: &str = "10000";
 /// The guest's own address, and its gateway's.
@@ -42,57 +43,27 @@ pub struct Served {
     p99_ms: f64,
 }
 
-impl Served {
-    /// The middle of two measurements.
-    fn and(&self, other: &Served) -> Served {
-        Served {
-            per_s: f64::midpoint(self.per_s, other.per_s),
-            p50_ms: f64::midpoint(self.p50_ms, other.p50_ms),
-            p99_ms: f64::midpoint(self.p99_ms, other.p99_ms),
-        }
-    }
-}
-
 pub fn measure(figures: &mut Figures) {
-    let directory = Setup::debian_on(StoreKind::Postgres);
-    // Before and after QEMU: a shared host's speed drifts within minutes.
-    let (before, append_before_ms) = apart(|| on_nodes(&directory));
-    let qemu = apart(on_qemu);
-    let (after, append_after_ms) = apart(|| on_nodes(&directory));
-    let served = before.and(&after);
-    let append_ms = f64::midpoint(append_before_ms, append_after_ms);
+    figures.medians("services", ROUNDS, |round| {
+        let (served, append_ms) = apart(|| on_nodes(&setups::debian()));
+        let qemu = apart(on_qemu);
+        round.add("ldap_append_p50_ms", append_ms);
+        round.add("ldap_over_qemu", served.p50_ms / qemu.p50_ms);
+        for (side, served) in [("ldap", served), ("ldap_qemu", qemu)] {
+            round.add(&format!("{side}_p50_ms"), served.p50_ms);
+            round.add(&format!("{side}_p99_ms"), served.p99_ms);
+            round.add(&format!("{side}_per_s"), served.per_s);
+        }
+    });
     let (one_node, _) = apart(|| {
         on_nodes(&Setup {
             nodes: 1,
-            ..directory.clone()
+            ..setups::debian()
         })
     });
-    figures.add(
-        "ldap_append_p50_ms",
-        append_ms,
-        Bound::Note("of the appends during the searches"),
-    );
-    figures.add("ldap_qemu_p50_ms", qemu.p50_ms, Bound::Note("a search, on plain QEMU"));
-    figures.add(
-        "ldap_p50_ms",
-        served.p50_ms,
-        Bound::AtMost(qemu.p50_ms + append_ms + 2.0),
-    );
-    figures.add(
-        "ldap_one_node_p50_ms",
-        one_node.p50_ms,
-        Bound::Note("the same with one node: three share two cores here"),
-    );
-    figures.add("ldap_qemu_p99_ms", qemu.p99_ms, Bound::Note("on plain QEMU"));
-    figures.add("ldap_p99_ms", served.p99_ms, Bound::Note("on three nodes"));
-    figures.add("ldap_qemu_per_s", qemu.per_s, Bound::Note("searches, on plain QEMU"));
-    figures.add(
-        "ldap_per_s",
-        served.per_s,
-        Bound::Note("searches one after the other, on three nodes"),
-    );
+    figures.add("ldap_one_node_p50_ms", one_node.p50_ms);
     let mail = apart(|| {
-        let lab = Lab::start(&Setup::debian_on(StoreKind::Postgres)).expect("the benchmarks need root and PostgreSQL");
+        let lab = Lab::start(&setups::debian()).expect("the benchmarks need root and PostgreSQL");
         let _server = S3::start(&python()).expect("the S3 server starts");
         let host = EXTERNAL.to_string();
         let arguments = [&host, "25", "a@client.example", "b@example.org", MESSAGE_BYTES];
@@ -100,11 +71,7 @@ pub fn measure(figures: &mut Figures) {
         lab.assert_digests_equal();
         served
     });
-    figures.add(
-        "mail_per_s",
-        mail.per_s,
-        Bound::Note("messages of 10 kB one after the other, uploaded before they are accepted"),
-    );
+    figures.add("mail_per_s", mail.per_s);
 }
 
 pub fn search(host: Ipv4Addr) -> Client {

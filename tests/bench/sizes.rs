@@ -6,12 +6,11 @@ use harness::lab::{GuestKind, Lab, Setup, StoreKind};
 use harness::traffic::Guest;
 use quorate::demo::client::connect;
 
-use crate::{Bound, Figures, apart};
+use crate::{Figures, apart};
 
 /// GiB, unless `QUORATE_BENCH_GB` names another large size.
 const SMALL: u64 = 1;
 const LARGE: u64 = 10;
-const GUEST_MB: f64 = 512.0;
 const RESTARTS: usize = 3;
 /// For one checkpoint.
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -34,18 +33,15 @@ pub fn measure(figures: &mut Figures) {
     let large = std::env::var("QUORATE_BENCH_GB").map_or(LARGE, |text| text.parse().expect("a number"));
     let [small_one, large_one] = [SMALL, large].map(|gb| {
         let measured = apart(|| write(gb));
-        let bound = Bound::AtMost(GUEST_MB + 600.0 + 30.0 * gb as f64);
-        figures.add(&format!("written_{gb}gb_peak_mb"), measured.peak_mb, bound);
-        let note = Bound::Note("from the first write until a checkpoint has the last one");
-        figures.add(&format!("written_{gb}gb_confirmed_s"), measured.confirmed_s, note);
-        let note = Bound::Note("from the start of the process until it is ready");
-        figures.add(&format!("written_{gb}gb_restart_s"), measured.restart_s, note);
+        figures.add(&format!("written_{gb}gb_peak_mb"), measured.peak_mb);
+        figures.add(&format!("written_{gb}gb_confirmed_s"), measured.confirmed_s);
+        figures.add(&format!("written_{gb}gb_restart_s"), measured.restart_s);
         measured
     });
     let per_byte = large_one.confirmed_s / large as f64 / (small_one.confirmed_s / SMALL as f64);
-    figures.add("written_confirmed_per_byte_ratio", per_byte, Bound::AtMost(1.0));
+    figures.add("written_confirmed_per_byte_ratio", per_byte);
     let ratio = large_one.restart_s / small_one.restart_s;
-    figures.add("written_restart_ratio", ratio, Bound::AtMost(2.0));
+    figures.add("written_restart_ratio", ratio);
 }
 
 /// One node: three would share the two processors and the disk that the database needs.

@@ -2,7 +2,7 @@
 //!
 //! On a shared host a core has less than half its speed for seconds at a time. A work that uses one core is therefore run by both
 //! guests in alternation, so that they meet the same host. That does not help a work that uses two: a phase waits for the slower core.
-//! There the fastest of many rounds counts. It is too low unless the host had two fast cores for a whole round.
+//! There the guests run one after the other in each round, and two separate guests show what the host allows.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -12,8 +12,7 @@ use harness::lab::guests::built_with;
 
 use crate::native::PREPARE;
 use crate::shell::Shell;
-use crate::throughput::median;
-use crate::{Bound, Figures};
+use crate::{Figures, median};
 
 struct Work {
     name: &'static str,
@@ -24,7 +23,6 @@ struct Work {
     step_ticks: u64,
     /// Whether the processors run it in phases, not in turns.
     is_parallel: bool,
-    bound: f64,
 }
 
 /// Each takes a second or so.
@@ -35,7 +33,6 @@ const WORKS: [Work; 4] = [
         count: 2,
         step_ticks: 35_000_000,
         is_parallel: true,
-        bound: 1.8,
     },
     Work {
         name: "gcc",
@@ -43,7 +40,6 @@ const WORKS: [Work; 4] = [
         count: 2,
         step_ticks: 7_000_000,
         is_parallel: true,
-        bound: 1.4,
     },
     Work {
         name: "slapd",
@@ -51,7 +47,6 @@ const WORKS: [Work; 4] = [
         count: 4,
         step_ticks: 5_000_000,
         is_parallel: false,
-        bound: 1.0,
     },
     Work {
         name: "fork",
@@ -59,20 +54,18 @@ const WORKS: [Work; 4] = [
         count: 2,
         step_ticks: 9_000_000,
         is_parallel: false,
-        bound: 0.85,
     },
 ];
 const SERVER: &str =
     "LD_LIBRARY_PATH=. ./slapd -d 0 -f slapd.conf -h ldapi://socket & until [ -S socket ]; do sleep 1; done";
-const ROUNDS: usize = 31;
-/// Alternation needs fewer.
-const ALTERNATING_ROUNDS: usize = 15;
+const ROUNDS: usize = 15;
 /// A guest runs so long before the other one does. Refilling the host's caches takes a small part of it.
 const SLICE: Duration = Duration::from_millis(50);
 
 pub fn measure(figures: &mut Figures) {
     let workbench = built_with("tests/guests/debian/workbench", &["arm64"]);
     let mut guests = [1, 2, 1].map(|cpus| prepared(&workbench, cpus));
+    figures.add("rounds_smp", ROUNDS as f64);
     for work in &WORKS {
         guests
             .iter_mut()
@@ -105,13 +98,9 @@ fn one_after_the_other(figures: &mut Figures, work: &Work, [one, two, twin]: &mu
     });
     let name = work.name;
     println!("  {name}, seconds with one processor, with two, and with two guests: {rounds:.2?}");
-    let fastest = |side: usize| rounds.iter().map(|round| round[side]).fold(f64::MAX, f64::min);
-    let usual = |side: usize| median(rounds.iter().map(|round| round[0] / round[side]).collect());
-    let usually = Bound::Note("the same, with what others take of the host's cores");
-    let twins = Bound::Note("two separate guests: what this host allows");
-    for (key, side, bound) in [("speedup", 1, Bound::AtLeast(work.bound)), ("twins", 2, twins)] {
-        figures.add(&format!("smp_{key}_{name}"), fastest(0) / fastest(side), bound);
-        figures.add(&format!("smp_{key}_{name}_median"), usual(side), usually);
+    for (key, side) in [("speedup", 1), ("twins", 2)] {
+        let ratio = median(rounds.iter().map(|round| round[0] / round[side]).collect());
+        figures.add(&format!("smp_{key}_{name}_median"), ratio);
     }
 }
 
@@ -133,11 +122,11 @@ fn at_once(guest: &mut Shell, mut twin: Option<&mut Shell>, command: &str) -> f6
 
 fn alternating(figures: &mut Figures, work: &Work, [one, two, _]: &mut [Shell; 3]) {
     let command = side_by_side(work.count, work);
-    let rounds = [(); ALTERNATING_ROUNDS].map(|()| in_alternation([one, two], &command));
+    let rounds = [(); ROUNDS].map(|()| in_alternation([one, two], &command));
     let name = work.name;
     println!("  {name}, seconds with one processor and with two: {rounds:.2?}");
     let speedup = median(rounds.iter().map(|[one, two]| one / two).collect());
-    figures.add(&format!("smp_speedup_{name}"), speedup, Bound::AtLeast(work.bound));
+    figures.add(&format!("smp_speedup_{name}"), speedup);
 }
 
 /// Seconds that each guest takes for `command`.

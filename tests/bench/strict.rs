@@ -10,15 +10,20 @@ use quorate::guest::images::GuestFiles;
 use quorate::strict;
 use quorate::strict::compare::Comparison;
 
-use crate::{Bound, Figures};
+use crate::Figures;
 
 /// Long enough for some thousand accesses.
 const SECONDS: f64 = 4.0;
 /// Instructions between two looks at the digests.
 const ENTRY_TICKS: u64 = 100;
 const TIMEOUT: Duration = Duration::from_secs(10);
+const ROUNDS: usize = 3;
 
 pub fn measure(figures: &mut Figures) {
+    figures.medians("strict", ROUNDS, round);
+}
+
+fn round(figures: &mut Figures) {
     let postgres = Postgres::start_or_skip(Options::default()).expect("the benchmarks need PostgreSQL");
     let folder = tempfile::tempdir().expect("a folder can be made");
     let settings = folder.path().join("cluster.toml");
@@ -33,16 +38,8 @@ pub fn measure(figures: &mut Figures) {
         assert!(checkpoint.equal, "the strict mode and the fast one differ");
     }
     let per_s = |count: u64| count as f64 / checkpoint.seconds;
-    figures.add(
-        "strict_accesses_per_s",
-        per_s(checkpoint.accesses),
-        Bound::Note("each register and memory access agreed, equal digests"),
-    );
-    figures.add(
-        "strict_instructions_per_s",
-        per_s(checkpoint.instructions),
-        Bound::Note("the clock of that; ours: effective_ticks_per_s"),
-    );
+    figures.add("strict_accesses_per_s", per_s(checkpoint.accesses));
+    figures.add("strict_instructions_per_s", per_s(checkpoint.instructions));
 }
 
 fn settings_of(firmware: &std::path::Path) -> String {

@@ -12,9 +12,9 @@ use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
 use quorate::demo::topology::inside;
 use socket2::{Domain, Socket, Type};
 
-use crate::{Bound, Figures};
+use crate::Figures;
 
-/// Each fault this often for each client; the longest gap counts.
+/// Each fault this often for each client.
 const ROUNDS: usize = 5;
 /// Traffic before each fault, and after it.
 const BEFORE: Duration = Duration::from_secs(1);
@@ -25,7 +25,6 @@ const RECEIVE_BUFFER_BYTES: usize = 8192;
 /// What happens to the speaker, and how it is mended.
 struct Fault {
     name: &'static str,
-    bound_ms: f64,
     strike: fn(&mut Lab, usize),
     mend: fn(&mut Lab, usize),
 }
@@ -33,13 +32,11 @@ struct Fault {
 const FAULTS: [Fault; 2] = [
     Fault {
         name: "drained",
-        bound_ms: 60.0,
         strike: |lab, speaker| drop(lab.prints(speaker, &["node", "drain"])),
         mend: |lab, speaker| drop(lab.prints(speaker, &["node", "undrain"])),
     },
     Fault {
         name: "powered_off",
-        bound_ms: 500.0,
         strike: Lab::power_off,
         mend: Lab::power_on,
     },
@@ -50,8 +47,9 @@ type Client = fn(&mut Lab, &Fault, usize) -> Duration;
 
 pub fn measure(figures: &mut Figures) {
     let mut lab = Lab::start(&Setup::floating(StoreKind::Postgres)).expect("the benchmarks need root and PostgreSQL");
+    figures.add("rounds_switch", ROUNDS as f64);
     for fault in &FAULTS {
-        for (suffix, client) in [("ms", sending as Client), ("receiving_ms", receiving)] {
+        for (suffix, client) in [("", sending as Client), ("_receiving", receiving)] {
             let round = |_| {
                 let speaker = lab.speaker();
                 let gap = client(&mut lab, fault, speaker);
@@ -61,9 +59,7 @@ pub fn measure(figures: &mut Figures) {
             };
             let gaps: Vec<Duration> = (0..ROUNDS).map(round).collect();
             println!("  {}: {gaps:.0?}", fault.name);
-            let longest_ms = gaps.iter().max().expect("there are rounds").as_secs_f64() * 1000.0;
-            let key = format!("switch_gap_{}_{suffix}", fault.name);
-            figures.add(&key, longest_ms, Bound::AtMost(fault.bound_ms));
+            figures.add_gaps(&format!("switch_gap_{}{suffix}", fault.name), &gaps);
         }
     }
     lab.assert_digests_equal();

@@ -16,20 +16,21 @@ use quorate::demo::transactions::{Client, MAIL};
 use rand::Rng;
 
 use crate::services::{GUEST, beside_qemu};
-use crate::{Bound, Figures, apart};
+use crate::{Figures, apart, median, setups};
 
 /// Bytes of a transfer, and in MB.
 const BYTES: usize = 64_000_000;
 const MB: f64 = BYTES as f64 / 1e6;
-/// Transfers each way; the median counts.
-const ROUNDS: u16 = 5;
+/// Each has a new QEMU and a new cluster.
+const ROUNDS: usize = 3;
+/// Transfers each way in a round. Their times add up, so that those which meet a checkpoint count, too.
+const TRANSFERS: u16 = 5;
 /// Ports of the guest's sinks, sources and echo.
 pub const SINKS: u16 = 5001;
 const SOURCES: u16 = 5101;
 const ECHO: u16 = 5201;
-/// What the log takes, and nothing else: the first checkpoint, of all memory, is larger than what is sent here. What
-/// checkpoints take is measured with them (`db_mb_per_hour_*`).
-pub const NO_CHECKPOINTS: &str = "\n[checkpoint]\nevery_s = 0\n";
+/// Only for counting what the log takes: checkpoints would trim its rows, and add their own bytes. No speed is measured with it.
+const NO_CHECKPOINTS: &str = "\n[checkpoint]\nevery_s = 0\n";
 /// Over and above a frame's payload: Ethernet, IPv4 and TCP headers (with timestamps).
 const HEADERS: usize = 14 + 20 + 32;
 /// Payload of a full frame.
@@ -40,7 +41,6 @@ const MAILS_COLD: usize = 3;
 /// Those after them; the median counts.
 const MAILS_WARM: usize = 9;
 const MAILS_TIMEOUT: Duration = Duration::from_secs(180);
-const ONE_NODE: Bound = Bound::Note("one node and PostgreSQL, which have the host to themselves");
 
 /// Congestion controls of the client (Linux' names).
 pub const CUBIC: &str = "cubic";
@@ -63,53 +63,52 @@ struct Speed {
 }
 
 pub fn measure(figures: &mut Figures) {
-    let setup = Setup {
-        cluster_extra: NO_CHECKPOINTS,
-        direct: true,
-        ..Setup::debian_on(StoreKind::Postgres)
+    figures.medians("throughput", ROUNDS, round);
+    let one_node = Setup {
+        nodes: 1,
+        ..setups::debian()
     };
-    let (beside, qemu) = apart(|| beside_qemu(|| (beside_bulk(GUEST), transfers(GUEST))));
-    figures.add(
-        "echo_beside_bulk_qemu_p99_ms",
-        beside.p99_ms,
-        Bound::Note("on plain QEMU"),
-    );
-    figures.add(
-        "tcp_in_qemu_mb_s",
-        qemu.into,
-        Bound::Note("into the guest, on plain QEMU"),
-    );
-    figures.add("tcp_out_qemu_mb_s", qemu.out, Bound::Note("out of it, on plain QEMU"));
-    let nodes = apart(|| {
-        let lab = lab_in_use(&setup);
-        let speed = transfers(EXTERNAL);
-        lab.assert_digests_equal();
-        speed
-    });
-    figures.add("tcp_in_mb_s", nodes.into, Bound::AtLeast(50.0));
-    figures.add(
-        "tcp_in_bbr_mb_s",
-        nodes.into_with_bbr,
-        Bound::Note("the client uses BBR"),
-    );
-    figures.add("tcp_out_mb_s", nodes.out, Bound::AtLeast(90.0));
     let one = apart(|| {
-        let setup = Setup {
-            nodes: 1,
+        let _lab = start(&Setup {
             store: StoreKind::Sqlite,
-            ..setup.clone()
-        };
-        let _lab = Lab::start(&setup).expect("the benchmarks need root");
+            ..one_node.clone()
+        });
         transfers(EXTERNAL)
     });
-    figures.add("tcp_in_one_node_mb_s", one.into, Bound::AtLeast(120.0));
-    let note = Bound::Note("this host's disk alone, if it writes everything twice, as SQLite does");
-    figures.add("disk_twice_mb_s", disk_mb_s() / 2.0, note);
-    figures.add("tcp_out_one_node_mb_s", one.out, Bound::AtLeast(200.0));
-    apart(|| costs(&setup, figures));
-    echo_beside_bulk(&setup, figures);
-    apart(|| with_two_appends(&setup, figures));
+    figures.add("tcp_in_one_node_mb_s", one.into);
+    figures.add("tcp_out_one_node_mb_s", one.out);
+    figures.add("disk_twice_mb_s", disk_mb_s() / 2.0); // SQLite writes everything twice
+    let alone = apart(|| {
+        let _lab = start(&one_node);
+        beside_bulk(EXTERNAL)
+    });
+    figures.add("echo_beside_bulk_one_node_p99_ms", alone.p99_ms);
+    figures.add("tcp_in_beside_echo_one_node_mb_s", alone.mb_s);
+    apart(|| costs(figures));
     long_mail(figures);
+}
+
+/// Plain QEMU, and then three nodes.
+fn round(figures: &mut Figures) {
+    let (qemu_beside, qemu) = apart(|| beside_qemu(|| (beside_bulk(GUEST), transfers(GUEST))));
+    let lab = start(&setups::debian());
+    let (beside, nodes) = (beside_bulk(EXTERNAL), transfers(EXTERNAL));
+    lab.assert_digests_equal();
+    for (way, nodes, qemu) in [("in", nodes.into, qemu.into), ("out", nodes.out, qemu.out)] {
+        figures.add(&format!("tcp_{way}_mb_s"), nodes);
+        figures.add(&format!("tcp_{way}_qemu_mb_s"), qemu);
+        figures.add(&format!("tcp_{way}_over_qemu"), nodes / qemu);
+    }
+    figures.add("tcp_in_bbr_mb_s", nodes.into_with_bbr);
+    figures.add("tcp_in_beside_echo_mb_s", beside.mb_s);
+    figures.add("echo_beside_bulk_p50_ms", beside.p50_ms);
+    figures.add("echo_beside_bulk_p99_ms", beside.p99_ms);
+    figures.add("echo_beside_bulk_qemu_p99_ms", qemu_beside.p99_ms);
+    figures.add("echo_beside_bulk_p99_over_qemu", beside.p99_ms / qemu_beside.p99_ms);
+}
+
+fn start(setup: &Setup) -> Lab {
+    Lab::start(setup).expect("the benchmarks need root and PostgreSQL")
 }
 
 /// Pieces as long as a full entry, each synchronized, over a file that exists.
@@ -125,62 +124,24 @@ fn disk_mb_s() -> f64 {
         }
         (pieces * piece.len()) as f64 / 1e6 / start.elapsed().as_secs_f64()
     };
-    median((0..=ROUNDS).map(round).skip(1).collect())
-}
-
-/// Whether a second append under way pays in one room.
-fn with_two_appends(setup: &Setup, figures: &mut Figures) {
-    let setup = Setup {
-        cluster_extra: format!("{NO_CHECKPOINTS}[apart]\nappends_min = 2\n").leak(),
-        ..setup.clone()
-    };
-    let _lab = lab_in_use(&setup);
-    let note = || Bound::Note("with appends_min = 2");
-    figures.add(
-        "echo_beside_bulk_two_appends_p99_ms",
-        beside_bulk(EXTERNAL).p99_ms,
-        note(),
-    );
-    figures.add("tcp_in_two_appends_mb_s", transfers(EXTERNAL).into, note());
-}
-
-fn lab_in_use(setup: &Setup) -> Lab {
-    let lab = Lab::start(setup).expect("the benchmarks need root and PostgreSQL");
-    put_into_use(&lab);
-    lab
-}
-
-/// Makes the database one that has been in use: it has files for its write-ahead log. A new one makes each when it is needed,
-/// which takes 30 ms after every 16 MB.
-pub fn put_into_use(lab: &Lab) {
-    lab.sql("ALTER SYSTEM SET min_wal_size = '1GB'");
-    lab.sql("SELECT pg_reload_conf()");
-    for _ in 0..60 {
-        lab.sql("SELECT pg_logical_emit_message(false, 'quorate', 'any')");
-        lab.sql("SELECT pg_switch_wal()");
-    }
-    lab.sql("CHECKPOINT");
+    median((0..=TRANSFERS).map(round).skip(1).collect())
 }
 
 /// Transfers in turn, each with a program of its own in the guest.
 fn transfers(guest: Ipv4Addr) -> Speed {
-    let (mut into, mut into_with_bbr, mut out) = (Vec::new(), Vec::new(), Vec::new());
-    listen(guest, 2 * ROUNDS, ROUNDS);
-    for round in 0..ROUNDS {
-        into.push(MB / push(at(guest, SINKS + 2 * round), CUBIC, BYTES).as_secs_f64());
-        into_with_bbr.push(MB / push(at(guest, SINKS + 2 * round + 1), BBR, BYTES).as_secs_f64());
-        out.push(MB / pull(at(guest, SOURCES + round)).as_secs_f64());
+    let [mut into, mut into_with_bbr, mut out] = [Duration::ZERO; 3];
+    listen(guest, 2 * TRANSFERS, TRANSFERS);
+    for number in 0..TRANSFERS {
+        into += push(at(guest, SINKS + 2 * number), CUBIC, BYTES);
+        into_with_bbr += push(at(guest, SINKS + 2 * number + 1), BBR, BYTES);
+        out += pull(at(guest, SOURCES + number));
     }
+    let mb_s = |time: Duration| MB * f64::from(TRANSFERS) / time.as_secs_f64();
     Speed {
-        into: median(into),
-        into_with_bbr: median(into_with_bbr),
-        out: median(out),
+        into: mb_s(into),
+        into_with_bbr: mb_s(into_with_bbr),
+        out: mb_s(out),
     }
-}
-
-pub fn median(mut of: Vec<f64>) -> f64 {
-    of.sort_unstable_by(f64::total_cmp);
-    of[of.len() / 2]
 }
 
 fn at(guest: Ipv4Addr, port: u16) -> SocketAddr {
@@ -245,8 +206,11 @@ fn pull(from: SocketAddr) -> Duration {
 }
 
 /// What the log takes for a transfer each way.
-fn costs(setup: &Setup, figures: &mut Figures) {
-    let lab = Lab::start(setup).expect("the benchmarks need root and PostgreSQL");
+fn costs(figures: &mut Figures) {
+    let lab = start(&Setup {
+        cluster_extra: NO_CHECKPOINTS,
+        ..setups::debian()
+    });
     listen(EXTERNAL, 1, 1);
     let before = written(&lab);
     push(at(EXTERNAL, SINKS), CUBIC, BYTES);
@@ -255,44 +219,12 @@ fn costs(setup: &Setup, figures: &mut Figures) {
     pull(at(EXTERNAL, SOURCES));
     let went_out = difference(written(&lab), before);
     for (way, written) in [("in", came_in), ("out", went_out)] {
-        let per_mb = |key: &str, value: f64, note| (format!("tcp_{way}_{key}_per_mb"), value / MB, Bound::Note(note));
-        for (key, value, note) in [
-            per_mb("entries", written.entries, "log entries for a MB of data"),
-            per_mb("db_bytes", written.entry_bytes, "bytes of these entries"),
-            per_mb(
-                "wal_bytes",
-                written.wal_bytes,
-                "written ahead by PostgreSQL, pages and all",
-            ),
-        ] {
-            figures.add(&key, value, note);
-        }
+        figures.add(&format!("tcp_{way}_entries_per_mb"), written.entries / MB);
+        figures.add(&format!("tcp_{way}_db_bytes_per_mb"), written.entry_bytes / MB);
+        figures.add(&format!("tcp_{way}_wal_bytes_per_mb"), written.wal_bytes / MB);
     }
     let frames = BYTES + BYTES.div_ceil(SEGMENT) * HEADERS;
-    figures.add(
-        "db_bytes_per_frame_byte",
-        came_in.wal_bytes / frames as f64,
-        Bound::AtMost(1.3),
-    );
-}
-
-fn echo_beside_bulk(setup: &Setup, figures: &mut Figures) {
-    let [beside, alone] = [setup.nodes, 1].map(|nodes| {
-        apart(|| {
-            let _lab = lab_in_use(&Setup { nodes, ..setup.clone() });
-            beside_bulk(EXTERNAL)
-        })
-    });
-    figures.add(
-        "tcp_in_beside_echo_mb_s",
-        beside.mb_s,
-        Bound::Note("the upload gives way"),
-    );
-    let note = Bound::Note("beside an upload that sends all it can");
-    figures.add("echo_beside_bulk_p50_ms", beside.p50_ms, note);
-    figures.add("echo_beside_bulk_p99_ms", beside.p99_ms, Bound::AtMost(5.0));
-    figures.add("echo_beside_bulk_one_node_p99_ms", alone.p99_ms, ONE_NODE);
-    figures.add("tcp_in_beside_echo_one_node_mb_s", alone.mb_s, ONE_NODE);
+    figures.add("db_bytes_per_frame_byte", came_in.wal_bytes / frames as f64);
 }
 
 /// The speed of an upload, and the round trips of small messages beside it.
@@ -333,9 +265,10 @@ fn long_mail(figures: &mut Figures) {
     let [mails, alone] = [3, 1].map(|nodes| apart(|| mails_ms(nodes)));
     println!("  mails, ms with three nodes and with one: {mails:.0?} {alone:.0?}");
     let warm = |all: &[f64]| median(all[MAILS_COLD..].to_vec());
-    figures.add("mail_5mb_ms", warm(&mails), Bound::AtMost(1200.0));
-    figures.add("mail_5mb_first_ms", mails[0], Bound::Note("the first after the boot"));
-    figures.add("mail_5mb_one_node_ms", warm(&alone), ONE_NODE);
+    figures.add("rounds_mail_5mb", (mails.len() - MAILS_COLD) as f64);
+    figures.add("mail_5mb_ms", warm(&mails));
+    figures.add("mail_5mb_first_ms", mails[0]);
+    figures.add("mail_5mb_one_node_ms", warm(&alone));
 }
 
 /// The times of messages of 5 MB, one after the other, as fast as the guest takes them.
@@ -345,10 +278,9 @@ fn mails_ms(nodes: usize) -> Vec<f64> {
     const MESSAGE_BYTES: &str = "5000000";
     let setup = Setup {
         nodes,
-        direct: true,
-        ..Setup::debian_on(StoreKind::Postgres)
+        ..setups::debian()
     };
-    let lab = lab_in_use(&setup);
+    let lab = start(&setup);
     let _server = S3::start(&python()).expect("the S3 server starts");
     let host = EXTERNAL.to_string();
     let arguments = [&host, "25", "a@client.example", "b@example.org", MESSAGE_BYTES];

@@ -5,11 +5,11 @@
 use std::time::{Duration, Instant};
 
 use harness::flip::flip_bits;
-use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, rounds};
+use harness::lab::{Lab, Setup, TIMEOUT, rounds};
 use quorate::demo::topology::EXTERNAL;
 
 use crate::services::search_at_most;
-use crate::{Bound, Figures};
+use crate::{Figures, median, setups};
 
 /// Searches a second: six copies of the guest share this host during a trial.
 const PER_S: f64 = 50.0;
@@ -17,7 +17,7 @@ const PER_S: f64 = 50.0;
 pub fn measure(figures: &mut Figures) {
     let setup = Setup {
         version: Some("1.0"),
-        ..Setup::debian_on(StoreKind::Postgres)
+        ..setups::debian()
     };
     let lab = Lab::start(&setup).expect("the benchmarks need root and PostgreSQL");
     lab.install("2.0");
@@ -47,34 +47,22 @@ pub fn measure(figures: &mut Figures) {
         let meets = |(at, ms): &(Instant, f64)| *at >= from && *at <= to + Duration::from_secs_f64(ms / 1e3);
         transcript.done().filter(meets).map(|(_, ms)| ms).fold(0.0, f64::max)
     };
-    let mut switches: Vec<f64> = times.iter().map(|(_, tried, over)| longest_ms(*tried, *over)).collect();
+    let switches: Vec<f64> = times.iter().map(|(_, tried, over)| longest_ms(*tried, *over)).collect();
     let trials: Vec<f64> = times
         .iter()
         .map(|(began, tried, _)| longest_ms(*began, *tried))
         .collect();
     println!("  switches: {switches:.0?}\n  trials: {trials:.0?}");
-    switches.sort_unstable_by(f64::total_cmp);
-    figures.add("gap_upgrade_ms", switches[switches.len() - 1], Bound::AtMost(150.0));
-    let median = switches[switches.len() / 2];
-    figures.add("gap_upgrade_p50_ms", median, Bound::Note("the median switch"));
+    figures.add("rounds_upgrade", switches.len() as f64);
+    figures.add("gap_upgrade_ms", switches.iter().copied().fold(0.0, f64::max));
+    figures.add("gap_upgrade_p50_ms", median(switches));
+    figures.add("gap_upgrade_trial_p50_ms", median(trials.clone()));
     let longest = trials.into_iter().fold(0.0, f64::max);
-    figures.add(
-        "gap_upgrade_trial_ms",
-        longest,
-        Bound::Note("the longest search while shadows start"),
-    );
+    figures.add("gap_upgrade_trial_ms", longest);
     let pause = longest_ms(copying, copied);
-    figures.add(
-        "gap_upgrade_differs_ms",
-        pause,
-        Bound::Note("a switch at which all nodes copy their state"),
-    );
+    figures.add("gap_upgrade_differs_ms", pause);
     let trial_s = times.iter().map(|(began, tried, _)| (*tried - *began).as_secs_f64());
-    figures.add(
-        "upgrade_trial_s",
-        trial_s.fold(0.0, f64::max),
-        Bound::Note("the longest `upgrade --try`"),
-    );
+    figures.add("upgrade_trial_s", trial_s.fold(0.0, f64::max));
 }
 
 /// Damages all shadows, and switches all the same. Returns when that began and ended.

@@ -1,0 +1,125 @@
+//! The parts of `make bench` that measure nothing: the estimator, the file of results, the verdict and the page.
+
+#![allow(clippy::unwrap_used)] // also in the helpers of tests
+
+#[path = "bench/bounds.rs"]
+mod bounds;
+#[path = "bench/measured.rs"]
+mod measured;
+#[path = "bench/page.rs"]
+mod page;
+#[path = "bench/results.rs"]
+mod results;
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use measured::Figures;
+use results::Results;
+
+const CATALOGUE: &str = "@hardware\n@group native\n= native_ratio_geomean; times; slowdown\n\n@method {rounds_native} rounds.\n\n\
+                         @group echo\n= echo_p50_ms; ms; echo\n= append_p50_ms; ms; append\n";
+
+fn figures(pairs: &[(&str, f64)]) -> Vec<(String, f64)> {
+    pairs.iter().map(|(key, value)| ((*key).to_owned(), *value)).collect()
+}
+
+fn with_native() -> Results {
+    let mut results = Results::default();
+    let native = [
+        ("native_ratio_geomean", 1236.0),
+        ("rounds_native", 5.0),
+        ("noise_native_percent", 2.2),
+    ];
+    results.replace_group("native", "host A", &figures(&native));
+    results
+}
+
+#[test]
+fn a_ratio_is_the_median_of_the_ratios_of_its_rounds() {
+    let (mut figures, next) = (Figures::default(), AtomicUsize::new(0));
+    figures.medians("pair", 3, |round| {
+        let (ours, peer) = [(1.0, 1.0), (6.0, 2.0), (8.0, 4.0)][next.fetch_add(1, Ordering::Relaxed)];
+        round.add("ours", ours);
+        round.add("ratio", ours / peer);
+    });
+    assert_eq!(
+        ["rounds_pair", "ours", "ratio"].map(|key| figures.get(key).unwrap()),
+        [3.0, 6.0, 2.0]
+    );
+}
+
+#[test]
+fn gaps_have_a_median_and_a_longest() {
+    let mut figures = Figures::default();
+    figures.add_gaps("gap", &[9, 1, 2, 4].map(Duration::from_secs));
+    assert_eq!(
+        ["gap_p50_ms", "gap_ms"].map(|key| figures.get(key).unwrap()),
+        [3000.0, 9000.0]
+    );
+}
+
+#[test]
+fn a_run_replaces_its_own_group_and_keeps_the_others() {
+    let mut results = Results::parse(r#"{"other": 7}"#).unwrap();
+    results.replace_group("echo", "host A", &figures(&[("stale", 1.0), ("again", 2.0)]));
+    results.replace_group("gaps", "host A", &figures(&[("gap", 3.0)]));
+    let mut results = Results::parse(&results.to_json()).unwrap();
+    results.replace_group("echo", "host B", &figures(&[("again", 4.0)]));
+    let values = ["other", "stale", "again", "gap"].map(|key| results.figure(key));
+    assert_eq!(values, [Some(7.0), None, Some(4.0), Some(3.0)]);
+    assert_eq!(
+        ["echo", "gaps"].map(|group| results.hardware(group).unwrap()),
+        ["host B", "host A"]
+    );
+}
+
+#[test]
+fn only_a_figure_beyond_its_bound_is_missed() {
+    let missed = |key, value| bounds::missed(&figures(&[(key, value)])).len();
+    assert_eq!(
+        [0.0, 1.0, f64::NAN].map(|value| missed("answers_lost_of_10000", value)),
+        [0, 1, 1]
+    );
+    assert_eq!([0.0, 1e9].map(|value| missed("replicated_over_local", value)), [1, 0]);
+    assert_eq!(missed("echo_p50_ms", 1e9), 0, "a time has no bound");
+}
+
+#[test]
+fn the_page_has_a_row_for_each_figure_with_method_and_hardware() {
+    let mut results = with_native();
+    let echo = figures(&[("echo_p50_ms", 0.5678), ("append_p50_ms", 0.3)]);
+    results.replace_group("echo", "host A", &echo);
+    let head = "| figure | value | bound |\n|---|--:|---|\n";
+    let verdict = bounds::verdict("native_ratio_geomean", 1236.0);
+    assert!(verdict.ends_with(": missed"));
+    let expected = format!(
+        "- Hardware: host A.\n{head}| slowdown | 1240 times | {verdict} |\n\nMethod (group `native`, noise 2 %): 5 rounds.\n\n\
+         {head}| echo | 0.568 ms |  |\n| append | 0.3 ms |  |\n"
+    );
+    assert_eq!(page::render(CATALOGUE, &results).unwrap(), expected);
+    results.replace_group("echo", "host B", &echo);
+    let page = page::render(CATALOGUE, &results).unwrap();
+    assert!(page.starts_with("- Hardware of `native`: host A.\n- Hardware of `echo`: host B.\n"));
+}
+
+#[test]
+fn a_missing_figure_stops_the_page_and_names_its_group() {
+    let refusal = page::render(CATALOGUE, &with_native()).unwrap_err();
+    assert!(refusal.contains("echo: echo_p50_ms, append_p50_ms\n"), "{refusal}");
+    assert!(refusal.ends_with("QUORATE_BENCH=echo make bench"), "{refusal}");
+}
+
+#[test]
+fn the_catalogue_is_well_formed_and_names_groups_that_exist() {
+    let refusal = page::render(page::CATALOGUE, &Results::default()).unwrap_err();
+    let (_, command) = refusal.split_once("QUORATE_BENCH=").unwrap();
+    for group in command.trim_end_matches(" make bench").split(',') {
+        let is_known = include_str!("bench/figures.rs").contains(&format!("(\"{group}\", "));
+        assert!(is_known, "there is no group {group:?}");
+        assert!(
+            refusal.contains(&format!("noise_{group}_percent")),
+            "{group} has no method"
+        );
+    }
+}

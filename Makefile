@@ -40,12 +40,12 @@ endif
 # What is built on the way is told on standard error: standard output belongs to the demo (DEMO="--json").
 # DEMO="--guest door" needs the program of an intruder, which is never installed.
 # DEMO="--guest ldap" and DEMO="--guest mail" need the clients' libraries, too, and Debian, which the program builds for its board.
-# DEMO="--apart 20ms" needs PostgreSQL.
+# DEMO="--rtt 20ms" needs PostgreSQL.
 # A newcomer waits for the compiler, and the default guest needs no optimized node, and no processor but its own.
 OTHER_GUEST := $(findstring --guest,$(DEMO))
 ONCE := --config profile.dev.incremental=false --config profile.dev.codegen-units=1 --config profile.dev.build-override.codegen-units=1
 demo: guests $(if $(findstring ldap,$(DEMO))$(findstring mail,$(DEMO)),install-debian clients) $(if $(findstring office,$(DEMO)),install-debian) \
-		$(if $(findstring --apart,$(DEMO)),install-postgresql)
+		$(if $(findstring --rtt,$(DEMO))$(findstring --apart,$(DEMO)),install-postgresql)
 	@$(CARGO) build $(if $(OTHER_GUEST),--release,--no-default-features $(ONCE)) --bin quorate $(if $(findstring door,$(DEMO)),--example intruder)
 	@$${CARGO_TARGET_DIR:-target}/$(if $(OTHER_GUEST),release,debug)/quorate demo $(DEMO)
 
@@ -110,7 +110,7 @@ soak: web guests guest-debian guest-pc guest-images clients install-soak
 	QUORATE_SEEDS=$(SEEDS) $(CARGO) test --release -p simulation -- --nocapture
 	QUORATE_ROUNDS=$(ROUNDS) $(CARGO) test --release --test end_to_end -- --nocapture --test-threads=1 --include-ignored \
 		kills_in_a_row the_office every_fault every_primary screen images upgrade:: release:: change:: switch:: programs:: pgbench \
-		the_clock_is_right a_clock_is_set sequencer_killed_on_postgres the_table_says with_wrong_memory
+		the_clock_is_right a_clock_is_set sequencer_killed_on_postgres the_table_says with_wrong_memory cargo_install_from_git
 
 install-build:
 	@tests/install build

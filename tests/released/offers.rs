@@ -15,7 +15,7 @@ pub type Offered = BTreeSet<String>;
 /// Commands that no help lists. Units and nodes run them.
 const HIDDEN: [&str; 5] = ["tap", "uplinks", "lan", "man", "guard"];
 /// Old names of flags, which no help lists.
-const ALIASES: [&str; 1] = ["upgrade --may-differ"];
+const ALIASES: [&str; 2] = ["upgrade --may-differ", "demo --apart=20ms"];
 const WITH_JSON: [&str; 9] = [
     "status",
     "status --from-database",
@@ -63,7 +63,8 @@ pub fn of_command_line(site: &Site) -> Offered {
     }
     for alias in ALIASES {
         let done = site.command("door", &format!("{alias} -h")).output().unwrap();
-        offered.extend(done.status.success().then(|| format!("flag quorate {alias}")));
+        let flag = alias.split('=').next().unwrap();
+        offered.extend(done.status.success().then(|| format!("flag quorate {flag}")));
     }
     offered
 }

@@ -5,18 +5,18 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
-use std::time::Duration;
 
-use harness::guest::{CLIENT, EXTERNAL, Run};
-use harness::postgres::{Options, Postgres};
 use quorate::config::Config;
-use quorate::log::Payload;
-use quorate::store::{Missing, migrate, open};
+
+#[path = "documents/metrics.rs"]
+mod metrics;
+#[path = "documents/settings.rs"]
+mod settings;
+#[path = "documents/sql.rs"]
+mod sql;
 
 const CONFIGURATION: &str = include_str!("../docs/configuration.md");
 const COMMANDS: &str = include_str!("../docs/commands.md");
-const SQL: &str = include_str!("../docs/sql.md");
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The fenced blocks of `language`, without the indentation of a list.
 fn blocks(document: &str, language: &str) -> Vec<String> {
@@ -35,6 +35,22 @@ fn blocks(document: &str, language: &str) -> Vec<String> {
         }
     }
     blocks
+}
+
+/// The cells of the table rows that begin with a name.
+fn rows(text: &str) -> impl Iterator<Item = Vec<&str>> {
+    let rows = text.lines().filter(|line| line.starts_with("| `"));
+    rows.map(|line| line.trim_matches('|').split('|').map(str::trim).collect())
+}
+
+#[track_caller]
+fn same(documented: &BTreeSet<String>, real: &BTreeSet<String>) {
+    assert!(
+        documented == real,
+        "the page lacks {:?}, and the program lacks {:?}",
+        real.difference(documented).collect::<Vec<_>>(),
+        documented.difference(real).collect::<Vec<_>>()
+    );
 }
 
 #[test]
@@ -106,75 +122,4 @@ fn needrestart_leaves_our_services_alone() {
     let output = perl.args(units).output().unwrap();
     let restarted = String::from_utf8_lossy(&output.stdout);
     assert_eq!(restarted, "cron.service", "{}", String::from_utf8_lossy(&output.stderr));
-}
-
-/// An ICMP echo request from the client to the guest.
-fn ping() -> Vec<u8> {
-    let mut packet = vec![0x45, 0, 0, 28, 0, 1, 0, 0, 64, 1, 0, 0];
-    packet.extend(CLIENT.octets().into_iter().chain(EXTERNAL.octets()));
-    packet.extend([8, 0, 0, 0, 0, 7, 0, 1]);
-    for part in [0..20, 20..28] {
-        let words = packet[part.clone()].chunks(2);
-        let sum: u32 = words.map(|word| u32::from(word[0]) << 8 | u32::from(word[1])).sum();
-        let folded = (sum & 0xffff) + (sum >> 16);
-        let at = part.start + if part.start == 0 { 10 } else { 2 };
-        packet[at..at + 2].copy_from_slice(&(!folded as u16).to_be_bytes());
-    }
-    packet
-}
-
-/// The machine that the document speaks of.
-async fn door(postgres: &Postgres) -> Option<()> {
-    let definition = harness::guest::definition()?;
-    migrate(&postgres.url(), TIMEOUT).await.unwrap();
-    let log = open(&postgres.url(), "door", TIMEOUT, Missing::Create).await.unwrap();
-    let mut run = Run::begin(log, &definition).await;
-    run.entries(60).await;
-    run.checkpoint().await;
-    run.type_in("echo hello from the log").await;
-    run.entry(vec![Payload::frame(ping())]).await;
-    run.entries(40).await;
-    run.type_in("uptime").await;
-    run.entries(20).await;
-    run.checkpoint().await;
-    Some(())
-}
-
-/// Whether `line` is what the document says, where `…` stands for anything.
-fn is_like(line: &str, pattern: &str) -> bool {
-    let mut parts = pattern.split('…');
-    let Some(mut rest) = parts.next().and_then(|first| line.strip_prefix(first)) else {
-        return false;
-    };
-    let mut last = "";
-    for part in parts {
-        let Some(at) = rest.find(part) else { return false };
-        rest = &rest[at + part.len()..];
-        last = part;
-    }
-    rest.is_empty() || pattern.ends_with('…') || !last.is_empty() && line.ends_with(last)
-}
-
-#[tokio::test]
-async fn the_queries_of_the_document_answer_as_it_says() {
-    let Some(postgres) = Postgres::start_or_skip(Options::default()) else {
-        return;
-    };
-    let Some(()) = door(&postgres).await else { return };
-    let (queries, answers) = (blocks(SQL, "sql"), blocks(SQL, "text"));
-    assert_eq!(queries.len(), answers.len(), "every query has an answer");
-    assert!(queries.len() > 10);
-    for (query, expected) in queries.iter().zip(answers) {
-        let answer = postgres.psql(query).unwrap_or_else(|error| panic!("{query}{error}"));
-        let lines: Vec<&str> = answer.lines().collect();
-        let patterns: Vec<&str> = expected.lines().collect();
-        // A last line of nothing else stands for any number of lines.
-        let fits = match patterns.split_last() {
-            Some((&"…", first)) => {
-                lines.len() > first.len() && lines.iter().zip(first).all(|(line, like)| is_like(line, like))
-            }
-            _ => lines.len() == patterns.len() && lines.iter().zip(&patterns).all(|(line, like)| is_like(line, like)),
-        };
-        assert!(fits, "{query}answers\n{answer}\nand not\n{expected}");
-    }
 }

@@ -1,12 +1,6 @@
-//! `[apart]` of `cluster.toml`: what matters when hosts are in different cities.
+//! `[apart]` of `cluster.toml`: what matters when hosts are far apart, across a WAN.
 //!
-//! ```toml
-//! [apart]
-//! appends_min = 1                   # so many appends may be under way when the database is close   default: 1
-//! appends_max = 16                  # the same when it is far; each needs a connection              default: 16
-//! move_after_s = 30                 # the sequencer moves to a node that is clearly faster for so long; 0: never  default: 30
-//! link_mbit_s = 0                   # entries and inputs use at most so much of each link; 0: no limit  default: 0
-//! ```
+//! `docs/settings.md` describes the keys.
 
 use std::time::Duration;
 

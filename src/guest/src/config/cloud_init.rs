@@ -1,12 +1,6 @@
 //! `[guest.cloud_init]` of `cluster.toml`: what cloud-init does in the guest when it boots for the first time.
 //!
-//! ```toml
-//! [guest.cloud_init]                # images of clouds have no password and no key of their own
-//! host_name = "door"                #                                                               default: the machine's name
-//! ssh_keys = ["ssh-ed25519 AAAA..."] # for the image's own user, as in ~/.ssh/authorized_keys       default: none
-//! user_data_file = "user-data.yaml" # begins with #cloud-config or #!, see cloud-init's documentation  default: none
-//! # user_data = """..."""           # or its text
-//! ```
+//! `docs/settings.md` describes the keys.
 
 use std::path::PathBuf;
 

@@ -1,68 +1,6 @@
 //! `cluster.toml`: what all nodes have in common.
 //!
-//! ```toml
-//! machine = "door"                  # name of the machine: its log, its links                       required
-//! store = "sqlite:door.db"          # or "postgresql://USER@HOST:PORT/DATABASE"                     required
-//! key_file = "cluster.key"          # the cluster's key, see `quorate key new`                      required
-//!
-//! [[node]]                          # every node; its place in this list is its id: append, never reorder
-//! name = "a"                        #                                                               required
-//! peer = "192.0.2.1:7100"           # where the other nodes reach it                                required
-//! key = "3b6a27bc..."               # its public key, see `quorate key node`; several while it is replaced  default: from key_file
-//! external = ["203.0.113.11"]       # external addresses routed to this node only (first one in mode nat)  default: none
-//!
-//! [[operator]]                      # who may type at the console, reset the machine and readmit nodes;   default: who is root on a node
-//! name = "alice"                    # up to 16 operators                                            required
-//! key = "9d61b19d..."               # `quorate key operator` makes a key, and prints these lines    required
-//!
-//! [guest]                           # see [`super::guest`] for all keys
-//! board = "mps2-an385"              #                                                               required
-//! firmware = "freertos.elf"         # or kernel, initramfs, command_line
-//! mac = "02:00:00:00:00:01"         # station address of its network card                           default: derived
-//!
-//! [network]                         # or [[network]] for each of several network cards, in their order
-//! mode = "nat"                      # or "l2": frames as they are; then only bridge, egress, release  default: "nat"
-//! guest = "10.77.0.2/24"            # the guest's own address                                       required (nat)
-//! gateway = "10.77.0.1"             # the virtual gateway                                           required (nat)
-//! gateway_mac = "02:00:00:00:00:02" #                                                               default: derived
-//! bridge = "br0"                    # mode l2: the TAP joins this bridge on every host              default: none
-//! external = ["192.0.2.50"]         # free addresses of the hosts' network, or addresses that are routed to every node; at least one
-//!                                   # of IPv4 here or in [[node]], and at most one of IPv6
-//! prefix = "2001:db8:77::/64"       # the guest's IPv6 network, routed to every node; it chooses addresses there   default: none
-//! forward = ["tcp/80", "icmp"]      # inbound traffic to allow: tcp/PORT, tcp/FIRST-LAST, tcp/2222:22, udp/..., icmp, esp, gre, sctp,
-//!                                   # ip/NUMBER, all; each may go on with "to ADDRESS" and "from NETWORK"    default: none
-//! dns = ["192.0.2.53"]              # handed to the guest by DHCP, those of IPv6 by the gateway       default: none
-//! egress = "ingress-owner"          # or all, flow-hash, leader                  default: ingress-owner, in l2 leader
-//! release = "commit"                # or vote: outputs wait until most nodes agree on the state behind them; default: commit
-//! flows_max = 65536                 # translated flows at once                                      default: 65536
-//! mtu = 1500                        # longest packet, 576 (with IPv6 1280) to 1500                  default: 1500
-//!
-//! [web]                             # the browser console, see [`super::web`]                       default: none
-//!
-//! [apart]                           # hosts in different cities, see [`super::apart`]
-//!
-//! [timing]                          # milliseconds
-//! lease_ms = 1000                   # the right to append lasts this long without renewal           default: 1000
-//! lead_max_ms = 50                  # an idle guest may be this much ahead of real time             default: 50
-//! confirm_max_ms = 1500             # not ready when the log was not confirmed for this long        default: 1500
-//! lag_max_ms = 1000                 # not ready when execution is this far behind the log           default: 1000
-//! stale_max_ms = 1000               # packets that are later than this are not sent                 default: 1000
-//!
-//! [detect]                          # how the loss of a node is detected
-//! enabled = true                    # false: a fixed set; silent nodes stay members                 default: true
-//! status_max_ms = 500               # a node that is silent on its link for this long is not ready  default: 500
-//! heartbeat_ms = 1000               # how often each node writes its status into the database       default: 1000
-//! heartbeat_max_ms = 5000           # a node whose status there stands still this long is not ready  default: 5000
-//!
-//! [checkpoint]                      # the machine's state in the database
-//! every_s = 10                      # interval in seconds of agreed time; 0: never                  default: 10
-//! keep = 6                          # keep at least this many checkpoints,                          default: 6
-//! keep_s = 3600                     # and all that are younger than this, with the log after them;    default: 3600
-//!                                   # after an eviction, also the data for `digest diff`, for up to an hour
-//! keep_mb = 10000                   # fewer of the young ones if they and the log hold more than this, in MB  default: 10000
-//! log_max_mb = 50000                # while the log since the newest one is longer than this, in MB, new clients are refused, and
-//!                                   # only those go on whom the guest knows; 0: never               default: 50000
-//! ```
+//! `docs/settings.md` describes the keys.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

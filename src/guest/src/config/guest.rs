@@ -1,41 +1,6 @@
 //! `[guest]` of `cluster.toml`: the board, what it boots, its memory and disks.
 //!
-//! ```toml
-//! [guest]                           # a microcontroller: an ELF file in its flash
-//! board = "mps2-an385"
-//! firmware = "freertos.elf"
-//! mode = "fast"                     # or "strict": only for `quorate strict`, the slow reference    default: "fast"
-//!
-//! [guest]                           # or a PC: a BIOS, which boots from the first disk
-//! board = "pc-x86-64"
-//! firmware = "bios-256k.bin"
-//!
-//! [guest]                           # or a computer that boots Linux
-//! board = "virt-arm64"
-//! kernel = "vmlinuz"                # an uncompressed arm64 Image
-//! initramfs = "initramfs.cpio.gz"   #                                                               default: none
-//! command_line = "console=ttyAMA0"  # the kernel's                                                  default: ""
-//! firmware = "QEMU_EFI.fd"          # instead of these three: UEFI or U-Boot, which boots from a disk
-//! ram_mb = 512                      #                                                               default: the board's
-//! cpus = 2                          # processors, on virt-arm64 up to 8                             default: 1
-//! cpus_max = 4                      # `quorate guest set --cpus` can add processors up to this      default: cpus
-//! ram_max_mb = 4096                 # `quorate guest set --ram` can add memory up to this           default: it cannot
-//! aware = true                      # the guest can read how its cluster is                         default: false
-//! acpi = true                       # UEFI on virt-arm64 hands on ACPI tables, not a device tree     default: false
-//! virtio = "pci"                    # how disks and cards are reached: also "mmio", "mmio-legacy"   default: the board's
-//! saved = "booted.quorate"          # start from this saved machine instead of a cold boot          default: none
-//! [[guest.disk]]                    # in order: the guest's first, second, ... disk
-//! image = "root.qcow2"              # qcow2, raw (also an ISO), VMDK or VDI; never modified: the guest's writes are agreed state
-//! backing = "base.img"              # if it holds only what differs from another image: that one, or a list     default: none
-//! read_only = false                 #                                                               default: false
-//! size_mb = 20480                   # a disk that is longer than its image: zeroes follow           default: the image's
-//! written_max_mb = 4096             # the guest can write so much; more is an I/O error             default: the whole disk
-//! blake3 = "8f3c..."                # refuse other contents (`b3sum` of the raw image); takes time for empty space, too  default: any
-//! ```
-//! `[guest.cloud_init]` is in [`super::cloud_init`], `[guest.screen]` in [`super::screen`].
-//!
-//! `mac` is the station address of its network card, or a list of them in the cards' order; the default is derived from the
-//! machine's name.
+//! `docs/settings.md` describes the keys.
 
 use std::path::PathBuf;
 

@@ -1,12 +1,12 @@
 //! Settings: `node.toml` (this node) and `cluster.toml` (the same file on every node), read and checked once.
 //!
-//! A [`Config`] is complete and consistent: defaults are filled in, relative paths are resolved against the folder of the
+//! A [`Config`] is complete and consistent: defaults are filled in, relative paths are resolved against the directory of the
 //! file that contains them, and ids are looked up.
 //!
 //! This module contains the formats of the files, their checks, the cluster's key, the digest over the settings that must
 //! be equal on all nodes, and the conversions for other modules. It does not check the environment (does the TAP exist,
-//! does the database answer): the code that opens these things does. For keys and defaults see [`node`], [`cluster`] and
-//! [`guest`].
+//! does the database answer): the code that opens these things does. `docs/settings.md` lists all keys with their
+//! defaults, and `tests/documents/settings.rs` compares it with this module.
 
 pub mod apart;
 pub mod cloud_init;

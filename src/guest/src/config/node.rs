@@ -1,54 +1,6 @@
 //! `node.toml`: what is different on every node.
 //!
-//! ```toml
-//! node = "a"                        # which of the cluster's nodes this is                          required
-//! state_dir = "/var/lib/quorate"    # for this node's files, and what the guest writes to its disks required
-//! cluster = "cluster.toml"          # or the same as a table: [cluster], [[cluster.node]], ...      default: "cluster.toml"
-//! key_file = "node.key"             # its own key, see `quorate key node`       required if cluster.toml has keys of nodes
-//! invited_by = "b"                  # the node on whose word this one may begin with a checkpoint that few nodes voted for, because
-//!                                   # there were few then                                          default: none
-//! listen = "0.0.0.0:7100"           # where peers connect                            default: its `peer` in cluster.toml
-//!
-//! [tap]                             # or [[tap]] for each of the guest's network cards, in their order
-//! name = "tap0"                     # a TAP device this service may attach to                       required
-//! mac = "02:00:00:00:00:0a"         # station address the router sees                               default: derived
-//! announce = "tap0a"                # a second TAP whose carrier announces the route to the guest, so that a node that ends
-//!                                   # can still serve traffic in transit                 default: none, `name` does both
-//! withdraw_ms = 1500                # time until the route is gone everywhere after that            default: 1500
-//! bridge = "br0"                    # mode l2: the bridge that the TAP joins         default: `bridge` in cluster.toml
-//! watch_links = ["eth0"]            # the uplinks                                                   default: none
-//! need_links = "all"                # all of them must have a carrier, or "any": at least one       default: "all"
-//! refuse = ["192.0.2.0/24"]         # where the guest may not begin to talk to, besides all hosts     default: none
-//! reach = ["192.0.2.5/32"]          # exceptions, also for hosts of nodes and database                default: none
-//!
-//! [[uplink]]                        # a provider that routes addresses of its own to this host         default: none
-//! link = "eth0"                     # its interface,                                                required
-//! gateway = "192.0.2.1"             # and router there                                              required
-//! external = ["192.0.2.101"]        # its addresses in network.external: replies from them leave there      required
-//!
-//! [metrics]
-//! listen = "127.0.0.1:9464"         # HTTP: /metrics, /livez, /readyz                               default: none
-//!
-//! [log]
-//! format = "text"                   # or "json"; "journal": to systemd's journal, with fields        default: "text"
-//! level = "info"                    # a filter of tracing-subscriber; RUST_LOG overrides it         default: "info"
-//!
-//! [admin]
-//! socket = "admin.sock"             # for `quorate status` and others     default: admin.sock in state_dir
-//!
-//! [hooks]                           # programs this node runs when something happens
-//! evicted = "/usr/local/bin/page"   # another node was evicted; arguments: its name, the entry      default: none
-//! split = "/usr/local/bin/page"     # a split: no state has a majority; argument: the entry         default: none
-//!
-//! [limits]
-//! entry_bytes_max = 1048576         # most bytes of inputs in one entry                             default: 1 MiB
-//! pending_max = 4096                # packets of this node that wait for their commit, and as many other inputs; default: 4096
-//! ingress_per_s = 25000             # packets a second that may enter the log here                  default: 25000
-//! ingress_burst = 2500              # size of a burst above that rate, in packets                   default: 2500
-//! ingress_bytes_per_s = 250000000   # bytes a second, likewise                                      default: 250 MB
-//! source_per_s = 20000              # packets a second from one address (mode l2: from one station)  default: 20000
-//! source_bytes_per_s = 200000000    # bytes a second, likewise                                      default: 200 MB
-//! ```
+//! `docs/settings.md` describes the keys.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;

@@ -1,18 +1,6 @@
 //! The guest's screens in `cluster.toml`, and how a node serves them in `node.toml`.
 //!
-//! ```toml
-//! [guest.screen]                    # without this table the guest has no screen
-//! device = "virtio-gpu"             # or "framebuffer"            default: "framebuffer" with a kernel, else "virtio-gpu"
-//! width = 1024                      # 320 to 2560                                                   default: 1024
-//! height = 768                      # 200 to 1600                                                   default: 768
-//! seats = 1                         # each with a screen, a keyboard and a pointer; at most 4       default: 1
-//!
-//! [vnc]                             # without this table only the sockets vncSEAT.sock in state_dir
-//! listen = "0.0.0.0:5900"           # for seat 0; further seats have the next ports                 required
-//! certificate = "vnc.crt"           # PEM, with its chain                                           required
-//! key_file = "secrets/vnc.key"      # PEM                                                           required
-//! password_file = "secrets/vnc"     # at least 12 characters                                        required
-//! ```
+//! `docs/settings.md` describes the keys.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

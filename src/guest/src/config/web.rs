@@ -1,17 +1,6 @@
 //! `[web]` in `cluster.toml`: the browser console. Without this table, no node serves it.
 //!
-//! ```toml
-//! [web]
-//! certificate = "secrets/web.crt"   # on each host: its certificate and those between it and the authority, PEM    required
-//! key_file = "secrets/web.key"      # its key, PEM                                                  required
-//! port = 8443                       #                                                               default: 8443
-//! past_s = 600                      # how far back people may look; 0: no time travel               default: 600
-//! revoked = ["3b6a27bcceb6a42d"]    # ids of tokens that the nodes refuse                           default: none
-//!
-//! [web.node.a]                      # for the node of this name
-//! listen = "0.0.0.0:8443"           #                                  default: the address of its `peer`, and `port`
-//! url = "https://a.example.org:8443"  # as browsers reach it           default: https://, and where it listens
-//! ```
+//! `docs/settings.md` describes the keys.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -80,7 +80,7 @@ impl Reader {
         let key = names.pop().unwrap();
         let mut table = &mut root;
         for name in names {
-            table = match table.entry(name).or_insert(Table::new()) {
+            table = match table.entry(name).or_insert(Value::Table(Table::new())) {
                 Value::Array(tables) => tables[0].as_table_mut().unwrap(),
                 inner => inner.as_table_mut().unwrap(),
             };

@@ -90,7 +90,7 @@ fn the_answers_on_the_page_fit_the_patterns() {
     assert_eq!(answers.len(), PATTERNS.len());
     for (answer, patterns) in answers.iter().zip(PATTERNS) {
         // psql's table has two lines of heading, and the number of rows at its end.
-        let rows = answer.lines().skip(2).take_while(|line| line.starts_with(' '));
+        let rows = answer.lines().skip(2).take_while(|line| !line.starts_with('('));
         let rows = rows.map(|row| row.split('|').map(str::trim).collect::<Vec<_>>().join("|"));
         let rows: Vec<String> = rows.collect();
         let lines: Vec<&str> = rows.iter().map(String::as_str).collect();

@@ -2,7 +2,7 @@
 //!
 //! `tests/released` has a recording of each version: settings, a tiny guest, a signed log with the digest after each entry, and a
 //! checkpoint and a saved machine from its middle. A recording is never changed after its release. Before a release,
-//! `cargo test --test released -- --ignored --exact record` records the version of Cargo.toml. docs/upgrade.md says what to do
+//! `cargo test --test released -- --ignored --exact record` records the version of Cargo.toml. CONTRIBUTING.md says what to do
 //! if a test here fails. What follows `_` in a file's name is a remark.
 //!
 //! A line is a word and its fields. Bytes are hexadecimal; `(N)` stands for N zeroes.

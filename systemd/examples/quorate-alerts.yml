@@ -113,4 +113,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The node at {{ $labels.instance }} is on course to double its memory use within a week"
-          action: "What a guest writes to its disks is kept in memory: see how much it writes."
+          action: "A node needs some memory for each GB that its guest writes to its disks: see how much it writes."

@@ -32,9 +32,14 @@ struct Setting {
     default: &'static str,
 }
 
+/// The tables of settings, and the one of their second names.
+fn parts() -> (&'static str, &'static str) {
+    PAGE.split_once("\n## Other names").unwrap()
+}
+
 fn documented() -> Vec<Setting> {
     let mut settings = Vec::new();
-    for file in PAGE.split("\n## ").skip(1) {
+    for file in parts().0.split("\n## ").skip(1) {
         let root = if file.starts_with("cluster.toml") {
             "cluster."
         } else {
@@ -120,7 +125,14 @@ impl Reader {
 #[test]
 fn the_page_has_the_keys_of_the_program() {
     let paths = documented().into_iter().map(|setting| setting.path).collect();
-    same(&paths, &Reader::new().keys("", "X"));
+    let mut keys = Reader::new().keys("", "X");
+    let other_names = parts().1.lines().filter_map(|row| row.split('`').nth(3));
+    for name in other_names.filter(|name| !name.contains('=')) {
+        let before = keys.len();
+        keys.retain(|path| path.split('.').all(|key| key != name.trim_matches(['[', ']'])));
+        assert!(keys.len() < before, "the program has no {name}");
+    }
+    same(&paths, &keys);
 }
 
 #[test]

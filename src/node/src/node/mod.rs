@@ -2,7 +2,7 @@
 //!
 //! Everything here runs on one thread (a tokio current-thread runtime). Each event becomes a
 //! [`replica::Event`](quorate_protocol::replica::Event), the replica returns actions, and the main loop carries them out in order. The
-//! executor has its own thread; the two threads share only the [`Gate`] and the [`Wire`](crate::node::edge::Wire).
+//! executor has its own thread; ARCHITECTURE.md lists what the two threads share.
 //!
 //! ```text
 //!   TAPs ---> Edges -Local--> +---------+ --Log-----> store

@@ -27,7 +27,7 @@ fn guest_memory(pid: u32) -> Vec<Range<u64>> {
     found
 }
 
-/// Turns over a bit in each of [`FLIPS`] pages that hold something, spread over the guest's memory.
+/// Turns over a bit in each of `FLIPS` pages that hold something, spread over the guest's memory.
 pub fn flip_bits(pid: u32) {
     let memory = guest_memory(pid);
     let file = File::options()

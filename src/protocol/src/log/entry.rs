@@ -32,7 +32,7 @@ pub enum Payload {
         /// For which network card of the guest, from 0.
         nic: u8,
         /// The client completed a handshake with the origin's edge, and takes segments with so much payload; the guest does not
-        /// know of it yet (see [`nat::cookies`]).
+        /// know of it yet (see `nat::cookies`).
         proved: Option<u16>,
         /// The bytes.
         #[serde(with = "super::octets")]

@@ -1,6 +1,6 @@
 //! The parts of a database URL that tokio-postgres does not know, and how a URL is shown.
 //!
-//! What a URL may say of TLS: see [`tls`](crate::postgres::tls::Options). Everything else is tokio-postgres' business.
+//! What a URL may say of TLS: see `tls::Options`. Everything else is tokio-postgres' business.
 
 use std::path::{Path, PathBuf};
 

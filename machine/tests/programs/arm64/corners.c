@@ -1,4 +1,4 @@
-// Corners of the MMU, of exception returns and of the system registers.
+// Corners of the MMU, of exception returns, of the system registers and of the translator.
 #include "attempt.h"
 
 #define LDR 0xf9400002u // ldr x2, [x0]
@@ -101,6 +101,15 @@ static void registers(void)
     check("PMU in ID_DFR0_EL1", READ(id_dfr0_el1) >> 24 & 15, 0);
 }
 
+// The translator removes a branch whose condition it knows, and only then learns that the operand of DUP is a constant.
+static void late_constant(void)
+{
+    u64 lanes;
+    __asm__ volatile("isb\n mov %0, #7\n msr nzcv, xzr\n fccmp d0, d0, #0, eq\n dup v0.16b, %w0\n mov %0, v0.d[1]"
+                     : "=r"(lanes) : : "cc");
+    check("DUP of a constant", lanes, 0x0707070707070707);
+}
+
 int main(void)
 {
     set_up();
@@ -108,6 +117,7 @@ int main(void)
     walks();
     illegal_state();
     registers();
+    late_constant();
     show("checks", checks);
     return 0;
 }

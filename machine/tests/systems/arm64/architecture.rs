@@ -38,5 +38,5 @@ fn breakpoints_and_watchpoints_fire() {
 
 #[test]
 fn tags_page_tables_and_illegal_returns_follow_the_architecture() {
-    passes("corners", 0x34, 997);
+    passes("corners", 0x35, 997);
 }

@@ -108,13 +108,18 @@ static void prepare_second(u32 code, u32 data)
     second[18] = second[20] = second[21] = data, second[19] = code;
 }
 
-static void tasks(void)
+static void set_old_gates(void)
 {
     for (int vector = 0; vector < 32; vector++) {
         const u64 to = (u64)old_entries[vector];
         old_gates[vector] = to >> 16 << 48 | 0x8e0000180000 | (to & 0xffff);
     }
     old_table.limit = sizeof old_gates - 1, old_table.base = (u64)old_gates;
+}
+
+static void tasks(void)
+{
+    set_old_gates();
     // A task of 32 bits is left for one of 16.
     prepare_second(0x18, 0x10);
     descriptors[0x58 / 8] = segment((u64)small, 43, 0x81);
@@ -139,8 +144,21 @@ static void tasks(void)
     CHECK((u32)result == 0x3002 && (frame[3] & FLAG_VM));
 }
 
+// SS keeps its 32 bits in real mode. The handler of INT 0 at label 4 notes ESP.
+static void real_mode(void)
+{
+    set_old_gates();
+    descriptors[0x50 / 8] = segment(0xf0000, 0xffff, 0x9b);
+    CHECK(LEGACY("movl $0xf0000000 + 4f - 0xf0000, 0x8000\n push $0x8000\n pushw $3\n lidt (%%esp)\n mov %%eax, %%esp\n"
+                 "ljmp $0x50, $2f - 0xf0000\n .code16\n 2: mov $0x12, %%ecx\n mov %%ecx, %%cr0\n ljmp $0xf000, $3f - 0xf0000\n"
+                 "3: int $0\n inc %%cx\n mov %%ecx, %%cr0\n ljmpl $0x18, $5f\n"
+                 "4: mov %%esp, %%ebx\n iret\n"
+                 ".code32\n 5: lidt old_table\n sub %%esp, %%ebx\n ud2", 0x60000) == UD);
+    CHECK((int)result == -6);
+}
+
 int main(void)
 {
-    static void (*const groups[])(void) = {rights, descriptors_are_checked, long_mode, system_calls, tasks};
+    static void (*const groups[])(void) = {rights, descriptors_are_checked, long_mode, system_calls, tasks, real_mode};
     repeat(groups[seed]);
 }

@@ -99,5 +99,6 @@ groups! {
         1 descriptors_are_checked,
         2 long_mode_has_whole_addresses,
         3 system_calls_pass_flags,
-        4 tasks_are_switched;
+        4 tasks_are_switched,
+        5 interrupts_of_real_mode_use_a_stack_of_32_bits;
 }

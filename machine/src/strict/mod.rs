@@ -19,9 +19,7 @@
 //! modes. It also does not contain the instructions that were fetched for the current block of at most 64 instructions; a
 //! real CPU holds these in its pipeline.
 //!
-//! Where the architecture leaves freedom (UNPREDICTABLE), it does what the engine does. Where the engine executes what
-//! ARMv6-M does not have (IT, CBZ and CBNZ, SETEND), it takes the fault that a Cortex-M0 takes: a guest that uses them has
-//! no business on this board, and its digests differ.
+//! Where the architecture leaves freedom (UNPREDICTABLE), it does what the engine does.
 
 mod arithmetic;
 mod bank;

@@ -76,6 +76,10 @@ static void faulting(void) {
     ASM("udf #1");
     put_value("undefined", faults);
     faults = 0;
+    ASM(".inst.n 0xbf08\n nop\n .inst.n 0xb100\n nop\n .inst.n 0xb900\n nop\n" /* IT, CBZ, CBNZ */
+        ".inst.n 0xb658\n .inst.n 0xb650");                                    /* SETEND */
+    put_value("not-armv6m", faults);
+    faults = 0;
     ASM("bkpt #1");
     put_value("breakpoint", faults);
     faults = 0;

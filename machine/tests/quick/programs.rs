@@ -20,10 +20,11 @@ fn quirks_of_the_core() {
     let text = printed(&run(&mut machine, 10 * MS));
     let expected = "systick=00000005\npendsv=00000001\nmasked=00000000\nunmasked=00000001\n\
         svc-ipsr=0000000b\nsvc-control=00000000\nsvc-psp=000001c0\nsvc-lr=fffffffd\nsvc-stack=00000000\nhints=ok\n\
-        unaligned=00000001\nunaligned-pc=00000000\nundefined=00000001\nbreakpoint=00000001\nmasked-svc=00000001\ndone\n";
+        unaligned=00000001\nunaligned-pc=00000000\nundefined=00000001\nnot-armv6m=00000005\n\
+        breakpoint=00000001\nmasked-svc=00000001\ndone\n";
     assert_eq!(text, expected);
     assert_eq!(machine.activity(), Activity::Idle { next_timer: None });
-    assert_eq!(machine.hard_faults(), 4);
+    assert_eq!(machine.hard_faults(), 9);
 }
 
 #[test]

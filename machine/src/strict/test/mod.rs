@@ -7,15 +7,11 @@ mod programs;
 
 use super::cells::Cells;
 use super::processor::Processor;
-use super::{HalError, Operation, Resource};
 use crate::cpu::cortex_m0::CortexM0;
 use crate::cpu::{
     Control, Environment, GuestMemory, MProfile, MemoryBlock, Region, Register, SAVED_REGISTERS, Stop, TimerRegister,
 };
-use crate::strict::Hal;
 use programs::{Dice, GROUPS, Group};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 const RAM: u32 = 0x2000_0000;
 const RAM_BYTES: u32 = 0x1_0000;
@@ -79,57 +75,22 @@ impl Environment for Device {
     }
 }
 
-/// Cells that notice when an instruction is fetched that only the engine has.
-struct Watched {
-    cells: Cells,
-    foreign: Arc<AtomicBool>,
-}
-
-impl Hal for Watched {
-    fn access(&mut self, resource: Resource, operation: Operation) -> Result<u32, HalError> {
-        let value = self.cells.access(resource, operation)?;
-        let fetch = matches!(resource, Resource::Memory { size: 2, .. }) && operation == Operation::Read;
-        if fetch && programs::only_the_engine_has(value as u16) {
-            self.foreign.store(true, Ordering::Relaxed);
-        }
-        Ok(value)
-    }
-
-    fn fill(&mut self, words: &[(u32, u32)]) -> Result<(), HalError> {
-        self.cells.fill(words)
-    }
-
-    fn contents(&mut self, base: u32, bytes: u32) -> Result<Vec<(u32, u32)>, HalError> {
-        self.cells.contents(base, bytes)
-    }
-}
-
 /// Engine and model, each with a device.
 struct Pair {
-    foreign: Arc<AtomicBool>,
     engine: CortexM0,
     model: Processor,
     devices: [Device; 2],
 }
 
-/// What one piece of a run came to, on one side.
-type Piece = (Stop, u64, Vec<u32>);
-
 impl Pair {
     fn new() -> Self {
-        let foreign = Arc::new(AtomicBool::new(false));
-        let hal = Box::new(Watched {
-            cells: Cells::new(),
-            foreign: foreign.clone(),
-        });
         let device = |_| Device {
             dice: Dice(0),
             seen: Vec::new(),
         };
         Pair {
-            foreign,
             engine: CortexM0::new(&BLOCKS, &REGIONS, None),
-            model: Processor::new(&BLOCKS, &REGIONS, hal),
+            model: Processor::new(&BLOCKS, &REGIONS, Box::new(Cells::new())),
             devices: [0, 1].map(device),
         }
     }
@@ -184,14 +145,10 @@ impl Pair {
         self.set(Register::Pc, (RAM + start as u32) | 1);
     }
 
-    /// Runs both to the next stop; panics where they differ. `None` where the program, which also runs into its data, met
-    /// an instruction that only the engine has.
-    fn piece(&mut self, context: &str) -> Option<Piece> {
+    /// Runs both to the next stop; panics where they differ.
+    fn piece(&mut self, context: &str) -> Stop {
         let [fast, strict] = &mut self.devices;
         let stop = self.model.run(strict);
-        if self.foreign.swap(false, Ordering::Relaxed) {
-            return None;
-        }
         let stops = [self.engine.run(fast), stop];
         let positions = [self.engine.engine().position(), self.model.position()];
         let registers = [
@@ -204,7 +161,7 @@ impl Pair {
             (stops[1], positions[1], named(&registers[1])),
             "{context}: engine and model"
         );
-        Some((stops[0], positions[0], registers[0].to_vec()))
+        stop
     }
 
     fn compare_memory(&self, context: &str) {
@@ -242,9 +199,7 @@ fn run_program(pair: &mut Pair, group: &Group, number: u64) -> Vec<Stop> {
             control.set_limit(limit);
             control.set_pending(pending);
         });
-        let Some((stop, ..)) = pair.piece(&context) else {
-            return stops;
-        };
+        let stop = pair.piece(&context);
         stops.push(stop);
         match stop {
             Stop::Boundary | Stop::Waiting => {}
@@ -302,23 +257,16 @@ fn kind(stop: &Stop) -> &'static str {
     }
 }
 
-/// The differences there are: the engine executes these, a Cortex-M0 takes a fault.
 #[test]
 fn what_the_architecture_does_not_have_is_a_fault() {
     for (bits, name) in [(0xbf08, "it"), (0xb110, "cbz"), (0xb910, "cbnz"), (0xb650, "setend")] {
-        assert!(programs::only_the_engine_has(bits), "{name}");
         let mut pair = Pair::new();
         pair.controls(|control| {
-            control.write_memory(u64::from(RAM), &bits.to_le_bytes()).unwrap();
+            control.write_memory(u64::from(RAM), &u16::to_le_bytes(bits)).unwrap();
             control.set_limit(1);
         });
+        pair.set(Register::Xpsr, 0);
         pair.set(Register::Pc, RAM | 1);
-        let [fast, strict] = &mut pair.devices;
-        assert_eq!(pair.model.run(strict), Stop::Fault, "{name}");
-        assert_eq!(
-            pair.engine.run(fast),
-            Stop::Boundary,
-            "{name}: the engine has become better"
-        );
+        assert_eq!(pair.piece(name), Stop::Fault, "{name}");
     }
 }

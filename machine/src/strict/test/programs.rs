@@ -159,18 +159,10 @@ impl Group {
             let (fixed, free) = self.patterns[dice.below(self.patterns.len() as u32) as usize];
             let bits = fixed | dice.next() as u32 & free;
             match (bits >> 16) as u16 {
-                0 if only_the_engine_has(bits as u16) => {}
                 0 => program.push(bits as u16),
                 first => program.extend([first, bits as u16]),
             }
         }
         program
     }
-}
-
-/// IT, CBZ, CBNZ and SETEND, which ARMv6-M does not have and the engine executes.
-pub(super) fn only_the_engine_has(bits: u16) -> bool {
-    let conditional = bits & 0xff00 == 0xbf00 && bits & 0xf != 0;
-    let compare_and_branch = bits & 0xf500 == 0xb100;
-    conditional || compare_and_branch || bits & 0xfff7 == 0xb650
 }

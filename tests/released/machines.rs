@@ -307,6 +307,34 @@ fn a_conversion_that_cannot_finish_changes_nothing() {
 }
 
 #[test]
+fn a_conversion_that_fails_in_the_new_tables_takes_them_back() {
+    let sqlite = [
+        "CREATE TRIGGER fails BEFORE INSERT ON block BEGIN SELECT RAISE(ABORT, 'disk_full'); END",
+        "DROP TRIGGER fails",
+        "SELECT name FROM sqlite_schema ORDER BY 1",
+    ];
+    let postgres = [
+        "ALTER TABLE block ADD CONSTRAINT disk_full CHECK (false) NOT VALID",
+        "ALTER TABLE block DROP CONSTRAINT disk_full",
+        "SELECT relname FROM pg_class WHERE relnamespace = 'public'::regnamespace ORDER BY 1",
+    ];
+    for (database, [fill, free, objects]) in [(Database::Sqlite, sqlite), (Database::Postgres, postgres)] {
+        let Some(site) = Site::of(OLD, database) else { return };
+        let fails = |machine: &str| {
+            let before = (contents(&site), site.sql(objects));
+            site.sql(fill);
+            says(&site.ends(machine, LOSING, 69), &["disk_full"]);
+            site.sql(free);
+            assert_eq!((contents(&site), site.sql(objects)), before);
+        };
+        fails("door");
+        site.ends("door", LOSING, 0);
+        fails("tiny"); // now door needs the new tables
+        site.start("door").type_in(b'x', "3 abx");
+    }
+}
+
+#[test]
 fn an_older_checkpoint_stands_in_for_a_damaged_one() {
     let Some(site) = Site::of(OLD, Database::Sqlite) else {
         return;
@@ -326,17 +354,23 @@ fn an_interrupted_conversion_can_be_repeated() {
     let Some(site) = Site::of(OLD, Database::Sqlite) else {
         return;
     };
-    // The last step fails, and so does the removal of the new log.
-    for (name, event) in [("renaming", "UPDATE"), ("removing", "DELETE")] {
+    // The last step fails, and so does all that cleans up after it.
+    let triggers = [
+        ("renaming", "UPDATE ON machine"),
+        ("removing", "DELETE ON machine"),
+        ("reverting", "DELETE ON quorate_schema"),
+    ];
+    for (name, event) in triggers {
         site.sql(&format!(
-            "CREATE TRIGGER {name} BEFORE {event} ON machine BEGIN SELECT RAISE(ABORT, 'power cut'); END"
+            "CREATE TRIGGER {name} BEFORE {event} BEGIN SELECT RAISE(ABORT, 'power cut'); END"
         ));
     }
     says(&site.ends("door", LOSING, 69), &["power cut", "can be repeated"]);
     assert!(names(&site)[1].starts_with("door/converting-"));
     says(&site.ends("door", "run", 78), &["must be converted"]);
-    site.sql("DROP TRIGGER renaming");
-    site.sql("DROP TRIGGER removing");
+    for (name, _) in triggers {
+        site.sql(&format!("DROP TRIGGER {name}"));
+    }
     site.ends("door", LOSING, 0);
     assert_eq!(names(&site), ["door", "door/old", "tiny"]);
     site.start("door").type_in(b'x', "3 abx");
@@ -365,5 +399,5 @@ fn an_old_format_is_never_called_damage() {
     };
     all_say("tables of version 3");
     upgrade_tables_only(&site);
-    all_say("of an earlier release");
+    all_say("by an earlier release");
 }

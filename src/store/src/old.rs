@@ -249,6 +249,28 @@ impl OldStore {
         }
     }
 
+    /// Takes the tables back to version 3, unless a machine needs the newer ones.
+    pub async fn revert(&self) -> Result<(), LogError> {
+        let mut machines = self.machines().await?;
+        machines.retain(|machine| !machine.name.contains('/'));
+        if self.version().await? <= SCHEMA_VERSION || machines != self.unconverted().await? {
+            return Ok(());
+        }
+        match &self.link {
+            Link::Sqlite(to) => persist(Instant::now() + self.time_limit, || {
+                let changes = Transaction::new_unchecked(to, TransactionBehavior::Immediate)?;
+                changes.execute_batch(&schema::revert::sqlite())?;
+                Ok(changes.commit()?)
+            }),
+            Link::Postgres(lane) => {
+                for statement in schema::revert::POSTGRES {
+                    self.run(lane, statement, &[]).await?;
+                }
+                Ok(())
+            }
+        }
+    }
+
     async fn run(
         &self,
         lane: &Lane,

@@ -11,6 +11,7 @@
 //! 1. [`Old::prepare`] writes nothing to the database. So the old program runs the machine until it is known to convert.
 //! 2. The old log and its checkpoints are never changed, and they have the machine's name until the new log takes it, in one step. So
 //!    an interrupted conversion can be repeated.
+//! 3. A conversion that fails takes its upgrade of the tables back.
 //!
 //! The flows of the address translation are not converted.
 
@@ -304,8 +305,19 @@ impl Old {
     /// Upgrades the tables, and stores the new log under the machine's name. Returns the name under which the old log is kept.
     ///
     /// # Errors
-    /// See [`ConvertError`]. The machine still has its old log then.
+    /// See [`ConvertError`]. The machine still has its old log then, and the tables their old version.
     pub async fn commit(&self, prepared: Prepared, config: &Config) -> Result<(Migrated, String), ConvertError> {
+        let replaced = self.replace(prepared, config).await;
+        if replaced.is_err()
+            && self.version == store::old::SCHEMA_VERSION
+            && let Err(error) = self.store.revert().await
+        {
+            warn!(%error, "the tables may keep their new version, which the old program refuses");
+        }
+        replaced
+    }
+
+    async fn replace(&self, prepared: Prepared, config: &Config) -> Result<(Migrated, String), ConvertError> {
         let (machine, last) = (&prepared.machine, prepared.last);
         let is_unchanged = async || match self.store.rows(machine, last.next(), 1).await?.is_empty() {
             true => Ok(()),

@@ -18,6 +18,7 @@ mod heartbeats;
 pub(super) mod pieces;
 mod pipeline;
 mod removal;
+pub(super) mod revert;
 pub(super) mod zones;
 
 use quorate_protocol::log::LogError;

@@ -89,6 +89,11 @@ impl Machine {
         self.system.bus.drives().map(Overlay::changes).sum()
     }
 
+    /// How much the disks hold beyond their images.
+    pub fn disks_written_bytes(&self) -> u64 {
+        self.system.bus.drives().map(Overlay::written_bytes).sum()
+    }
+
     /// The disk of this number, for tests that write to it without a driver.
     #[doc(hidden)]
     pub fn disk_mut(&mut self, number: u8) -> Option<&mut Overlay> {

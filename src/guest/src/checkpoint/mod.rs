@@ -20,13 +20,12 @@
 pub mod evidence;
 pub mod load;
 mod snapshot;
+mod upload;
 mod vouch;
 mod write;
 
 pub use load::{LoadError, Loaded};
 pub use snapshot::{Filled, Record, Snapshot};
+pub(crate) use upload::{SORTED_CONTENTS, Upload, ZSTD_LEVEL};
 pub use vouch::Trust;
-pub(crate) use write::{
-    BLOCKS_AT_ONCE, PLACES_AT_ONCE, SORTED_CONTENTS, SORTED_PLACES, ZSTD_LEVEL, next_sorted, store_contents,
-};
 pub use write::{is_base_lost, is_lost, retire, store_at_pace, store_snapshot};

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use machine::disk::{Contents, Lent};
-use machine::state::parts::{BLOCK_BYTES, Mark};
+use machine::state::parts::{BLOCK_BYTES, Mark, Space};
 use quorate_protocol::log::{AgreedTime, Index, StateDigest};
 use quorate_store::{Frame, Place, ReadableState, Serial, space_number};
 use serde_json::Value;
@@ -182,6 +182,13 @@ impl Snapshot {
     #[must_use]
     pub fn bytes(&self) -> u64 {
         (self.contents.len() + self.lent.len() * BLOCK_BYTES) as u64
+    }
+
+    /// How much of the disks has changed.
+    #[must_use]
+    pub fn disk_bytes(&self) -> u64 {
+        let on_disks = self.places().filter(|place| place.space != space_number(Space::Memory));
+        (on_disks.count() * BLOCK_BYTES) as u64
     }
 }
 

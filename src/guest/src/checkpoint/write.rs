@@ -3,31 +3,20 @@
 //! Contents stay in the store when an upload is given up, and no upload sends what the store has. So the next one goes on where
 //! that one stopped, whichever node it comes from.
 
-use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::time::{Duration, Instant};
 
 use machine::state::parts::{Space, ZERO_BLOCK};
 use quorate_protocol::log::{Index, LogError, NodeId};
-use quorate_store::checkpoints::{Content, Header, Place, Store, WHOLE, space_of};
+use quorate_store::checkpoints::{Header, Place, Store, WHOLE, space_of};
 use quorate_store::{Removal, Retention};
 
-use super::snapshot::Snapshot;
+use super::snapshot::{Filled, Snapshot};
+use super::upload::{Upload, ZSTD_LEVEL, uncompressed};
 
-/// Blocks in a statement: 1 MiB before compression.
-pub(crate) const BLOCKS_AT_ONCE: usize = 256;
-/// Places in a statement.
-pub(crate) const PLACES_AT_ONCE: usize = 4096;
-/// So many contents are put into the order of their hashes before they are stored. Otherwise each one changes a page of its own in
-/// each of the database's indexes, which is many times its own size.
-pub(crate) const SORTED_CONTENTS: usize = 1 << 18;
-/// Places also have indexes by number, which this order scatters. With this many, both kinds cost about the same.
-pub(crate) const SORTED_PLACES: usize = 1 << 16;
 /// Blocks read at once, with their contents.
 const BLOCKS_READ: u32 = 512;
-/// Level of compression: the fastest; blocks are mostly code and heaps.
-pub(crate) const ZSTD_LEVEL: i32 = 1;
 
 /// Stores `snapshot`, as `me`. Returns false if another node stores a different one, or if the base of this snapshot is not
 /// the newest checkpoint (see [`is_base_lost`]). A snapshot that is already complete counts as stored: this node restarted
@@ -69,67 +58,20 @@ pub async fn store_at_pace<R: Future<Output = ()>>(
         let there = store.header(snapshot.index).await?;
         return Ok(there.is_some_and(|there| there.state >= WHOLE && there.digest == snapshot.digest));
     }
-    let mut blocks = snapshot.blocks().map(|(place, filled)| (place.hash, filled));
-    while let Some(sorted) = next_sorted(&mut blocks, SORTED_CONTENTS, |(hash, _)| *hash) {
-        for some in sorted.chunks(BLOCKS_AT_ONCE) {
-            let begun = Instant::now();
-            if !store_contents(store, snapshot.index, some, |filled| Ok::<_, LogError>(filled.bytes())).await? {
-                return Ok(false);
-            }
-            rest(begun.elapsed()).await;
-        }
-    }
-    let mut places = snapshot.places().copied().chain(cleared);
-    while let Some(sorted) = next_sorted(&mut places, SORTED_PLACES, |place| place.hash) {
-        for some in sorted.chunks(PLACES_AT_ONCE) {
-            let begun = Instant::now();
-            if !store.put_places(snapshot.index, snapshot.digest, some.to_vec()).await? {
-                return Ok(false);
-            }
-            rest(begun.elapsed()).await;
-        }
+    let upload = Upload {
+        store,
+        index: snapshot.index,
+        digest: snapshot.digest,
+        rest,
+    };
+    let blocks = snapshot.blocks().map(|(place, filled)| (place.hash, filled));
+    let read = |filled| Ok::<_, LogError>(Filled::bytes(filled));
+    let places = snapshot.places().copied().chain(cleared);
+    if !(upload.contents(blocks, read, drop).await? && upload.places(places).await?) {
+        return Ok(false);
     }
     store.put_readable(snapshot.index, snapshot.readable.clone()).await?;
     store.raise(snapshot.index, WHOLE).await
-}
-
-/// The next `count` of `items`, in the order of their hashes; `None`: there are no more.
-pub(crate) fn next_sorted<T>(
-    items: &mut impl Iterator<Item = T>,
-    count: usize,
-    hash: impl Fn(&T) -> [u8; 32],
-) -> Option<Vec<T>> {
-    let mut some: Vec<T> = items.take(count).collect();
-    some.sort_unstable_by_key(hash);
-    (!some.is_empty()).then_some(some)
-}
-
-/// Stores the contents of at most [`BLOCKS_AT_ONCE`] `blocks`, known by their hashes, for the checkpoint at `index`. Only those that the
-/// store lacks are `read`. False: see [`Store::put_contents`].
-pub(crate) async fn store_contents<'a, B: Copy, E: From<LogError>>(
-    store: &impl Store,
-    index: Index,
-    blocks: &[([u8; 32], B)],
-    read: impl Fn(B) -> Result<Cow<'a, [u8]>, E>,
-) -> Result<bool, E> {
-    let mut lacking: BTreeMap<[u8; 32], B> = blocks.iter().copied().collect();
-    for hash in store.reuse(index, lacking.keys().copied().collect()).await? {
-        lacking.remove(&hash);
-    }
-    if lacking.is_empty() {
-        return Ok(true);
-    }
-    let mut compressor = zstd::bulk::Compressor::new(ZSTD_LEVEL).map_err(uncompressed)?;
-    let mut contents = Vec::with_capacity(lacking.len());
-    for (hash, block) in lacking {
-        let data = compressor.compress(&read(block)?).map_err(uncompressed)?;
-        contents.push(Content { hash, data });
-    }
-    Ok(store.put_contents(index, contents).await?)
-}
-
-fn uncompressed(error: std::io::Error) -> LogError {
-    LogError::Unavailable(format!("compression failed: {error}"))
 }
 
 /// The newest agreed checkpoint before `snapshot`, which contains everything; and the places that hold something there but

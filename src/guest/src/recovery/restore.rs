@@ -14,7 +14,7 @@ use quorate_store::checkpoints::unpack;
 use quorate_store::{AGREED, Header, Place, Restore, STORING, Store, WHOLE};
 
 use super::{accept_loss, following, mend};
-use crate::checkpoint::{BLOCKS_AT_ONCE, PLACES_AT_ONCE, SORTED_CONTENTS, SORTED_PLACES, next_sorted, store_contents};
+use crate::checkpoint::{SORTED_CONTENTS, Upload};
 use crate::copy::{Directory, Kept, Reached, journal};
 use crate::state::Guest;
 
@@ -204,25 +204,22 @@ impl Writer<'_> {
         };
         let done = |is_done: bool| is_done.then_some(()).ok_or(RestoreError::Contended);
         done(store.begin(&header, None).await?)?;
+        let upload = Upload {
+            store,
+            index,
+            digest,
+            rest: |_| std::future::ready(()),
+        };
         let mut all = kept.blocks()?.peekable();
         while all.peek().is_some() {
             let window = all.by_ref().take(SORTED_CONTENTS).collect::<io::Result<Vec<_>>>()?;
             let filled = window.iter().filter(|(place, _)| place.hash != ZERO_BLOCK);
-            let mut filled: Vec<_> = filled.map(|block| (block.0.hash, block)).collect();
-            filled.sort_unstable_by_key(|(hash, _)| *hash);
+            wrote((window.len() - filled.clone().count()) as u64);
+            let filled = filled.map(|block| (block.0.hash, block));
             let contents =
                 |block: &(Place, u32)| Ok::<_, RestoreError>(Cow::Owned(read(kept, block.0, block.1)?.to_vec()));
-            for some in filled.chunks(BLOCKS_AT_ONCE) {
-                done(store_contents(store, index, some, contents).await?)?;
-                wrote(some.len() as u64);
-            }
-            let mut places = window.iter().map(|(place, _)| *place);
-            while let Some(sorted) = next_sorted(&mut places, SORTED_PLACES, |place| place.hash) {
-                for some in sorted.chunks(PLACES_AT_ONCE) {
-                    done(store.put_places(index, digest, some.to_vec()).await?)?;
-                }
-            }
-            wrote((window.len() - filled.len()) as u64);
+            done(upload.contents(filled, contents, &wrote).await?)?;
+            done(upload.places(window.iter().map(|(place, _)| *place)).await?)?;
         }
         done(store.raise(index, WHOLE).await? && store.raise(index, AGREED).await?)
     }

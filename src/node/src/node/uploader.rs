@@ -2,6 +2,7 @@
 //!
 //! One snapshot is stored at a time, in small statements. After each statement, the thread pauses for as long as the
 //! statement took. So appends get at least half of the database's time, and the executor never waits long for a processor.
+//! It makes no pauses while the guest's disks would wait for them, except on SQLite, where a statement locks appends out.
 //! Of the snapshots that come meanwhile, only the newest one waits.
 
 use std::cell::Cell;
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use quorate_guest::checkpoint::{Snapshot, is_base_lost, retire, store_at_pace};
 use quorate_protocol::log::{Index, LogError, NodeId};
+use quorate_protocol::replica::CHECKPOINT_BYTES;
 use quorate_store::checkpoints::{AGREED, Store};
 use quorate_store::{self as store, AnyLog, Missing, Removal, Retention};
 use tokio::sync::mpsc::error::TryRecvError;
@@ -259,17 +261,19 @@ async fn store_logged(
     let (index, begun) = (snapshot.index, Instant::now());
     let (blocks, bytes) = (snapshot.places().count(), snapshot.bytes());
     let ms = || begun.elapsed().as_millis();
+    let is_urgent = snapshot.disk_bytes() >= CHECKPOINT_BYTES && !matches!(store, AnyLog::Sqlite(_));
     let said_at = Cell::new(begun);
     let rest = |took: Duration| {
         if said_at.get().elapsed() >= SAY_EVERY {
             said_at.set(Instant::now());
             report(Uploaded::More);
         }
-        tokio::time::sleep(if shared.hurries.load(Ordering::Relaxed) {
-            Duration::ZERO
-        } else {
-            took
-        })
+        let hurries = is_urgent || shared.hurries.load(Ordering::Relaxed);
+        async move {
+            if !hurries {
+                tokio::time::sleep(took).await;
+            }
+        }
     };
     match store_at_pace(store, me, snapshot, rest).await {
         Ok(true) => {

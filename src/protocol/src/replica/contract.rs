@@ -191,6 +191,8 @@ pub enum Event {
 /// What the guest has written to its disks. A block counts once between two snapshots.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Written {
+    /// All that the disks hold beyond their images.
+    pub held_bytes: u64,
     /// Since the node started.
     pub bytes: u64,
     /// Since the newest checkpoint that counts,

@@ -72,6 +72,7 @@ pub use contract::*;
 pub use fair::flow_of;
 pub use follower::{FollowError, Start};
 pub use membership::{PeerStatus, PeerView};
+pub use throttle::CHECKPOINT_BYTES;
 pub use votes::Votes;
 
 use std::time::Duration;

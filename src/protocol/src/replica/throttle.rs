@@ -1,6 +1,6 @@
 //! Slows the disks of a guest that writes faster than checkpoints can follow.
 //!
-//! What no checkpoint has yet is the **backlog**. Beyond [`FREE_BYTES`] each block that the guest writes costs it time, the more the
+//! What no checkpoint has yet is the **backlog**. Beyond [`free_bytes`] each block that the guest writes costs it time, the more the
 //! larger the backlog is. So the guest settles at the speed of the checkpoints, which nobody has to measure. The sequencer puts that
 //! time into the log as pauses of the disks; processors and network go on.
 
@@ -9,9 +9,13 @@ use super::offers::Offers;
 use crate::log::{AgreedTime, Index, Payload};
 
 /// With this backlog a checkpoint is due, however young the last one is.
-const CHECKPOINT_BYTES: u64 = 128 << 20;
-/// Up to this backlog the disks have their full speed.
-const FREE_BYTES: u64 = 2 * CHECKPOINT_BYTES;
+pub const CHECKPOINT_BYTES: u64 = 128 << 20;
+/// The disks have their full speed up to a backlog of this part of their data, within these limits. A checkpoint changes nearly every
+/// page of the database's indexes by hash, so each of its blocks gets dearer unless it grows with them. The upper limit bounds what a
+/// restart has to execute again.
+const FREE_DIVISOR: u64 = 4;
+const FREE_BYTES_MIN: u64 = 2 * CHECKPOINT_BYTES;
+const FREE_BYTES_MAX: u64 = 1 << 30;
 /// Their speed just beyond it, in bytes a second. It is halved for each further [`HALVED_BYTES`], down to the least.
 const FIRST_BYTES_PER_S: u64 = 64 << 20;
 const LEAST_BYTES_PER_S: u64 = 1 << 20;
@@ -37,7 +41,7 @@ impl Throttle {
     pub fn note(&mut self, written: Written) {
         let more_bytes = written.bytes.saturating_sub(self.written.bytes);
         self.written = written;
-        self.owed_ns = match written.unstored_bytes.checked_sub(FREE_BYTES) {
+        self.owed_ns = match written.unstored_bytes.checked_sub(free_bytes(written)) {
             None => 0,
             Some(beyond) => {
                 let bytes_per_s = (FIRST_BYTES_PER_S >> (beyond / HALVED_BYTES).min(63)).max(LEAST_BYTES_PER_S);
@@ -79,6 +83,11 @@ impl Throttle {
     }
 }
 
+/// The largest backlog that slows nothing.
+fn free_bytes(written: Written) -> u64 {
+    (written.held_bytes / FREE_DIVISOR).clamp(FREE_BYTES_MIN, FREE_BYTES_MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -87,8 +96,9 @@ mod tests {
 
     /// A guest that writes 200 MiB a second while it may, and checkpoints that store `stores_mib` a second. Returns what the guest has
     /// written after ten minutes, and the largest backlog, in MiB.
-    fn race(stores_mib: u64) -> (u64, u64) {
+    fn race(stores_mib: u64, held_mib: u64) -> (u64, u64) {
         let (mut throttle, mut written) = (Throttle::default(), Written::default());
+        written.held_bytes = held_mib * MIB;
         let (mut paused_until, mut upload, mut largest) = (0, None, 0);
         for ms in 0..600_000 {
             if ms >= paused_until {
@@ -114,10 +124,17 @@ mod tests {
     #[test]
     fn a_guest_settles_at_the_speed_of_its_checkpoints() {
         for stores_mib in [3, 20, 60] {
-            let (written, largest) = race(stores_mib);
+            let (written, largest) = race(stores_mib, 1024);
             assert!(largest < 800, "{stores_mib} MiB/s: a backlog of {largest} MiB");
             assert!(written > 600 * stores_mib * 9 / 10, "{stores_mib} MiB/s: {written} MiB");
         }
-        assert!(race(1000).0 >= 600 * 199, "a fast database slows nothing");
+        assert!(race(1000, 1024).0 >= 600 * 199, "a fast database slows nothing");
+    }
+
+    #[test]
+    fn the_backlog_grows_with_the_disks_up_to_a_limit() {
+        let [small, medium, large, huge] = [1, 2, 4, 1000].map(|gib| race(20, gib << 10).1);
+        assert!(small < medium && medium < large, "{small}, {medium}, {large} MiB");
+        assert!(huge == large && huge < 1500, "{huge} MiB");
     }
 }

@@ -152,6 +152,7 @@ impl RunningGuest {
         let (stored, changes) = (self.guest.cluster_state().stored(), self.guest.machine().disk_changes());
         let since = self.marks.range(stored.unwrap_or_default()..).next();
         Written {
+            held_bytes: self.guest.machine().disks_written_bytes(),
             bytes: changes * BLOCK_BYTES as u64,
             unstored_bytes: since.map_or(0, |(_, mark)| changes - mark.disk_changes()) * BLOCK_BYTES as u64,
             stored,

@@ -151,6 +151,7 @@ fn disks_pause_only_beyond_the_free_backlog_and_only_with_checkpoints() {
     let written = |mib: u64, unstored_mib: u64| {
         Event::Written(Written {
             bytes: mib << 20,
+            held_bytes: 0,
             unstored_bytes: unstored_mib << 20,
             stored: None,
         })

@@ -1,4 +1,4 @@
-//! The figures of [`echo`] and [`flood`], paired with those of another build: `QUORATE_BASELINE=PATH`.
+//! The figures of [`echo`], [`flood`] and the PC, paired with those of another build: `QUORATE_BASELINE=PATH`.
 //!
 //! Each round measures both builds, each on a new cluster, and they take turns at being first. `paired_KEY` and `baseline_KEY` are the
 //! medians of this build and of the other one, and `KEY_ratio` is the median of the rounds' ratios.
@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use harness::lab::Setup;
 
-use crate::{Figures, apart, echo, flood, median, setups};
+use crate::{Figures, apart, echo, flood, median, processor, setups};
 
 const ROUNDS: usize = 5;
 
@@ -18,11 +18,22 @@ const COMPARED: [(&str, f64); 3] = [
     ("flood_log_inputs_per_s", 10.0),
 ];
 
-pub fn measure(figures: &mut Figures) {
+fn program() -> Option<PathBuf> {
     let Some(baseline) = std::env::var_os("QUORATE_BASELINE") else {
-        return println!("  the comparison with another build is left out: QUORATE_BASELINE names none");
+        println!("  the comparison with another build is left out: QUORATE_BASELINE names none");
+        return None;
     };
-    let baseline = std::fs::canonicalize(baseline).expect("QUORATE_BASELINE is the path of a program");
+    Some(std::fs::canonicalize(baseline).expect("QUORATE_BASELINE is the path of a program"))
+}
+
+pub fn measure_pc(figures: &mut Figures) {
+    if let Some(baseline) = program() {
+        processor::compare_pc(&baseline, figures);
+    }
+}
+
+pub fn measure(figures: &mut Figures) {
+    let Some(baseline) = program() else { return };
     let round = |number: usize| {
         if number.is_multiple_of(2) {
             let own = of(None);

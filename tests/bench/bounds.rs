@@ -52,6 +52,11 @@ const BOUNDS: &[(&str, Bound)] = &[
     ("echo_p50_ms_ratio", AtMost(1.1)),
     ("flood_echo_p99_ms_ratio", AtMost(1.25)),
     ("flood_log_inputs_per_s_ratio", AtMost(1.25)),
+    ("x86_baseline_ratio_boot", AtMost(1.05)),
+    ("x86_baseline_ratio_loop", AtMost(1.05)),
+    ("x86_baseline_ratio_fork", AtMost(1.05)),
+    ("x86_baseline_ratio_sha256", AtMost(1.05)),
+    ("x86_baseline_ratio_syscall", AtMost(1.05)),
     // From the settings. Another node takes over before the sequencer's lease ends.
     ("gap_sequencer_streaming_p50_ms", AtMost(LEASE_MS)),
     ("gap_sequencer_silent_streaming_p50_ms", AtMost(LEASE_MS)),

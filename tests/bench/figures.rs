@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `QUORATE_BENCH=echo,gaps` | runs only these of the [`GROUPS`]; the file keeps the figures of the others |
 //! | `QUORATE_BENCH=page` | measures nothing, and writes `docs/figures.md` from the file and `catalogue.txt` |
-//! | `QUORATE_BASELINE=PATH` | names the build that `baseline` compares with |
+//! | `QUORATE_BASELINE=PATH` | names the build that `baseline` and `baseline_pc` compare with |
 //! | `QUORATE_BENCH_RAN_S=600` | lets the guest run for ten minutes before a node has to come back (`rejoin_s`) |
 //! | `QUORATE_BENCH_BUSY_S=3600` | lets `busy` watch for an hour |
 //! | `QUORATE_BENCH_GB=3` | lets the guest of `sizes` write 3 GiB instead of 10, which need 40 GB of disk space |
@@ -72,6 +72,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("frames", frames::measure),
     ("flood", flood::measure),
     ("baseline", baseline::measure),
+    ("baseline_pc", baseline::measure_pc),
     ("answers", answers::measure),
     ("gaps", gaps::measure),
     ("switch", switch::measure),

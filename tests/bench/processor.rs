@@ -2,16 +2,18 @@
 //!
 //! Three nodes share this host's cores, caches and memory, so what is compared with is one of three QEMUs that do.
 
+use std::path::Path;
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use harness::lab::guests::debian_on;
 use harness::lab::{GuestKind, Lab, Setup, built, debian};
 use harness::terminal::Terminal;
+use nix::time::clock_getcpuclockid;
+use nix::unistd::Pid;
 use quorate::demo::debian::{Boot, First, Parts};
 use quorate::demo::topology::{Topology, isolate};
 
-use crate::noise::process_times;
 use crate::qemu::{ARM64, Model, PC, Qemu};
 use crate::turns::{Turn, in_turns};
 use crate::{Figures, apart, median, setups};
@@ -21,11 +23,13 @@ const WORKS: [&str; 4] = ["loop", "fork", "sha256", "syscall"];
 /// Processor seconds of the boot to the shell, and of each work in each round.
 struct Spent {
     boot: f64,
-    works: [[f64; ROUNDS]; WORKS.len()],
+    works: [Vec<f64>; WORKS.len()],
 }
 const ROUNDS: usize = 5;
 /// A boot needs new machines on both sides.
 const BOOT_ROUNDS: usize = 3;
+/// Two builds differ by far less than a build and QEMU.
+const BASELINE_ROUNDS: usize = 21;
 const PROMPT: &str = "quorate# ";
 /// A server's disk on three machines that share two cores.
 const BOOT_TIMEOUT: Duration = Duration::from_secs(600);
@@ -60,7 +64,7 @@ pub fn measure(figures: &mut Figures) {
 /// For each work, the median of the rounds' ratios.
 fn ratios(ours: &Spent, peer: &Spent) -> impl Iterator<Item = (&'static str, f64)> {
     WORKS.into_iter().enumerate().map(move |(index, work)| {
-        let pairs = ours.works[index].iter().zip(peer.works[index]);
+        let pairs = ours.works[index].iter().zip(&peer.works[index]);
         (work, median(pairs.map(|(ours, peer)| ours / peer).collect()))
     })
 }
@@ -99,13 +103,36 @@ pub fn measure_firmware(figures: &mut Figures) {
     figures.add("qemu_ratio_uefi_boot", ours / qemu);
 }
 
+/// The PC of this build over that of `baseline`. Their ratios to QEMU differ by the same factor.
+pub fn compare_pc(baseline: &Path, figures: &mut Figures) {
+    let setups = [None, Some(baseline.to_owned())].map(|program| Setup {
+        guest: GuestKind::PcShell,
+        program,
+        ..setups::firmware()
+    });
+    let of = |setup, turn: &Turn| on_cluster(setup, |terminals, pids| spent(pids, terminals, turn, BASELINE_ROUNDS)).0;
+    let [own, other] = in_turns([&|turn| of(&setups[0], turn), &|turn| of(&setups[1], turn)]);
+    for (work, ratio) in ratios(&own, &other) {
+        figures.add(&format!("x86_baseline_ratio_{work}"), ratio);
+    }
+    let shell = |terminals: &mut [&mut Terminal], pids: &[u32]| boot(pids, terminals, PROMPT);
+    let boots = [(); ROUNDS].map(|()| setups.each_ref().map(|setup| apart(|| on_cluster(setup, shell).0)));
+    println!("  boot, this build and the baseline: {boots:.2?}");
+    let ratio = median(boots.map(|[own, other]| own / other).into());
+    figures.add("x86_baseline_ratio_boot", ratio);
+}
+
 /// A cluster's nodes, on PostgreSQL: all threads of their processes. And the median of the nodes' longest entries, in ms.
 fn replicated<T>(guest: GuestKind, measure: impl FnOnce(&mut [&mut Terminal], &[u32]) -> T) -> (T, f64) {
     let setup = Setup {
         guest,
         ..setups::firmware()
     };
-    let lab = Lab::start_nodes(&setup).expect("the benchmarks need root and PostgreSQL");
+    on_cluster(&setup, measure)
+}
+
+fn on_cluster<T>(setup: &Setup, measure: impl FnOnce(&mut [&mut Terminal], &[u32]) -> T) -> (T, f64) {
+    let lab = Lab::start_nodes(setup).expect("the benchmarks need root and PostgreSQL");
     let running = lab.cluster.running();
     let pids = running
         .iter()
@@ -134,8 +161,8 @@ fn plain<T>(model: Model, parts: &Parts, icount: bool, measure: impl FnOnce(&mut
 /// Processor seconds of one of the processes `pids`, on average, since they were started.
 fn seconds(pids: &[u32]) -> f64 {
     let each = pids.iter().map(|pid| {
-        let [user_s, system_s, ..] = process_times(&pid.to_string());
-        user_s + system_s
+        let clock = clock_getcpuclockid(Pid::from_raw(pid.cast_signed()));
+        Duration::from(clock.and_then(|clock| clock.now()).expect("the process runs")).as_secs_f64()
     });
     each.sum::<f64>() / pids.len() as f64
 }
@@ -149,17 +176,17 @@ fn boot(pids: &[u32], terminals: &mut [&mut Terminal], prompt: &str) -> f64 {
 }
 
 fn works(turn: &Turn) -> impl FnOnce(&mut [&mut Terminal], &[u32]) -> Spent {
-    |terminals, pids| spent(pids, terminals, turn)
+    |terminals, pids| spent(pids, terminals, turn, ROUNDS)
 }
 
 /// Of one of the processes `pids`, on average; what is typed at `terminals` reaches them all.
-fn spent(pids: &[u32], terminals: &mut [&mut Terminal], turn: &Turn) -> Spent {
+fn spent(pids: &[u32], terminals: &mut [&mut Terminal], turn: &Turn, rounds: usize) -> Spent {
     let wait = |terminals: &mut [&mut Terminal], text: &str| {
         terminals.iter_mut().for_each(|terminal| terminal.wait(text));
     };
     let boot = boot(pids, terminals, PROMPT);
     let works = WORKS.map(|work| {
-        let rounds = [(); ROUNDS].map(|()| {
+        let rounds = (0..rounds).map(|_| {
             turn.pass();
             let before = seconds(pids);
             for terminal in terminals.iter_mut() {
@@ -169,6 +196,7 @@ fn spent(pids: &[u32], terminals: &mut [&mut Terminal], turn: &Turn) -> Spent {
             wait(terminals, PROMPT);
             seconds(pids) - before
         });
+        let rounds: Vec<f64> = rounds.collect();
         println!("  {work}: {rounds:.2?}");
         rounds
     });

@@ -142,7 +142,6 @@ impl Postgres {
         writeln!(config, "listen_addresses = '{}'", self.options.listen.join(",")).unwrap();
         writeln!(config, "port = {}", self.port).unwrap();
         writeln!(config, "unix_socket_directories = '{}'", self.socket_folder().display()).unwrap();
-        writeln!(config, "fsync = on\nsynchronous_commit = on\nshared_buffers = 32MB").unwrap();
         for line in &self.options.settings {
             writeln!(config, "{line}").unwrap();
         }

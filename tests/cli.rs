@@ -449,10 +449,10 @@ fn a_running_node_is_asked_through_its_socket() {
     let run = |command: &[&str]| prints(folder.path(), &[command, &["--socket", "a.sock"]].concat());
     let json: serde_json::Value = serde_json::from_str(&run(&["status", "--json"])).expect("JSON");
     assert_eq!(json, serde_json::from_str::<serde_json::Value>(STATUS).expect("JSON"));
-    let table = run(&["status"]);
+    let table = run(&["status"]).split_whitespace().collect::<Vec<_>>().join(" ");
     for word in [
-        "sequencer a, term 2",
-        "not ready: catching up",
+        "role sequencer, sequencer a, term 2",
+        "readiness not ready: catching up",
         "3 malformed",
         "up to 16 at once",
         "writes in 20.4 ms",

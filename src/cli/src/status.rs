@@ -205,14 +205,14 @@ fn show(status: &Status) -> String {
         ),
     );
     row(
-        "role changed",
+        "role",
         format!(
             "{}, sequencer {sequencer}, term {}",
             show_role(status.role),
             status.term
         ),
     );
-    row("readiness changed", show_readiness(status.readiness).to_owned());
+    row("readiness", show_readiness(status.readiness).to_owned());
     show_losses(status, &mut row);
     row(
         "entries",

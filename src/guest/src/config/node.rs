@@ -440,7 +440,7 @@ fn resolve_taps(
             name: tap.name.into_inner(),
             mac: tap
                 .mac
-                .unwrap_or_else(|| Mac::derived_for(nic, "uplink state changed", &cluster.machine, node)),
+                .unwrap_or_else(|| Mac::derived_for(nic, "edge", &cluster.machine, node)),
             announce: tap.announce.map(Spanned::into_inner),
             withdraw_ms: tap.withdraw_ms.unwrap_or(Bounded::new(WITHDRAW_MS)),
             bridge: tap.bridge.map(Spanned::into_inner).or_else(|| network.bridge.clone()),

@@ -86,6 +86,18 @@ fn a_complete_cluster_with_its_defaults() {
     assert_eq!(nat.gateway_mac[0] & 3, 2, "locally administered, individual");
 }
 
+/// Neighbours have these addresses in their tables. They are what version 0.1.0 derives.
+#[test]
+fn derived_mac_addresses_never_change() {
+    let config = node(&inline()).expect("valid");
+    let gateway = Mac(config.cluster.networks[0].translation().expect("nat").gateway_mac);
+    let all = [config.taps[0].mac, config.cluster.guest.macs[0], gateway];
+    assert_eq!(
+        all.map(|mac| mac.to_string()),
+        ["e6:7b:b7:1e:ed:cd", "ca:e8:a8:67:9e:08", "1e:81:45:69:11:2e"]
+    );
+}
+
 #[test]
 fn a_complete_node_with_the_cluster_inside() {
     let config = node(&inline()).expect("valid");

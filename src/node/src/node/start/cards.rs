@@ -69,8 +69,7 @@ fn describe_segment(segment: &mut Segment, config: &Config, nic: usize) {
     let (cluster, network) = (&config.cluster, &config.cluster.networks[nic]);
     // If one node sends everything, all are on its segment.
     segment.is_shared = network.mode == Mode::L2 && policy(network.egress) == Policy::Leader;
-    let edge =
-        |node: &ClusterNode| Mac(config::Mac::derived_for(nic, "uplink state changed", &cluster.machine, &node.name).0);
+    let edge = |node: &ClusterNode| Mac(config::Mac::derived_for(nic, "edge", &cluster.machine, &node.name).0);
     segment.peers = cluster.nodes.iter().map(edge).collect();
     if let Some(nat) = network.translation()
         && let Some(prefix) = routed_prefix(nat, &network.options)

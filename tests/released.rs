@@ -12,6 +12,8 @@
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
+#[path = "released/d552e9f/items.rs"]
+mod items;
 #[path = "released/machines.rs"]
 mod machines;
 #[path = "released/offers.rs"]

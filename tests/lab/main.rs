@@ -15,6 +15,29 @@ use harness::shell::sh;
 /// What the guest makes of its station address (RFC 4291 appendix A).
 const IPV6: &str = "2001:db8:77:0:77:ff:fe00:2";
 
+/// As after somebody has run the node by hand, as root.
+fn check_explains_a_failed_service(lab: &mut Lab) {
+    lab.on(
+        "c",
+        "systemctl stop quorate@door && chown -R root /var/lib/quorate/door/door.copy",
+    );
+    lab.on(
+        "c",
+        "systemctl start --no-block quorate@door; until systemctl is-failed quorate@door; do sleep 0.1; done",
+    );
+    let checked = lab.on("c", "! quorate check --json");
+    let remedy = "chown -R --reference=/var/lib/quorate/door /var/lib/quorate/door";
+    assert!(
+        checked.contains("has failed") && checked.contains(remedy) && !checked.contains("MACHINE"),
+        "{checked}"
+    );
+    lab.on(
+        "c",
+        &format!("{remedy} && systemctl reset-failed quorate@door && systemctl start quorate@door"),
+    );
+    lab.settle();
+}
+
 #[test]
 fn what_happens_to_hosts() {
     let Some(mut lab) = Lab::start(Layout::Anycast) else {
@@ -26,6 +49,13 @@ fn what_happens_to_hosts() {
         checked.contains("203.0.113.10") && checked.contains("BIRD announces") && !checked.contains("WRONG"),
         "{checked}"
     );
+
+    let journal = lab.on("a", "journalctl -u quorate@door");
+    assert!(
+        !journal.contains("another cluster key"),
+        "a check is no peer: {journal}"
+    );
+    check_explains_a_failed_service(&mut lab);
 
     let task = "/proc/$(systemctl show -p MainPID --value quorate@door)/task";
     let filters = format!("for task in {task}/*; do echo $(cat $task/comm; grep Seccomp_filters $task/status); done");

@@ -210,7 +210,7 @@ fn the_program_explains_entries() {
         "ends at 2026-11-28T07:00:00.080000000Z, 2.000 ms after its predecessor",
         "grants 500000 instructions in 2.000 ms: 250.000 MIPS",
         "bytes in the database, 1 input:",
-        "serial from node 0 \"a\" (1.1), 7 bytes\n    typed at serial port 0: \"uptime\\r\"",
+        "serial from node a (1.1), 7 bytes\n    typed at serial port 0: \"uptime\\r\"",
     ] {
         assert!(typed.contains(word), "{typed} holds {word:?}");
     }

@@ -3,6 +3,7 @@
 
 pub(super) mod recovery;
 mod segment;
+mod service;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
@@ -53,14 +54,27 @@ pub(super) fn check(arguments: &CheckArgs, config: &Config) -> Result<(), Failur
     let status = admin::client::status(&config.admin.socket);
     let status = status.as_ref();
     let mut findings = vec![node(status)];
+    if status.is_err() {
+        findings.extend(service::failure(config));
+    }
+    findings.extend(service::ownership(config));
     findings.extend(status.ok().and_then(recovery::checkpoint));
     findings.extend(status.ok().and_then(recovery::copy));
-    findings.extend(recovery::standing(config, arguments.time_limit));
+    let standing = recovery::standing(config, arguments.time_limit);
+    let needs_recovery = standing.as_ref().is_some_and(|it| it.verdict == Verdict::Wrong);
+    findings.extend(standing);
     findings.extend(interfaces(config));
     findings.extend(ways_to_guest(config, status.ok()));
     findings.extend(room(config, status.is_ok()));
     findings.extend(database(config, arguments.time_limit));
     findings.extend(peers(config, status.ok()));
+    for Finding { remedy, .. } in &mut findings {
+        *remedy = remedy.replace("@MACHINE", &format!("@{}", config.cluster.machine));
+        // A recovery creates the tables, too.
+        if needs_recovery && remedy.contains("db migrate") {
+            *remedy = "run `quorate db recover` first".to_owned();
+        }
+    }
     if arguments.json {
         print_json(&findings)?;
     } else {
@@ -70,7 +84,7 @@ pub(super) fn check(arguments: &CheckArgs, config: &Config) -> Result<(), Failur
         0 => Ok(()),
         count => Err(Failure::new(
             Exit::Config,
-            format!("{count} checks failed"),
+            format!("{count} of the checks failed"),
             "see the last column",
         )),
     }

@@ -176,7 +176,7 @@ impl From<AdminError> for Failure {
             AdminError::NotRunning(_) => Failure::new(
                 Exit::Temporary,
                 what,
-                "start it with `quorate run`, or name its socket with --socket",
+                "start it with `systemctl start quorate@MACHINE` (without the package: `quorate run`), or name its socket with --socket",
             ),
             AdminError::Io { error, .. } => Failure::io(
                 error,

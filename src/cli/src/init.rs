@@ -278,8 +278,8 @@ fn explain_key(config: &Config, node: &str, key: PublicKey) -> String {
     };
     format!(
         "\n{node} gets a new key, which the other nodes must know first. This host's cluster.toml has it. {edit}\
-         Then run `systemctl restart quorate@{machine}` on these hosts, one after the other. An hour after {node} has joined, remove \
-         its old key everywhere.\n"
+         Then run `systemctl restart quorate@{machine}` on every host but {node}, one after the other. An hour after {node} has joined, \
+         remove its old key everywhere.\n"
     )
 }
 
@@ -503,7 +503,8 @@ impl From<InstallError> for Failure {
         match error {
             InstallError::Exists(folder) => {
                 let fix = format!(
-                    "choose another name; to set up this machine again, stop its node and remove {}",
+                    "choose another name; to set up this machine again, stop its nodes, run `quorate db remove` for NAME or NAME/files, \
+                     and remove {}",
                     folder.display()
                 );
                 Failure::new(Exit::Config, what, fix)

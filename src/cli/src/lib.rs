@@ -55,10 +55,10 @@ use crate::install::SETTINGS;
 #[command(name = "quorate", version = quorate_host::build::version().as_str(), max_term_width = 100)]
 struct Cli {
     /// This node's settings file [default: /etc/quorate/node.toml, or node.toml of the machine]
-    #[arg(long, short, global = true, value_name = "FILE")]
+    #[arg(long, short, global = true, help_heading = "Global options", value_name = "FILE")]
     config: Option<PathBuf>,
     /// The machine; its settings are in /etc/quorate/NAME [default: the only machine on this host]
-    #[arg(long, short, global = true, value_name = "NAME")]
+    #[arg(long, short, global = true, help_heading = "Global options", value_name = "NAME")]
     machine: Option<String>,
     #[command(subcommand)]
     command: Command,

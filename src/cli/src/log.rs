@@ -278,7 +278,7 @@ pub(super) fn findings_table(findings: &[Finding]) -> String {
     for finding in findings {
         let verdict = match finding.verdict {
             Verdict::Good => "good",
-            Verdict::Look => "look",
+            Verdict::Look => "warning",
             Verdict::Wrong => "WRONG",
             Verdict::Unknown => "unknown",
         };
@@ -320,7 +320,7 @@ async fn tail(target: &Target, lines: u32, follow: bool, json: bool) -> Result<(
         let rows = log.tail(from, PAGE).await?;
         let quiet = rows.is_empty();
         for row in &rows {
-            before = Some(print_row(row, before, json)?);
+            before = Some(print_row(row, before, &target.nodes, json)?);
             from = row.index.next();
         }
         match (quiet, follow) {
@@ -355,13 +355,13 @@ async fn show(target: &Target, index: Index, json: bool) -> Result<(), Failure> 
 }
 
 /// Prints an entry; returns the agreed time at its end.
-fn print_row(row: &Row, before: Option<AgreedTime>, json: bool) -> Result<AgreedTime, Failure> {
+fn print_row(row: &Row, before: Option<AgreedTime>, nodes: &[String], json: bool) -> Result<AgreedTime, Failure> {
     let entry = decode(row)?;
     let described = describe(&entry, before);
     let text = if json {
         serde_json::to_string(&described).expect("a description has string keys and no custom code")
     } else {
-        described.to_string()
+        described.with_names(nodes).to_string()
     };
     print(format!("{text}\n").as_bytes())?;
     Ok(entry.grant.until)

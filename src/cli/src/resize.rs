@@ -105,7 +105,7 @@ fn cannot_change(status: &Status, what: &str, key: &str) -> Failure {
         _ => Failure::new(
             Exit::Config,
             format!("the {what} of this guest cannot change"),
-            format!("{key} must be set in [guest] when the machine is created"),
+            format!("{key} must be set in [guest] when the machine is created, and its board must allow that"),
         ),
     }
 }

@@ -7,11 +7,12 @@ use std::io::{self, IsTerminal};
 use clap::Args;
 use comfy_table::Table;
 use quorate_guest::config::{Cluster, Config, Detect};
+use quorate_guest::explain::rfc3339;
 use quorate_node::admin::{
     CheckpointStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Process,
     Status, StoppedMachine, unword,
 };
-use quorate_protocol::log::LogError;
+use quorate_protocol::log::{AgreedTime, LogError};
 use quorate_protocol::replica::Readiness;
 use quorate_store::Store as _;
 use quorate_store::heartbeats::{Heartbeats as _, Seen};
@@ -224,9 +225,9 @@ fn show(status: &Status) -> String {
     row(
         "guest",
         format!(
-            "{}, agreed time {} ms",
+            "{}, agreed time {}",
             status.activity,
-            status.agreed_time_ns / 1_000_000
+            rfc3339(AgreedTime(status.agreed_time_ns))
         ),
     );
     if let Some(cpus) = status.cpus {

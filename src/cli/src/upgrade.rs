@@ -103,7 +103,12 @@ impl Upgrade<'_> {
             Err(AdminError::Refused(why)) if is_switch => Err(Failure::new(
                 Exit::Temporary,
                 format!("no switch to version {}: {why}", self.version),
-                format!("run `quorate upgrade --try {}`, and follow its advice", self.version),
+                match status(&self.socket) {
+                    Ok(now) if now.trial.is_none() && now.version.as_ref() == Some(&self.version) => {
+                        "the machine already runs this version: install a newer package first".to_owned()
+                    }
+                    _ => format!("run `quorate upgrade --try {}`, and follow its advice", self.version),
+                },
             )),
             result => Ok(result?),
         }
@@ -173,7 +178,7 @@ impl Upgrade<'_> {
             Finding::Missing => (
                 Exit::Config,
                 "is not installed on every ready node",
-                "install its package there, and try again",
+                "install its package there, and try again; or run `quorate upgrade --cancel`",
             ),
             Finding::NoRoom => (
                 Exit::Temporary,

@@ -14,6 +14,8 @@ pub(super) fn floating(config: &Config, floating: &Floating, address: IpAddr, st
     let (about, interface) = (format!("floating address {address}"), &floating.interface);
     let found = |found: String, verdict, remedy| Finding::new(&about, found, verdict, remedy);
     let name = &interface.name;
+    // Without its log, a node neither answers nor knows who does.
+    let status = status.filter(|status| status.store_available && status.behind.is_none());
     if status.is_some_and(|status| !status.edge.responder) {
         let remedy =
             "`systemctl start quorate-lan@MACHINE`; without systemd, run `quorate lan` as root beside the node";

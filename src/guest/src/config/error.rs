@@ -120,7 +120,7 @@ impl Source {
         let text = read_bounded(path).map_err(|error| ConfigError::Read {
             file: path.to_owned(),
             error,
-            fix: "give the path of a readable settings file with --config",
+            fix: "name the machine with --machine, or its node.toml with --config; `quorate init` and `quorate join` create them",
         })?;
         Ok(Source {
             path: path.to_owned(),

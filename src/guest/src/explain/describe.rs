@@ -137,6 +137,17 @@ fn at_index(index: Index, digest: &[u8; 32]) -> String {
 
 impl fmt::Display for Described {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.show(to, &[])
+    }
+}
+
+impl Described {
+    /// Its text, in which the origins of inputs have the names of `nodes`.
+    pub fn with_names(&self, nodes: &[String]) -> impl fmt::Display {
+        fmt::from_fn(|to| self.show(to, nodes))
+    }
+
+    fn show(&self, to: &mut fmt::Formatter<'_>, nodes: &[String]) -> fmt::Result {
         write!(to, "{} term {} chain {}", self.index, self.term, &self.chain[..12])?;
         if let Some(config) = &self.config {
             write!(to, ", genesis of {}", &config[..12])?;
@@ -151,20 +162,36 @@ impl fmt::Display for Described {
             self.until_ns / 1_000_000_000,
             self.until_ns % 1_000_000_000
         )?;
-        self.inputs.iter().try_for_each(|input| write!(to, "\n  {input}"))
+        self.inputs.iter().try_for_each(|input| {
+            write!(to, "\n  ")?;
+            input.show(to, nodes.get(usize::from(input.origin)))
+        })
     }
 }
 
 impl fmt::Display for DescribedInput {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.show(to, None)
+    }
+}
+
+impl DescribedInput {
+    /// Kind, origin and size.
+    pub(super) fn show_head(&self, to: &mut fmt::Formatter<'_>, node: Option<&String>) -> fmt::Result {
+        let node = node.cloned().unwrap_or_else(|| self.origin.to_string());
         write!(
             to,
-            "{} from node {} ({}.{})",
-            self.kind, self.origin, self.incarnation, self.sequence
+            "{} from node {node} ({}.{})",
+            self.kind, self.incarnation, self.sequence
         )?;
-        if self.bytes > 0 {
-            write!(to, ", {} bytes", self.bytes)?;
+        match self.bytes {
+            0 => Ok(()),
+            bytes => write!(to, ", {bytes} bytes"),
         }
+    }
+
+    fn show(&self, to: &mut fmt::Formatter<'_>, node: Option<&String>) -> fmt::Result {
+        self.show_head(to, node)?;
         if self.detail.is_empty() {
             Ok(())
         } else {

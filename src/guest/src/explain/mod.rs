@@ -139,7 +139,7 @@ impl fmt::Display for Explained {
         let entry = &self.described;
         writeln!(to, "entry {} of term {}, id {}", entry.index, entry.term, entry.id)?;
         writeln!(to, "  chain    {}", entry.chain)?;
-        writeln!(to, "  built on {}", entry.previous)?;
+        writeln!(to, "  previous {}", entry.previous)?;
         if let Some(config) = &entry.config {
             writeln!(to, "  genesis: the machine is powered on; settings {config}")?;
         }
@@ -169,14 +169,7 @@ impl fmt::Display for Explained {
 }
 
 fn show_input(to: &mut fmt::Formatter<'_>, input: &DescribedInput, meaning: &Meaning) -> fmt::Result {
-    write!(to, "{} from node {}", input.kind, input.origin)?;
-    if let Some(node) = &meaning.node {
-        write!(to, " \"{node}\"")?;
-    }
-    write!(to, " ({}.{})", input.incarnation, input.sequence)?;
-    if input.bytes > 0 {
-        write!(to, ", {} bytes", input.bytes)?;
-    }
+    input.show_head(to, meaning.node.as_ref())?;
     write!(to, "\n    {}", meaning.text)
 }
 
@@ -231,16 +224,16 @@ mod test {
         assert_eq!(
             explained.to_string(),
             format!(
-                "entry 1 of term 5, id 00000000-0000-0000-0000-000000000001\n  chain    {}\n  built on {}\n  \
+                "entry 1 of term 5, id 00000000-0000-0000-0000-000000000001\n  chain    {}\n  previous {}\n  \
                  ends at 2026-11-28T07:00:00.001500000Z, 1.500 ms after its predecessor\n  \
                  grants 500000 instructions in 1.500 ms: 333.333 MIPS\n  143 bytes in the database, 6 inputs:\n  \
-                 frame from node 2 \"c\" (3.1), 10 bytes\n    \
+                 frame from node c (3.1), 10 bytes\n    \
                  not readable: {}\n  \
-                 serial from node 2 \"c\" (3.2), 4 bytes\n    typed at serial port 1: \"hi\\n\\x1b\"\n  \
-                 button from node 2 \"c\" (3.3)\n    the board's button \"reset\"\n  \
-                 membership from node 2 \"c\" (3.4)\n    from here on, the guest's packets are sent by a, c\n  \
-                 membership from node 2 \"c\" (3.5)\n    from here on, no node sends the guest's packets\n  \
-                 real-time from node 2 \"c\" (3.6)\n    real time is 1.500 ms behind the guest's: the gateway says \
+                 serial from node c (3.2), 4 bytes\n    typed at serial port 1: \"hi\\n\\x1b\"\n  \
+                 button from node c (3.3)\n    the board's button \"reset\"\n  \
+                 membership from node c (3.4)\n    from here on, the guest's packets are sent by a, c\n  \
+                 membership from node c (3.5)\n    from here on, no node sends the guest's packets\n  \
+                 real-time from node c (3.6)\n    real time is 1.500 ms behind the guest's: the gateway says \
                  so to guests that ask it",
                 hex::encode(entry.chain.0),
                 hex::encode(genesis.chain.0),

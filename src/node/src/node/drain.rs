@@ -212,7 +212,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                     warn!("no other node is ready any more: this node is back in service");
                     self.undrain()?;
                 } else if gone || late {
-                    info!(listed = !gone, "drained");
+                    info!(handed_over = gone, "drained");
                     self.drain.stage = Stage::Drained;
                     self.drain.wait();
                     self.set_carrier(false);

@@ -393,12 +393,10 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     fn peer(&mut self, event: PeerEvent) -> Result<(), Stop> {
         let event = match event {
             PeerEvent::Up(node) => {
-                info!(node = %self.admin.node_name(node), "peer link up");
                 self.known.hear(self.peers.addresses());
                 Event::PeerUp(node)
             }
             PeerEvent::Down(node) => {
-                warn!(node = %self.admin.node_name(node), "peer link down");
                 self.executor.hurry(); // its connections may come here
                 Event::PeerDown(node)
             }
@@ -484,8 +482,8 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         }
         self.edge_fit = fit;
         match fit {
-            true => info!(fit, "the uplink and the TAPs are up"),
-            false => info!(fit, "an uplink or a TAP is down"),
+            true => info!("the uplink and the TAPs are up"),
+            false => info!("an uplink or a TAP is down"),
         }
         self.handle(Event::Edge { fit })
     }

@@ -198,7 +198,7 @@ impl Shared {
             HandshakeError::TimedOut => count(&self.counters.handshakes_timed_out),
             _ => count(&self.counters.handshakes_failed),
         }
-        if self.complaints.due(address.ip()) {
+        if !matches!(error, HandshakeError::Probe) && self.complaints.due(address.ip()) {
             tracing::warn!(%address, %error, "no peer link (logged at most once a minute for each address)");
         }
     }
@@ -310,6 +310,9 @@ async fn admit(
 ) {
     let handshake = async {
         tune(&stream)?;
+        if stream.peek(&mut [0]).await? == 0 {
+            return Err(HandshakeError::Probe);
+        }
         handshake::respond(stream, &shared.config, |hello| shared.judge(hello, None)).await
     };
     let outcome = timeout(HANDSHAKE_MAX, handshake)
@@ -436,7 +439,7 @@ async fn serve(shared: &Shared, channel: Channel, hello: &Hello, events: &mpsc::
         Ended::Garbled(_) => count(&shared.counters.links_garbled),
         Ended::Closed(_) | Ended::Shutdown => {}
     }
-    tracing::info!(peer = %shared.name(node), reason = %ended, "peer link down");
+    tracing::warn!(peer = %shared.name(node), reason = %ended, "peer link down");
     // Fails only when the node shuts down.
     let _ = events.send(PeerEvent::Down(node)).await;
 }

@@ -103,6 +103,9 @@ pub(super) enum HandshakeError {
     Connect(io::Error),
     #[error("closed during the handshake ({0}); the other node may have another cluster key, machine name or version")]
     Io(#[from] io::Error),
+    /// `quorate check` and monitoring systems only test whether the port is open.
+    #[error("closed before its first byte")]
+    Probe,
     #[error("authentication failed: not a quorate node, or a different protocol version, machine or cluster key")]
     NotAuthenticated,
     #[error("after authentication: {0}")]

@@ -1,0 +1,28 @@
+//! Why systemd cannot run the node.
+
+use std::os::unix::fs::MetadataExt;
+
+use quorate_guest::config::Config;
+use quorate_guest::copy::Directory;
+use quorate_store::{Finding, Verdict};
+
+use super::output;
+
+/// A node that was stopped is no fault, but one whose service has failed is.
+pub(super) fn failure(config: &Config) -> Option<Finding> {
+    let unit = format!("quorate@{}", config.cluster.machine);
+    output("systemctl", &["is-failed", "--", &unit])?;
+    let remedy = format!("`journalctl -u {unit}` says why; correct that, and run `systemctl start {unit}`");
+    Some(Finding::new("service", "has failed", Verdict::Wrong, &remedy))
+}
+
+/// A node that root has run by hand leaves files that the service's user cannot write.
+pub(super) fn ownership(config: &Config) -> Option<Finding> {
+    let (path, machine) = (config.state_dir.display(), &config.cluster.machine);
+    let owner = config.state_dir.metadata().ok()?.uid();
+    let copy = Directory::of(&config.state_dir, machine);
+    (owner != 0 && copy.path().metadata().ok()?.uid() != owner).then(|| {
+        let remedy = format!("stop the node, and run `chown -R --reference={path} {path}`");
+        Finding::new("copy", "belongs to another user than state_dir", Verdict::Look, &remedy)
+    })
+}

@@ -60,6 +60,10 @@ impl Station {
                 Ok(length) if vlan::id(&frame[..length]) == Some(VLAN) && wanted(&frame[..length]) => {
                     return start.elapsed();
                 }
+                // After some seconds, the guest forgets a neighbour that does not answer.
+                Ok(length) if frame[..length].get(16..26) == Some(&[8, 6, 0, 1, 8, 0, 6, 4, 0, ARP_REQUEST]) => {
+                    self.tap.send(&vlan::tagged(&arp(ARP_REPLY, self.guest), VLAN)).unwrap();
+                }
                 Ok(_) => {}
                 Err(_) => std::thread::sleep(Duration::from_millis(1)),
             }
@@ -69,13 +73,10 @@ impl Station {
 
     /// Asks for the guest's station address, as everybody does first.
     fn resolve(&self) {
-        let mut question = Mac::BROADCAST.0.to_vec();
-        question.extend(HOST_MAC.0);
-        question.extend([8, 6, 0, 1, 8, 0, 6, 4, 0, 1]); // ARP: who has
-        question.extend(HOST_MAC.0.into_iter().chain(STATION.octets()));
-        question.extend([0; 6].into_iter().chain(GUEST.octets()));
         let guest = self.guest.0;
-        self.ask(&question, |frame| frame[6..12] == guest && frame[16..18] == [8, 6]);
+        self.ask(&arp(ARP_REQUEST, Mac::BROADCAST), |frame| {
+            frame[6..12] == guest && frame[16..18] == [8, 6]
+        });
     }
 
     fn ping(&self, number: u16, bytes: usize) -> Duration {
@@ -93,6 +94,23 @@ impl Station {
             answer.starts_with(&[0, 0]) && answer[4..8] == question[38..42] && answer[8..] == payload
         })
     }
+}
+
+const ARP_REQUEST: u8 = 1;
+const ARP_REPLY: u8 = 2;
+
+fn arp(operation: u8, to: Mac) -> Vec<u8> {
+    let head = [8, 6, 0, 1, 8, 0, 6, 4, 0, operation];
+    [
+        &to.0[..],
+        &HOST_MAC.0,
+        &head,
+        &HOST_MAC.0,
+        &STATION.octets(),
+        &to.0,
+        &GUEST.octets(),
+    ]
+    .concat()
 }
 
 #[test]

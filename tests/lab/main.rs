@@ -44,17 +44,19 @@ fn what_happens_to_hosts() {
         return;
     };
     eprintln!("installed after {:?}", lab.installed_after);
+    let warnings = |lab: &Lab| {
+        lab.on("a", "journalctl -u quorate@door")
+            .matches("no peer link")
+            .count()
+    };
+    let before = warnings(&lab);
     let checked = lab.on("b", "quorate check");
     assert!(
         checked.contains("203.0.113.10") && checked.contains("BIRD announces") && !checked.contains("WRONG"),
         "{checked}"
     );
 
-    let journal = lab.on("a", "journalctl -u quorate@door");
-    assert!(
-        !journal.contains("another cluster key"),
-        "a check is no peer: {journal}"
-    );
+    assert_eq!(warnings(&lab), before, "a check was taken for a peer");
     check_explains_a_failed_service(&mut lab);
 
     let task = "/proc/$(systemctl show -p MainPID --value quorate@door)/task";

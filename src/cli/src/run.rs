@@ -128,9 +128,7 @@ impl From<NodeError> for Failure {
             ),
             NodeError::Tap(netbridge::TapError::InUse { .. }) => Failure::new(Exit::Temporary, what, ""),
             NodeError::Tap(_) => Failure::new(Exit::Permission, what, ""),
-            NodeError::Io { error, .. } => {
-                Failure::io(&error, what, "`quorate check` examines this host and state_dir")
-            }
+            NodeError::Io { error, .. } => Failure::io(&error, what, "run `quorate check` on this host"),
             NodeError::Evicted(_) => Failure::new(
                 Exit::Divergence,
                 what,

@@ -93,7 +93,7 @@ fn linux_gets_a_disk_and_a_card(kind: GuestKind, guest_extra: &'static str) {
         lab.edit(index, "node.toml", tap);
     }
     let said = lab.apply();
-    assert!(said.contains(": new, 1 MiB\ncard 1: new, "), "{said}");
+    assert!(said.contains(": new, 1 MiB\nNIC 1: new, "), "{said}");
 
     // The commands that it prints are the ones that work.
     let mut shell = Terminal::open(&lab, 1);

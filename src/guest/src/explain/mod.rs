@@ -233,8 +233,8 @@ mod test {
                  button from node c (3.3)\n    the board's button \"reset\"\n  \
                  membership from node c (3.4)\n    from here on, the guest's packets are sent by a, c\n  \
                  membership from node c (3.5)\n    from here on, no node sends the guest's packets\n  \
-                 real-time from node c (3.6)\n    real time is 1.500 ms behind the guest's: the gateway says \
-                 so to guests that ask it",
+                 real-time from node c (3.6)\n    real time is 1.500 ms behind the guest's clock: the gateway reports \
+                 this to guests that ask",
                 hex::encode(entry.chain.0),
                 hex::encode(genesis.chain.0),
                 packet(&[0; 10]).trim_start_matches("not readable: "),

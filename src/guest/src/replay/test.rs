@@ -120,7 +120,7 @@ fn a_source_gives_what_follows_and_nothing_else() {
     *row.entry.last_mut().unwrap() ^= 1;
     log.overwrite(row);
     let error = source(&log).after(&entries[4]).unwrap_err().to_string();
-    assert!(error.starts_with("entry 5 is damaged: checksum"), "{error}");
+    assert!(error.starts_with("entry 5 is damaged: the checksum"), "{error}");
     let grant = entries[5].grant;
     let other = Entry::after(&entries[3], Term(1), 77, vec![], grant);
     let moved = Entry {

@@ -131,7 +131,7 @@ fn a_change_is_the_same_twice_and_after_every_cut() {
     let (wanted, cloud_init) = (new.wants(&whole), lengths(&whole)[1]);
     let lines = behind.device_config().unwrap().changes_to(&wanted).unwrap().join("\n");
     let expected = "disk 0: size_mb from 1 MiB to 3 MiB\ndisk 0: written_max_mb from 2 MiB to no limit\ndisk 2: new, 1 MiB\n\
-                    card 0: forward from [udp/7] to [udp/9]\ncard 1: new, ";
+                    NIC 0: forward from [udp/7] to [udp/9]\nNIC 1: new, ";
     assert!(lines.starts_with(expected), "{lines}");
 
     let mut log = vec![story.entry(vec![datagram(7), datagram(9), datagram(9)])];

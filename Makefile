@@ -82,8 +82,8 @@ test-all: test guest-debian guest-pc guest-micropython clients
 	$(TEST) $(addprefix --test ,$(LONG)) $(CLUSTERS) $(addprefix --skip ,$(MAIN_JOB))
 
 bench: guests guest-debian clients
-	$(CARGO) bench --bench figures
-	QUORATE_SEEDS=2000 $(CARGO) test --release -p simulation seeds_ -- --nocapture
+	$(CARGO) bench --workspace --bench figures
+	$(if $(QUORATE_BENCH),,QUORATE_SEEDS=2000 $(CARGO) test $(ALL) --test simulation seeds_ -- --nocapture)
 
 check: install-lint
 	tests/lint/run
@@ -97,18 +97,18 @@ package: install-build web
 	@systemd/build-deb target/release/quorate target/package
 
 lab: guests install-test package
-	@QUORATE_LAB=$(LAB) $(CARGO) test --release --quiet --test lab -- --ignored --exact play --nocapture
+	@QUORATE_LAB=$(LAB) $(CARGO) test $(ALL) --quiet --test lab -- --ignored --exact play --nocapture
 
 soak: web guests guest-debian guest-pc guest-images clients install-soak
 	tests/guests/debian/build --board pc-x86-64
 	tests/arm64-host
 	tests/fuzz/run $(FUZZ)
-	$(CARGO) test --release -p machine --test systems -- --ignored
-	QUORATE_SEEDS=100 $(CARGO) test --release -p nat --test linux
-	$(CARGO) test --release --test firmware --test log -- --ignored --skip the_database_given
-	$(CARGO) test --release --test lab -- --ignored --test-threads=1 browser_console a_switch_under_systemd one_switch::
-	QUORATE_SEEDS=$(SEEDS) $(CARGO) test --release -p simulation -- --nocapture
-	QUORATE_ROUNDS=$(ROUNDS) $(CARGO) test --release --test end_to_end -- --nocapture --test-threads=1 --include-ignored \
+	$(CARGO) test $(ALL) --test systems -- --ignored
+	QUORATE_SEEDS=100 $(CARGO) test $(ALL) --test linux
+	$(CARGO) test $(ALL) --test firmware --test log -- --ignored --skip the_database_given
+	$(CARGO) test $(ALL) --test lab -- --ignored --test-threads=1 browser_console a_switch_under_systemd one_switch::
+	QUORATE_SEEDS=$(SEEDS) $(CARGO) test $(ALL) --test simulation -- --nocapture
+	QUORATE_ROUNDS=$(ROUNDS) $(CARGO) test $(ALL) --test end_to_end -- --nocapture --test-threads=1 --include-ignored \
 		kills_in_a_row the_office every_fault every_primary screen images upgrade:: release:: change:: switch:: programs:: pgbench \
 		the_clock_is_right a_clock_is_set sequencer_killed_on_postgres the_table_says with_wrong_memory cargo_install_from_git
 

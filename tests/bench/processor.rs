@@ -105,6 +105,7 @@ pub fn measure_firmware(figures: &mut Figures) {
 
 /// The PC of this build over that of `baseline`. Their ratios to QEMU differ by the same factor.
 pub fn compare_pc(baseline: &Path, figures: &mut Figures) {
+    debian_on("pc-x86-64"); // a cluster's namespace cannot fetch its packages
     let setups = [None, Some(baseline.to_owned())].map(|program| Setup {
         guest: GuestKind::PcShell,
         program,

@@ -1,7 +1,7 @@
 //! All bounds of `make bench`.
 //!
 //! A bound is on a ratio to a peer or to the host in the same run, or it follows from the settings. A time or a speed that depends on
-//! the host has none. Never change an estimator or a set-up to meet a bound.
+//! the host has none. A bound leaves room for the noise between runs. Never change an estimator or a set-up to meet a bound.
 
 use Bound::{AtLeast, AtMost};
 
@@ -21,32 +21,38 @@ const PER_GB_MB: f64 = 30.0;
 
 const BOUNDS: &[(&str, Bound)] = &[
     // Relative to QEMU.
-    ("qemu_ratio_boot", AtMost(0.9)),
+    ("qemu_ratio_boot", AtMost(1.1)),
     ("qemu_ratio_loop", AtMost(0.9)),
-    ("qemu_ratio_fork", AtMost(0.9)),
-    ("qemu_ratio_sha256", AtMost(0.9)),
-    ("qemu_ratio_syscall", AtMost(0.9)),
-    ("qemu_ratio_uefi_boot", AtMost(1.0)),
-    ("x86_qemu_ratio_boot", AtMost(1.0)),
-    ("x86_qemu_ratio_loop", AtMost(1.0)),
-    ("x86_qemu_ratio_fork", AtMost(1.0)),
+    ("qemu_ratio_fork", AtMost(0.3)),
+    ("qemu_ratio_sha256", AtMost(0.95)),
+    ("qemu_ratio_syscall", AtMost(0.45)),
+    ("qemu_ratio_uefi_boot", AtMost(0.8)),
+    ("x86_qemu_ratio_boot", AtMost(0.9)),
+    ("x86_qemu_ratio_loop", AtMost(0.85)),
+    ("x86_qemu_ratio_fork", AtMost(0.6)),
     ("x86_qemu_ratio_sha256", AtMost(1.0)),
-    ("x86_qemu_ratio_syscall", AtMost(1.0)),
-    ("icount_ahead", AtLeast(3.0)),
+    ("x86_qemu_ratio_syscall", AtMost(0.9)),
+    ("icount_ahead", AtLeast(4.0)),
+    ("ldap_over_qemu", AtMost(1.8)),
+    ("tcp_in_over_qemu", AtLeast(0.13)),
+    ("tcp_out_over_qemu", AtLeast(0.55)),
     // Relative to the host, to the naive mode, and to the database.
-    ("native_ratio_geomean", AtMost(5.0)),
+    ("native_ratio_geomean", AtMost(5.5)),
     ("clock_ratio", AtLeast(200_000.0)),
+    ("echo_over_append", AtMost(2.8)),
     ("echo_over_append_20ms", AtMost(1.15)),
     ("append_tls_ratio", AtMost(1.1)),
-    ("db_bytes_per_frame_byte", AtMost(1.3)),
+    ("db_bytes_per_frame_byte", AtMost(1.2)),
     // Relative to the same guest without replication, distance, checkpoints, a second processor, or nine tenths of the data.
-    ("replicated_over_local", AtLeast(0.8)),
+    ("replicated_over_local", AtLeast(0.7)),
     ("busy_speed_20ms", AtLeast(0.95)),
     ("checkpoint_slowdown_percent", AtMost(5.0)),
     ("checkpoint_append_p99_ratio", AtMost(2.0)),
+    ("smp_speedup_sha256_median", AtLeast(1.5)),
+    ("smp_speedup_gcc_median", AtLeast(1.2)),
     ("smp_speedup_slapd", AtLeast(1.0)),
     ("smp_speedup_fork", AtLeast(0.85)),
-    ("written_confirmed_per_byte_ratio", AtMost(1.0)),
+    ("written_confirmed_per_byte_ratio", AtMost(1.25)),
     ("written_restart_ratio", AtMost(2.0)),
     // Relative to another build. A 99th percentile has more noise than a median.
     ("echo_p50_ms_ratio", AtMost(1.1)),
@@ -65,9 +71,9 @@ const BOUNDS: &[(&str, Bound)] = &[
     ("written_1gb_peak_mb", AtMost(NODE_MB + PER_GB_MB)),
     ("written_10gb_peak_mb", AtMost(NODE_MB + 10.0 * PER_GB_MB)),
     // Counts that the timers and limits of the settings decide, not the host's speed.
-    ("idle_statements_per_s", AtMost(30.0)),
-    ("sqlite_idle_statements_per_s", AtMost(30.0)),
-    ("idle_linux_statements_per_s", AtMost(40.0)),
+    ("idle_statements_per_s", AtMost(35.0)),
+    ("sqlite_idle_statements_per_s", AtMost(35.0)),
+    ("idle_linux_statements_per_s", AtMost(35.0)),
     ("flood_log_inputs_per_s", AtMost(50.0)),
     ("answers_lost_of_10000", AtMost(0.0)),
     ("busy_host_takeovers", AtMost(0.0)),

@@ -160,8 +160,16 @@ fn may_fault_otherwise(case: &Case, ours: &State, host: &State) -> bool {
     let is_split = vectors == [PAGE_FAULT; 2]
         && ours.word(state::ADDRESS) == CODE.end
         && CODE.contains(&host.word(state::ADDRESS));
+    // Neither operand of a comparison can be read. Processors that speed REPE CMPSB up begin with the other one.
+    let is_other_operand = faulted.mnemonic() == Mnemonic::Cmpsb
+        && faulted.has_repe_prefix()
+        && vectors.iter().all(of_memory)
+        && (are_two || ours.word(state::ADDRESS) != host.word(state::ADDRESS))
+        && ours.word(state::RIP) == faulted.ip()
+        && ours.word(state::REGISTERS + 8) as u16 == host.word(state::REGISTERS + 8) as u16;
     // Or a call has no room on the stack, and its target is no address; or the x87's environment is accessed in parts.
     is_split
+        || is_other_operand
         || are_two
             && (wraps
                 || is_far(faulted)

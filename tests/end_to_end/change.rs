@@ -143,7 +143,6 @@ fn linux_gets_a_disk_and_a_card(kind: GuestKind, guest_extra: &'static str) {
 }
 
 #[test]
-#[ignore = "make soak"]
 fn linux_with_two_processors_gets_a_disk_and_a_card() {
     linux_gets_a_disk_and_a_card(GuestKind::Shell, "cpus = 2\n");
 }

@@ -116,7 +116,6 @@ fn the_directory_survives_every_fault() {
 }
 
 #[test]
-#[ignore = "make soak"]
 fn mail_survives_every_fault_and_is_stored_once() {
     let Some(mut lab) = Lab::start(&Setup::debian_on(StoreKind::Postgres)) else {
         return;
@@ -227,7 +226,6 @@ fn wait_right(lab: &Lab) {
 
 /// Its NTP client is Debian's chrony; DHCP told it whom to ask.
 #[test]
-#[ignore = "make soak"]
 fn the_clock_is_right_after_an_outage_of_the_database() {
     const OUTAGE: Duration = Duration::from_secs(20);
     let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::Postgres)) else {
@@ -248,7 +246,6 @@ fn the_clock_is_right_after_an_outage_of_the_database() {
 
 /// As after going on from a saved machine: the real-time clock leaps, and the guest's own service sets Linux' clock by it.
 #[test]
-#[ignore = "make soak"]
 fn a_clock_is_set_when_the_machine_goes_on_elsewhere() {
     let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::Sqlite)) else {
         return;

@@ -63,7 +63,6 @@ fn flipped_memory_is_found(choose: impl Fn(&Lab) -> usize) {
 }
 
 #[test]
-#[ignore = "make soak"]
 fn a_follower_with_wrong_memory_is_put_out() {
     flipped_memory_is_found(|lab| lab.follower(None));
 }

@@ -86,7 +86,6 @@ fn sequencer_killed_on_sqlite() {
 }
 
 #[test]
-#[ignore = "make soak"]
 fn sequencer_killed_on_postgres() {
     sequencer_killed(StoreKind::Postgres, LARGE);
 }
@@ -391,7 +390,6 @@ fn alone_on_the_peer_network(lab: &mut Lab, victim: usize) {
 
 /// Twenty nodes die, one after the other, during uploads and downloads. `make soak`; two in the ordinary run.
 #[test]
-#[ignore = "make soak"]
 fn kills_in_a_row() {
     let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Postgres)) else {
         return;

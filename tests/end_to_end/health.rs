@@ -70,7 +70,6 @@ fn wait_all_well(lab: &Lab) {
 }
 
 #[test]
-#[ignore = "make soak"]
 fn the_table_says_who_is_lost_on_postgres() {
     let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Postgres)) else {
         return;

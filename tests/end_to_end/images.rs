@@ -72,7 +72,6 @@ fn u_boot_boots_while_a_node_dies() {
 }
 
 #[test]
-#[ignore = "make soak"]
 fn debian_boots_on_a_pc_while_a_node_dies() {
     if let Some((_, line)) = boots(&built("tests/guests/pc/build").join("disk.img"), &["--silence", "6"]) {
         assert!(line.contains("debian login:"), "{line}");

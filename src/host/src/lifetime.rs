@@ -1,6 +1,8 @@
 //! Child processes that always end with their parent, however the parent ends: no demo or test leaves a node running.
 
 use std::io;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::Signal;
@@ -17,4 +19,11 @@ pub fn end_with(parent: u32) -> io::Result<()> {
         return Ok(());
     }
     Err(io::Error::other(format!("parent process {parent} has exited")))
+}
+
+/// Has the program of `command` killed when the thread ends that starts it. This is for programs that cannot call [`end_with`].
+#[allow(unsafe_code)]
+pub fn tie(command: &mut Command) {
+    // SAFETY: between fork and exec, the closure makes one system call, and neither allocates nor takes a lock.
+    unsafe { command.pre_exec(|| Ok(set_pdeathsig(Signal::SIGKILL)?)) };
 }

@@ -8,7 +8,7 @@ use quorate_protocol::log::{Appended, Head, Index, Lease, Log, LogError, NewRow,
 use crate::heartbeats::{Heartbeat, Heartbeats, Seen};
 use crate::postgres::url::shown;
 use crate::schema::{self, Migrated};
-use crate::{Content, Header, Memory, Page, Place, Postgres, ReadableState, Sqlite, Store, StoredBlock};
+use crate::{Content, Etcd, Header, Memory, Page, Place, Postgres, ReadableState, Sqlite, Store, StoredBlock};
 
 /// How long a call keeps trying before it answers [`LogError::Unavailable`]: CockroachDB moves the leases of a dead node
 /// within 13 s at worst.
@@ -32,12 +32,15 @@ pub enum AnyLog {
     Sqlite(Sqlite),
     /// `postgresql://...`
     Postgres(Box<Postgres>),
+    /// `etcd://...`
+    Etcd(Box<Etcd>),
 }
 
 enum Url<'a> {
     Memory,
     Sqlite(&'a Path),
     Postgres,
+    Etcd,
 }
 
 impl Url<'_> {
@@ -46,8 +49,9 @@ impl Url<'_> {
             Some(("memory", "")) => Ok(Url::Memory),
             Some(("sqlite", path)) if !path.is_empty() => Ok(Url::Sqlite(Path::new(path))),
             Some(("postgresql" | "postgres", _)) => Ok(Url::Postgres),
+            Some(("etcd", _)) => Ok(Url::Etcd),
             _ => Err(LogError::Url(format!(
-                "{}: a database URL is sqlite:PATH or postgresql://USER@HOST[,HOST...]/DATABASE",
+                "{}: a database URL is sqlite:PATH or postgresql://USER@HOST[,HOST...]/DATABASE, or that of the built-in store",
                 shown(url)
             ))),
         }
@@ -59,6 +63,10 @@ impl Url<'_> {
 pub fn hosts(url: &str) -> Vec<String> {
     match Url::parse(url) {
         Ok(Url::Postgres) => super::postgres::url::hosts(url),
+        Ok(Url::Etcd) => {
+            let members = crate::etcd::url::Url::parse(url).map_or(Vec::new(), |url| url.members);
+            members.iter().map(|member| member.address.ip().to_string()).collect()
+        }
         _ => Vec::new(),
     }
 }
@@ -73,6 +81,7 @@ pub async fn open(url: &str, machine: &str, time_limit: Duration, missing: Missi
         Url::Memory => AnyLog::Memory(Memory::new()),
         Url::Sqlite(path) => AnyLog::Sqlite(Sqlite::open(path, machine, time_limit, missing).await?),
         Url::Postgres => AnyLog::Postgres(Box::new(Postgres::open(url, machine, time_limit, missing).await?)),
+        Url::Etcd => AnyLog::Etcd(Box::new(Etcd::open(url, machine, time_limit, missing).await?)),
     })
 }
 
@@ -89,7 +98,7 @@ pub async fn migrate(url: &str, time_limit: Duration) -> Result<Migrated, LogErr
 /// The same, whatever machines the tables hold.
 pub async fn migrate_tables(url: &str, time_limit: Duration) -> Result<Migrated, LogError> {
     match Url::parse(url)? {
-        Url::Memory => Ok(Migrated {
+        Url::Memory | Url::Etcd => Ok(Migrated {
             from: schema::SCHEMA_VERSION,
             to: schema::SCHEMA_VERSION,
         }),
@@ -108,6 +117,7 @@ pub async fn remove(url: &str, name: &str, time_limit: Duration) -> Result<Vec<S
         Url::Memory => Err(crate::no_machine(name, &[])),
         Url::Sqlite(path) => Sqlite::remove_machine(path, name, time_limit),
         Url::Postgres => Postgres::remove_machine(url, name, time_limit).await,
+        Url::Etcd => Etcd::remove_machine(url, name, time_limit).await,
     }
 }
 
@@ -122,7 +132,14 @@ impl AnyLog {
             AnyLog::Memory(log) => Ok(log.range(from, limit)),
             AnyLog::Sqlite(log) => log.range(from, limit).await,
             AnyLog::Postgres(log) => log.range(from, limit).await,
+            AnyLog::Etcd(log) => log.range(from, limit).await,
         }
+    }
+
+    /// Whether a statement about a checkpoint makes appends wait.
+    #[must_use]
+    pub fn has_one_writer(&self) -> bool {
+        matches!(self, AnyLog::Sqlite(_))
     }
 }
 
@@ -133,6 +150,7 @@ macro_rules! each {
             AnyLog::Memory($log) => $call.await,
             AnyLog::Sqlite($log) => $call.await,
             AnyLog::Postgres($log) => $call.await,
+            AnyLog::Etcd($log) => $call.await,
         }
     };
 }
@@ -239,6 +257,7 @@ impl Log for AnyLog {
             AnyLog::Memory(log) => log.keep_sessions(wanted),
             AnyLog::Sqlite(log) => log.keep_sessions(wanted),
             AnyLog::Postgres(log) => log.keep_sessions(wanted),
+            AnyLog::Etcd(log) => log.keep_sessions(wanted),
         }
     }
 

@@ -5,6 +5,7 @@ use std::io::{self, Read};
 
 use machine::state::parts::{BLOCK_BYTES, Space};
 use quorate_protocol::log::{Index, LogError, NodeId};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::removal::Page;
@@ -20,7 +21,7 @@ pub const WHOLE: i64 = 1;
 pub const AGREED: i64 = 2;
 
 /// A checkpoint without its blocks.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
     /// At the end of this entry.
     pub index: Index,
@@ -41,7 +42,7 @@ pub struct Header {
 }
 
 /// Contents of a block.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Content {
     /// BLAKE3 of the contents.
     pub hash: [u8; 32],
@@ -50,7 +51,7 @@ pub struct Content {
 }
 
 /// Where which contents are from an index on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Place {
     /// -1: memory; else the disk's number.
     pub space: i64,
@@ -61,7 +62,7 @@ pub struct Place {
 }
 
 /// A block with its contents, as read.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredBlock {
     /// Where it is.
     pub place: Place,
@@ -143,7 +144,7 @@ pub trait Store: Send + Sync + 'static {
 }
 
 /// The guest's serial output during one entry.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Serial {
     /// In this entry.
     pub index: Index,
@@ -156,7 +157,7 @@ pub struct Serial {
 }
 
 /// A frame that the guest received or sent.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Frame {
     /// In this entry.
     pub index: Index,

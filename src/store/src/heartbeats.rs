@@ -12,9 +12,10 @@
 use std::future::Future;
 
 use quorate_protocol::log::{AgreedTime, Index, LogError, NodeId, Term};
+use serde::{Deserialize, Serialize};
 
 /// A node's row.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
     /// Which node.
     pub node: NodeId,

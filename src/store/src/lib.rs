@@ -1,8 +1,8 @@
 //! The databases that hold a machine: its log, its checkpoints and the heartbeats of its nodes.
 //!
-//! [`AnyLog`] is the store that a URL selects: memory (tests), an SQLite file (one host), PostgreSQL or CockroachDB. The
-//! traits [`Log`](quorate_protocol::log::Log), [`Store`] and [`Heartbeats`](heartbeats::Heartbeats) define their contract. One test
-//! suite runs on all of them (`tests/log`). The tables are described in [`schema`].
+//! [`AnyLog`] is the store that a URL selects: memory (tests), an SQLite file (one host), the built-in [`etcd`], PostgreSQL or
+//! CockroachDB. The traits [`Log`](quorate_protocol::log::Log), [`Store`] and [`Heartbeats`](heartbeats::Heartbeats)
+//! define their contract. One test suite runs on all of them (`tests/log`). The tables are described in [`schema`].
 
 mod any;
 mod changes;
@@ -10,7 +10,9 @@ mod check;
 pub mod checkpoints;
 mod column;
 mod damage;
+pub mod etcd;
 pub mod heartbeats;
+pub mod member;
 pub mod memory;
 #[doc(hidden)]
 pub mod old;
@@ -32,6 +34,7 @@ pub use checkpoints::{
     space_of,
 };
 pub use damage::damage;
+pub use etcd::Etcd;
 pub use memory::Memory;
 pub use postgres::Postgres;
 pub use removal::{Page, Removal};

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_protocol::log::{Entry, Index, Log, LogError, Row};
 use serde::Serialize;
 
+use crate::etcd::status;
 use crate::{AnyLog, Missing, Store, postgres};
 
 /// Entries by which the log's growth is told.
@@ -67,6 +68,13 @@ impl Finding {
 pub async fn survey(url: &str, machine: &str, time_limit: Duration) -> Result<Vec<Finding>, LogError> {
     let mut findings = match url.split_once(':') {
         Some(("postgresql" | "postgres", _)) => postgres::survey(url, time_limit).await?,
+        Some(("etcd", _)) => {
+            let members = status::members(url, machine).await?;
+            if status::spare(&members) < 0 {
+                return Ok(status::findings(&members, machine));
+            }
+            status::findings(&members, machine)
+        }
         Some((scheme, _)) if scheme != "sqlite" && scheme != "memory" => {
             return crate::open(url, machine, time_limit, Missing::Refuse)
                 .await
@@ -76,7 +84,7 @@ pub async fn survey(url: &str, machine: &str, time_limit: Duration) -> Result<Ve
             "server",
             "SQLite, a file on this host",
             Verdict::Look,
-            "the log survives a crash, but not the loss of this host: use CockroachDB or PostgreSQL",
+            "the log survives a crash, but not the loss of this host: use the built-in store, CockroachDB or PostgreSQL",
         )],
     };
     if let Ok(log) = crate::open(url, machine, time_limit, Missing::Refuse).await {

@@ -23,6 +23,7 @@ pub mod screen;
 mod several;
 mod values;
 pub mod web;
+mod witness;
 
 #[cfg(test)]
 mod test;
@@ -44,6 +45,7 @@ pub use peers::{ClusterKey, PeersConfig};
 pub use screen::Vnc;
 pub use values::{Blake3, Bounded, Egress, Mac, Release, Store};
 pub use web::Web;
+pub use witness::Witness;
 
 use error::Source;
 

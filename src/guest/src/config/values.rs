@@ -188,6 +188,8 @@ pub enum Store {
     Sqlite(PathBuf),
     /// `postgresql://...`: CockroachDB or PostgreSQL; several hosts may be listed.
     Postgresql(String),
+    /// `etcd://...`: the built-in store.
+    Etcd(quorate_store::etcd::url::Url),
 }
 
 impl Store {
@@ -197,6 +199,7 @@ impl Store {
         match self {
             Store::Sqlite(path) => format!("sqlite:{}", path.display()),
             Store::Postgresql(url) => url.clone(),
+            Store::Etcd(url) => url.to_string(),
         }
     }
 
@@ -204,6 +207,10 @@ impl Store {
         match self {
             Store::Sqlite(path) => Store::Sqlite(resolve(&path)),
             Store::Postgresql(url) => Store::Postgresql(url::relative_to(&url, resolve)),
+            Store::Etcd(mut url) => {
+                url.key_file = resolve(&url.key_file);
+                Store::Etcd(url)
+            }
         }
     }
 }
@@ -223,7 +230,13 @@ impl TryFrom<String> for Store {
             url::check(&text).map_err(|what| format!("not a database URL: {what}"))?;
             return Ok(Store::Postgresql(text));
         }
-        Err("write \"sqlite:PATH\" or \"postgresql://USER@HOST:PORT/DATABASE\"".to_owned())
+        if text.starts_with(quorate_store::etcd::url::SCHEME) {
+            let url = quorate_store::etcd::url::Url::parse(&text);
+            return Ok(Store::Etcd(
+                url.map_err(|what| format!("not a URL of the built-in store: {what}"))?,
+            ));
+        }
+        Err("write \"sqlite:PATH\" or \"postgresql://USER@HOST:PORT/DATABASE\", or \"etcd://NODE=ADDRESS,...?key_file=FILE\"".to_owned())
     }
 }
 

@@ -261,7 +261,7 @@ async fn store_logged(
     let (index, begun) = (snapshot.index, Instant::now());
     let (blocks, bytes) = (snapshot.places().count(), snapshot.bytes());
     let ms = || begun.elapsed().as_millis();
-    let is_urgent = snapshot.disk_bytes() >= CHECKPOINT_BYTES && !matches!(store, AnyLog::Sqlite(_));
+    let is_urgent = snapshot.disk_bytes() >= CHECKPOINT_BYTES && !store.has_one_writer();
     let said_at = Cell::new(begun);
     let rest = |took: Duration| {
         if said_at.get().elapsed() >= SAY_EVERY {

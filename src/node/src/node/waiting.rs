@@ -63,6 +63,7 @@ pub(super) async fn for_mounts(config: &Config) {
         files.extend([&vnc.certificate, &vnc.key_file, &vnc.password_file].map(PathBuf::clone));
     }
     match &config.cluster.store {
+        Store::Etcd(url) => files.push(url.key_file.clone()),
         Store::Sqlite(file) => files.push(file.clone()),
         Store::Postgresql(url) => drop(quorate_store::postgres::url::relative_to(url, |file| {
             files.push(file.to_owned());

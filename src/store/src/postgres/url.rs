@@ -113,7 +113,7 @@ pub fn relative_to(url: &str, mut resolve: impl FnMut(&Path) -> PathBuf) -> Stri
         return url.to_owned();
     };
     let mut absolute = |parameter: &str| {
-        let (name @ ("sslrootcert" | "sslcert" | "sslkey"), value) = parameter.split_once('=')? else {
+        let (name @ ("sslrootcert" | "sslcert" | "sslkey" | "key_file"), value) = parameter.split_once('=')? else {
             return None;
         };
         let file = decode(value).filter(|file| file != "system")?;

@@ -9,6 +9,7 @@
 //! Each statement is a transaction of its own that starts as a writer where it writes, like BEGIN IMMEDIATE: it waits for
 //! other writers instead of failing half way. WAL with synchronous=FULL: committed means on the disk.
 
+mod archive;
 mod changes;
 mod checkpoint;
 mod heartbeat;

@@ -1,0 +1,324 @@
+//! Checkpoints in the built-in store. etcd decides which ones exist; the archives have their descriptions and blocks.
+//!
+//! Invariants:
+//! 1. At most one checkpoint is **pending**, that is not agreed. Its uploader writes it into one archive, which has its base.
+//! 2. The pending checkpoint becomes whole only when enough archives have it on disk (`is_enough`).
+
+use std::collections::BTreeSet;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use quorate_protocol::log::{Index, LogError};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use super::keys::{self, Keys, Marker, decode, encode};
+use super::proto::Txn;
+use super::service::{Ask, Named, RETRY_AFTER, Refusal};
+use super::{Etcd, archives, is_enough};
+use crate::{
+    AGREED, ChangeKey, Changes, Content, Header, Page, Place, ReadableState, STORING, Store, StoredBlock, WHOLE,
+};
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct State {
+    /// The newest agreed checkpoint.
+    pub newest: Option<Index>,
+    pub pending: Option<Pending>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Pending {
+    /// Without its description.
+    pub header: Header,
+    /// The member whose archive gets it from the uploader.
+    pub archive: String,
+    /// Tells this attempt from others at the same entry.
+    pub claim: u64,
+    /// That archive has all of it, so the others may fetch it.
+    pub is_uploaded: bool,
+}
+
+impl State {
+    /// Makes the pending checkpoint agreed if it is whole, and at `index`.
+    fn agree(&mut self, index: Option<Index>, keys: &Keys, txn: Txn) -> Txn {
+        let is_meant = |pending: &mut Pending| Some(pending.header.index) == index && pending.header.state == WHOLE;
+        let Some(Pending { mut header, .. }) = self.pending.take_if(is_meant) else {
+            return txn;
+        };
+        (self.newest, header.state) = (index, AGREED);
+        txn.put(&keys.agreed(header.index), encode(&header))
+    }
+}
+
+impl Etcd {
+    /// The state, and the header of the checkpoint at `index` without its description.
+    pub(crate) async fn find(&self, index: Index) -> Result<(Marker, State, Option<Header>), LogError> {
+        let reads = |txn: Txn| txn.get(&self.keys.state()).get(&self.keys.agreed(index));
+        let (marker, mut found) = self.read(reads).await?;
+        let state: State = found.one().as_ref().map(decode).transpose()?.unwrap_or_default();
+        let pending = state.pending.as_ref().map(|pending| pending.header.clone());
+        let agreed = found.one().as_ref().map(decode).transpose()?;
+        Ok((marker, state, agreed.or(pending.filter(|it| it.index == index))))
+    }
+
+    /// The oldest agreed checkpoint from `from` on.
+    pub(crate) async fn agreed_from(&self, from: Index) -> Result<Option<Header>, LogError> {
+        let (from, end) = (self.keys.agreed(from), self.keys.agreed(Index(u64::MAX)));
+        let (_, mut found) = self.read(|txn| txn.range(&from, &end, 1)).await?;
+        found.one().as_ref().map(decode).transpose()
+    }
+
+    /// Makes `new` the pending checkpoint, if [`Store::begin`] allows that.
+    async fn claim(&self, new: Pending, base: Option<Index>) -> Result<bool, LogError> {
+        let index = new.header.index;
+        let change = |state: &mut State, txn| {
+            let txn = state.agree(base, &self.keys, txn);
+            let hinders =
+                |it: &Pending| it.header.index > index || it.header.index == index && it.header.state >= WHOLE;
+            let may = state.newest == base && Some(index) > base && !state.pending.as_ref().is_some_and(hinders);
+            if may {
+                state.pending = Some(new.clone());
+            }
+            (may, Some(txn))
+        };
+        self.update(&self.keys.state(), change).await
+    }
+
+    /// Changes the pending checkpoint, if it has this `claim`.
+    async fn change_pending(&self, claim: u64, change: impl Fn(&mut Pending)) -> Result<bool, LogError> {
+        let change = |state: &mut State, txn| {
+            let is_there = state
+                .pending
+                .as_mut()
+                .filter(|it| it.claim == claim)
+                .map(&change)
+                .is_some();
+            (is_there, is_there.then_some(txn))
+        };
+        self.update(&self.keys.state(), change).await
+    }
+
+    /// Asks the archive into which the checkpoint at `index` is being stored; the default if it is not.
+    async fn write<T: DeserializeOwned + Default>(&self, index: Index, ask: Ask) -> Result<T, LogError> {
+        let (marker, state, _) = self.find(index).await?;
+        let storing = state
+            .pending
+            .filter(|it| (it.header.index, it.header.state) == (index, STORING));
+        let Some(member) = storing.and_then(|pending| self.client.url().position(&pending.archive)) else {
+            return Ok(T::default());
+        };
+        let failed = |refusal| LogError::Unavailable(format!("the archive of {}: {refusal}", self.client.name(member)));
+        self.ask(member, marker, ask).await.map_err(failed)
+    }
+
+    /// Asks any archive about the checkpoint at `index`; the default if there is no such checkpoint.
+    async fn about<T: DeserializeOwned + Default>(
+        &self,
+        index: Index,
+        ask: impl Fn(Named) -> Ask,
+    ) -> Result<T, LogError> {
+        match self.find(index).await? {
+            (marker, _, Some(header)) if header.state >= WHOLE => {
+                self.ask_any(marker, ask((index, header.digest))).await
+            }
+            _ => Ok(T::default()),
+        }
+    }
+
+    /// Waits until enough archives have `pending`, for as long as one of them gets on. False: another checkpoint has replaced it.
+    async fn spread(&self, marker: Marker, pending: &Pending) -> Result<bool, LogError> {
+        let (named, mut until, mut steps) = ((pending.header.index, pending.header.digest), Instant::now(), None);
+        loop {
+            let members = archives(&self.client, self.time_limit).await?;
+            let ask = |member: &usize| self.holding(*member, marker, Some(named));
+            let mut answers: FuturesUnordered<_> = members.iter().map(ask).collect();
+            let (mut have, mut coming, mut sum) = (0, 0, 0);
+            while let Some(answer) = answers.next().await {
+                let Ok(holding) = answer else { continue };
+                sum += holding.steps;
+                have += usize::from(holding.checkpoint == Some(named));
+                // One that fetches its first checkpoint would hold this one up for long.
+                let follows = holding.checkpoint.is_some() || holding.fetching.is_none_or(|it| it.0 == named.0);
+                coming += usize::from(holding.checkpoint != Some(named) && follows && holding.faults[1].is_none());
+                if is_enough(have, coming + answers.len(), members.len()) {
+                    return Ok(true);
+                }
+            }
+            if is_enough(have, coming, members.len()) {
+                return Ok(true);
+            }
+            if self
+                .find(named.0)
+                .await?
+                .1
+                .pending
+                .is_none_or(|now| now.claim != pending.claim)
+            {
+                return Ok(false);
+            }
+            if steps.replace(sum) != Some(sum) {
+                until = Instant::now() + self.time_limit;
+            } else if Instant::now() >= until {
+                let all = members.len();
+                return Err(LogError::Unavailable(format!(
+                    "only {have} of {all} archives have the checkpoint"
+                )));
+            }
+            sleep(RETRY_AFTER).await;
+        }
+    }
+
+    /// Gives up the checkpoints and entries before `oldest`. The archives follow by themselves.
+    pub(crate) async fn forget_before(&self, marker: Marker, oldest: Index) -> Result<(), LogError> {
+        let (key, value) = (self.keys.oldest(), oldest.0.to_be_bytes());
+        let txn = self.unless_cleared(marker).if_below(&key, &value).put(&key, value);
+        let txn = txn.delete(&self.keys.agreed(Index(0)), &self.keys.agreed(oldest));
+        self.run(&txn).await.map(drop)
+    }
+
+    /// Gives up the agreed checkpoints after `held` if the newest is still `newest`: no archive has them.
+    pub(crate) async fn forget_after(&self, held: Option<Index>, newest: Index) -> Result<(), LogError> {
+        let mut kept = self.agreed().await?;
+        kept.retain(|header| Some(header.index) <= held);
+        let kept = kept.last().map(|header| header.index);
+        let (from, end) = (kept.map_or(Index(0), Index::next), newest.next());
+        let change = |state: &mut State, txn: Txn| {
+            let is_same = std::mem::take(state).newest == Some(newest);
+            state.newest = kept;
+            (
+                (),
+                is_same.then(|| txn.delete(&self.keys.agreed(from), &self.keys.agreed(end))),
+            )
+        };
+        self.update(&self.keys.state(), change).await
+    }
+}
+
+impl Store for Etcd {
+    async fn begin(&self, header: &Header, base: Option<Index>) -> Result<bool, LogError> {
+        let until = Instant::now() + self.time_limit;
+        let listed = Header {
+            state: STORING,
+            description: Vec::new(),
+            ..*header
+        };
+        loop {
+            let mut refusals = Vec::new();
+            for member in archives(&self.client, self.time_limit).await? {
+                let (archive, claim) = (self.client.name(member).to_owned(), keys::random()?);
+                let pending = Pending {
+                    header: listed.clone(),
+                    archive,
+                    claim,
+                    is_uploaded: false,
+                };
+                if !self.claim(pending, base).await? {
+                    return Ok(false);
+                }
+                let (marker, header) = (self.read(|txn| txn).await?.0, header.clone());
+                match self.ask(member, marker, Ask::Begin { header, base, claim }).await {
+                    Ok(is_begun) => return Ok(is_begun),
+                    Err(Refusal::Lacks) => refusals.push(format!("{} lacks the one before", self.client.name(member))),
+                    Err(refusal) => refusals.push(format!("{}: {refusal}", self.client.name(member))),
+                }
+            }
+            if Instant::now() >= until {
+                let refusals = refusals.join("; ");
+                return Err(LogError::Unavailable(format!(
+                    "no archive takes the checkpoint ({refusals})"
+                )));
+            }
+            sleep(RETRY_AFTER).await;
+        }
+    }
+
+    async fn put_contents(&self, index: Index, contents: Vec<Content>) -> Result<bool, LogError> {
+        self.write(index, Ask::PutContents(index, contents)).await
+    }
+
+    async fn reuse(&self, index: Index, hashes: Vec<[u8; 32]>) -> Result<Vec<[u8; 32]>, LogError> {
+        self.write(index, Ask::Reuse(index, hashes)).await
+    }
+
+    async fn put_places(&self, index: Index, digest: [u8; 32], places: Vec<Place>) -> Result<bool, LogError> {
+        self.write(index, Ask::PutPlaces((index, digest), places)).await
+    }
+
+    async fn put_readable(&self, index: Index, readable: ReadableState) -> Result<(), LogError> {
+        self.write(index, Ask::PutReadable(index, readable.into())).await
+    }
+
+    async fn raise(&self, index: Index, state: i64) -> Result<bool, LogError> {
+        let (marker, State { pending, .. }, header) = self.find(index).await?;
+        let Some(pending) = pending.filter(|pending| pending.header.index == index) else {
+            return Ok(header.is_some());
+        };
+        let is_whole = pending.header.state == WHOLE
+            || self.write(index, Ask::Finish(index)).await?
+                && self.change_pending(pending.claim, |it| it.is_uploaded = true).await?
+                && self.spread(marker, &pending).await?
+                && self.change_pending(pending.claim, |it| it.header.state = WHOLE).await?;
+        if !is_whole || state < AGREED {
+            return Ok(is_whole);
+        }
+        let agree = |state: &mut State, txn| {
+            let txn = state.agree(Some(index), &self.keys, txn);
+            ((), Some(txn))
+        };
+        self.update(&self.keys.state(), agree).await?;
+        Ok(self.find(index).await?.2.is_some_and(|header| header.state == AGREED))
+    }
+
+    async fn agreed(&self) -> Result<Vec<Header>, LogError> {
+        let all = |txn: Txn| txn.get_all(&self.keys.named("checkpoint/agreed/"), 0);
+        self.read(all).await?.1.all().iter().map(decode).collect()
+    }
+
+    async fn header(&self, index: Index) -> Result<Option<Header>, LogError> {
+        match self.find(index).await? {
+            (marker, _, Some(header)) if header.state >= WHOLE => {
+                let Header { description, .. } = self.ask_any(marker, Ask::Header((index, header.digest))).await?;
+                Ok(Some(Header { description, ..header }))
+            }
+            (.., header) => Ok(header),
+        }
+    }
+
+    async fn blocks(&self, index: Index, after: Option<(i64, i64)>, limit: u32) -> Result<Vec<StoredBlock>, LogError> {
+        self.about(index, |of| Ask::Blocks { of, after, limit }).await
+    }
+
+    async fn remove(&self, page: Page, oldest: Index, _: u32) -> Result<Option<Page>, LogError> {
+        if page == Page::Checkpoints {
+            self.forget_before(self.read(|txn| txn).await?.0, oldest).await?;
+        }
+        Ok(None)
+    }
+}
+
+impl Changes for Etcd {
+    async fn changes(&self, after: ChangeKey, until: Index, limit: u32) -> Result<Vec<(Index, Place)>, LogError> {
+        self.about(until, |of| Ask::Changes { of, after, limit }).await
+    }
+
+    async fn contents(&self, hashes: Vec<[u8; 32]>) -> Result<Vec<Content>, LogError> {
+        let (marker, mut lacking) = (self.read(|txn| txn).await?.0, BTreeSet::from_iter(hashes));
+        let (mut found, mut failure) = (Vec::new(), None);
+        for member in archives(&self.client, self.time_limit).await? {
+            if lacking.is_empty() {
+                break;
+            }
+            let ask = Ask::Contents(lacking.iter().copied().collect());
+            match self.ask::<Vec<Content>>(member, marker, ask).await {
+                Ok(some) => found.extend(some.into_iter().filter(|content| lacking.remove(&content.hash))),
+                Err(refusal) => failure = Some(format!("the archive of {}: {refusal}", self.client.name(member))),
+            }
+        }
+        match failure {
+            Some(why) if !lacking.is_empty() => Err(LogError::Unavailable(why)),
+            _ => Ok(found),
+        }
+    }
+}

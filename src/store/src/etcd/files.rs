@@ -1,0 +1,142 @@
+//! Fetches the guest's files from the other members' hosts, for `quorate join`.
+//!
+//! The client says which hash each piece has here, and gets only pieces that differ. So a fetch resumes where it was interrupted, and holes
+//! stay holes.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::Duration;
+
+use machine::state::parts::BLOCK_BYTES;
+use quorate_protocol::log::LogError;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use super::client::Client;
+use super::service::{RETRY_AFTER, Refusal, Request, request};
+
+const PIECE_BYTES: u64 = 1 << 20;
+const ZSTD_LEVEL: i32 = 1;
+
+/// A part of a file.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Piece {
+    file_bytes: u64,
+    hash: [u8; 32],
+    /// Compressed; `None`: the client has it.
+    data: Option<Vec<u8>>,
+}
+
+/// Why a file was not fetched.
+#[derive(Debug, thiserror::Error)]
+pub enum FetchError {
+    /// No member sends it.
+    #[error(transparent)]
+    Store(#[from] LogError),
+    /// It cannot be written here.
+    #[error(transparent)]
+    File(#[from] io::Error),
+}
+
+/// Piece `number` of `file`, with zeroes after the file's end.
+fn read(file: &File, number: u64) -> io::Result<Vec<u8>> {
+    let (start, mut piece) = (number.saturating_mul(PIECE_BYTES), vec![0; PIECE_BYTES as usize]);
+    let length = file.metadata()?.len().saturating_sub(start).min(PIECE_BYTES);
+    file.read_exact_at(&mut piece[..length as usize], start)?;
+    Ok(piece)
+}
+
+/// The member's side: a piece of the file `name` in `directory`.
+pub(crate) fn serve(directory: &Path, name: &str, number: u64, has: [u8; 32]) -> Result<Piece, Refusal> {
+    if Path::new(name).file_name() != Some(name.as_ref()) {
+        return Err(Refusal::Lacks);
+    }
+    let piece = || {
+        let file = File::open(directory.join(name))?;
+        let bytes = read(&file, number)?;
+        let hash = *blake3::hash(&bytes).as_bytes();
+        let data = (hash != has)
+            .then(|| zstd::bulk::compress(&bytes, ZSTD_LEVEL))
+            .transpose()?;
+        let file_bytes = file.metadata()?.len();
+        Ok(Piece { file_bytes, hash, data })
+    };
+    piece().map_err(|error: io::Error| Refusal::Failed(format!("{name}: {error}")))
+}
+
+/// Makes the file at `path` equal to the guest's file of the same name. `progress` is told of each further so many bytes.
+///
+/// # Errors
+/// No member has sent the next piece for `time_limit`, or the file cannot be written.
+pub async fn fetch(
+    url: &str,
+    path: &Path,
+    time_limit: Duration,
+    mut progress: impl FnMut(u64),
+) -> Result<(), FetchError> {
+    let (client, name) = (Client::of(url)?, path.file_name().unwrap_or_default().to_string_lossy());
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(path)?;
+    let mut members = client.nearest().to_vec();
+    for number in 0.. {
+        let (start, own) = (number * PIECE_BYTES, read(&file, number)?);
+        let (file_bytes, wanted) = next(&client, &mut members, (&name, number, &own), time_limit).await?;
+        let blocks = wanted.chunks(BLOCK_BYTES).zip(own.chunks(BLOCK_BYTES));
+        for ((wanted, own), at) in blocks.zip((start..).step_by(BLOCK_BYTES)) {
+            if wanted != own {
+                file.write_all_at(wanted, at)?;
+            }
+        }
+        progress(file_bytes.saturating_sub(start).min(PIECE_BYTES));
+        if start + PIECE_BYTES >= file_bytes {
+            file.set_len(file_bytes)?;
+            break;
+        }
+    }
+    Ok(file.sync_all()?)
+}
+
+/// The length of the file, and the piece of which this host has `own`. The member that sends it stays first in `members`.
+async fn next(
+    client: &Client,
+    members: &mut [usize],
+    (name, number, own): (&str, u64, &[u8]),
+    time_limit: Duration,
+) -> Result<(u64, Vec<u8>), LogError> {
+    let (until, has) = (Instant::now() + time_limit, *blake3::hash(own).as_bytes());
+    let name = name.to_owned();
+    let asked = Request::File { name, number, has };
+    loop {
+        let mut refusals = Vec::new();
+        for _ in 0..members.len() {
+            let checked = request(client, members[0], &asked, time_limit)
+                .await
+                .and_then(|piece: Piece| {
+                    let unpack = |data: Vec<u8>| zstd::bulk::decompress(&data, own.len()).unwrap_or_default();
+                    let bytes = piece.data.map_or_else(|| own.to_vec(), unpack);
+                    match bytes.len() == own.len() && *blake3::hash(&bytes).as_bytes() == piece.hash {
+                        true => Ok((piece.file_bytes, bytes)),
+                        false => Err(Refusal::Failed("its piece does not match its hash".to_owned())),
+                    }
+                });
+            match checked {
+                Ok(piece) => return Ok(piece),
+                Err(refusal) => refusals.push(format!("{}: {refusal}", client.name(members[0]))),
+            }
+            members.rotate_left(1);
+        }
+        if Instant::now() >= until {
+            let refusals = refusals.join("; ");
+            return Err(LogError::Unavailable(format!(
+                "no host sends the guest's files ({refusals})"
+            )));
+        }
+        sleep(RETRY_AFTER).await;
+    }
+}

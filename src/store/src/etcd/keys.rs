@@ -1,0 +1,143 @@
+//! What etcd holds, and under which keys. Numbers in keys have 16 hexadecimal digits; values are postcard unless said otherwise.
+//!
+//! ```text
+//!   generation                  of this etcd cluster; written last when it is set up      8 bytes, big-endian
+//!   full                        exists while appends must wait for the archives
+//!   archive/MEMBER              this member has an archive
+//!   machine/NAME                [`Marker`]
+//!   data/NAME|lease, |node/ID, |beat/ID    the lease, each node's starts, and its heartbeat
+//!   data/NAME|floor             etcd has the entries from this one on, and the first      8 bytes, big-endian
+//!   data/NAME|row/!INDEX        [`Meta`]; the index is inverted, so the newest row is first
+//!   data/NAME|piece/INDEX/ID/N  a piece of an entry, as it is
+//!   data/NAME|checkpoint/       `state`, `agreed/INDEX`, and `oldest`: nothing before this entry is kept
+//! ```
+
+use quorate_protocol::log::{Head, Index, LogError, NodeId, Term};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::proto::Pair;
+
+/// The version of this layout, and of the messages between members.
+pub(crate) const FORMAT: u32 = 1;
+pub(crate) const GENERATION: &str = "generation";
+pub(crate) const FULL: &str = "full";
+pub(crate) const ARCHIVES: &str = "archive/";
+pub(crate) const MACHINES: &str = "machine/";
+
+/// Says that a machine exists. Archives drop what they have of it when a random number here changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Marker {
+    pub format: u32,
+    /// Stands for its entries and checkpoints.
+    pub log: u64,
+    /// Stands for its first entry and the contents of its blocks.
+    pub contents: u64,
+}
+
+impl Marker {
+    pub(crate) fn new() -> Result<Marker, LogError> {
+        Ok(Marker {
+            format: FORMAT,
+            log: random()?,
+            contents: random()?,
+        })
+    }
+}
+
+/// A row without its entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Meta {
+    /// Big-endian and first, so that a transaction can compare it.
+    pub term: [u8; 8],
+    pub index: Index,
+    pub id: u128,
+    /// It is in the log if the rows from this one up to it are.
+    pub base: Index,
+    pub pieces: usize,
+}
+
+impl Meta {
+    pub(crate) fn head(&self) -> Head {
+        Head {
+            index: self.index,
+            term: Term(u64::from_be_bytes(self.term)),
+            id: self.id,
+        }
+    }
+}
+
+/// The keys of one machine.
+#[derive(Debug, Clone)]
+pub(crate) struct Keys {
+    pub marker: String,
+    /// Begins all others.
+    pub data: String,
+}
+
+impl Keys {
+    pub(crate) fn of(machine: &str) -> Keys {
+        Keys {
+            marker: format!("{MACHINES}{machine}"),
+            data: format!("data/{machine}|"),
+        }
+    }
+
+    pub(crate) fn named(&self, name: &str) -> String {
+        format!("{}{name}", self.data)
+    }
+
+    pub(crate) fn floor(&self) -> String {
+        self.named("floor")
+    }
+
+    pub(crate) fn oldest(&self) -> String {
+        self.named("checkpoint/oldest")
+    }
+
+    pub(crate) fn state(&self) -> String {
+        self.named("checkpoint/state")
+    }
+
+    pub(crate) fn agreed(&self, index: Index) -> String {
+        format!("{}checkpoint/agreed/{:016x}", self.data, index.0)
+    }
+
+    pub(crate) fn of_node(&self, kind: &str, node: NodeId) -> String {
+        format!("{}{kind}/{:016x}", self.data, node.0)
+    }
+
+    pub(crate) fn row(&self, index: Index) -> String {
+        format!("{}row/{:016x}", self.data, !index.0)
+    }
+
+    /// Begins the keys of all pieces at `index`.
+    pub(crate) fn pieces(&self, index: Index) -> String {
+        format!("{}piece/{:016x}/", self.data, index.0)
+    }
+
+    pub(crate) fn piece(&self, meta: &Meta, number: usize) -> String {
+        format!("{}{:032x}/{number:04x}", self.pieces(meta.index), meta.id)
+    }
+}
+
+pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
+    postcard::to_stdvec(value).expect("numbers, texts and lists can be encoded")
+}
+
+pub(crate) fn decode<T: DeserializeOwned>(pair: &Pair) -> Result<T, LogError> {
+    let unreadable = |error| LogError::Refused(format!("etcd's key {} cannot be read: {error}", pair.key));
+    postcard::from_bytes(&pair.value).map_err(unreadable)
+}
+
+/// The value of a key that holds 8 bytes; 0 if there is none.
+pub(crate) fn number(pair: Option<Pair>) -> u64 {
+    let bytes = pair.and_then(|pair| <[u8; 8]>::try_from(&*pair.value).ok());
+    bytes.map_or(0, u64::from_be_bytes)
+}
+
+/// A number that SQLite can hold, too.
+pub(crate) fn random() -> Result<u64, LogError> {
+    let random = getrandom::u64().map(|number| number >> 1);
+    random.map_err(|error| LogError::Unavailable(format!("the host has no random bytes: {error}")))
+}

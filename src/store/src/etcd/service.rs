@@ -1,0 +1,237 @@
+//! What a member's own service can be asked, and the client's side of it. Requests and answers are postcard.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorate_protocol::log::{Index, LogError, Row, Term};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Etcd;
+use super::channel::framed;
+use super::client::Client;
+use super::keys::{Marker, encode};
+use crate::{ChangeKey, Content, Frame, Header, Place, ReadableState, Serial};
+
+/// Has the version of the messages.
+pub(crate) const METHOD: &str = "quorate.Member1/Ask";
+/// How long an archive may take to say what it holds.
+const HOLDING_WITHIN: Duration = Duration::from_millis(1500);
+/// Between two rounds of questions to all archives.
+pub(super) const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+/// A checkpoint's entry and digest.
+pub(crate) type Named = (Index, [u8; 32]);
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// Returns a `MemberStatus`.
+    Status { machine: String },
+    /// Returns a `Piece` of one of the guest's files, of which the client `has` this hash.
+    File { name: String, number: u64, has: [u8; 32] },
+    /// For the archive.
+    Archive {
+        machine: String,
+        marker: Marker,
+        ask: Box<Ask>,
+    },
+}
+
+/// Unless said otherwise, each returns what the method of [`Store`](crate::Store) with its name does.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) enum Ask {
+    /// Returns a [`Holding`]; after a second at most if it `awaits` a checkpoint.
+    Holding {
+        awaits: Option<Named>,
+    },
+    /// Returns [`StoredRow`]s, at least one.
+    Rows {
+        from: Index,
+        limit: u32,
+    },
+    Header(Named),
+    /// Returns a [`Readable`] with the output after `since`.
+    Readable {
+        of: Named,
+        since: Index,
+    },
+    Blocks {
+        of: Named,
+        after: Option<(i64, i64)>,
+        limit: u32,
+    },
+    Changes {
+        of: Named,
+        after: ChangeKey,
+        limit: u32,
+    },
+    /// Returns only contents that match their hashes.
+    Contents(Vec<[u8; 32]>),
+    Begin {
+        header: Header,
+        base: Option<Index>,
+        claim: u64,
+    },
+    PutContents(Index, Vec<Content>),
+    Reuse(Index, Vec<[u8; 32]>),
+    PutPlaces(Named, Vec<Place>),
+    PutReadable(Index, Readable),
+    /// Returns whether the checkpoint is whole here.
+    Finish(Index),
+}
+
+/// Why a member does not answer a request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Refusal {
+    /// It does not have that.
+    Lacks,
+    /// It is fetching its first checkpoint, and has so many bytes of so many.
+    Fetching(u64, u64),
+    Failed(String),
+}
+
+impl From<LogError> for Refusal {
+    fn from(error: LogError) -> Refusal {
+        Refusal::Failed(error.to_string())
+    }
+}
+
+impl std::fmt::Display for Refusal {
+    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Refusal::Lacks => to.write_str("it does not have that"),
+            Refusal::Fetching(has, of) => {
+                write!(to, "it has fetched {} of {} MiB of the checkpoint", has >> 20, of >> 20)
+            }
+            Refusal::Failed(why) => to.write_str(why),
+        }
+    }
+}
+
+/// What an archive has of a machine.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Holding {
+    /// It has the entries from this one on,
+    pub first: Index,
+    /// up to this one.
+    pub last: Index,
+    /// Its newest whole checkpoint.
+    pub checkpoint: Option<Named>,
+    /// While it fetches a checkpoint: which one, and so many bytes of so many.
+    pub fetching: Option<(Index, u64, u64)>,
+    /// Counts the steps of all its fetches.
+    pub steps: u64,
+    /// Why it cannot follow the log, and why not the checkpoints.
+    pub faults: [Option<String>; 2],
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct StoredRow(pub Index, pub Term, pub u128, pub Vec<u8>);
+
+impl From<StoredRow> for Row {
+    fn from(StoredRow(index, term, id, entry): StoredRow) -> Row {
+        Row { index, term, id, entry }
+    }
+}
+
+/// A [`ReadableState`] with its devices as JSON text, which postcard can read.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Readable {
+    pub registers: Vec<(String, String)>,
+    pub devices: Vec<(String, String)>,
+    pub serial: Vec<Serial>,
+    pub frames: Vec<Frame>,
+}
+
+impl From<ReadableState> for Readable {
+    fn from(state: ReadableState) -> Readable {
+        let devices = state.devices.into_iter().map(|(name, it)| (name, it.to_string()));
+        Readable {
+            registers: state.registers,
+            devices: devices.collect(),
+            serial: state.serial,
+            frames: state.frames,
+        }
+    }
+}
+
+impl From<Readable> for ReadableState {
+    fn from(sent: Readable) -> ReadableState {
+        let device = |(name, text): (String, String)| (name, serde_json::from_str(&text).unwrap_or(text.into()));
+        ReadableState {
+            registers: sent.registers,
+            devices: sent.devices.into_iter().map(device).collect(),
+            serial: sent.serial,
+            frames: sent.frames,
+        }
+    }
+}
+
+/// One attempt, at one member.
+pub(crate) async fn request<T: DeserializeOwned>(
+    client: &Client,
+    member: usize,
+    request: &Request,
+    time_limit: Duration,
+) -> Result<T, Refusal> {
+    let answer = timeout(
+        time_limit,
+        client.service(member).call(METHOD, framed(&encode(request))),
+    )
+    .await;
+    let answer = answer.map_err(|_| Refusal::Failed("no answer".to_owned()))?;
+    let answer = answer.map_err(|error| Refusal::Failed(error.what))?;
+    postcard::from_bytes(&answer).map_err(|error| Refusal::Failed(format!("its answer cannot be read: {error}")))?
+}
+
+impl Etcd {
+    fn request(&self, marker: Marker, ask: Ask) -> Request {
+        let (machine, ask) = (self.machine.clone(), Box::new(ask));
+        Request::Archive { machine, marker, ask }
+    }
+
+    pub(crate) async fn ask<T: DeserializeOwned>(&self, member: usize, marker: Marker, ask: Ask) -> Result<T, Refusal> {
+        request(&self.client, member, &self.request(marker, ask), self.time_limit).await
+    }
+
+    /// The answer of the nearest archive that has one. This waits for one that fetches its first checkpoint here: unlike its reader, an
+    /// archive resumes after an interruption.
+    pub(crate) async fn ask_any<T: DeserializeOwned>(&self, marker: Marker, ask: Ask) -> Result<T, LogError> {
+        let (ask, until) = (self.request(marker, ask), Instant::now() + self.time_limit);
+        loop {
+            let mut refusals = Vec::new();
+            for &member in self.client.nearest() {
+                let refusal = match request(&self.client, member, &ask, self.time_limit).await {
+                    Ok(answer) => return Ok(answer),
+                    Err(refusal) => refusal,
+                };
+                refusals.push(format!("{}: {refusal}", self.client.name(member)));
+                if matches!(refusal, Refusal::Fetching(..)) && refusals.len() == 1 {
+                    break;
+                }
+            }
+            if Instant::now() >= until {
+                let refusals = refusals.join("; ");
+                return Err(LogError::Unavailable(format!("no archive answers ({refusals})")));
+            }
+            sleep(RETRY_AFTER).await;
+        }
+    }
+
+    pub(crate) async fn holding(
+        &self,
+        member: usize,
+        marker: Marker,
+        awaits: Option<Named>,
+    ) -> Result<Holding, Refusal> {
+        let ask = self.request(marker, Ask::Holding { awaits });
+        request(&self.client, member, &ask, HOLDING_WITHIN).await
+    }
+
+    /// What each of these archives has now; `None`: it does not answer.
+    pub(crate) async fn holdings(&self, members: &[usize], marker: Marker) -> Vec<Option<Holding>> {
+        let answers = join_all(members.iter().map(|member| self.holding(*member, marker, None))).await;
+        answers.into_iter().map(Result::ok).collect()
+    }
+}

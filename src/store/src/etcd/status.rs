@@ -1,0 +1,246 @@
+//! What the members say of themselves, and what that means: for `quorate status`, `quorate check` and the metrics.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorate_protocol::log::LogError;
+use serde::{Deserialize, Serialize};
+
+use super::Etcd;
+use super::client::Client;
+use super::service::{Refusal, Request, request};
+use crate::{Finding, Verdict};
+
+const ANSWER_WITHIN: Duration = Duration::from_millis(1500);
+/// An archive that lacks more entries than this is catching up.
+const BEHIND_ENTRIES: u64 = 10_000;
+
+/// A member's part in etcd's quorum.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum MemberState {
+    /// It leads.
+    Leader,
+    /// It votes, and knows the leader.
+    Follower,
+    /// It runs, and does not vote yet.
+    Joining,
+    /// It runs, and knows no leader.
+    NoQuorum,
+    /// Its service runs, but its etcd does not.
+    Failed,
+    /// It does not answer.
+    #[default]
+    Unreachable,
+    /// It does not answer, and the others do not count on it.
+    NotJoined,
+}
+
+impl MemberState {
+    /// Whether it belongs to a working quorum.
+    #[must_use]
+    pub fn is_up(self) -> bool {
+        matches!(self, MemberState::Leader | MemberState::Follower)
+    }
+}
+
+impl std::fmt::Display for MemberState {
+    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        to.write_str(match self {
+            MemberState::Leader => "leader",
+            MemberState::Follower => "follower",
+            MemberState::Joining => "joining",
+            MemberState::NoQuorum => "without a quorum",
+            MemberState::Failed => "failed",
+            MemberState::Unreachable => "unreachable",
+            MemberState::NotJoined => "not joined",
+        })
+    }
+}
+
+/// One member of the built-in store.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberStatus {
+    /// Its name.
+    pub member: String,
+    /// Its part in the quorum.
+    pub state: MemberState,
+    /// Whether it has no node and no archive.
+    pub is_witness: bool,
+    /// Of its etcd cluster; `quorate db recover` may begin a later one.
+    pub generation: u64,
+    /// The members that vote, as far as it knows.
+    pub voters: Vec<String>,
+    /// Of its etcd.
+    pub version: String,
+    /// The size of etcd's file.
+    pub database_bytes: u64,
+    /// The resident memory of its etcd.
+    pub memory_bytes: u64,
+    /// Its election timeout.
+    pub election_ms: u64,
+    /// The last entry in its archive.
+    pub archived: u64,
+    /// The newest checkpoint in its archive.
+    pub checkpoint: Option<u64>,
+    /// While its archive catches up: so many bytes of a checkpoint, of so many.
+    pub fetching: Option<(u64, u64)>,
+    /// What is wrong with it.
+    pub fault: Option<String>,
+}
+
+pub(crate) async fn ask_all(client: &Client, machine: &str) -> Vec<MemberStatus> {
+    let machine = machine.to_owned();
+    let asked = Request::Status { machine };
+    let ask = async |member| {
+        let answer = request(client, member, &asked, ANSWER_WITHIN).await;
+        answer.unwrap_or_else(|refusal: Refusal| MemberStatus {
+            member: client.name(member).to_owned(),
+            fault: Some(refusal.to_string()),
+            ..MemberStatus::default()
+        })
+    };
+    let mut members = join_all((0..client.url().members.len()).map(ask)).await;
+    let voters = voters(&members).to_vec();
+    for member in &mut members {
+        if member.state == MemberState::Unreachable && !voters.is_empty() && !voters.contains(&member.member) {
+            (member.state, member.fault) = (MemberState::NotJoined, None);
+        }
+    }
+    members
+}
+
+/// What the members of the store at `url` say. This needs no quorum.
+///
+/// # Errors
+/// The URL or the key is of no use.
+pub async fn members(url: &str, machine: &str) -> Result<Vec<MemberStatus>, LogError> {
+    Ok(ask_all(&Client::of(url)?, machine).await)
+}
+
+impl Etcd {
+    /// See [`members`].
+    pub async fn members(&self) -> Vec<MemberStatus> {
+        ask_all(&self.client, &self.machine).await
+    }
+}
+
+/// As the member knows them that is most up to date.
+fn voters(members: &[MemberStatus]) -> &[String] {
+    let rank = |it: &&MemberStatus| (it.generation, it.state == MemberState::Leader, it.voters.len());
+    members.iter().max_by_key(rank).map_or(&[], |best| &best.voters)
+}
+
+/// How many more members may fail before the guest pauses; negative if the store has no quorum.
+#[must_use]
+pub fn spare(members: &[MemberStatus]) -> i64 {
+    let up = members.iter().filter(|member| member.state.is_up()).count();
+    up as i64 - (voters(members).len() / 2 + 1) as i64
+}
+
+/// What the store withstands now, in a sentence.
+#[must_use]
+pub fn protection(members: &[MemberStatus]) -> String {
+    match (spare(members), voters(members)) {
+        (..0, _) => "the store has no quorum, so the guest is paused".to_owned(),
+        (_, [only]) => format!("the machine is on {only} alone: if that host is lost, the machine is lost"),
+        (_, [one, other]) => format!("every entry is on {one} and {other}, but the guest pauses if either host fails"),
+        (0, _) => "the guest pauses if one more host fails".to_owned(),
+        (1, _) => "any one host may fail".to_owned(),
+        (spare, _) => format!("any {spare} hosts may fail"),
+    }
+}
+
+/// The lines of `quorate check` about the store of `machine`.
+#[must_use]
+pub fn findings(members: &[MemberStatus], machine: &str) -> Vec<Finding> {
+    let (verdict, remedy) = match spare(members) {
+        ..0 => (
+            Verdict::Wrong,
+            "start the other hosts; if they are lost for good, run `quorate db recover`",
+        ),
+        0 if members.len() < 3 => (
+            Verdict::Look,
+            "only a store of three hosts withstands a failure; one may be a witness",
+        ),
+        0 => (Verdict::Look, "join or start the other hosts"),
+        _ => (Verdict::Good, ""),
+    };
+    let newest = members.iter().map(|member| member.archived).max().unwrap_or_default();
+    let of_member = |it: &MemberStatus| {
+        let (name, state, unit) = (&it.member, it.state, format!("quorate-store@{machine}"));
+        let behind = newest.saturating_sub(it.archived);
+        let (found, verdict, remedy) = match (&it.fault, it.fetching) {
+            _ if state == MemberState::NotJoined => (
+                state.to_string(),
+                Verdict::Look,
+                format!("run `quorate join` on {name}"),
+            ),
+            (Some(fault), _) if state == MemberState::Unreachable => (
+                format!("{state}: {fault}"),
+                Verdict::Look,
+                format!("start {unit} on {name}, and check the firewalls"),
+            ),
+            (Some(fault), _) => (
+                format!("{state}: {fault}"),
+                Verdict::Wrong,
+                format!("read `journalctl -u {unit}` on {name}"),
+            ),
+            _ if !state.is_up() => (
+                state.to_string(),
+                Verdict::Look,
+                "it needs most of the other members".to_owned(),
+            ),
+            (_, Some((has, of))) => (
+                format!(
+                    "{state}; it has fetched {} of {} MiB of a checkpoint",
+                    has >> 20,
+                    of >> 20
+                ),
+                Verdict::Look,
+                "wait".to_owned(),
+            ),
+            _ if !it.is_witness && behind > BEHIND_ENTRIES => (
+                format!("{state}; its archive lacks {behind} entries"),
+                Verdict::Look,
+                "wait".to_owned(),
+            ),
+            _ => {
+                let (witness, mib) = (if it.is_witness { ", witness" } else { "" }, it.database_bytes >> 20);
+                let found = format!(
+                    "{state}{witness}; etcd {}, {mib} MiB, elects after {} ms",
+                    it.version, it.election_ms
+                );
+                (found, Verdict::Good, String::new())
+            }
+        };
+        Finding::new(&format!("store member {name}"), found, verdict, &remedy)
+    };
+    let whole = Finding::new("store", protection(members), verdict, remedy);
+    std::iter::once(whole).chain(members.iter().map(of_member)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::MemberState::{Follower, Leader, NoQuorum, NotJoined, Unreachable};
+    use super::*;
+
+    #[test]
+    fn protection_follows_from_the_voters_that_are_up() {
+        for (states, voters, said, verdict) in [
+            ([Leader, NotJoined, NotJoined], 1, "on a alone", Verdict::Look),
+            ([Leader, Follower, NotJoined], 2, "if either host fails", Verdict::Look),
+            ([Leader, Follower, Follower], 3, "any one host", Verdict::Good),
+            ([Leader, Follower, Unreachable], 3, "one more host", Verdict::Look),
+            ([NoQuorum, Unreachable, Unreachable], 3, "no quorum", Verdict::Wrong),
+        ] {
+            let member = |state| MemberStatus {
+                state,
+                voters: ["a", "b", "c"].map(String::from)[..voters].to_vec(),
+                ..MemberStatus::default()
+            };
+            let whole = findings(&states.map(member), "door").remove(0);
+            assert!(whole.found.contains(said) && whole.verdict == verdict, "{whole:?}");
+        }
+    }
+}

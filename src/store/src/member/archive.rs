@@ -1,0 +1,167 @@
+//! A member's archive: one SQLite file that follows all machines in etcd, each as a [`Shelf`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use quorate_protocol::log::{Index, LogError};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::shelf::Shelf;
+use super::{LOOK_EVERY, follow};
+use crate::etcd::client::Client;
+use crate::etcd::keys::{ARCHIVES, MACHINES, Marker};
+use crate::etcd::proto::Txn;
+use crate::etcd::service::Refusal;
+use crate::etcd::status::MemberStatus;
+use crate::etcd::{Etcd, machines};
+use crate::{Missing, Restore, Sqlite};
+
+/// How long a call to etcd, to another archive or to the file is tried.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+pub(super) struct Archive {
+    client: Client,
+    me: usize,
+    path: PathBuf,
+    shelves: Mutex<BTreeMap<String, Arc<Shelf>>>,
+    /// The tasks that fill each shelf. Whoever replaces a shelf holds this lock.
+    followers: tokio::sync::Mutex<BTreeMap<String, JoinSet<()>>>,
+    /// Why the file cannot be used.
+    fault: Mutex<Option<String>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Archive {
+    pub(super) fn new(client: Client, me: usize, path: PathBuf) -> Arc<Archive> {
+        Arc::new(Archive {
+            client,
+            me,
+            path,
+            shelves: Mutex::default(),
+            followers: tokio::sync::Mutex::default(),
+            fault: Mutex::default(),
+        })
+    }
+
+    /// Keeps a shelf for each machine in etcd, and no other.
+    pub(super) async fn follow(self: Arc<Archive>) {
+        let mut known = loop {
+            match Sqlite::prepare_archive(&self.path, TIMEOUT) {
+                Ok(names) => break BTreeSet::from_iter(names),
+                Err(error) => self.note(Some(error)),
+            }
+            sleep(LOOK_EVERY).await;
+        };
+        loop {
+            let changed = self.client.watch(MACHINES).await;
+            let key = format!("{ARCHIVES}{}", self.client.name(self.me));
+            let listed = Txn::default().if_revision(&key, 0).put(&key, []);
+            let (Ok(_), Ok(names)) = (
+                self.client.txn(&listed, TIMEOUT).await,
+                machines(&self.client, TIMEOUT).await,
+            ) else {
+                continue; // the member reports a store without a quorum
+            };
+            known.extend(names.iter().cloned());
+            let mut failure = None;
+            for name in &known {
+                failure = self.adopt(name).await.err().or(failure);
+            }
+            if failure.is_none() {
+                known = BTreeSet::from_iter(names);
+            }
+            self.note(failure);
+            changed.await;
+        }
+    }
+
+    fn note(&self, failure: Option<LogError>) {
+        let fault = failure.map(|error| format!("{}: {error}", self.path.display()));
+        if let Some(fault) = fault.as_ref().filter(|_| *lock(&self.fault) != fault) {
+            warn!("{fault}");
+        }
+        *lock(&self.fault) = fault;
+    }
+
+    /// The shelf of `machine`, for a client that has read this `marker`.
+    pub(super) async fn shelf(&self, machine: &str, marker: Marker) -> Result<Arc<Shelf>, Refusal> {
+        let current = || {
+            lock(&self.shelves)
+                .get(machine)
+                .filter(|it| it.marker == marker)
+                .cloned()
+        };
+        if current().is_none() {
+            self.adopt(machine).await?;
+        }
+        current().ok_or(Refusal::Lacks)
+    }
+
+    /// Makes the shelf of `machine` fit the marker that etcd has now.
+    async fn adopt(&self, machine: &str) -> Result<(), LogError> {
+        let (mut followers, store) = (
+            self.followers.lock().await,
+            Etcd::new(self.client.clone(), machine, TIMEOUT),
+        );
+        let marker = match store.read(|txn| txn).await {
+            Ok((marker, _)) => Some(marker),
+            Err(LogError::Machine(_)) => None,
+            Err(error) => return Err(error),
+        };
+        let before = lock(&self.shelves).get(machine).cloned();
+        if before.as_ref().is_some_and(|shelf| Some(shelf.marker) == marker) {
+            return Ok(());
+        }
+        lock(&self.shelves).remove(machine);
+        followers.remove(machine).unwrap_or_default().shutdown().await;
+        // The same handle, because it runs what was asked of it before in order.
+        let (file, _writing) = match &before {
+            Some(shelf) => (Arc::clone(&shelf.file), Some(shelf.writing.lock().await)),
+            None => (
+                Arc::new(Sqlite::open(&self.path, machine, TIMEOUT, Missing::Create).await?),
+                None,
+            ),
+        };
+        let origin = file.origin().await?;
+        if origin.map(|(own, _)| own) != marker {
+            file.clear().await?;
+            if origin.map(|(own, _)| own.contents) != marker.map(|marker| marker.contents) {
+                file.clear_contents().await?;
+                file.forget().await?;
+            }
+        }
+        let Some(marker) = marker else { return Ok(()) };
+        let first = origin
+            .filter(|(own, _)| *own == marker)
+            .map_or(Index(1), |(_, first)| first);
+        file.set_origin(marker, first).await?;
+        let shelf = Arc::new(Shelf::open(store, self.me, file, marker, first).await?);
+        let tasks = followers.entry(machine.to_owned()).or_default();
+        tasks.spawn(follow::log(Arc::clone(&shelf)));
+        tasks.spawn(follow::checkpoints(Arc::clone(&shelf)));
+        lock(&self.shelves).insert(machine.to_owned(), shelf);
+        Ok(())
+    }
+
+    /// Adds to `status` what the archive has of `machine`.
+    pub(super) fn describe(&self, machine: &str, status: &mut MemberStatus) {
+        let holding = lock(&self.shelves)
+            .get(machine)
+            .map(|shelf| shelf.holding.borrow().clone());
+        let holding = holding.unwrap_or_default();
+        (status.archived, status.checkpoint) = (holding.last.0, holding.checkpoint.map(|(index, _)| index.0));
+        let fetching = holding.fetching.filter(|_| holding.checkpoint.is_none());
+        status.fetching = fetching.map(|(_, has, of)| (has, of));
+        if status.state.is_up() {
+            let faults = holding.faults.into_iter().chain([lock(&self.fault).clone()]);
+            status.fault = faults.flatten().next().map(|why| format!("its archive fails: {why}"));
+        }
+    }
+}

@@ -1,0 +1,377 @@
+//! Fills a shelf: with the log from etcd, and with checkpoints from the other archives.
+//!
+//! An archive that is new, or was away for longer than checkpoints are kept, begins at the newest checkpoint. Otherwise it fetches all
+//! that it has missed. Contents stay when a fetch is interrupted, so the next one goes on from there.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
+use quorate_protocol::log::{Index, Log, LogError};
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep};
+use tracing::{info, warn};
+
+use super::LOOK_EVERY;
+use super::shelf::{END, Shelf, is_sound};
+use crate::etcd::archives;
+use crate::etcd::reading::Extent;
+use crate::etcd::service::{Ask, Named, Readable};
+use crate::heartbeats::Heartbeats;
+use crate::{AGREED, ChangeKey, Changes, Content, Header, Place, Removal, Store, WHOLE};
+
+/// While entries keep coming, they are archived this often: one commit then serves many.
+const ARCHIVE_EVERY: Duration = Duration::from_millis(200);
+const HEARTBEATS_EVERY: Duration = Duration::from_secs(1);
+const SAY_EVERY: Duration = Duration::from_secs(5);
+const CHANGES_AT_ONCE: u32 = 8192;
+const CONTENTS_AT_ONCE: usize = 512;
+/// So many contents are fetched in the order of their hashes, so that each commit changes few pages of the indexes.
+const SORTED_CONTENTS: usize = 1 << 18;
+/// Pages of old data that are removed between two looks at the checkpoints.
+const PAGES_AT_ONCE: usize = 8;
+/// Positions in `Holding::faults`.
+const LOG: usize = 0;
+const CHECKPOINTS: usize = 1;
+
+/// Follows the log.
+pub(super) async fn log(shelf: Arc<Shelf>) {
+    let (mut is_idle, mut beaten_at) = (false, Instant::now() - HEARTBEATS_EVERY);
+    loop {
+        let changed = match is_idle {
+            true => Some(shelf.store.client().watch(&shelf.store.keys().data).await),
+            false => None,
+        };
+        let archived = shelf.archive_rows().await;
+        is_idle = archived == Ok(false);
+        if archived == Ok(true) && beaten_at.elapsed() >= HEARTBEATS_EVERY {
+            beaten_at = Instant::now();
+            let _ = shelf.copy_heartbeats().await; // they are for people, and for a recovery
+        }
+        shelf.note(LOG, archived.err()).await;
+        if let Some(changed) = changed.filter(|_| is_idle) {
+            changed.await;
+        }
+        sleep(ARCHIVE_EVERY).await;
+    }
+}
+
+/// Follows the checkpoints, and removes those that etcd has given up.
+pub(super) async fn checkpoints(shelf: Arc<Shelf>) {
+    let mut removal = Removal::default();
+    loop {
+        let changed = shelf
+            .store
+            .client()
+            .watch(&shelf.store.keys().named("checkpoint/"))
+            .await;
+        let done =
+            async { Ok::<_, LogError>(!shelf.fetch_next().await? & shelf.remove_old(&mut removal).await?) }.await;
+        let is_done = done == Ok(true);
+        shelf.note(CHECKPOINTS, done.err()).await;
+        if is_done {
+            changed.await;
+        }
+    }
+}
+
+fn interrupted(why: &str) -> LogError {
+    LogError::Unavailable(why.to_owned())
+}
+
+impl Shelf {
+    /// Notes how a round has ended, and rests after a failure.
+    async fn note(&self, kind: usize, failure: Option<LogError>) {
+        let fault = failure
+            .as_ref()
+            .filter(|error| !error.is_missing())
+            .map(ToString::to_string);
+        self.holding.send_if_modified(|holding| {
+            if let Some(fault) = fault.as_ref().filter(|_| holding.faults[kind].is_none()) {
+                warn!(fault, "the archive cannot follow the store");
+            }
+            holding.faults[kind] = fault;
+            false
+        });
+        if failure.is_some() {
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    fn own(&self, extent: Extent) -> Result<Extent, LogError> {
+        let replaced = || LogError::Machine("the machine was replaced".to_owned());
+        Some(extent).filter(|it| it.marker == self.marker).ok_or_else(replaced)
+    }
+
+    /// Goes on at the newest checkpoint if the entries that follow the archive's are gone, or it has none and etcd lacks them.
+    async fn skip_past(&self, extent: Extent, is_stuck: bool) -> Result<(), LogError> {
+        let next = self.holding.borrow().last.next();
+        if next >= extent.oldest && !is_stuck && (next > Index(1) || extent.floor == Index(1)) {
+            return Ok(());
+        }
+        let first = match extent.floor <= extent.oldest {
+            true => extent.oldest,
+            false => self
+                .store
+                .find(Index(0))
+                .await?
+                .1
+                .newest
+                .unwrap_or_default()
+                .max(extent.oldest),
+        };
+        let is_in_log = extent.head.is_some_and(|head| first <= head.index);
+        if is_in_log && first > next && self.holding.borrow().last.next() == next {
+            self.holding
+                .send_modify(|it| (it.first, it.last) = (first, Index(first.0 - 1)));
+            self.file.set_origin(self.marker, first).await?;
+        }
+        Ok(())
+    }
+
+    /// Stores the rows that the archive lacks. Returns whether there were any.
+    async fn archive_rows(&self) -> Result<bool, LogError> {
+        if self.file.tail(Index(0), 1).await?.is_empty() {
+            let (extent, genesis) = self.store.page(Index(0), 1, None).await?;
+            self.own(extent)?;
+            self.file.put_rows(genesis).await?;
+        }
+        if self.holding.borrow().last == Index(0) {
+            self.skip_past(self.own(self.store.extent().await?)?, false).await?;
+        }
+        let mut has_stored = false;
+        loop {
+            let next = self.holding.borrow().last.next();
+            let (extent, rows) = match self.store.page(next, u64::MAX, Some(self.me)).await {
+                Ok(page) => page,
+                Err(error) => {
+                    let extent = self.own(self.store.extent().await?)?;
+                    self.skip_past(extent, next < extent.floor).await?;
+                    return Err(error);
+                }
+            };
+            self.skip_past(self.own(extent)?, false).await?;
+            let Some(last) = rows.last().map(|row| row.index) else {
+                return Ok(has_stored);
+            };
+            self.file.put_rows(rows).await?;
+            self.holding
+                .send_modify(|it| (it.last, it.faults[LOG]) = (it.last.max(last), None));
+            has_stored = true;
+            if extent.head.is_none_or(|head| head.index <= last) {
+                return Ok(true);
+            }
+        }
+    }
+
+    async fn copy_heartbeats(&self) -> Result<(), LogError> {
+        for seen in self.store.heartbeats().await? {
+            if u128::from(seen.age_ms) <= 2 * HEARTBEATS_EVERY.as_millis() {
+                self.file.beat(&seen.heartbeat).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fetches the next checkpoint that the archive lacks. Returns whether there was one.
+    async fn fetch_next(&self) -> Result<bool, LogError> {
+        let _writing = self.writing.lock().await;
+        let extent = self.own(self.store.extent().await?)?;
+        self.skip_past(extent, false).await?;
+        // In this order, or a checkpoint that is agreed in between would be fetched again.
+        let (_, state, _) = self.store.find(Index(0)).await?;
+        let base = self.settle().await?;
+        let mut wanted = Vec::new();
+        if let Some(newest) = state.newest.filter(|newest| Some(*newest) > base) {
+            let next = base.map_or(Index(0), Index::next).max(self.holding.borrow().first);
+            let is_kept = base.is_none_or(|base| base >= extent.oldest);
+            wanted.extend(
+                self.store
+                    .agreed_from(next)
+                    .await?
+                    .filter(|it| is_kept && it.index < newest),
+            );
+            wanted.extend(self.store.agreed_from(newest).await?);
+        } else if let Some(pending) = state.pending.filter(|it| it.is_uploaded && state.newest == base) {
+            wanted.push(pending.header);
+            wanted.retain(|it| self.holding.borrow().checkpoint != Some((it.index, it.digest)));
+        }
+        let mut failure = None;
+        for named in wanted.iter().map(|header| (header.index, header.digest)) {
+            for source in archives(self.store.client(), super::TIMEOUT).await? {
+                if source == self.me || self.store.holding(source, self.marker, None).await.is_err() {
+                    continue;
+                }
+                let fetched = Fetch {
+                    shelf: self,
+                    source,
+                    named,
+                    base,
+                }
+                .run()
+                .await;
+                self.holding.send_modify(|holding| holding.fetching = None);
+                match fetched {
+                    Ok(()) => return Ok(true),
+                    Err(error) => failure = Some(error),
+                }
+            }
+        }
+        match wanted.last() {
+            // One that was replaced meanwhile is no failure.
+            Some(newest)
+                if self
+                    .store
+                    .find(newest.index)
+                    .await?
+                    .2
+                    .is_some_and(|it| it.digest == newest.digest) =>
+            {
+                Err(failure.unwrap_or_else(|| interrupted("no other archive answers")))
+            }
+            newest => Ok(newest.is_some()),
+        }
+    }
+
+    /// Removes some of what is not kept any more. Returns whether nothing of that is left.
+    async fn remove_old(&self, removal: &mut Removal) -> Result<bool, LogError> {
+        let (extent, holding) = (self.own(self.store.extent().await?)?, self.holding.borrow().clone());
+        let kept = self
+            .file
+            .newest(AGREED, extent.oldest.max(holding.first).min(holding.last))
+            .await?;
+        let Some((oldest, _)) = kept else { return Ok(true) };
+        if oldest > holding.first {
+            self.holding
+                .send_modify(|holding| holding.first = holding.first.max(oldest));
+            self.file.set_origin(self.marker, oldest).await?;
+        }
+        removal.run(&*self.file, oldest, PAGES_AT_ONCE, |_| ready(())).await
+    }
+}
+
+/// One checkpoint on its way from the archive of `source`, as the changes since `base`.
+struct Fetch<'a> {
+    shelf: &'a Shelf,
+    source: usize,
+    named: Named,
+    base: Option<Index>,
+}
+
+impl Fetch<'_> {
+    async fn ask<T: DeserializeOwned>(&self, ask: Ask) -> Result<T, LogError> {
+        let Shelf {
+            store, marker, holding, ..
+        } = self.shelf;
+        let answer = store.ask(self.source, *marker, ask).await;
+        let name = store.client().name(self.source);
+        let answer = answer.map_err(|refusal| interrupted(&format!("the archive of {name}: {refusal}")))?;
+        holding.send_modify(|holding| (holding.steps, holding.faults[CHECKPOINTS]) = (holding.steps + 1, None));
+        Ok(answer)
+    }
+
+    /// The source's next changes after `after`, which this moves on; the last one of each block counts.
+    async fn changes(&self, after: &mut ChangeKey) -> Result<Vec<Place>, LogError> {
+        let (of, limit) = (self.named, CHANGES_AT_ONCE);
+        let page: Vec<(Index, Place)> = self
+            .ask(Ask::Changes {
+                of,
+                after: *after,
+                limit,
+            })
+            .await?;
+        *after = page
+            .last()
+            .map_or(*after, |(index, last)| (*index, last.space, last.number));
+        let newest: BTreeMap<_, _> = page.into_iter().map(|(_, it)| ((it.space, it.number), it)).collect();
+        Ok(newest.into_values().collect())
+    }
+
+    async fn run(&self) -> Result<(), LogError> {
+        let ((index, digest), file) = (self.named, &*self.shelf.file);
+        let start = self
+            .base
+            .map_or((Index(0), i64::MIN, 0), |base| (base, i64::MAX, i64::MAX));
+        let done = |is_done: bool| {
+            is_done
+                .then_some(())
+                .ok_or_else(|| interrupted("the checkpoint was replaced"))
+        };
+        let header: Header = self.ask(Ask::Header(self.named)).await?;
+        self.shelf
+            .holding
+            .send_modify(|it| it.fetching = Some((index, 0, header.bytes)));
+        // The header needs the number of blocks, and a list of them could be gigabytes long: one bit each.
+        let (mut after, mut changed) = (start, BTreeMap::<(i64, i64), u64>::new());
+        while let page @ [_, ..] = &self.changes(&mut after).await?[..] {
+            for place in page {
+                *changed.entry((place.space, place.number >> 6)).or_default() |= 1 << (place.number & 63);
+            }
+        }
+        let blocks = changed.values().map(|bits| u64::from(bits.count_ones())).sum();
+        done(self.shelf.restart(&Header { blocks, ..header }, self.base).await?)?;
+        after = start;
+        while let page @ [_, ..] = &self.changes(&mut after).await?[..] {
+            done(file.put_places(index, digest, page.to_vec()).await?)?;
+        }
+        done(self.contents(blocks).await?)?;
+        let (of, since) = (self.named, self.base.unwrap_or_default());
+        let readable: Readable = self.ask(Ask::Readable { of, since }).await?;
+        file.put_readable(index, readable.into()).await?;
+        done(self.shelf.finish(index).await? && file.newest(WHOLE, END).await? == Some(self.named))
+    }
+
+    /// Fetches the contents that the archive lacks of the checkpoint's `blocks`, whose places it has.
+    async fn contents(&self, blocks: u64) -> Result<bool, LogError> {
+        let (index, file, of_bytes) = (self.named.0, &*self.shelf.file, blocks * BLOCK_BYTES as u64);
+        let (mut after, mut has_bytes, mut said_at) = ((index, i64::MIN, 0), 0, Instant::now());
+        loop {
+            let mut hashes = Vec::new();
+            while hashes.len() < SORTED_CONTENTS
+                && let page @ [.., (_, last)] = &file.changes(after, index, CHANGES_AT_ONCE).await?[..]
+            {
+                after = (index, last.space, last.number);
+                hashes.extend(page.iter().map(|(_, place)| place.hash));
+            }
+            if hashes.is_empty() {
+                return Ok(true);
+            }
+            hashes.sort_unstable();
+            for some in hashes.chunks(CONTENTS_AT_ONCE) {
+                let mut lacking = some.to_vec();
+                lacking.dedup();
+                let there = file.reuse(index, lacking.clone()).await?;
+                lacking.retain(|hash| *hash != ZERO_BLOCK && !there.contains(hash));
+                if !lacking.is_empty() && !file.put_contents(index, self.verified(lacking).await?).await? {
+                    return Ok(false);
+                }
+                has_bytes += (some.len() * BLOCK_BYTES) as u64;
+                self.shelf
+                    .holding
+                    .send_modify(|it| (it.fetching, it.steps) = (Some((index, has_bytes, of_bytes)), it.steps + 1));
+                if said_at.elapsed() >= SAY_EVERY {
+                    said_at = Instant::now();
+                    info!(
+                        entry = index.0,
+                        mib = has_bytes >> 20,
+                        of = of_bytes >> 20,
+                        "fetching a checkpoint"
+                    );
+                }
+            }
+        }
+    }
+
+    async fn verified(&self, hashes: Vec<[u8; 32]>) -> Result<Vec<Content>, LogError> {
+        let contents: Vec<Content> = self.ask(Ask::Contents(hashes.clone())).await?;
+        let are_these = contents.iter().map(|content| content.hash).eq(hashes);
+        match are_these && contents.iter().all(|it| is_sound(it.hash, Some(&it.data))) {
+            true => Ok(contents),
+            false => Err(interrupted(
+                "the other archive lacks blocks of the checkpoint, or they are damaged",
+            )),
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! The etcd process of a member, and its settings. They go through the environment, where a version ignores those that it does not know.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::net::TcpStream;
+use tokio::process::{Child, Command};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout};
+
+use super::{Member, MemberError, io_error};
+use crate::etcd::url::{self, Url};
+
+/// Names another etcd than the one on `PATH`.
+const PROGRAM: &str = "QUORATE_ETCD";
+/// The same on all members, whatever election timeout each has measured.
+const HEARTBEAT_MS: u64 = 20;
+const ELECTION_MIN: Duration = Duration::from_millis(150);
+const ELECTION_MAX: Duration = Duration::from_secs(3);
+/// Measurements of the disk and of each other host; the median counts.
+const SAMPLES: usize = 5;
+const DIAL_WITHIN: Duration = Duration::from_millis(300);
+/// etcd would wait for its clients' watches to end.
+const STOP_WITHIN: Duration = Duration::from_millis(300);
+/// Of etcd's last line.
+const SAID_CHARACTERS_MAX: usize = 400;
+pub(super) const QUOTA_BYTES: u64 = 2 << 30;
+
+const FIXED: [(&str, &str); 17] = [
+    ("ETCD_CLIENT_CERT_AUTH", "true"),
+    ("ETCD_PEER_CLIENT_CERT_AUTH", "true"),
+    // A host with several addresses may connect from another one than its certificate has.
+    ("ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION", "true"),
+    ("ETCD_ENABLE_GRPC_GATEWAY", "false"),
+    // A member that comes back does not unseat the leader.
+    ("ETCD_PRE_VOTE", "true"),
+    ("ETCD_INITIAL_ELECTION_TICK_ADVANCE", "false"),
+    // Members are added as learners, which cannot endanger the quorum.
+    ("ETCD_STRICT_RECONFIG_CHECK", "false"),
+    // etcd keeps this many requests in memory, and 5,000 more.
+    ("ETCD_SNAPSHOT_COUNT", "1000"),
+    ("ETCD_MAX_WALS", "2"),
+    // The longest entry has 120 pieces, and a recovery writes it at once.
+    ("ETCD_MAX_TXN_OPS", "512"),
+    ("ETCD_MAX_REQUEST_BYTES", "8388608"),
+    ("ETCD_EXPERIMENTAL_BACKEND_BBOLT_FREELIST_TYPE", "map"),
+    ("ETCD_LOGGER", "zap"),
+    ("ETCD_LOG_LEVEL", "error"),
+    ("ETCD_LOG_OUTPUTS", "stderr"),
+    ("ETCD_UNSUPPORTED_ARCH", "arm64"),
+    // Without it, Go lets its heap grow to twice what is in use.
+    ("GOMEMLIMIT", "340MiB"),
+];
+
+/// How etcd starts.
+pub(super) enum Begin {
+    /// As the only member of a new cluster.
+    Found,
+    /// As a new member beside these, as `NAME=URL`; it is one of them.
+    Join(Vec<String>),
+    /// With its data.
+    Again,
+}
+
+/// etcd's program.
+///
+/// # Errors
+/// It is not installed.
+pub fn program() -> Result<PathBuf, MemberError> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let on_path = std::env::split_paths(&path).map(|directory| directory.join("etcd"));
+    let mut programs = std::env::var_os(PROGRAM).map(PathBuf::from).into_iter().chain(on_path);
+    let missing = "the built-in store needs etcd, which this host lacks: run `apt install etcd-server`";
+    let found = programs.find(|program| program.is_file());
+    found.ok_or_else(|| MemberError::Settings(missing.to_owned()))
+}
+
+/// An election timeout that fits the round trips from member `me` to the others, and the disk of `directory`.
+pub(super) async fn election(url: &Url, me: usize, directory: &Path) -> Duration {
+    if let Some(ms) = url.election_ms {
+        return Duration::from_millis(ms);
+    }
+    let others = url.members.iter().filter(|other| **other != url.members[me]);
+    let round_trip = join_all(others.map(round_trip)).await.into_iter().flatten().max();
+    let file = directory.join("probe");
+    let sync = median((0..SAMPLES).filter_map(|_| sync_time(&file).ok()).collect());
+    let fitting = 10 * round_trip.unwrap_or_default() + 10 * sync.unwrap_or_default();
+    fitting.clamp(ELECTION_MIN, ELECTION_MAX)
+}
+
+/// A host that refuses the connection has answered, too.
+async fn round_trip(member: &url::Member) -> Option<Duration> {
+    let mut times = Vec::new();
+    for _ in 0..SAMPLES {
+        let begun = Instant::now();
+        match timeout(DIAL_WITHIN, TcpStream::connect(member.service())).await {
+            Ok(Ok(_)) => times.push(begun.elapsed()),
+            Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => times.push(begun.elapsed()),
+            _ => break,
+        }
+    }
+    median(times)
+}
+
+fn median(mut times: Vec<Duration>) -> Option<Duration> {
+    times.sort_unstable();
+    times.get(times.len() / 2).copied()
+}
+
+fn sync_time(file: &Path) -> io::Result<Duration> {
+    let (mut file, begun) = (File::create(file)?, Instant::now());
+    file.write_all(&[0; 4096])?;
+    file.sync_data().map(|()| begun.elapsed())
+}
+
+/// It is killed when this is dropped, and when the thread ends that has started it.
+pub(super) struct Process {
+    child: Child,
+    /// Returns the last line that it wrote.
+    said: JoinHandle<String>,
+}
+
+impl Process {
+    pub(super) fn start(member: &Member, begin: &Begin, election: Duration) -> Result<Process, MemberError> {
+        let (own, directory) = (&member.settings.url.members[member.me], member.directory.path());
+        for address in [own.address, own.raft()] {
+            let what = format!("listen on {address}");
+            TcpListener::bind(address).map_err(|error| MemberError::Io { what, error })?;
+        }
+        let (program, tls) = (program()?, directory.join("tls"));
+        let mut command = Command::new(&program);
+        command
+            .env_clear()
+            .envs(FIXED)
+            .env("ETCD_DATA_DIR", directory.join("etcd"));
+        fs::create_dir_all(&tls).map_err(io_error("create", &tls))?;
+        let files = [("ca.crt", "TRUSTED_CA"), ("member.crt", "CERT"), ("member.key", "KEY")];
+        for ((name, kind), text) in files.into_iter().zip(member.identity.pem()) {
+            let file = tls.join(name);
+            fs::write(&file, text).map_err(io_error("write", &file))?;
+            command.envs(["ETCD", "ETCD_PEER"].map(|side| (format!("{side}_{kind}_FILE"), &file)));
+        }
+        let alone = format!("{}={}", own.name, own.raft_url());
+        let (cluster, state) = match begin {
+            Begin::Found => (alone, "new"),
+            Begin::Join(members) => (members.join(","), "existing"),
+            Begin::Again => (alone, "existing"),
+        };
+        command.envs([
+            ("ETCD_NAME", own.name.clone()),
+            ("ETCD_LISTEN_CLIENT_URLS", format!("https://{}", own.address)),
+            ("ETCD_ADVERTISE_CLIENT_URLS", format!("https://{}", own.address)),
+            ("ETCD_LISTEN_PEER_URLS", own.raft_url()),
+            ("ETCD_INITIAL_ADVERTISE_PEER_URLS", own.raft_url()),
+            ("ETCD_INITIAL_CLUSTER", cluster),
+            ("ETCD_INITIAL_CLUSTER_STATE", state.to_owned()),
+            // It decides the cluster's id, by which members of different generations refuse each other.
+            ("ETCD_INITIAL_CLUSTER_TOKEN", crate::etcd::keys::random()?.to_string()),
+            ("ETCD_HEARTBEAT_INTERVAL", HEARTBEAT_MS.to_string()),
+            ("ETCD_ELECTION_TIMEOUT", election.as_millis().to_string()),
+            ("ETCD_QUOTA_BACKEND_BYTES", QUOTA_BYTES.to_string()),
+        ]);
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped());
+        quorate_host::lifetime::tie(command.kill_on_drop(true).as_std_mut());
+        let mut child = command.spawn().map_err(io_error("start", &program))?;
+        let mut lines = BufReader::new(child.stderr.take().expect("it is piped")).lines();
+        let said = tokio::spawn(async move {
+            let mut last = String::new();
+            while let Ok(Some(line)) = lines.next_line().await {
+                tracing::debug!("etcd: {line}");
+                last = in_short(&line).unwrap_or(last);
+            }
+            last
+        });
+        Ok(Process { child, said })
+    }
+
+    /// How it has ended, if it has. Call this only once more after that.
+    pub(super) async fn ended(&mut self) -> Option<String> {
+        let status = self.child.try_wait().ok()??;
+        let said = (&mut self.said).await.unwrap_or_default();
+        Some(format!("etcd has ended ({status}): {said}"))
+    }
+
+    pub(super) fn memory_bytes(&self) -> u64 {
+        let read = || {
+            let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()?)).ok()?;
+            let kibibytes = status.split_once("VmRSS:")?.1.split_whitespace().next()?;
+            kibibytes.parse::<u64>().ok()
+        };
+        read().unwrap_or_default() << 10
+    }
+
+    pub(super) async fn stop(mut self) {
+        if let Some(pid) = self.child.id() {
+            let _ = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGTERM); // it has ended
+        }
+        if timeout(STOP_WITHIN, self.child.wait()).await.is_err() {
+            let _ = self.child.kill().await; // the same
+        }
+    }
+}
+
+/// The message of one of etcd's lines; `None` for a line of a stack trace.
+fn in_short(line: &str) -> Option<String> {
+    let text = match serde_json::from_str::<serde_json::Value>(line) {
+        Ok(record) => ["msg", "error"]
+            .map(|key| record[key].as_str().unwrap_or_default())
+            .join(" "),
+        Err(_) if line.starts_with("panic") || line.contains(" | ") => line.to_owned(),
+        Err(_) => return None,
+    };
+    Some(text.trim().chars().take(SAID_CHARACTERS_MAX).collect())
+}

@@ -1,0 +1,193 @@
+//! One machine in a member's archive, and the answers to requests about it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_protocol::log::{Index, Log, LogError};
+use tokio::sync::{Mutex, watch};
+use tokio::time::timeout;
+use tracing::warn;
+
+use super::server::answer;
+use crate::checkpoints::contents;
+use crate::etcd::Etcd;
+use crate::etcd::keys::Marker;
+use crate::etcd::service::{Ask, Holding, Named, Refusal, StoredRow};
+use crate::{AGREED, Changes, Content, Header, Place, Sqlite, Store, StoredBlock, WHOLE};
+
+/// How long a request waits for a checkpoint, or for the end of a fetch.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+/// Most blocks, changes or rows in one answer.
+const LIMIT_MAX: u32 = 16 * 1024;
+pub(super) const END: Index = Index(u64::MAX);
+
+pub(super) struct Shelf {
+    pub store: Etcd,
+    /// This member's position.
+    pub me: usize,
+    pub file: Arc<Sqlite>,
+    pub marker: Marker,
+    pub holding: watch::Sender<Holding>,
+    /// Is held while a checkpoint is begun or fetched.
+    pub writing: Mutex<()>,
+}
+
+/// Whether `data` is what `hash` stands for.
+pub(super) fn is_sound(hash: [u8; 32], data: Option<&Vec<u8>>) -> bool {
+    let (space, number, data) = (0, 0, data.cloned());
+    let place = Place { space, number, hash };
+    contents(&StoredBlock { place, data }).is_ok()
+}
+
+impl Shelf {
+    pub(super) async fn open(
+        store: Etcd,
+        me: usize,
+        file: Arc<Sqlite>,
+        marker: Marker,
+        first: Index,
+    ) -> Result<Shelf, LogError> {
+        let head = match file.head().await {
+            Err(error) if error.is_missing() => Index(0),
+            head => head?.index,
+        };
+        let holding = Holding {
+            first,
+            last: head.max(Index(first.0.saturating_sub(1))),
+            checkpoint: file.newest(WHOLE, END).await?,
+            ..Holding::default()
+        };
+        Ok(Shelf {
+            store,
+            me,
+            file,
+            marker,
+            holding: watch::Sender::new(holding),
+            writing: Mutex::default(),
+        })
+    }
+
+    pub(super) async fn answer(&self, ask: Ask) -> Result<Vec<u8>, Refusal> {
+        let file = &*self.file;
+        if let Ask::Header(of) | Ask::Readable { of, .. } | Ask::Blocks { of, .. } | Ask::Changes { of, .. } = &ask {
+            self.check(*of).await?;
+        }
+        Ok(match ask {
+            Ask::Holding { awaits } => {
+                let mut changes = self.holding.subscribe();
+                let has_it = changes.wait_for(|it| awaits.is_none() || it.checkpoint == awaits);
+                drop(timeout(WAIT_MAX, has_it).await);
+                answer(&*self.holding.borrow())
+            }
+            Ask::Rows { from, limit } => {
+                let rows = file.tail(from, limit.min(LIMIT_MAX)).await?.into_iter();
+                let rows: Vec<_> = rows.map(|it| StoredRow(it.index, it.term, it.id, it.entry)).collect();
+                answer(Some(rows).filter(|rows| !rows.is_empty()).ok_or(Refusal::Lacks)?)
+            }
+            Ask::Header((index, _)) => answer(file.header(index).await?.ok_or(Refusal::Lacks)?),
+            Ask::Readable { of: (index, _), since } => {
+                let before = file.newest(WHOLE, Index(index.0.saturating_sub(1))).await?;
+                answer(file.readable(before.map_or(since, |it| it.0.max(since)), index).await?)
+            }
+            Ask::Blocks { of, after, limit } => {
+                let blocks = file.blocks(of.0, after, limit.min(LIMIT_MAX)).await?;
+                answer(self.mended(of.0, blocks).await?)
+            }
+            Ask::Changes { of, after, limit } => answer(file.changes(after, of.0, limit.min(LIMIT_MAX)).await?),
+            Ask::Contents(mut hashes) => {
+                hashes.truncate(LIMIT_MAX as usize);
+                let mut found = file.contents(hashes).await?;
+                found.retain(|content| is_sound(content.hash, Some(&content.data)));
+                answer(found)
+            }
+            Ask::Begin { header, base, claim } => answer(self.begin(&header, base, claim).await?),
+            Ask::PutContents(index, contents) => answer(file.put_contents(index, contents).await?),
+            Ask::Reuse(index, hashes) => answer(file.reuse(index, hashes).await?),
+            Ask::PutPlaces((index, digest), places) => answer(file.put_places(index, digest, places).await?),
+            Ask::PutReadable(index, readable) => answer(file.put_readable(index, readable.into()).await?),
+            Ask::Finish(index) => answer(self.finish(index).await?),
+        })
+    }
+
+    /// Refuses unless the archive has this checkpoint whole.
+    async fn check(&self, named: Named) -> Result<(), Refusal> {
+        if self.file.newest(WHOLE, named.0).await? == Some(named) {
+            return Ok(());
+        }
+        let holding = self.holding.borrow();
+        match holding.fetching {
+            Some((index, has, of)) if holding.checkpoint.is_none() && index <= named.0 => {
+                Err(Refusal::Fetching(has, of))
+            }
+            _ => Err(Refusal::Lacks),
+        }
+    }
+
+    /// `blocks` of the checkpoint at `index`. Contents that are damaged here are fetched from other archives, and replaced.
+    async fn mended(&self, index: Index, mut blocks: Vec<StoredBlock>) -> Result<Vec<StoredBlock>, LogError> {
+        let mut damaged: Vec<_> = blocks.iter_mut().filter(|block| contents(block).is_err()).collect();
+        if !damaged.is_empty() {
+            let sound = self
+                .store
+                .contents(damaged.iter().map(|it| it.place.hash).collect())
+                .await?;
+            for block in &mut damaged {
+                let own = |it: &&Content| it.hash == block.place.hash;
+                block.data = sound.iter().find(own).map(|content| content.data.clone());
+            }
+            let (blocks, mended) = (damaged.len(), sound.len());
+            warn!(blocks, mended, "the archive has damaged blocks; check this host's disk");
+            self.file.mend(index, sound).await?;
+        }
+        Ok(blocks)
+    }
+
+    async fn begin(&self, header: &Header, base: Option<Index>, claim: u64) -> Result<bool, Refusal> {
+        let _writing = timeout(WAIT_MAX, self.writing.lock())
+            .await
+            .map_err(|_| Refusal::Lacks)?;
+        let (_, state, _) = self.store.find(header.index).await?;
+        if state.pending.is_none_or(|pending| pending.claim != claim) {
+            return Ok(false);
+        }
+        if self.settle().await? != base {
+            return Err(Refusal::Lacks);
+        }
+        Ok(self.restart(header, base).await?)
+    }
+
+    /// Begins `header` in the place of whatever is not agreed. The caller holds `writing`.
+    pub(super) async fn restart(&self, header: &Header, base: Option<Index>) -> Result<bool, LogError> {
+        self.file.drop_pending().await?;
+        self.note_newest().await?;
+        self.file.begin(header, base).await
+    }
+
+    /// Returns whether the checkpoint at `index` is whole here.
+    pub(super) async fn finish(&self, index: Index) -> Result<bool, LogError> {
+        let is_whole = self.file.raise(index, WHOLE).await?;
+        self.note_newest().await.map(|()| is_whole)
+    }
+
+    async fn note_newest(&self) -> Result<(), LogError> {
+        let newest = self.file.newest(WHOLE, END).await?;
+        self.holding.send_modify(|holding| holding.checkpoint = newest);
+        Ok(())
+    }
+
+    /// Marks the newest checkpoint as agreed if etcd says so, and returns the newest agreed one. The caller holds `writing`.
+    pub(super) async fn settle(&self) -> Result<Option<Index>, LogError> {
+        let (whole, agreed) = (
+            self.file.newest(WHOLE, END).await?,
+            self.file.newest(AGREED, END).await?,
+        );
+        if let Some((index, digest)) = whole.filter(|_| whole != agreed)
+            && let (marker, _, Some(header)) = self.store.find(index).await?
+            && (marker, header.state, header.digest) == (self.marker, AGREED, digest)
+            && self.file.raise(index, AGREED).await?
+        {
+            return Ok(Some(index));
+        }
+        Ok(agreed.map(|(index, _)| index))
+    }
+}

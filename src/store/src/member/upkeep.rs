@@ -1,0 +1,182 @@
+//! Keeps etcd small. Only the leader's member does this, so no two defragmentations overlap.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_protocol::log::{APPENDS_MAX, Index, LogError};
+use tokio::time::timeout;
+use tracing::{debug, info, warn};
+
+use super::process::QUOTA_BYTES;
+use super::{Member, TIMEOUT};
+use crate::etcd::client::unavailable;
+use crate::etcd::keys::{FULL, Marker};
+use crate::etcd::log::remove_before;
+use crate::etcd::proto::{EtcdStatus, Message, Txn};
+use crate::etcd::service::Holding;
+use crate::etcd::{Etcd, archives, hand_over, is_enough, machines};
+
+/// The newest rows stay in etcd: appends build on them.
+const ROWS_KEPT: u64 = 2 * APPENDS_MAX as u64;
+/// etcd is trimmed and compacted after so many rows or writes, or when it holds so many bytes.
+const TRIM_ROWS: u64 = 512;
+const COMPACT_WRITES: u64 = 1024;
+const SMALL_BYTES: u64 = 16 << 20;
+/// A file is defragmented if it is larger than this, while its data is small and so copied quickly.
+const FILE_BYTES_MAX: u64 = 256 << 20;
+const DEFRAGMENT_WITHIN: Duration = Duration::from_secs(60);
+/// Appends wait above the first, until etcd is below the second again.
+const FULL_BYTES: u64 = QUOTA_BYTES / 2;
+const ROOMY_BYTES: u64 = QUOTA_BYTES / 4;
+/// What is not urgent is done with one look in so many.
+const LOOKS_PER_ROUND: u64 = 10;
+
+#[derive(Debug, Default)]
+pub(super) struct Upkeep {
+    looks: u64,
+    compacted: u64,
+    /// What enough archives had at the last look. Trimming lags by that, so that the others need not ask them.
+    archived: BTreeMap<String, (Marker, Index)>,
+}
+
+impl Upkeep {
+    pub(super) async fn look(&mut self, member: &Member, status: &EtcdStatus) {
+        if !status.leads() {
+            return;
+        }
+        self.looks += 1;
+        if let Err(error) = self.lead(member, status).await {
+            debug!(%error, "the upkeep of the store was interrupted");
+        }
+    }
+
+    async fn lead(&mut self, member: &Member, status: &EtcdStatus) -> Result<(), LogError> {
+        let (client, is_round) = (&member.client, self.looks.is_multiple_of(LOOKS_PER_ROUND));
+        let (archives, is_large) = (archives(client, TIMEOUT).await?, status.used_bytes > SMALL_BYTES);
+        let before = std::mem::take(&mut self.archived);
+        for name in machines(client, TIMEOUT).await? {
+            let store = Etcd::new(client.clone(), &name, TIMEOUT);
+            let extent = store.extent().await?;
+            let end = Index(extent.head.map_or(0, |head| head.index.0.saturating_sub(ROWS_KEPT)));
+            if end.0 >= extent.floor.0 + if is_large { 1 } else { TRIM_ROWS } {
+                let archived = archived(&store.holdings(&archives, extent.marker).await);
+                let earlier = before.get(&name).filter(|(marker, _)| *marker == extent.marker);
+                let earlier = earlier.map_or(Index(0), |(_, earlier)| archived.min(*earlier));
+                trim(&store, extent.marker, earlier.max(extent.oldest).min(end)).await?;
+                self.archived.insert(name, (extent.marker, archived));
+            }
+            if is_round {
+                forget_lost(&store, &archives).await?;
+            }
+        }
+        let revision = client.status_at(member.me).await.map_err(unavailable)?.origin.revision;
+        if revision >= self.compacted + if is_large { 1 } else { COMPACT_WRITES } {
+            self.compacted = revision;
+            let request = Message::default().number(1, revision);
+            let _ = timeout(TIMEOUT, client.call_at(member.me, "etcdserverpb.KV/Compact", &request)).await; // the next one makes up for it
+        }
+        if status.used_bytes > FULL_BYTES {
+            let full = Txn::default().if_revision(FULL, 0).put(FULL, []);
+            if client.txn(&full, TIMEOUT).await?.succeeded {
+                warn!("the store is full, because most archives do not keep up: the guest is paused");
+            }
+        } else if is_round && status.used_bytes < ROOMY_BYTES {
+            client
+                .txn(&Txn::default().if_exists(FULL).delete(FULL, ""), TIMEOUT)
+                .await?;
+        }
+        if is_round && !is_large {
+            defragment_one(member).await;
+        }
+        // A witness may be a small host.
+        if member.settings.guest_files.is_none() && is_round {
+            hand_over(client, member.me).await;
+        }
+        Ok(())
+    }
+}
+
+/// The first entry that too few of the archives have.
+fn archived(holdings: &[Option<Holding>]) -> Index {
+    let working = holdings.iter().flatten().filter(|it| it.faults[0].is_none());
+    let mut lasts: Vec<Index> = working.map(|holding| holding.last).collect();
+    lasts.sort_unstable_by(|one, other| other.cmp(one));
+    let have = (1..=lasts.len()).find(|have| is_enough(*have, lasts.len() - have, holdings.len()));
+    have.map_or(Index(0), |have| lasts[have - 1].next())
+}
+
+async fn trim(store: &Etcd, marker: Marker, floor: Index) -> Result<(), LogError> {
+    let (key, value) = (store.keys().floor(), floor.0.to_be_bytes());
+    let txn = store.unless_cleared(marker).if_below(&key, &value).put(&key, value);
+    store.run(&remove_before(txn, store.keys(), floor)).await.map(drop)
+}
+
+/// Takes off the list what no archive has any more, because their disks were replaced one after the other, or at once. Nodes store a full
+/// checkpoint when the newest one is gone.
+async fn forget_lost(store: &Etcd, archives: &[usize]) -> Result<(), LogError> {
+    let (marker, state, _) = store.find(Index(0)).await?;
+    let holdings: Option<Vec<Holding>> = store.holdings(archives, marker).await.into_iter().collect();
+    let (Some(holdings), Some(newest)) = (holdings.filter(|all| !all.is_empty()), state.newest) else {
+        return Ok(());
+    };
+    let held = holdings.iter().filter_map(|it| Some(it.checkpoint?.0)).max();
+    if held < Some(newest) {
+        warn!(entry = newest.0, "no archive has the newest checkpoint any more");
+        return store.forget_after(held, newest).await;
+    }
+    let first = holdings.iter().map(|it| it.first).min().unwrap_or_default();
+    match store.agreed_from(Index(0)).await? {
+        Some(oldest) if oldest.index < first && first > Index(1) => {
+            store.forget_before(marker, first.min(newest)).await
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Defragments one member that needs it, if all are there. The leader hands over instead, and is the next one's turn.
+async fn defragment_one(member: &Member) {
+    let (client, mut large) = (&member.client, Vec::new());
+    let voters = member.board.get().voters.clone();
+    for at in voters.iter().filter_map(|name| client.url().position(name)) {
+        let Ok(status) = client.status_at(at).await else { return };
+        large.extend((status.file_bytes > FILE_BYTES_MAX).then_some(at));
+    }
+    let Some(at) = large.into_iter().min_by_key(|at| *at == member.me) else {
+        return;
+    };
+    if at == member.me && hand_over(client, at).await {
+        return;
+    }
+    let request = Message::default();
+    let done = timeout(
+        DEFRAGMENT_WITHIN,
+        client.call_at(at, "etcdserverpb.Maintenance/Defragment", &request),
+    )
+    .await;
+    match done {
+        Ok(Ok(_)) => info!(member = client.name(at), "etcd's file was defragmented"),
+        _ => warn!(member = client.name(at), "etcd's file could not be defragmented"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_enough_archives_have_is_trimmed() {
+        let floor = |lasts: &[Option<u64>]| {
+            let holding = |last| Holding {
+                last: Index(last),
+                ..Holding::default()
+            };
+            archived(&lasts.iter().map(|last| last.map(holding)).collect::<Vec<_>>()).0
+        };
+        assert_eq!(floor(&[Some(9), Some(3), Some(7)]), 8);
+        assert_eq!(floor(&[Some(9), None, Some(3)]), 4);
+        assert_eq!(floor(&[Some(9), None, None]), 0);
+        assert_eq!(floor(&[Some(9), Some(3)]), 4, "both of two");
+        assert_eq!(floor(&[Some(9), None]), 10, "unless one is gone");
+        assert_eq!(floor(&[]), 0);
+    }
+}

@@ -35,17 +35,17 @@ TEST := $(CARGO) test $(ALL)
 CLUSTERS := -- --test-threads=1
 endif
 
-.PHONY: demo test test-all bench check soak package lab web guests guest-debian guest-pc guest-micropython guest-images clients install-build install-web install-lint install-debian install-postgresql install-quick install-test install-soak
+.PHONY: demo test test-all bench check soak package lab web guests guest-debian guest-pc guest-micropython guest-images clients install-build install-web install-lint install-debian install-postgresql install-etcd install-quick install-test install-soak
 
 # What is built on the way is told on standard error: standard output belongs to the demo (DEMO="--json").
 # DEMO="--guest door" needs the program of an intruder, which is never installed.
 # DEMO="--guest ldap" and DEMO="--guest mail" need the clients' libraries, too, and Debian, which the program builds for its board.
-# DEMO="--rtt 20ms" needs PostgreSQL.
+# DEMO="--rtt 20ms" needs PostgreSQL, and DEMO="--store etcd" needs etcd.
 # A newcomer waits for the compiler, and the default guest needs no optimized node, and no processor but its own.
 OTHER_GUEST := $(findstring --guest,$(DEMO))
 ONCE := --config profile.dev.incremental=false --config profile.dev.codegen-units=1 --config profile.dev.build-override.codegen-units=1
 demo: guests $(if $(findstring ldap,$(DEMO))$(findstring mail,$(DEMO)),install-debian clients) $(if $(findstring office,$(DEMO)),install-debian) \
-		$(if $(findstring --rtt,$(DEMO))$(findstring --apart,$(DEMO)),install-postgresql)
+		$(if $(findstring --rtt,$(DEMO))$(findstring --apart,$(DEMO)),install-postgresql) $(if $(findstring etcd,$(DEMO)),install-etcd)
 	@$(CARGO) build $(if $(OTHER_GUEST),--release,--no-default-features $(ONCE)) --bin quorate $(if $(findstring door,$(DEMO)),--example intruder)
 	@$${CARGO_TARGET_DIR:-target}/$(if $(OTHER_GUEST),release,debug)/quorate demo $(DEMO)
 
@@ -81,7 +81,7 @@ test-all: test guest-debian guest-pc guest-micropython clients
 	$(CARGO) build $(ALL) --example intruder
 	$(TEST) $(addprefix --test ,$(LONG)) $(CLUSTERS) $(addprefix --skip ,$(MAIN_JOB))
 
-bench: guests guest-debian clients
+bench: guests guest-debian clients install-soak
 	$(CARGO) bench --workspace --bench figures
 	$(if $(QUORATE_BENCH),,QUORATE_SEEDS=2000 $(CARGO) test $(ALL) --test simulation seeds_ -- --nocapture)
 
@@ -106,11 +106,11 @@ soak: web guests guest-debian guest-pc guest-images clients install-soak
 	$(CARGO) test $(ALL) --test systems -- --ignored
 	QUORATE_SEEDS=100 $(CARGO) test $(ALL) --test linux
 	$(CARGO) test $(ALL) --test firmware --test log -- --ignored --skip the_database_given
-	$(CARGO) test $(ALL) --test lab -- --ignored --test-threads=1 browser_console a_switch_under_systemd one_switch::
+	$(CARGO) test $(ALL) --test lab -- --ignored --test-threads=1 browser_console a_switch_under_systemd one_switch:: built_in::
 	QUORATE_SEEDS=$(SEEDS) $(CARGO) test $(ALL) --test simulation -- --nocapture
 	QUORATE_ROUNDS=$(ROUNDS) $(CARGO) test $(ALL) --test end_to_end -- --nocapture --test-threads=1 --include-ignored \
 		kills_in_a_row the_office every_fault every_primary screen images upgrade:: release:: change:: switch:: programs:: pgbench \
-		the_clock_is_right a_clock_is_set sequencer_killed_on_postgres the_table_says with_wrong_memory cargo_install_from_git
+		cargo_install_from_git store::
 
 install-build:
 	@tests/install build
@@ -126,6 +126,9 @@ install-debian:
 
 install-postgresql:
 	@tests/install postgresql
+
+install-etcd:
+	@tests/install etcd
 
 install-quick:
 	@tests/install quick

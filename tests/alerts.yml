@@ -216,6 +216,32 @@ tests:
         eval_time: 3m
         exp_samples: [{ labels: '{}', value: 1 }]
 
+  - name: QuorateStoreMemberDown
+    interval: 5s
+    input_series:
+      - { series: 'quorate_store_member_up{machine="door", node="a", of="b"}', values: '1x24 0x200' }
+      - { series: 'quorate_store_member_up{machine="door", node="a", of="c"}', values: '1x200' }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="QuorateStoreMemberDown", alertstate="firing"})'
+        eval_time: 2m30s
+        exp_samples: []
+      - expr: 'count(ALERTS{alertname="QuorateStoreMemberDown", alertstate="firing"})'
+        eval_time: 4m
+        exp_samples: [{ labels: '{}', value: 1 }]
+
+  - name: QuorateStoreFills
+    interval: 5s
+    input_series:
+      - { series: 'quorate_store_member_database_bytes{machine="door", node="a", of="b"}', values: '200000000x24 800000000x200' }
+      - { series: 'quorate_store_member_database_bytes{machine="door", node="a", of="c"}', values: '200000000x200' }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="QuorateStoreFills", alertstate="firing"})'
+        eval_time: 2m30s
+        exp_samples: []
+      - expr: 'count(ALERTS{alertname="QuorateStoreFills", alertstate="firing"})'
+        eval_time: 4m
+        exp_samples: [{ labels: '{}', value: 1 }]
+
   - name: QuorateCopyIncomplete
     interval: 5s
     input_series:

@@ -69,6 +69,20 @@ groups:
         annotations:
           summary: "The database lacks entries that a node of {{ $labels.machine }} has executed"
           action: "The nodes hold the newer state: run `quorate db recover`. See docs/recovery.md."
+      - alert: QuorateStoreMemberDown
+        expr: max by (machine, of) (quorate_store_member_up) == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Member {{ $labels.of }} of the store of {{ $labels.machine }} does not work"
+          action: "`quorate check` on any host says why. One more failure may pause the guest."
+      - alert: QuorateStoreFills
+        expr: max by (machine, of) (quorate_store_member_database_bytes) > 700e6
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The store of {{ $labels.machine }} is not trimmed on {{ $labels.of }}"
+          action: "Most archives do not keep up; `quorate check` says which. The guest pauses at 1 GiB."
       - alert: QuorateCopyIncomplete
         expr: quorate_copy_incomplete == 1
         for: 1m

@@ -132,6 +132,7 @@ fn whole_status() -> Value {
     status.digest = from_value(json!({ "index": 1, "digest": "" })).unwrap();
     status.speaker = Some("a".to_owned());
     status.edge.responder = true;
+    status.store_members = vec![Default::default()];
     serde_json::to_value(status).unwrap()
 }
 

@@ -83,6 +83,10 @@ impl ButtonArgs {
 }
 
 impl SocketArgs {
+    pub(super) fn is_named(&self) -> bool {
+        self.socket.is_some()
+    }
+
     pub(super) fn connect(&self, config: impl FnOnce() -> Result<Config, Failure>) -> Result<Client, Failure> {
         Ok(Client::connect(&self.path(config)?)?)
     }

@@ -47,7 +47,7 @@ pub(super) struct CheckArgs {
     time_limit: Duration,
     /// Print a JSON list
     #[arg(long)]
-    json: bool,
+    pub(super) json: bool,
 }
 
 pub(super) fn check(arguments: &CheckArgs, config: &Config) -> Result<(), Failure> {

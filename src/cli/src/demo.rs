@@ -117,8 +117,8 @@ pub struct DemoArgs {
     /// Simulate a WAN with this round-trip time between the nodes, such as 20ms
     #[arg(long = "rtt", alias = "apart", value_name = "TIME", value_parser = round_trip)]
     pub apart: Option<Duration>,
-    /// `sqlite`; `postgresql`, a temporary server (the default with --rtt); or the URL of a PostgreSQL or CockroachDB
-    /// database as this host reaches it
+    /// `sqlite`; `etcd`, the built-in store; `postgresql`, a temporary server (the default with --rtt); or the URL of a PostgreSQL
+    /// or CockroachDB database as this host reaches it
     #[arg(
         long,
         default_value = "sqlite",
@@ -172,6 +172,17 @@ pub(super) fn run(arguments: &DemoArgs) -> Result<(), Failure> {
             what,
             "leave out --store, or give the URL of a PostgreSQL database",
         ));
+    }
+    if arguments.store == demo::cluster::BUILT_IN {
+        if arguments.apart.is_some() {
+            return Err(Failure::new(
+                Exit::Usage,
+                "--rtt works only with PostgreSQL",
+                "leave out --store",
+            ));
+        }
+        let missing = |error: quorate_store::member::MemberError| Failure::new(Exit::Permission, error.to_string(), "");
+        quorate_store::member::program().map_err(missing)?;
     }
     let mut files = guests::arguments(arguments)?;
     if let Some(apart) = arguments.apart {

@@ -1,5 +1,6 @@
 //! `quorate init` and `quorate join`: from nothing to a node of a new machine.
 
+mod built_in;
 pub(super) mod network;
 
 use std::collections::BTreeMap;
@@ -12,7 +13,7 @@ use std::time::Duration;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
-use quorate_guest::config::{ClusterNode, Config, read_node_key};
+use quorate_guest::config::{ClusterNode, Config, Store, read_node_key};
 use quorate_node::node::log_id;
 use quorate_protocol::log::Operator;
 use quorate_protocol::log::signing::{NodeKey, PublicKey};
@@ -42,9 +43,13 @@ pub(super) struct InitArgs {
     /// the console, reset the machine and readmit nodes
     #[arg(long = "operator", value_name = "NAME=KEY", value_parser = operator)]
     operators: Vec<Operator>,
-    /// The database, as in postgresql://quorate@db1,db2,db3/quorate?sslrootcert=ca.crt
+    /// The database, as in postgresql://quorate@db1,db2,db3/quorate?sslrootcert=ca.crt [default: the built-in store, on the
+    /// nodes' hosts]
     #[arg(long, value_name = "URL")]
-    store: String,
+    store: Option<String>,
+    /// A further host that has only a member of the built-in store, so that one of two nodes may fail
+    #[arg(long, value_name = "NAME=ADDRESS", value_parser = node, conflicts_with = "store")]
+    witness: Option<(String, SocketAddr)>,
     #[command(flatten)]
     network: network::NetworkArgs,
     /// A file with the keys of [guest]: board, kernel, disks, ...
@@ -97,7 +102,7 @@ fn operator(text: &str) -> Result<Operator, String> {
 
 pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
     let here = this_node(arguments)?;
-    let (store, secrets) = secrets(&arguments.store)?;
+    let (store, secrets) = store_and_secrets(arguments)?;
     let (nodes, keys) = new_nodes(&arguments.nodes)?;
     let spec = MachineSpec {
         machine: arguments.name.clone(),
@@ -119,16 +124,29 @@ pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
         secrets: secrets.iter().chain(keys.get(node)).cloned().collect(),
     };
     let prepared = Prepared::new(&invitation(&here)).map_err(network::blame_option)?;
+    let store = prepared.config.cluster.store.clone();
+    if let Store::Etcd(url) = &store {
+        built_in::check_first_host(&prepared.config, url)?;
+    }
     let copied = install::copy_guest(&prepared, &files)?;
-    store_files(&prepared, &copied, arguments.start.time_limit)?;
+    match &store {
+        Store::Etcd(_) => prepared.found_store()?,
+        _ => store_files(&prepared, &copied, arguments.start.time_limit)?,
+    }
     // First: the lines are needed even if the service does not start.
     let others = arguments.nodes.iter().filter(|(name, _)| *name != here);
     let mut lines: String = others
         .map(|(name, address)| explain(&invitation(name), address.ip()))
         .collect();
+    if let (Store::Etcd(url), Some((name, address))) = (&store, &arguments.witness) {
+        lines += &explain(&built_in::of_witness(&invitation(name), url), address.ip());
+    }
     if !lines.is_empty() {
         lines += "\nKeep these lines secret: whoever has one can run this node. \
                   If one is lost, `quorate invite NODE` generates a new one.\n\n";
+    }
+    if let Store::Etcd(url) = &store {
+        lines += built_in::explain(url);
     }
     print(lines.as_bytes())?;
     arguments.network.tell_of_anycast();
@@ -195,7 +213,6 @@ pub(super) fn invite(file: &Path, config: &Config, node: &str, key: Option<&Path
             )
         }
     };
-    let wanted = other_node(config, node)?;
     let folder = file.parent().unwrap_or(Path::new(""));
     let (cluster, secrets) = (folder.join("cluster.toml"), folder.join("secrets"));
     let mut invitation = Invitation {
@@ -214,6 +231,12 @@ pub(super) fn invite(file: &Path, config: &Config, node: &str, key: Option<&Path
             invitation.secrets.push((name, secret));
         }
     }
+    if let (Store::Etcd(url), None) = (&config.cluster.store, config.cluster.node_id(node))
+        && let Some(at) = url.position(node)
+    {
+        return print(explain(&built_in::of_witness(&invitation, url), url.members[at].address.ip()).as_bytes());
+    }
+    let wanted = other_node(config, node)?;
     let text = match key {
         Some(file) => {
             if !wanted.keys.contains(&read_node_key(file)?.public()) {
@@ -285,18 +308,14 @@ fn explain_key(config: &Config, node: &str, key: PublicKey) -> String {
 
 /// A new key for a node: as a secret, and its public half.
 fn node_key() -> Result<(Secret, PublicKey), Failure> {
-    let key = random_key()?;
-    let secret = (
-        install::NODE_KEY.to_owned(),
-        format!("{}\n", hex::encode(key)).into_bytes(),
-    );
-    Ok((secret, NodeKey::new(key).public()))
+    new_key(install::NODE_KEY).map(|(secret, key)| (secret, NodeKey::new(key).public()))
 }
 
-fn random_key() -> Result<[u8; 32], Failure> {
+/// A new key: as the secret called `name`, and its bytes.
+fn new_key(name: &str) -> Result<(Secret, [u8; 32]), Failure> {
     let mut key = [0; 32];
     getrandom::fill(&mut key).map_err(|error| Failure::new(Exit::Temporary, format!("random bytes: {error}"), ""))?;
-    Ok(key)
+    Ok(((name.to_owned(), format!("{}\n", hex::encode(key)).into_bytes()), key))
 }
 
 pub(super) fn join(arguments: &JoinArgs) -> Result<(), Failure> {
@@ -305,7 +324,15 @@ pub(super) fn join(arguments: &JoinArgs) -> Result<(), Failure> {
         None => read_invitation().map_err(|error| Failure::io(&error, format!("standard input: {error}"), ""))?,
     };
     let invitation: Invitation = text.parse()?;
+    if built_in::is_of_witness(&invitation) {
+        return built_in::join_as_witness(&invitation, arguments.start.no_start);
+    }
     let prepared = Prepared::new(&invitation)?;
+    if let Store::Etcd(url) = &prepared.config.cluster.store {
+        built_in::check_host(url, &prepared.config.node)?;
+        built_in::fetch_files(&prepared, arguments.start.time_limit)?;
+        return begin(prepared, &arguments.start);
+    }
     let folder = prepared.guest_folder()?;
     let progress = progress("copying the guest's files from the database", 0);
     let url = prepared.config.cluster.store.url();
@@ -349,28 +376,37 @@ fn begin(prepared: Prepared, arguments: &StartArgs) -> Result<(), Failure> {
     let log = log_id::file(&prepared.config.state_dir, &machine);
     // A machine of this name that was here before had another log.
     log_id::forget(&log).map_err(|error| Failure::io(&error, format!("{}: {error}", log.display()), ""))?;
+    let has_member = matches!(&prepared.config.cluster.store, Store::Etcd(url) if url.position(&node).is_some());
     let folder = prepared.finish()?;
     print(format!("{}: settings of node {node}\n", folder.display()).as_bytes())?;
-    let unit = format!("quorate@{machine}.service");
-    if arguments.no_start || !Path::new("/run/systemd/system").is_dir() {
-        return print(
-            format!("start it with `systemctl enable --now {unit}`, or `quorate --machine {machine} run`\n").as_bytes(),
-        );
-    }
-    let mut command = Command::new("systemctl");
-    let status = command
-        .args(["enable", "--quiet", "--now", "--no-block", &unit])
-        .status();
-    match status {
-        Ok(status) if status.success() => {
-            print(format!("{unit} is starting; `quorate check --machine {machine}` shows its state\n").as_bytes())
+    let services = [built_in::SERVICE, ("quorate", "run")];
+    start_services(&machine, &services[usize::from(!has_member)..], arguments.no_start)
+}
+
+/// Enables and starts `services` of `machine` where systemd runs. Each has its name, and the command that it runs.
+fn start_services(machine: &str, services: &[(&str, &str)], no_start: bool) -> Result<(), Failure> {
+    for (service, command) in services {
+        let unit = format!("{service}@{machine}.service");
+        if no_start || !Path::new("/run/systemd/system").is_dir() {
+            let text =
+                format!("start it with `systemctl enable --now {unit}`, or `quorate --machine {machine} {command}`\n");
+            print(text.as_bytes())?;
+            continue;
         }
-        _ => Err(Failure::new(
-            Exit::Temporary,
-            format!("{unit} cannot be started"),
-            "check that the package is installed, and start the service with systemctl; the settings are complete",
-        )),
+        let mut systemctl = Command::new("systemctl");
+        let status = systemctl
+            .args(["enable", "--quiet", "--now", "--no-block", &unit])
+            .status();
+        if !status.is_ok_and(|status| status.success()) {
+            return Err(Failure::new(
+                Exit::Temporary,
+                format!("{unit} cannot be started"),
+                "check that the package is installed, and start the service with systemctl; the settings are complete",
+            ));
+        }
+        print(format!("{unit} is starting; `quorate check --machine {machine}` shows its state\n").as_bytes())?;
     }
+    Ok(())
 }
 
 /// The node whose address this host has.
@@ -454,15 +490,22 @@ fn guest(arguments: &InitArgs) -> Result<Table, Failure> {
 }
 
 /// The store's URL with its certificates as secrets of the machine, and these secrets with a new key.
-fn secrets(store: &str) -> Result<(String, Vec<Secret>), Failure> {
-    let key = random_key()?;
+fn store_and_secrets(arguments: &InitArgs) -> Result<(String, Vec<Secret>), Failure> {
+    let mut secrets = vec![new_key("cluster.key")?.0];
+    let Some(store) = &arguments.store else {
+        secrets.push(new_key(built_in::KEY)?.0);
+        return Ok((built_in::url(&arguments.nodes, arguments.witness.as_ref())?, secrets));
+    };
+    if store == "etcd" || store.starts_with("etcd:") {
+        let what = "quorate sets the built-in store up itself, and cannot use another etcd";
+        return Err(Failure::new(Exit::Usage, what, "leave out --store"));
+    }
     let mut paths = Vec::new();
     let store = url::relative_to(store, |path| {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         paths.push((path.to_owned(), name.clone()));
         Path::new("secrets").join(name)
     });
-    let mut secrets = vec![("cluster.key".to_owned(), format!("{}\n", hex::encode(key)).into_bytes())];
     for (path, name) in paths {
         let bytes = std::fs::read(&path).map_err(|error| {
             Failure::io(

@@ -19,6 +19,7 @@ mod init;
 pub mod install;
 mod log;
 mod logging;
+mod member;
 mod migrate;
 mod node;
 mod operator;
@@ -146,6 +147,9 @@ enum Command {
     /// Answer ARP for floating addresses, and keep TAPs in their bridges; quorate-lan@.service runs this
     #[command(hide = true)]
     Lan,
+    /// Run this host's member of the built-in store; quorate-store@.service runs this
+    #[command(hide = true)]
+    Store(member::MemberArgs),
     /// Write the man pages to a directory
     #[command(hide = true)]
     Man {
@@ -218,23 +222,30 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 }
 
 fn dispatch(cli: Cli) -> Result<(), Failure> {
-    if !matches!(cli.command, Command::Run(_)) {
+    if !matches!(cli.command, Command::Run(_) | Command::Store(_)) {
         logging::start_quiet();
     }
-    let config = || Config::load(&settings(cli.config.as_deref(), cli.machine.as_deref())?).map_err(Failure::from);
+    let file = || settings(cli.config.as_deref(), cli.machine.as_deref());
+    let config = || Config::load(&file()?).map_err(Failure::from);
+    let witness = || file().map_or(Ok(None), |file| member::witness(&file));
     match cli.command {
-        Command::Run(arguments) => run::run(&settings(cli.config.as_deref(), cli.machine.as_deref())?, &arguments),
+        Command::Run(arguments) => run::run(&file()?, &arguments),
+        Command::Store(arguments) => member::run(&file()?, &arguments),
         Command::Init(arguments) => init::init(&arguments),
         Command::Join(arguments) => init::join(&arguments),
-        Command::Invite { node, key } => {
-            let file = settings(cli.config.as_deref(), cli.machine.as_deref())?;
-            init::invite(&file, &Config::load(&file)?, &node, key.as_deref())
-        }
+        Command::Invite { node, key } => init::invite(&file()?, &config()?, &node, key.as_deref()),
+        Command::Check(arguments) if let Some(witness) = witness()? => member::report(&witness, arguments.json, true),
         Command::Check(arguments) => check::check(&arguments, &config()?),
         Command::Uplinks => tap::uplinks(&config()?),
         Command::Lan => tap::lan(config),
         Command::Tap { remove } => tap::tap(&config()?, remove),
         Command::Demo(arguments) => demo::run(&arguments),
+        Command::Status(arguments)
+            if arguments.is_of_this_host()
+                && let Some(witness) = witness()? =>
+        {
+            member::report(&witness, arguments.json, false)
+        }
         Command::Status(arguments) => status::status(&arguments, config),
         Command::Node(command) => node::node(&command, config),
         Command::Screen(arguments) => screen::screen(&arguments, config),
@@ -250,11 +261,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Upgrade(arguments) => upgrade::upgrade(&arguments, config),
         Command::Replay(arguments) => replay::replay(&arguments, config),
         Command::Log(command) => log::log(&command, config),
-        Command::Db(command) => log::db(
-            &command,
-            settings(cli.config.as_deref(), cli.machine.as_deref()),
-            config,
-        ),
+        Command::Db(command) => log::db(&command, file(), config),
         Command::Key(KeyCommand::New { file }) => new_key(&file),
         Command::Key(KeyCommand::Node { file }) => {
             if !file.exists() {

@@ -120,11 +120,14 @@ impl StoreArgs {
     }
 
     fn target(&self, config: impl FnOnce() -> Result<Config, Failure>) -> Result<Target, Failure> {
-        let cluster = match self.is_named() {
-            true => None,
-            false => Some(config()?.cluster),
-        };
-        self.target_of(cluster.as_ref())
+        if self.is_named() {
+            return self.target_of(None);
+        }
+        let config = config()?;
+        Ok(Target {
+            url: super::member::readable_url(&config)?,
+            ..self.target_of(Some(&config.cluster))?
+        })
     }
 
     /// The log named, or else the cluster's.

@@ -1,5 +1,7 @@
 //! `quorate db recover`: writes this node's copy of the machine into a database, or makes the nodes go back to what a database has.
 
+mod anew;
+
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -122,6 +124,7 @@ impl Own<'_> {
                 return Err(Failure::new(Exit::Config, what, fix));
             }
             Err(LogError::Damaged { .. }) if arguments.replace => None,
+            Err(LogError::Unavailable(_)) if self.is_store_lost().await? => return self.anew().await.map(Some),
             Err(error) => return Err(error.into()),
         };
         match &found {
@@ -160,11 +163,9 @@ impl Own<'_> {
         Ok(Recovered::at(&last, 0, lost_ns, vec![lost]))
     }
 
-    async fn write(&self, found: Option<(&AnyLog, &Standing)>) -> Result<Recovered, Failure> {
-        let former = self.former().await;
-        if let Some(former) = &former {
-            self.check_nobody_serves(former).await?;
-        }
+    /// What to write over what was `found`, its blocks, and what is lost: how much is known to be, and in words. Fails unless that is
+    /// accepted.
+    async fn judge(&self, found: Option<(&AnyLog, &Standing)>) -> Result<(Plan, u64, u64, Vec<String>), Failure> {
         let end = match found {
             Some((_, Standing::Older(last))) if !self.arguments.replace => Some(&**last),
             _ => None,
@@ -192,6 +193,15 @@ impl Own<'_> {
         }
         self.accept(&losses)?;
         let blocks = plan.check()?;
+        Ok((plan, blocks, lost_ns, losses))
+    }
+
+    async fn write(&self, found: Option<(&AnyLog, &Standing)>) -> Result<Recovered, Failure> {
+        let former = self.former().await;
+        if let Some(former) = &former {
+            self.check_nobody_serves(former).await?;
+        }
+        let (plan, blocks, lost_ns, losses) = self.judge(found).await?;
         let progress = progress("writing the checkpoint", blocks * BLOCK_BYTES as u64);
         let writer = Writer {
             directory: &self.directory,
@@ -355,7 +365,8 @@ impl Own<'_> {
         let folder = install::guest_folder(machine);
         let paths = guest.files_mut().filter(|path| path.parent() == Some(&folder));
         let paths: BTreeSet<PathBuf> = paths.map(|path| path.clone()).collect();
-        if paths.is_empty() {
+        // With the built-in store, they fetch them from the other hosts.
+        if paths.is_empty() || self.url.starts_with(store::etcd::url::SCHEME) {
             return Ok(());
         }
         let store = store::open(

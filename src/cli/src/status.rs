@@ -34,7 +34,14 @@ pub(super) struct StatusArgs {
     store: StoreArgs,
     /// Print one JSON object
     #[arg(long)]
-    json: bool,
+    pub(super) json: bool,
+}
+
+impl StatusArgs {
+    /// Whether they name neither a socket nor a database.
+    pub(super) fn is_of_this_host(&self) -> bool {
+        !self.socket.is_named() && !self.store.is_named()
+    }
 }
 
 pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
@@ -50,7 +57,8 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
         }
         return print_json(&status);
     }
-    print(format!("{}\n{}", show(&status), show_nodes(&status.nodes)).as_bytes())
+    let members = super::member::show(&status.store_members);
+    print(format!("{}\n{}{members}", show(&status), show_nodes(&status.nodes)).as_bytes())
 }
 
 pub(super) fn print_json(value: &impl Serialize) -> Result<(), Failure> {

@@ -1,6 +1,10 @@
 //! A whole cluster on one host: node processes in the namespaces of a [`Topology`], with real configuration files, a real
 //! store and real signals. The demo, the end-to-end tests and the benchmarks share it.
 
+mod members;
+
+pub use members::BUILT_IN;
+
 use std::fs::{self, File};
 use std::io;
 use std::net::Ipv6Addr;
@@ -158,6 +162,8 @@ impl Spec {
 struct Process {
     child: Option<Child>,
     paused: bool,
+    /// Of the built-in store.
+    member: Option<Child>,
 }
 
 /// The running cluster. Dropping it kills the nodes and removes their files.
@@ -229,6 +235,7 @@ impl Cluster {
             .map(|_| Process {
                 child: None,
                 paused: false,
+                member: None,
             })
             .collect();
         let directory = directory.to_owned();
@@ -243,7 +250,10 @@ impl Cluster {
     }
 
     fn start_all(mut self) -> Result<Cluster, ClusterError> {
-        self.migrate()?;
+        match self.member_count() {
+            0 => self.migrate()?,
+            _ => self.start_store()?,
+        }
         for index in 0..self.spec.nodes {
             self.start_node(index)?;
         }
@@ -263,7 +273,7 @@ impl Cluster {
         }
         for index in 0..self.spec.nodes {
             let directory = self.node_directory(index);
-            let store = self.spec.stores.get(index).unwrap_or(&self.spec.store);
+            let store = &self.spec.stores.get(index).cloned().unwrap_or_else(|| self.store_url());
             write(
                 &directory.join("cluster.toml"),
                 &self.spec.cluster_toml(store, &keys, nat),
@@ -297,12 +307,20 @@ impl Cluster {
     /// # Errors
     /// The process cannot be started.
     pub fn start_node(&mut self, index: usize) -> Result<(), ClusterError> {
+        self.start_member(index)?;
+        self.processes[index].child = Some(self.spawn(index, "run")?);
+        self.processes[index].paused = false;
+        Ok(())
+    }
+
+    /// Starts `quorate SUBCOMMAND` on node `index`'s host.
+    fn spawn(&self, index: usize, subcommand: &str) -> Result<Child, ClusterError> {
         let directory = self.node_directory(index);
         let log = File::options().create(true).append(true).open(directory.join("log"));
         let log = log.map_err(io_error("open a node's log"))?;
         let mut command = Command::new(&self.spec.program);
         command
-            .arg("run")
+            .arg(subcommand)
             .arg("--config")
             .arg(directory.join("node.toml"))
             .arg("--parent")
@@ -311,12 +329,7 @@ impl Cluster {
         command
             .stdout(log.try_clone().map_err(io_error("open a node's log"))?)
             .stderr(log);
-        let child = spawn(&node(index), &mut command).map_err(io_error("start a node"))?;
-        self.processes[index] = Process {
-            child: Some(child),
-            paused: false,
-        };
-        Ok(())
+        spawn(&node(index), &mut command).map_err(io_error("start a node"))
     }
 
     /// Where node `index` keeps its files; `log` in it is what the node printed.
@@ -337,9 +350,10 @@ impl Cluster {
         self.processes[index].child.as_ref().map(Child::id)
     }
 
-    /// `kill -9` node `index` and wait until it is gone. Returns when the signal was sent.
+    /// `kill -9` node `index` and wait until it is gone. With the built-in store, its whole host loses its power. Returns when that began.
     pub fn kill(&mut self, index: usize) -> Instant {
         let at = Instant::now();
+        self.unplug(index);
         if let Some(mut child) = self.processes[index].child.take() {
             let _ = child.kill(); // gone already: the same
             let _ = child.wait();

@@ -90,7 +90,7 @@ fn converse(options: &Options, cluster: &mut Cluster, story: &Story) -> Result<(
         .and_then(|index| cluster.status(index))
         .map(|status| status.append_p50_us);
     let struck = victim.map(|index| {
-        story.say(&format!("kill -9 {} (the {})", node(index), role(options.kill)));
+        story.say(&cluster.killing(index, role(options.kill)));
         cluster.kill(index)
     });
     if let Some((victim, struck)) = victim.zip(struck) {

@@ -107,7 +107,7 @@ fn kill(
     story: &Story,
 ) -> Result<(String, &'static str), DemoError> {
     let role = role(options.kill);
-    story.say(&format!("kill -9 {} (the {role})", node(index)));
+    story.say(&cluster.killing(index, role));
     cluster.kill(index);
     cluster.wait_for("a new sequencer", SEQUENCER_TIMEOUT, || cluster.sequencer().is_some())?;
     Ok((node(index), role))

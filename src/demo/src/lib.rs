@@ -244,11 +244,12 @@ fn start(
     Ok(cluster)
 }
 
-/// The node that is to die.
+/// The node that is to die. A sequencer's host first gets the leader of the built-in store, too, which is the worst case.
 fn victim(kill: Victim, cluster: &Cluster) -> Option<usize> {
     let sequencer = cluster.sequencer();
     match kill {
-        Victim::Sequencer => sequencer,
+        // If that fails, the story says what the host has instead.
+        Victim::Sequencer => sequencer.inspect(|index| drop(cluster.lead_store(*index))),
         Victim::Follower => cluster.running().into_iter().find(|&index| Some(index) != sequencer),
         Victim::None => None,
     }

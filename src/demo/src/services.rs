@@ -158,7 +158,7 @@ impl Stage<'_> {
                 break;
             };
             let role = role(self.options.kill);
-            self.story.say(&format!("kill -9 {} (the {role})", node(index)));
+            self.story.say(&cluster.killing(index, role));
             let at = cluster.kill(index);
             struck = struck.or(Some(at));
             killed.push((node(index), role));

@@ -41,7 +41,7 @@ pub enum Ended {
 
 /// Run the inner process made by `command` (from the demo's directory and a store URL that works in namespaces) until it
 /// ends or a signal comes. Nothing is left behind. `store` is `sqlite` (a file in the directory), `postgresql` (a server of the
-/// demo's own) or a store URL of the host.
+/// demo's own), `etcd` (the built-in store) or a store URL of the host.
 ///
 /// # Errors
 /// The database or the system refuses.
@@ -65,7 +65,7 @@ async fn run(store: &str, directory: &Path, command: impl FnOnce(&Path, &str) ->
     let own = own.map_err(io_error("start PostgreSQL"))?;
     let own_url = own.as_ref().map(Postgres::url);
     let relay = match own_url.as_deref().unwrap_or(store) {
-        file if file == "sqlite" || file.starts_with("sqlite:") => None,
+        file if file == "sqlite" || file == crate::cluster::BUILT_IN || file.starts_with("sqlite:") => None,
         url => {
             // Here, where the database's own name and errors are known, rather than through the relay.
             tokio::select! {

@@ -25,7 +25,7 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use nix::unistd::User;
-use quorate_guest::config::{Config, ConfigError};
+use quorate_guest::config::{Config, ConfigError, Witness};
 
 use files::GuestFile;
 
@@ -89,21 +89,24 @@ pub enum InstallError {
 /// Settings that are written but not yet active. If this value is dropped, they are removed.
 #[derive(Debug)]
 pub struct Prepared {
+    staged: Staged,
+    /// As the node will read them.
+    pub config: Config,
+}
+
+/// The files of a node's or a witness's settings, in a directory that does not count yet.
+#[derive(Debug)]
+pub(crate) struct Staged {
     folder: tempfile::TempDir,
     /// Nobody else prepares anything meanwhile.
     _lock: File,
     machine: String,
     user: User,
-    /// As the node will read them.
-    pub config: Config,
 }
 
-impl Prepared {
-    /// Writes the settings of an invitation.
-    ///
-    /// # Errors
-    /// The machine is here already, a file cannot be written, or the settings cannot work.
-    pub fn new(invitation: &Invitation) -> Result<Prepared, InstallError> {
+impl Staged {
+    /// Writes `texts` under their names, and the secrets of `invitation`.
+    fn new(invitation: &Invitation, texts: &[(&str, &str)]) -> Result<Staged, InstallError> {
         let machine = invitation.machine.clone();
         let there = Path::new(SETTINGS).join(&machine);
         if there.exists() {
@@ -119,10 +122,6 @@ impl Prepared {
         let (root, group) = (folder.path(), Some(user.gid.as_raw()));
         chown(root, None, group).map_err(at(root))?;
         fs::set_permissions(root, PermissionsExt::from_mode(0o750)).map_err(at(root))?;
-        let texts = [
-            ("cluster.toml", invitation.cluster.clone()),
-            ("node.toml", node_toml(&machine, &invitation.node, &invitation.from)),
-        ];
         for (name, text) in texts {
             let path = root.join(name);
             write(&path, text.as_bytes(), 0o640)?;
@@ -134,6 +133,46 @@ impl Prepared {
         for (name, bytes) in &invitation.secrets {
             write(&secrets.join(name), bytes, 0o600)?;
         }
+        Ok(Staged {
+            folder,
+            _lock: lock,
+            machine,
+            user,
+        })
+    }
+
+    /// See [`Prepared::finish`].
+    pub(crate) fn finish(self) -> Result<PathBuf, InstallError> {
+        let to = Path::new(SETTINGS).join(&self.machine);
+        fs::rename(self.folder.path(), &to).map_err(at(&to))?;
+        let _ = self.folder.keep(); // there is nothing left to remove
+        Ok(to)
+    }
+}
+
+/// Writes the settings of a witness's invitation.
+pub(crate) fn stage_witness(invitation: &Invitation) -> Result<(Staged, Witness), InstallError> {
+    let staged = Staged::new(invitation, &[(Witness::FILE, &invitation.cluster)])?;
+    let witness = Witness::load(&staged.folder.path().join(Witness::FILE))?;
+    if witness.name != invitation.node || witness.machine != invitation.machine {
+        return Err(InvitationError::OTHER_NAMES.into());
+    }
+    Ok((staged, witness))
+}
+
+impl Prepared {
+    /// Writes the settings of an invitation.
+    ///
+    /// # Errors
+    /// The machine is here already, a file cannot be written, or the settings cannot work.
+    pub fn new(invitation: &Invitation) -> Result<Prepared, InstallError> {
+        let machine = invitation.machine.clone();
+        let node = node_toml(&machine, &invitation.node, &invitation.from);
+        let staged = Staged::new(
+            invitation,
+            &[("cluster.toml", &invitation.cluster), ("node.toml", &node)],
+        )?;
+        let root = staged.folder.path();
         let file = root.join("node.toml");
         let uplinks = quorate_node::lan::uplinks(&Config::load(&file)?);
         let watching = settings::node_toml_with(&machine, &invitation.node, &invitation.from, &uplinks);
@@ -145,13 +184,17 @@ impl Prepared {
         if config.node != invitation.node || config.cluster.machine != machine {
             return Err(InvitationError::OTHER_NAMES.into());
         }
-        Ok(Prepared {
-            folder,
-            _lock: lock,
-            machine,
-            user,
-            config,
-        })
+        Ok(Prepared { staged, config })
+    }
+
+    /// Makes this host's member begin the built-in store when it starts.
+    pub(crate) fn found_store(&self) -> Result<(), InstallError> {
+        let (state_dir, user) = (&self.config.state_dir, &self.staged.user);
+        fs::create_dir_all(state_dir).map_err(at(state_dir))?;
+        chown(state_dir, Some(user.uid.as_raw()), Some(user.gid.as_raw())).map_err(at(state_dir))?;
+        let file = quorate_store::member::found_file(state_dir, &self.staged.machine);
+        let _ = fs::remove_file(&file); // there is one only after an interrupted attempt
+        write(&file, &[], 0o644)
     }
 
     /// Creates the folder for the guest's files. root writes only into folders that only root can change: otherwise the
@@ -160,7 +203,7 @@ impl Prepared {
     /// # Errors
     /// It cannot be written.
     pub fn guest_folder(&self) -> Result<PathBuf, InstallError> {
-        let folder = guest_folder(&self.machine);
+        let folder = guest_folder(&self.staged.machine);
         fs::create_dir_all(&folder).map_err(at(&folder))?;
         self.share(&folder, 0o750)?;
         Ok(folder)
@@ -171,7 +214,7 @@ impl Prepared {
     /// # Errors
     /// It is not there.
     pub fn share(&self, path: &Path, mode: u32) -> Result<(), InstallError> {
-        chown(path, None, Some(self.user.gid.as_raw())).map_err(at(path))?;
+        chown(path, None, Some(self.staged.user.gid.as_raw())).map_err(at(path))?;
         fs::set_permissions(path, PermissionsExt::from_mode(mode)).map_err(at(path))
     }
 
@@ -180,10 +223,7 @@ impl Prepared {
     /// # Errors
     /// The same machine was created by somebody else in the meantime.
     pub fn finish(self) -> Result<PathBuf, InstallError> {
-        let to = Path::new(SETTINGS).join(&self.machine);
-        fs::rename(self.folder.path(), &to).map_err(at(&to))?;
-        let _ = self.folder.keep(); // there is nothing left to remove
-        Ok(to)
+        self.staged.finish()
     }
 }
 

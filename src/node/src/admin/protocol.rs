@@ -342,6 +342,9 @@ pub struct Status {
     pub store: String,
     /// Whether the store answers.
     pub store_available: bool,
+    /// The members of the built-in store.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub store_members: Vec<quorate_store::etcd::status::MemberStatus>,
 }
 
 /// Packets at the edge.

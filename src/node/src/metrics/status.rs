@@ -8,6 +8,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Unit;
 use quorate_protocol::replica::Readiness;
+use quorate_store::etcd::status::{MemberState, MemberStatus, spare};
 
 use crate::admin::{DigestVerdict, DiskStatus, NodeRole, NodeState, Service, Status};
 
@@ -22,6 +23,7 @@ impl Collector for Collected {
         self.cluster(to)?;
         self.links(to)?;
         self.log(to)?;
+        self.members(to)?;
         self.checkpoints(to)?;
         self.edge(to)
     }
@@ -160,6 +162,31 @@ impl Collected {
         counters(to, "link_received_bytes", "Bytes received from another node", received)?;
         let help = "Maximum number of appends that the node may have in flight";
         gauge(to, "append_depth", help, None, status.append_depth.into())
+    }
+
+    /// Only the built-in store has these.
+    fn members(&self, to: &mut DescriptorEncoder) -> fmt::Result {
+        let members = &self.0.store_members;
+        if members.is_empty() {
+            return Ok(());
+        }
+        let each =
+            |value: fn(&MemberStatus) -> f64| members.iter().map(move |it| ([("of", it.member.as_str())], value(it)));
+        let help = "How many more members of the store may fail before the guest pauses";
+        gauge(to, "store_spare_members", help, None, spare(members) as f64)?;
+        let up = each(|it| (it.state.is_up() && it.fault.is_none()).into());
+        labelled(
+            to,
+            "store_member_up",
+            "Whether a member votes, and its archive works",
+            up,
+        )?;
+        let leads = each(|it| (it.state == MemberState::Leader).into());
+        labelled(to, "store_member_leader", "Whether a member leads", leads)?;
+        let bytes = each(|it| it.database_bytes as f64);
+        labelled(to, "store_member_database_bytes", "Size of a member's etcd file", bytes)?;
+        let bytes = each(|it| it.memory_bytes as f64);
+        labelled(to, "store_member_memory_bytes", "Memory of a member's etcd", bytes)
     }
 
     fn log(&self, to: &mut DescriptorEncoder) -> fmt::Result {

@@ -494,6 +494,7 @@ fn status<L: Log>(node: &Node<L>) -> Status {
         digest: None,
         store: config.cluster.store.to_string(),
         store_available: statistics.last_log_error.is_none(),
+        store_members: node.members.status(),
     }
 }
 

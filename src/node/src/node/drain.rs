@@ -149,6 +149,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             return Ok(());
         }
         info!("draining");
+        self.members.leave();
         self.drain.stage = Stage::Withdrawing(Instant::now());
         self.set_carrier(self.is_ready());
         if self.edges.announce_apart() && self.health.carrier {

@@ -27,6 +27,7 @@ pub mod flows;
 mod health;
 mod hook;
 pub mod log_id;
+mod members;
 mod network;
 mod overview;
 mod refused;
@@ -125,6 +126,7 @@ struct Node<L> {
     sent: Arc<Sent>,
     admin: backend::Admin,
     health: health::Health,
+    members: members::Members,
     rooms: room::Rooms,
     statistics: statistics::Statistics,
     /// `None`: no checkpoints.

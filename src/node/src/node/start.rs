@@ -509,11 +509,13 @@ async fn open(
     }
     let responder = Beside::start(config.clone()).map_err(io_error("start the responder's thread".into()))?;
     let watched = Watched::new(edges.announcing());
+    let log = Arc::new(begun.log);
     Ok(Node {
         me: config.me,
         incarnation,
         started_after: start.end.index,
-        log: Arc::new(begun.log),
+        members: super::members::Members::start(&log, config.node.clone()),
+        log,
         sessions: 1,
         answers: Default::default(),
         replica,

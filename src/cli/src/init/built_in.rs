@@ -1,0 +1,172 @@
+//! What `quorate init`, `invite` and `join` do for the built-in store.
+
+use std::collections::BTreeSet;
+use std::net::{SocketAddr, TcpListener};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use quorate_guest::config::Config;
+use quorate_store::etcd::files::{self, FetchError};
+use quorate_store::etcd::url::{Member, PORT_STEP, Url};
+use quorate_store::member::{archive_file, program};
+
+use super::{progress, start_services};
+use crate::install::{self, Invitation, Prepared, STATE};
+use crate::{Exit, Failure, print, runtime};
+
+/// The secret with the store's key.
+pub(super) const KEY: &str = "store.key";
+/// The service of a member, and its command.
+pub(super) const SERVICE: (&str, &str) = ("quorate-store", "store");
+/// Further nodes have no member: five withstand two failures, and each one slows every append.
+const NODE_MEMBERS_MAX: usize = 5;
+
+/// The URL of a new store on these hosts. Each member's ports follow from the node's.
+pub(super) fn url(nodes: &[(String, SocketAddr)], witness: Option<&(String, SocketAddr)>) -> Result<String, Failure> {
+    let member = |(name, peer): &(String, SocketAddr)| Member {
+        name: name.clone(),
+        address: SocketAddr::new(peer.ip(), peer.port().saturating_add(PORT_STEP)),
+    };
+    let url = Url {
+        members: nodes.iter().take(NODE_MEMBERS_MAX).chain(witness).map(member).collect(),
+        key_file: PathBuf::from("secrets").join(KEY),
+        election_ms: None,
+    };
+    let fix = "give each host of --node and --witness its own name, of a-z, 0-9 and -, and its own address";
+    if let Some((name, _)) = witness.filter(|(name, _)| nodes.iter().any(|(node, _)| node == name)) {
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("{name} is both a node and the witness"),
+            fix,
+        ));
+    }
+    Url::parse(&url.to_string()).map_err(|what| Failure::new(Exit::Usage, what, fix))?;
+    Ok(url.to_string())
+}
+
+/// Refuses if this host cannot run the member called `name`, if `url` has one. Returns whether it has.
+pub(super) fn check_host(url: &Url, name: &str) -> Result<bool, Failure> {
+    let Some(member) = url.position(name).map(|at| &url.members[at]) else {
+        return Ok(false);
+    };
+    let fix = "nothing was changed: install it, and run this command again";
+    program().map_err(|error| Failure::new(Exit::Permission, error.to_string(), fix))?;
+    for address in [member.address, member.raft(), member.service()] {
+        if TcpListener::bind(address).is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse) {
+            let what = format!("the store needs port {} of this host, which is in use", address.port());
+            let fix = "free it; or give the nodes another port with --node: the store's are 100, 200 and 300 above it";
+            return Err(Failure::new(Exit::Usage, what, fix));
+        }
+    }
+    Ok(true)
+}
+
+/// Refuses if this host's member cannot begin the store.
+pub(super) fn check_first_host(config: &Config, url: &Url) -> Result<(), Failure> {
+    let Config {
+        node,
+        state_dir,
+        cluster,
+        ..
+    } = config;
+    if !check_host(url, node)? {
+        let what = format!("only the first {NODE_MEMBERS_MAX} nodes have a member of the store");
+        return Err(Failure::new(Exit::Usage, what, "run this command on one of them"));
+    }
+    if let Some(former) = archive_file(state_dir, &cluster.machine)
+        .parent()
+        .filter(|it| it.exists())
+    {
+        let what = format!(
+            "{} holds the store of an earlier machine of this name",
+            former.display()
+        );
+        return Err(Failure::new(
+            Exit::Config,
+            what,
+            "choose another name, or remove that directory",
+        ));
+    }
+    Ok(())
+}
+
+/// What is protected while hosts join.
+pub(super) fn explain(url: &Url) -> &'static str {
+    match url.members.len() {
+        1 => "The store is on this host alone: if this host is lost, the machine is lost.\n",
+        2 => {
+            "Until the other host has joined, the machine is on this host alone. Then it is on both, but the guest pauses if either\n\
+             fails. Only with a third host, which may be a small one (--witness), does the guest go on by itself.\n"
+        }
+        _ => {
+            "Until a second host has joined, the machine is on this host alone. With two, nothing is lost with either, but the guest\n\
+             pauses if one fails. From the third on, any one host may fail. `quorate status` says which of these holds.\n"
+        }
+    }
+}
+
+/// Fetches the guest's files from the other hosts. What an earlier attempt has fetched is kept.
+pub(super) fn fetch_files(prepared: &Prepared, time_limit: Duration) -> Result<(), Failure> {
+    let (folder, mut guest) = (prepared.guest_folder()?, prepared.config.cluster.guest.clone());
+    let paths: BTreeSet<PathBuf> = guest.files_mut().map(|path| path.clone()).collect();
+    let (url, progress) = (
+        prepared.config.cluster.store.url(),
+        progress("copying the guest's files from the other hosts", 0),
+    );
+    for path in paths.iter().filter(|path| path.parent() == Some(&folder)) {
+        match runtime()?.block_on(files::fetch(&url, path, time_limit, |bytes| progress.inc(bytes))) {
+            Ok(()) => prepared.share(path, 0o640)?,
+            Err(FetchError::Store(error)) => {
+                let fix = "check that quorate-store@.service runs on a host that has joined, and the firewalls; then run this command again";
+                return Err(Failure::new(Failure::from(error.clone()).exit, error.to_string(), fix));
+            }
+            Err(FetchError::File(error)) => {
+                return Err(Failure::io(&error, format!("{}: {error}", path.display()), ""));
+            }
+        }
+    }
+    progress.finish_and_clear();
+    Ok(())
+}
+
+/// The invitation of a witness: it gets only the store's URL and key of what `as_node` has.
+pub(super) fn of_witness(as_node: &Invitation, url: &Url) -> Invitation {
+    let Invitation {
+        machine, node: name, ..
+    } = as_node;
+    let url = Url {
+        key_file: PathBuf::from("secrets").join(KEY),
+        ..url.clone()
+    };
+    let mut table = toml::Table::new();
+    let keys = [
+        ("witness", name.to_owned()),
+        ("machine", machine.to_owned()),
+        ("store", url.to_string()),
+    ];
+    table.extend(keys.map(|(key, value)| (key.to_owned(), value.into())));
+    table.insert("state_dir".to_owned(), format!("{STATE}/{machine}").into());
+    Invitation {
+        cluster: table.to_string(),
+        secrets: as_node
+            .secrets
+            .iter()
+            .filter(|(name, _)| name == KEY)
+            .cloned()
+            .collect(),
+        ..as_node.clone()
+    }
+}
+
+/// Whether `invitation` is one of [`of_witness`].
+pub(super) fn is_of_witness(invitation: &Invitation) -> bool {
+    let table = invitation.cluster.parse::<toml::Table>();
+    table.is_ok_and(|table| table.contains_key("witness"))
+}
+
+pub(super) fn join_as_witness(invitation: &Invitation, no_start: bool) -> Result<(), Failure> {
+    let (staged, witness) = install::stage_witness(invitation)?;
+    check_host(&witness.store, &witness.name)?;
+    print(format!("{}: settings of witness {}\n", staged.finish()?.display(), witness.name).as_bytes())?;
+    start_services(&witness.machine, &[SERVICE], no_start)
+}

@@ -1,0 +1,168 @@
+//! This host's member of the built-in store: `quorate store`, and the commands that work on a witness.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use comfy_table::Table;
+use quorate_guest::config::{Config, LogSettings, Store, Witness};
+use quorate_host::lifetime::end_with;
+use quorate_node::node::scheduling::yield_to_others;
+use quorate_store::etcd::status::{self, MemberStatus};
+use quorate_store::member::{self, MemberError, Settings, archive_file};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::log::{findings_table, wrong};
+use super::status::print_json;
+use super::{Exit, Failure, logging, print, runtime};
+use crate::install::{SETTINGS, guest_folder};
+
+/// How to run.
+#[derive(Debug, Args)]
+pub(super) struct MemberArgs {
+    /// Exit when this parent process exits: for a demo or a test
+    #[arg(long, hide = true, value_name = "PID")]
+    parent: Option<u32>,
+}
+
+/// This host's settings as a witness, if it is one. `file` is where a node's would be.
+pub(super) fn witness(file: &Path) -> Result<Option<Witness>, Failure> {
+    let beside = file.with_file_name(Witness::FILE);
+    let of_machines = std::fs::read_dir(SETTINGS).into_iter().flatten().flatten();
+    let finished = of_machines.filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
+    let mut all: Vec<PathBuf> = finished.map(|entry| entry.path().join(Witness::FILE)).collect();
+    all.retain(|file| file.exists());
+    let found = match &all[..] {
+        _ if file.exists() && file != beside => None,
+        _ if beside.exists() => Some(&beside),
+        [only] if file.parent() == Some(Path::new(SETTINGS)) => Some(only),
+        _ => None,
+    };
+    Ok(found.map(|file| Witness::load(file)).transpose()?)
+}
+
+/// Runs the member until SIGTERM or SIGINT.
+pub(super) fn run(file: &Path, arguments: &MemberArgs) -> Result<(), Failure> {
+    let (settings, log) = match witness(file)? {
+        Some(witness) => {
+            let settings = Settings {
+                url: witness.store,
+                name: witness.name,
+                machine: witness.machine,
+                state_dir: witness.state_dir,
+                guest_files: None,
+            };
+            (settings, LogSettings::default())
+        }
+        None => of_node(Config::load(file)?)?,
+    };
+    logging::start(&log);
+    if let Some(parent) = arguments.parent {
+        end_with(parent).map_err(|error| Failure::io(&error, error.to_string(), ""))?;
+    }
+    runtime()?.block_on(async {
+        let asked = |kind| signal(kind).map_err(|error| Failure::io(&error, format!("watch for signals: {error}"), ""));
+        let (mut terminate, mut interrupt) = (asked(SignalKind::terminate())?, asked(SignalKind::interrupt())?);
+        let stop = async {
+            tokio::select! {
+                _ = terminate.recv() => {}
+                _ = interrupt.recv() => {}
+            }
+        };
+        Ok(member::run(settings, yield_to_others, stop).await?)
+    })
+}
+
+fn of_node(config: Config) -> Result<(Settings, LogSettings), Failure> {
+    let Store::Etcd(url) = config.cluster.store else {
+        let what = format!("machine {} does not use the built-in store", config.cluster.machine);
+        return Err(Failure::new(
+            Exit::Config,
+            what,
+            "disable quorate-store@.service for it",
+        ));
+    };
+    let settings = Settings {
+        url,
+        name: config.node,
+        guest_files: Some(guest_folder(&config.cluster.machine)),
+        machine: config.cluster.machine,
+        state_dir: config.state_dir,
+    };
+    Ok((settings, config.log))
+}
+
+/// `quorate status` and `quorate check` on a witness. Only the latter fails if something `must_be_well` and is not.
+pub(super) fn report(witness: &Witness, json: bool, must_be_well: bool) -> Result<(), Failure> {
+    let members = runtime()?.block_on(status::members(&witness.store.to_string(), &witness.machine))?;
+    let findings = status::findings(&members, &witness.machine);
+    match (must_be_well, json) {
+        (true, true) => print_json(&findings),
+        (true, false) => print(findings_table(&findings).as_bytes()),
+        (false, true) => print_json(&serde_json::json!({ "machine": witness.machine, "store_members": members })),
+        (false, false) => print(
+            format!(
+                "{} is a witness of {}\n{}",
+                witness.name,
+                witness.machine,
+                show(&members)
+            )
+            .as_bytes(),
+        ),
+    }?;
+    match wrong(&findings) {
+        count @ 1.. if must_be_well => Err(Failure::new(
+            Exit::Config,
+            format!("{count} of the checks failed"),
+            "see the last column",
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// The members for people; nothing with another store.
+pub(super) fn show(members: &[MemberStatus]) -> String {
+    if members.is_empty() {
+        return String::new();
+    }
+    let mut table = Table::new();
+    table.load_style(comfy_table::presets::NOTHING);
+    table.set_header(["store member", "state", "archive"]);
+    for member in members {
+        let archive = match (&member.fault, member.fetching) {
+            (Some(fault), _) => fault.clone(),
+            (_, Some((has, of))) => format!("has fetched {} of {} MiB", has >> 20, of >> 20),
+            _ if member.is_witness => "none: it is a witness".to_owned(),
+            _ if member.archived == 0 => String::new(),
+            _ => format!("up to entry {}", member.archived),
+        };
+        table.add_row([member.member.clone(), member.state.to_string(), archive]);
+    }
+    format!("\n{}\n {}\n", table.trim_fmt(), status::protection(members))
+}
+
+/// The URL from which this host can read the machine's past: that of its own archive while the built-in store has no quorum.
+pub(super) fn readable_url(config: &Config) -> Result<String, Failure> {
+    let (url, machine) = (config.cluster.store.url(), &config.cluster.machine);
+    let archive = archive_file(&config.state_dir, machine);
+    if !matches!(config.cluster.store, Store::Etcd(_))
+        || !archive.exists()
+        || status::spare(&runtime()?.block_on(status::members(&url, machine))?) >= 0
+    {
+        return Ok(url);
+    }
+    eprintln!("the store has no quorum: reading this host's archive, which may lack the newest entries");
+    Ok(format!("sqlite:{}", archive.display()))
+}
+
+impl From<MemberError> for Failure {
+    fn from(error: MemberError) -> Failure {
+        let what = error.to_string();
+        match error {
+            MemberError::Settings(_) => Failure::new(Exit::Config, what, "see docs/store.md"),
+            MemberError::Io { error, .. } => {
+                Failure::io(&error, what, "check state_dir, and the store's ports on this host")
+            }
+            MemberError::Store(error) => error.into(),
+        }
+    }
+}

@@ -27,6 +27,22 @@ pub fn start(directory: &Path, arguments: &[&str]) -> Option<Child> {
 }
 
 #[test]
+fn with_the_built_in_store_the_host_of_both_leaders_loses_its_power() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(child) = start(directory.path(), &["--store", "etcd"]) else {
+        return;
+    };
+    let output = child.wait_with_output().unwrap();
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{said}");
+    assert!(
+        said.contains("loses its power (the sequencer, and etcd's leader)"),
+        "{said}"
+    );
+    assert_eq!(directory.path().read_dir().unwrap().count(), 0, "its files are gone");
+}
+
+#[test]
 fn it_prints_one_json_object_and_nothing_else() {
     let directory = tempfile::tempdir().unwrap();
     let Some(child) = start(directory.path(), &["--json"]) else {

@@ -31,6 +31,7 @@ mod rules;
 mod screen;
 mod services;
 mod sniffer;
+mod store;
 mod switch;
 mod upgrade;
 mod web;

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
+mod built_in;
 mod one_switch;
 
 use std::process::Command;

@@ -56,12 +56,12 @@ pub async fn run(place: &suite::Place) {
 fn hash_of(value: u8) -> [u8; 32] {
     match value {
         0 => [0; 32],
-        value => *blake3::hash(&[value]).as_bytes(),
+        value => *blake3::hash(&[value; BLOCK_BYTES]).as_bytes(),
     }
 }
 
 fn data_of(value: u8) -> Vec<u8> {
-    vec![value; usize::from(value) + 1]
+    zstd::bulk::compress(&[value; BLOCK_BYTES], 1).unwrap()
 }
 
 fn place_of((space, number, value): (i64, i64, u8)) -> Place {
@@ -140,7 +140,7 @@ pub async fn read(store: &AnyLog, index: u64, limit: u32) -> Vec<(i64, i64, u8)>
 fn value_of(block: StoredBlock) -> (i64, i64, u8) {
     let Place { space, number, hash } = block.place;
     let value = match &block.data {
-        Some(data) => data[0],
+        Some(data) => zstd::bulk::decompress(data, BLOCK_BYTES).unwrap()[0],
         None => 0,
     };
     assert_eq!(hash, hash_of(value), "block {number} of space {space}");

@@ -9,6 +9,7 @@ mod ahead;
 mod checkpoints;
 mod contest;
 mod damage;
+mod etcd;
 mod fencing;
 mod growth;
 mod heartbeats;

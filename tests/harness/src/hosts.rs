@@ -10,6 +10,7 @@ use quorate::admin::Status;
 use quorate::demo::client::{Conversation, Pace};
 use quorate::demo::topology::isolate;
 use quorate::replica::Readiness;
+use quorate::store::etcd::status::spare;
 
 use crate::network::{self, ANYCAST, FLOATING, HOSTS, Layout, OF_PROVIDER, PREFIX};
 use crate::postgres::{Options, Postgres};
@@ -26,7 +27,8 @@ const CGROUPS: [&str; 2] = ["/sys/fs/cgroup/systemd", "/sys/fs/cgroup/unified"];
 pub struct Lab {
     pub folder: tempfile::TempDir,
     layout: Layout,
-    postgres: Postgres,
+    /// `None`: the hosts have the built-in store.
+    postgres: Option<Postgres>,
     hosts: Vec<Option<Child>>,
     routers: Vec<Child>,
     package: PathBuf,
@@ -39,6 +41,26 @@ pub struct Lab {
 impl Lab {
     /// Everything, from nothing; `None`: not possible here, and said so.
     pub fn start(layout: Layout) -> Option<Lab> {
+        let mut lab = Lab::boot_all(layout)?;
+        let options = Options {
+            listen: vec!["10.9.0.254".into()],
+            prefix: ["ip", "netns", "exec", "switch"].map(String::from).to_vec(),
+            ..Options::default()
+        };
+        lab.postgres = Some(Postgres::start_or_skip(options)?);
+        lab.install();
+        Some(lab)
+    }
+
+    /// The same with the built-in store: there is nothing beside the hosts but a switch and a client.
+    pub fn start_bare() -> Option<Lab> {
+        let mut lab = Lab::boot_all(Layout::Floating)?;
+        lab.install();
+        Some(lab)
+    }
+
+    /// Hosts that have /root/quorate.deb, and on `a` /root/guest.toml; nothing is installed.
+    pub fn boot_all(layout: Layout) -> Option<Lab> {
         if !nix::unistd::Uid::effective().is_root() {
             skip("containers need root");
             return None;
@@ -60,17 +82,11 @@ impl Lab {
         }
         // As udev makes it on a host; here it may be root's alone.
         sh(&format!("mknod -m 666 {}/tun c 10 200", folder.path().display()));
-        let options = Options {
-            listen: vec!["10.9.0.254".into()],
-            prefix: ["ip", "netns", "exec", "switch"].map(String::from).to_vec(),
-            ..Options::default()
-        };
-        let postgres = Postgres::start_or_skip(options)?;
         let package = package(folder.path(), None);
         let mut lab = Lab {
             folder,
             layout,
-            postgres,
+            postgres: None,
             hosts: HOSTS.map(|_| None).into(),
             routers,
             package,
@@ -90,25 +106,22 @@ impl Lab {
                 lab.try_on(host, &format!("systemctl is-active -q {unit}")).is_ok()
             })
         });
-        lab.install();
+        for host in HOSTS {
+            lab.copy(host, &lab.package.clone(), "quorate.deb");
+        }
+        let firmware = output(&mut Command::new(crate::source("tests/guests/freertos/build"))).unwrap();
+        lab.copy("a", Path::new(firmware.lines().last().unwrap()), "freertos.elf");
+        let guest = "board = 'mps2-an385'\nfirmware = 'freertos.elf'\nmac = '02:77:00:00:00:02'\n";
+        std::fs::write(lab.root("a").join("root/guest.toml"), guest).unwrap();
         Some(lab)
     }
 
     /// What an operator does.
     fn install(&mut self) {
         let begun = Instant::now();
-        for host in HOSTS {
-            self.copy(host, &self.package.clone(), "quorate.deb");
-        }
-        let firmware = output(&mut Command::new(crate::source("tests/guests/freertos/build"))).unwrap();
-        self.copy("a", Path::new(firmware.lines().last().unwrap()), "freertos.elf");
-        let guest = "board = 'mps2-an385'\nfirmware = 'freertos.elf'\nmac = '02:77:00:00:00:02'\n";
-        std::fs::write(self.root("a").join("root/guest.toml"), guest).unwrap();
         self.on("a", "dpkg -i /root/quorate.deb");
-        let store = format!(
-            "postgresql://postgres@10.9.0.254:{}/postgres?sslmode=disable",
-            self.postgres.port()
-        );
+        let url = |port| format!(" --store 'postgresql://postgres@10.9.0.254:{port}/postgres?sslmode=disable'");
+        let store = self.postgres.as_ref().map(Postgres::port).map_or(String::new(), url);
         let nodes: String = HOSTS
             .iter()
             .map(|host| format!(" --node {host}=10.9.0.{}", network::number(host)))
@@ -121,7 +134,7 @@ impl Lab {
                 OF_PROVIDER[0], OF_PROVIDER[1]
             ),
         };
-        let init = format!("quorate init door{nodes} --store '{store}' {network} --guest /root/guest.toml");
+        let init = format!("quorate init door{nodes}{store} {network} --guest /root/guest.toml");
         let said = self.on("a", &init);
         let mut invitations = said
             .lines()
@@ -334,6 +347,10 @@ impl Lab {
             };
             self.wait(&format!("{host} to serve"), ready);
         }
+        self.wait("the store to withstand a failure", |lab| {
+            let members = lab.status("a").map(|status| status.store_members);
+            lab.postgres.is_some() || members.is_some_and(|members| spare(&members) == 1)
+        });
     }
 
     /// A client asks the guest at `address`, and waits for each answer, while something happens to the host that it reaches, by
@@ -382,7 +399,7 @@ impl Lab {
     /// What the hosts say.
     fn describe(&self) -> String {
         let say = |host: &&str| {
-            let log = "systemctl --no-pager status 'quorate*' | tail -n 40; journalctl --no-pager -n 15 -u bird
+            let log = "systemctl --no-pager status 'quorate*' | tail -n 90; journalctl --no-pager -n 15 -u bird
                        systemctl --no-pager list-jobs; ps -e -o pid,stat,args";
             format!("--- {host}\n{}\n", self.try_on(host, log).unwrap_or_else(|why| why))
         };

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate::admin::Process;
 use quorate::demo::cities::Distances;
 use quorate::demo::client::{Conversation, Pace, connect, get};
-use quorate::demo::cluster::{Cluster, Spec};
+use quorate::demo::cluster::{BUILT_IN, Cluster, Spec};
 use quorate::demo::topology::switch::{self, Attachment, FLOATING};
 use quorate::demo::topology::{self, EXTERNAL, PEERS, Topology, isolate, node, output};
 use quorate::replica::Readiness;
@@ -40,6 +40,8 @@ pub enum StoreKind {
     Hosts,
     /// Three PostgreSQL servers with quorum commit and Patroni, on the network between the nodes.
     Quorum,
+    /// The built-in store, with a member beside each node. [`Cluster::kill`] then takes the whole host.
+    BuiltIn,
 }
 
 /// What differs from the usual cluster.
@@ -169,7 +171,7 @@ impl Lab {
         };
         let topology = topology.unwrap();
         let postgres = match setup.store {
-            StoreKind::Sqlite | StoreKind::Quorum => None,
+            StoreKind::Sqlite | StoreKind::Quorum | StoreKind::BuiltIn => None,
             StoreKind::Postgres | StoreKind::Hosts => Some(Postgres::start_or_skip(options)?),
         };
         let quorum = (setup.store == StoreKind::Quorum).then(|| Patroni::start(&topology));
@@ -204,6 +206,7 @@ impl Lab {
                 (Some(postgres), _) if setup.switch.is_some() => postgres.tcp_url(DATABASE) + "?sslmode=disable",
                 (Some(postgres), _) => postgres.url(),
                 (None, Some(quorum)) => quorum.url(),
+                (None, None) if setup.store == StoreKind::BuiltIn => BUILT_IN.to_owned(),
                 (None, None) => format!("sqlite:{}", directory.path().join("log.sqlite").display()),
             },
             stores,
@@ -310,6 +313,7 @@ impl Lab {
 
     /// And has it again.
     pub fn power_on(&mut self, index: usize) {
+        self.cluster.topology.set_peer_link(index, true).unwrap();
         switch::set_silent(index, false).unwrap();
         self.cluster.prepare_host(index).unwrap();
         self.cluster.start_node(index).unwrap();

@@ -14,6 +14,7 @@ pub mod guest;
 pub mod hosts;
 pub mod lab;
 pub mod large;
+pub mod members;
 pub mod network;
 pub mod patroni;
 pub mod postgres;

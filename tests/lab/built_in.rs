@@ -1,0 +1,85 @@
+//! Three bare hosts on one switch, with the store that comes with the package.
+
+use harness::hosts::Lab;
+use harness::network::{FLOATING, HOSTS, Layout};
+
+fn assert_checks_pass(lab: &Lab, host: &str, protection: &str) {
+    let says_so = |lab: &Lab| {
+        lab.try_on(host, "quorate check --json")
+            .is_ok_and(|said| said.contains(protection))
+    };
+    lab.wait(&format!("{host} to say: {protection}"), says_so);
+}
+
+#[test]
+fn init_and_join_are_all_and_any_host_may_fail() {
+    let Some(mut lab) = Lab::start_bare() else { return };
+    eprintln!("from the first dpkg -i to the first answer: {:?}", lab.installed_after);
+    HOSTS
+        .iter()
+        .for_each(|host| assert_checks_pass(&lab, host, "any one host may fail"));
+    assert_eq!(lab.on("b", "ps -o user= -C etcd").trim(), "quorate");
+    let mut off = HOSTS[0];
+    lab.survives(FLOATING[0], "powered off", |lab, host, _| {
+        lab.power_off(host);
+        off = host;
+    });
+    lab.power_on(off);
+    lab.settle();
+    lab.survives(FLOATING[0], "rebooted", |lab, host, _| lab.reboot(host));
+    lab.settle();
+}
+
+#[test]
+#[ignore = "make soak"]
+fn two_nodes_and_a_witness_beside_debians_own_etcd() {
+    let Some(mut lab) = Lab::boot_all(Layout::Floating) else {
+        return;
+    };
+    HOSTS
+        .iter()
+        .for_each(|host| drop(lab.on(host, "dpkg -i /root/quorate.deb")));
+    lab.on(
+        "a",
+        "echo 127.0.0.1 localhost >/etc/hosts; systemctl unmask etcd && systemctl start etcd",
+    );
+    let hosts = "--node a=10.9.0.1 --node b=10.9.0.2 --witness c=10.9.0.3";
+    let said = lab.on(
+        "a",
+        &format!(
+            "quorate init door {hosts} --external {} --forward all --guest /root/guest.toml",
+            FLOATING[0]
+        ),
+    );
+    let invitation = |said: &str| {
+        said.lines()
+            .find(|line| line.starts_with("quorate1-"))
+            .unwrap()
+            .to_owned()
+    };
+    lab.wait_answering(FLOATING[0]);
+    assert_checks_pass(&lab, "a", "on a alone");
+    lab.on("b", &format!("echo {} | quorate join", invitation(&said)));
+    assert_checks_pass(&lab, "b", "if either host fails");
+    lab.on(
+        "c",
+        &format!("echo {} | quorate join", invitation(&lab.on("b", "quorate invite c"))),
+    );
+    assert_checks_pass(&lab, "c", "any one host may fail");
+    assert_eq!(
+        lab.on("c", "ls /etc/quorate/door/secrets; ip -o link show type tun")
+            .trim(),
+        "store.key"
+    );
+    assert!(lab.on("c", "quorate status").contains("c is a witness of door"));
+    let mut off = HOSTS[0];
+    lab.survives(FLOATING[0], "powered off", |lab, host, _| {
+        lab.power_off(host);
+        off = host;
+    });
+    lab.power_on(off);
+    assert_checks_pass(&lab, "c", "any one host may fail");
+    lab.survives(FLOATING[0], "the witness is powered off", |lab, _, _| {
+        lab.power_off("c")
+    });
+}

@@ -1,0 +1,255 @@
+//! The built-in store: real etcd processes, and the members' archives.
+
+use std::fs;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::time::Duration;
+
+use harness::members::{MACHINE, Members};
+use quorate::log::{Appended, Index, Log, LogError, Row};
+use quorate::store::etcd::files;
+use quorate::store::etcd::status::MemberStatus;
+use quorate::store::{AnyLog, Missing, Store, WHOLE, open};
+
+use crate::checkpoints::{self, header, put, read, store_agreed};
+use crate::suite::{self, Place, TIMEOUT, genesis, row};
+
+const MIB: u64 = 1 << 20;
+
+async fn begun(members: &Members) -> AnyLog {
+    let log = open(&members.url, MACHINE, TIMEOUT, Missing::Create).await.unwrap();
+    log.genesis(genesis().to_row()).await.unwrap();
+    assert_eq!(log.barrier(row(1, 1, 1)).await, Ok(Appended::Committed));
+    log
+}
+
+fn long_row(index: u64, bytes: usize) -> Row {
+    let entry = vec![index as u8; bytes];
+    Row {
+        entry,
+        ..row(index, 1, index.into())
+    }
+}
+
+async fn append(log: &AnyLog, indexes: std::ops::RangeInclusive<u64>, bytes: usize) {
+    for index in indexes {
+        assert_eq!(log.append(long_row(index, bytes)).await, Ok(Appended::Committed));
+    }
+}
+
+async fn archive(members: &Members, at: usize) -> AnyLog {
+    open(&members.archive(at), MACHINE, TIMEOUT, Missing::Refuse)
+        .await
+        .unwrap()
+}
+
+#[tokio::test]
+async fn conforms() {
+    let Some(members) = Members::start(false).await else {
+        return;
+    };
+    let place = Place::new(&members.url);
+    suite::run(&place).await;
+    checkpoints::large::run(&place).await;
+}
+
+#[tokio::test]
+async fn only_the_stores_key_lets_a_client_in() {
+    let Some(members) = Members::start(false).await else {
+        return;
+    };
+    let other = members.directory.path().join("other.key");
+    quorate::config::create_key_file(&other).unwrap();
+    let url = members.url.replace("store.key", "other.key");
+    let error = open(&url, MACHINE, Duration::from_secs(2), Missing::Create)
+        .await
+        .unwrap_err();
+    assert!(error.to_string().contains("another store's key"), "{error}");
+
+    // curl believes the servers, and has no certificate of its own.
+    let own = quorate::store::etcd::url::Url::parse(&members.url)
+        .unwrap()
+        .members
+        .remove(0);
+    let tls = members.state_dir(0).join("test.store/tls");
+    let curl = |address: std::net::SocketAddr, has_certificate: bool| {
+        let mut curl = std::process::Command::new("curl");
+        curl.args([
+            "-sS",
+            "--noproxy",
+            "*",
+            "--max-time",
+            "10",
+            "--data",
+            "",
+            "--cacert",
+            "ca.crt",
+        ]);
+        curl.args(
+            has_certificate
+                .then_some(["--cert", "member.crt", "--key", "member.key"])
+                .into_iter()
+                .flatten(),
+        );
+        curl.arg(format!("https://{address}/version"))
+            .current_dir(&tls)
+            .output()
+            .unwrap()
+    };
+    assert!(curl(own.address, true).status.success());
+    for address in [own.address, own.raft(), own.service()] {
+        assert!(!curl(address, false).status.success(), "{address}");
+    }
+}
+
+#[tokio::test]
+async fn etcd_stays_small_and_the_archives_have_the_whole_log() {
+    let Some(members) = Members::start(false).await else {
+        return;
+    };
+    let log = begun(&members).await;
+    append(&log, 2..=1200, 256 << 10).await;
+    let is_small = |it: &MemberStatus| it.archived == 1200 && it.database_bytes <= 256 * MIB;
+    members
+        .wait("300 MiB to be archived", |all| all.iter().all(is_small))
+        .await;
+    for log in [&log, &archive(&members, 2).await] {
+        let mut next = 2;
+        while let rows @ [_, ..] = &log.tail(Index(next), 50).await.unwrap()[..] {
+            for found in rows {
+                assert!(*found == long_row(next, 256 << 10), "entry {next}");
+                next += 1;
+            }
+        }
+        assert_eq!(next, 1201);
+    }
+    assert_eq!(
+        log.barrier(row(1, 9, 9)).await,
+        Ok(Appended::Fenced),
+        "its place is not free"
+    );
+}
+
+#[tokio::test]
+async fn a_member_that_was_away_or_emptied_catches_up() {
+    let Some(mut members) = Members::start(false).await else {
+        return;
+    };
+    let log = begun(&members).await;
+    store_agreed(&log, 1, None, &[(-1, 0, 1), (0, 5, 2)]).await;
+    members.stop(0);
+    append(&log, 2..=700, 100).await;
+    store_agreed(&log, 300, Some(1), &[(-1, 0, 3)]).await;
+    store_agreed(&log, 700, Some(300), &[(0, 6, 4)]).await;
+    let (newest, has_all) = ([(-1, 0, 3), (0, 5, 2), (0, 6, 4)], |it: &MemberStatus| {
+        (it.archived, it.checkpoint) == (700, Some(700))
+    });
+    members.run(0);
+    members.wait("a to catch up", |all| has_all(&all[0])).await;
+    let own = archive(&members, 0).await;
+    assert_eq!(own.tail(Index(0), 1000).await.unwrap().len(), 701);
+    assert_eq!(read(&own, 300, 9).await, newest[..2]);
+
+    // One after the other, until no disk of the beginning is left.
+    for at in 0..3 {
+        members.stop(at);
+        fs::remove_dir_all(members.state_dir(at)).unwrap();
+        members.run(at);
+        members.wait_all().await;
+        members
+            .wait("the emptied member to catch up", |all| has_all(&all[at]))
+            .await;
+        assert_eq!(read(&archive(&members, at).await, 700, 9).await, newest);
+    }
+    append(&log, 701..=701, 100).await;
+    store_agreed(&log, 701, Some(700), &[]).await;
+    assert_eq!(read(&log, 701, 9).await, newest);
+}
+
+#[tokio::test]
+async fn a_damaged_block_comes_from_another_archive() {
+    let Some(members) = Members::start(false).await else {
+        return;
+    };
+    let log = begun(&members).await;
+    store_agreed(&log, 1, None, &[(-1, 0, 1)]).await;
+    let file = rusqlite::Connection::open(members.archive(0).strip_prefix("sqlite:").unwrap()).unwrap();
+    file.busy_timeout(TIMEOUT).unwrap();
+    assert_eq!(file.execute("UPDATE content SET data = x'00'", []), Ok(1));
+    assert_eq!(read(&log, 1, 9).await, [(-1, 0, 1)]);
+    assert_eq!(
+        read(&archive(&members, 0).await, 1, 9).await,
+        [(-1, 0, 1)],
+        "and is mended"
+    );
+}
+
+#[tokio::test]
+async fn a_checkpoint_is_whole_only_on_most_archives() {
+    let Some(members) = Members::start(false).await else {
+        return;
+    };
+    begun(&members).await;
+    members
+        .wait("the first entries", |all| all.iter().all(|it| it.archived == 1))
+        .await;
+    let lock = |at| {
+        let file = rusqlite::Connection::open(members.archive(at).strip_prefix("sqlite:").unwrap()).unwrap();
+        file.busy_timeout(TIMEOUT)
+            .and_then(|()| file.execute_batch("BEGIN IMMEDIATE"))
+            .unwrap();
+        file
+    };
+    let (b, _c) = (lock(1), lock(2));
+    let hasty = open(&members.url, MACHINE, Duration::from_secs(3), Missing::Refuse)
+        .await
+        .unwrap();
+    assert_eq!(hasty.begin(&header(1, 1), None).await, Ok(true));
+    assert!(put(&hasty, 1, &[(-1, 0, 1)]).await);
+    let refused = hasty.raise(Index(1), WHOLE).await;
+    assert!(
+        matches!(&refused, Err(LogError::Unavailable(why)) if why.contains("1 of 3")),
+        "{refused:?}"
+    );
+    drop(b);
+    let patient = open(&members.url, MACHINE, TIMEOUT, Missing::Refuse).await.unwrap();
+    assert_eq!(patient.raise(Index(1), WHOLE).await, Ok(true));
+}
+
+#[tokio::test]
+async fn one_node_and_a_witness_go_on() {
+    let Some(mut members) = Members::start(true).await else {
+        return;
+    };
+    let log = begun(&members).await;
+    store_agreed(&log, 1, None, &[(-1, 0, 1)]).await;
+    members.stop(0);
+    append(&log, 2..=9, 100).await;
+    store_agreed(&log, 9, Some(1), &[(-1, 1, 2)]).await;
+    assert_eq!(read(&log, 9, 9).await, [(-1, 0, 1), (-1, 1, 2)]);
+    assert!(!members.state_dir(2).join("test.store/archive.sqlite").exists());
+}
+
+#[tokio::test]
+async fn a_file_is_fetched_with_its_holes_and_a_fetch_resumes() {
+    let Some(members) = Members::start(false).await else {
+        return;
+    };
+    let (there, here) = (members.state_dir(1).join("disk"), members.directory.path().join("disk"));
+    let disk = fs::File::create(&there).unwrap();
+    disk.write_all_at(&[7; 5000], MIB - 9).unwrap();
+    disk.write_all_at(b"end", 40 * MIB + 1).unwrap();
+    for before in [&b""[..], b"something else", &[1; 50 << 20]] {
+        fs::write(&here, before).unwrap();
+        files::fetch(&members.url, &here, TIMEOUT, drop).await.unwrap();
+        assert!(fs::read(&here).unwrap() == fs::read(&there).unwrap());
+        assert!(before.len() > 99 || here.metadata().unwrap().blocks() < 200);
+    }
+    let missing = files::fetch(
+        &members.url,
+        &here.with_file_name("other"),
+        Duration::from_secs(1),
+        drop,
+    )
+    .await;
+    assert!(missing.unwrap_err().to_string().contains("no host sends"));
+}

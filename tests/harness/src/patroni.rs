@@ -314,7 +314,7 @@ fn address(index: usize) -> Ipv4Addr {
 fn url(servers: impl Iterator<Item = usize>, session: &str) -> String {
     let hosts: Vec<String> = servers.map(|index| format!("{}:5432", address(index))).collect();
     format!(
-        "postgresql://{USER}@{}/postgres?target_session_attrs={session}&connect_timeout=1&tcp_user_timeout=1000",
+        "postgresql://{USER}@{}/postgres?target_session_attrs={session}&connect_timeout=1&tcp_user_timeout=1000&sslmode=disable",
         hosts.join(",")
     )
 }

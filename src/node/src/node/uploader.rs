@@ -275,7 +275,19 @@ async fn store_logged(
             }
         }
     };
-    match store_at_pace(store, me, snapshot, rest).await {
+    // The built-in store's last call lasts until the other archives have fetched all. It fails by itself if they make no progress.
+    let spreads = async {
+        while matches!(store, AnyLog::Etcd(_)) {
+            tokio::time::sleep(SAY_EVERY).await;
+            rest(Duration::ZERO).await;
+        }
+        std::future::pending().await
+    };
+    let stored = tokio::select! {
+        stored = store_at_pace(store, me, snapshot, rest) => stored,
+        never = spreads => never,
+    };
+    match stored {
         Ok(true) => {
             debug!(entry = index.0, blocks, bytes, ms = ms(), "checkpoint stored");
             Uploaded::Whole {

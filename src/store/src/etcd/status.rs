@@ -135,7 +135,9 @@ fn voters(members: &[MemberStatus]) -> &[String] {
 #[must_use]
 pub fn spare(members: &[MemberStatus]) -> i64 {
     let up = members.iter().filter(|member| member.state.is_up()).count();
-    up as i64 - (voters(members).len() / 2 + 1) as i64
+    let spare = up as i64 - (voters(members).len() / 2 + 1) as i64;
+    // One that knows a leader has a quorum, even if this host cannot ask the others.
+    if up > 0 { spare.max(0) } else { spare }
 }
 
 /// What the store withstands now, in a sentence.
@@ -232,6 +234,7 @@ mod tests {
             ([Leader, Follower, NotJoined], 2, "if either host fails", Verdict::Look),
             ([Leader, Follower, Follower], 3, "any one host", Verdict::Good),
             ([Leader, Follower, Unreachable], 3, "one more host", Verdict::Look),
+            ([Follower, Unreachable, Unreachable], 3, "one more host", Verdict::Look),
             ([NoQuorum, Unreachable, Unreachable], 3, "no quorum", Verdict::Wrong),
         ] {
             let member = |state| MemberStatus {

@@ -42,6 +42,21 @@ async fn archive(members: &Members, at: usize) -> AnyLog {
         .unwrap()
 }
 
+/// The archives of b and c can write nothing until these are dropped.
+async fn lock_two_archives(members: &Members) -> [rusqlite::Connection; 2] {
+    members
+        .wait("the first entries", |all| all.iter().all(|it| it.archived == 1))
+        .await;
+    let lock = |at| {
+        let file = rusqlite::Connection::open(members.archive(at).strip_prefix("sqlite:").unwrap()).unwrap();
+        file.busy_timeout(TIMEOUT)
+            .and_then(|()| file.execute_batch("BEGIN IMMEDIATE"))
+            .unwrap();
+        file
+    };
+    [1, 2].map(lock)
+}
+
 #[tokio::test]
 async fn conforms() {
     let Some(members) = Members::start(false).await else {
@@ -189,17 +204,7 @@ async fn a_checkpoint_is_whole_only_on_most_archives() {
         return;
     };
     begun(&members).await;
-    members
-        .wait("the first entries", |all| all.iter().all(|it| it.archived == 1))
-        .await;
-    let lock = |at| {
-        let file = rusqlite::Connection::open(members.archive(at).strip_prefix("sqlite:").unwrap()).unwrap();
-        file.busy_timeout(TIMEOUT)
-            .and_then(|()| file.execute_batch("BEGIN IMMEDIATE"))
-            .unwrap();
-        file
-    };
-    let (b, _c) = (lock(1), lock(2));
+    let [b, _c] = lock_two_archives(&members).await;
     let hasty = open(&members.url, MACHINE, Duration::from_secs(3), Missing::Refuse)
         .await
         .unwrap();
@@ -213,6 +218,35 @@ async fn a_checkpoint_is_whole_only_on_most_archives() {
     drop(b);
     let patient = open(&members.url, MACHINE, TIMEOUT, Missing::Refuse).await.unwrap();
     assert_eq!(patient.raise(Index(1), WHOLE).await, Ok(true));
+}
+
+#[tokio::test]
+#[ignore = "writes a gigabyte three times: make soak"]
+async fn appends_wait_while_most_archives_fail_and_etcd_shrinks_afterwards() {
+    let Some(members) = Members::start(false).await else {
+        return;
+    };
+    let log = begun(&members).await;
+    let locks = lock_two_archives(&members).await;
+    let mut index = 2;
+    let refusal = loop {
+        match log.append(long_row(index, 3 << 20)).await {
+            Ok(appended) => assert!(appended == Appended::Committed && index < 600, "entry {index}"),
+            Err(error) => break error.to_string(),
+        }
+        index += 1;
+    };
+    assert!(refusal.contains("the store is full"), "{refusal}");
+    drop(locks);
+    let begun = std::time::Instant::now();
+    while log.append(long_row(index, 100)).await != Ok(Appended::Committed) {
+        assert!(begun.elapsed() < 6 * TIMEOUT, "the store stays full");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    append(&log, index + 1..=index + 100, 100).await;
+    let is_small = |it: &MemberStatus| it.state.is_up() && it.database_bytes <= 256 * MIB;
+    members.wait("defragmentation", |all| all.iter().all(is_small)).await;
+    assert!(log.tail(Index(2), 1).await == Ok(vec![long_row(2, 3 << 20)]));
 }
 
 #[tokio::test]

@@ -54,6 +54,11 @@ const BOUNDS: &[(&str, Bound)] = &[
     ("smp_speedup_fork", AtLeast(0.85)),
     ("written_confirmed_per_byte_ratio", AtMost(1.25)),
     ("written_restart_ratio", AtMost(2.0)),
+    // They follow from the built-in store's election timeout, and from the size of its pieces.
+    ("built_in_gap_powered_off_p50_ms", AtMost(700.0)),
+    ("built_in_gap_shut_down_p50_ms", AtMost(250.0)),
+    ("built_in_installed_s", AtMost(30.0)),
+    ("built_in_member_mb", AtMost(600.0)),
     // Relative to another build. A 99th percentile has more noise than a median.
     ("echo_p50_ms_ratio", AtMost(1.1)),
     ("flood_echo_p99_ms_ratio", AtMost(1.25)),

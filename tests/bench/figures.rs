@@ -14,6 +14,7 @@
 mod answers;
 mod baseline;
 mod bounds;
+mod built_in;
 mod busy;
 mod checkpoints;
 mod cities;
@@ -77,6 +78,8 @@ const GROUPS: &[(&str, Group)] = &[
     ("gaps", gaps::measure),
     ("switch", switch::measure),
     ("installed", installed::measure),
+    ("built_in", built_in::measure),
+    ("stores", built_in::measure_beside_patroni),
     ("idle", idle::measure),
     ("processor", processor::measure),
     ("firmware", processor::measure_firmware),
@@ -198,6 +201,7 @@ pub fn key(store: StoreKind, name: &str) -> String {
         StoreKind::Postgres => name.to_owned(),
         StoreKind::Sqlite => format!("sqlite_{name}"),
         StoreKind::Quorum => format!("quorum_{name}"),
+        StoreKind::BuiltIn => format!("built_in_{name}"),
         StoreKind::Hosts => format!("hosts_{name}"),
     }
 }

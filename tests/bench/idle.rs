@@ -62,7 +62,7 @@ fn cost(setup: &Setup) -> Cost {
         StoreKind::Postgres | StoreKind::Quorum | StoreKind::Hosts => {
             lab.sql(committed).trim().parse().expect("a number")
         }
-        StoreKind::Sqlite => 0_u64,
+        StoreKind::Sqlite | StoreKind::BuiltIn => 0_u64,
     };
     let (cpu_before, statements_before, transactions_before) = (cpu(), statements(), transactions());
     let start = Instant::now();

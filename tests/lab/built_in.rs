@@ -1,7 +1,7 @@
 //! Three bare hosts on one switch, with the store that comes with the package.
 
 use harness::hosts::Lab;
-use harness::network::{FLOATING, HOSTS, Layout};
+use harness::network::{FLOATING, HOSTS, Layout, number};
 
 fn assert_checks_pass(lab: &Lab, host: &str, protection: &str) {
     let says_so = |lab: &Lab| {
@@ -43,7 +43,8 @@ fn two_nodes_and_a_witness_beside_debians_own_etcd() {
         "a",
         "echo 127.0.0.1 localhost >/etc/hosts; systemctl unmask etcd && systemctl start etcd",
     );
-    let hosts = "--node a=10.9.0.1 --node b=10.9.0.2 --witness c=10.9.0.3";
+    let [a, b, c] = HOSTS.map(|host| format!("{host}=10.9.0.{}", number(host)));
+    let hosts = format!("--node {a} --node {b} --witness {c}");
     let said = lab.on(
         "a",
         &format!(

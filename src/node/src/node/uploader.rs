@@ -277,15 +277,14 @@ async fn store_logged(
     };
     // The built-in store's last call lasts until the other archives have fetched all. It fails by itself if they make no progress.
     let spreads = async {
-        while matches!(store, AnyLog::Etcd(_)) {
+        loop {
             tokio::time::sleep(SAY_EVERY).await;
             rest(Duration::ZERO).await;
         }
-        std::future::pending().await
     };
     let stored = tokio::select! {
         stored = store_at_pace(store, me, snapshot, rest) => stored,
-        never = spreads => never,
+        never = spreads, if matches!(store, AnyLog::Etcd(_)) => never,
     };
     match stored {
         Ok(true) => {

@@ -90,6 +90,7 @@ mod tests {
             copy: None,
         });
         status.nodes[0].lag_ms = Some(7);
+        status.store_members = vec![Default::default()];
         let text = text(status, &Durations::default());
         let examples = [
             include_str!("../../../../systemd/examples/quorate-alerts.yml"),

@@ -75,7 +75,7 @@ fn linux_gets_a_disk_and_a_card(kind: GuestKind, guest_extra: &'static str) {
     let setup = Setup {
         guest: kind,
         guest_extra,
-        cluster_extra: OFTEN,
+        cluster_extra: "\n[checkpoint]\nevery_s = 1\nkeep = 1000\n", // the end replays the first minute
         ..Setup::on(StoreKind::Postgres)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };

@@ -267,6 +267,24 @@ pub fn another_host() -> Option<Command> {
 #[allow(unused_imports)] // each test program uses a part of this module
 pub use skip::skip;
 
+/// What the arm64 program in `file` prints on QEMU. Its timers count instructions, so a busy host changes nothing.
+pub fn printed_on_qemu(file: &Path, cpus: u8) -> Option<String> {
+    const NOT_FOUND: i32 = 127;
+    let output = Command::new("timeout")
+        .args("200 qemu-system-aarch64 -M virt,gic-version=2 -cpu cortex-a53 -m 32".split(' '))
+        .args(["-smp", &cpus.to_string()])
+        .args("-icount shift=0,sleep=off -nodefaults -display none -serial stdio -kernel".split(' '))
+        .arg(file)
+        .output()
+        .unwrap();
+    if output.status.code() == Some(NOT_FOUND) {
+        skip("qemu-system-aarch64 is not installed (Debian: qemu-system-arm)");
+        return None;
+    }
+    assert!(output.status.success(), "{}: {output:?}", file.display());
+    Some(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
 /// For each `(stop_every, flush)`, a new machine that is disturbed so, and a label for assertions. The seeds count from 1.
 pub fn disturbed(
     definition: &Definition,

@@ -4,12 +4,11 @@ mod architecture;
 mod encodings;
 mod instructions;
 
-use crate::support::{self, another_host, image, image_file, printed, run, skip};
+use crate::support::{self, another_host, image, image_file, printed, run};
 use machine::disk::Disk;
 use machine::{
     Activity, AgreedTime, Boot, Definition, Digest, Disturbance, Entry, Flush, Grant, Input, Machine, StateError, Ticks,
 };
-use std::process::Command;
 
 const MS: u64 = 1_000_000;
 
@@ -110,14 +109,8 @@ fn programs_print_what_they_should() {
 fn programs_print_the_same_on_qemu() {
     for (name, expected, _) in PROGRAMS {
         let Some(file) = image_file(name) else { return };
-        let qemu = Command::new("qemu-system-aarch64")
-            .args(["-M", "virt,gic-version=2", "-cpu", "cortex-a53", "-m", "32"])
-            .args(["-nodefaults", "-display", "none", "-serial", "stdio", "-kernel"])
-            .arg(&file)
-            .output();
-        match qemu {
-            Ok(output) => assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{name} on QEMU"),
-            Err(error) => skip(&format!("qemu-system-aarch64: {error} (Debian: qemu-system-arm)")),
+        if let Some(text) = support::printed_on_qemu(&file, 1) {
+            assert_eq!(text, expected, "{name} on QEMU");
         }
         std::fs::remove_file(file).unwrap();
     }

@@ -1,9 +1,8 @@
 //! Programs without an operating system.
 
 use super::{Host, Run, with_cpus};
-use crate::support::{self, image, image_file, program, skip};
+use crate::support::{self, image, image_file, program};
 use machine::{Activity, Boot, Definition, DefinitionError, Disturbance, Entry, Flush, Input, Machine};
-use std::process::Command;
 use std::sync::Arc;
 
 const SEVERAL: &str = "count=4\noff=1\nstarted=0\nidentity=8000000308080808\nagain=4\nnobody=2\ncounter=190
@@ -56,14 +55,8 @@ fn firmware_interrupts_and_memory_are_as_on_qemu() {
     hosts(1)
         .into_iter()
         .for_each(|host| run(host).assert_is_like(&reference));
-    let qemu = Command::new("qemu-system-aarch64")
-        .args("-M virt,gic-version=2 -cpu cortex-a53 -smp 4 -m 32 -accel tcg,thread=single".split(' '))
-        .args("-nodefaults -display none -serial stdio -kernel".split(' '))
-        .arg(&file)
-        .output();
-    match qemu {
-        Ok(output) => assert_eq!(String::from_utf8_lossy(&output.stdout), SEVERAL),
-        Err(error) => skip(&format!("qemu-system-aarch64: {error} (Debian: qemu-system-arm)")),
+    if let Some(text) = support::printed_on_qemu(&file, 4) {
+        assert_eq!(text, SEVERAL);
     }
     std::fs::remove_file(file).unwrap();
 }

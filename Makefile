@@ -106,11 +106,14 @@ soak: web guests guest-debian guest-pc guest-images clients install-soak
 	$(CARGO) test $(ALL) --test systems -- --ignored
 	QUORATE_SEEDS=100 $(CARGO) test $(ALL) --test linux
 	$(CARGO) test $(ALL) --test firmware --test log -- --ignored --skip the_database_given
-	$(CARGO) test $(ALL) --test lab -- --ignored --test-threads=1 browser_console a_switch_under_systemd one_switch:: built_in::
+	$(CARGO) test $(ALL) --test lab -- --ignored --test-threads=1 browser_console a_switch_under_systemd one_switch:: built_in:: every_fault::
 	QUORATE_SEEDS=$(SEEDS) $(CARGO) test $(ALL) --test simulation -- --nocapture
 	QUORATE_ROUNDS=$(ROUNDS) $(CARGO) test $(ALL) --test end_to_end -- --nocapture --test-threads=1 --include-ignored \
 		kills_in_a_row the_office every_fault every_primary screen images upgrade:: release:: change:: switch:: programs:: pgbench \
-		cargo_install_from_git store::
+		cargo_install_from_git store:: moving::
+	tests/guests/unpack trixie $$(dpkg --print-architecture) etcd-server target/etcd-13
+	QUORATE_ETCD=$$PWD/target/etcd-13/usr/bin/etcd $(CARGO) test $(ALL) --test log --test end_to_end -- --nocapture --test-threads=1 \
+		--include-ignored etcd:: store:: moving::
 
 install-build:
 	@tests/install build

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, debian, guest, python};
-use quorate::demo::transactions::{Client, LDAP};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
+use quorate::demo::transactions::Client;
 
 /// A checkpoint a second; few are kept.
 pub const OFTEN: &str = "\n[checkpoint]\nevery_s = 1\nkeep = 2\nkeep_s = 0\n";
@@ -21,17 +21,7 @@ pub fn debian_stored_often() -> Setup {
 
 /// The directory's client.
 pub fn directory_client() -> Client {
-    let (debian, host) = (debian(), guest(389).ip().to_string());
-    let directory = debian.directory();
-    let arguments = [
-        &host,
-        "389",
-        &directory.suffix,
-        &directory.writable,
-        &directory.admin,
-        &directory.password,
-    ];
-    Client::start(&python(), LDAP, &arguments).unwrap()
+    harness::lab::guests::directory_client(&guest(389).ip().to_string())
 }
 
 /// Checkpoints that more than half agree on.

@@ -20,6 +20,7 @@ mod growing;
 mod health;
 mod hostile;
 mod images;
+mod moving;
 mod networks;
 mod operator;
 mod patroni;

@@ -1,10 +1,13 @@
 //! The built-in store under a running guest: whole hosts are lost, each with its node and its member.
 
 use std::fs;
+use std::time::{Duration, Instant};
 
 use harness::lab::{Lab, Setup, StoreKind};
 use quorate::demo::client::{Conversation, Pace};
 use quorate::store::etcd::status::MemberState;
+
+use crate::bulk;
 
 fn start() -> Option<Lab> {
     Lab::start(&Setup {
@@ -130,5 +133,36 @@ fn the_third_host_goes_on_after_two_are_lost_and_they_join_it_again() {
     settle(&lab);
     wait_for_checkpoint(&lab);
     lab.power_off(2);
+    assert_whole(&lab, conversation);
+}
+
+#[test]
+#[ignore = "an hour: make soak"]
+fn etcds_size_and_memory_level_off_under_mixed_traffic() {
+    const THIRD: Duration = Duration::from_secs(20 * 60);
+    let Some(lab) = Lab::start(&Setup::floating(StoreKind::BuiltIn)) else {
+        return;
+    };
+    let conversation = Conversation::start(lab.guest(7), 256, Pace::Every(Duration::from_millis(50))).unwrap();
+    let data = bulk::payload(2 << 20);
+    let [_, second, last] = [(); 3].map(|()| {
+        let (begun, mut file_mb, mut memory_mb) = (Instant::now(), 0, 0);
+        while begun.elapsed() < THIRD {
+            bulk::upload(lab.guest(80), &data).unwrap();
+            bulk::download(lab.guest(80), 100_000).unwrap();
+            for member in lab.cluster.members() {
+                file_mb = file_mb.max(member.database_bytes / 1_000_000);
+                memory_mb = memory_mb.max(member.memory_bytes / 1_000_000);
+            }
+            std::thread::sleep(Duration::from_secs(3));
+        }
+        let (version, entries) = (
+            &lab.cluster.members()[0].version,
+            lab.cluster.status(0).unwrap().committed,
+        );
+        eprintln!("etcd {version} until entry {entries}: its file at most {file_mb} MB, its memory {memory_mb} MB");
+        (file_mb, memory_mb)
+    });
+    assert!(last.0 <= second.0 + 50 && last.1 <= second.1 + 50 && last.1 <= 600);
     assert_whole(&lab, conversation);
 }

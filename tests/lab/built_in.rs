@@ -84,3 +84,37 @@ fn two_nodes_and_a_witness_beside_debians_own_etcd() {
         lab.power_off("c")
     });
 }
+
+#[test]
+#[ignore = "make soak"]
+fn a_machine_moves_from_postgresql_to_the_built_in_store_and_back() {
+    let Some(mut lab) = Lab::start(Layout::Floating) else {
+        return;
+    };
+    let settings = lab.on("a", "cat /etc/quorate/door/cluster.toml");
+    let url = settings.lines().find_map(|line| line.strip_prefix("store = ")).unwrap();
+    let finish = |lab: &mut Lab, _, _| {
+        HOSTS
+            .iter()
+            .for_each(|host| drop(lab.on(host, "quorate db move --finish")))
+    };
+    lab.survives(FLOATING[0], "moved", |lab, _, _| {
+        drop(lab.on("b", "quorate db move built-in"))
+    });
+    assert!(lab.on("c", "quorate check --json || true").contains("db move --finish"));
+    lab.survives(FLOATING[0], "finished", finish);
+    HOSTS
+        .iter()
+        .for_each(|host| assert_checks_pass(&lab, host, "any one host may fail"));
+    lab.survives(FLOATING[0], "rebooted", |lab, _, _| lab.reboot("b"));
+    assert_checks_pass(&lab, "b", "any one host may fail");
+
+    lab.survives(FLOATING[0], "moved back", |lab, _, _| {
+        drop(lab.on("c", &format!("quorate db move {url}")))
+    });
+    lab.survives(FLOATING[0], "finished", finish);
+    for host in HOSTS {
+        assert_eq!(lab.on(host, "cat /etc/quorate/door/cluster.toml"), settings);
+        lab.on(host, "quorate check && ! pgrep etcd");
+    }
+}

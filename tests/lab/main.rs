@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
 mod built_in;
+mod every_fault;
 mod one_switch;
 
 use std::process::Command;

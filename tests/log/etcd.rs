@@ -8,7 +8,7 @@ use harness::members::{MACHINE, Members};
 use quorate::log::{Appended, Index, Log, LogError, Row};
 use quorate::store::etcd::files;
 use quorate::store::etcd::status::MemberStatus;
-use quorate::store::{AnyLog, Missing, Store, WHOLE, open};
+use quorate::store::{AGREED, AnyLog, Content, Missing, Store, WHOLE, open};
 
 use crate::checkpoints::{self, header, put, read, store_agreed};
 use crate::suite::{self, Place, TIMEOUT, genesis, row};
@@ -286,4 +286,71 @@ async fn a_file_is_fetched_with_its_holes_and_a_fetch_resumes() {
     )
     .await;
     assert!(missing.unwrap_err().to_string().contains("no host sends"));
+}
+
+#[tokio::test]
+#[ignore = "writes a gigabyte four times: make soak"]
+async fn an_emptied_member_fetches_a_gigabyte_and_resumes() {
+    const BLOCKS: i64 = 1 << 18;
+    let Some(mut members) = Members::start(false).await else {
+        return;
+    };
+    let (log, header) = (begun(&members).await, header(1, BLOCKS as usize));
+    assert_eq!(log.begin(&header, None).await, Ok(true));
+    let block = |number: i64| {
+        let mut bytes = [0; 4096];
+        blake3::Hasher::new()
+            .update(&number.to_le_bytes())
+            .finalize_xof()
+            .fill(&mut bytes);
+        (*blake3::hash(&bytes).as_bytes(), number, bytes)
+    };
+    let mut numbers = Vec::from_iter(0..BLOCKS);
+    numbers.sort_by_cached_key(|number| block(*number).0);
+    for some in numbers.chunks(512) {
+        let both = |(hash, number, bytes): (_, _, [u8; 4096])| {
+            let data = zstd::bulk::compress(&bytes, 1).unwrap();
+            (Content { hash, data }, quorate::store::Place { space: 0, number, hash })
+        };
+        let (contents, places) = some.iter().copied().map(block).map(both).unzip();
+        assert_eq!(log.put_contents(Index(1), contents).await, Ok(true));
+        assert_eq!(log.put_places(Index(1), header.digest, places).await, Ok(true));
+    }
+    assert_eq!(log.raise(Index(1), AGREED).await, Ok(true));
+    members
+        .wait("all archives", |all| all.iter().all(|it| it.checkpoint == Some(1)))
+        .await;
+
+    members.stop(2);
+    fs::remove_dir_all(members.state_dir(2)).unwrap();
+    members.run(2);
+    let is_halfway = |all: &[MemberStatus]| all[2].fetching.is_some_and(|(has, of)| 2 * has > of);
+    members.wait("half of the checkpoint", is_halfway).await;
+    members.stop(2);
+    let path = members.archive(2).replace("sqlite:", "");
+    let count = |sql| {
+        rusqlite::Connection::open(&path)
+            .unwrap()
+            .query_row(sql, [], |row| row.get::<_, i64>(0))
+            .unwrap()
+    };
+    let before = count("SELECT count(*) FROM content");
+    assert!((BLOCKS / 3..BLOCKS).contains(&before), "{before}");
+    let counting = "CREATE TABLE fetched (n); CREATE TRIGGER counting BEFORE INSERT ON content BEGIN INSERT INTO fetched VALUES (1); END";
+    rusqlite::Connection::open(&path)
+        .unwrap()
+        .execute_batch(counting)
+        .unwrap();
+    members.run(2);
+    append(&log, 2..=500, 100).await;
+    members.wait("the rest", |all| all[2].checkpoint == Some(1)).await;
+    assert_eq!(
+        count("SELECT count(*) FROM fetched"),
+        BLOCKS - before,
+        "nothing was fetched twice"
+    );
+    assert_eq!(
+        count("SELECT count(*) FROM block JOIN content USING (machine, hash)"),
+        BLOCKS
+    );
 }

@@ -50,7 +50,7 @@ pub(super) struct CheckArgs {
     pub(super) json: bool,
 }
 
-pub(super) fn check(arguments: &CheckArgs, config: &Config) -> Result<(), Failure> {
+pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<(), Failure> {
     let status = admin::client::status(&config.admin.socket);
     let status = status.as_ref();
     let mut findings = vec![node(status)];
@@ -63,6 +63,7 @@ pub(super) fn check(arguments: &CheckArgs, config: &Config) -> Result<(), Failur
     let standing = recovery::standing(config, arguments.time_limit);
     let needs_recovery = standing.as_ref().is_some_and(|it| it.verdict == Verdict::Wrong);
     findings.extend(standing);
+    findings.extend(super::moving::unfinished(file));
     findings.extend(interfaces(config));
     findings.extend(ways_to_guest(config, status.ok()));
     findings.extend(room(config, status.is_ok()));

@@ -1,6 +1,6 @@
 //! `quorate init` and `quorate join`: from nothing to a node of a new machine.
 
-mod built_in;
+pub(super) mod built_in;
 pub(super) mod network;
 
 use std::collections::BTreeMap;
@@ -85,7 +85,7 @@ pub(super) struct JoinArgs {
     start: StartArgs,
 }
 
-fn node(text: &str) -> Result<(String, SocketAddr), String> {
+pub(super) fn node(text: &str) -> Result<(String, SocketAddr), String> {
     let (name, address) = text.split_once('=').ok_or("write NAME=ADDRESS")?;
     let alone = || address.parse().map(|address: IpAddr| SocketAddr::new(address, PORT));
     match address.parse().or_else(|_| alone()) {
@@ -213,6 +213,9 @@ pub(super) fn invite(file: &Path, config: &Config, node: &str, key: Option<&Path
             )
         }
     };
+    if let Some(unfinished) = super::moving::unfinished(file) {
+        return Err(Failure::new(Exit::Config, unfinished.found, unfinished.remedy));
+    }
     let folder = file.parent().unwrap_or(Path::new(""));
     let (cluster, secrets) = (folder.join("cluster.toml"), folder.join("secrets"));
     let mut invitation = Invitation {
@@ -312,7 +315,7 @@ fn node_key() -> Result<(Secret, PublicKey), Failure> {
 }
 
 /// A new key: as the secret called `name`, and its bytes.
-fn new_key(name: &str) -> Result<(Secret, [u8; 32]), Failure> {
+pub(super) fn new_key(name: &str) -> Result<(Secret, [u8; 32]), Failure> {
     let mut key = [0; 32];
     getrandom::fill(&mut key).map_err(|error| Failure::new(Exit::Temporary, format!("random bytes: {error}"), ""))?;
     Ok(((name.to_owned(), format!("{}\n", hex::encode(key)).into_bytes()), key))
@@ -380,33 +383,39 @@ fn begin(prepared: Prepared, arguments: &StartArgs) -> Result<(), Failure> {
     let folder = prepared.finish()?;
     print(format!("{}: settings of node {node}\n", folder.display()).as_bytes())?;
     let services = [built_in::SERVICE, ("quorate", "run")];
-    start_services(&machine, &services[usize::from(!has_member)..], arguments.no_start)
+    print(start_services(&machine, &services[usize::from(!has_member)..], arguments.no_start)?.as_bytes())
 }
 
-/// Enables and starts `services` of `machine` where systemd runs. Each has its name, and the command that it runs.
-fn start_services(machine: &str, services: &[(&str, &str)], no_start: bool) -> Result<(), Failure> {
-    for (service, command) in services {
+pub(super) fn has_systemd() -> bool {
+    Path::new("/run/systemd/system").is_dir()
+}
+
+pub(super) fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
+    match Command::new("systemctl").args(arguments).status() {
+        Ok(status) if status.success() => Ok(()),
+        _ => Err(Failure::new(
+            Exit::Temporary,
+            format!("`systemctl {}` has failed", arguments.join(" ")),
+            "check that the package is installed, and run that yourself; the settings are complete",
+        )),
+    }
+}
+
+/// Enables and starts `services` of `machine` where systemd runs. Each has its name, and the command that it runs. Returns what to tell.
+pub(super) fn start_services(machine: &str, services: &[(&str, &str)], no_start: bool) -> Result<String, Failure> {
+    let start = |(service, command): &(&str, &str)| {
         let unit = format!("{service}@{machine}.service");
-        if no_start || !Path::new("/run/systemd/system").is_dir() {
-            let text =
-                format!("start it with `systemctl enable --now {unit}`, or `quorate --machine {machine} {command}`\n");
-            print(text.as_bytes())?;
-            continue;
-        }
-        let mut systemctl = Command::new("systemctl");
-        let status = systemctl
-            .args(["enable", "--quiet", "--now", "--no-block", &unit])
-            .status();
-        if !status.is_ok_and(|status| status.success()) {
-            return Err(Failure::new(
-                Exit::Temporary,
-                format!("{unit} cannot be started"),
-                "check that the package is installed, and start the service with systemctl; the settings are complete",
+        if no_start || !has_systemd() {
+            return Ok(format!(
+                "start it with `systemctl enable --now {unit}`, or `quorate --machine {machine} {command}`\n"
             ));
         }
-        print(format!("{unit} is starting; `quorate check --machine {machine}` shows its state\n").as_bytes())?;
-    }
-    Ok(())
+        systemctl(&["enable", "--quiet", "--now", "--no-block", &unit])?;
+        Ok(format!(
+            "{unit} is starting; `quorate check --machine {machine}` shows its state\n"
+        ))
+    };
+    services.iter().map(start).collect()
 }
 
 /// The node whose address this host has.

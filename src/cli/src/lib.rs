@@ -21,6 +21,7 @@ mod log;
 mod logging;
 mod member;
 mod migrate;
+mod moving;
 mod node;
 mod operator;
 mod recover;
@@ -235,7 +236,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Join(arguments) => init::join(&arguments),
         Command::Invite { node, key } => init::invite(&file()?, &config()?, &node, key.as_deref()),
         Command::Check(arguments) if let Some(witness) = witness()? => member::report(&witness, arguments.json, true),
-        Command::Check(arguments) => check::check(&arguments, &config()?),
+        Command::Check(arguments) => check::check(&arguments, &file()?, &config()?),
         Command::Uplinks => tap::uplinks(&config()?),
         Command::Lan => tap::lan(config),
         Command::Tap { remove } => tap::tap(&config()?, remove),

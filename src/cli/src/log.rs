@@ -90,6 +90,8 @@ pub(super) enum DbCommand {
         #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
         time_limit: Duration,
     },
+    /// Move the running machine to another store, with its connections
+    Move(super::moving::MoveArgs),
     /// Restore the nodes' newest state to an empty, outdated or different database
     Recover(super::recover::RecoverArgs),
     /// Check whether the database is suitable for quorate, and verify the log as `log verify` does
@@ -212,6 +214,7 @@ pub(super) fn db(
                 "add --yes to remove it",
             ))
         }
+        DbCommand::Move(arguments) => super::moving::run(arguments, &settings?, &config()?),
         DbCommand::Recover(arguments) => super::recover::recover(arguments, &config()?),
         DbCommand::Check { store, json } => {
             let config = (!store.is_named()).then(config).transpose()?;

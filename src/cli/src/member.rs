@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use comfy_table::Table;
-use quorate_guest::config::{Config, LogSettings, Store, Witness};
+use quorate_guest::config::{Config, LogSettings, Moves, Store, Witness};
 use quorate_host::lifetime::end_with;
 use quorate_node::node::scheduling::yield_to_others;
 use quorate_store::etcd::status::{self, MemberStatus};
@@ -73,7 +73,10 @@ pub(super) fn run(file: &Path, arguments: &MemberArgs) -> Result<(), Failure> {
 }
 
 fn of_node(config: Config) -> Result<(Settings, LogSettings), Failure> {
-    let Store::Etcd(url) = config.cluster.store else {
+    // `quorate db move` begins the store before the machine is in it.
+    let moves = Moves::of(&config);
+    let announced = moves.next().and_then(|notice| moves.store(&notice).ok());
+    let ((Store::Etcd(url), _) | (_, Some(Store::Etcd(url)))) = (config.cluster.store, announced) else {
         let what = format!("machine {} does not use the built-in store", config.cluster.machine);
         return Err(Failure::new(
             Exit::Config,

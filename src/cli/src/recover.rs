@@ -107,7 +107,7 @@ pub(super) fn recover(arguments: &RecoverArgs, config: &Config) -> Result<(), Fa
         (None, _) => print(b"the database has all that this node has run: there is nothing to recover\n"),
         (Some(recovered), _) => print(own.show(recovered).as_bytes()),
     }?;
-    runtime()?.block_on(own.send_files())
+    runtime()?.block_on(send_files(config, &own.url, arguments.time_limit))
 }
 
 impl Own<'_> {
@@ -344,50 +344,11 @@ impl Own<'_> {
 
     /// The machine in the database, with its tables and first entry.
     async fn create(&self) -> Result<AnyLog, Failure> {
-        let (machine, time_limit) = (&self.config.cluster.machine, self.arguments.time_limit);
-        let open = || store::open(&self.url, machine, time_limit, Missing::Create);
-        let log = match open().await {
-            Err(error) if error.is_missing() => {
-                store::migrate(&self.url, time_limit).await?;
-                open().await?
-            }
-            opened => opened?,
-        };
+        let log = create(&self.url, &self.config.cluster.machine, self.arguments.time_limit).await?;
         match log.genesis(self.genesis.to_row()).await?.id == self.genesis.id {
             true => Ok(log),
             false => Err(RestoreError::Contended.into()),
         }
-    }
-
-    /// The files that `quorate init` has put into the database for hosts that join, unless they are there.
-    async fn send_files(&self) -> Result<(), Failure> {
-        let (machine, mut guest) = (&self.config.cluster.machine, self.config.cluster.guest.clone());
-        let folder = install::guest_folder(machine);
-        let paths = guest.files_mut().filter(|path| path.parent() == Some(&folder));
-        let paths: BTreeSet<PathBuf> = paths.map(|path| path.clone()).collect();
-        // With the built-in store, they fetch them from the other hosts.
-        if paths.is_empty() || self.url.starts_with(store::etcd::url::SCHEME) {
-            return Ok(());
-        }
-        let store = store::open(
-            &self.url,
-            &files::name(machine),
-            self.arguments.time_limit,
-            Missing::Create,
-        )
-        .await?;
-        if !store.agreed().await?.is_empty() {
-            return Ok(());
-        }
-        let read = |path: &PathBuf| {
-            GuestFile::read(path).map_err(|error| Failure::io(&error, format!("{}: {error}", path.display()), ""))
-        };
-        let all = paths.iter().map(read).collect::<Result<Vec<_>, _>>()?;
-        let bytes = all.iter().map(|file| file.bytes).sum();
-        let progress = progress("copying the guest's files for hosts that join", bytes);
-        let sent = files::send(&store, &all, |bytes| progress.inc(bytes)).await;
-        progress.finish_and_clear();
-        Ok(sent?)
     }
 
     fn show(&self, recovered: &Recovered) -> String {
@@ -422,6 +383,43 @@ impl Recovered {
             is_unverifiable: false,
         }
     }
+}
+
+/// Opens `machine` in the database at `url`, which gets the tables and the machine's name if it lacks them.
+pub(super) async fn create(url: &str, machine: &str, time_limit: Duration) -> Result<AnyLog, LogError> {
+    let open = || store::open(url, machine, time_limit, Missing::Create);
+    match open().await {
+        Err(error) if error.is_missing() => {
+            store::migrate(url, time_limit).await?;
+            open().await
+        }
+        opened => opened,
+    }
+}
+
+/// Puts the files that `quorate init` has stored for hosts that join into the database at `url`, unless they are there.
+pub(super) async fn send_files(config: &Config, url: &str, time_limit: Duration) -> Result<(), Failure> {
+    let (machine, mut guest) = (&config.cluster.machine, config.cluster.guest.clone());
+    let folder = install::guest_folder(machine);
+    let paths = guest.files_mut().filter(|path| path.parent() == Some(&folder));
+    let paths: BTreeSet<PathBuf> = paths.map(|path| path.clone()).collect();
+    // With the built-in store, they fetch them from the other hosts.
+    if paths.is_empty() || url.starts_with(store::etcd::url::SCHEME) {
+        return Ok(());
+    }
+    let store = store::open(url, &files::name(machine), time_limit, Missing::Create).await?;
+    if !store.agreed().await?.is_empty() {
+        return Ok(());
+    }
+    let read = |path: &PathBuf| {
+        GuestFile::read(path).map_err(|error| Failure::io(&error, format!("{}: {error}", path.display()), ""))
+    };
+    let all = paths.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+    let bytes = all.iter().map(|file| file.bytes).sum();
+    let progress = progress("copying the guest's files for hosts that join", bytes);
+    let sent = files::send(&store, &all, |bytes| progress.inc(bytes)).await;
+    progress.finish_and_clear();
+    Ok(sent?)
 }
 
 async fn last_entry(log: &AnyLog) -> Result<Entry, LogError> {

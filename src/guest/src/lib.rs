@@ -10,6 +10,7 @@ pub mod copy;
 pub mod explain;
 pub mod files;
 pub mod import;
+pub mod moving;
 pub mod recovery;
 pub mod replay;
 #[cfg_attr(not(test), deny(clippy::disallowed_types, clippy::disallowed_methods))]

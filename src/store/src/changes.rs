@@ -1,5 +1,6 @@
 //! Reads only a part of a checkpoint: for a node that has an older one on its own disk.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 
 use quorate_protocol::log::{Index, LogError};
@@ -9,6 +10,29 @@ use super::{AnyLog, Content, Place, Store};
 
 /// A position among all changes of blocks: the checkpoint, the space, and the block's number.
 pub type ChangeKey = (Index, i64, i64);
+
+/// Counts the blocks among changes. A list of them could be gigabytes long, so each has one bit.
+#[derive(Debug, Default)]
+pub struct ChangedBlocks(BTreeMap<(i64, i64), u64>);
+
+impl ChangedBlocks {
+    /// The position after the changes of the checkpoint `base`, or before all changes.
+    #[must_use]
+    pub fn after(base: Option<Index>) -> ChangeKey {
+        base.map_or((Index(0), i64::MIN, 0), |base| (base, i64::MAX, i64::MAX))
+    }
+
+    /// The block at `place` has changed.
+    pub fn add(&mut self, place: &Place) {
+        *self.0.entry((place.space, place.number >> 6)).or_default() |= 1 << (place.number & 63);
+    }
+
+    /// How many different ones have.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        self.0.values().map(|bits| u64::from(bits.count_ones())).sum()
+    }
+}
 
 /// A store that tells what changed between its checkpoints.
 pub trait Changes: Store {

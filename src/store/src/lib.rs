@@ -27,7 +27,7 @@ mod survey;
 #[doc(hidden)]
 pub use any::migrate_tables;
 pub use any::{AnyLog, Missing, TIMEOUT, hosts, migrate, open, remove};
-pub use changes::{ChangeKey, Changes};
+pub use changes::{ChangeKey, ChangedBlocks, Changes};
 pub use check::{CheckReport, Damage, check, check_log};
 pub use checkpoints::{
     AGREED, Content, Frame, Header, Place, ReadableState, STORING, Serial, Store, StoredBlock, WHOLE, space_number,

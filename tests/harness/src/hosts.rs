@@ -117,7 +117,7 @@ impl Lab {
     }
 
     /// What an operator does.
-    fn install(&mut self) {
+    pub fn install(&mut self) {
         let begun = Instant::now();
         self.on("a", "dpkg -i /root/quorate.deb");
         let url = |port| format!(" --store 'postgresql://postgres@10.9.0.254:{port}/postgres?sslmode=disable'");
@@ -181,7 +181,8 @@ impl Lab {
         }
     }
 
-    fn root(&self, host: &str) -> PathBuf {
+    /// A host's root directory, as seen from outside.
+    pub fn root(&self, host: &str) -> PathBuf {
         self.folder.path().join(host).join("root")
     }
 
@@ -397,7 +398,7 @@ impl Lab {
     }
 
     /// What the hosts say.
-    fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         let say = |host: &&str| {
             let log = "systemctl --no-pager status 'quorate*' | tail -n 90; journalctl --no-pager -n 15 -u bird
                        systemctl --no-pager list-jobs; ps -e -o pid,stat,args";
@@ -412,7 +413,7 @@ impl Drop for Lab {
         for host in HOSTS {
             self.end(host);
             let root = self.root(host);
-            let _ = output(Command::new("umount").arg(&root));
+            let _ = output(Command::new("umount").arg("-R").arg(&root));
             for tree in CGROUPS {
                 let groups = format!(
                     "[ ! -d {tree}/quorate-lab-{host} ] || find {tree}/quorate-lab-{host} -depth -type d -exec rmdir {{}} \\;"

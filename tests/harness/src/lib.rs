@@ -7,6 +7,7 @@
 mod cable;
 pub mod certificates;
 pub mod conversation;
+pub mod disk;
 pub mod flip;
 pub mod flood;
 pub mod gateway;

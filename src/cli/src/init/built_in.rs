@@ -15,14 +15,14 @@ use crate::install::{self, Invitation, Prepared, STATE};
 use crate::{Exit, Failure, print, runtime};
 
 /// The secret with the store's key.
-pub(super) const KEY: &str = "store.key";
+pub(crate) const KEY: &str = "store.key";
 /// The service of a member, and its command.
-pub(super) const SERVICE: (&str, &str) = ("quorate-store", "store");
+pub(crate) const SERVICE: (&str, &str) = ("quorate-store", "store");
 /// Further nodes have no member: five withstand two failures, and each one slows every append.
 const NODE_MEMBERS_MAX: usize = 5;
 
 /// The URL of a new store on these hosts. Each member's ports follow from the node's.
-pub(super) fn url(nodes: &[(String, SocketAddr)], witness: Option<&(String, SocketAddr)>) -> Result<String, Failure> {
+pub(crate) fn url(nodes: &[(String, SocketAddr)], witness: Option<&(String, SocketAddr)>) -> Result<String, Failure> {
     let member = |(name, peer): &(String, SocketAddr)| Member {
         name: name.clone(),
         address: SocketAddr::new(peer.ip(), peer.port().saturating_add(PORT_STEP)),
@@ -62,7 +62,7 @@ pub(super) fn check_host(url: &Url, name: &str) -> Result<bool, Failure> {
 }
 
 /// Refuses if this host's member cannot begin the store.
-pub(super) fn check_first_host(config: &Config, url: &Url) -> Result<(), Failure> {
+pub(crate) fn check_first_host(config: &Config, url: &Url) -> Result<(), Failure> {
     let Config {
         node,
         state_dir,
@@ -77,14 +77,11 @@ pub(super) fn check_first_host(config: &Config, url: &Url) -> Result<(), Failure
         .parent()
         .filter(|it| it.exists())
     {
-        let what = format!(
-            "{} holds the store of an earlier machine of this name",
-            former.display()
-        );
+        let what = format!("{} holds an earlier store of a machine of this name", former.display());
         return Err(Failure::new(
             Exit::Config,
             what,
-            "choose another name, or remove that directory",
+            "if you do not need it, disable its quorate-store@.service and remove that directory",
         ));
     }
     Ok(())
@@ -168,5 +165,5 @@ pub(super) fn join_as_witness(invitation: &Invitation, no_start: bool) -> Result
     let (staged, witness) = install::stage_witness(invitation)?;
     check_host(&witness.store, &witness.name)?;
     print(format!("{}: settings of witness {}\n", staged.finish()?.display(), witness.name).as_bytes())?;
-    start_services(&witness.machine, &[SERVICE], no_start)
+    print(start_services(&witness.machine, &[SERVICE], no_start)?.as_bytes())
 }

@@ -16,6 +16,7 @@ mod digest;
 mod error;
 pub mod guest;
 mod key;
+mod moved;
 mod network;
 pub mod node;
 mod peers;
@@ -36,6 +37,7 @@ pub use digest::ClusterDigest;
 pub use error::ConfigError;
 pub use guest::{Boot, Disk, Execution, Guest};
 pub use key::{check_secret, create_key_file, read_key_file, read_node_key, read_operator_key};
+pub use moved::Moves;
 #[cfg(test)]
 pub(crate) use network::QUALIFIED_RULES_MAX;
 pub use network::{Mode, Network, all_external, routed_prefix};
@@ -53,11 +55,25 @@ use error::Source;
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 impl Config {
-    /// Reads `node.toml` at `path` and the cluster file it names.
+    /// Reads `node.toml` at `path` and the cluster file it names. If the node has left the store that they name, the result has the
+    /// present one ([`Moves`]).
     ///
     /// # Errors
     /// Names the file, the line and the key, and what to do.
     pub fn load(path: &Path) -> Result<Config, ConfigError> {
+        let mut config = Config::load_as_written(path)?;
+        let moves = Moves::of(&config);
+        if let Some(notice) = moves.in_force(&config.cluster.store)? {
+            config.cluster.store = moves.store(&notice)?;
+        }
+        Ok(config)
+    }
+
+    /// The same with the store that they name.
+    ///
+    /// # Errors
+    /// See [`Config::load`].
+    pub fn load_as_written(path: &Path) -> Result<Config, ConfigError> {
         let source = Source::read(path)?;
         let file: node::NodeFile = source.parse()?;
         let mut config = node::resolve(&source, file)?;

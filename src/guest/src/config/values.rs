@@ -203,9 +203,28 @@ impl Store {
         }
     }
 
+    /// Tells it from other stores, wherever its certificates and keys are.
+    #[must_use]
+    pub fn id(&self) -> [u8; 32] {
+        let url = match self {
+            Store::Sqlite(path) => Store::Sqlite(std::path::absolute(path).unwrap_or_default()).url(),
+            _ => self.clone().with_files(|_| PathBuf::new()).url(),
+        };
+        blake3::derive_key("quorate 1 id of a store", url.as_bytes())
+    }
+
     pub(super) fn relative_to(self, resolve: impl Fn(&Path) -> PathBuf) -> Store {
         match self {
             Store::Sqlite(path) => Store::Sqlite(resolve(&path)),
+            store => store.with_files(resolve),
+        }
+    }
+
+    /// With its certificates and keys where `resolve` says.
+    #[must_use]
+    pub fn with_files(self, mut resolve: impl FnMut(&Path) -> PathBuf) -> Store {
+        match self {
+            Store::Sqlite(_) => self,
             Store::Postgresql(url) => Store::Postgresql(url::relative_to(&url, resolve)),
             Store::Etcd(mut url) => {
                 url.key_file = resolve(&url.key_file);

@@ -89,8 +89,16 @@ pub fn begin(
 ) -> Result<Rebuilt, ReplayError> {
     let genesis = source.first()?;
     files.check(cluster, &genesis)?;
-    let start = Start::choose(source, index, wanted)?;
-    let rebuilt = start.build(source, genesis, cluster, files)?;
+    let mut start = Start::choose(source, index, wanted)?;
+    let rebuilt = loop {
+        match start.build(source, genesis.clone(), cluster, files) {
+            // The nodes have removed the checkpoint while it was read.
+            Err(ReplayError::Checkpoint(_)) if !source.checkpoints()?.contains(&start.index()) => {
+                start = Start::choose(source, index, wanted)?;
+            }
+            built => break built?,
+        }
+    };
     let own = quorate_host::build::version();
     if let Some(ran) = rebuilt.guest().cluster_state().version().filter(|ran| *ran != own) {
         tracing::warn!(%ran, %own, "a different version executed these entries: only that version is sure to compute the same state");

@@ -7,10 +7,11 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use quorate_protocol::log::moving::MoveNotice;
 use quorate_protocol::log::{Button, EncodedDeviceConfig, Order, Size, Step};
 use serde::de::DeserializeOwned;
 
-use super::{AdminError, Authority, DigestAt, Readmitted, Reply, Request, Status};
+use super::{AdminError, Authority, DigestAt, MoveChecks, Readmitted, Reply, Request, Status};
 
 /// A status of the largest cluster has some KB.
 const REPLY_BYTES_MAX: u64 = 1 << 20;
@@ -149,6 +150,15 @@ impl Client {
     pub fn readmit(mut self, node: &str, order: Option<Order>) -> Result<Readmitted, AdminError> {
         let (node, order) = (node.to_owned(), order.map(Box::new));
         self.ask(&Request::Readmit { node, order })
+    }
+
+    /// Tells all nodes of the store to which the machine is about to move. Returns what they have answered so far.
+    ///
+    /// # Errors
+    /// See [`Client::status`].
+    pub fn announce_move(mut self, notice: &MoveNotice) -> Result<MoveChecks, AdminError> {
+        let notice = Box::new(notice.clone());
+        self.ask(&Request::Move { notice })
     }
 
     /// The serial console: output to read, input to write.

@@ -33,12 +33,13 @@ pub use nodes::{
     CheckpointStatus, CheckpointsStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeState, NodeStatus,
 };
 pub use protocol::{
-    Authority, DigestAt, DiskStatus, EdgeStatus, NodeRole, PeerStatus, Readmitted, Reply, Request, Service,
+    Authority, DigestAt, DiskStatus, EdgeStatus, MoveChecks, NodeRole, PeerStatus, Readmitted, Reply, Request, Service,
     SnapshotStatus, Status, StoppedMachine, WebSite, unword, word,
 };
 pub use server::AdminServer;
 pub use upgrade::{Process, TrialStatus, TriedStatus, UpgradeStatus};
 
+use quorate_protocol::log::moving::MoveNotice;
 use quorate_protocol::log::{Index, Order, Payload};
 
 use crate::screen::Seats;
@@ -78,6 +79,10 @@ pub trait AdminBackend: Send + Sync + 'static {
         node: String,
         order: Option<Box<Order>>,
     ) -> impl Future<Output = Result<Readmitted, Refusal>> + Send;
+    /// Tell all nodes of the store to which the machine is about to move.
+    fn announce_move(&self, _notice: Box<MoveNotice>) -> impl Future<Output = Result<MoveChecks, Refusal>> + Send {
+        async { Err(Refusal("it is waiting for the database".into())) }
+    }
     /// The guest's serial output.
     fn console(&self) -> &Feed;
     /// Packets as pcapng: a section header and interfaces first, then whole blocks.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_protocol::log::moving::MoveNotice;
 use quorate_protocol::log::{Anchor, Button, Chain, Operator, Order, Size, Step};
 use quorate_protocol::replica::{Readiness, Role};
 use serde::de::DeserializeOwned;
@@ -94,7 +95,15 @@ pub enum Request {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         order: Option<Box<Order>>,
     },
+    /// Tell the nodes of a new store: answered by [`MoveChecks`]. The client repeats it until all have checked that store.
+    Move {
+        /// Which.
+        notice: Box<MoveNotice>,
+    },
 }
+
+/// This node and those that it has a link to, each with the reason why it cannot use a new store yet.
+pub type MoveChecks = BTreeMap<String, Option<String>>;
 
 /// The answer's line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

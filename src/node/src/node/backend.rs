@@ -9,6 +9,7 @@ use machine::board::Board;
 use quorate_guest::config::Config;
 use quorate_guest::state::Stopped;
 use quorate_host::clock;
+use quorate_protocol::log::moving::MoveNotice;
 use quorate_protocol::log::{
     Act, ActRef, Button, EncodedDeviceConfig, Index, Log, NodeId, Order, Payload, StateDigest,
 };
@@ -25,8 +26,8 @@ use super::crash::CrashWatch;
 use super::statistics::Statistics;
 use super::{Node, NodeError, Stop, build, flows, overview, web};
 use crate::admin::{
-    AdminBackend, AdminServer, Authority, CONSOLE_PORT, DigestAt, Feed, FlowStatus, PeerStatus, Readmitted, Refusal,
-    SnapshotStatus, Speaking, Status, StoppedMachine,
+    AdminBackend, AdminServer, Authority, CONSOLE_PORT, DigestAt, Feed, FlowStatus, MoveChecks, PeerStatus, Readmitted,
+    Refusal, SnapshotStatus, Speaking, Status, StoppedMachine,
 };
 use crate::metrics::{self, Durations};
 use crate::node::capture::Capture;
@@ -57,6 +58,7 @@ pub(super) enum Call {
     Offer(Payload, oneshot::Sender<Result<(), Refusal>>),
     Drain(Option<Duration>, bool, oneshot::Sender<Result<(), Refusal>>),
     Undrain,
+    Move(Box<MoveNotice>, oneshot::Sender<Result<MoveChecks, Refusal>>),
     Readmit(String, Option<Box<Order>>, ReadmitReply),
 }
 
@@ -76,6 +78,7 @@ impl fmt::Debug for Call {
             Call::Offer(Payload::Button(button), _) => write!(to, "the button {button}"),
             Call::Offer(..) | Call::TryOffer(..) => to.write_str("an input"),
             Call::Drain(back_after, ..) => write!(to, "drain, back after {back_after:?}"),
+            Call::Move(notice, _) => write!(to, "{notice:?}"),
             Call::Undrain => to.write_str("undrain"),
             Call::Readmit(node, ..) => write!(to, "readmit {node}"),
         }
@@ -160,6 +163,12 @@ impl AdminBackend for Backend {
 
     async fn undrain(&self) -> Result<(), Refusal> {
         self.call(Call::Undrain).await
+    }
+
+    async fn announce_move(&self, notice: Box<MoveNotice>) -> Result<MoveChecks, Refusal> {
+        let (reply, answer) = oneshot::channel();
+        self.call(Call::Move(notice, reply)).await?;
+        answer.await.map_err(|_| stopping())?
     }
 
     async fn readmit(&self, node: String, order: Option<Box<Order>>) -> Result<Readmitted, Refusal> {
@@ -363,6 +372,13 @@ pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call
             }
         }
         Call::Undrain => node.undrain()?,
+        Call::Move(notice, reply) => {
+            let linked = status(node).peers.into_iter().filter(|peer| peer.link_up);
+            let linked: Vec<_> = linked
+                .filter_map(|peer| node.admin.config.cluster.node_id(&peer.node))
+                .collect();
+            drop(reply.send(node.announce_move(&notice, &linked))); // the client hung up: nobody to tell
+        }
         Call::Readmit(name, order, reply) => return Ok(readmit(node, &name, order, reply)),
     }
     Ok(None)

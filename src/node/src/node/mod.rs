@@ -28,6 +28,7 @@ mod health;
 mod hook;
 pub mod log_id;
 mod members;
+mod moving;
 mod network;
 mod overview;
 mod refused;
@@ -127,6 +128,7 @@ struct Node<L> {
     admin: backend::Admin,
     health: health::Health,
     members: members::Members,
+    moving: moving::Moving,
     rooms: room::Rooms,
     statistics: statistics::Statistics,
     /// `None`: no checkpoints.
@@ -396,6 +398,9 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         let event = match event {
             PeerEvent::Up(node) => {
                 self.known.hear(self.peers.addresses());
+                if let Some(moved) = self.moving.greeting() {
+                    self.peers.send(node, &moved);
+                }
                 Event::PeerUp(node)
             }
             PeerEvent::Down(node) => {
@@ -404,6 +409,14 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             }
             PeerEvent::Message(node, PeerMessage::Room(room)) => {
                 self.rooms.hear(node, room);
+                return Ok(());
+            }
+            PeerEvent::Message(node, PeerMessage::Move(notice)) => {
+                self.check_move(node, *notice);
+                return Ok(());
+            }
+            PeerEvent::Message(node, PeerMessage::MoveChecked { notice, fault }) => {
+                self.moving.hear(node, notice, fault.as_deref());
                 return Ok(());
             }
             PeerEvent::Message(node, message @ PeerMessage::Storing(_)) => {
@@ -446,6 +459,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         self.look_at_log();
         self.look_at_networks();
         self.look_at_room();
+        self.look_at_move();
         self.look_at_upgrade()?;
         let sessions = self.log.keep_sessions(self.replica.sessions_wanted());
         if std::mem::replace(&mut self.sessions, sessions) != sessions {

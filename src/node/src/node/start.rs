@@ -91,7 +91,7 @@ async fn serve(
     }
     check_hooks(&config.hooks)?;
     config.cluster.web.as_ref().map(crate::web::acceptor).transpose()?;
-    let makings = Makings::open(config)?;
+    let mut makings = Makings::open(config)?;
     let (mut before, mut again, mut drain) = (None, false, drain::Drain::new());
     let mut left = None;
     let mut next = match predecessor {
@@ -103,7 +103,7 @@ async fn serve(
             Some(prepared) => prepared,
             None => tokio::select! {
                 Some(_) = shutdown.recv() => return Ok(None),
-                prepared = prepare(&makings, line, again, left.take()) => prepared?,
+                prepared = prepare(&mut makings, line, again, left.take()) => prepared?,
             },
         };
         let (ended, drained) = run_once(&makings, prepared, line, drain, shutdown).await?;
@@ -138,10 +138,18 @@ async fn serve(
 }
 
 /// Opens the TAPs, and gets the guest. `again`: this process has been the node before, and has perhaps `left` one.
-async fn prepare(makings: &Makings, line: &Line, again: bool, left: Option<Left>) -> Result<Prepared, NodeError> {
+async fn prepare(makings: &mut Makings, line: &Line, again: bool, left: Option<Left>) -> Result<Prepared, NodeError> {
     let taps = open_taps(&makings.config, &makings.config.taps, again).await?;
     let waited = behind::until_whole(makings, left.as_ref().is_some_and(|left| left.may_mend)).await?;
-    let warm = left.filter(|left| waited == Waited::Yes || waited == Waited::No && !left.is_doubted);
+    let warm = left.filter(|left| match waited {
+        Waited::Yes => true,
+        Waited::No | Waited::Moved(_) => !left.is_doubted,
+        Waited::InVain => false,
+    });
+    if let Waited::Moved(store) = waited {
+        makings.config.cluster.store = store;
+    }
+    let makings = &*makings;
     let begun = patiently(async || begin(makings).await).await?;
     let built = match loading::resume(warm.map(|left| left.warm), &begun, line).await? {
         Some(built) => built,
@@ -514,6 +522,7 @@ async fn open(
         me: config.me,
         incarnation,
         started_after: start.end.index,
+        moving: super::moving::Moving::new(config, genesis),
         members: super::members::Members::start(&log, config.node.clone()),
         log,
         sessions: 1,

@@ -22,6 +22,7 @@ pub mod codec;
 mod contract;
 pub mod entry;
 mod memory;
+pub mod moving;
 #[doc(hidden)]
 pub mod octets;
 pub mod order;

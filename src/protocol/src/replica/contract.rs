@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::log::moving::MoveNotice;
 use crate::log::{
     APPENDS_MAX, AgreedTime, Appended, Entry, Head, Index, InputId, Keys, Lease, LogError, NewRow, NodeId, Offer,
     Operator, Payload, Row, Signature, Term,
@@ -476,6 +477,17 @@ pub enum PeerMessage {
     },
     /// To all, once a second: the sender has stored more of the snapshot at this index.
     Storing(Index),
+    /// For the node, not for its replica, like the next two: the machine is about to move to this store.
+    Move(Box<MoveNotice>),
+    /// The answer to that.
+    MoveChecked {
+        /// Its [`MoveNotice::id`].
+        notice: [u8; 32],
+        /// Why the sender cannot use that store.
+        fault: Option<String>,
+    },
+    /// When a link comes up: the sender has moved to this store.
+    Moved(Box<MoveNotice>),
 }
 
 impl PeerMessage {

@@ -65,7 +65,7 @@ impl Replica {
             }
             PeerMessage::Abridged(abridged) => self.rung_abridged(node, &abridged, actions),
             PeerMessage::Bare { index, term } => self.rung_bare(node, index, term),
-            PeerMessage::Room(_) => {}
+            PeerMessage::Room(_) | PeerMessage::Move(_) | PeerMessage::MoveChecked { .. } | PeerMessage::Moved(_) => {}
             PeerMessage::Storing(index) => self.snapshots.note_storing(context!(self), node, index),
             PeerMessage::Status {
                 applied,

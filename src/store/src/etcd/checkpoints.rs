@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::keys::{self, Keys, Marker, decode, encode};
 use super::proto::Txn;
-use super::service::{Ask, Named, RETRY_AFTER, Refusal};
+use super::service::{Ask, Holding, Named, RETRY_AFTER, Refusal};
 use super::{Etcd, archives, is_enough};
 use crate::{
     AGREED, ChangeKey, Changes, Content, Header, Page, Place, ReadableState, STORING, Store, StoredBlock, WHOLE,
@@ -61,6 +61,10 @@ impl Etcd {
         let pending = state.pending.as_ref().map(|pending| pending.header.clone());
         let agreed = found.one().as_ref().map(decode).transpose()?;
         Ok((marker, state, agreed.or(pending.filter(|it| it.index == index))))
+    }
+
+    pub(crate) async fn state(&self) -> Result<State, LogError> {
+        Ok(self.find(Index(0)).await?.1)
     }
 
     /// The oldest agreed checkpoint from `from` on.
@@ -141,7 +145,9 @@ impl Etcd {
                 have += usize::from(holding.checkpoint == Some(named));
                 // One that fetches its first checkpoint would hold this one up for long.
                 let follows = holding.checkpoint.is_some() || holding.fetching.is_none_or(|it| it.0 == named.0);
-                coming += usize::from(holding.checkpoint != Some(named) && follows && holding.faults[1].is_none());
+                coming += usize::from(
+                    holding.checkpoint != Some(named) && follows && holding.faults[Holding::CHECKPOINTS].is_none(),
+                );
                 if is_enough(have, coming + answers.len(), members.len()) {
                     return Ok(true);
                 }
@@ -149,13 +155,7 @@ impl Etcd {
             if is_enough(have, coming, members.len()) {
                 return Ok(true);
             }
-            if self
-                .find(named.0)
-                .await?
-                .1
-                .pending
-                .is_none_or(|now| now.claim != pending.claim)
-            {
+            if self.state().await?.pending.is_none_or(|now| now.claim != pending.claim) {
                 return Ok(false);
             }
             if steps.replace(sum) != Some(sum) {

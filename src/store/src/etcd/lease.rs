@@ -25,6 +25,10 @@ fn lease((term, renewal, holder, incarnation): Stored) -> Lease {
     }
 }
 
+pub(crate) fn stored(lease: Lease) -> Stored {
+    (lease.term, lease.renewal, lease.holder, lease.incarnation)
+}
+
 /// The lease that `pair` holds.
 pub(super) fn of(pair: Option<&Pair>) -> Result<Lease, LogError> {
     Ok(lease(pair.map(decode).transpose()?.unwrap_or_default()))
@@ -66,12 +70,12 @@ impl Ages {
 impl Etcd {
     /// Replaces the lease if `change` returns another one. Returns the lease as it is then.
     pub(super) async fn change_lease(&self, change: impl Fn(Lease) -> Option<Lease>) -> Result<Lease, LogError> {
-        let update = |stored: &mut Stored, txn| match change(lease(*stored)) {
+        let update = |value: &mut Stored, txn| match change(lease(*value)) {
             Some(new) => {
-                *stored = (new.term, new.renewal, new.holder, new.incarnation);
+                *value = stored(new);
                 (new, Some(txn))
             }
-            None => (lease(*stored), None),
+            None => (lease(*value), None),
         };
         self.update(&self.keys.named("lease"), update).await
     }

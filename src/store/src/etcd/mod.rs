@@ -13,7 +13,7 @@ pub(crate) mod checkpoints;
 pub(crate) mod client;
 pub mod files;
 pub(crate) mod keys;
-mod lease;
+pub(crate) mod lease;
 pub(crate) mod log;
 pub(crate) mod proto;
 pub(crate) mod reading;
@@ -183,6 +183,11 @@ pub async fn make_leader(url: &str, name: &str) {
     for member in (0..client.url().members.len()).filter(|member| client.name(*member) != name) {
         client.hand_over(member, |other| other == name).await;
     }
+}
+
+/// The first value of a key that [`Etcd::update`] changes later.
+pub(crate) fn updatable(value: &impl Serialize) -> Vec<u8> {
+    encode(&(value, 0_u64))
 }
 
 /// Adds to `txn` what a new machine has.

@@ -126,6 +126,12 @@ pub(crate) struct Holding {
     pub faults: [Option<String>; 2],
 }
 
+impl Holding {
+    /// Positions in `faults`.
+    pub const LOG: usize = 0;
+    pub const CHECKPOINTS: usize = 1;
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct StoredRow(pub Index, pub Term, pub u128, pub Vec<u8>);
 

@@ -67,6 +67,7 @@ impl Archive {
                 self.client.txn(&listed, TIMEOUT).await,
                 machines(&self.client, TIMEOUT).await,
             ) else {
+                sleep(LOOK_EVERY).await;
                 continue; // the member reports a store without a quorum
             };
             known.extend(names.iter().cloned());

@@ -18,9 +18,9 @@ use super::LOOK_EVERY;
 use super::shelf::{END, Shelf, is_sound};
 use crate::etcd::archives;
 use crate::etcd::reading::Extent;
-use crate::etcd::service::{Ask, Named, Readable};
+use crate::etcd::service::{Ask, Holding, Named, Readable};
 use crate::heartbeats::Heartbeats;
-use crate::{AGREED, ChangeKey, Changes, Content, Header, Place, Removal, Store, WHOLE};
+use crate::{AGREED, ChangeKey, ChangedBlocks, Changes, Content, Header, Place, Removal, Store, WHOLE};
 
 /// While entries keep coming, they are archived this often: one commit then serves many.
 const ARCHIVE_EVERY: Duration = Duration::from_millis(200);
@@ -32,9 +32,6 @@ const CONTENTS_AT_ONCE: usize = 512;
 const SORTED_CONTENTS: usize = 1 << 18;
 /// Pages of old data that are removed between two looks at the checkpoints.
 const PAGES_AT_ONCE: usize = 8;
-/// Positions in `Holding::faults`.
-const LOG: usize = 0;
-const CHECKPOINTS: usize = 1;
 
 /// Follows the log.
 pub(super) async fn log(shelf: Arc<Shelf>) {
@@ -50,7 +47,7 @@ pub(super) async fn log(shelf: Arc<Shelf>) {
             beaten_at = Instant::now();
             let _ = shelf.copy_heartbeats().await; // they are for people, and for a recovery
         }
-        shelf.note(LOG, archived.err()).await;
+        shelf.note(Holding::LOG, archived.err()).await;
         if let Some(changed) = changed.filter(|_| is_idle) {
             changed.await;
         }
@@ -70,7 +67,7 @@ pub(super) async fn checkpoints(shelf: Arc<Shelf>) {
         let done =
             async { Ok::<_, LogError>(!shelf.fetch_next().await? & shelf.remove_old(&mut removal).await?) }.await;
         let is_done = done == Ok(true);
-        shelf.note(CHECKPOINTS, done.err()).await;
+        shelf.note(Holding::CHECKPOINTS, done.err()).await;
         if is_done {
             changed.await;
         }
@@ -113,14 +110,7 @@ impl Shelf {
         }
         let first = match extent.floor <= extent.oldest {
             true => extent.oldest,
-            false => self
-                .store
-                .find(Index(0))
-                .await?
-                .1
-                .newest
-                .unwrap_or_default()
-                .max(extent.oldest),
+            false => self.store.state().await?.newest.unwrap_or_default().max(extent.oldest),
         };
         let is_in_log = extent.head.is_some_and(|head| first <= head.index);
         if is_in_log && first > next && self.holding.borrow().last.next() == next {
@@ -158,7 +148,7 @@ impl Shelf {
             };
             self.file.put_rows(rows).await?;
             self.holding
-                .send_modify(|it| (it.last, it.faults[LOG]) = (it.last.max(last), None));
+                .send_modify(|it| (it.last, it.faults[Holding::LOG]) = (it.last.max(last), None));
             has_stored = true;
             if extent.head.is_none_or(|head| head.index <= last) {
                 return Ok(true);
@@ -181,7 +171,7 @@ impl Shelf {
         let extent = self.own(self.store.extent().await?)?;
         self.skip_past(extent, false).await?;
         // In this order, or a checkpoint that is agreed in between would be fetched again.
-        let (_, state, _) = self.store.find(Index(0)).await?;
+        let state = self.store.state().await?;
         let base = self.settle().await?;
         let mut wanted = Vec::new();
         if let Some(newest) = state.newest.filter(|newest| Some(*newest) > base) {
@@ -268,7 +258,8 @@ impl Fetch<'_> {
         let answer = store.ask(self.source, *marker, ask).await;
         let name = store.client().name(self.source);
         let answer = answer.map_err(|refusal| interrupted(&format!("the archive of {name}: {refusal}")))?;
-        holding.send_modify(|holding| (holding.steps, holding.faults[CHECKPOINTS]) = (holding.steps + 1, None));
+        holding
+            .send_modify(|holding| (holding.steps, holding.faults[Holding::CHECKPOINTS]) = (holding.steps + 1, None));
         Ok(answer)
     }
 
@@ -291,9 +282,7 @@ impl Fetch<'_> {
 
     async fn run(&self) -> Result<(), LogError> {
         let ((index, digest), file) = (self.named, &*self.shelf.file);
-        let start = self
-            .base
-            .map_or((Index(0), i64::MIN, 0), |base| (base, i64::MAX, i64::MAX));
+        let start = ChangedBlocks::after(self.base);
         let done = |is_done: bool| {
             is_done
                 .then_some(())
@@ -303,14 +292,11 @@ impl Fetch<'_> {
         self.shelf
             .holding
             .send_modify(|it| it.fetching = Some((index, 0, header.bytes)));
-        // The header needs the number of blocks, and a list of them could be gigabytes long: one bit each.
-        let (mut after, mut changed) = (start, BTreeMap::<(i64, i64), u64>::new());
+        let (mut after, mut changed) = (start, ChangedBlocks::default());
         while let page @ [_, ..] = &self.changes(&mut after).await?[..] {
-            for place in page {
-                *changed.entry((place.space, place.number >> 6)).or_default() |= 1 << (place.number & 63);
-            }
+            page.iter().for_each(|place| changed.add(place));
         }
-        let blocks = changed.values().map(|bits| u64::from(bits.count_ones())).sum();
+        let blocks = changed.count();
         done(self.shelf.restart(&Header { blocks, ..header }, self.base).await?)?;
         after = start;
         while let page @ [_, ..] = &self.changes(&mut after).await?[..] {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_protocol::log::{Index, Lease, Log, LogError, Term};
+use quorate_protocol::log::{Index, Lease, Log, LogError};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
@@ -13,6 +13,7 @@ use crate::etcd::keys::{GENERATION, Keys, Marker, encode};
 use crate::etcd::log::put_whole;
 use crate::etcd::proto::{EtcdStatus, Listed, Message, Txn};
 use crate::etcd::status::MemberState;
+use crate::etcd::{lease, updatable};
 use crate::heartbeats::Heartbeats;
 use crate::{Missing, Sqlite, Store};
 
@@ -159,16 +160,19 @@ async fn seed(archive: &Sqlite, keys: &Keys) -> Result<Vec<Txn>, LogError> {
     if is_sound {
         archive.set_origin(marker, first).await?;
     }
-    // Values that `Etcd::update` reads end with their writer.
-    let mut last = Txn::default().put(&keys.state(), encode(&(State { newest, pending }, 0_u64)));
+    let mut last = Txn::default().put(&keys.state(), updatable(&State { newest, pending }));
     let mut term = head.term;
     for seen in archive.heartbeats().await? {
         let (node, starts) = (seen.heartbeat.node, seen.heartbeat.incarnation + STARTS_UNSEEN);
-        last = last.put(&keys.of_node("node", node), encode(&(starts, 0_u64)));
+        last = last.put(&keys.of_node("node", node), updatable(&starts));
         term = term.max(seen.heartbeat.term);
     }
-    let lease: (Term, u64, u16, u64) = (term, 0, 0, Lease::RECOVERING);
-    let last = last.put(&keys.named("lease"), encode(&(lease, 0_u64)));
+    let closed = Lease {
+        term,
+        incarnation: Lease::RECOVERING,
+        ..Lease::default()
+    };
+    let last = last.put(&keys.named("lease"), updatable(&lease::stored(closed)));
     let last = last.put(&keys.floor(), head.index.0.max(1).to_be_bytes());
     all.push(
         last.put(&keys.oldest(), oldest.0.to_be_bytes())

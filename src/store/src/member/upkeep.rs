@@ -98,7 +98,7 @@ impl Upkeep {
 
 /// The first entry that too few of the archives have.
 fn archived(holdings: &[Option<Holding>]) -> Index {
-    let working = holdings.iter().flatten().filter(|it| it.faults[0].is_none());
+    let working = holdings.iter().flatten().filter(|it| it.faults[Holding::LOG].is_none());
     let mut lasts: Vec<Index> = working.map(|holding| holding.last).collect();
     lasts.sort_unstable_by(|one, other| other.cmp(one));
     let have = (1..=lasts.len()).find(|have| is_enough(*have, lasts.len() - have, holdings.len()));

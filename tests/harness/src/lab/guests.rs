@@ -5,6 +5,7 @@ use std::process::Command;
 
 use quorate::demo::cluster;
 use quorate::demo::debian::{Boot, Debian};
+use quorate::demo::transactions::{Client, LDAP};
 use quorate::import;
 
 /// Which guest a cluster runs.
@@ -86,6 +87,21 @@ fn imported(image: &Path) -> String {
 /// Python with the clients' libraries (installs them the first time).
 pub fn python() -> PathBuf {
     built("tests/clients/python")
+}
+
+/// A client of the Debian guest's directory at `address`, with one connection.
+pub fn directory_client(address: &str) -> Client {
+    let debian = debian();
+    let directory = debian.directory();
+    let arguments = [
+        address,
+        "389",
+        &directory.suffix,
+        &directory.writable,
+        &directory.admin,
+        &directory.password,
+    ];
+    Client::start(&python(), LDAP, &arguments).unwrap()
 }
 
 /// The path that a script of the project prints last.

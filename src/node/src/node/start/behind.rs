@@ -1,16 +1,18 @@
 //! Waits until the database has all that this node has run, and says so meanwhile: to commands, monitoring systems and the other nodes.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_guest::config::Config;
+use quorate_guest::config::{Config, Moves, Store};
 use quorate_guest::copy::{Directory, Reached, journal};
 use quorate_guest::recovery::restore::Plan;
 use quorate_guest::recovery::{self, Found, Standing};
 use quorate_protocol::log::{Entry, Index, LogError, NodeId, Order, Payload};
 use quorate_protocol::replica::{PeerMessage, Readiness};
 use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
 use tracing::{error, info, warn};
 
 use super::beginning::Makings;
@@ -22,7 +24,7 @@ use crate::admin::{
 };
 use crate::metrics;
 use crate::node::statistics::Statistics;
-use crate::node::{NodeError, build, log_id, waiting, watched};
+use crate::node::{NodeError, build, log_id, moving, waiting, watched};
 use crate::peers::{PeerEvent, PeersHandle};
 
 /// The other nodes are told this often.
@@ -31,7 +33,7 @@ const TELL_EVERY: Duration = Duration::from_millis(100);
 const ASTRAY_AFTER: Duration = Duration::from_secs(3);
 
 /// How the wait has ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Waited {
     /// The database lacked nothing.
     No,
@@ -39,6 +41,8 @@ pub(super) enum Waited {
     Yes,
     /// The node has to forget some of what it has run.
     InVain,
+    /// This other store has all of it.
+    Moved(Store),
 }
 
 /// Returns when the node may follow the database. `may_mend`: the node was running, and the database never lacked the machine. Then a few
@@ -56,8 +60,19 @@ pub(super) async fn until_whole(makings: &Makings, mut may_mend: bool) -> Result
     let file = log_id::file(&config.state_dir, machine);
     let is_bound = log_id::read(&file).ok() == Some(Some(genesis.chain.0));
     let (mut room, mut waited) = (None::<Room>, Waited::No);
+    let mut arrival = pin!(moving::arrival(config, directory, (&genesis, &reached)));
     let waited = loop {
-        let found = recovery::look((&url, machine, TIMEOUT), directory, (&genesis, &reached)).await;
+        let found = tokio::select! {
+            found = recovery::look((&url, machine, TIMEOUT), directory, (&genesis, &reached)) => found,
+            store = &mut arrival => break Waited::Moved(store),
+        };
+        // The sockets of a node that waits would only lengthen the guest's pause.
+        if matches!((&found, &room), (Ok(Found::Log(_, Standing::Recovering)), None))
+            && Moves::of(config).next().is_some()
+            && let Ok(store) = timeout(moving::OPENS_WITHIN, &mut arrival).await
+        {
+            break Waited::Moved(store);
+        }
         let lacks = match &found {
             Ok(Found::Log(_, Standing::GivenUp)) => break Waited::InVain,
             Ok(Found::Log(_, Standing::Whole) | Found::OtherLog) => break waited,
@@ -74,7 +89,7 @@ pub(super) async fn until_whole(makings: &Makings, mut may_mend: bool) -> Result
             none => none.insert(Room::open(makings, &genesis, &reached).await?),
         };
         room.say(lacks);
-        if room.is_astray(matches!(found, Ok(Found::Nothing(_)))) {
+        if room.is_astray(matches!(found, Ok(Found::Nothing(_)))) && Moves::of(config).next().is_none() {
             let what = "the other nodes run the machine from another database".into();
             return Err(NodeError::OtherLog { what, file });
         }
@@ -88,7 +103,9 @@ pub(super) async fn until_whole(makings: &Makings, mut may_mend: bool) -> Result
             warn!(from, to, "this node has rewritten entries that the database had lost");
             continue;
         }
-        tokio::time::sleep(DATABASE_RETRY).await;
+        if let Ok(store) = timeout(DATABASE_RETRY, &mut arrival).await {
+            break Waited::Moved(store);
+        }
     };
     if let Some(room) = room {
         room.close().await;
@@ -153,6 +170,7 @@ impl Room {
         let (peers, events) = peers(config, reached.incarnation, genesis, &keys, stopped.clone()).await?;
         let talk = Talk {
             config: config.clone(),
+            log: genesis.chain.0,
             kept: Plan::best(&makings.directory, genesis, None).last.index,
             status: status.clone(),
             peers,
@@ -210,6 +228,8 @@ impl Room {
 /// Tells the other nodes how far this one is, and puts into the status what they say.
 struct Talk {
     config: Config,
+    /// The chain hash of the log's first entry.
+    log: [u8; 32],
     /// The last entry that the copy can put into a database.
     kept: Index,
     status: watch::Sender<Status>,
@@ -220,7 +240,7 @@ struct Talk {
 
 impl Talk {
     async fn run(mut self, mut events: mpsc::Receiver<PeerEvent>, until: impl Future<Output = ()>) {
-        let (mut until, mut ticks) = (std::pin::pin!(until), tokio::time::interval(TELL_EVERY));
+        let (mut until, mut ticks) = (pin!(until), tokio::time::interval(TELL_EVERY));
         loop {
             tokio::select! {
                 () = &mut until => return,
@@ -228,6 +248,9 @@ impl Talk {
                 Some(event) = events.recv() => match event {
                     PeerEvent::Message(node, PeerMessage::Status { readiness, applied, known, .. }) => {
                         self.heard.insert(node, (readiness, applied, known));
+                    }
+                    PeerEvent::Message(_, PeerMessage::Moved(notice)) => {
+                        moving::hear_of_move(&self.config, &self.log, *notice).await;
                     }
                     PeerEvent::Down(node) => drop(self.heard.remove(&node)),
                     PeerEvent::Up(_) | PeerEvent::Message(..) => {}

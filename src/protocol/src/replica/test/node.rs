@@ -278,7 +278,10 @@ pub(super) fn line(action: &Action) -> Option<String> {
         Action::Send(to, PeerMessage::Abridged(bell)) => format!("abridged doorbell to {}: {}", to.0, bell.index.0),
         Action::Send(to, PeerMessage::Bare { index, .. }) => format!("bare doorbell to {}: {}", to.0, index.0),
         Action::Send(to, PeerMessage::Storing(index)) => format!("storing to {}: {}", to.0, index.0),
-        Action::Send(_, PeerMessage::Room(_)) => unreachable!("only a node sends it"),
+        Action::Send(
+            _,
+            PeerMessage::Room(_) | PeerMessage::Move(_) | PeerMessage::MoveChecked { .. } | PeerMessage::Moved(_),
+        ) => unreachable!("only a node sends it"),
         Action::Execute(entry) => format!("execute {}", entry.index.0),
         Action::Refused(_) => "refused".into(),
         Action::Stored(index) => format!("stored {}", index.0),

@@ -1,0 +1,300 @@
+//! `quorate db move`: takes the running machine to another store.
+
+mod finish;
+mod target;
+
+use std::fs::File;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use quorate_guest::config::{Config, Moves, Store};
+use quorate_guest::moving::{MoveError, Mover, Stage};
+use quorate_node::admin::{self, Client, NodeState};
+use quorate_protocol::log::moving::MoveNotice;
+use quorate_protocol::log::{Entry, Index, Log, LogError};
+use quorate_store::{self as store, AnyLog, Missing};
+use serde::Serialize;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::sleep;
+
+use super::init::{node, progress};
+use super::operator::OperatorArgs;
+use super::status::print_json;
+use super::{Exit, Failure, print, runtime, seconds};
+use target::Target;
+
+pub(super) use finish::unfinished;
+
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// Where to move.
+#[derive(Debug, Args)]
+pub(super) struct MoveArgs {
+    /// The new store: a URL as for `quorate init --store`, or `built-in`
+    #[arg(value_name = "URL", required_unless_present = "finish")]
+    store: Option<String>,
+    /// With `built-in`: a further host that has only a member of the store
+    #[arg(long, value_name = "NAME=ADDRESS", value_parser = node)]
+    witness: Option<(String, SocketAddr)>,
+    /// After a move, on each host: write the new store into the settings, and start or stop this host's member of the built-in store
+    #[arg(long, conflicts_with_all = ["store", "witness"])]
+    finish: bool,
+    #[command(flatten)]
+    operator: OperatorArgs,
+    /// Timeout for reaching a store or a node
+    #[arg(long = "timeout", value_name = "SECONDS", value_parser = seconds, default_value = "20")]
+    time_limit: Duration,
+    /// Print one JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+/// What was done.
+#[derive(Debug, Serialize)]
+struct Moved {
+    /// Where the machine is, without a password.
+    store: String,
+    /// The last entry of the former store; `None`: the machine had moved before.
+    entry: Option<u64>,
+    /// The nodes that do not serve from there yet.
+    absent: Vec<String>,
+}
+
+/// The machine in its present store.
+struct Present<'a> {
+    config: &'a Config,
+    arguments: &'a MoveArgs,
+    log: AnyLog,
+    genesis: Entry,
+}
+
+pub(super) fn run(arguments: &MoveArgs, file: &Path, config: &Config) -> Result<(), Failure> {
+    let lock = File::open(&config.state_dir);
+    let unreadable = |error| {
+        Failure::io(
+            &error,
+            format!("{}: {error}", config.state_dir.display()),
+            "run it as root",
+        )
+    };
+    let lock = lock.map_err(unreadable)?;
+    lock.try_lock().map_err(|_| Failure::from(MoveError::Contended))?;
+    let Some(wanted) = &arguments.store else {
+        return finish::finish(file, arguments.json);
+    };
+    let target = Target::named(wanted, arguments.witness.as_ref(), config)?;
+    let moved = runtime()?.block_on(async {
+        let (store, entry, nodes) = match target.is(&config.cluster.store) {
+            true => (config.cluster.store.clone(), None, Vec::new()),
+            false => Present::open(config, arguments).await?.move_to(file, target).await?,
+        };
+        let absent = absent(config, &store, &nodes, arguments.time_limit).await;
+        let (store, entry) = (store.to_string(), entry.map(|index| index.0));
+        Ok::<_, Failure>(Moved { store, entry, absent })
+    })?;
+    match arguments.json {
+        true => print_json(&moved),
+        false => print(show(&moved, config, arguments).as_bytes()),
+    }
+}
+
+impl<'a> Present<'a> {
+    async fn open(config: &'a Config, arguments: &'a MoveArgs) -> Result<Present<'a>, Failure> {
+        let cluster = &config.cluster;
+        let opened = async {
+            let log = store::open(
+                &cluster.store.url(),
+                &cluster.machine,
+                arguments.time_limit,
+                Missing::Refuse,
+            )
+            .await?;
+            let first = log.tail(Index(0), 1).await?.pop();
+            let first = first.ok_or_else(|| LogError::Machine("the machine's log is empty".to_owned()))?;
+            Ok((Entry::decode(&first).map_err(|error| error.at(Index(0)))?, log))
+        };
+        let (genesis, log) = opened.await.map_err(|error: LogError| {
+            let fix = "a move needs both stores; if this one is lost, use `quorate db recover --store URL`";
+            Failure::new(
+                Failure::from(error.clone()).exit,
+                MoveError::Source(error).to_string(),
+                fix,
+            )
+        })?;
+        Ok(Present {
+            config,
+            arguments,
+            log,
+            genesis,
+        })
+    }
+
+    /// Returns the new store, the last entry of the present one, and the nodes that have said that they follow.
+    async fn move_to(&self, file: &Path, target: Target) -> Result<(Store, Option<Index>, Vec<String>), Failure> {
+        let (config, machine) = (self.config, &self.config.cluster.machine);
+        let notice = self.notice(&target).await?;
+        let store = match target.store {
+            Store::Etcd(_) => self.start_member(file, &notice).await?,
+            store => store,
+        };
+        let log = super::recover::create(&store.url(), machine, self.arguments.time_limit).await;
+        let log = log.map_err(MoveError::Target)?;
+        let mover = Mover {
+            source: &self.log,
+            target: &log,
+            target_id: store.id(),
+            genesis: &self.genesis,
+            keys: &config.keys(self.genesis.chain.0)?,
+            nodes: u16::try_from(config.cluster.nodes.len()).unwrap_or(u16::MAX),
+        };
+        let (stage, moves) = (mover.stage().await?, Moves::of(config));
+        let announced = moves.next().and_then(|next| moves.store(&next).ok());
+        match stage {
+            Stage::Running => {
+                self.announce(&notice).await?;
+                super::recover::send_files(config, &store.url(), self.arguments.time_limit).await?;
+            }
+            _ if announced.is_none_or(|it| it.id() != store.id()) => return Err(MoveError::Closed.into()),
+            Stage::Interrupted => {}
+            Stage::Done => return Ok((store, None, vec![config.node.clone()])),
+        }
+        let progress = progress("copying the machine", 0);
+        let copied = mover.copy(|bytes| progress.inc(bytes)).await;
+        progress.finish_and_clear();
+        let (copied, nodes) = match stage {
+            // Again, for nodes that have started meanwhile.
+            Stage::Running => (copied?, self.announce(&notice).await?),
+            _ => (copied?, vec![config.node.clone()]),
+        };
+        // From here on, the guest would stay paused if this process ended.
+        let _ignored = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
+        Ok((store, Some(mover.switch(copied).await?.index), nodes))
+    }
+
+    async fn notice(&self, target: &Target) -> Result<MoveNotice, Failure> {
+        let head = self.log.head().await.map_err(MoveError::Source)?;
+        let (mut notice, operators) = (target.notice(head), &self.config.cluster.operators);
+        if !operators.is_empty() {
+            notice.sign(&self.genesis.chain.0, &self.arguments.operator.one_of(operators)?.1);
+        }
+        let checked = notice.check(&self.genesis.chain.0, operators);
+        checked.map_err(|why| Failure::new(Exit::Usage, why, "name only the certificates that the store needs"))?;
+        Ok(notice)
+    }
+
+    /// Waits until each node that runs has kept `notice`, and has written to its store. Returns their names.
+    async fn announce(&self, notice: &MoveNotice) -> Result<Vec<String>, Failure> {
+        let begun = Instant::now();
+        loop {
+            let checks = Client::connect(&self.config.admin.socket)?.announce_move(notice)?;
+            let fault = |(node, fault): (&String, &Option<String>)| Some(format!("node {node}: {}", fault.as_ref()?));
+            let faults: Vec<String> = checks.iter().filter_map(fault).collect();
+            if faults.is_empty() {
+                return Ok(checks.into_keys().collect());
+            }
+            if begun.elapsed() > self.arguments.time_limit {
+                let what = format!("not every node can use the new store: {}", faults.join("; "));
+                let fix = "the machine stays where it is; give these hosts access, and run the command again";
+                return Err(Failure::new(Exit::Temporary, what, fix));
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Begins the built-in store on this host, with the key that the node keeps for `notice`.
+    async fn start_member(&self, file: &Path, notice: &MoveNotice) -> Result<Store, Failure> {
+        let (moves, begun) = (Moves::of(self.config), Instant::now());
+        let is_kept = || {
+            moves
+                .next()
+                .is_some_and(|next| (&next.url, &next.files) == (&notice.url, &notice.files))
+        };
+        while !is_kept() {
+            let checks = Client::connect(&self.config.admin.socket)?.announce_move(notice)?;
+            if begun.elapsed() > self.arguments.time_limit {
+                let fault = checks.get(&self.config.node).cloned().flatten().unwrap_or_default();
+                let what = format!("this node cannot keep the key of the new store: {fault}");
+                return Err(Failure::new(Exit::Temporary, what, "check its state_dir"));
+            }
+            sleep(LOOK_EVERY).await;
+        }
+        let store = moves.store(notice)?;
+        target::found(file, self.config, &store).await?;
+        Ok(store)
+    }
+}
+
+/// Waits until the `expected` nodes serve from `store`. Returns the names of all that do not.
+async fn absent(config: &Config, store: &Store, expected: &[String], time_limit: Duration) -> Vec<String> {
+    let begun = Instant::now();
+    loop {
+        let status = admin::client::status(&config.admin.socket).ok();
+        let nodes = status
+            .filter(|it| it.store == store.to_string())
+            .map_or(Vec::new(), |it| it.nodes);
+        let serves = |name: &String| nodes.iter().any(|it| it.node == *name && it.state == NodeState::Ready);
+        if expected.iter().all(serves) || begun.elapsed() > time_limit {
+            let all = config.cluster.nodes.iter().map(|node| node.name.clone());
+            return all.filter(|name| !serves(name)).collect();
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+fn show(Moved { store, entry, absent }: &Moved, config: &Config, arguments: &MoveArgs) -> String {
+    let Some(entry) = entry else {
+        return format!("the machine is already in {store}\n");
+    };
+    let mut text = format!("the machine has moved to {store}, after entry {entry}\n");
+    if !absent.is_empty() {
+        text += &format!(
+            "not serving yet: {}; a node follows when it meets the others\n",
+            absent.join(", ")
+        );
+    }
+    if store.starts_with(store::etcd::url::SCHEME) && config.cluster.nodes.len() > 1 {
+        text += "until the next step, the store is on this host alone\n";
+    }
+    text += "now run `quorate db move --finish` on each host, one after the other\n";
+    if let Some((name, _)) = &arguments.witness {
+        text += &format!("then run `quorate invite {name}` for the witness\n");
+    }
+    text
+}
+
+impl From<MoveError> for Failure {
+    fn from(error: MoveError) -> Failure {
+        let what = error.to_string();
+        let (exit, fix) = match error {
+            MoveError::Source(error) | MoveError::Target(error) => {
+                let failure = Failure::from(error);
+                return Failure::new(failure.exit, what, failure.fix());
+            }
+            MoveError::OtherMachine => (
+                Exit::Config,
+                "name another database, or use `quorate db remove --store URL` on it",
+            ),
+            MoveError::Occupied => (
+                Exit::Config,
+                "if it is the present store under another URL, edit `store` in cluster.toml; if it has an old dump, use `quorate db \
+                 remove --store URL` on it",
+            ),
+            MoveError::Closed => (
+                Exit::Temporary,
+                "run that command again; if the other nodes have moved, set `store` in this host's cluster.toml",
+            ),
+            MoveError::Contended => (Exit::Temporary, "run the command again, on one host only"),
+            MoveError::Outrun => (
+                Exit::Temporary,
+                "the machine stays where it is; try again when the guest has less traffic, or raise keep_s and keep_mb",
+            ),
+            MoveError::Paused(_) => (
+                Exit::Temporary,
+                "run the command again; if the new store is lost, `quorate db recover` goes on in the former one",
+            ),
+        };
+        Failure::new(exit, what, fix)
+    }
+}

@@ -1,0 +1,167 @@
+//! `quorate db move --finish`: makes one host's settings and services fit the store that its node has gone to.
+
+use std::fs;
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown, fchown};
+use std::path::{Path, PathBuf};
+
+use quorate_guest::config::{Config, Moves, Store};
+use quorate_protocol::log::moving::MoveNotice;
+use quorate_store::etcd::status;
+use quorate_store::member::{archive_file, program};
+use quorate_store::{Finding, Verdict};
+use serde::Deserialize;
+use toml::{Spanned, Table, Value};
+
+use crate::init::{built_in, has_systemd, start_services, systemctl};
+use crate::install::{InstallError, SETTINGS, at};
+use crate::status::print_json;
+use crate::{Exit, Failure, print, runtime};
+
+const SECRETS: &str = "secrets";
+
+#[derive(Deserialize)]
+struct ClusterFile {
+    store: Spanned<String>,
+}
+
+#[derive(Deserialize)]
+struct NodeFile {
+    cluster: ClusterFile,
+}
+
+/// Whether the package's services run the node with the settings in `file`.
+pub(super) fn is_packaged(file: &Path) -> bool {
+    has_systemd() && file.canonicalize().is_ok_and(|file| file.starts_with(SETTINGS))
+}
+
+/// What `quorate check` says while the settings in `file` name a store that the node has left.
+pub(crate) fn unfinished(file: &Path) -> Option<Finding> {
+    let written = Config::load_as_written(file).ok()?;
+    Moves::of(&written).in_force(&written.cluster.store).ok()??;
+    let found = "the machine has moved, but the settings still name its former store";
+    Some(Finding::new(
+        "store",
+        found,
+        Verdict::Look,
+        "run `quorate db move --finish` on this host",
+    ))
+}
+
+/// `file`: the node's settings.
+pub(super) fn finish(file: &Path, json: bool) -> Result<(), Failure> {
+    let written = Config::load_as_written(file)?;
+    let notice = Moves::of(&written).in_force(&written.cluster.store)?;
+    let mut text = String::new();
+    if let Some(notice) = &notice {
+        notice
+            .check(&[0; 32], &[])
+            .map_err(|why| Failure::new(Exit::Data, why, "edit `store` in cluster.toml"))?;
+        text += &format!(
+            "{}: it names the new store now\n",
+            write_store(file, &written, notice)?.display()
+        );
+    }
+    let config = Config::load(file)?;
+    let unit = format!("quorate@{}.service", config.cluster.machine);
+    // systemd hands the secrets over only when a service starts.
+    if notice.as_ref().is_some_and(|it| !it.files.is_empty()) && is_packaged(file) {
+        systemctl(&["try-restart", &unit])?;
+        text += &format!("{unit} was restarted with the store's secrets\n");
+    }
+    text += &fit_member(file, &config)?;
+    let store = config.cluster.store.to_string();
+    match (json, notice.is_some()) {
+        (true, changed) => print_json(&serde_json::json!({ "store": store, "changed": changed })),
+        (false, true) => print(text.as_bytes()),
+        (false, false) => {
+            print(format!("the settings name {store}, and this node knows of no later move\n{text}").as_bytes())
+        }
+    }
+}
+
+/// Starts this host's member if the store has one, and stops one that is left over. Returns what to tell.
+fn fit_member(file: &Path, config: &Config) -> Result<String, Failure> {
+    let (machine, archive) = (
+        &config.cluster.machine,
+        archive_file(&config.state_dir, &config.cluster.machine),
+    );
+    let (unit, files) = (
+        format!("quorate-store@{machine}.service"),
+        archive.parent().unwrap_or(&archive),
+    );
+    match &config.cluster.store {
+        Store::Etcd(url) if url.position(&config.node).is_some() => {
+            program()?;
+            let members = runtime()?.block_on(status::members(&url.to_string(), machine))?;
+            match members.iter().any(|it| it.member == config.node && it.state.is_up()) {
+                true => Ok(String::new()),
+                false => start_services(machine, &[built_in::SERVICE], !is_packaged(file)),
+            }
+        }
+        Store::Sqlite(_) | Store::Postgresql(_) if files.exists() && Moves::of(config).next().is_none() => {
+            let stopped = match is_packaged(file) {
+                true => systemctl(&["disable", "--quiet", "--now", &unit]).map(|()| format!("{unit} is disabled"))?,
+                false => "you may stop `quorate store`".to_owned(),
+            };
+            Ok(format!(
+                "{stopped}; {} has only the machine's past, and you may remove it\n",
+                files.display()
+            ))
+        }
+        _ => Ok(String::new()),
+    }
+}
+
+/// Replaces the value of `store` and nothing else, and puts its files among the secrets. Returns the file that has it.
+fn write_store(node_file: &Path, config: &Config, notice: &MoveNotice) -> Result<PathBuf, Failure> {
+    let changed = |error: toml::de::Error| Failure::new(Exit::Config, error.to_string(), "run the command again");
+    let text = fs::read_to_string(node_file).map_err(at(node_file))?;
+    let (file, text, span) = match text.parse::<Table>().map_err(changed)?.get("cluster") {
+        Some(Value::String(name)) => {
+            let file = node_file.with_file_name("").join(name);
+            let text = fs::read_to_string(&file).map_err(at(&file))?;
+            let span = toml::from_str::<ClusterFile>(&text).map_err(changed)?.store.span();
+            (file, text, span)
+        }
+        _ => {
+            let span = toml::from_str::<NodeFile>(&text).map_err(changed)?.cluster.store.span();
+            (node_file.to_owned(), text, span)
+        }
+    };
+    let (secrets, key) = (file.with_file_name(SECRETS), &config.cluster.key_file);
+    for (name, text) in &notice.files {
+        if !secrets.exists() {
+            let owner = key.metadata().map_err(at(key))?.uid();
+            let made = fs::DirBuilder::new().mode(0o700).create(&secrets);
+            made.and_then(|()| chown(&secrets, Some(owner), None))
+                .map_err(at(&secrets))?;
+        }
+        replace(&secrets.join(name), text, key)?;
+    }
+    let store = Moves::of(config).store(notice)?;
+    let store = store.with_files(|path| Path::new(SECRETS).join(path.file_name().unwrap_or_default()));
+    let text = format!(
+        "{}{}{}",
+        &text[..span.start],
+        Value::String(store.url()),
+        &text[span.end..]
+    );
+    replace(&file.canonicalize().map_err(at(&file))?, &text, &file)?;
+    Ok(file)
+}
+
+/// Writes all of `text` or nothing, with the owner and mode of the file `like`.
+fn replace(file: &Path, text: &str, like: &Path) -> Result<(), InstallError> {
+    let write = || -> io::Result<()> {
+        let (like, directory) = (like.metadata()?, file.with_file_name("."));
+        let mut new = tempfile::NamedTempFile::new_in(&directory)?;
+        fchown(&new, Some(like.uid()), Some(like.gid()))?;
+        new.as_file().set_permissions(like.permissions())?;
+        new.write_all(text.as_bytes())?;
+        new.as_file().sync_all()?;
+        new.persist(file)?;
+        fs::File::open(directory)?.sync_all()
+    };
+    write().map_err(at(file))
+}

@@ -1,0 +1,211 @@
+//! What a node keeps of `quorate db move`, because it cannot write its settings.
+//!
+//! ```text
+//!   STATE_DIR/MACHINE.moved/
+//!     next      the newest notice of a store to which the node has not gone
+//!     current   the notice that it has followed, and the store of the settings then; it is in force while they name that one
+//!     HASH/     the certificates and keys of a notice
+//! ```
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use quorate_protocol::log::moving::{BYTES_MAX, MoveNotice};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{Config, ConfigError, Store};
+
+/// The first byte of `next` and `current`; postcard follows.
+const FORMAT: u8 = 1;
+const NEXT: &str = "next";
+const CURRENT: &str = "current";
+
+/// The [`Store::id`] that the settings had, and the notice.
+type Current = ([u8; 32], MoveNotice);
+
+/// One machine's moves on this host.
+#[derive(Debug, Clone)]
+pub struct Moves {
+    path: PathBuf,
+}
+
+impl Moves {
+    /// Those of this node. No file is read.
+    #[must_use]
+    pub fn of(config: &Config) -> Moves {
+        let path = config.state_dir.join(format!("{}.moved", config.cluster.machine));
+        Moves { path }
+    }
+
+    /// The notice that the node has not followed.
+    #[must_use]
+    pub fn next(&self) -> Option<MoveNotice> {
+        self.read(NEXT).ok()?
+    }
+
+    /// The notice that has brought the node to `store`.
+    #[must_use]
+    pub fn that_led_to(&self, store: &Store) -> Option<MoveNotice> {
+        let (_, notice) = self.read::<Current>(CURRENT).ok()??;
+        (self.store(&notice).ok()?.id() == store.id()).then_some(notice)
+    }
+
+    /// The notice that takes the place of the store that is `written` in the settings.
+    ///
+    /// # Errors
+    /// Its file is damaged.
+    pub fn in_force(&self, written: &Store) -> Result<Option<MoveNotice>, ConfigError> {
+        let current = self.read::<Current>(CURRENT).map_err(|error| self.damaged(&error))?;
+        Ok(current.and_then(|(replaced, notice)| (replaced == written.id()).then_some(notice)))
+    }
+
+    /// The store of `notice`, with the files that [`Moves::announce`] has written.
+    ///
+    /// # Errors
+    /// It has no URL.
+    pub fn store(&self, notice: &MoveNotice) -> Result<Store, ConfigError> {
+        let store = Store::try_from(notice.url.clone()).map_err(|what| self.damaged(&what))?;
+        let directory = self.files_of(notice);
+        Ok(store.with_files(|file| directory.join(file.file_name().unwrap_or_default())))
+    }
+
+    /// Keeps `notice`, which was checked, as the next one.
+    ///
+    /// # Errors
+    /// A file cannot be written.
+    pub fn announce(&self, notice: &MoveNotice) -> io::Result<()> {
+        if self.next().as_ref() == Some(notice) {
+            return Ok(());
+        }
+        let directory = self.files_of(notice);
+        DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
+        for (name, text) in &notice.files {
+            replace(&directory, name, text.as_bytes())?;
+        }
+        self.write(NEXT, notice)?;
+        let current = self.read::<Current>(CURRENT).ok().flatten();
+        let needed = [Some(directory), current.map(|(_, notice)| self.files_of(&notice))];
+        for entry in fs::read_dir(&self.path)? {
+            let path = entry?.path();
+            if path.is_dir() && !needed.contains(&Some(path.clone())) {
+                fs::remove_dir_all(path)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The node leaves the store `from` for that of `notice`, which was the next one.
+    ///
+    /// # Errors
+    /// A file cannot be written.
+    pub fn follow(&self, from: &Store, notice: &MoveNotice) -> io::Result<()> {
+        let before = self.read::<Current>(CURRENT).ok().flatten();
+        let before = before.filter(|(_, before)| self.store(before).is_ok_and(|store| store == *from));
+        self.write(CURRENT, &(before.map_or(from.id(), |(written, _)| written), notice))?;
+        fs::remove_file(self.path.join(NEXT))
+    }
+
+    fn files_of(&self, notice: &MoveNotice) -> PathBuf {
+        let files = postcard::to_stdvec(&notice.files).expect("a vector takes every byte");
+        self.path.join(&blake3::hash(&files).to_hex()[..16])
+    }
+
+    fn damaged(&self, what: &impl ToString) -> ConfigError {
+        ConfigError::Unusable {
+            file: self.path.join(CURRENT),
+            what: what.to_string(),
+            fix: "remove this file, and set `store` in cluster.toml to the store that `quorate status` shows on another host",
+        }
+    }
+
+    /// Users other than root and the service's see no file.
+    fn read<T: DeserializeOwned>(&self, name: &str) -> io::Result<Option<T>> {
+        use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
+        let (file, mut bytes) = match File::open(self.path.join(name)) {
+            Err(error) if [NotFound, NotADirectory, PermissionDenied].contains(&error.kind()) => return Ok(None),
+            file => (file?, Vec::new()),
+        };
+        file.take(2 * BYTES_MAX as u64).read_to_end(&mut bytes)?;
+        let value = bytes
+            .strip_prefix(&[FORMAT])
+            .and_then(|rest| postcard::from_bytes(rest).ok());
+        let damaged = || io::Error::other("it is damaged, or from a later version");
+        value.map(Some).ok_or_else(damaged)
+    }
+
+    fn write(&self, name: &str, value: &impl Serialize) -> io::Result<()> {
+        let bytes = postcard::to_extend(value, vec![FORMAT]).map_err(io::Error::other)?;
+        replace(&self.path, name, &bytes)?;
+        File::open(self.path.parent().unwrap_or(&self.path))?.sync_all()
+    }
+}
+
+/// After a power cut, the file has its old or its new contents.
+fn replace(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let new = directory.join(format!(".{name}"));
+    let mut options = File::options();
+    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    fs::rename(new, directory.join(name))?;
+    File::open(directory)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_protocol::log::{Index, Term};
+
+    use super::*;
+
+    fn store(url: &str) -> Store {
+        Store::try_from(url.to_owned()).unwrap()
+    }
+
+    fn go(moves: &Moves, from: &Store, host: &str) -> Store {
+        let notice = MoveNotice {
+            after: Index(5),
+            term: Term(1),
+            url: format!("postgresql://{host}/q?sslrootcert=store-1.pem"),
+            files: vec![("store-1.pem".into(), host.into())],
+            signature: None,
+        };
+        moves.announce(&notice).unwrap();
+        assert_eq!(moves.next().as_ref(), Some(&notice));
+        moves.follow(from, &notice).unwrap();
+        assert_eq!(moves.next(), None);
+        moves.store(&notice).unwrap()
+    }
+
+    #[test]
+    fn a_move_is_in_force_until_the_settings_name_another_store() {
+        let directory = tempfile::tempdir().unwrap();
+        let moves = Moves {
+            path: directory.path().join("door.moved"),
+        };
+        let written = store("postgresql://a/q?sslrootcert=/etc/ca.crt");
+        let in_force = |written: &Store| moves.in_force(written).unwrap().map(|it| moves.store(&it).unwrap());
+        assert_eq!(in_force(&written), None);
+        let second = go(&moves, &written, "b");
+        let third = go(&moves, &second, "c");
+        assert_eq!(in_force(&written).as_ref(), Some(&third));
+        let in_service = store("postgresql://a/q?sslrootcert=/run/credentials/secrets_ca.crt");
+        assert_eq!(in_force(&in_service).as_ref(), Some(&third));
+        let with_contents = third
+            .clone()
+            .with_files(|file| fs::read_to_string(file).unwrap().into());
+        assert_eq!(with_contents.url(), "postgresql://c/q?sslrootcert=c");
+
+        let edited = store("postgresql://c/q?sslrootcert=secrets/store-1.pem");
+        assert_eq!(in_force(&edited), None);
+        assert!(moves.that_led_to(&edited).is_some() && moves.that_led_to(&written).is_none());
+        let fourth = go(&moves, &edited, "d");
+        assert_eq!((in_force(&edited), in_force(&written)), (Some(fourth), None));
+        assert_eq!(fs::read_dir(&moves.path).unwrap().count(), 3, "the files of b are gone");
+
+        fs::write(moves.path.join(CURRENT), [FORMAT, 1]).unwrap();
+        assert!(moves.in_force(&edited).unwrap_err().to_string().contains("damaged"));
+    }
+}

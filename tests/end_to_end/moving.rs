@@ -1,0 +1,146 @@
+//! `quorate db move` under a running guest.
+
+use std::process::{Child, Stdio};
+
+use harness::lab::{Lab, Setup, StoreKind};
+use harness::postgres::{Options, Postgres};
+use quorate::demo::client::{Conversation, Pace};
+use quorate::demo::topology::{PEERS, node, spawn};
+use quorate::store::etcd::status::spare;
+
+/// `quorate store` on a host; killed when dropped.
+struct Member(Child);
+
+impl Member {
+    fn start(lab: &Lab, index: usize) -> Member {
+        let mut command = lab.quorate(index, &["store", "--parent", &std::process::id().to_string()]);
+        Member(spawn(&node(index), command.stderr(Stdio::null())).unwrap())
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+fn wait_until_in(lab: &Lab, store: &str, conversation: &Conversation) {
+    let is_there = |index| lab.cluster.status(index).is_some_and(|it| it.store.starts_with(store));
+    lab.wait(store, || lab.cluster.running().into_iter().all(is_there));
+    lab.wait_answering();
+    lab.goes_on(conversation);
+}
+
+fn wait_for_checkpoint(lab: &Lab) {
+    let now = lab.cluster.status(0).unwrap().committed;
+    let newest = || Some(lab.cluster.status(0)?.checkpoint?.index);
+    lab.wait("a checkpoint", || newest() > Some(now));
+}
+
+fn restart(lab: &mut Lab, index: usize) {
+    lab.cluster.kill(index);
+    lab.cluster.start_node(index).unwrap();
+}
+
+#[test]
+fn one_connection_lives_in_every_kind_of_store() {
+    let Some(mut lab) = Lab::start(&Setup {
+        cluster_extra: "[checkpoint]\nevery_s = 1\n",
+        ..Setup::floating(StoreKind::Sqlite)
+    }) else {
+        return;
+    };
+    let options = Options {
+        listen: vec!["10.9.0.254".into()],
+        prefix: ["ip", "netns", "exec", PEERS].map(String::from).to_vec(),
+        tls: Some("IP:10.9.0.254".into()),
+        ..Options::default()
+    };
+    let Some(postgres) = Postgres::start_or_skip(options) else {
+        return;
+    };
+    let (sqlite, url) = (lab.cluster.store_url(), postgres.tls_url("10.9.0.254"));
+    let conversation = Conversation::start(lab.guest(7), 256, Pace::WhenBack).unwrap();
+    wait_for_checkpoint(&lab);
+
+    // A node that is away learns of it from the others, with the certificates.
+    lab.cluster.kill(2);
+    let said = lab.prints(1, &["db", "move", &url]);
+    assert!(
+        said.contains("has moved to postgresql://") && said.contains("not serving yet: node2"),
+        "{said}"
+    );
+    assert!(lab.prints(0, &["db", "move", &url]).contains("is already in"));
+    lab.cluster.start_node(2).unwrap();
+    wait_until_in(&lab, "postgresql:", &conversation);
+    restart(&mut lab, 0);
+    wait_until_in(&lab, "postgresql:", &conversation);
+    lab.fails(0, &["invite", "node1"], 78, "quorate db move --finish");
+    lab.prints(2, &["log", "verify"]);
+
+    let members = std::thread::scope(|scope| {
+        let moved = scope.spawn(|| lab.prints(0, &["db", "move", "built-in"]));
+        lab.wait("the key", || lab.cluster.node_directory(0).join("test.found").exists());
+        let mut members = vec![Member::start(&lab, 0)];
+        assert!(moved.join().unwrap().contains("on this host alone"));
+        for index in 0..3 {
+            lab.prints(index, &["db", "move", "--finish"]);
+            members.extend((index > 0).then(|| Member::start(&lab, index)));
+        }
+        members
+    });
+    drop(postgres);
+    wait_until_in(&lab, "etcd:", &conversation);
+    lab.wait("all members", || {
+        lab.cluster.status(0).is_some_and(|it| spare(&it.store_members) == 1)
+    });
+    // Its settings are enough now.
+    lab.cluster.kill(1);
+    for directory in ["test.moved", "test.copy"] {
+        std::fs::remove_dir_all(lab.cluster.node_directory(1).join(directory)).unwrap();
+    }
+    lab.cluster.start_node(1).unwrap();
+    wait_until_in(&lab, "etcd:", &conversation);
+    wait_for_checkpoint(&lab);
+
+    lab.prints(2, &["db", "move", &sqlite]);
+    drop(members);
+    wait_until_in(&lab, "sqlite:", &conversation);
+    wait_for_checkpoint(&lab);
+    (0..3).for_each(|index| restart(&mut lab, index));
+    wait_until_in(&lab, "sqlite:", &conversation);
+    let transcript = conversation.finish();
+    assert_eq!((transcript.bytes_lost(), &transcript.broken), (0, &None));
+    lab.assert_digests_equal();
+    lab.prints(1, &["log", "verify"]);
+}
+
+#[test]
+fn the_machine_stays_unless_every_node_can_use_the_new_store() {
+    let Some(lab) = Lab::start(&Setup::floating(StoreKind::Sqlite)) else {
+        return;
+    };
+    let options = Options {
+        listen: vec!["127.0.0.1".into()],
+        prefix: ["ip", "netns", "exec", &node(0)].map(String::from).to_vec(),
+        ..Options::default()
+    };
+    let Some(postgres) = Postgres::start_or_skip(options) else {
+        return;
+    };
+    let (conversation, term) = (lab.converse(), lab.cluster.status(0).unwrap().term);
+    let url = postgres.tcp_url("127.0.0.1") + "?sslmode=disable";
+    lab.fails(
+        0,
+        &["db", "move", &url, "--timeout", "5"],
+        75,
+        "node node2: the database is not available",
+    );
+    let same = lab.cluster.store_url().replace("/log.sqlite", "/node0/../log.sqlite");
+    lab.fails(0, &["db", "move", &same], 78, "already has this machine");
+    lab.fails(0, &["db", "move", "mysql://db/quorate"], 64, "built-in");
+    lab.fails(0, &["db", "move", &format!("{url}&sslrootcert=/none")], 75, "/none");
+    wait_until_in(&lab, "sqlite:", &conversation);
+    assert_eq!(lab.cluster.status(0).unwrap().term, term, "the guest was never paused");
+}

@@ -27,6 +27,7 @@ const NEEDS: &str = "the benchmarks need root, etcd, PostgreSQL and Patroni";
 pub fn measure(figures: &mut Figures) {
     figures.add("rounds_built_in", FAULTS as f64);
     apart(|| gaps(figures));
+    apart(|| moves(figures));
     let installed = apart(|| hosts::Lab::start_bare().expect(NEEDS).installed_after);
     figures.add("built_in_installed_s", installed.as_secs_f64());
 }
@@ -74,6 +75,22 @@ fn gaps(figures: &mut Figures) {
         println!("  {name}: {gaps:.0?}");
         figures.add_gaps(&format!("built_in_gap_{name}"), &gaps);
     }
+    lab.assert_digests_equal();
+}
+
+fn moves(figures: &mut Figures) {
+    let mut lab = Lab::start(&Setup::floating(StoreKind::Postgres)).expect(NEEDS);
+    let first = lab.cluster.store_url();
+    lab.sql("CREATE DATABASE second");
+    let urls = [first.replace("/postgres?", "/second?"), first];
+    let round = |round: usize| {
+        gap(&mut lab, |lab| {
+            drop(lab.prints(round % 3, &["db", "move", &urls[round % 2]]))
+        })
+    };
+    let gaps: Vec<Duration> = (0..FAULTS).map(round).collect();
+    println!("  moved: {gaps:.0?}");
+    figures.add_gaps("move_gap", &gaps);
     lab.assert_digests_equal();
 }
 

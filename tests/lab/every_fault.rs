@@ -8,7 +8,7 @@ use harness::lab::guests::{debian, directory_client, python};
 use harness::network::{FLOATING, HOSTS, Layout, set_silent};
 use quorate::demo::client::connect;
 use quorate::demo::debian::Boot;
-use quorate::demo::transactions::Client;
+use quorate::demo::transactions::{Client, Transcript};
 use quorate::store::etcd::status::MemberState;
 
 const BOOTS_WITHIN: Duration = Duration::from_secs(900);
@@ -79,21 +79,21 @@ impl Site {
     /// The client goes on after `strike`, and all hosts serve again after `mend`.
     fn survives(&mut self, what: &str, strike: impl FnOnce(&mut Site), mend: impl FnOnce(&mut Site)) {
         let begun = Instant::now();
-        eprintln!("{what}");
         strike(self);
         goes_on(&self.client);
-        let took = begun.elapsed();
+        let (struck, mended) = (self.longest_wait(begun), Instant::now());
         mend(self);
         self.lab.settle();
         goes_on(&self.client);
-        let said = quorate::demo::transactions::Transcript {
-            said: self.client.said(),
-            errors: String::new(),
-        };
         eprintln!(
-            "  {TRANSACTIONS} transactions in {took:.1?}, longest wait {:.1?}",
-            said.longest_gap(Some(begun))
+            "{what}: the client waited {struck:.1?}, and {:.1?} afterwards",
+            self.longest_wait(mended)
         );
+    }
+
+    fn longest_wait(&self, since: Instant) -> Duration {
+        let (said, errors) = (self.client.said(), String::new());
+        Transcript { said, errors }.longest_gap(Some(since))
     }
 }
 
@@ -120,14 +120,17 @@ fn one_ldap_connection_lives_and_every_acknowledged_write_is_found() {
     let host = HOSTS[site.leader()];
     site.survives("etcd's leader is alone", silent(host, true), silent(host, false));
     let at = site.leader();
-    site.survives(
-        "the leader's disk is full",
-        |site| site.disks[at].fill(true),
-        |site| site.disks[at].fill(false),
-    );
+    let fill = |site: &mut Site| {
+        site.disks[at].fill(true);
+        let members = |lab: &Lab| lab.status(HOSTS[(at + 1) % 3]).map(|status| status.store_members);
+        site.lab.wait("its etcd to fail", |lab| {
+            members(lab).is_some_and(|it| !it[at].state.is_up())
+        });
+    };
+    site.survives("the leader's disk is full", fill, |site| site.disks[at].fill(false));
     let at = site.leader();
     let slow = |Site { client, disks, .. }: &mut Site| disks[at].slow_during(|| (0..3).for_each(|_| goes_on(client)));
-    site.survives("the leader's disk is slow, for 300 transactions more", slow, |_| ());
+    site.survives("the leader's disk is slow", slow, |_| ());
     let empty = |site: &mut Site| {
         site.disks[1].replace();
         site.lab.power_on("b");
@@ -144,7 +147,5 @@ fn one_ldap_connection_lives_and_every_acknowledged_write_is_found() {
     let (transactions, acknowledged, found) = transcript.counts();
     eprintln!("{transactions} transactions, {found:?} of {acknowledged} writes found");
     assert_eq!((transcript.broken(), found), (None, Some(acknowledged)));
-    HOSTS
-        .iter()
-        .for_each(|host| drop(site.lab.on(host, "quorate log verify")));
+    site.lab.on("b", "quorate log verify");
 }

@@ -96,7 +96,7 @@ pub(super) fn run(arguments: &MoveArgs, file: &Path, config: &Config) -> Result<
     })?;
     match arguments.json {
         true => print_json(&moved),
-        false => print(show(&moved, config, arguments).as_bytes()),
+        false => print(show(&moved, file, config, arguments).as_bytes()),
     }
 }
 
@@ -137,6 +137,7 @@ impl<'a> Present<'a> {
         let notice = self.notice(&target).await?;
         let store = match target.store {
             Store::Etcd(_) => self.start_member(file, &notice).await?,
+            Store::Sqlite(path) => target::create_file(&path, config).map(|()| Store::Sqlite(path))?,
             store => store,
         };
         let log = super::recover::create(&store.url(), machine, self.arguments.time_limit).await;
@@ -243,9 +244,10 @@ async fn absent(config: &Config, store: &Store, expected: &[String], time_limit:
     }
 }
 
-fn show(Moved { store, entry, absent }: &Moved, config: &Config, arguments: &MoveArgs) -> String {
+fn show(Moved { store, entry, absent }: &Moved, file: &Path, config: &Config, arguments: &MoveArgs) -> String {
     let Some(entry) = entry else {
-        return format!("the machine is already in {store}\n");
+        let next = unfinished(file).map_or(String::new(), |it| format!("now {}\n", it.remedy));
+        return format!("the machine is already in {store}\n{next}");
     };
     let mut text = format!("the machine has moved to {store}, after entry {entry}\n");
     if !absent.is_empty() {

@@ -66,6 +66,10 @@ export class Cluster {
       ["Commit", commitUs ? `${(commitUs / 1000).toFixed(1)} ms` : "–"],
       ["Checkpoint", checkpoint ? `entry ${number(checkpoint.index)}` : "none yet"],
     ];
+    for (const { member, state, fault } of status.store_members ?? []) {
+      const works = /^(leader|follower)$/.test(state) && !fault;
+      facts.push([`Store on ${member}`, fault ?? state.replace("-", " "), works ? "" : "bad"]);
+    }
     update(byId("facts"), rows(facts));
     const before = this.#before ?? { nodes, sequencer };
     nodes.forEach(({ node, state }, at) => state !== before.nodes[at]?.state && addEvent(`${node}: ${words(state)}`, tone(state)));

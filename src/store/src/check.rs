@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_protocol::log::signing::PublicKeys;
-use quorate_protocol::log::{Chain, CodecError, Entry, Index, LogError, Row, SignatureError, Term};
+use quorate_protocol::log::{Chain, CodecError, Entry, Index, Log, LogError, Row, SignatureError, Term};
 use serde::Serialize;
 
 use crate::{AnyLog, Missing, Store};
@@ -91,7 +91,9 @@ async fn walk(
 ) -> Result<Option<Damage>, LogError> {
     let mut previous: Option<Entry> = None;
     let mut genesis = Chain::default();
-    loop {
+    // A running machine may append faster than one read takes.
+    let end = log.head().await.map_or(Index(u64::MAX), |head| head.index);
+    while previous.as_ref().is_none_or(|previous| previous.index <= end) {
         let from = previous.as_ref().map_or(Index(0), |entry| entry.index.next());
         let rows = match log.read_range(from, PAGE).await {
             Err(LogError::Damaged { index, what }) => return Ok(Some(Damage { index, what })),
@@ -134,6 +136,7 @@ async fn walk(
         }
         progress(report);
     }
+    Ok(None)
 }
 
 /// Checks who appended `entry`, and took in its inputs. False: it names a node that is not in the settings any more, so nobody can

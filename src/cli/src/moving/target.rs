@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::net::SocketAddr;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use quorate_guest::config::{Config, Moves, Store};
@@ -115,6 +116,22 @@ impl Target {
             files: self.files.clone(),
             signature: None,
         }
+    }
+}
+
+/// Creates an SQLite file for the node's user, unless it is there.
+pub(super) fn create_file(path: &Path, config: &Config) -> Result<(), Failure> {
+    let create = || {
+        let owner = config.state_dir.metadata()?;
+        let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+        fchown(file, Some(owner.uid()), Some(owner.gid()))
+    };
+    match create() {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => {
+            let fix = format!("name a file in {}", config.state_dir.display());
+            Err(Failure::io(&error, format!("{}: {error}", path.display()), fix))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -103,6 +103,7 @@ fn overview(status: &Status) -> serde_json::Value {
         "has_crashed": status.crash.is_some() || status.stopped.is_some(),
         "append_p50_us": status.append_p50_us,
         "store_available": status.store_available,
+        "store_members": status.store_members,
         "checkpoint": status.checkpoint,
         "nodes": status.nodes,
         "peers": status.peers,

@@ -12,6 +12,7 @@ mod format;
 mod identity;
 mod inspect;
 mod partitions;
+mod writer;
 
 pub use contents::{Contents, OnDisk};
 pub use fat::{VOLUME_BYTES_MAX, volume};
@@ -19,3 +20,4 @@ pub use format::{Format, ImageError, open};
 pub use identity::{Hashes, PIECE_BYTES, hash};
 pub use inspect::{Inspection, Loader, Part, inspect};
 pub use partitions::{Partition, Table};
+pub use writer::Qcow2Writer;

@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use diskimage::{Contents, Format, ImageError, OnDisk, hash, open};
+use diskimage::{Contents, Format, ImageError, OnDisk, Qcow2Writer, hash, open};
 use tempfile::TempDir;
 
 /// Not whole clusters.
@@ -205,4 +205,33 @@ fn one_file_of_several_is_not_the_disk() {
     tool(folder.path(), &line.split(' ').collect::<Vec<_>>());
     let first = disk(folder.path(), &["split-s001.vmdk"]);
     assert!(matches!(first, Err(ImageError::Unsupported(_))));
+}
+
+#[test]
+fn qemu_finds_no_fault_in_the_images_that_we_write() {
+    use std::os::unix::fs::FileExt;
+    let Some(folder) = folder() else { return };
+    let cluster = Qcow2Writer::CLUSTER_BYTES as u64;
+    // Empty; a short last cluster; several L2 tables; more clusters than one refcount block counts, which are holes here.
+    let many = Vec::from_iter((0..32_770).map(|number| number * cluster));
+    for (bytes, offsets) in [
+        (1 << 20, vec![]),
+        (3 * cluster + 512, vec![0, 3 * cluster]),
+        (5 << 30, vec![cluster, 1 << 29, (1 << 29) + cluster, 4 << 30]),
+        (3 << 30, many),
+    ] {
+        let [raw, image] =
+            ["ours.raw", "ours.qcow2"].map(|name| std::fs::File::create(folder.path().join(name)).unwrap());
+        raw.set_len(bytes).unwrap();
+        let mut writer = Qcow2Writer::new(&image, bytes);
+        for (number, offset) in offsets.into_iter().enumerate() {
+            let data = vec![number as u8 + u8::from(number == 0); if number % 8192 < 4 { 512 } else { 0 }];
+            raw.write_all_at(&data, offset).unwrap();
+            writer.put(offset, if data.is_empty() { &[0] } else { &data }).unwrap();
+        }
+        writer.finish().unwrap();
+        tool(folder.path(), &["qemu-img", "check", "ours.qcow2"]);
+        tool(folder.path(), &["qemu-img", "compare", "ours.raw", "ours.qcow2"]);
+        assert_eq!(disk(folder.path(), &["ours.qcow2"]).unwrap().bytes(), bytes);
+    }
 }

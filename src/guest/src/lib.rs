@@ -3,6 +3,7 @@
 // The bans of clippy.toml hold for `state` only.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
+pub mod backup;
 pub mod checkpoint;
 pub mod config;
 pub mod convert;

@@ -1,5 +1,7 @@
 //! A real guest on a real file system, with a store in memory: restarts, damage, and what a power cut may leave.
 
+mod backups;
+
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;

@@ -56,7 +56,7 @@ impl Standing {
         Some(match self {
             Standing::Whole | Standing::GivenUp => return None,
             Standing::Recovering => {
-                "`quorate db recover` is writing the log, was interrupted, or has moved the machine to another `store`"
+                "`quorate db recover` or `db move` is under way, was interrupted, or has moved the machine to another `store`"
                     .to_owned()
             }
             Standing::Older(last) => {
@@ -233,6 +233,13 @@ pub async fn mend(
         end = entry.index;
     }
     Ok(end)
+}
+
+/// Takes the lease, whoever has it, for an `incarnation` that no process has. False: somebody else was faster.
+pub(crate) async fn take_lease(log: &impl Log, holder: NodeId, incarnation: u64) -> Result<bool, LogError> {
+    let (mut seen, _) = log.watch().await?;
+    seen.renewal = Lease::ANY_RENEWAL;
+    Ok(log.take(seen, holder, incarnation, Duration::ZERO).await?.is_some())
 }
 
 /// Gives up all that nodes have run beyond `log`; one of them has `reached` this.

@@ -5,7 +5,6 @@
 
 use std::borrow::Cow;
 use std::io;
-use std::time::Duration;
 
 use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
 use quorate_protocol::log::{Entry, Lease, Log, LogError, NodeId, Payload};
@@ -13,7 +12,7 @@ use quorate_protocol::replica::cluster_state::ClusterState;
 use quorate_store::checkpoints::unpack;
 use quorate_store::{AGREED, Header, Place, Restore, STORING, Store, WHOLE};
 
-use super::{accept_loss, following, mend};
+use super::{accept_loss, following, mend, take_lease};
 use crate::checkpoint::{SORTED_CONTENTS, Upload};
 use crate::copy::{Directory, Kept, Reached, journal};
 use crate::state::Guest;
@@ -179,10 +178,8 @@ impl Writer<'_> {
 
     /// As this `incarnation`, which no process has.
     async fn take_lease(&self, log: &impl Log, incarnation: u64) -> Result<(), RestoreError> {
-        let (mut seen, _) = log.watch().await?;
-        seen.renewal = Lease::ANY_RENEWAL;
-        let taken = log.take(seen, self.me, incarnation, Duration::ZERO).await?;
-        taken.map(drop).ok_or(RestoreError::Contended)
+        let is_taken = take_lease(log, self.me, incarnation).await?;
+        is_taken.then_some(()).ok_or(RestoreError::Contended)
     }
 
     async fn write_checkpoint(

@@ -2,8 +2,10 @@
 
 use std::fmt::Write as _;
 use std::fs::File;
+use std::io;
 use std::os::unix::fs::FileExt;
 
+use diskimage::Qcow2Writer;
 use machine::disk::Overlay;
 
 use super::ReplayError;
@@ -89,24 +91,46 @@ pub fn hexdump(address: u64, bytes: &[u8]) -> String {
 ///
 /// # Errors
 /// Those of the file.
-pub fn copy_disk(disk: &Overlay, file: &File, mut progress: impl FnMut(u64)) -> Result<(), ReplayError> {
-    let failed = || ReplayError::io("the disk's copy");
-    file.set_len(disk.bytes()).map_err(failed())?;
-    let mut chunk = vec![0; CHUNK_BYTES];
-    let mut offset = 0;
+pub fn copy_disk(disk: &Overlay, file: &File, progress: impl FnMut(u64)) -> Result<(), ReplayError> {
+    let put = |offset, piece: &[u8]| file.write_all_at(piece, offset);
+    let copied = file
+        .set_len(disk.bytes())
+        .and_then(|()| each_filled(disk, HOLE_BYTES, put, progress));
+    copied.map_err(ReplayError::io("the disk's copy"))
+}
+
+/// The same as a qcow2 image.
+///
+/// # Errors
+/// Those of the file.
+pub fn copy_disk_as_qcow2(disk: &Overlay, file: &File, progress: impl FnMut(u64)) -> Result<(), ReplayError> {
+    let mut writer = Qcow2Writer::new(file, disk.bytes());
+    let put = |offset, piece: &[u8]| writer.put(offset, piece);
+    let copied = each_filled(disk, Qcow2Writer::CLUSTER_BYTES, put, progress).and_then(|()| writer.finish());
+    copied.map_err(ReplayError::io("the disk's copy"))
+}
+
+/// Gives `put` each piece of `disk` that is not all zero, with its offset.
+fn each_filled(
+    disk: &Overlay,
+    piece_bytes: usize,
+    mut put: impl FnMut(u64, &[u8]) -> io::Result<()>,
+    mut progress: impl FnMut(u64),
+) -> io::Result<()> {
+    let (mut chunk, zeroes, mut offset) = (vec![0; CHUNK_BYTES], vec![0; piece_bytes], 0);
     while offset < disk.bytes() {
         let length = usize::try_from(disk.bytes() - offset).map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES));
         disk.read(offset, &mut chunk[..length])
             .expect("what is left of the disk is on the disk");
-        for (block, at) in chunk[..length].chunks(HOLE_BYTES).zip((offset..).step_by(HOLE_BYTES)) {
-            if block.iter().any(|byte| *byte != 0) {
-                file.write_all_at(block, at).map_err(failed())?;
+        for (piece, at) in chunk[..length].chunks(piece_bytes).zip((offset..).step_by(piece_bytes)) {
+            if *piece != zeroes[..piece.len()] {
+                put(at, piece)?;
             }
         }
         offset += length as u64;
         progress(offset);
     }
-    file.sync_all().map_err(failed())
+    Ok(())
 }
 
 #[cfg(test)]

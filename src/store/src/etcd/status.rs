@@ -176,7 +176,9 @@ pub fn findings(members: &[MemberStatus], machine: &str) -> Vec<Finding> {
             _ if state == MemberState::NotJoined => (
                 state.to_string(),
                 Verdict::Look,
-                format!("run `quorate join` on {name}"),
+                format!(
+                    "start {name}; if it is new, run `quorate join` there, or `quorate db move --finish` after a move"
+                ),
             ),
             (Some(fault), _) if state == MemberState::Unreachable => (
                 format!("{state}: {fault}"),

@@ -6,6 +6,8 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use super::{MemberError, Settings, io_error};
+use crate::etcd::tls::Identity;
+use crate::etcd::url::Url;
 
 /// With less free space, etcd's failures say nothing about its data.
 const ROOM_BYTES_MIN: u64 = 256 << 20;
@@ -24,6 +26,24 @@ pub fn archive_file(state_dir: &Path, machine: &str) -> PathBuf {
 #[must_use]
 pub fn found_file(state_dir: &Path, machine: &str) -> PathBuf {
     state_dir.join(format!("{machine}.found"))
+}
+
+/// The directory of a member that has served another store than `present`, or any store if there is none now.
+#[must_use]
+pub fn left_over(state_dir: &Path, machine: &str, present: Option<&Url>) -> Option<PathBuf> {
+    let path = directory(state_dir, machine);
+    let is_of_another = |url: &Url| {
+        let both = read(&path).zip(Identity::new(&url.key_file, None).ok());
+        both.is_some_and(|((fingerprint, _), identity)| fingerprint != identity.fingerprint())
+    };
+    (path.exists() && present.is_none_or(is_of_another)).then_some(path)
+}
+
+/// The fingerprint of the store, and the generation.
+fn read(directory: &Path) -> Option<(String, u64)> {
+    let text = fs::read_to_string(directory.join("member")).ok()?;
+    let (fingerprint, generation) = text.trim().split_once(' ')?;
+    Some((fingerprint.to_owned(), generation.parse().ok()?))
 }
 
 pub(super) struct Directory {
@@ -50,7 +70,7 @@ impl Directory {
             fingerprint,
             _lock: lock,
         };
-        match directory.read() {
+        match read(&directory.path) {
             None => directory.set_generation(0)?,
             Some((fingerprint, _)) if fingerprint == directory.fingerprint => {}
             Some(_) => {
@@ -67,15 +87,9 @@ impl Directory {
         &self.path
     }
 
-    fn read(&self) -> Option<(String, u64)> {
-        let text = fs::read_to_string(self.path.join("member")).ok()?;
-        let (fingerprint, generation) = text.trim().split_once(' ')?;
-        Some((fingerprint.to_owned(), generation.parse().ok()?))
-    }
-
     /// Of etcd's data; `None`: there is none that etcd can start from.
     pub(super) fn generation(&self) -> Option<u64> {
-        let generation = self.read().map(|(_, generation)| generation);
+        let generation = read(&self.path).map(|(_, generation)| generation);
         generation.filter(|generation| *generation > 0 && self.path.join("etcd/member/wal").is_dir())
     }
 

@@ -38,7 +38,7 @@ use crate::etcd::url::Url;
 use directory::Directory;
 use process::{Begin, Process};
 
-pub use directory::{archive_file, found_file};
+pub use directory::{archive_file, found_file, left_over};
 pub use process::program;
 
 /// How long a request to the other members is tried.

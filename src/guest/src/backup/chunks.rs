@@ -1,0 +1,201 @@
+//! The chunks of a directory of backups.
+//!
+//! A chunk is zstd of: a byte with the number of its blocks; for each, a byte with its position in the chunk, and its BLAKE3, which is
+//! all zero for a block of zeroes; then the contents of the other blocks. Its name is the BLAKE3 of that list, so whether a chunk is
+//! there is known without reading any contents.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
+
+use super::{BackupError, at, create_private, damaged};
+use crate::checkpoint::ZSTD_LEVEL;
+
+pub(super) const CHUNK_BLOCKS: u8 = 64;
+pub(super) const CHUNK_BYTES: u64 = CHUNK_BLOCKS as u64 * BLOCK_BYTES as u64;
+const LISTED_BYTES: usize = 33;
+const UNPACKED_BYTES_MAX: usize = 1 + CHUNK_BLOCKS as usize * (LISTED_BYTES + BLOCK_BYTES);
+/// So many new chunks wait for the disk together. An interruption loses no more.
+const INCOMING_MAX: usize = 1024;
+
+pub(super) type Hash = [u8; 32];
+
+/// Blocks by their positions, ascending, and the contents of those that are not zero.
+#[derive(Debug, Default)]
+pub(super) struct Chunk {
+    pub blocks: Vec<(u8, Hash)>,
+    pub contents: Vec<u8>,
+}
+
+impl Chunk {
+    /// A piece of a file, without its blocks of zeroes.
+    pub(super) fn of_bytes(bytes: &[u8]) -> Chunk {
+        let mut chunk = Chunk::default();
+        for (position, some) in (0..).zip(bytes.chunks(BLOCK_BYTES)) {
+            let mut block = [0; BLOCK_BYTES];
+            block[..some.len()].copy_from_slice(some);
+            if block != [0; BLOCK_BYTES] {
+                chunk.blocks.push((position, *blake3::hash(&block).as_bytes()));
+                chunk.contents.extend_from_slice(&block);
+            }
+        }
+        chunk
+    }
+
+    fn list(&self) -> Vec<u8> {
+        let count = u8::try_from(self.blocks.len()).expect("a chunk has at most 64 blocks");
+        let listed = self
+            .blocks
+            .iter()
+            .flat_map(|(position, hash)| [*position].into_iter().chain(*hash));
+        [count].into_iter().chain(listed).collect()
+    }
+
+    pub(super) fn id(&self) -> Hash {
+        *blake3::hash(&self.list()).as_bytes()
+    }
+
+    /// The blocks that are not zero, with their positions and hashes.
+    pub(super) fn filled(&self) -> impl Iterator<Item = (u8, Hash, &[u8])> {
+        let filled = self.blocks.iter().filter(|(_, hash)| *hash != ZERO_BLOCK);
+        let both = filled.zip(self.contents.chunks(BLOCK_BYTES));
+        both.map(|((position, hash), bytes)| (*position, *hash, bytes))
+    }
+
+    fn parse(bytes: &[u8], id: &Hash) -> Option<Chunk> {
+        let (count, rest) = bytes.split_first()?;
+        let (list, contents) = rest.split_at_checked(usize::from(*count) * LISTED_BYTES)?;
+        let listed = |[position, hash @ ..]: &[u8; LISTED_BYTES]| (*position, *hash);
+        let chunk = Chunk {
+            blocks: list.as_chunks().0.iter().map(listed).collect(),
+            contents: contents.to_vec(),
+        };
+        let filled = chunk.blocks.iter().filter(|(_, hash)| *hash != ZERO_BLOCK).count();
+        let is_sound = chunk.id() == *id
+            && contents.len() == filled * BLOCK_BYTES
+            && chunk.filled().all(|(_, hash, bytes)| blake3::hash(bytes) == hash);
+        is_sound.then_some(chunk)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Chunks {
+    stored: PathBuf,
+    incoming: PathBuf,
+    waiting: RefCell<BTreeSet<Hash>>,
+    /// What this process has written.
+    pub added_bytes: Cell<u64>,
+}
+
+impl Chunks {
+    pub(super) fn below(directory: &Path) -> Chunks {
+        Chunks {
+            stored: directory.join("chunks"),
+            incoming: directory.join("incoming"),
+            waiting: RefCell::default(),
+            added_bytes: Cell::new(0),
+        }
+    }
+
+    fn file(&self, id: &Hash) -> PathBuf {
+        let name = hex::encode(id);
+        self.stored.join(&name[..2]).join(name)
+    }
+
+    pub(super) fn has(&self, id: &Hash) -> bool {
+        self.waiting.borrow().contains(id) || self.file(id).exists()
+    }
+
+    /// Removes what an interrupted process has left.
+    pub(super) fn begin(&self) -> Result<(), BackupError> {
+        match fs::remove_dir_all(&self.incoming) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(at(&self.incoming)(error)),
+            _ => create_private(&self.incoming),
+        }
+    }
+
+    /// Writes `chunk` unless it is there. It can be read after [`Chunks::settle`].
+    pub(super) fn put(&self, chunk: &Chunk) -> Result<Hash, BackupError> {
+        let id = chunk.id();
+        if self.has(&id) {
+            return Ok(id);
+        }
+        let path = self.incoming.join(hex::encode(id));
+        let write = || {
+            let packed = zstd::bulk::compress(&[&chunk.list()[..], &chunk.contents].concat(), ZSTD_LEVEL)?;
+            self.added_bytes.update(|bytes| bytes + packed.len() as u64);
+            File::options()
+                .write(true)
+                .create_new(true)
+                .mode(0o600)
+                .open(&path)?
+                .write_all(&packed)
+        };
+        write().map_err(at(&path))?;
+        self.waiting.borrow_mut().insert(id);
+        if self.waiting.borrow().len() >= INCOMING_MAX {
+            self.settle()?;
+        }
+        Ok(id)
+    }
+
+    /// Waits for the disk, and gives the new chunks their names. These are on the disk after [`Chunks::sync`].
+    pub(super) fn settle(&self) -> Result<(), BackupError> {
+        self.sync()?;
+        for id in self.waiting.take() {
+            let file = self.file(&id);
+            create_private(file.parent().expect("it is in a directory"))?;
+            fs::rename(self.incoming.join(hex::encode(id)), &file).map_err(at(&file))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn sync(&self) -> Result<(), BackupError> {
+        let synced = File::open(&self.incoming).and_then(|directory| Ok(nix::unistd::syncfs(directory)?));
+        synced.map_err(at(&self.incoming))
+    }
+
+    pub(super) fn get(&self, id: &Hash) -> Result<Chunk, BackupError> {
+        let (path, mut packed) = (self.file(id), Vec::new());
+        let read = File::open(&path).and_then(|file| file.take(2 * UNPACKED_BYTES_MAX as u64).read_to_end(&mut packed));
+        read.map_err(|error: io::Error| match error.kind() {
+            ErrorKind::NotFound => damaged(&path, "this chunk is missing"),
+            _ => at(&path)(error),
+        })?;
+        let bytes = zstd::bulk::decompress(&packed, UNPACKED_BYTES_MAX).unwrap_or_default();
+        Chunk::parse(&bytes, id).ok_or_else(|| damaged(&path, "this chunk is damaged"))
+    }
+
+    /// Reads a chunk, and sets it aside if it is damaged.
+    pub(super) fn check(&self, id: &Hash) -> Result<(), BackupError> {
+        let read = self.get(id).map(drop);
+        if let Err(BackupError::Damaged { path, .. }) = &read {
+            let _ = fs::rename(path, path.with_extension("damaged")); // it is missing, or the medium cannot be written
+        }
+        read
+    }
+
+    pub(super) fn remove_all_but(&self, needed: &BTreeSet<Hash>) -> Result<(), BackupError> {
+        let is_needless = |name: &str| {
+            let mut id = [0; 32];
+            hex::decode_to_slice(name.trim_end_matches(".damaged"), &mut id).is_ok() && !needed.contains(&id)
+        };
+        let remove = || {
+            for directory in fs::read_dir(&self.stored)? {
+                for file in fs::read_dir(directory?.path())? {
+                    let file = file?;
+                    if file.file_name().to_str().is_some_and(is_needless) {
+                        fs::remove_file(file.path())?;
+                    }
+                }
+            }
+            Ok(())
+        };
+        remove().map_err(at(&self.stored))
+    }
+}

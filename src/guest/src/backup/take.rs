@@ -1,0 +1,270 @@
+//! Makes a backup while the node runs.
+//!
+//! The node may confirm newer checkpoints meanwhile, and then reuses the space of blocks that have changed. Their hashes show that. The
+//! backup then begins again with the newest checkpoint, and writes only the chunks that it lacks.
+
+use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use diskimage::{Contents, OnDisk};
+use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
+use quorate_protocol::log::signing::PublicKeys;
+use quorate_protocol::log::{Entry, Row};
+use quorate_store::Place;
+
+use super::chunks::{CHUNK_BLOCKS, CHUNK_BYTES, Chunk, Chunks};
+use super::manifest::Checkpoint;
+use super::{BackupError, Backups, Item, Manifest, at};
+use crate::copy::{Directory, Kept, Reached, journal};
+use crate::recovery::following;
+
+/// How often a backup begins again before it gives up on a guest that writes faster than it does.
+const PASSES_MAX: u32 = 20;
+
+/// What is backed up.
+pub struct Origin<'a> {
+    /// The machine's name.
+    pub machine: &'a str,
+    /// This node's name.
+    pub node: &'a str,
+    /// Those of all nodes.
+    pub keys: PublicKeys,
+    /// The node's copy.
+    pub copy: &'a Directory,
+    /// Names, and what they stand for.
+    pub texts: Vec<(String, Vec<u8>)>,
+    /// Names, and the files that they stand for.
+    pub files: Vec<(String, PathBuf)>,
+}
+
+/// A new backup.
+#[derive(Debug)]
+pub struct Taken {
+    /// Its name in the directory.
+    pub name: String,
+    /// What it has.
+    pub manifest: Manifest,
+    /// How much the directory has grown.
+    pub added_bytes: u64,
+}
+
+/// Cuts what is written to it into chunks.
+struct ItemWriter<'a> {
+    chunks: &'a Chunks,
+    item: Item,
+    rest: Vec<u8>,
+}
+
+impl<'a> ItemWriter<'a> {
+    fn new(chunks: &'a Chunks, name: &str) -> ItemWriter<'a> {
+        let (name, rest) = (name.to_owned(), Vec::new());
+        let item = Item {
+            name,
+            ..Item::default()
+        };
+        ItemWriter { chunks, item, rest }
+    }
+
+    fn add(&mut self, mut bytes: &[u8]) -> Result<(), BackupError> {
+        while !bytes.is_empty() {
+            let room = CHUNK_BYTES as usize - self.rest.len();
+            self.rest
+                .extend_from_slice(bytes.split_off(..room.min(bytes.len())).expect("it is that long"));
+            if self.rest.len() == CHUNK_BYTES as usize {
+                self.cut()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn cut(&mut self) -> Result<(), BackupError> {
+        let chunk = Chunk::of_bytes(&self.rest);
+        if !chunk.blocks.is_empty() {
+            self.item
+                .chunks
+                .push((self.item.bytes / CHUNK_BYTES, self.chunks.put(&chunk)?));
+        }
+        self.item.bytes += self.rest.len() as u64;
+        self.rest.clear();
+        Ok(())
+    }
+
+    fn finish(mut self, bytes: &[u8]) -> Result<Item, BackupError> {
+        self.add(bytes)?;
+        self.cut().map(|()| self.item)
+    }
+}
+
+fn unusable(what: impl ToString) -> BackupError {
+    BackupError::Copy(what.to_string())
+}
+
+impl Backups {
+    /// Adds a backup. `read` is told of further bytes that were read.
+    ///
+    /// # Errors
+    /// See [`BackupError`]. Earlier backups are as they were.
+    pub fn take(&self, origin: &Origin<'_>, read: impl Fn(u64)) -> Result<Taken, BackupError> {
+        let before = self.names()?.iter().rev().find_map(|name| self.manifest(name).ok());
+        if let Some(other) = before.as_ref().filter(|before| before.machine != origin.machine) {
+            return Err(BackupError::OtherMachine(other.machine.clone()));
+        }
+        let genesis = origin.copy.genesis();
+        let genesis = genesis.ok_or_else(|| unusable("the node has never run, or only root may read its files"))?;
+        self.chunks.begin()?;
+        let (before, mut files) = (before.map_or(Vec::new(), |before| before.files), Vec::new());
+        for (name, bytes) in &origin.texts {
+            files.push(ItemWriter::new(&self.chunks, name).finish(bytes)?);
+        }
+        for (name, path) in &origin.files {
+            files.push(self.take_file(name, path, &before, &read)?);
+        }
+        let (log, last, checkpoint) = self.take_state(origin.copy, &genesis, &read)?;
+        let manifest = Manifest {
+            machine: origin.machine.to_owned(),
+            node: origin.node.to_owned(),
+            keys: origin.keys.0.clone(),
+            entry: last.index,
+            time: last.grant.until,
+            files,
+            log,
+            checkpoint,
+        };
+        self.chunks.settle()?;
+        self.chunks.sync()?;
+        let name = self.new_name()?;
+        manifest.write(&self.file(&name))?;
+        Ok(Taken {
+            name,
+            manifest,
+            added_bytes: self.chunks.added_bytes.take(),
+        })
+    }
+
+    /// The host's time. It sorts behind all other names, also if the clock has gone back.
+    fn new_name(&self) -> Result<String, BackupError> {
+        let now = humantime::format_rfc3339_seconds(SystemTime::now())
+            .to_string()
+            .replace(':', "-");
+        let Some(last) = self.names()?.pop().filter(|last| *last >= now) else {
+            return Ok(now);
+        };
+        let (time, count) = last.split_once('_').unwrap_or((&last, ""));
+        Ok(format!("{time}_{:04}", count.parse().unwrap_or(1_u32) + 1))
+    }
+
+    fn take_file(&self, name: &str, path: &Path, before: &[Item], read: &impl Fn(u64)) -> Result<Item, BackupError> {
+        let (file, about) = (
+            OnDisk::open(path).map_err(at(path))?,
+            path.metadata().map_err(at(path))?,
+        );
+        let changed_ns = about
+            .ctime()
+            .saturating_mul(1_000_000_000)
+            .saturating_add(about.ctime_nsec());
+        let identity = about.is_file().then_some((about.ino(), changed_ns));
+        let is_same = |item: &&Item| (&*item.name, item.bytes, item.identity) == (name, file.bytes(), identity);
+        if let Some(item) = before.iter().find(is_same).filter(|_| identity.is_some())
+            && item.chunks.iter().all(|(_, id)| self.chunks.has(id))
+        {
+            return Ok(item.clone());
+        }
+        let (mut writer, mut bytes) = (ItemWriter::new(&self.chunks, name), vec![0; CHUNK_BYTES as usize]);
+        writer.item.identity = identity;
+        loop {
+            let hole = file.zeroes(writer.item.bytes).map_err(at(path))?;
+            writer.item.bytes += hole.min(file.bytes() - writer.item.bytes) / CHUNK_BYTES * CHUNK_BYTES;
+            let left = file.bytes() - writer.item.bytes;
+            let some = &mut bytes[..left.min(CHUNK_BYTES) as usize];
+            file.read(writer.item.bytes, some).map_err(at(path))?;
+            read(some.len() as u64);
+            if left <= CHUNK_BYTES {
+                return writer.finish(some);
+            }
+            writer.add(some)?;
+        }
+    }
+
+    /// The log, its last entry, and the checkpoint.
+    fn take_state(
+        &self,
+        copy: &Directory,
+        genesis: &Entry,
+        read: &impl Fn(u64),
+    ) -> Result<(Item, Entry, Option<Checkpoint>), BackupError> {
+        let index = |kept: &Option<Kept>| kept.as_ref().map(|kept| kept.entry.index);
+        for _ in 0..PASSES_MAX {
+            let (reached, kept) = (Reached::read(copy).unwrap_or_default(), copy.kept());
+            let (log, last) = self.take_log(copy, genesis, kept.as_ref().map(|kept| &kept.entry))?;
+            let checkpoint = kept.as_ref().map(|kept| self.take_checkpoint(kept, read)).transpose()?;
+            let fault = match checkpoint {
+                Some(None) => "blocks of its checkpoint are damaged",
+                _ if last.index < reached.index => "its journal lacks entries that the node has run",
+                checkpoint => return Ok((log, last, checkpoint.flatten())),
+            };
+            if index(&copy.kept()) == index(&kept) {
+                return Err(unusable(fault));
+            }
+        }
+        Err(unusable("the guest changes its data faster than the backup is written"))
+    }
+
+    fn take_log(&self, copy: &Directory, genesis: &Entry, first: Option<&Entry>) -> Result<(Item, Entry), BackupError> {
+        let (mut writer, mut last) = (ItemWriter::new(&self.chunks, "log"), genesis.clone());
+        let later = following(first.unwrap_or(genesis), journal::entries(copy));
+        // The node goes on writing, perhaps faster than this reads.
+        let end = Reached::read(copy).unwrap_or_default().index;
+        let later = later.take_while(|entry| entry.index <= end);
+        for entry in [genesis].into_iter().chain(first).cloned().chain(later) {
+            let Row {
+                index,
+                term,
+                id,
+                entry: bytes,
+            } = entry.to_row_again();
+            let row = postcard::to_stdvec(&(index, term, id, bytes)).expect("a vector takes every byte");
+            writer.add(&u32::try_from(row.len()).expect("an entry is far shorter").to_le_bytes())?;
+            writer.add(&row)?;
+            last = entry;
+        }
+        Ok((writer.finish(&[])?, last))
+    }
+
+    /// `None`: some blocks are not there any more. The others are written all the same.
+    fn take_checkpoint(&self, kept: &Kept, read: &impl Fn(u64)) -> Result<Option<Checkpoint>, BackupError> {
+        let mut checkpoint = Checkpoint {
+            digest: kept.digest,
+            description: ItemWriter::new(&self.chunks, "description").finish(&kept.description)?,
+            blocks: 0,
+            chunks: Vec::new(),
+        };
+        let chunk_of = |place: &Place| (place.space, place.number / i64::from(CHUNK_BLOCKS));
+        let (mut all, mut is_whole) = (kept.blocks().map_err(unusable)?.peekable(), true);
+        while let Some(first) = all.next() {
+            let mut blocks = vec![first.map_err(unusable)?];
+            let (space, position) = chunk_of(&blocks[0].0);
+            let belongs =
+                |next: &io::Result<(Place, u32)>| next.as_ref().is_ok_and(|it| chunk_of(&it.0) == (space, position));
+            blocks.extend(std::iter::from_fn(|| all.next_if(belongs)?.ok()));
+            let listed = |(place, _): &(Place, u32)| ((place.number % i64::from(CHUNK_BLOCKS)) as u8, place.hash);
+            let mut chunk = Chunk {
+                blocks: blocks.iter().map(listed).collect(),
+                contents: Vec::new(),
+            };
+            let id = chunk.id();
+            if !self.chunks.has(&id) {
+                let mut filled = blocks.iter().filter(|(place, _)| place.hash != ZERO_BLOCK);
+                match filled.try_for_each(|(place, slot)| chunk.contents.write_all(&kept.read(*place, *slot)?).ok()) {
+                    Some(()) => drop(self.chunks.put(&chunk)?),
+                    None => is_whole = false,
+                }
+            }
+            checkpoint.blocks += blocks.len() as u64;
+            checkpoint.chunks.push((space, position, id));
+            read((blocks.len() * BLOCK_BYTES) as u64);
+        }
+        Ok(is_whole.then_some(checkpoint))
+    }
+}

@@ -106,7 +106,7 @@ soak: web guests guest-debian guest-pc guest-images clients install-soak
 	$(CARGO) test $(ALL) --test systems -- --ignored
 	QUORATE_SEEDS=100 $(CARGO) test $(ALL) --test linux
 	$(CARGO) test $(ALL) --test firmware --test log -- --ignored --skip the_database_given
-	$(CARGO) test $(ALL) --test lab -- --ignored --test-threads=1 browser_console a_switch_under_systemd one_switch:: built_in:: every_fault::
+	$(CARGO) test $(ALL) --test lab -- --ignored --test-threads=1 browser_console a_switch_under_systemd one_switch:: built_in:: every_fault:: backups::
 	QUORATE_SEEDS=$(SEEDS) $(CARGO) test $(ALL) --test simulation -- --nocapture
 	QUORATE_ROUNDS=$(ROUNDS) $(CARGO) test $(ALL) --test end_to_end -- --nocapture --test-threads=1 --include-ignored \
 		kills_in_a_row the_office every_fault every_primary screen images upgrade:: release:: change:: switch:: programs:: pgbench \

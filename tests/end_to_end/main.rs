@@ -20,6 +20,7 @@ mod growing;
 mod health;
 mod hostile;
 mod images;
+mod leaving;
 mod moving;
 mod networks;
 mod operator;

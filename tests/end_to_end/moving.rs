@@ -140,7 +140,7 @@ fn the_machine_stays_unless_every_node_can_use_the_new_store() {
     let same = lab.cluster.store_url().replace("/log.sqlite", "/node0/../log.sqlite");
     lab.fails(0, &["db", "move", &same], 78, "already has this machine");
     lab.fails(0, &["db", "move", "mysql://db/quorate"], 64, "built-in");
-    lab.fails(0, &["db", "move", &format!("{url}&sslrootcert=/none")], 75, "/none");
+    lab.fails(0, &["db", "move", &format!("{url}&sslrootcert=/none")], 64, "/none");
     wait_until_in(&lab, "sqlite:", &conversation);
     assert_eq!(lab.cluster.status(0).unwrap().term, term, "the guest was never paused");
 }

@@ -117,4 +117,9 @@ fn a_machine_moves_from_postgresql_to_the_built_in_store_and_back() {
         assert_eq!(lab.on(host, "cat /etc/quorate/door/cluster.toml"), settings);
         lab.on(host, "quorate check && ! pgrep etcd");
     }
+    lab.on("a", "quorate db move built-in");
+    lab.survives(FLOATING[0], "finished", finish);
+    HOSTS
+        .iter()
+        .for_each(|host| assert_checks_pass(&lab, host, "any one host may fail"));
 }

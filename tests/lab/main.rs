@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
+mod backups;
 mod built_in;
 mod every_fault;
 mod one_switch;

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -36,7 +36,7 @@ pub(super) struct ResetArgs {
 #[derive(Debug, Args)]
 pub(super) struct ButtonArgs {
     #[command(flatten)]
-    socket: SocketArgs,
+    pub(super) socket: SocketArgs,
     #[command(flatten)]
     operator: OperatorArgs,
 }
@@ -75,10 +75,13 @@ pub(super) struct CaptureArgs {
 impl ButtonArgs {
     /// Signs that, if there are operators.
     fn press(&self, button: Button, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
-        let socket = self.socket.path(config)?;
-        let signer = self.operator.signer(&socket)?;
+        self.press_at(&self.socket.path(config)?, button)
+    }
+
+    pub(super) fn press_at(&self, socket: &Path, button: Button) -> Result<(), Failure> {
+        let signer = self.operator.signer(socket)?;
         let order = signer.map(|mut signer| signer.sign(Act::Press(button)));
-        Ok(Client::connect(&socket)?.press(button, order)?)
+        Ok(Client::connect(socket)?.press(button, order)?)
     }
 }
 

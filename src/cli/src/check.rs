@@ -71,6 +71,11 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
     findings.extend(peers(config, status.ok()));
     for Finding { remedy, .. } in &mut findings {
         *remedy = remedy.replace("@MACHINE", &format!("@{}", config.cluster.machine));
+        if remedy == super::recover::ADVICE
+            && let Some(advice) = super::moving::if_interrupted(config)
+        {
+            *remedy = format!("{advice}; otherwise {remedy}");
+        }
         // A recovery creates the tables, too.
         if needs_recovery && remedy.contains("db migrate") {
             *remedy = "run `quorate db recover` first".to_owned();

@@ -101,8 +101,8 @@ fn operator(text: &str) -> Result<Operator, String> {
 }
 
 pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
-    let here = this_node(arguments)?;
-    let (store, secrets) = store_and_secrets(arguments)?;
+    let here = this_node(&arguments.nodes, arguments.this.as_ref())?;
+    let (store, secrets) = store_and_secrets(arguments.store.as_deref(), &arguments.nodes, arguments.witness.as_ref())?;
     let (nodes, keys) = new_nodes(&arguments.nodes)?;
     let spec = MachineSpec {
         machine: arguments.name.clone(),
@@ -194,7 +194,11 @@ fn new_nodes(named: &[(String, SocketAddr)]) -> Result<(Vec<NewNode>, BTreeMap<S
 
 /// What to do on another host.
 fn explain(invitation: &Invitation, address: IpAddr) -> String {
-    let node = &invitation.node;
+    explain_line(&invitation.node, &invitation.to_string(), address)
+}
+
+/// The same for an `invitation` as text.
+pub(super) fn explain_line(node: &str, invitation: &str, address: IpAddr) -> String {
     format!(
         "\nOn {node} ({address}), with the package installed, run `quorate join` as root, and paste:\n{invitation}\n"
     )
@@ -310,7 +314,7 @@ fn explain_key(config: &Config, node: &str, key: PublicKey) -> String {
 }
 
 /// A new key for a node: as a secret, and its public half.
-fn node_key() -> Result<(Secret, PublicKey), Failure> {
+pub(super) fn node_key() -> Result<(Secret, PublicKey), Failure> {
     new_key(install::NODE_KEY).map(|(secret, key)| (secret, NodeKey::new(key).public()))
 }
 
@@ -419,17 +423,16 @@ pub(super) fn start_services(machine: &str, services: &[(&str, &str)], no_start:
 }
 
 /// The node whose address this host has.
-fn this_node(arguments: &InitArgs) -> Result<String, Failure> {
+pub(super) fn this_node(nodes: &[(String, SocketAddr)], named: Option<&String>) -> Result<String, Failure> {
     let names = || {
-        arguments
-            .nodes
+        nodes
             .iter()
             .map(|(name, _)| name.as_str())
             .collect::<Vec<_>>()
             .join(", ")
     };
-    if let Some(this) = &arguments.this {
-        return match arguments.nodes.iter().any(|(name, _)| name == this) {
+    if let Some(this) = named {
+        return match nodes.iter().any(|(name, _)| name == this) {
             true => Ok(this.clone()),
             false => Err(Failure::new(
                 Exit::Usage,
@@ -440,7 +443,7 @@ fn this_node(arguments: &InitArgs) -> Result<String, Failure> {
     }
     // Only an address of this host can be bound.
     let is_here = |(_, address): &&(String, SocketAddr)| UdpSocket::bind((address.ip(), 0)).is_ok();
-    let here = arguments.nodes.iter().find(is_here);
+    let here = nodes.iter().find(is_here);
     if let Some((name, address)) = here
         && TcpListener::bind(address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
     {
@@ -499,11 +502,15 @@ fn guest(arguments: &InitArgs) -> Result<Table, Failure> {
 }
 
 /// The store's URL with its certificates as secrets of the machine, and these secrets with a new key.
-fn store_and_secrets(arguments: &InitArgs) -> Result<(String, Vec<Secret>), Failure> {
+pub(super) fn store_and_secrets(
+    store: Option<&str>,
+    nodes: &[(String, SocketAddr)],
+    witness: Option<&(String, SocketAddr)>,
+) -> Result<(String, Vec<Secret>), Failure> {
     let mut secrets = vec![new_key("cluster.key")?.0];
-    let Some(store) = &arguments.store else {
+    let Some(store) = store else {
         secrets.push(new_key(built_in::KEY)?.0);
-        return Ok((built_in::url(&arguments.nodes, arguments.witness.as_ref())?, secrets));
+        return Ok((built_in::url(nodes, witness)?, secrets));
     };
     if store == "etcd" || store.starts_with("etcd:") {
         let what = "quorate sets the built-in store up itself, and cannot use another etcd";

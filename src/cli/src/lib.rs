@@ -6,6 +6,7 @@
 
 mod admin;
 mod apply;
+mod backup;
 mod boot;
 mod check;
 mod check_config;
@@ -13,10 +14,12 @@ mod console;
 pub mod demo;
 mod diff;
 mod exit;
+mod export;
 mod flows;
 mod import;
 mod init;
 pub mod install;
+mod list;
 mod log;
 mod logging;
 mod member;
@@ -24,6 +27,7 @@ mod migrate;
 mod moving;
 mod node;
 mod operator;
+mod power;
 mod recover;
 mod replay;
 mod resize;
@@ -80,6 +84,8 @@ enum Command {
         #[arg(long, value_name = "FILE")]
         key: Option<PathBuf>,
     },
+    /// List the machines of this host
+    List(list::ListArgs),
     /// Check everything that a node needs: host, database, other nodes
     Check(check::CheckArgs),
     /// Run this node until it is stopped
@@ -106,9 +112,13 @@ enum Command {
     Flows(flows::FlowsArgs),
     /// Reset the guest's board
     Reset(admin::ResetArgs),
-    /// Shut down, resize or reconfigure the guest
+    /// Start, stop, resize, reconfigure or export the guest
     #[command(subcommand)]
     Guest(GuestCommand),
+    /// Back up the running machine into a directory; list and verify backups
+    Backup(backup::BackupArgs),
+    /// Make this host the first node of a machine that goes on from a backup, and print an invitation for each other host
+    Restore(Box<backup::restore::RestoreArgs>),
     /// Try another version of quorate on the running machine, or switch to it without a pause
     Upgrade(upgrade::UpgradeArgs),
     /// Rebuild the machine's state at a point in time from the log; works without a running node
@@ -165,6 +175,14 @@ enum Command {
 /// What `quorate guest` can do.
 #[derive(Debug, Subcommand)]
 enum GuestCommand {
+    /// Switch the guest on, unless it runs
+    Start(power::PowerArgs),
+    /// Shut the guest down, and wait until it is off
+    Stop(power::PowerArgs),
+    /// Shut the guest down and start it again; a board without a power button is reset
+    Reboot(power::PowerArgs),
+    /// Write the guest's disks as qcow2 or raw images
+    Export(export::ExportArgs),
     /// Press the guest's power button: a guest that handles it shuts down
     Shutdown(admin::ButtonArgs),
     /// Change the memory or the number of vCPUs of the running guest
@@ -256,12 +274,21 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Capture(arguments) => admin::capture(&arguments, config),
         Command::Flows(arguments) => flows::flows(&arguments, config),
         Command::Reset(arguments) => admin::reset(&arguments, config),
+        Command::List(arguments) if cli.config.is_none() && cli.machine.is_none() => list::list(&arguments, None),
+        Command::List(arguments) => list::list(&arguments, Some(&file()?)),
+        Command::Backup(arguments) => backup::backup(&arguments, file),
+        Command::Restore(arguments) => backup::restore::restore(&arguments),
+        Command::Guest(GuestCommand::Start(arguments)) => power::start(&arguments, config),
+        Command::Guest(GuestCommand::Stop(arguments)) => power::stop(&arguments, config),
+        Command::Guest(GuestCommand::Reboot(arguments)) => power::reboot(&arguments, config),
+        Command::Guest(GuestCommand::Export(arguments)) => export::export(&arguments, &config()?),
         Command::Guest(GuestCommand::Shutdown(arguments)) => admin::shutdown(&arguments, config),
         Command::Guest(GuestCommand::Set(arguments)) => resize::set(&arguments, config),
         Command::Guest(GuestCommand::Apply(arguments)) => apply::apply(&arguments, &config()?),
         Command::Upgrade(arguments) => upgrade::upgrade(&arguments, config),
         Command::Replay(arguments) => replay::replay(&arguments, config),
         Command::Log(command) => log::log(&command, config),
+        Command::Db(log::DbCommand::Move(_)) if let Some(witness) = witness()? => Err(moving::on_witness(&witness)),
         Command::Db(command) => log::db(&command, file(), config),
         Command::Key(KeyCommand::New { file }) => new_key(&file),
         Command::Key(KeyCommand::Node { file }) => {
@@ -314,11 +341,7 @@ fn settings(config: Option<&Path>, machine: Option<&str>) -> Result<PathBuf, Fai
     if own.exists() {
         return Ok(own);
     }
-    let machines = std::fs::read_dir(folder).into_iter().flatten().flatten();
-    let finished = machines.filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
-    let mut files: Vec<PathBuf> = finished.map(|entry| entry.path().join("node.toml")).collect();
-    files.retain(|file| file.exists());
-    match files.as_slice() {
+    match list::of_machines("node.toml").as_slice() {
         [] => Ok(own), // which says what is missing
         [only] => Ok(only.clone()),
         several => {

@@ -1,6 +1,6 @@
 //! This host's member of the built-in store: `quorate store`, and the commands that work on a witness.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use clap::Args;
 use comfy_table::Table;
@@ -8,6 +8,7 @@ use quorate_guest::config::{Config, LogSettings, Moves, Store, Witness};
 use quorate_host::lifetime::end_with;
 use quorate_node::node::scheduling::yield_to_others;
 use quorate_store::etcd::status::{self, MemberStatus};
+use quorate_store::etcd::url::Url;
 use quorate_store::member::{self, MemberError, Settings, archive_file};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -27,10 +28,7 @@ pub(super) struct MemberArgs {
 /// This host's settings as a witness, if it is one. `file` is where a node's would be.
 pub(super) fn witness(file: &Path) -> Result<Option<Witness>, Failure> {
     let beside = file.with_file_name(Witness::FILE);
-    let of_machines = std::fs::read_dir(SETTINGS).into_iter().flatten().flatten();
-    let finished = of_machines.filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
-    let mut all: Vec<PathBuf> = finished.map(|entry| entry.path().join(Witness::FILE)).collect();
-    all.retain(|file| file.exists());
+    let all = super::list::of_machines(Witness::FILE);
     let found = match &all[..] {
         _ if file.exists() && file != beside => None,
         _ if beside.exists() => Some(&beside),
@@ -53,7 +51,12 @@ pub(super) fn run(file: &Path, arguments: &MemberArgs) -> Result<(), Failure> {
             };
             (settings, LogSettings::default())
         }
-        None => of_node(Config::load(file)?)?,
+        None => match Config::load(file)? {
+            config if store_of(&config).is_none() && super::moving::unfinished(file).is_some() => {
+                return print(b"the machine has left the built-in store; run `quorate db move --finish`\n");
+            }
+            config => of_node(config)?,
+        },
     };
     logging::start(&log);
     if let Some(parent) = arguments.parent {
@@ -72,11 +75,18 @@ pub(super) fn run(file: &Path, arguments: &MemberArgs) -> Result<(), Failure> {
     })
 }
 
-fn of_node(config: Config) -> Result<(Settings, LogSettings), Failure> {
-    // `quorate db move` begins the store before the machine is in it.
-    let moves = Moves::of(&config);
+/// The store that this node's member serves. `quorate db move` begins one before the machine is in it.
+pub(super) fn store_of(config: &Config) -> Option<Url> {
+    let moves = Moves::of(config);
     let announced = moves.next().and_then(|notice| moves.store(&notice).ok());
-    let ((Store::Etcd(url), _) | (_, Some(Store::Etcd(url)))) = (config.cluster.store, announced) else {
+    match (config.cluster.store.clone(), announced) {
+        (Store::Etcd(url), _) | (_, Some(Store::Etcd(url))) => Some(url),
+        _ => None,
+    }
+}
+
+fn of_node(config: Config) -> Result<(Settings, LogSettings), Failure> {
+    let Some(url) = store_of(&config) else {
         let what = format!("machine {} does not use the built-in store", config.cluster.machine);
         return Err(Failure::new(
             Exit::Config,

@@ -19,13 +19,13 @@ use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
-use super::init::{node, progress};
+use super::init::{built_in, node, progress};
 use super::operator::OperatorArgs;
 use super::status::print_json;
 use super::{Exit, Failure, print, runtime, seconds};
 use target::Target;
 
-pub(super) use finish::unfinished;
+pub(super) use finish::{if_interrupted, on_witness, unfinished};
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
@@ -84,7 +84,7 @@ pub(super) fn run(arguments: &MoveArgs, file: &Path, config: &Config) -> Result<
     let Some(wanted) = &arguments.store else {
         return finish::finish(file, arguments.json);
     };
-    let target = Target::named(wanted, arguments.witness.as_ref(), config)?;
+    let target = Target::named(wanted, arguments.witness.as_ref(), file, config)?;
     let moved = runtime()?.block_on(async {
         let (store, entry, nodes) = match target.is(&config.cluster.store) {
             true => (config.cluster.store.clone(), None, Vec::new()),
@@ -197,7 +197,12 @@ impl<'a> Present<'a> {
             }
             if begun.elapsed() > self.arguments.time_limit {
                 let what = format!("not every node can use the new store: {}", faults.join("; "));
-                let fix = "the machine stays where it is; give these hosts access, and run the command again";
+                let fix = match notice.url.starts_with("sqlite:") {
+                    true => {
+                        "the machine stays where it is; SQLite needs all nodes on one host, and a file in state_dir"
+                    }
+                    false => "the machine stays where it is; give these hosts access, and run the command again",
+                };
                 return Err(Failure::new(Exit::Temporary, what, fix));
             }
             sleep(LOOK_EVERY).await;
@@ -259,7 +264,20 @@ fn show(Moved { store, entry, absent }: &Moved, file: &Path, config: &Config, ar
     if store.starts_with(store::etcd::url::SCHEME) && config.cluster.nodes.len() > 1 {
         text += "until the next step, the store is on this host alone\n";
     }
-    text += "now run `quorate db move --finish` on each host, one after the other\n";
+    text += "now run `quorate db move --finish` on each node's host, one after the other\n";
+    if let Store::Etcd(former) = &config.cluster.store {
+        for witness in former
+            .members
+            .iter()
+            .filter(|it| config.cluster.node_id(&it.name).is_none())
+        {
+            text += &format!(
+                "on the former witness {}, {}\n",
+                witness.name,
+                built_in::retire_witness(&config.cluster.machine)
+            );
+        }
+    }
     if let Some((name, _)) = &arguments.witness {
         text += &format!("then run `quorate invite {name}` for the witness\n");
     }
@@ -276,12 +294,12 @@ impl From<MoveError> for Failure {
             }
             MoveError::OtherMachine => (
                 Exit::Config,
-                "name another database, or use `quorate db remove --store URL` on it",
+                "name another database, or use `quorate db remove NAME --store URL` on it",
             ),
             MoveError::Occupied => (
                 Exit::Config,
                 "if it is the present store under another URL, edit `store` in cluster.toml; if it has an old dump, use `quorate db \
-                 remove --store URL` on it",
+                 remove NAME --store URL` on it",
             ),
             MoveError::Closed => (
                 Exit::Temporary,

@@ -108,11 +108,7 @@ pub(super) fn replay(arguments: &ReplayArgs, config: impl FnOnce() -> Result<Con
     if let Some(file) = &capture {
         history.capture = Some(Capture::new(file.writer()?, cluster)?);
     }
-    let bar = progress(index.0 - rebuilt.index().0);
-    let start = rebuilt.index().0;
-    let done = rebuilt.advance(&mut source, index, &mut history, |at| bar.set_position(at.0 - start));
-    bar.finish_and_clear();
-    done?;
+    advance(&mut rebuilt, &mut source, index, &mut history)?;
     show(arguments, &config, &rebuilt, history, out, capture)?;
     if let Some(name) = &arguments.fork {
         let folder = arguments.into.clone().unwrap_or_else(|| name.into());
@@ -130,6 +126,20 @@ pub(super) fn replay(arguments: &ReplayArgs, config: impl FnOnce() -> Result<Con
         Some(port) => debug(port, Copy::new(source, cluster, &files, rebuilt)),
         None => Ok(()),
     }
+}
+
+/// Runs the entries up to `index`, and shows the progress.
+pub(super) fn advance(
+    rebuilt: &mut Rebuilt,
+    source: &mut Source,
+    index: Index,
+    history: &mut History,
+) -> Result<(), Failure> {
+    let start = rebuilt.index().0;
+    let bar = progress(index.0 - start);
+    let done = rebuilt.advance(source, index, history, |at| bar.set_position(at.0 - start));
+    bar.finish_and_clear();
+    Ok(done?)
 }
 
 /// Prints and writes what was asked for.

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_guest::config::Config;
+use quorate_guest::config::{Config, Witness};
 use quorate_store::etcd::files::{self, FetchError};
 use quorate_store::etcd::url::{Member, PORT_STEP, Url};
 use quorate_store::member::{archive_file, program};
 
 use super::{progress, start_services};
-use crate::install::{self, Invitation, Prepared, STATE};
+use crate::install::{self, Invitation, Prepared, SETTINGS, STATE};
 use crate::{Exit, Failure, print, runtime};
 
 /// The secret with the store's key.
@@ -127,7 +127,7 @@ pub(super) fn fetch_files(prepared: &Prepared, time_limit: Duration) -> Result<(
 }
 
 /// The invitation of a witness: it gets only the store's URL and key of what `as_node` has.
-pub(super) fn of_witness(as_node: &Invitation, url: &Url) -> Invitation {
+pub(crate) fn of_witness(as_node: &Invitation, url: &Url) -> Invitation {
     let Invitation {
         machine, node: name, ..
     } = as_node;
@@ -161,7 +161,18 @@ pub(super) fn is_of_witness(invitation: &Invitation) -> bool {
     table.is_ok_and(|table| table.contains_key("witness"))
 }
 
+/// What to do on a witness that is not needed any more.
+pub(crate) fn retire_witness(machine: &str) -> String {
+    format!("run `systemctl disable --now quorate-store@{machine}; rm -r {SETTINGS}/{machine} {STATE}/{machine}`")
+}
+
 pub(super) fn join_as_witness(invitation: &Invitation, no_start: bool) -> Result<(), Failure> {
+    let machine = &invitation.machine;
+    if Path::new(SETTINGS).join(machine).join(Witness::FILE).exists() {
+        let what = format!("this host is already a witness of {machine}");
+        let fix = format!("if that is of a former store, {}", retire_witness(machine));
+        return Err(Failure::new(Exit::Config, what, fix));
+    }
     let (staged, witness) = install::stage_witness(invitation)?;
     check_host(&witness.store, &witness.name)?;
     print(format!("{}: settings of witness {}\n", staged.finish()?.display(), witness.name).as_bytes())?;

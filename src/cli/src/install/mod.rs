@@ -17,6 +17,7 @@ mod settings;
 
 pub use invitation::{Invitation, InvitationError, Secret};
 pub use resolvers::name_servers;
+pub(crate) use settings::moved_guest;
 pub use settings::{MachineSpec, NODE_KEY, NetworkSpec, NewNode, each_path, interfaces, node_toml};
 
 use std::fs::{self, File};
@@ -26,6 +27,7 @@ use std::path::{Path, PathBuf};
 
 use nix::unistd::User;
 use quorate_guest::config::{Config, ConfigError, Witness};
+use toml::{Table, Value};
 
 use files::GuestFile;
 
@@ -167,7 +169,9 @@ impl Prepared {
     /// The machine is here already, a file cannot be written, or the settings cannot work.
     pub fn new(invitation: &Invitation) -> Result<Prepared, InstallError> {
         let machine = invitation.machine.clone();
-        let node = node_toml(&machine, &invitation.node, &invitation.from);
+        let names = (invitation.node.as_str(), invitation.from.as_str());
+        let node_toml = |uplinks: &[String]| settings::node_toml_for(&invitation.cluster, &machine, names, uplinks);
+        let node = node_toml(&[]);
         let staged = Staged::new(
             invitation,
             &[("cluster.toml", &invitation.cluster), ("node.toml", &node)],
@@ -175,7 +179,7 @@ impl Prepared {
         let root = staged.folder.path();
         let file = root.join("node.toml");
         let uplinks = quorate_node::lan::uplinks(&Config::load(&file)?);
-        let watching = settings::node_toml_with(&machine, &invitation.node, &invitation.from, &uplinks);
+        let watching = node_toml(&uplinks);
         fs::write(&file, watching)
             .and_then(|()| File::open(&file)?.sync_all())
             .map_err(at(&file))?;
@@ -195,6 +199,11 @@ impl Prepared {
         let file = quorate_store::member::found_file(state_dir, &self.staged.machine);
         let _ = fs::remove_file(&file); // there is one only after an interrupted attempt
         write(&file, &[], 0o644)
+    }
+
+    /// Puts a file that only root may read beside the settings.
+    pub(crate) fn add_private(&self, name: &str, bytes: &[u8]) -> Result<(), InstallError> {
+        write(&self.staged.folder.path().join(name), bytes, 0o600)
     }
 
     /// Creates the folder for the guest's files. root writes only into folders that only root can change: otherwise the
@@ -251,13 +260,37 @@ fn remove_leftovers() {
     }
 }
 
+/// The cluster's settings as they are written, and their file, which is `node_file` or one that it names.
+pub(crate) fn cluster_table(node_file: &Path) -> Result<(PathBuf, Table), InstallError> {
+    let read = |file: &Path| {
+        let text = fs::read_to_string(file).map_err(at(file))?;
+        text.parse::<Table>().map_err(|error| at(file)(io::Error::other(error)))
+    };
+    match read(node_file)?
+        .remove("cluster")
+        .unwrap_or_else(|| "cluster.toml".into())
+    {
+        Value::Table(inside) => Ok((node_file.to_owned(), inside)),
+        name => {
+            let file = node_file.with_file_name(name.as_str().unwrap_or_default());
+            read(&file).map(|table| (file, table))
+        }
+    }
+}
+
+/// A new file.
+pub(crate) fn create(path: &Path, mode: u32) -> Result<File, InstallError> {
+    File::options()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(path)
+        .map_err(at(path))
+}
+
 fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), InstallError> {
-    let file = File::options().write(true).create_new(true).mode(mode).open(path);
-    let written = file.and_then(|mut file| {
-        file.write_all(bytes)?;
-        file.sync_all()
-    });
-    written.map_err(at(path))
+    let mut file = create(path, mode)?;
+    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(at(path))
 }
 
 pub(crate) fn at(path: &Path) -> impl FnOnce(io::Error) -> InstallError {

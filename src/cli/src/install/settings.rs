@@ -96,7 +96,7 @@ impl MachineSpec {
     /// The same with this `network`.
     #[must_use]
     pub fn cluster_toml_with(&self, network: &NetworkSpec) -> (String, Vec<(PathBuf, String)>) {
-        let (guest, files) = self.moved_guest();
+        let (guest, files) = moved_guest(&self.machine, &self.guest);
         let mut text = format!(
             "# Machine {}: the same file on every host.\nmachine = {}\nstore = {}\nkey_file = \"secrets/cluster.key\"\n",
             self.machine,
@@ -138,31 +138,31 @@ impl MachineSpec {
             .filter_map(|(key, value)| Some(format!("{key} = {}\n", value?)))
             .collect()
     }
+}
 
-    /// `[guest]` with the files where the nodes have them.
-    fn moved_guest(&self) -> (Table, Vec<(PathBuf, String)>) {
-        let folder = guest_folder(&self.machine);
-        let mut files = Vec::new();
-        let shift = |from: &Path| {
-            let name = from.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            // Two files of one name stay two.
-            let is_taken = files
-                .iter()
-                .any(|(other, taken): &(PathBuf, String)| *taken == name && other != from);
-            let name = if is_taken {
-                format!("{}-{name}", files.len())
-            } else {
-                name
-            };
-            if !files.iter().any(|(_, taken)| *taken == name) {
-                files.push((from.to_owned(), name.clone()));
-            }
-            folder.join(name)
+/// `[guest]` with the files where the nodes have them; and the files: where they are now, and what they are called there.
+pub(crate) fn moved_guest(machine: &str, guest: &Table) -> (Table, Vec<(PathBuf, String)>) {
+    let folder = guest_folder(machine);
+    let mut files = Vec::new();
+    let shift = |from: &Path| {
+        let name = from.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        // Two files of one name stay two.
+        let is_taken = files
+            .iter()
+            .any(|(other, taken): &(PathBuf, String)| *taken == name && other != from);
+        let name = if is_taken {
+            format!("{}-{name}", files.len())
+        } else {
+            name
         };
-        let mut guest = self.guest.clone();
-        each_path(&mut guest, shift);
-        (guest, files)
-    }
+        if !files.iter().any(|(_, taken)| *taken == name) {
+            files.push((from.to_owned(), name.clone()));
+        }
+        folder.join(name)
+    };
+    let mut guest = guest.clone();
+    each_path(&mut guest, shift);
+    (guest, files)
 }
 
 /// Puts what `to` says for each path into the place of a file that `[guest]` names.
@@ -214,8 +214,21 @@ pub fn node_toml(machine: &str, node: &str, inviter: &str) -> String {
     node_toml_with(machine, node, inviter, &[])
 }
 
+/// The same for the networks of `cluster`, a text of cluster.toml: each further one gets a TAP, too.
+pub(super) fn node_toml_for(cluster: &str, machine: &str, (node, inviter): (&str, &str), uplinks: &[String]) -> String {
+    let networks = |table: Table| Some(table.get("network")?.as_array()?.len());
+    let mut text = node_toml_with(machine, node, inviter, uplinks);
+    for nic in 1..cluster.parse().ok().and_then(networks).unwrap_or(1) {
+        // No machine has a dot in its name.
+        let (tap, announce) = interfaces(&format!("{machine}.{nic}"));
+        text =
+            text.replace("\n[tap]", "\n[[tap]]") + &format!("\n[[tap]]\nname = \"{tap}\"\nannounce = \"{announce}\"\n");
+    }
+    text
+}
+
 /// The same for a node that is not ready while one of these `uplinks` has no carrier.
-pub(super) fn node_toml_with(machine: &str, node: &str, inviter: &str, uplinks: &[String]) -> String {
+fn node_toml_with(machine: &str, node: &str, inviter: &str, uplinks: &[String]) -> String {
     let watched = match uplinks {
         [] => "# watch_links = [\"eth0\"]".to_owned(),
         names => format!("watch_links = {}", list(names)),

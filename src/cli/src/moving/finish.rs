@@ -5,16 +5,16 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown, fchown};
 use std::path::{Path, PathBuf};
 
-use quorate_guest::config::{Config, Moves, Store};
+use quorate_guest::config::{Config, Moves, Store, Witness};
 use quorate_protocol::log::moving::MoveNotice;
 use quorate_store::etcd::status;
-use quorate_store::member::{archive_file, program};
+use quorate_store::member::{left_over, program};
 use quorate_store::{Finding, Verdict};
 use serde::Deserialize;
-use toml::{Spanned, Table, Value};
+use toml::{Spanned, Value};
 
 use crate::init::{built_in, has_systemd, start_services, systemctl};
-use crate::install::{InstallError, SETTINGS, at};
+use crate::install::{InstallError, SETTINGS, at, cluster_table};
 use crate::status::print_json;
 use crate::{Exit, Failure, print, runtime};
 
@@ -46,6 +46,24 @@ pub(crate) fn unfinished(file: &Path) -> Option<Finding> {
         Verdict::Look,
         "run `quorate db move --finish` on this host",
     ))
+}
+
+/// What `quorate check` advises while the store is closed, if a move was announced.
+pub(crate) fn if_interrupted(config: &Config) -> Option<String> {
+    let moves = Moves::of(config);
+    let store = moves.store(&moves.next()?).ok()?;
+    Some(format!(
+        "if the move to {store} was interrupted, nothing is lost: run `quorate db move` with its URL again"
+    ))
+}
+
+/// What the command says on a witness, which cannot know where its machine is.
+pub(crate) fn on_witness(witness: &Witness) -> Failure {
+    let fix = format!(
+        "if the machine has left this store, {}",
+        built_in::retire_witness(&witness.machine)
+    );
+    Failure::new(Exit::Usage, "this host is a witness, and has no node to move", fix)
 }
 
 /// `file`: the node's settings.
@@ -80,54 +98,47 @@ pub(super) fn finish(file: &Path, json: bool) -> Result<(), Failure> {
     }
 }
 
-/// Starts this host's member if the store has one, and stops one that is left over. Returns what to tell.
+/// Stops a member that is left over, and starts this host's member if the store has one. Returns what to tell.
 fn fit_member(file: &Path, config: &Config) -> Result<String, Failure> {
-    let (machine, archive) = (
-        &config.cluster.machine,
-        archive_file(&config.state_dir, &config.cluster.machine),
-    );
-    let (unit, files) = (
+    let (machine, mut text) = (&config.cluster.machine, String::new());
+    let (unit, own) = (
         format!("quorate-store@{machine}.service"),
-        archive.parent().unwrap_or(&archive),
+        crate::member::store_of(config),
     );
-    match &config.cluster.store {
-        Store::Etcd(url) if url.position(&config.node).is_some() => {
-            program()?;
-            let members = runtime()?.block_on(status::members(&url.to_string(), machine))?;
-            match members.iter().any(|it| it.member == config.node && it.state.is_up()) {
-                true => Ok(String::new()),
-                false => start_services(machine, &[built_in::SERVICE], !is_packaged(file)),
-            }
+    let has_moved = Moves::of(config).that_led_to(&config.cluster.store).is_some();
+    if let Some(files) = left_over(&config.state_dir, machine, own.as_ref()).filter(|_| has_moved) {
+        if is_packaged(file) {
+            systemctl(&["disable", "--quiet", "--now", &unit])?;
         }
-        Store::Sqlite(_) | Store::Postgresql(_) if files.exists() && Moves::of(config).next().is_none() => {
-            let stopped = match is_packaged(file) {
-                true => systemctl(&["disable", "--quiet", "--now", &unit]).map(|()| format!("{unit} is disabled"))?,
-                false => "you may stop `quorate store`".to_owned(),
-            };
-            Ok(format!(
-                "{stopped}; {} has only the machine's past, and you may remove it\n",
-                files.display()
-            ))
-        }
-        _ => Ok(String::new()),
+        // A member without systemd ends when its files are gone.
+        let old = files.with_added_extension("old");
+        let _ = fs::remove_dir_all(&old); // if it stays, the next line says why
+        fs::rename(&files, &old).map_err(at(&files))?;
+        text += &format!(
+            "the former store's member is stopped; you may remove its files, {}\n",
+            old.display()
+        );
     }
+    if let Store::Etcd(url) = &config.cluster.store
+        && url.position(&config.node).is_some()
+    {
+        program()?;
+        let members = runtime()?.block_on(status::members(&url.to_string(), machine))?;
+        if !members.iter().any(|it| it.member == config.node && it.state.is_up()) {
+            text += &start_services(machine, &[built_in::SERVICE], !is_packaged(file))?;
+        }
+    }
+    Ok(text)
 }
 
 /// Replaces the value of `store` and nothing else, and puts its files among the secrets. Returns the file that has it.
 fn write_store(node_file: &Path, config: &Config, notice: &MoveNotice) -> Result<PathBuf, Failure> {
     let changed = |error: toml::de::Error| Failure::new(Exit::Config, error.to_string(), "run the command again");
-    let text = fs::read_to_string(node_file).map_err(at(node_file))?;
-    let (file, text, span) = match text.parse::<Table>().map_err(changed)?.get("cluster") {
-        Some(Value::String(name)) => {
-            let file = node_file.with_file_name("").join(name);
-            let text = fs::read_to_string(&file).map_err(at(&file))?;
-            let span = toml::from_str::<ClusterFile>(&text).map_err(changed)?.store.span();
-            (file, text, span)
-        }
-        _ => {
-            let span = toml::from_str::<NodeFile>(&text).map_err(changed)?.cluster.store.span();
-            (node_file.to_owned(), text, span)
-        }
+    let file = cluster_table(node_file)?.0;
+    let text = fs::read_to_string(&file).map_err(at(&file))?;
+    let span = match file == node_file {
+        true => toml::from_str::<NodeFile>(&text).map_err(changed)?.cluster.store.span(),
+        false => toml::from_str::<ClusterFile>(&text).map_err(changed)?.store.span(),
     };
     let (secrets, key) = (file.with_file_name(SECRETS), &config.cluster.key_file);
     for (name, text) in &notice.files {
@@ -148,6 +159,12 @@ fn write_store(node_file: &Path, config: &Config, notice: &MoveNotice) -> Result
         &text[span.end..]
     );
     replace(&file.canonicalize().map_err(at(&file))?, &text, &file)?;
+    // `quorate invite` would pass on those of an earlier move.
+    for name in ["store.key", "store-1.pem", "store-2.pem", "store-3.pem"] {
+        if notice.files.iter().all(|(needed, _)| needed != name) {
+            let _ = fs::remove_file(secrets.join(name)); // usually there is none
+        }
+    }
     Ok(file)
 }
 

@@ -10,9 +10,9 @@ use quorate_guest::config::{Config, Moves, Store};
 use quorate_protocol::log::Head;
 use quorate_protocol::log::moving::{FILE_PREFIX, MoveNotice};
 use quorate_store::etcd::status;
-use quorate_store::member::found_file;
+use quorate_store::member::{found_file, left_over};
 
-use super::finish::is_packaged;
+use super::finish::{is_packaged, unfinished};
 use crate::init::{built_in, new_key, start_services};
 use crate::{Exit, Failure};
 
@@ -35,10 +35,11 @@ impl Target {
     pub(super) fn named(
         named: &str,
         witness: Option<&(String, SocketAddr)>,
+        file: &Path,
         config: &Config,
     ) -> Result<Target, Failure> {
         if [BUILT_IN, "etcd"].contains(&named) {
-            return Target::built_in(witness, config);
+            return Target::built_in(witness, file, config);
         }
         if named.starts_with("etcd:") {
             return Err(usage(
@@ -48,7 +49,10 @@ impl Target {
         if witness.is_some() {
             return Err(usage("only the built-in store has a witness"));
         }
-        if !["sqlite:", "postgres"].iter().any(|scheme| named.starts_with(scheme)) {
+        if !["sqlite:", "postgres://", "postgresql://"]
+            .iter()
+            .any(|scheme| named.starts_with(scheme))
+        {
             return Err(usage("this is not the URL of a store"));
         }
         let store = match Store::try_from(named.to_owned()).map_err(usage)? {
@@ -62,8 +66,8 @@ impl Target {
         });
         let read = |(number, path): (u8, &PathBuf)| match fs::read_to_string(path) {
             Ok(text) => Ok((format!("{FILE_PREFIX}-{number}.pem"), text)),
-            Err(error) => Err(Failure::io(
-                &error,
+            Err(error) => Err(Failure::new(
+                Exit::Usage,
                 format!("{}: {error}", path.display()),
                 "name PEM files in the URL",
             )),
@@ -72,7 +76,7 @@ impl Target {
         Ok(Target { store, files })
     }
 
-    fn built_in(witness: Option<&(String, SocketAddr)>, config: &Config) -> Result<Target, Failure> {
+    fn built_in(witness: Option<&(String, SocketAddr)>, file: &Path, config: &Config) -> Result<Target, Failure> {
         let nodes: Vec<_> = config
             .cluster
             .nodes
@@ -89,6 +93,11 @@ impl Target {
             Some(next) => next.files,
             None if matches!(config.cluster.store, Store::Etcd(_)) => Vec::new(),
             None => {
+                if left_over(&config.state_dir, &config.cluster.machine, None).is_some()
+                    && let Some(unfinished) = unfinished(file)
+                {
+                    return Err(Failure::new(Exit::Config, unfinished.found, unfinished.remedy));
+                }
                 built_in::check_first_host(config, url)?;
                 let ((name, key), _) = new_key(built_in::KEY)?;
                 vec![(name, String::from_utf8_lossy(&key).into_owned())]

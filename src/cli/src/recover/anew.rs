@@ -66,6 +66,7 @@ impl Own<'_> {
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
+        eprintln!("the store is on this host alone now; if the other hosts are only cut off, switch them off");
         let found = self.usable(&self.url).await;
         self.write(found.as_ref().map(|(log, standing)| (log, standing))).await
     }

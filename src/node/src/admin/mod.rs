@@ -80,7 +80,7 @@ pub trait AdminBackend: Send + Sync + 'static {
         order: Option<Box<Order>>,
     ) -> impl Future<Output = Result<Readmitted, Refusal>> + Send;
     /// Tell all nodes of the store to which the machine is about to move.
-    fn announce_move(&self, _notice: Box<MoveNotice>) -> impl Future<Output = Result<MoveChecks, Refusal>> + Send {
+    fn announce_move(&self, _notice: MoveNotice) -> impl Future<Output = Result<MoveChecks, Refusal>> + Send {
         async { Err(Refusal("it is waiting for the database".into())) }
     }
     /// The guest's serial output.

@@ -170,7 +170,7 @@ async fn answer<B: AdminBackend>(stream: UnixStream, backend: &B) -> io::Result<
         }
         Request::Undrain {} => reply(stream.get_mut(), backend.undrain().await).await,
         Request::Readmit { node, order } => reply(stream.get_mut(), backend.readmit(node, order).await).await,
-        Request::Move { notice } => reply(stream.get_mut(), backend.announce_move(notice).await).await,
+        Request::Move { notice } => reply(stream.get_mut(), backend.announce_move(*notice).await).await,
         Request::Console { order } => console(stream, order, backend).await,
         Request::Screen { seat } => show(stream, seat, backend).await,
         Request::Capture {} => {

@@ -165,9 +165,9 @@ impl AdminBackend for Backend {
         self.call(Call::Undrain).await
     }
 
-    async fn announce_move(&self, notice: Box<MoveNotice>) -> Result<MoveChecks, Refusal> {
+    async fn announce_move(&self, notice: MoveNotice) -> Result<MoveChecks, Refusal> {
         let (reply, answer) = oneshot::channel();
-        self.call(Call::Move(notice, reply)).await?;
+        self.call(Call::Move(Box::new(notice), reply)).await?;
         answer.await.map_err(|_| stopping())?
     }
 
@@ -398,7 +398,7 @@ pub(super) fn allowed<L: Log>(node: &Node<L>, payload: &Payload) -> Result<(), R
             return Err(Refusal(format!("the board {name} has no power button")));
         }
         Some(Button::Power) if node.statistics.activity == Some(Activity::Stopped) => {
-            return Err(Refusal("the guest is off; `quorate reset` starts it".into()));
+            return Err(Refusal("the guest is off; `quorate guest start` starts it".into()));
         }
         Some(Button::Clear) if lacks(Board::has_flash) => {
             return Err(Refusal(format!("board {name} has no firmware variables to clear")));

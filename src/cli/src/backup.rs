@@ -1,0 +1,230 @@
+//! `quorate backup`: makes, lists and verifies backups.
+
+pub(super) mod restore;
+mod settings;
+
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use comfy_table::Table;
+use indicatif::HumanBytes;
+use quorate_guest::backup::{BackupError, Backups, Manifest, Origin};
+use quorate_guest::config::Config;
+use quorate_guest::copy::Directory;
+use quorate_guest::explain::rfc3339;
+use quorate_node::admin::{self, NodeState};
+use quorate_node::node::scheduling::yield_to_others;
+use serde::Serialize;
+
+use super::init::progress;
+use super::status::print_json;
+use super::{Exit, Failure, print};
+
+/// What to back up, and where to.
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub(super) struct BackupArgs {
+    #[command(subcommand)]
+    command: Option<BackupCommand>,
+    /// The directory of this machine's backups; it is created if it does not exist
+    #[arg(required = true)]
+    directory: Option<PathBuf>,
+    /// Afterwards, remove all but this many backups, the newest ones [default: keep all]
+    #[arg(long, value_name = "COUNT")]
+    keep: Option<NonZeroUsize>,
+    /// Back up what this node has, even if it does not serve, and so may be far behind
+    #[arg(long)]
+    force: bool,
+    /// Print one JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, Subcommand)]
+enum BackupCommand {
+    /// List the backups in a directory
+    List(LookArgs),
+    /// Read all data of the backups in a directory, and check their hashes and signatures
+    Verify(LookArgs),
+}
+
+#[derive(Debug, Args)]
+struct LookArgs {
+    /// The directory of backups
+    directory: PathBuf,
+    /// Only this backup [default: all]
+    name: Option<String>,
+    /// Print a JSON array
+    #[arg(long)]
+    json: bool,
+}
+
+/// One backup, for people and scripts.
+#[derive(Debug, Default, Serialize)]
+struct Listed {
+    name: String,
+    machine: String,
+    node: String,
+    entry: u64,
+    /// The guest's.
+    time: String,
+    /// Before compression, and with what it shares with other backups.
+    bytes: u64,
+    fault: Option<String>,
+}
+
+impl Listed {
+    fn new(name: &str, manifest: &Manifest) -> Listed {
+        Listed {
+            name: name.to_owned(),
+            machine: manifest.machine.clone(),
+            node: manifest.node.clone(),
+            entry: manifest.entry.0,
+            time: rfc3339(manifest.time),
+            bytes: manifest.bytes(),
+            fault: None,
+        }
+    }
+}
+
+#[derive(Debug, Serialize)]
+struct Made {
+    #[serde(flatten)]
+    backup: Listed,
+    added_bytes: u64,
+    removed: Vec<String>,
+}
+
+pub(super) fn backup(arguments: &BackupArgs, file: impl FnOnce() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
+    match (&arguments.command, &arguments.directory) {
+        (Some(BackupCommand::List(look)), _) => list(look, false),
+        (Some(BackupCommand::Verify(look)), _) => list(look, true),
+        (None, directory) => make(arguments, directory.as_deref().expect("clap requires it"), &file()?),
+    }
+}
+
+fn make(arguments: &BackupArgs, directory: &Path, file: &Path) -> Result<(), Failure> {
+    let config = Config::load(file)?;
+    let state = admin::client::status(&config.admin.socket).map(|status| NodeState::from(status.readiness));
+    if !arguments.force && !matches!(state, Ok(NodeState::Ready | NodeState::Draining | NodeState::EdgeUnfit)) {
+        let state = state.map_or_else(|error| error.to_string(), |state| format!("it is {state}"));
+        let what = format!("this node's copy of the machine may be out of date ({state})");
+        return Err(Failure::new(Exit::Temporary, what, "use another host, or add --force"));
+    }
+    yield_to_others();
+    let (texts, files) = settings::gather(file, &config)?;
+    let origin = Origin {
+        machine: &config.cluster.machine,
+        node: &config.node,
+        keys: config.cluster.public_keys()?,
+        copy: &Directory::of(&config.state_dir, &config.cluster.machine),
+        texts,
+        files,
+    };
+    let (backups, progress) = (Backups::create(directory)?, progress("reading the machine", 0));
+    let taken = backups.take(&origin, |bytes| progress.inc(bytes));
+    progress.finish_and_clear();
+    let taken = taken?;
+    let made = Made {
+        backup: Listed::new(&taken.name, &taken.manifest),
+        added_bytes: taken.added_bytes,
+        removed: arguments
+            .keep
+            .map_or(Ok(Vec::new()), |count| backups.keep(count.get()))?,
+    };
+    if arguments.json {
+        return print_json(&made);
+    }
+    let (
+        Listed {
+            name, machine, entry, ..
+        },
+        added,
+    ) = (&made.backup, HumanBytes(made.added_bytes));
+    let removed: String = made.removed.iter().map(|name| format!("removed: {name}\n")).collect();
+    print(format!("backup {name} has {machine} after entry {entry}, and has added {added}\n{removed}").as_bytes())
+}
+
+/// The names of all backups, or only the `wanted` one. There is at least one.
+fn chosen(backups: &Backups, directory: &Path, wanted: Option<&str>) -> Result<Vec<String>, Failure> {
+    let mut names = backups.names()?;
+    let fix = match names.last() {
+        Some(newest) => format!("the newest one is {newest}; `quorate backup list` shows all"),
+        None => "name the directory that `quorate backup` has written".to_owned(),
+    };
+    names.retain(|name| wanted.is_none_or(|wanted| wanted.trim_end_matches(".backup") == name));
+    if names.is_empty() {
+        let what = format!("{} has no backup {}", directory.display(), wanted.unwrap_or("at all"));
+        return Err(Failure::new(Exit::Usage, what, fix));
+    }
+    Ok(names)
+}
+
+fn list(arguments: &LookArgs, verifies: bool) -> Result<(), Failure> {
+    let backups = Backups::open(&arguments.directory)?;
+    let names = chosen(&backups, &arguments.directory, arguments.name.as_deref())?;
+    let listed = |name: &String| match backups.manifest(name) {
+        Ok(manifest) => Listed::new(name, &manifest),
+        Err(error) => Listed {
+            name: name.clone(),
+            fault: Some(error.to_string()),
+            ..Listed::default()
+        },
+    };
+    let mut all: Vec<Listed> = names.iter().map(listed).collect();
+    if verifies {
+        let progress = progress("reading the backups", 0);
+        for (listed, fault) in all.iter_mut().zip(backups.verify(&names, |bytes| progress.inc(bytes))) {
+            listed.fault = fault.map(|error| error.to_string());
+        }
+        progress.finish_and_clear();
+    }
+    match arguments.json {
+        true => print_json(&all),
+        false => print(show(&all, if verifies { "sound" } else { "" }).as_bytes()),
+    }?;
+    match all.iter().filter(|listed| listed.fault.is_some()).count() {
+        0 => Ok(()),
+        count => Err(Failure::new(
+            Exit::Data,
+            format!("{count} of {} backups cannot be restored", all.len()),
+            "check the medium, and make a new backup: it writes the damaged data again if the machine still has it",
+        )),
+    }
+}
+
+fn show(all: &[Listed], without_fault: &str) -> String {
+    let mut table = Table::new();
+    table.load_style(comfy_table::presets::NOTHING);
+    table.set_header(["backup", "machine", "entry", "size", ""]);
+    for listed in all {
+        let (entry, size) = (listed.entry.to_string(), HumanBytes(listed.bytes).to_string());
+        let state = listed.fault.as_deref().unwrap_or(without_fault);
+        table.add_row([&listed.name, &listed.machine, &entry, &size, state]);
+    }
+    format!("{}\n", table.trim_fmt())
+}
+
+impl From<BackupError> for Failure {
+    fn from(error: BackupError) -> Failure {
+        let what = error.to_string();
+        match error {
+            BackupError::File { error, .. } => {
+                Failure::io(&error, what, "run it as root, and check the path and the free space")
+            }
+            BackupError::Damaged { .. } => Failure::new(
+                Exit::Data,
+                what,
+                "`quorate backup verify` shows which backups are sound",
+            ),
+            BackupError::Copy(_) => Failure::new(Exit::Data, what, "run the command as root, or on another host"),
+            BackupError::OtherMachine(_) => Failure::new(Exit::Usage, what, "give each machine a directory of its own"),
+            BackupError::Busy => Failure::new(Exit::Temporary, what, "wait until it has ended"),
+            BackupError::Log(error) => error.into(),
+            BackupError::Occupied => {
+                Failure::new(Exit::Config, what, "name an empty database, or use `quorate db remove`")
+            }
+        }
+    }
+}

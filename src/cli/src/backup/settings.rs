@@ -1,0 +1,59 @@
+//! The settings in a backup. They name the guest's files and the secrets as `quorate init` does, wherever the original has them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use quorate_guest::config::Config;
+use toml::{Table, Value};
+
+use crate::install::{self, at};
+use crate::{Exit, Failure};
+
+/// The names of a backup's items, and how they begin.
+pub(super) const CLUSTER: &str = "cluster.toml";
+pub(super) const SECRETS: &str = "secrets/";
+pub(super) const GUEST: &str = "guest/";
+/// Only for people: a restored host gets the settings of a new one.
+const NODE: &str = "node.toml";
+
+type Named<T> = Vec<(String, T)>;
+
+/// What a backup has of the settings in `file`: short texts, and the guest's files.
+pub(super) fn gather(file: &Path, config: &Config) -> Result<(Named<Vec<u8>>, Named<PathBuf>), Failure> {
+    let (cluster_file, mut cluster) = install::cluster_table(file)?;
+    let mut texts = vec![(NODE.to_owned(), fs::read(file).map_err(at(file))?)];
+    let mut secrets = vec![(None, "key_file", "cluster.key", &config.cluster.key_file)];
+    if let Some(web) = &config.cluster.web {
+        secrets.push((Some("web"), "certificate", "web.crt", &web.certificate));
+        secrets.push((Some("web"), "key_file", "web.key", &web.key_file));
+    }
+    for (table, key, name, path) in secrets {
+        let name = format!("{SECRETS}{name}");
+        texts.push((name.clone(), fs::read(path).map_err(at(path))?));
+        let table = match table {
+            Some(table) => inner(&mut cluster, table)?,
+            None => &mut cluster,
+        };
+        table.insert(key.to_owned(), name.into());
+    }
+    // A restored machine gets another store, so this one's password stays out.
+    cluster.remove("store");
+    let guest = inner(&mut cluster, "guest")?;
+    install::each_path(guest, |path| cluster_file.with_file_name("").join(path));
+    let (moved, files) = install::moved_guest(&config.cluster.machine, guest);
+    *guest = moved;
+    texts.push((CLUSTER.to_owned(), cluster.to_string().into_bytes()));
+    let files = files.into_iter().map(|(path, name)| (format!("{GUEST}{name}"), path));
+    Ok((texts, files.collect()))
+}
+
+fn inner<'a>(cluster: &'a mut Table, name: &str) -> Result<&'a mut Table, Failure> {
+    let lacking = || {
+        Failure::new(
+            Exit::Config,
+            format!("the settings have no [{name}]"),
+            "run the command again",
+        )
+    };
+    cluster.get_mut(name).and_then(Value::as_table_mut).ok_or_else(lacking)
+}

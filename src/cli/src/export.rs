@@ -1,0 +1,151 @@
+//! `quorate guest export`: writes the guest's disks as images that other hypervisors take.
+
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use indicatif::HumanBytes;
+use machine::Activity;
+use machine::disk::Overlay;
+use quorate_guest::config::Config;
+use quorate_guest::explain::rfc3339;
+use quorate_guest::files::images::GuestFiles;
+use quorate_guest::replay::history::History;
+use quorate_guest::replay::{Moment, Source, Wanted, begin, show};
+use serde::Serialize;
+
+use super::init::progress;
+use super::install::at;
+use super::status::print_json;
+use super::{Exit, Failure, print, seconds};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Format {
+    Qcow2,
+    Raw,
+}
+
+/// Arguments of `guest export`.
+#[derive(Debug, Args)]
+pub(super) struct ExportArgs {
+    /// The directory for the images; it is created if it does not exist
+    directory: PathBuf,
+    /// The format of the images
+    #[arg(long, value_enum, ignore_case = true, default_value = "qcow2")]
+    format: Format,
+    /// The disks as they were after this entry or at this time, as for `quorate replay` [default: now]
+    #[arg(long, value_name = "INDEX|TIME", allow_hyphen_values = true)]
+    to: Option<Moment>,
+    /// Timeout for reaching the database
+    #[arg(long = "timeout", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
+    time_limit: Duration,
+    /// Print one JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct Exported {
+    entry: u64,
+    time: String,
+    /// The disks are as after a power cut.
+    was_running: bool,
+    format: Format,
+    disks: Vec<Image>,
+}
+
+#[derive(Debug, Serialize)]
+struct Image {
+    file: PathBuf,
+    /// As the guest sees it.
+    bytes: u64,
+}
+
+pub(super) fn export(arguments: &ExportArgs, config: &Config) -> Result<(), Failure> {
+    let (cluster, directory) = (&config.cluster, &arguments.directory);
+    let ending = if arguments.format == Format::Raw {
+        "raw"
+    } else {
+        "qcow2"
+    };
+    let file = |number: usize| directory.join(format!("{}-disk{number}.{ending}", cluster.machine));
+    if cluster.guest.disk_count() == 0 {
+        return Err(Failure::new(
+            Exit::Usage,
+            "the guest has no disk",
+            "`quorate replay --memory` writes its memory",
+        ));
+    }
+    if let Some(taken) = (0..cluster.guest.disk_count()).map(file).find(|file| file.exists()) {
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("{} exists", taken.display()),
+            "remove it, or name another directory",
+        ));
+    }
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(directory)
+        .map_err(at(directory))?;
+    let files = GuestFiles::open(cluster)?;
+    let mut source = Source::open(
+        &super::member::readable_url(config)?,
+        &cluster.machine,
+        arguments.time_limit,
+    )?;
+    let index = arguments.to.unwrap_or_default().resolve(&source)?;
+    let mut rebuilt = begin(&source, cluster, &files, index, Wanted::State)?;
+    super::replay::advance(&mut rebuilt, &mut source, index, &mut History::default())?;
+    let machine = rebuilt.guest().machine();
+    let image = |(number, disk): (usize, &Overlay)| Image {
+        file: file(number),
+        bytes: disk.bytes(),
+    };
+    let exported = Exported {
+        entry: index.0,
+        time: rfc3339(rebuilt.guest().time()),
+        was_running: machine.activity() != Activity::Stopped,
+        format: arguments.format,
+        disks: machine.disks().enumerate().map(image).collect(),
+    };
+    // No image has its name before all are whole, so the command can be repeated.
+    for (image, disk) in exported.disks.iter().zip(machine.disks()) {
+        write(disk, &image.file.with_added_extension("part"), arguments.format)?;
+    }
+    for Image { file, .. } in &exported.disks {
+        fs::rename(file.with_added_extension("part"), file).map_err(at(file))?;
+    }
+    match arguments.json {
+        true => print_json(&exported),
+        false => print(tell(&exported).as_bytes()),
+    }
+}
+
+fn write(disk: &Overlay, path: &Path, format: Format) -> Result<(), Failure> {
+    let _ = fs::remove_file(path); // there is one only after an interruption
+    let (file, progress) = (
+        super::install::create(path, 0o600)?,
+        progress("writing a disk", disk.bytes()),
+    );
+    let done = |bytes| progress.set_position(bytes);
+    let copied = match format {
+        Format::Raw => show::copy_disk(disk, &file, done),
+        Format::Qcow2 => show::copy_disk_as_qcow2(disk, &file, done),
+    };
+    progress.finish_and_clear();
+    copied.inspect_err(|_| drop(fs::remove_file(path)))?;
+    Ok(file.sync_all().map_err(at(path))?)
+}
+
+fn tell(exported: &Exported) -> String {
+    let line = |image: &Image| format!("{}: {}\n", image.file.display(), HumanBytes(image.bytes));
+    let mut text: String = exported.disks.iter().map(line).collect();
+    if exported.was_running {
+        text += "the guest was running, so these disks are as after a power cut; `quorate guest stop` first gives clean ones\n";
+    }
+    text
+}

@@ -1,0 +1,110 @@
+//! `quorate list`: the machines of this host.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use comfy_table::Table;
+use quorate_guest::config::{Config, Witness};
+use quorate_node::admin::{self, AdminError, NodeState};
+use serde::Serialize;
+
+use super::install::SETTINGS;
+use super::status::print_json;
+use super::{Failure, power, print};
+
+/// Arguments of `list`.
+#[derive(Debug, Args)]
+pub(super) struct ListArgs {
+    /// Print a JSON array
+    #[arg(long)]
+    json: bool,
+}
+
+/// One machine. What only a running node knows may be missing.
+#[derive(Debug, Default, Serialize)]
+struct Listed {
+    machine: String,
+    guest: Option<&'static str>,
+    node: String,
+    /// Of this host's node, or why it is not known.
+    state: String,
+    nodes_ready: Option<usize>,
+    nodes: Option<usize>,
+    settings: PathBuf,
+}
+
+/// The files called `name` of all machines on this host.
+pub(super) fn of_machines(name: &str) -> Vec<PathBuf> {
+    let machines = std::fs::read_dir(SETTINGS).into_iter().flatten().flatten();
+    let finished = machines.filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
+    let mut files: Vec<PathBuf> = finished.map(|entry| entry.path().join(name)).collect();
+    files.retain(|file| file.exists());
+    files.sort_unstable();
+    files
+}
+
+fn describe(file: &Path, listed: &mut Listed) -> Result<(), Failure> {
+    if file.ends_with(Witness::FILE) {
+        let witness = Witness::load(file)?;
+        (listed.machine, listed.node, listed.state) = (witness.machine, witness.name, "witness".to_owned());
+        return Ok(());
+    }
+    let config = Config::load(file)?;
+    (listed.machine, listed.node, listed.nodes) =
+        (config.cluster.machine, config.node, Some(config.cluster.nodes.len()));
+    match admin::client::status(&config.admin.socket) {
+        Err(AdminError::NotRunning(_)) => listed.state = "not running".to_owned(),
+        status => {
+            let status = status?;
+            (listed.guest, listed.state) = (
+                Some(power::state(&status)),
+                NodeState::from(status.readiness).to_string(),
+            );
+            listed.nodes_ready = Some(status.nodes.iter().filter(|it| it.state == NodeState::Ready).count());
+        }
+    }
+    Ok(())
+}
+
+/// `named`: the only settings to look at.
+pub(super) fn list(arguments: &ListArgs, named: Option<&Path>) -> Result<(), Failure> {
+    let files = match named {
+        Some(file) => vec![file.to_owned()],
+        None => {
+            let own = Some(Path::new(SETTINGS).join("node.toml")).filter(|file| file.exists());
+            own.into_iter()
+                .chain(of_machines("node.toml"))
+                .chain(of_machines(Witness::FILE))
+                .collect()
+        }
+    };
+    let listed = |settings: PathBuf| {
+        let directory = settings.parent().and_then(Path::file_name).unwrap_or_default();
+        let mut listed = Listed {
+            machine: directory.to_string_lossy().into_owned(),
+            ..Listed::default()
+        };
+        if let Err(failure) = describe(&settings, &mut listed) {
+            failure.what().clone_into(&mut listed.state);
+        }
+        Listed { settings, ..listed }
+    };
+    let all: Vec<Listed> = files.into_iter().map(listed).collect();
+    if arguments.json {
+        return print_json(&all);
+    }
+    if all.is_empty() {
+        return print(format!("{SETTINGS} has no machine that you may read; `quorate init` creates one\n").as_bytes());
+    }
+    let mut table = Table::new();
+    table.load_style(comfy_table::presets::NOTHING);
+    table.set_header(["machine", "guest", "nodes ready", "this host", "its state"]);
+    for it in &all {
+        let ready = it
+            .nodes_ready
+            .zip(it.nodes)
+            .map_or("-".to_owned(), |(ready, all)| format!("{ready} of {all}"));
+        table.add_row([&it.machine, it.guest.unwrap_or("-"), &ready, &it.node, &it.state]);
+    }
+    print(format!("{}\n", table.trim_fmt()).as_bytes())
+}

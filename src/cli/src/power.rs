@@ -1,0 +1,115 @@
+//! `quorate guest start`, `stop` and `reboot`. Each presses a button of the board, and waits until the guest has followed.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use machine::board::Board;
+use quorate_guest::config::Config;
+use quorate_node::admin::{self, Status};
+use quorate_protocol::log::Button;
+use quorate_protocol::replica::Readiness;
+
+use super::admin::ButtonArgs;
+use super::status::print_json;
+use super::{Exit, Failure, print, seconds};
+
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// Arguments of all three.
+#[derive(Debug, Args)]
+pub(super) struct PowerArgs {
+    #[command(flatten)]
+    button: ButtonArgs,
+    /// How long to wait for the guest
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "180")]
+    wait: Duration,
+    /// Print one JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+/// What the guest does, in a word.
+pub(super) fn state(status: &Status) -> &'static str {
+    match status.activity.as_str() {
+        _ if status.stopped.is_some() => "failed",
+        "stopped" => "off",
+        "off" => "unknown",
+        _ if status.crash.is_some() => "crashed",
+        _ => "running",
+    }
+}
+
+/// Whether the guest is off, by a node that follows the log.
+fn is_off(socket: &Path) -> Result<bool, Failure> {
+    let status = admin::client::status(socket)?;
+    if !Readiness::votes(status.readiness) {
+        let what = format!(
+            "this node does not know what the guest does: it is {}",
+            admin::NodeState::from(status.readiness)
+        );
+        return Err(Failure::new(
+            Exit::Temporary,
+            what,
+            "use another host, or see `quorate status`",
+        ));
+    }
+    Ok(status.activity == "stopped")
+}
+
+impl PowerArgs {
+    /// Presses `button` unless the guest is already as it `shall_be_off`. Returns whether it has.
+    fn switch(&self, socket: &Path, button: Button, shall_be_off: bool) -> Result<bool, Failure> {
+        if is_off(socket)? == shall_be_off {
+            return Ok(false);
+        }
+        self.button.press_at(socket, button)?;
+        let begun = Instant::now();
+        // The node may lose its sequencer meanwhile.
+        while !is_off(socket).is_ok_and(|is_off| is_off == shall_be_off) {
+            if begun.elapsed() > self.wait {
+                let what = format!("the guest has not followed within {} s", self.wait.as_secs());
+                let fix = match button {
+                    Button::Power => {
+                        "wait longer with --wait; if nothing in it handles the power button, shut it down at `quorate console`"
+                    }
+                    _ => "see `quorate status` and `quorate console`",
+                };
+                return Err(Failure::new(Exit::Temporary, what, fix));
+            }
+            std::thread::sleep(LOOK_EVERY);
+        }
+        Ok(true)
+    }
+
+    fn tell(&self, state: &str, changed: bool) -> Result<(), Failure> {
+        match self.json {
+            true => print_json(&serde_json::json!({ "guest": state, "changed": changed })),
+            false => print(format!("the guest is {}{state}\n", if changed { "" } else { "already " }).as_bytes()),
+        }
+    }
+}
+
+pub(super) fn start(arguments: &PowerArgs, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
+    let socket = arguments.button.socket.path(config)?;
+    arguments.tell("running", arguments.switch(&socket, Button::Reset, false)?)
+}
+
+pub(super) fn stop(arguments: &PowerArgs, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
+    let socket = arguments.button.socket.path(config)?;
+    arguments.tell("off", arguments.switch(&socket, Button::Power, true)?)
+}
+
+pub(super) fn reboot(arguments: &PowerArgs, config: impl Fn() -> Result<Config, Failure>) -> Result<(), Failure> {
+    let socket = arguments.button.socket.path(&config)?;
+    let board = config()
+        .ok()
+        .and_then(|config| Board::find(&config.cluster.guest.board));
+    if board.is_some_and(|board| !board.has_power_button()) && !is_off(&socket)? {
+        arguments.button.press_at(&socket, Button::Reset)?;
+    } else {
+        arguments.switch(&socket, Button::Power, true)?;
+        arguments.switch(&socket, Button::Reset, false)?;
+    }
+    arguments.tell("running", true)
+}

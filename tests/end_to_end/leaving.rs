@@ -1,0 +1,61 @@
+//! The guest is stopped and started, and its disks leave for QEMU.
+
+use std::process::{Command, Stdio};
+
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
+use harness::shell::output;
+use harness::terminal::Terminal;
+
+#[test]
+fn qemu_boots_an_exported_disk_and_finds_what_the_guest_wrote() {
+    let setup = Setup {
+        guest: GuestKind::PcShell,
+        nodes: 1,
+        ..Setup::on(StoreKind::Sqlite)
+    };
+    let Some(lab) = Lab::start(&setup) else { return };
+    let mut shell = Terminal::open(&lab, 0);
+    shell.wait_for("quorate# ", 5 * TIMEOUT);
+    assert_eq!(lab.prints(0, &["guest", "start"]), "the guest is already running\n");
+    lab.fails(0, &["guest", "stop", "--wait", "1"], 75, "power button");
+    let last = "$(($(cat /sys/block/vda/size) - 1))";
+    shell.type_in(&format!(
+        "echo farewell | dd of=/dev/vda seek={last} conv=fsync; busybox poweroff -f\r"
+    ));
+    lab.wait("the guest to be off", || lab.json(0, "list")[0]["guest"] == "off");
+    assert_eq!(lab.prints(0, &["guest", "stop"]), "the guest is already off\n");
+
+    let directory = lab.cluster.node_directory(0).join("export");
+    let export = |format| lab.prints(0, &["guest", "export", directory.to_str().unwrap(), "--format", format]);
+    assert!(!(export("qcow2") + &export("raw")).contains("power cut"));
+    lab.fails(0, &["guest", "export", directory.to_str().unwrap()], 64, "exists");
+    let tool = |arguments: &str| {
+        output(
+            Command::new("qemu-img")
+                .args(arguments.split(' '))
+                .current_dir(&directory),
+        )
+        .unwrap()
+    };
+    tool("check test-disk0.qcow2");
+    tool("compare test-disk0.qcow2 test-disk0.raw");
+
+    let mut qemu = Command::new("timeout")
+        .args("300 qemu-system-x86_64 -m 512 -nodefaults -display none -serial stdio".split(' '))
+        .args(["-drive", "file=test-disk0.qcow2,if=virtio"])
+        .current_dir(&directory)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut theirs = Terminal::new(qemu.stdin.take().unwrap(), qemu.stdout.take().unwrap());
+    theirs.wait_for("quorate# ", 5 * TIMEOUT);
+    theirs.type_in(&format!(
+        "dd if=/dev/vda skip={last} | head -c 8; busybox poweroff -f\r"
+    ));
+    theirs.wait("farewell");
+    assert!(qemu.wait().unwrap().success());
+
+    assert_eq!(lab.prints(0, &["guest", "start"]), "the guest is running\n");
+    assert_eq!(lab.json(0, "list")[0]["guest"], "running");
+}

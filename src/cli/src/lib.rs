@@ -207,6 +207,19 @@ enum KeyCommand {
     Operator(operator::NewOperatorArgs),
 }
 
+fn key(command: KeyCommand) -> Result<(), Failure> {
+    match command {
+        KeyCommand::New { file } => new_key(&file),
+        KeyCommand::Node { file } => {
+            if !file.exists() {
+                new_key(&file)?;
+            }
+            print(format!("key = \"{}\"\n", read_node_key(&file)?.public()).as_bytes())
+        }
+        KeyCommand::Operator(arguments) => operator::new_operator(&arguments),
+    }
+}
+
 fn new_key(file: &Path) -> Result<(), Failure> {
     create_key_file(file).map_err(|error| {
         let what = format!("{}: {error}", file.display());
@@ -278,26 +291,13 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::List(arguments) => list::list(&arguments, Some(&file()?)),
         Command::Backup(arguments) => backup::backup(&arguments, file),
         Command::Restore(arguments) => backup::restore::restore(&arguments),
-        Command::Guest(GuestCommand::Start(arguments)) => power::start(&arguments, config),
-        Command::Guest(GuestCommand::Stop(arguments)) => power::stop(&arguments, config),
-        Command::Guest(GuestCommand::Reboot(arguments)) => power::reboot(&arguments, config),
-        Command::Guest(GuestCommand::Export(arguments)) => export::export(&arguments, &config()?),
-        Command::Guest(GuestCommand::Shutdown(arguments)) => admin::shutdown(&arguments, config),
-        Command::Guest(GuestCommand::Set(arguments)) => resize::set(&arguments, config),
-        Command::Guest(GuestCommand::Apply(arguments)) => apply::apply(&arguments, &config()?),
+        Command::Guest(command) => guest(command, config),
         Command::Upgrade(arguments) => upgrade::upgrade(&arguments, config),
         Command::Replay(arguments) => replay::replay(&arguments, config),
         Command::Log(command) => log::log(&command, config),
         Command::Db(log::DbCommand::Move(_)) if let Some(witness) = witness()? => Err(moving::on_witness(&witness)),
         Command::Db(command) => log::db(&command, file(), config),
-        Command::Key(KeyCommand::New { file }) => new_key(&file),
-        Command::Key(KeyCommand::Node { file }) => {
-            if !file.exists() {
-                new_key(&file)?;
-            }
-            print(format!("key = \"{}\"\n", read_node_key(&file)?.public()).as_bytes())
-        }
-        Command::Key(KeyCommand::Operator(arguments)) => operator::new_operator(&arguments),
+        Command::Key(command) => key(command),
         Command::Import(arguments) => import::import(&arguments),
         Command::Boot(arguments) => boot::boot(&arguments),
         Command::Strict(arguments) => strict::strict(&arguments, config),
@@ -318,6 +318,18 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
                 "do not run this command: `quorate run` does it",
             )
         }),
+    }
+}
+
+fn guest(command: GuestCommand, config: impl Fn() -> Result<Config, Failure>) -> Result<(), Failure> {
+    match command {
+        GuestCommand::Start(arguments) => power::start(&arguments, config),
+        GuestCommand::Stop(arguments) => power::stop(&arguments, config),
+        GuestCommand::Reboot(arguments) => power::reboot(&arguments, config),
+        GuestCommand::Export(arguments) => export::export(&arguments, &config()?),
+        GuestCommand::Shutdown(arguments) => admin::shutdown(&arguments, config),
+        GuestCommand::Set(arguments) => resize::set(&arguments, config),
+        GuestCommand::Apply(arguments) => apply::apply(&arguments, &config()?),
     }
 }
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use quorate_guest::backup::{Backups, Manifest};
+use quorate_guest::backup::{Backups, Item, Manifest};
 use quorate_guest::config::{Config, Store};
 use quorate_guest::explain::rfc3339;
 use quorate_node::node::log_id;
@@ -128,13 +128,6 @@ fn install(
     backups: &Backups,
     (name, manifest): (&str, &Manifest),
 ) -> Result<Restored, Failure> {
-    let below = |prefix: &'static str| {
-        let named = manifest
-            .files
-            .iter()
-            .filter_map(move |item| Some((item.name.strip_prefix(prefix)?, item)));
-        named.filter(|(name, _)| Path::new(name).file_name() == Some(name.as_ref()))
-    };
     let cluster = manifest
         .files
         .iter()
@@ -144,7 +137,7 @@ fn install(
     let (nodes, keys) = renew_nodes(&mut cluster, manifest, arguments)?;
     let here = init::this_node(&nodes, arguments.this.as_ref())?;
     let (store, mut secrets) = init::store_and_secrets(arguments.store.as_deref(), &nodes, arguments.witness.as_ref())?;
-    for (name, item) in below(SECRETS) {
+    for (name, item) in below(manifest, SECRETS) {
         secrets.retain(|(other, _)| other != name);
         secrets.push((name.to_owned(), backups.read(item)?));
     }
@@ -179,12 +172,7 @@ fn install(
         }
         store => check_empty(store, &manifest.machine, arguments.time_limit)?,
     }
-    let (folder, progress) = (prepared.guest_folder()?, progress("writing the guest's files", 0));
-    for (name, item) in below(GUEST) {
-        backups.extract(item, &folder.join(name), |bytes| progress.inc(bytes))?;
-        prepared.share(&folder.join(name), 0o640)?;
-    }
-    progress.finish_and_clear();
+    extract_guest(backups, manifest, &prepared)?;
     let invited = |(invitation, address): (Invitation, SocketAddr)| Invited {
         invitation: invitation.to_string(),
         node: invitation.node,
@@ -197,17 +185,40 @@ fn install(
         time: rfc3339(manifest.time),
         invitations: others.into_iter().map(invited).collect(),
     };
+    activate(prepared, &restored)?;
+    Ok(restored)
+}
+
+/// The items whose names are `prefix` and the name of a file.
+fn below<'a>(manifest: &'a Manifest, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a Item)> {
+    let named = manifest
+        .files
+        .iter()
+        .filter_map(move |item| Some((item.name.strip_prefix(prefix)?, item)));
+    named.filter(|(name, _)| Path::new(name).file_name() == Some(name.as_ref()))
+}
+
+fn extract_guest(backups: &Backups, manifest: &Manifest, prepared: &Prepared) -> Result<(), Failure> {
+    let (folder, progress) = (prepared.guest_folder()?, progress("writing the guest's files", 0));
+    for (name, item) in below(manifest, GUEST) {
+        backups.extract(item, &folder.join(name), |bytes| progress.inc(bytes))?;
+        prepared.share(&folder.join(name), 0o640)?;
+    }
+    progress.finish_and_clear();
+    Ok(())
+}
+
+fn activate(prepared: Prepared, restored: &Restored) -> Result<(), Failure> {
     prepared.add_private(
         UNFINISHED,
-        &serde_json::to_vec(&restored).expect("texts and numbers can be encoded"),
+        &serde_json::to_vec(restored).expect("texts and numbers can be encoded"),
     )?;
     if matches!(prepared.config.cluster.store, Store::Etcd(_)) {
         prepared.found_store()?;
     }
-    let log = log_id::file(&prepared.config.state_dir, &manifest.machine);
+    let log = log_id::file(&prepared.config.state_dir, &restored.machine);
     log_id::forget(&log).map_err(at(&log))?;
-    prepared.finish()?;
-    Ok(restored)
+    Ok(prepared.finish().map(drop)?)
 }
 
 fn unreadable() -> Failure {

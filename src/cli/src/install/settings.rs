@@ -299,6 +299,23 @@ mod tests {
     }
 
     #[test]
+    fn each_network_gets_a_tap() {
+        let taps = |cluster| {
+            node_toml_for(cluster, "door", ("b", "a"), &[])
+                .parse::<Table>()
+                .unwrap()
+                .remove("tap")
+                .unwrap()
+        };
+        assert_eq!(taps("[network]")["name"].as_str(), Some("door"));
+        let two = taps("[[network]]\n[[network]]");
+        assert_eq!(
+            [&two[0]["name"], &two[1]["name"]].map(Value::as_str),
+            [Some("door"), Some("door.1")]
+        );
+    }
+
+    #[test]
     fn interfaces_have_names_that_the_kernel_takes() {
         assert_eq!(interfaces("door"), ("door".to_owned(), "door-up".to_owned()));
         let (long, announce) = interfaces("a-machine-with-a-long-name");

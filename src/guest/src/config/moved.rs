@@ -3,7 +3,7 @@
 //! ```text
 //!   STATE_DIR/MACHINE.moved/
 //!     next      the newest notice of a store to which the node has not gone
-//!     current   the notice that it has followed, and the store of the settings then; it is in force while they name that one
+//!     current   the notice that it has followed, and the stores that it has left; it is in force while the settings name one of them
 //!     HASH/     the certificates and keys of a notice
 //! ```
 
@@ -22,9 +22,20 @@ use super::{Config, ConfigError, Store};
 const FORMAT: u8 = 1;
 const NEXT: &str = "next";
 const CURRENT: &str = "current";
+const LEFT_MAX: usize = 64;
 
-/// The [`Store::id`] that the settings had, and the notice.
-type Current = ([u8; 32], MoveNotice);
+/// The [`mark`] of each store that the settings may name, and the notice. A node does not see them change while it runs.
+type Current = (Vec<[u8; 32]>, MoveNotice);
+
+/// Tells `store` from others, also from a former one at the same addresses with another key.
+fn mark(store: &Store) -> [u8; 32] {
+    let mut hasher = blake3::Hasher::new_keyed(&store.id());
+    let _ = store.clone().with_files(|file| {
+        hasher.update(&fs::read(file).unwrap_or_default());
+        PathBuf::new()
+    });
+    *hasher.finalize().as_bytes()
+}
 
 /// One machine's moves on this host.
 #[derive(Debug, Clone)]
@@ -59,7 +70,7 @@ impl Moves {
     /// Its file is damaged.
     pub fn in_force(&self, written: &Store) -> Result<Option<MoveNotice>, ConfigError> {
         let current = self.read::<Current>(CURRENT).map_err(|error| self.damaged(&error))?;
-        Ok(current.and_then(|(replaced, notice)| (replaced == written.id()).then_some(notice)))
+        Ok(current.and_then(|(left, notice)| left.contains(&mark(written)).then_some(notice)))
     }
 
     /// The store of `notice`, with the files that [`Moves::announce`] has written.
@@ -104,7 +115,14 @@ impl Moves {
     pub fn follow(&self, from: &Store, notice: &MoveNotice) -> io::Result<()> {
         let before = self.read::<Current>(CURRENT).ok().flatten();
         let before = before.filter(|(_, before)| self.store(before).is_ok_and(|store| store == *from));
-        self.write(CURRENT, &(before.map_or(from.id(), |(written, _)| written), notice))?;
+        let (mut left, new) = (
+            before.map_or(Vec::new(), |(left, _)| left),
+            self.store(notice).map(|it| mark(&it)),
+        );
+        left.truncate(LEFT_MAX);
+        left.push(mark(from));
+        left.retain(|it| new.as_ref().ok() != Some(it));
+        self.write(CURRENT, &(left, notice))?;
         fs::remove_file(self.path.join(NEXT))
     }
 
@@ -198,7 +216,21 @@ mod tests {
             .with_files(|file| fs::read_to_string(file).unwrap().into());
         assert_eq!(with_contents.url(), "postgresql://c/q?sslrootcert=c");
 
-        let edited = store("postgresql://c/q?sslrootcert=secrets/store-1.pem");
+        // Settings as `--finish` writes them, which the running node has not read.
+        let finished = |host: &str, contents: &str| {
+            let file = directory.path().join(contents);
+            fs::write(&file, contents).unwrap();
+            store(&format!("postgresql://{host}/q?sslrootcert={}", file.display()))
+        };
+        assert_eq!(in_force(&finished("b", "b")).as_ref(), Some(&third));
+        let back = go(&moves, &third, "b");
+        assert_eq!(
+            (in_force(&finished("b", "b")), in_force(&finished("c", "c"))),
+            (None, Some(back.clone()))
+        );
+        go(&moves, &back, "c");
+
+        let edited = finished("c", "c");
         assert_eq!(in_force(&edited), None);
         assert!(moves.that_led_to(&edited).is_some() && moves.that_led_to(&written).is_none());
         let fourth = go(&moves, &edited, "d");

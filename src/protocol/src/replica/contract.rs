@@ -257,7 +257,7 @@ impl std::fmt::Display for ReloadCause {
         match self {
             ReloadCause::Split(index) => write!(f, "no state had a majority at entry {}", index.0),
             ReloadCause::TakenBack(index) => write!(f, "the database lost committed entries, up to entry {}", index.0),
-            ReloadCause::Recovering => f.write_str("`quorate db recover` is writing the log"),
+            ReloadCause::Recovering => f.write_str("`quorate db move` or `db recover` has closed the store"),
             ReloadCause::Misfit { end, what } => write!(f, "the log does not go on from entry {}: {what}", end.0),
         }
     }

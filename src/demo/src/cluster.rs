@@ -307,6 +307,11 @@ impl Cluster {
     /// # Errors
     /// The process cannot be started.
     pub fn start_node(&mut self, index: usize) -> Result<(), ClusterError> {
+        // After a switch of versions, the node is a child of the process that was killed, and answers for a moment longer.
+        let begun = Instant::now();
+        while admin::Client::connect(&self.admin_socket(index)).is_ok() && begun.elapsed() < Duration::from_secs(2) {
+            std::thread::sleep(LOOK_EVERY);
+        }
         self.start_member(index)?;
         self.processes[index].child = Some(self.spawn(index, "run")?);
         self.processes[index].paused = false;

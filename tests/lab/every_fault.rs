@@ -119,6 +119,8 @@ fn one_ldap_connection_lives_and_every_acknowledged_write_is_found() {
     }
     let host = HOSTS[site.leader()];
     site.survives("etcd's leader is alone", silent(host, true), silent(host, false));
+    let host = HOSTS[site.leader()];
+    site.survives("the leader hangs", signal(host, "STOP"), signal(host, "CONT"));
     let at = site.leader();
     let fill = |site: &mut Site| {
         site.disks[at].fill(true);

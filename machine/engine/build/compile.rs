@@ -21,6 +21,9 @@ const DEFINES: [(&str, &str); 3] = [
 /// Always the optimized engine: an unoptimized one is many times slower, and one build for every profile is one
 /// behaviour for every profile.
 const CMAKE_PROFILE: &str = "Release";
+/// QEMU's source relies on these, and Unicorn's build leaves them out. Without them, what a guest's arithmetic gives when it
+/// overflows would be up to the compiler.
+const DIALECT: &str = "-fwrapv -fno-strict-aliasing";
 
 /// Leaves the static library in `out/link` (CMake installs to `out/lib`) and tells cargo to link it. A libunicorn of the
 /// system is never used.
@@ -33,7 +36,7 @@ pub fn libraries(source: &Path, engine_id: &str, out: &Path) {
         ("compiler", &compiler),
         ("flags", &flags),
         ("target", &env::var("TARGET").expect("cargo sets it")),
-        ("cmake", &format!("{CMAKE_PROFILE} {DEFINES:?}")),
+        ("cmake", &format!("{CMAKE_PROFILE} {DEFINES:?} {DIALECT}")),
     ]);
     let link = out.join("link");
     fs::create_dir_all(&link).unwrap_or_else(|error| fail(format_args!("{}: {error}", link.display())));
@@ -92,7 +95,7 @@ fn run_cmake(source: &Path, archs: &str) -> PathBuf {
         ));
     }
     let mut config = cmake::Config::new(source);
-    config.profile(CMAKE_PROFILE).define("UNICORN_ARCH", archs);
+    config.profile(CMAKE_PROFILE).define("UNICORN_ARCH", archs).cflag(DIALECT);
     // The configure step rewrites headers: with it on each run, everything would be compiled again.
     config.always_configure(false);
     for (name, value) in DEFINES {

@@ -1,7 +1,7 @@
 //! Builds the patched engine.
 //!
 //! 1. `source`: ask cargo for the registry's package, read what is needed and check its digest;
-//! 2. `patch`: apply `patches/*.patch`, in name order, without fuzz;
+//! 2. `patch`: apply `patches/*.patch`, in name order, without fuzz; then add our own files from `own/`;
 //! 3. `compile`: write the result to `OUT_DIR/source` and run its CMake build, or take the libraries from `cache`;
 //! 4. `bindings`: generate the Rust bindings under the names the safe crate `unicorn-engine` expects.
 
@@ -17,7 +17,7 @@ use std::path::PathBuf;
 fn main() {
     let here = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets it"));
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets it"));
-    for watched in ["build", "patches", "upstream/Cargo.toml", "upstream/Cargo.lock"] {
+    for watched in ["build", "own", "patches", "upstream/Cargo.toml", "upstream/Cargo.lock"] {
         println!("cargo:rerun-if-changed={}", here.join(watched).display());
     }
     for watched in ["CC", "CFLAGS"] {
@@ -26,6 +26,7 @@ fn main() {
     bindings::require_libclang();
     let mut files = source::pristine(&here.join("upstream/Cargo.toml"));
     patch::apply_all(&here.join("patches"), &mut files);
+    source::add_own(&here.join("own"), &mut files);
     let engine_id = source::digest(&files);
     println!("cargo:rustc-env=ENGINE_ID={engine_id}");
 

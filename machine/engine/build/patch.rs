@@ -44,7 +44,7 @@ fn apply(part: &FilePatch<'_, str>, files: &mut Files) -> Result<(), String> {
                 std::str::from_utf8(old).map_err(|error| format!("{modified}: {error}"))?,
             )
         }
-        FileOperation::Create(path) => (path.to_string(), ""),
+        FileOperation::Create(path) => return Err(format!("it creates {path}: put that file into own/ instead")),
         other => return Err(format!("{other:?} is not supported")),
     };
     let patch = part

@@ -1,4 +1,4 @@
-//! The registry package's files: where they are, whether they are the right ones, and how they get into `OUT_DIR`.
+//! The registry package's files and our own: where they are, whether they are the right ones, and how they get into `OUT_DIR`.
 
 use crate::fail;
 use sha2::{Digest, Sha256};
@@ -45,6 +45,21 @@ pub fn pristine(manifest: &Path) -> Files {
     files
 }
 
+/// Adds the files below `root`, which has the package's layout. None of them may replace a file of the package.
+pub fn add_own(root: &Path, files: &mut Files) {
+    for (name, contents) in read_parts(root) {
+        // Editors leave such files beside the one that is open, and they would change the engine's identity.
+        if ![".c", ".h"].iter().any(|ending| name.ends_with(ending)) || name.contains("/.") {
+            continue;
+        }
+        if files.insert(name.clone(), contents).is_some() {
+            fail(format_args!(
+                "own/{name} would replace a file of {NAME}: rename it, or change that file by a patch"
+            ));
+        }
+    }
+}
+
 /// SHA-256 over names and contents, each preceded by its length.
 pub fn digest(files: &Files) -> String {
     let mut hash = Sha256::new();
@@ -61,13 +76,10 @@ pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Rewrites only what differs, so that the engine's build recompiles only what a changed patch touches. Files that no patch creates
-/// any more go: what still includes them would compile here, and nowhere else.
+/// Rewrites only what differs, so that the engine's build recompiles only what has changed. Files that the source
+/// lacks go: what still includes them would compile here, and nowhere else.
 pub fn write_changed(root: &Path, files: &Files) {
-    let mut old = Files::new();
-    for part in PARTS.into_iter().filter(|part| root.join(part).exists()) {
-        read_tree(root, part, &mut old);
-    }
+    let old = read_parts(root);
     for name in old.keys().filter(|name| !files.contains_key(*name)) {
         let path = root.join(name);
         fs::remove_file(&path).unwrap_or_else(|error| fail(format_args!("{}: {error}", path.display())));
@@ -119,6 +131,15 @@ fn metadata(manifest: &Path, offline: bool) -> Result<Vec<u8>, String> {
     } else {
         Err(String::from_utf8_lossy(&output.stderr).into_owned())
     }
+}
+
+/// Those of the [`PARTS`] that `root` has.
+fn read_parts(root: &Path) -> Files {
+    let mut files = Files::new();
+    for part in PARTS.into_iter().filter(|part| root.join(part).exists()) {
+        read_tree(root, part, &mut files);
+    }
+    files
 }
 
 fn read_tree(root: &Path, part: &str, files: &mut Files) {

@@ -7,11 +7,13 @@
 //!
 //! A line is a word and its fields. Bytes are hexadecimal; `(N)` stands for N zeroes.
 //!
-//! The folder of each released commit has machines that its program ran (`machines`), and the list of what it offered (`offers`).
-//! `tests/released/record.rs` makes such a folder.
+//! The folder of each released commit has machines that its program ran (`machines`), and the list of what it offered (`offers`). The
+//! latest one also has a host with a PC, the built-in store and backups (`installed`). `tests/released/record.rs` makes such a folder.
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
+#[path = "released/installed.rs"]
+mod installed;
 #[path = "released/d552e9f/items.rs"]
 mod items;
 #[path = "released/machines.rs"]

@@ -3,6 +3,7 @@
 
 use std::fs;
 
+use harness::lab::guests::built_with;
 use machine::state::old::{Converted, OldAssembly};
 use machine::{Machine, State};
 use quorate::config::Cluster;
@@ -56,8 +57,8 @@ fn upgrade_tables_only(site: &Site) {
     );
 }
 
-fn d552e9f_goes_on(database: Database) {
-    let Some(site) = Site::of("d552e9f", database) else {
+fn release_goes_on(release: &str, database: Database) {
+    let Some(site) = Site::of(release, database) else {
         return;
     };
     site.ends("door", "db migrate", 0);
@@ -69,12 +70,22 @@ fn d552e9f_goes_on(database: Database) {
 
 #[test]
 fn machines_of_d552e9f_go_on_in_sqlite() {
-    d552e9f_goes_on(Database::Sqlite);
+    release_goes_on("d552e9f", Database::Sqlite);
 }
 
 #[test]
 fn machines_of_d552e9f_go_on_in_postgres() {
-    d552e9f_goes_on(Database::Postgres);
+    release_goes_on("d552e9f", Database::Postgres);
+}
+
+#[test]
+fn machines_of_3d90b67_go_on_in_sqlite() {
+    release_goes_on("3d90b67", Database::Sqlite);
+}
+
+#[test]
+fn machines_of_3d90b67_go_on_in_postgres() {
+    release_goes_on("3d90b67", Database::Postgres);
 }
 
 /// The old program would take its last checkpoint, and compute something else from the entries that this program has answered.
@@ -141,10 +152,10 @@ fn machines_of_9885944_are_converted_in_postgres() {
 }
 
 #[test]
-#[ignore = "needs the program of commit 9885944 as QUORATE_PROGRAM"]
+#[ignore = "builds the release: make soak"]
 fn the_old_program_executes_the_end_of_the_log() {
-    let program = std::env::var("QUORATE_PROGRAM").expect("set QUORATE_PROGRAM");
-    let line = format!("db migrate --others-later --old-program {program}");
+    let program = built_with("tests/released/program", &[OLD]);
+    let line = format!("db migrate --others-later --old-program {}", program.display());
     both_are_converted(Database::Sqlite, &line, ["nothing is lost", "4 abcx"]);
     both_are_converted(Database::Postgres, &line, ["nothing is lost", "4 abcx"]);
 

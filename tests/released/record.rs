@@ -1,12 +1,13 @@
 //! Records what a released program offers, and the machines that it leaves behind:
-//! `QUORATE_RELEASE=COMMIT QUORATE_PROGRAM=PATH cargo test --test released record_a_release -- --ignored`, as root.
+//! `QUORATE_RELEASE=COMMIT cargo test --test released record_a_release -- --ignored`, as root.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use crate::FOLDER;
-use crate::offers;
+use harness::lab::guests::built_with;
+
 use crate::site::{Database, SQLITE, Site, nodes_of, tool};
+use crate::{FOLDER, installed, offers};
 
 const DOOR: &str = "board = \"mps2-an385\"\nfirmware = \"door.elf\"";
 const TINY: &str = "board = \"virt-arm64\"\nkernel = \"Image\"\nram_mb = 32\ndisk = [{ image = \"root.img\" }]";
@@ -70,11 +71,9 @@ fn run_machines(program: &Path, database: Database) -> Site {
 #[test]
 #[ignore = "records a released program"]
 fn record_a_release() {
-    let named = |name| std::env::var(name).unwrap_or_else(|_| panic!("set {name}"));
-    let (into, program) = (
-        Path::new(FOLDER).join(named("QUORATE_RELEASE")),
-        PathBuf::from(named("QUORATE_PROGRAM")),
-    );
+    let commit = std::env::var("QUORATE_RELEASE").expect("set QUORATE_RELEASE");
+    let into = Path::new(FOLDER).join(&commit);
+    let program = built_with("tests/released/program", &[&commit]);
     fs::create_dir_all(&into).unwrap();
     let on_postgres = run_machines(&program, Database::Postgres);
     let dump = format!("pg_dump --no-owner --no-comments {}", on_postgres.store());
@@ -116,4 +115,6 @@ fn record_a_release() {
     offered.extend(offers::of_nodes(&site, serves));
     let lines: Vec<String> = offered.into_iter().map(|line| line + "\n").collect();
     fs::write(into.join("offered.txt"), lines.concat()).unwrap();
+    drop(nodes);
+    installed::record(&program, &into);
 }

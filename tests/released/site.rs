@@ -13,10 +13,12 @@ use tempfile::TempDir;
 
 use crate::FOLDER;
 
-pub const RELEASES: [&str; 2] = ["9885944", "d552e9f"];
+pub const RELEASES: [&str; 3] = ["9885944", "d552e9f", "3d90b67"];
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 /// The store in the settings of a recording.
 pub const SQLITE: &str = "sqlite:../machines.db";
+/// The machine that `quorate init` makes, in `installed.rs`.
+pub const INSTALLED: &str = "pc";
 /// Longer than anything takes on a loaded host.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -43,6 +45,13 @@ pub fn nodes_of(machine: &str) -> &'static [&'static str] {
     match machine {
         "tiny" => &["a", "b", "c"],
         _ => &["a"],
+    }
+}
+
+fn settings_of(machine: &str, node: &str) -> String {
+    match machine {
+        INSTALLED => format!("/etc/quorate/{machine}/node.toml"),
+        _ => format!("{node}.toml"),
     }
 }
 
@@ -157,17 +166,22 @@ impl Site {
         rows.map(Result::unwrap).collect()
     }
 
-    /// The program with the words of `line`, in the folder of `machine`. It finds no other program on PATH.
+    /// The program with the words of `line`, in the folder of `machine`. It finds no other program on PATH, unless it needs etcd.
     pub fn command(&self, machine: &str, line: &str) -> Command {
         let mut command = Command::new(&self.program);
         command.args(line.split(' ')).current_dir(self.path(machine));
-        command.env("PATH", "").env_remove("TMPDIR").stdin(Stdio::null());
+        command.env_remove("TMPDIR").stdin(Stdio::null());
+        if machine != INSTALLED {
+            command.env("PATH", "");
+        }
         command
     }
 
     /// Runs a command with the settings of the first node.
     pub fn attempt(&self, machine: &str, line: &str) -> Output {
-        self.command(machine, &format!("-c a.toml {line}")).output().unwrap()
+        self.command(machine, &format!("-c {} {line}", settings_of(machine, "a")))
+            .output()
+            .unwrap()
     }
 
     /// The same; it must end with `code`. Returns what it said.
@@ -181,7 +195,7 @@ impl Site {
     pub fn start<'a>(&'a self, machine: &'a str) -> Nodes<'a> {
         let start = |node: &&str| {
             let log = File::create(self.path(&format!("{machine}-{node}.log"))).unwrap();
-            let mut command = self.command(machine, &format!("-c {node}.toml run"));
+            let mut command = self.command(machine, &format!("-c {} run", settings_of(machine, node)));
             command.stderr(log).spawn().unwrap()
         };
         let mut nodes = Nodes {
@@ -219,7 +233,8 @@ impl Nodes<'_> {
     pub fn type_in(&self, key: u8, answer: &str) {
         let (shown, mut console) = (
             self.site.path("console"),
-            self.site.command(self.machine, "-c a.toml console"),
+            self.site
+                .command(self.machine, &format!("-c {} console", settings_of(self.machine, "a"))),
         );
         let console = console.stdin(Stdio::piped()).stdout(File::create(&shown).unwrap());
         let mut console = console.spawn().unwrap();

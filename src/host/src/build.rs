@@ -20,6 +20,9 @@ const FORMER: &str = "0.1.0";
 /// This process does so even if the host has it.
 static REPLACES_FORMER: AtomicBool = AtomicBool::new(false);
 
+/// The released version that computes what this program does, and has its formats. This program runs its machines on a host that lacks it.
+const COMPATIBLE: &str = "0.2.0";
+
 /// Why a version cannot be started.
 #[derive(Debug, thiserror::Error)]
 #[error("version {version} is not installed: {}: {why}", path.display())]
@@ -60,7 +63,11 @@ pub fn is_former(version: &Version) -> bool {
 /// Where its program belongs.
 #[must_use]
 pub fn former_program() -> PathBuf {
-    place().0.join(FORMER).join("quorate")
+    program_of(FORMER)
+}
+
+fn program_of(version: &str) -> PathBuf {
+    place().0.join(version).join("quorate")
 }
 
 /// Lets this process run machines of that version even if the host has its program.
@@ -72,7 +79,8 @@ pub fn replace_former(replaces: bool) {
 #[must_use]
 pub fn runs(version: &Version) -> bool {
     let replaces = || REPLACES_FORMER.load(Ordering::Relaxed) || !former_program().exists();
-    version == self::version() || is_former(version) && replaces()
+    let stands_in = || version.as_str() == COMPATIBLE && !program_of(COMPATIBLE).exists();
+    version == self::version() || is_former(version) && replaces() || stands_in()
 }
 
 /// The program of `version`.

@@ -1,0 +1,187 @@
+//! A host on which a release has installed a PC with the built-in store: its `/etc` and `/var/lib`, its backups, and a saved machine.
+//!
+//! The guest got "a" before the snapshot `first` and the first backup. Then its settings changed, and it got "b" before the second backup.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::Child;
+
+use harness::postgres::signal;
+use nix::mount::{MsFlags, mount};
+use serde_json::Value;
+
+use crate::FOLDER;
+use crate::site::{Database, INSTALLED as PC, PROGRAM, Site, said, tool};
+
+const RELEASE: &str = "3d90b67";
+const ARCHIVE: &str = "installed.tar.gz";
+const GUEST: &str =
+    "board = \"pc-x86-64\"\nhardware = 2\ncpu = \"x86-64-v3\"\ncpus = 2\nram_mb = 64\nfirmware = \"pc.rom\"
+nic_model = \"e1000\"\ndisk = [{ image = \"root.img\", bus = \"ahci\" }]\n";
+const INIT: &str = "init pc --node a=127.0.0.1 --external 203.0.113.10 --forward tcp/80 --no-start --guest";
+const ADDED_RULE: &str = "tcp/2222:22";
+
+/// The store's member on this host. It ends when this is dropped.
+struct Member(Child);
+
+impl Member {
+    fn start(site: &Site) -> Member {
+        let log = File::create(site.path("member.log")).unwrap();
+        Member(site.command(PC, "store").stderr(log).spawn().unwrap())
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        signal("-TERM", self.0.id());
+        let _ = self.0.wait(); // it has ended either way
+    }
+}
+
+/// A site whose directories `etc` and `lib` are this thread's `/etc` and `/var/lib`. No systemd runs there.
+fn host(program: &Path) -> Option<Site> {
+    if !nix::unistd::geteuid().is_root() {
+        harness::skip("an installed machine's files belong to root and to the user quorate");
+        return None;
+    }
+    if let Err(error) = quorate::store::member::program() {
+        harness::skip(&error.to_string());
+        return None;
+    }
+    let site = Site::empty(program, Database::Sqlite)?;
+    tool(site.folder.path(), "mkdir etc lib run pc");
+    for tap in ["pc", "pc-up"] {
+        tool(site.folder.path(), &format!("ip tuntap add {tap} mode tap"));
+        tool(site.folder.path(), &format!("ip link set {tap} up"));
+    }
+    let users = "root:x:0:0::/:/bin/sh\nquorate:x:999:999::/:/bin/false\n";
+    fs::write(site.path("etc/passwd"), users).unwrap();
+    Some(site)
+}
+
+fn enter(site: &Site) {
+    for (own, place) in [("etc", "/etc"), ("lib", "/var/lib"), ("run", "/run")] {
+        mount(
+            Some(&site.path(own)),
+            place,
+            None::<&str>,
+            MsFlags::MS_BIND,
+            None::<&str>,
+        )
+        .unwrap();
+    }
+}
+
+/// These directories of the recording, with this program.
+fn recorded(directories: &str) -> Option<Site> {
+    let site = host(Path::new(PROGRAM))?;
+    fs::copy(format!("{FOLDER}/{RELEASE}/{ARCHIVE}"), site.path("archive")).unwrap();
+    tool(
+        site.folder.path(),
+        &format!("tar --numeric-owner -xzf archive {directories}"),
+    );
+    enter(&site);
+    Some(site)
+}
+
+/// Runs a command that needs no installed machine; it must succeed.
+fn runs(site: &Site, line: &str) -> String {
+    let done = site.command(PC, line).output().unwrap();
+    assert!(done.status.success(), "{line}: {}", said(&done));
+    said(&done)
+}
+
+fn replayed(site: &Site) -> Value {
+    serde_json::from_slice(&site.attempt(PC, "replay --json").stdout).unwrap()
+}
+
+fn build_guest(site: &Site) {
+    let board = harness::source("machine/tests/programs/pc");
+    let options = "-O2 -ffreestanding -nostdlib -mgeneral-regs-only -mno-red-zone -fno-pic -static -fno-stack-protector \
+                   -fno-asynchronous-unwind-tables -Wl,--no-warn-rwx-segments,--build-id=none,--oformat=binary";
+    let sources = format!("-T {0}/rom.ld {0}/start.S {FOLDER}/guests/pc.c", board.display());
+    tool(
+        &site.path(PC),
+        &format!("x86_64-linux-gnu-gcc {options} {sources} -o pc.rom"),
+    );
+    fs::write(site.path("pc/root.img"), vec![0; 64 << 10]).unwrap();
+    fs::write(site.path("pc/guest.toml"), GUEST).unwrap();
+}
+
+/// Writes the recording of `program` into the directory `into`. The calling thread loses the host's `/etc`.
+pub fn record(program: &Path, into: &Path) {
+    let site = host(program).unwrap();
+    build_guest(&site);
+    enter(&site);
+    runs(&site, &format!("{INIT} guest.toml"));
+    let member = Member::start(&site);
+    let mut nodes = site.start(PC);
+    nodes.type_in(b'a', "1 a");
+    site.ends(PC, "snapshot create first", 0);
+    nodes.checkpoint();
+    site.ends(PC, "backup ../backups", 0);
+    let settings = String::from_utf8(site.attempt(PC, "config show").stdout).unwrap();
+    let settings = settings.replace("\"tcp/80\"", &format!("\"tcp/80\", \"{ADDED_RULE}\""));
+    fs::write(site.path("changed.toml"), settings).unwrap();
+    site.ends(PC, "config apply ../changed.toml", 0);
+    nodes.wait_for("it is ready", |status| status["readiness"] == "ready");
+    nodes.type_in(b'b', "2 ab");
+    nodes.checkpoint();
+    site.ends(PC, "backup ../backups", 0);
+    nodes.stop();
+    site.ends(PC, "replay --fork fork", 0);
+    fs::rename(site.path("pc/fork/machine.quorate"), site.path("pc/forked.quorate")).unwrap();
+    fs::remove_dir_all(site.path("pc/fork")).unwrap();
+    drop(member);
+    fs::write(site.path("pc/replay.json"), replayed(&site).to_string()).unwrap();
+    let archive = "tar --numeric-owner --sparse -czf archive --exclude=admin.sock* etc lib backups pc";
+    tool(site.folder.path(), archive);
+    fs::copy(site.path("archive"), into.join(ARCHIVE)).unwrap();
+}
+
+/// The guest has its memory and its disk, and the machine its snapshot and its settings.
+fn is_whole(site: &Site) {
+    let mut nodes = site.start(PC);
+    nodes.type_in(b'x', "3 abx");
+    assert!(site.ends(PC, "config show", 0).contains(ADDED_RULE));
+    site.ends(PC, "snapshot revert first", 0);
+    nodes.type_in(b'y', "2 ay");
+    nodes.checkpoint();
+    let verified = site.ends(PC, "log verify", 0);
+    assert!(!verified.contains("not checked"), "{verified}");
+}
+
+#[test]
+fn an_installed_pc_goes_on_with_its_built_in_store() {
+    let Some(site) = recorded("etc lib backups pc") else {
+        return;
+    };
+    let then: Value = serde_json::from_slice(&fs::read(site.path("pc/replay.json")).unwrap()).unwrap();
+    let now = replayed(&site);
+    for (key, value) in then.as_object().unwrap() {
+        assert_eq!(now[key], *value, "{key}");
+    }
+    let _member = Member::start(&site);
+    is_whole(&site);
+}
+
+#[test]
+fn a_backup_is_restored_on_an_empty_host() {
+    let Some(site) = recorded("backups pc") else { return };
+    runs(&site, "backup verify ../backups");
+    runs(&site, "restore ../backups --store sqlite:/var/lib/quorate/pc/log.db");
+    is_whole(&site);
+}
+
+#[test]
+fn a_saved_pc_goes_on() {
+    let Some(site) = recorded("pc") else { return };
+    fs::write(
+        site.path("pc/saved.toml"),
+        format!("{GUEST}saved = \"forked.quorate\"\n"),
+    )
+    .unwrap();
+    runs(&site, &format!("{INIT} saved.toml"));
+    let _member = Member::start(&site);
+    site.start(PC).type_in(b'x', "3 abx");
+}

@@ -27,11 +27,11 @@ const DIALECT: &str = "-fwrapv -fno-strict-aliasing";
 
 /// Leaves the static library in `out/link` (CMake installs to `out/lib`) and tells cargo to link it. A libunicorn of the
 /// system is never used.
-pub fn libraries(source: &Path, engine_id: &str, out: &Path) {
+pub fn libraries(source: &Path, digest: &str, out: &Path) {
     let archs = enabled_archs();
     let (compiler, flags) = compiler();
     let entry = cache::Entry::new(&[
-        ("engine", engine_id),
+        ("engine", digest),
         ("archs", &archs),
         ("compiler", &compiler),
         ("flags", &flags),

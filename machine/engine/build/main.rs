@@ -14,6 +14,13 @@ mod source;
 use std::env;
 use std::path::PathBuf;
 
+/// The digest of a source that computes exactly what a released engine does, and the identity of that engine, which it keeps: here
+/// that of 0.2.0. So each program opens what the other one has stored. Any further change of the source gives a new identity.
+const SAME_RESULTS: (&str, &str) = (
+    "0aac8eff3e753360a25743bed2aa116c209ab0ea77f97bffa90a0f733ffea0bb",
+    "6d8e0a4158f5560bae01a2d4b8d90cbdcca6e7482420d5f8171e8f4bba7d5d87",
+);
+
 fn main() {
     let here = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets it"));
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets it"));
@@ -27,12 +34,13 @@ fn main() {
     let mut files = source::pristine(&here.join("upstream/Cargo.toml"));
     patch::apply_all(&here.join("patches"), &mut files);
     source::add_own(&here.join("own"), &mut files);
-    let engine_id = source::digest(&files);
+    let digest = source::digest(&files);
+    let engine_id = if digest == SAME_RESULTS.0 { SAME_RESULTS.1 } else { &digest };
     println!("cargo:rustc-env=ENGINE_ID={engine_id}");
 
     let tree = out.join("source");
     source::write_changed(&tree, &files);
-    compile::libraries(&tree, &engine_id, &out);
+    compile::libraries(&tree, &digest, &out);
     bindings::generate(&tree.join("include/unicorn/unicorn.h"), &out.join("bindings.rs"));
     bindings::rust_side(&files, &out.join("upstream_lib.rs"));
 }

@@ -28,11 +28,11 @@ fn the_demo_tells_what_a_client_in_each_city_sees() {
         let phases = object["cities"][city]["phases"].as_array().unwrap();
         phases[phases.len() - 2]["echo_p50_ms"].as_f64().unwrap()
     };
-    // One append, and from the other cities the way there and back. `make bench` has the upper bound.
-    assert!(
-        after_move(2) >= 20.0 && after_move(0) >= 40.0 && after_move(0) > after_move(2),
-        "{object}"
-    );
+    // One append and no further round trip. A busy disk makes that append longer, too.
+    let append_ms = object["append_p50_ms"].as_f64().unwrap();
+    assert!((20.0..append_ms + 20.0).contains(&after_move(2)), "{object}");
+    // From the other cities also the way there and back.
+    assert!(after_move(0) >= 40.0 && after_move(0) > after_move(2), "{object}");
 }
 
 #[test]

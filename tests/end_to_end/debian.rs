@@ -23,7 +23,7 @@ const SMALLEST_MESSAGE_BYTES: usize = 10_000;
 const LARGEST_MESSAGE_BYTES: usize = 300_000;
 
 /// Wait until `client` has done `more` further transactions.
-fn goes_on(lab: &Lab, client: &Client, more: usize) {
+pub fn goes_on(lab: &Lab, client: &Client, more: usize) {
     let before = client.done();
     let time_limit = Duration::from_secs(120); // a message of a megabyte on a busy host
     lab.cluster
@@ -91,7 +91,7 @@ const FAULTS: [(&str, Fault); 5] = [
     }),
 ];
 
-fn ended_well(transcript: &Transcript) -> (u64, Option<u64>) {
+pub fn ended_well(transcript: &Transcript) -> (u64, Option<u64>) {
     assert_eq!(transcript.broken(), None, "{}", transcript.errors);
     let (transactions, acknowledged, found) = transcript.counts();
     eprintln!(

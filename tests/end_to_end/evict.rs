@@ -132,14 +132,16 @@ fn outputs_that_wait_for_votes_come() {
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let conversation = lab.converse();
-    std::thread::sleep(Duration::from_secs(3));
+    lab.goes_on(&conversation);
     lab.cluster.kill(lab.follower(None));
-    std::thread::sleep(Duration::from_secs(3));
+    lab.goes_on(&conversation);
     let transcript: Transcript = conversation.finish();
     assert_eq!(transcript.broken, None);
     assert_eq!(transcript.bytes_lost(), 0);
     let messages = transcript.echoes.len();
     eprintln!("{messages} messages, longest gap {:.0?}", transcript.longest_gap(None));
-    assert!(messages > 100, "{messages} messages in 6 s");
+    // Without `release`, nodes vote once a second: an output that waited for such a vote would take half a second in the median.
+    let (median, _) = transcript.round_trips(None).unwrap();
+    assert!(median < Duration::from_millis(250), "{median:?}");
     lab.assert_digests_equal();
 }

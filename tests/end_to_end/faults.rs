@@ -100,9 +100,11 @@ fn what_the_client_has_is_not_repeated() {
     lab.prefer(victim);
     let conversation = lab.converse();
     // a message every 5 ms; what is older than a second nobody would repeat
-    std::thread::sleep(Duration::from_secs(2));
+    lab.wait("400 echoes", || conversation.echoes() >= 400);
     lab.cluster.kill(victim);
-    std::thread::sleep(Duration::from_secs(1));
+    let has_repeated = |index| lab.cluster.status(index).is_some_and(|it| it.edge.repeated > 0);
+    lab.wait("the repetition", || lab.cluster.running().into_iter().all(has_repeated));
+    lab.goes_on(&conversation);
     let transcript = conversation.finish();
     assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
     for survivor in lab.cluster.running() {

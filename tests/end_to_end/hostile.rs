@@ -135,7 +135,9 @@ fn a_flood_from_forged_addresses_stays_out_of_the_log() {
     let before = status().inputs;
     let station = station(entry);
     let flood = flood::forged_syns(&node(entry), TAP, station, 10_000, 5);
-    std::thread::sleep(Duration::from_secs(2));
+    lab.wait("the first cookies", || {
+        status().edge.dropped.get("not_admitted") > Some(&1000)
+    });
     bulk::echo(guest(7), &bulk::payload(50_000)).unwrap();
     let sent = String::from_utf8(flood.wait_with_output().unwrap().stdout).unwrap();
     let sent: u64 = sent.trim().parse().unwrap();

@@ -84,10 +84,10 @@ fn debian_boots_on_a_pc_while_a_node_dies() {
 }
 
 #[test]
-#[ignore = "builds a whole Debian: make soak"]
-fn the_directory_on_a_pc_survives_two_nodes() {
+#[ignore = "make soak"]
+fn the_directory_on_a_pc_survives_two_hosts() {
     let directory = tempfile::tempdir().unwrap();
-    let arguments = ["--json", "--guest", "ldap", "--board", "pc-x86-64"];
+    let arguments = ["--json", "--guest", "ldap", "--board", "pc-x86-64", "--store", "etcd"];
     let Some(child) = start(directory.path(), &arguments) else {
         return;
     };

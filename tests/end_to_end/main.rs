@@ -11,6 +11,7 @@ mod checkpoints;
 mod cities;
 mod database;
 mod debian;
+mod default_installation;
 mod demo;
 mod drain;
 mod evict;

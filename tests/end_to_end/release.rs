@@ -1,4 +1,5 @@
-//! Linux guests that the released program of commit d552e9f runs come to this program, whose processors compute otherwise.
+//! Linux guests that a released program runs come to this program. The processors of commit d552e9f compute otherwise, and those of
+//! commit 3d90b67 the same.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -6,18 +7,40 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use harness::lab::guests::built_with;
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
+use harness::lab::guests::{built_with, directory_client};
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, python};
 use harness::terminal::Terminal;
+use quorate::admin::{DigestVerdict, NodeStatus};
 use quorate::demo::client::{Conversation, Pace, connect};
 
+use crate::debian::{ended_well, goes_on};
+
+/// Commits, and their versions.
+type Release = (&'static str, &'static str);
+const FORMER_ENGINE: Release = ("d552e9f", OLD);
+const LATEST: Release = ("3d90b67", "0.2.0");
 const OLD: &str = "0.1.0";
 const NEW: &str = env!("CARGO_PKG_VERSION");
+/// New programs read new pages, whose accessed bits only this program sets.
+const DIVERGES: &str = "ls -R /sys/class >/dev/null";
 
-/// Both versions as their packages install them, and three nodes of the old one. The guest has an echo server, and a word in its memory.
-struct Site {
-    lab: Lab,
-    versions: tempfile::TempDir,
+/// Three nodes of a release, and beside its program this one, as their packages install them.
+fn start_release((commit, version): Release, setup: Setup) -> Option<(Lab, tempfile::TempDir)> {
+    setup.guest.settings(); // builds it while this thread still reaches the packages
+    let versions = tempfile::tempdir().unwrap();
+    install(
+        versions.path(),
+        version,
+        &built_with("tests/released/program", &[commit]),
+    );
+    install(versions.path(), NEW, Path::new(env!("CARGO_BIN_EXE_quorate")));
+    let command = versions.path().join("quorate");
+    symlink(format!("{version}/quorate"), &command).unwrap();
+    let program = Some(command.clone());
+    let lab = Lab::start(&Setup { program, ..setup })?;
+    fs::remove_file(&command).unwrap();
+    symlink(format!("{NEW}/quorate"), &command).unwrap();
+    Some((lab, versions))
 }
 
 fn install(versions: &Path, version: &str, program: &Path) {
@@ -26,26 +49,56 @@ fn install(versions: &Path, version: &str, program: &Path) {
     assert!(done.status().unwrap().success());
 }
 
+fn all_run(lab: &Lab, version: &str) {
+    let runs = |index| (lab.cluster.status(index)).is_some_and(|it| it.version.starts_with(&format!("{version}+")));
+    lab.wait(version, || (0..3).all(runs));
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
+}
+
+/// The store's members stay of the release until their hosts restart, so both versions work together meanwhile.
+#[test]
+#[ignore = "builds the release: make soak"]
+fn the_default_installation_of_the_latest_release_is_upgraded_under_a_connection() {
+    python();
+    let Some((mut lab, _versions)) = start_release(LATEST, Setup::default_installation()) else {
+        return;
+    };
+    all_run(&lab, LATEST.1);
+    let client = directory_client(&lab.guest(389).ip().to_string());
+    goes_on(&lab, &client, 20);
+    lab.wait_for_checkpoint();
+    let tried = lab.prints(0, &["upgrade", "--try", "--wait", "600"]);
+    assert_eq!(tried.matches("equal digests").count(), 3, "{tried}");
+    lab.prints(0, &["upgrade", "--wait", "600"]);
+    all_run(&lab, NEW);
+    for host in 0..3 {
+        goes_on(&lab, &client, 20);
+        lab.power_off(host);
+        goes_on(&lab, &client, 20);
+        lab.power_on(host);
+        lab.cluster.wait_members().unwrap();
+        all_run(&lab, NEW);
+    }
+    lab.wait_for_checkpoint();
+    let (acknowledged, found) = ended_well(&client.finish());
+    assert_eq!(found, Some(acknowledged), "every acknowledged write is there");
+    lab.assert_digests_equal();
+}
+
+/// Three nodes of commit d552e9f. The guest has an echo server, and a word in its memory.
+struct Site {
+    lab: Lab,
+    versions: tempfile::TempDir,
+}
+
 impl Site {
     fn start(guest: GuestKind) -> Option<Site> {
-        guest.settings(); // builds it while this thread still reaches the packages
-        let versions = tempfile::tempdir().unwrap();
-        install(
-            versions.path(),
-            OLD,
-            &built_with("tests/released/program", &["d552e9f"]),
-        );
-        install(versions.path(), NEW, Path::new(env!("CARGO_BIN_EXE_quorate")));
-        let command = versions.path().join("quorate");
-        symlink(format!("{OLD}/quorate"), &command).unwrap();
-        let lab = Lab::start(&Setup {
+        let setup = Setup {
             guest,
-            program: Some(command.clone()),
             cluster_extra: "[checkpoint]\nevery_s = 10\n",
             ..Setup::on(StoreKind::Postgres)
-        })?;
-        fs::remove_file(&command).unwrap();
-        symlink(format!("{NEW}/quorate"), &command).unwrap();
+        };
+        let (lab, versions) = start_release(FORMER_ENGINE, setup)?;
         let mut shell = Terminal::open(&lab, 0);
         shell.wait_for("quorate# ", 5 * TIMEOUT);
         shell.type_in(
@@ -59,12 +112,22 @@ impl Site {
         Conversation::start(self.lab.guest(7), 256, Pace::Every(Duration::from_millis(50))).unwrap()
     }
 
-    /// Waits for a checkpoint of a later entry than the present one.
-    fn checkpoint(&self) {
+    /// Waits until the nodes have voted on a later entry than the present one.
+    fn vote(&self) {
         let status = || self.lab.cluster.status(0).unwrap();
         let now = status().committed;
-        let is_new = || status().checkpoint.is_some_and(|checkpoint| checkpoint.index > now);
-        self.lab.cluster.wait_for("a checkpoint", 3 * TIMEOUT, is_new).unwrap();
+        let agrees = |node: &NodeStatus| matches!(node.digest, DigestVerdict::Agrees(index) if index > now);
+        self.lab.wait("a vote", || status().nodes.iter().all(agrees));
+    }
+
+    /// Types `command`, and waits until the shell has run it.
+    fn run(&self, command: &str) {
+        let (mut shell, mark) = (
+            Terminal::open(&self.lab, 0),
+            self.lab.cluster.status(0).unwrap().committed,
+        );
+        shell.type_in(&format!("{command}; echo done''{mark}\r"));
+        shell.wait(&format!("done{mark}"));
     }
 
     fn kill_all(&mut self) {
@@ -83,13 +146,6 @@ impl Site {
         fs::rename(from, to).unwrap();
     }
 
-    fn runs(&self, version: &str) {
-        let runs =
-            |index| (self.lab.cluster.status(index)).is_some_and(|it| it.version.starts_with(&format!("{version}+")));
-        self.lab.wait(version, || (0..3).all(runs));
-        self.lab.cluster.wait_ready(TIMEOUT).unwrap();
-    }
-
     fn is_whole(&self, conversation: Conversation) {
         self.lab.goes_on(&conversation);
         let transcript = conversation.finish();
@@ -102,27 +158,24 @@ impl Site {
     }
 
     fn switch(&self) {
-        let tried = self
-            .lab
-            .quorate(0, &["upgrade", "--try", "--wait", "120"])
-            .output()
-            .unwrap();
-        eprint!("{}", String::from_utf8_lossy(&tried.stdout));
-        assert!(matches!(tried.status.code(), Some(0 | 70)), "{tried:?}");
+        self.run(&format!("(until [ -e /end ]; do {DIVERGES}; sleep 0.2; done &)"));
+        self.lab.wait_for_checkpoint(); // the shadows begin there
+        self.lab
+            .fails(0, &["upgrade", "--try", "--wait", "120"], 70, "the first difference");
+        self.run(": >/end");
         self.lab.prints(0, &["upgrade", "--may-differ", "--wait", "60"]);
-        self.runs(NEW);
+        all_run(&self.lab, NEW);
     }
 }
 
 fn is_upgraded_under_a_connection(guest: GuestKind) {
     let Some(mut site) = Site::start(guest) else { return };
     let conversation = site.converse();
-    site.checkpoint();
     site.switch();
-    site.checkpoint();
+    site.lab.wait_for_checkpoint();
     site.lab.cluster.kill(2);
     site.lab.cluster.start_node(2).unwrap();
-    site.runs(NEW);
+    all_run(&site.lab, NEW);
     site.is_whole(conversation);
 }
 
@@ -153,20 +206,20 @@ fn the_old_program_is_not_given_hardware_version_2() {
 
 fn opens_without_the_old_program(guest: GuestKind) {
     let Some(mut site) = Site::start(guest) else { return };
-    site.checkpoint();
-    site.checkpoint();
-    std::thread::sleep(Duration::from_secs(3)); // some votes
+    site.lab.wait_for_checkpoint();
+    site.lab.wait_for_checkpoint();
+    site.vote();
     site.kill_all();
     site.keep_old_program(false);
     site.start_all();
-    site.runs(NEW);
+    all_run(&site.lab, NEW);
     assert!(site.lab.log(0).contains("verifying the entries after it"));
     let conversation = site.converse();
     site.lab.goes_on(&conversation);
     // Beside nodes that have gone on, and perhaps from the same checkpoint.
     site.lab.cluster.kill(2);
     site.lab.cluster.start_node(2).unwrap();
-    site.runs(NEW);
+    all_run(&site.lab, NEW);
     site.lab.upgrade(NEW);
     site.is_whole(conversation);
 }
@@ -189,11 +242,11 @@ fn only_the_old_program_executes_requests_that_it_has_answered() {
     let Some(mut site) = Site::start(GuestKind::PcShell) else {
         return;
     };
-    site.checkpoint();
+    site.lab.wait_for_checkpoint();
     let conversation = site.converse();
-    // New programs read new pages, whose accessed bits only this program sets.
-    Terminal::open(&site.lab, 0).type_in("ls -R /sys >/dev/null\r");
-    std::thread::sleep(Duration::from_secs(3));
+    site.lab.goes_on(&conversation);
+    site.run(DIVERGES);
+    site.vote();
     site.kill_all();
     site.keep_old_program(false);
     site.lab.cluster.start_node(0).unwrap();
@@ -203,7 +256,7 @@ fn only_the_old_program_executes_requests_that_it_has_answered() {
     site.lab.cluster.kill(0);
     site.keep_old_program(true);
     site.start_all();
-    site.runs(OLD);
+    all_run(&site.lab, OLD);
     site.switch();
     site.is_whole(conversation);
 }

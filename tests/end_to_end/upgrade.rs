@@ -14,6 +14,7 @@ use quorate::config::{create_key_file, read_operator_key};
 use quorate::demo::client::Conversation;
 use quorate::demo::topology::{ANNOUNCE, inside, node, output};
 use quorate::log::Finding;
+use quorate::node::HANGS_AFTER;
 
 const EVERY_SECOND: &str = "[checkpoint]\nevery_s = 1\n";
 const NEVER: &str = "[checkpoint]\nevery_s = 0\n";
@@ -67,13 +68,6 @@ fn survived(lab: &Lab, conversation: Conversation) {
     lab.assert_digests_equal();
 }
 
-fn wait_for_checkpoint(lab: &Lab) {
-    let now = lab.cluster.status(0).unwrap().committed;
-    let newest = || lab.cluster.status(0).and_then(|status| status.checkpoint);
-    let is_new = || newest().is_some_and(|checkpoint| checkpoint.index > now);
-    lab.cluster.wait_for("a checkpoint", TIMEOUT, is_new).unwrap();
-}
-
 fn has_ended(pid: u32) -> bool {
     !fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
 }
@@ -102,7 +96,7 @@ fn a_connection_lives_through_an_upgrade_and_a_rollback() {
     );
 
     // Killed, a node takes all its processes along. The old program starts it, and becomes the new one.
-    wait_for_checkpoint(&lab);
+    lab.wait_for_checkpoint();
     lab.cluster.kill(2);
     lab.cluster
         .wait_for("its end", TIMEOUT, || has_ended(shadows[2]))
@@ -146,20 +140,34 @@ fn carrier_changes(index: usize) -> u64 {
     links[0]["stats64"]["tx"]["carrier_changes"].as_u64().unwrap()
 }
 
-/// A handover commits once, and a node rightly withdraws its route if a busy disk delays that. So one of several switches must show it.
+/// How long node `index` says that its latest handover took.
+fn handover_time(lab: &Lab, index: usize) -> Duration {
+    let log = lab.log(index);
+    let (_, fields) = log.rsplit_once("handed over to the new process ms=").unwrap();
+    Duration::from_millis(fields.split_whitespace().next().unwrap().parse().unwrap())
+}
+
+/// A handover commits once, and the nodes rightly withdraw their routes if a busy disk delays that. Every other switch must keep them.
 #[test]
 fn a_switch_withdraws_no_route() {
+    const SWITCHES: usize = 6;
     let Some(lab) = start(StoreKind::Postgres, EVERY_SECOND) else {
         return;
     };
     let conversation = lab.converse();
-    let keeps_routes = |version| {
+    let is_in_time = |version: &&str| {
         let before = [0, 1, 2].map(carrier_changes);
         lab.upgrade(version);
         all_run(&lab, version, version, Process::Running);
-        [0, 1, 2].map(carrier_changes) == before
+        let took = [0, 1, 2].map(|index| handover_time(&lab, index));
+        let is_in_time = took.iter().all(|time| *time < HANGS_AFTER);
+        let after = [0, 1, 2].map(carrier_changes);
+        assert!(!is_in_time || after == before, "{before:?}, then {after:?} in {took:?}");
+        is_in_time
     };
-    assert!(["2.0", "1.0"].repeat(3).into_iter().any(keeps_routes));
+    let versions = ["2.0", "1.0"].repeat(2 * SWITCHES).into_iter();
+    let in_time = versions.filter(is_in_time).take(SWITCHES).count();
+    assert_eq!(in_time, SWITCHES, "most handovers took longer than {HANGS_AFTER:?}");
     let before = carrier_changes(1);
     lab.prints(1, &["node", "drain"]);
     assert!(carrier_changes(1) > before, "the counter shows a withdrawal");
@@ -300,14 +308,14 @@ fn checkpoints_go_on_after_all_nodes_took_the_whole_state() {
         return;
     };
     let conversation = lab.converse();
-    wait_for_checkpoint(&lab);
+    lab.wait_for_checkpoint();
     lab.prints(0, &["upgrade", "--try", "2.0"]);
     (0..3).for_each(|index| flip_bits(lab.shadow(index)));
     let all_differ = || lab.prints(0, &["status"]).matches("first difference").count() == 3;
     lab.cluster.wait_for("the differences", TIMEOUT, all_differ).unwrap();
     lab.prints(0, &["upgrade", "2.0", "--may-differ"]);
     all_run(&lab, "2.0", "2.0", Process::Running);
-    wait_for_checkpoint(&lab);
+    lab.wait_for_checkpoint();
     for index in 0..3 {
         lab.cluster.kill(index);
     }
@@ -375,7 +383,8 @@ fn an_outage_of_the_database_is_no_failure_of_the_new_version() {
     lab.prints(0, &["upgrade", "--try", "2.0"]);
     std::thread::scope(|scope| {
         let outage = scope.spawn(|| lab.sql("BEGIN; LOCK TABLE node; SELECT pg_sleep(20); COMMIT"));
-        std::thread::sleep(Duration::from_millis(300));
+        let locks = "SELECT count(*) FROM pg_locks WHERE relation = 'node'::regclass AND mode = 'AccessExclusiveLock' AND granted";
+        lab.wait("the lock", || lab.sql(locks).trim() == "1");
         scope.spawn(|| lab.prints(0, &["upgrade", "2.0"]));
         // A node can be stopped meanwhile.
         let (pid, switches) = (lab.cluster.pid(2).unwrap(), || lab.log(2).contains("switching"));

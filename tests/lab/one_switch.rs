@@ -94,6 +94,18 @@ fn wait_found(lab: &Lab, address: &str) {
     lab.wait_answering(address);
 }
 
+/// Waits until the responder on `host` has read cluster.toml and acted on it. It reads the file once in each turn of its loop.
+fn wait_settings_read(lab: &Lab, host: &str) {
+    let number = |command: &str| lab.on(host, command).trim().parse::<u64>().unwrap();
+    let pid = number("systemctl show --value --property MainPID quorate-lan@door");
+    let file_bytes = number("wc -c </etc/quorate/door/cluster.toml");
+    let read_bytes = || number(&format!("sed -n 's/^rchar: //p' /proc/{pid}/task/{pid}/io"));
+    for _ in 0..3 {
+        let before = read_bytes();
+        lab.wait("the responder to read", |_| read_bytes() >= before + file_bytes);
+    }
+}
+
 #[test]
 #[ignore = "make soak"]
 fn a_floating_address_outlives_mistakes_on_its_host_and_changes_only_when_applied() {
@@ -131,8 +143,7 @@ fn a_floating_address_outlives_mistakes_on_its_host_and_changes_only_when_applie
     let refused = lab.try_on("a", "quorate guest apply").unwrap_err();
     assert!(refused.contains("is not free"), "{refused}");
     edit(database, &format!("\"{new}\""));
-    // The services read the file every second.
-    std::thread::sleep(std::time::Duration::from_secs(3));
+    HOSTS.iter().for_each(|host| wait_settings_read(&lab, host));
     wait_found(&lab, old);
     lab.on("a", "quorate guest apply");
     wait_found(&lab, new);

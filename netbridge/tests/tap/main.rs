@@ -203,6 +203,13 @@ fn answer_pings(tap: &Tap, ingress: &mut Ingress, stop: &AtomicBool) {
     }
 }
 
+/// ping has got one reply to each of its three requests.
+#[track_caller]
+fn assert_three_replies(said: &str) {
+    let replies = [1, 2, 3].map(|number| said.matches(&format!("icmp_seq={number} ttl")).count());
+    assert_eq!(replies, [1; 3], "{said}");
+}
+
 /// Swaps the addresses and turns type 8 into 0; neither changes the header's checksum, the ICMP one grows by 0x0800.
 fn echo_reply(request: &[u8]) -> Vec<u8> {
     let mut reply = request.to_vec();
@@ -253,7 +260,7 @@ fn a_real_host_finds_and_pings_the_edge_while_it_has_a_carrier() {
         });
         stop.store(true, Ordering::Relaxed);
         answering.join().unwrap();
-        assert!(alive.contains("icmp_seq=3 ttl"), "{alive}");
+        assert_three_replies(&alive);
         assert!(
             neighbours.contains("192.0.2.7 lladdr 02:00:00:00:00:09"),
             "{neighbours}"
@@ -287,8 +294,8 @@ fn a_real_host_finds_and_pings_the_prefix() {
         let on_link = ping();
         stop.store(true, Ordering::Relaxed);
         answering.join().unwrap();
-        assert!(routed.contains("icmp_seq=3 ttl"), "{routed}");
-        assert!(on_link.contains("icmp_seq=3 ttl"), "{on_link}");
+        assert_three_replies(&routed);
+        assert_three_replies(&on_link);
         assert!(
             neighbours.contains("fe80::1 lladdr 02:00:00:00:00:09 router") && !neighbours.contains("2001:db8:77"),
             "{neighbours}"

@@ -6,7 +6,6 @@ use std::process::Command;
 use std::time::Duration;
 
 use quorate::admin::Process;
-use quorate::demo::cities::Distances;
 use quorate::demo::client::{Conversation, Pace, connect, get};
 use quorate::demo::cluster::{BUILT_IN, Cluster, Spec};
 use quorate::demo::topology::switch::{self, Attachment, FLOATING};
@@ -19,7 +18,9 @@ use crate::postgres::{Options, Postgres};
 use crate::skip;
 
 pub mod guests;
+mod setup;
 pub use guests::{GuestKind, built, debian, debian_on, python};
+pub use setup::{Setup, StoreKind};
 
 /// Patience for what takes seconds at most on two busy cores.
 pub const TIMEOUT: Duration = Duration::from_secs(150);
@@ -28,113 +29,6 @@ pub const TIMEOUT: Duration = Duration::from_secs(150);
 const HOSTS: usize = 3;
 /// The switch's own address, where its database listens.
 const DATABASE: &str = "10.9.0.254";
-
-/// Which store the log is in.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StoreKind {
-    /// One SQLite file that all nodes share.
-    Sqlite,
-    /// A PostgreSQL server of the test's own, a gateway in front of it for each node: its wire to the database.
-    Postgres,
-    /// The same behind three gateways that all nodes name as the database's hosts, as CockroachDB's.
-    Hosts,
-    /// Three PostgreSQL servers with quorum commit and Patroni, on the network between the nodes.
-    Quorum,
-    /// The built-in store, with a member beside each node. [`Cluster::kill`] then takes the whole host.
-    BuiltIn,
-}
-
-/// What differs from the usual cluster.
-#[derive(Debug, Clone)]
-pub struct Setup {
-    /// Which guest.
-    pub guest: GuestKind,
-    /// Further lines of `[guest]`.
-    pub guest_extra: &'static str,
-    /// Further lines of `[network]`.
-    pub network_extra: &'static str,
-    /// Where the log is.
-    pub store: StoreKind,
-    /// How many nodes.
-    pub nodes: usize,
-    /// `nat` or `l2`.
-    pub mode: &'static str,
-    /// Egress policy.
-    pub egress: &'static str,
-    /// Further lines of cluster.toml.
-    pub cluster_extra: &'static str,
-    /// Further lines of every node.toml.
-    pub node_extra: &'static str,
-    /// The guest has a second network card, on a segment of its own as it is.
-    pub second_card: bool,
-    /// Every node has an external address of its own, too.
-    pub own_addresses: bool,
-    /// Start with every node's wire to the database cut (PostgreSQL only).
-    pub database_down: bool,
-    /// The nodes reach PostgreSQL without gateways, which read each statement whole before they pass it on.
-    pub direct: bool,
-    /// The nodes are in different cities (PostgreSQL only, and without gateways).
-    pub distances: Option<Distances>,
-    /// The nodes are started as this version, beside which [`Lab::install`] puts others.
-    pub version: Option<&'static str>,
-    /// The nodes run this program instead of the one under test.
-    pub program: Option<PathBuf>,
-    /// Hosts, client and database are on one switch, without a router. `network_extra` has all addresses and rules then.
-    pub switch: Option<Attachment>,
-}
-
-impl Setup {
-    /// Three nodes, translated, answers leave where questions came in.
-    pub fn on(store: StoreKind) -> Setup {
-        Setup {
-            guest: GuestKind::Freertos,
-            guest_extra: "",
-            network_extra: "",
-            store,
-            nodes: 3,
-            mode: "nat",
-            egress: "ingress-owner",
-            cluster_extra: "",
-            node_extra: "",
-            second_card: false,
-            own_addresses: false,
-            database_down: false,
-            direct: false,
-            version: None,
-            distances: None,
-            program: None,
-            switch: None,
-        }
-    }
-
-    /// Three nodes on one switch; the guest has the addresses [`FLOATING`] and [`switch::FLOATING_IPV6`].
-    pub fn floating(store: StoreKind) -> Setup {
-        Setup {
-            switch: Some(Attachment::Plain),
-            network_extra: "guest = '10.77.0.2/24'\ngateway = '10.77.0.1'\n\
-                 external = ['10.9.0.150', '2001:db8:a::150']\nforward = ['all']\n",
-            ..Setup::on(store)
-        }
-    }
-
-    /// The same on PostgreSQL, in cities that are so many milliseconds apart; a commit takes as long from each.
-    pub fn apart(ms: u64) -> Setup {
-        let between = Duration::from_millis(ms);
-        let database = vec![between; 3];
-        Setup {
-            distances: Some(Distances { between, database }),
-            ..Setup::on(StoreKind::Postgres)
-        }
-    }
-
-    /// The same with Debian as the guest.
-    pub fn debian_on(store: StoreKind) -> Setup {
-        Setup {
-            guest: GuestKind::Debian,
-            ..Setup::on(store)
-        }
-    }
-}
 
 /// The cluster and what it stands on. Fields are dropped in this order.
 pub struct Lab {
@@ -303,6 +197,31 @@ impl Lab {
     pub fn drops(&self, reason: &str) -> u64 {
         let of = |index| self.json(index, "status")["edge"]["drops"][reason].as_u64();
         self.cluster.running().into_iter().filter_map(of).sum()
+    }
+
+    /// Returns a host on the switch that has the sequencer, the guest's address and, with the built-in store, etcd's leader.
+    pub fn gather_roles(&self) -> usize {
+        let mut host = 0;
+        self.wait("one host to have all roles", || {
+            host = self.speaker();
+            if host != self.sequencer() {
+                let others = || self.cluster.running().into_iter().filter(|other| *other != host);
+                others().for_each(|other| drop(self.prints(other, &["node", "drain"])));
+                others().for_each(|other| drop(self.prints(other, &["node", "undrain"])));
+                self.wait_answering();
+            }
+            self.cluster.lead_store(host).unwrap();
+            (self.speaker(), self.sequencer()) == (host, host)
+        });
+        host
+    }
+
+    /// Waits until the nodes have agreed on a checkpoint of a later entry than the present one.
+    pub fn wait_for_checkpoint(&self) {
+        let status = || self.cluster.status(self.cluster.running()[0]);
+        let now = status().unwrap().committed;
+        let is_new = || status().and_then(|it| it.checkpoint).is_some_and(|it| it.index > now);
+        self.cluster.wait_for("a checkpoint", 3 * TIMEOUT, is_new).unwrap();
     }
 
     /// Node `index`'s host on the switch loses its power: nobody gets a FIN, and no carrier changes.

@@ -54,9 +54,12 @@ impl Watched {
         }
     }
 
-    /// Takes the guards away: they outlive the main loop.
+    /// Takes the guards away: they outlive the main loop. A last beat gives what follows the whole of [`HANGS_AFTER`].
     pub(super) fn take(&mut self) -> Watched {
-        let guards = std::mem::take(&mut self.guards);
+        let mut guards = std::mem::take(&mut self.guards);
+        for guard in guards.iter_mut().filter_map(|guarded| guarded.guard.as_mut()) {
+            guard.beat();
+        }
         Watched { guards, ..*self }
     }
 

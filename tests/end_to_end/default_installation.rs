@@ -1,0 +1,97 @@
+//! What users install: three hosts on one switch, the built-in store, and Debian on a PC with x86-64-v3 and two vCPUs.
+
+use std::net::Ipv4Addr;
+use std::process::Command;
+
+use harness::lab::guests::directory_client;
+use harness::lab::{Lab, Setup, TIMEOUT, debian_on, python};
+use quorate::demo::mail::{BUCKET, once};
+use quorate::demo::s3::{self, S3};
+use quorate::demo::ssh;
+use quorate::demo::topology::switch::{CLIENT, CLIENT_NIC, FLOATING};
+use quorate::demo::topology::{node, output};
+use quorate::demo::transactions::{Client, MAIL, Transcript};
+
+use crate::debian::{ended_well, goes_on};
+
+const SMALL_MAIL_BYTES: &str = "10000";
+/// The client sends it in pieces, with pauses that add up to more than half a second.
+const LARGE_MAIL_BYTES: u64 = 4_000_000;
+
+fn in_guest(command: &str) -> String {
+    ssh::run_at(FLOATING, &debian_on("pc-x86-64").ssh_key(), command).unwrap()
+}
+
+/// Gives the client's host a further address, which the hosts reach through the switch.
+fn add_to_client(address: Ipv4Addr) {
+    let ip = |host: &str, line: String| {
+        let done = output(host, Command::new("ip").args(line.split(' '))).unwrap();
+        assert!(done.status.success(), "ip {line}: {done:?}");
+    };
+    ip("client", format!("addr add {address}/32 dev {CLIENT_NIC}"));
+    (0..3).for_each(|index| ip(&node(index), format!("route add {address} via {CLIENT}")));
+}
+
+fn bring_back(lab: &mut Lab, host: usize) {
+    lab.power_on(host);
+    lab.cluster.wait_members().unwrap();
+    lab.cluster.wait_ready(3 * TIMEOUT).unwrap();
+    lab.assert_digests_equal();
+}
+
+fn directory_outlives_a_host(lab: &mut Lab) {
+    let client = directory_client(&FLOATING.to_string());
+    goes_on(lab, &client, 20);
+    let host = lab.gather_roles();
+    lab.power_off(host);
+    goes_on(lab, &client, 50);
+    let (acknowledged, found) = ended_well(&client.finish());
+    assert_eq!(found, Some(acknowledged), "every acknowledged write is there");
+    bring_back(lab, host);
+}
+
+/// The host dies in the middle of the only large message. Returns the transcript, and that host.
+fn send_mail_and_lose_a_host(lab: &mut Lab) -> (Transcript, usize) {
+    let host = lab.gather_roles();
+    let logged_bytes = |lab: &Lab| lab.cluster.status(host).unwrap().log_bytes;
+    let (address, large, before) = (FLOATING.to_string(), LARGE_MAIL_BYTES.to_string(), logged_bytes(lab));
+    let mut arguments = vec![&address, "25", "a@client.example", "b@example.org", &large];
+    arguments.extend([SMALL_MAIL_BYTES; 100]);
+    let client = Client::start(&python(), MAIL, &arguments).unwrap();
+    lab.wait("a part of the mail", || {
+        logged_bytes(lab) > before + LARGE_MAIL_BYTES / 10
+    });
+    assert_eq!(client.done(), 0, "the mail is under way");
+    lab.power_off(host);
+    goes_on(lab, &client, 2);
+    (client.finish(), host)
+}
+
+fn mail_outlives_a_host(lab: &mut Lab) {
+    add_to_client(s3::ADDRESS);
+    let server = S3::start(&python()).unwrap();
+    let (transcript, host) = send_mail_and_lose_a_host(lab);
+    let (acknowledged, _) = ended_well(&transcript);
+    assert_eq!(transcript.counts().0, acknowledged, "no mail was refused");
+    let objects = server.objects(&python(), BUCKET).unwrap();
+    let objects = objects.into_iter().map(|object| object.sha256);
+    assert_eq!(once(&transcript, objects), acknowledged, "in the bucket, once each");
+    let kept = in_guest("sha256sum /srv/mail/new/* | cut -d ' ' -f 1");
+    let kept = kept.lines().map(str::to_owned);
+    assert_eq!(once(&transcript, kept), acknowledged, "in the Maildir, once each");
+    bring_back(lab, host);
+}
+
+/// Each time the host has the sequencer, etcd's leader and the guest's address.
+#[test]
+fn a_host_loses_its_power_under_an_ldap_connection_and_then_under_a_mail() {
+    python(); // installs it while this thread still reaches the packages
+    let setup = Setup::default_installation();
+    setup.guest.settings();
+    let Some(mut lab) = Lab::start(&setup) else { return };
+    harness::terminal::Terminal::open(&lab, lab.cluster.witness(None).unwrap()).wait("quorate: boot complete");
+    let hardware = in_guest("nproc; /lib64/ld-linux-x86-64.so.2 --help | grep -c 'x86-64-v3 (supported'");
+    assert_eq!(hardware, "2\n1\n", "two vCPUs with x86-64-v3");
+    directory_outlives_a_host(&mut lab);
+    mail_outlives_a_host(&mut lab);
+}

@@ -4,7 +4,7 @@
 #   make demo    the main job on the embedded store
 #   make bench   the figures, target/bench.json          make check   format, lints, licences, docs
 #   make package the Debian package, target/package  make lab     three hosts with it, to play with
-#   make soak    many simulated and real faults          make guests  only build the guests' software
+#   make soak    every test, for hours (ONLY=NAME: some)  make guests  only build the guests' software
 #   make guest-debian  only build the Debian guest (minutes the first time)
 #   make web     the page of the browser console (needs npm); the next build of the program embeds it
 # Each installs what it misses when it runs as root on Debian (tests/install); otherwise it says what is missing.
@@ -113,20 +113,8 @@ package: install-build web
 lab: guests install-test package
 	@QUORATE_LAB=$(LAB) $(CARGO) test $(ALL) --quiet --test lab -- --ignored --exact play --nocapture
 
-soak: test-slow guest-images install-soak
-	tests/arm64-host
-	tests/fuzz/run $(FUZZ)
-	$(CARGO) test $(ALL) --test systems -- --ignored
-	QUORATE_SEEDS=100 $(CARGO) test $(ALL) --test linux
-	$(CARGO) test $(ALL) --test firmware --test log -- --ignored --skip the_database_given
-	$(CARGO) test $(ALL) --test lab -- --ignored --test-threads=1 browser_console a_switch_under_systemd one_switch:: built_in:: every_fault:: backups:: year::
-	QUORATE_SEEDS=$(SEEDS) $(CARGO) test $(ALL) --test simulation -- --nocapture
-	QUORATE_ROUNDS=$(ROUNDS) $(CARGO) test $(ALL) --test end_to_end -- --nocapture --test-threads=1 --include-ignored \
-		kills_in_a_row the_office every_fault every_primary screen images upgrade:: release:: change:: switch:: programs:: pgbench \
-		cargo_install_from_git store:: moving:: three_minutes settings:: a_pc_gets_processors systems:: recipes:: installer::
-	tests/guests/unpack trixie $$(dpkg --print-architecture) etcd-server target/etcd-13
-	QUORATE_ETCD=$$PWD/target/etcd-13/usr/bin/etcd $(CARGO) test $(ALL) --test log --test end_to_end -- --nocapture --test-threads=1 \
-		--include-ignored etcd:: store:: moving::
+soak: install-soak web guests guest-debian guest-pc guest-micropython clients
+	CARGO=$(CARGO) FUZZ=$(FUZZ) SEEDS=$(SEEDS) ROUNDS=$(ROUNDS) tests/soak $(ONLY)
 
 install-build:
 	@tests/install build

@@ -17,8 +17,8 @@ use std::time::Duration;
 use measured::Figures;
 use results::Results;
 
-const CATALOGUE: &str = "@hardware\n@group native\n= native_ratio_geomean; times; slowdown\n\n@method {rounds_native} rounds.\n\n\
-                         @group echo\n= echo_p50_ms; ms; echo\n= append_p50_ms; ms; append\n";
+const CATALOGUE: &str = "@hardware\n@group native\n@on none; arm64\n= native_ratio_geomean; times; slowdown\n\n@method {rounds_native} rounds.\n\n\
+                         @group echo\n@on SQLite; PC\n= echo_p50_ms; ms; echo\n@on built-in; PC\n= append_p50_ms; ms; append\n";
 
 fn figures(pairs: &[(&str, f64)]) -> Vec<(String, f64)> {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), *value)).collect()
@@ -75,14 +75,60 @@ fn a_run_replaces_its_own_group_and_keeps_the_others() {
 }
 
 #[test]
-fn only_a_figure_beyond_its_bound_is_missed() {
-    let missed = |key, value| bounds::missed(&figures(&[(key, value)])).len();
+fn only_a_figure_beyond_its_guard_breaks_it() {
+    let missed = |key, value| bounds::broken_guards(&figures(&[(key, value)])).len();
     assert_eq!(
         [0.0, 1.0, f64::NAN].map(|value| missed("answers_lost_of_10000", value)),
         [0, 1, 1]
     );
     assert_eq!([0.0, 1e9].map(|value| missed("replicated_over_local", value)), [1, 0]);
-    assert_eq!(missed("echo_p50_ms", 1e9), 0, "a time has no bound");
+    assert_eq!(missed("echo_p50_ms", 1e9), 0, "a time has no guard");
+}
+
+#[test]
+fn a_missed_goal_is_said_and_fails_nothing() {
+    let between = figures(&[("replicated_over_local", 0.75)]);
+    assert_eq!(
+        bounds::missed_goals(&between),
+        ["replicated_over_local is 0.750, and misses its goal of at least 0.8"]
+    );
+    assert!(bounds::broken_guards(&between).is_empty());
+    assert_eq!(
+        bounds::verdicts("replicated_over_local", 0.75),
+        ["at least 0.8: missed", "at least 0.7"]
+    );
+}
+
+#[test]
+fn publishing_takes_only_the_groups_that_were_measured_and_are_named() {
+    let (mut published, mut measured) = (with_native(), Results::default());
+    published.replace_group("echo", "host A", &figures(&[("stale", 1.0)]));
+    measured.replace_group("echo", "host B", &figures(&[("echo_p50_ms", 2.0)]));
+    measured.replace_group("baseline", "host B", &figures(&[("unpublished", 3.0)]));
+    published.take_groups(&measured, page::groups(CATALOGUE));
+    let values = ["rounds_native", "stale", "echo_p50_ms", "unpublished"].map(|key| published.figure(key));
+    assert_eq!(values, [Some(5.0), None, Some(2.0), None]);
+    assert_eq!(published.hardware("echo"), Some("host B"));
+}
+
+#[test]
+fn the_page_and_the_readme_have_the_published_figures() {
+    let published = Results::parse(include_str!("bench/published.json")).unwrap();
+    let (page, readme) = (include_str!("../docs/figures.md"), include_str!("../README.md"));
+    let advice = "is out of date: run `QUORATE_BENCH=page make bench`";
+    assert!(
+        page::render(page::CATALOGUE, &published).unwrap() == page,
+        "figures.md {advice}"
+    );
+    assert!(
+        page::with_headline(readme, &published).unwrap() == readme,
+        "README.md {advice}"
+    );
+    assert!(!page.contains(": broken"), "a published figure breaks its guard");
+    for part in include_str!("bench/headline.txt").split('{').skip(1) {
+        let (key, _) = part.split_once('}').unwrap();
+        assert!(page::CATALOGUE.contains(&format!("= {key};")), "the page lacks {key}");
+    }
 }
 
 #[test]
@@ -90,12 +136,12 @@ fn the_page_has_a_row_for_each_figure_with_method_and_hardware() {
     let mut results = with_native();
     let echo = figures(&[("echo_p50_ms", 0.5678), ("append_p50_ms", 0.3)]);
     results.replace_group("echo", "host A", &echo);
-    let head = "| figure | value | bound |\n|---|--:|---|\n";
-    let verdict = bounds::verdict("native_ratio_geomean", 1236.0);
-    assert!(verdict.ends_with(": missed"));
+    let head = "| figure | store | board | value | goal | guard |\n|---|---|---|--:|---|---|\n";
+    let [goal, guard] = bounds::verdicts("native_ratio_geomean", 1236.0);
+    assert!(goal.ends_with(": missed") && guard.ends_with(": broken"));
     let expected = format!(
-        "- Hardware: host A.\n{head}| slowdown | 1240 times | {verdict} |\n\nMethod (group `native`, noise 2 %): 5 rounds.\n\n\
-         {head}| echo | 0.568 ms |  |\n| append | 0.3 ms |  |\n"
+        "- Hardware: host A.\n{head}| slowdown | none | arm64 | 1240 times | {goal} | {guard} |\n\nMethod (group `native`, noise 2 %): 5 rounds.\n\n\
+         {head}| echo | SQLite | PC | 0.568 ms |  |  |\n| append | built-in | PC | 0.3 ms |  |  |\n"
     );
     assert_eq!(page::render(CATALOGUE, &results).unwrap(), expected);
     results.replace_group("echo", "host B", &echo);

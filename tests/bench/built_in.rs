@@ -46,7 +46,7 @@ pub fn measure_beside_patroni(figures: &mut Figures) {
 }
 
 /// A streaming client's longest silence after `strike`.
-fn gap(lab: &mut Lab, strike: impl FnOnce(&mut Lab)) -> Duration {
+pub fn gap(lab: &mut Lab, strike: impl FnOnce(&mut Lab)) -> Duration {
     let conversation = lab.converse();
     std::thread::sleep(BEFORE);
     let struck = Instant::now();
@@ -64,7 +64,7 @@ fn gaps(figures: &mut Figures) {
         ("shut_down", shut_down),
     ] {
         let round = |_| {
-            let host = gather_roles(&lab);
+            let host = lab.gather_roles();
             let gap = gap(&mut lab, |lab| strike(lab, host));
             lab.power_on(host);
             lab.cluster.wait_members().unwrap();
@@ -94,28 +94,19 @@ fn moves(figures: &mut Figures) {
     lab.assert_digests_equal();
 }
 
-/// Returns a host that has the sequencer, the address and etcd's leader.
-fn gather_roles(lab: &Lab) -> usize {
-    while lab.speaker() != lab.sequencer() {
-        let speaker = lab.speaker();
-        let others = || (0..3).filter(|other| *other != speaker);
-        others().for_each(|other| drop(lab.prints(other, &["node", "drain"])));
-        others().for_each(|other| drop(lab.prints(other, &["node", "undrain"])));
-        lab.wait_answering();
-    }
-    lab.cluster.lead_store(lab.sequencer()).unwrap();
-    lab.sequencer()
-}
-
 /// In the order of systemd.
 fn shut_down(lab: &mut Lab, host: usize) {
-    let pids = [lab.cluster.pid(host), lab.cluster.member_pid(host)].map(|pid| pid.expect("it runs"));
-    for pid in pids {
-        kill(Pid::from_raw(pid.cast_signed()), Signal::SIGTERM).unwrap();
-        let state = || std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        lab.wait("a process to end", || state().contains(") Z "));
+    for pid in [lab.cluster.pid(host), lab.cluster.member_pid(host)] {
+        end(lab, pid.expect("it runs"));
     }
     lab.power_off(host);
+}
+
+/// Tells a process of the cluster to end, and waits until it has.
+pub fn end(lab: &Lab, pid: u32) {
+    kill(Pid::from_raw(pid.cast_signed()), Signal::SIGTERM).unwrap();
+    let state = || std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    lab.wait("a process to end", || state().contains(") Z "));
 }
 
 fn patroni_gaps(figures: &mut Figures) {

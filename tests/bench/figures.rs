@@ -1,12 +1,11 @@
-//! `make bench`: measures each group on this host, adds its figures to `target/bench.json`, and fails if a figure misses its bound
+//! `make bench`: measures each group on this host, adds its figures to `target/bench.json`, and fails if a figure breaks its guard
 //! (`bounds.rs`). Speed is measured with the default settings (`setups.rs`), in paired rounds, and the median counts.
 //!
 //! | variable | effect |
 //! |---|---|
 //! | `QUORATE_BENCH=echo,gaps` | runs only these of the [`GROUPS`]; the file keeps the figures of the others |
-//! | `QUORATE_BENCH=page` | measures nothing, and writes `docs/figures.md` from the file and `catalogue.txt` |
+//! | `QUORATE_BENCH=page` | measures nothing; puts the file's groups into `published.json`, and writes `docs/figures.md` and the README's figures from that |
 //! | `QUORATE_BASELINE=PATH` | names the build that `baseline` and `baseline_pc` compare with |
-//! | `QUORATE_PROGRAM=PATH` | names the build that `nic` compares with; without it, commit d552e9f is built once |
 //! | `QUORATE_BENCH_RAN_S=600` | lets the guest run for ten minutes before a node has to come back (`rejoin_s`) |
 //! | `QUORATE_BENCH_BUSY_S=3600` | lets `busy` watch for an hour |
 //! | `QUORATE_BENCH_GB=3` | lets the guests of `backups` and `sizes` write 3 GiB instead of 10, which need 40 GB of disk space |
@@ -22,6 +21,7 @@ mod checkpoints;
 mod cities;
 mod clock;
 mod database;
+mod default_installation;
 mod echo;
 mod flood;
 mod frames;
@@ -65,13 +65,17 @@ use crate::measured::{Figures, median};
 use crate::results::Results;
 
 const RESULTS: &str = "target/bench.json";
+const PUBLISHED: &str = "tests/bench/published.json";
 const PAGE: &str = "docs/figures.md";
+const README: &str = "README.md";
 
 /// Measures and records.
 type Group = fn(&mut Figures);
 
 /// `backups` and `sizes` are last, because each takes as long as all others together.
 const GROUPS: &[(&str, Group)] = &[
+    ("default", default_installation::measure),
+    ("default_failover", default_installation::measure_failover),
     ("naive", naive::measure),
     ("strict", strict::measure),
     ("clock", clock::measure),
@@ -138,7 +142,7 @@ fn measure(wanted: Option<&str>) -> Result<(), String> {
             names.join(", ")
         ));
     }
-    load()?; // a damaged file must not cost a measurement
+    load(RESULTS)?; // a damaged file must not cost a measurement
     let hardware = hardware::describe();
     let (mut all, mut faults) = (Vec::new(), Vec::new());
     for (name, measure) in GROUPS.iter().filter(|(name, _)| wanted.contains(name)) {
@@ -149,14 +153,15 @@ fn measure(wanted: Option<&str>) -> Result<(), String> {
         } else if !figures.all().is_empty() {
             figures.add(&format!("noise_{name}_percent"), noise.percent());
             figures.add(&format!("duration_{name}_s"), start.elapsed().as_secs_f64());
-            let mut results = load()?;
+            let mut results = load(RESULTS)?;
             results.replace_group(name, &hardware, figures.all());
             write(RESULTS, &results.to_json())?;
             all.extend_from_slice(figures.all());
         }
     }
     println!("{}\nThe figures are in {RESULTS}.", table(&all));
-    faults.extend(bounds::missed(&all));
+    bounds::missed_goals(&all).iter().for_each(|line| println!("{line}"));
+    faults.extend(bounds::broken_guards(&all));
     if faults.is_empty() {
         Ok(())
     } else {
@@ -164,17 +169,26 @@ fn measure(wanted: Option<&str>) -> Result<(), String> {
     }
 }
 
+/// Groups that this host has not measured keep their published figures, and the hardware that gave them.
 fn write_page() -> Result<(), String> {
-    write(PAGE, &page::render(page::CATALOGUE, &load()?)?)?;
-    println!("The page is in {PAGE}.");
+    let mut published = load(PUBLISHED)?;
+    published.take_groups(&load(RESULTS)?, page::groups(page::CATALOGUE));
+    let readme = std::fs::read_to_string(harness::source(README));
+    let readme = readme.map_err(|error| format!("{README} cannot be read: {error}"))?;
+    let page = page::render(page::CATALOGUE, &published)?;
+    let readme = page::with_headline(&readme, &published)?;
+    write(PUBLISHED, &published.to_json())?;
+    write(PAGE, &page)?;
+    write(README, &readme)?;
+    println!("The figures are in {PUBLISHED}, {PAGE} and {README}.");
     Ok(())
 }
 
-fn load() -> Result<Results, String> {
-    match std::fs::read_to_string(harness::source(RESULTS)) {
-        Ok(text) => Results::parse(&text).map_err(|error| format!("{RESULTS} is damaged: {error}")),
+fn load(name: &str) -> Result<Results, String> {
+    match std::fs::read_to_string(harness::source(name)) {
+        Ok(text) => Results::parse(&text).map_err(|error| format!("{name} is damaged: {error}")),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Results::default()),
-        Err(error) => Err(format!("{RESULTS} cannot be read: {error}")),
+        Err(error) => Err(format!("{name} cannot be read: {error}")),
     }
 }
 
@@ -192,13 +206,10 @@ fn table(figures: &[(String, f64)]) -> Table {
     let mut table = Table::new();
     table
         .load_style(UTF8_FULL_CONDENSED)
-        .set_header(["figure", "measured", "bound"]);
+        .set_header(["figure", "measured", "goal", "guard"]);
     for (key, value) in figures {
-        table.add_row([
-            key,
-            &results::rounded(*value, 4).to_string(),
-            &bounds::verdict(key, *value),
-        ]);
+        let [goal, guard] = bounds::verdicts(key, *value);
+        table.add_row([key, &results::rounded(*value, 4).to_string(), &goal, &guard]);
     }
     if let Some(measured) = table.column_mut(1) {
         measured.set_cell_alignment(CellAlignment::Right);

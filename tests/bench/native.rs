@@ -69,6 +69,16 @@ const ROUNDS: usize = 5;
 /// QEMU takes minutes for each.
 const QEMU_ROUNDS: usize = 3;
 
+/// What a work takes in the guest, relative to its peer.
+#[derive(Clone, Copy)]
+struct Ratio {
+    name: &'static str,
+    /// In the first round, when the guest's code is translated and its files are read.
+    first: f64,
+    /// Of all rounds.
+    median: f64,
+}
+
 /// Programs, and how a guest with `disk` as its second one, or a directory of this host, gets them.
 struct Programs {
     works: &'static [(&'static str, &'static str)],
@@ -102,25 +112,30 @@ impl Programs {
         }
     }
 
-    /// For each work, the median of the guest's processor seconds over those of `peer`.
-    fn ratios(&self, board: &str, rounds: usize, mut peer: impl FnMut(&str) -> f64) -> Vec<(&'static str, f64)> {
+    /// For each work, the guest's processor seconds over those of `peer`.
+    fn ratios(&self, board: &str, rounds: usize, mut peer: impl FnMut(&str) -> f64) -> Vec<Ratio> {
         let mut guest = Shell::log_in(debian_on(board).solo(&self.disk, 1).expect("the guest boots"));
         guest.run(&self.in_guest);
         let ratio = |&(name, command): &(&'static str, &str)| {
             let rounds: Vec<[f64; 2]> = (0..rounds).map(|_| [guest.run(command), peer(command)]).collect();
             println!("  {name}, seconds in the guest and on its peer: {rounds:.3?}");
-            (name, median(rounds.iter().map(|[ours, peer]| ours / peer).collect()))
+            let ratios: Vec<f64> = rounds.iter().map(|[ours, peer]| ours / peer).collect();
+            Ratio {
+                name,
+                first: ratios[0],
+                median: median(ratios),
+            }
         };
         self.works.iter().map(ratio).collect()
     }
 
-    fn over_host(&self, board: &str) -> Vec<(&'static str, f64)> {
+    fn over_host(&self, board: &str) -> Vec<Ratio> {
         let directory = tempfile::tempdir().expect("a temporary directory");
         native(directory.path(), &self.on_host);
         self.ratios(board, ROUNDS, |command| native(directory.path(), command))
     }
 
-    fn over_qemu(&self) -> Vec<(&'static str, f64)> {
+    fn over_qemu(&self) -> Vec<Ratio> {
         let mut qemu = Qemu::alone(PC_V3, &debian_on(PC).parts(Boot::Services), &self.disk);
         qemu.run(&self.in_guest);
         self.ratios(PC, QEMU_ROUNDS, |command| qemu.run(command))
@@ -146,22 +161,30 @@ pub fn measure_pc_beside_qemu(figures: &mut Figures) {
     record(figures, "qemu_pc", QEMU_ROUNDS, &ratios.concat());
 }
 
-fn record(figures: &mut Figures, group: &str, rounds: usize, ratios: &[(&str, f64)]) {
+fn record(figures: &mut Figures, group: &str, rounds: usize, ratios: &[Ratio]) {
     figures.add(&format!("rounds_{group}"), rounds as f64);
-    for (name, ratio) in ratios {
-        figures.add(&format!("{group}_ratio_{name}"), *ratio);
+    for (kind, of) in [
+        ("ratio", (|it| it.median) as fn(&Ratio) -> f64),
+        ("first", |it| it.first),
+    ] {
+        for ratio in ratios {
+            figures.add(&format!("{group}_{kind}_{}", ratio.name), of(ratio));
+        }
+        let values = || ratios.iter().map(of);
+        let mean = (values().map(f64::ln).sum::<f64>() / ratios.len() as f64).exp();
+        figures.add(&format!("{group}_{kind}_geomean"), mean);
+        figures.add(&format!("{group}_{kind}_max"), values().fold(0.0, f64::max));
     }
-    let values = || ratios.iter().map(|(_, ratio)| *ratio);
-    let mean = (values().map(f64::ln).sum::<f64>() / ratios.len() as f64).exp();
-    figures.add(&format!("{group}_ratio_geomean"), mean);
-    figures.add(&format!("{group}_ratio_max"), values().fold(0.0, f64::max));
 }
 
-/// Processor seconds of `command` and all it starts.
+/// Processor seconds of `command` and all it starts. It inherits no variables: cargo's `LD_LIBRARY_PATH` slows every start of a program.
 fn native(folder: &Path, command: &str) -> f64 {
     let timed = format!("TIMEFORMAT='%3U %3S'; time {{ {command}; }} >/dev/null 2>&1");
     let output = Command::new("bash")
         .args(["-c", &timed])
+        .env_clear()
+        .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
+        .env("HOME", folder)
         .current_dir(folder)
         .output()
         .expect("there is bash");

@@ -1,13 +1,11 @@
-//! Processor time for each MB and each small packet, beside that of a released program.
+//! Processor time for each MB and each small packet.
 //!
 //! The kernel counts time by thread. A node's time **outside the guest** is that of all its threads but the executor. The executor's own
 //! figure has the guest, and with it the NAT, the journal, the digests and the writes to the TAPs.
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use harness::lab::guests::built_with;
 use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
 use harness::terminal::Terminal;
 use quorate::demo::client::connect_from;
@@ -16,10 +14,8 @@ use quorate::demo::topology::{EXTERNAL, SEGMENT_CLIENT, TAP, inside, node};
 use crate::noise::{process_s, process_times};
 use crate::services::ip;
 use crate::throughput::{BYTES, CUBIC, SINKS, at, push_into};
-use crate::turns::{Turn, in_turns};
-use crate::{Figures, median, setups};
+use crate::{Figures, apart, median, setups};
 
-const RELEASE: &str = "d552e9f";
 const ROUNDS: usize = 5;
 /// Small packets of a round, and how many of them are sent each millisecond: three emulated routers on two cores keep up with that.
 const PACKETS: u32 = 8000;
@@ -43,31 +39,23 @@ const UNITS: [&str; 2] = ["ms_per_mb", "us_per_packet"];
 type Round = [Times; UNITS.len()];
 
 pub fn measure(figures: &mut Figures) {
-    let release = built_with("tests/released/program", &[RELEASE]);
     GuestKind::Shell.settings(); // builds it while this thread still reaches the packages
     figures.add("rounds_nic", ROUNDS as f64);
     for (name, traffic) in [("upload", Traffic::Upload), ("routed", Traffic::Routed)] {
-        let of_release = |turn: &Turn| rounds(Some(release.clone()), traffic, turn);
-        let [own, released] = in_turns([&|turn| rounds(None, traffic, turn), &of_release]);
+        let rounds = apart(|| rounds(traffic));
         for (load, unit) in UNITS.iter().enumerate() {
             for (place, part) in PARTS.iter().enumerate() {
-                let of = |round: &Round| round[load][place];
-                let key = format!("{name}_{part}_{unit}");
-                figures.add(&key, median(own.iter().map(of).collect()));
-                figures.add(&format!("release_{key}"), median(released.iter().map(of).collect()));
-                let ratios = own.iter().zip(&released).map(|(own, released)| of(own) / of(released));
-                figures.add(&format!("{key}_ratio"), median(ratios.collect()));
+                let values = rounds.iter().map(|round| round[load][place]);
+                figures.add(&format!("{name}_{part}_{unit}"), median(values.collect()));
             }
         }
     }
 }
 
-fn rounds(program: Option<PathBuf>, traffic: Traffic, turn: &Turn) -> Vec<Round> {
-    let site = Site::start(program, traffic);
+fn rounds(traffic: Traffic) -> Vec<Round> {
+    let site = Site::start(traffic);
     let round = |_| {
-        turn.pass();
         let bulk = site.times_of(|| site.transfer(BYTES));
-        turn.pass();
         let before = site.inputs();
         let small = site.times_of(|| site.send_packets());
         let packets = (site.inputs() - before).min(PACKETS.into());
@@ -78,7 +66,6 @@ fn rounds(program: Option<PathBuf>, traffic: Traffic, turn: &Turn) -> Vec<Round>
         ]
     };
     let rounds = (0..ROUNDS).map(round).collect();
-    turn.pass();
     site.lab.assert_digests_equal();
     rounds
 }
@@ -94,13 +81,12 @@ struct Site {
 }
 
 impl Site {
-    fn start(program: Option<PathBuf>, traffic: Traffic) -> Site {
+    fn start(traffic: Traffic) -> Site {
         let is_routed = traffic == Traffic::Routed;
         let setup = Setup {
             guest: GuestKind::Shell,
             mode: if is_routed { "l2" } else { "nat" },
             second_card: is_routed,
-            program,
             ..setups::firmware()
         };
         let lab = Lab::start_nodes(&setup).expect("the benchmarks need root and PostgreSQL");
@@ -137,7 +123,7 @@ impl Site {
         };
         let site = Site { lab, from, to, behind };
         site.transfer(BYTES / 8); // the guest's code is translated
-        wait_for_checkpoint(&site.lab);
+        site.lab.wait_for_checkpoint(); // storing the guest's boot is no cost of its traffic
         site
     }
 
@@ -193,13 +179,6 @@ impl Site {
             database_s(self.lab.postgres().pid()),
         ]
     }
-}
-
-/// Waits until a checkpoint has the present state: storing the guest's boot is no cost of its traffic.
-pub fn wait_for_checkpoint(lab: &Lab) {
-    let now = lab.cluster.status(0).expect("it answers").committed;
-    let stored = || Some(lab.cluster.status(0)?.checkpoint?.index);
-    lab.wait("a checkpoint", || stored() >= Some(now));
 }
 
 fn executor_s(pid: u32) -> f64 {

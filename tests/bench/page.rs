@@ -1,11 +1,12 @@
-//! Makes `docs/figures.md` from the catalogue and the results.
+//! Makes `docs/figures.md` from the catalogue and the results, and the README's figures from `headline.txt`.
 //!
 //! The catalogue is Markdown with these additions:
 //!
 //! | in the catalogue | on the page |
 //! |---|---|
 //! | a line `@group NAME` | nothing; the figures below it come from this group |
-//! | a line `= KEY; UNIT; NAME` | a row with the figure's name, value, unit and bound |
+//! | a line `@on STORE; BOARD` | nothing; the rows below it, up to the next group, were measured with these |
+//! | a line `= KEY; UNIT; NAME` | a row with the figure's name, store, board, value, goal and guard |
 //! | a line `@method TEXT` | a paragraph with the text, the group's name and its noise |
 //! | a line `@hardware` | the hosts on which the groups ran |
 //! | `{KEY}` in a text or a name | the value of this key, such as a number of rounds |
@@ -17,24 +18,35 @@ use crate::results::{Results, rounded};
 
 /// The figures that are published: their names, their methods, and what explains them.
 pub const CATALOGUE: &str = include_str!("catalogue.txt");
-const TABLE_HEAD: &str = "| figure | value | bound |\n|---|--:|---|\n";
+const HEADLINE: &str = include_str!("headline.txt");
+/// The README's figures stand between these lines.
+const HEADLINE_MARKS: [&str; 2] = [
+    "<!-- `QUORATE_BENCH=page make bench` writes these figures. Edit tests/bench/headline.txt. -->\n",
+    "<!-- end of the figures -->\n",
+];
+const TABLE_HEAD: &str = "| figure | store | board | value | goal | guard |\n|---|---|---|--:|---|---|\n";
 
 /// The page, or a message that names the groups whose figures are missing.
 pub fn render(catalogue: &str, results: &Results) -> Result<String, String> {
     let mut lookup = Lookup {
         results,
         group: "",
+        on: None,
         missing: BTreeMap::new(),
     };
     let (mut page, mut is_in_table) = (String::new(), false);
     for line in catalogue.lines() {
+        if let Some(on) = line.strip_prefix("@on ") {
+            lookup.on = on.split_once("; ");
+            continue;
+        }
         let row = line.strip_prefix("= ");
         if row.is_some() && !is_in_table {
             page += TABLE_HEAD;
         }
         is_in_table = row.is_some();
         if let Some(group) = line.strip_prefix("@group ") {
-            lookup.group = group;
+            (lookup.group, lookup.on) = (group, None);
             continue;
         }
         page += &match (row, line.strip_prefix("@method ")) {
@@ -52,10 +64,26 @@ pub fn render(catalogue: &str, results: &Results) -> Result<String, String> {
     }
 }
 
+/// `readme` with the figures of `results`, all of which the page has, too.
+pub fn with_headline(readme: &str, results: &Results) -> Result<String, String> {
+    let [begin, end] = HEADLINE_MARKS;
+    let parts = readme.split_once(begin).zip(readme.split_once(end));
+    let ((before, _), (_, after)) =
+        parts.ok_or_else(|| format!("README.md lacks one of these lines:\n{begin}{end}"))?;
+    Ok([before, begin, &render(HEADLINE, results)?, end, after].concat())
+}
+
+/// The groups whose figures the catalogue has.
+pub fn groups(catalogue: &str) -> impl Iterator<Item = &str> {
+    catalogue.lines().filter_map(|line| line.strip_prefix("@group "))
+}
+
 /// Finds values, and notes for each group the keys that have none.
 struct Lookup<'a> {
     results: &'a Results,
     group: &'a str,
+    /// The store and the board.
+    on: Option<(&'a str, &'a str)>,
     missing: BTreeMap<&'a str, Vec<String>>,
 }
 
@@ -73,11 +101,13 @@ impl Lookup<'_> {
         };
         let value = self.value(key);
         let cell = format!("{} {unit}", rounded(value, 3));
+        let (store, board) = self
+            .on
+            .unwrap_or_else(|| panic!("no line `@on STORE; BOARD` comes before {key}"));
+        let ([goal, guard], name) = (bounds::verdicts(key, value), self.fill(name));
         format!(
-            "| {} | {} | {} |",
-            self.fill(name),
-            cell.trim_end(),
-            bounds::verdict(key, value)
+            "| {name} | {store} | {board} | {} | {goal} | {guard} |",
+            cell.trim_end()
         )
     }
 
@@ -92,7 +122,7 @@ impl Lookup<'_> {
         let mut filled = parts.next().unwrap_or_default().to_owned();
         for part in parts {
             let (key, rest) = part.split_once('}').expect("the catalogue closes its braces");
-            filled += &format!("{}{rest}", self.value(key));
+            filled += &format!("{}{rest}", rounded(self.value(key), 3));
         }
         filled
     }
@@ -101,7 +131,7 @@ impl Lookup<'_> {
 /// One line if all groups ran on one host, and otherwise a line for each host.
 fn hardware(catalogue: &str, results: &Results) -> String {
     let mut hosts = BTreeMap::<&str, Vec<&str>>::new();
-    for group in catalogue.lines().filter_map(|line| line.strip_prefix("@group ")) {
+    for group in groups(catalogue) {
         hosts
             .entry(results.hardware(group).unwrap_or("not recorded"))
             .or_default()

@@ -18,6 +18,13 @@ pub struct Model {
     machine: &'static [&'static str],
     /// How its virtio devices' names end.
     bus: &'static str,
+    cpus: u8,
+}
+
+impl Model {
+    pub fn with_cpus(self, cpus: u8) -> Model {
+        Model { cpus, ..self }
+    }
 }
 
 /// For `virt-arm64`.
@@ -32,12 +39,14 @@ pub const ARM64: Model = Model {
         "virtio-mmio.force-legacy=false",
     ],
     bus: "device",
+    cpus: 1,
 };
 /// For `pc-x86-64`.
 pub const PC: Model = Model {
     program: "qemu-system-x86_64",
     machine: &["-M", "pc", "-cpu", "qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt"],
     bus: "pci",
+    cpus: 1,
 };
 /// The same with `cpu = "x86-64-v3"`. Without XSAVEOPT, Linux does not boot on QEMU 7.2.
 pub const PC_V3: Model = Model {
@@ -94,7 +103,7 @@ impl Qemu {
         command
             .args(model.machine)
             .args(["-display", "none", "-monitor", "none", "-serial", "stdio"])
-            .args(["-m", &parts.ram_mb.to_string()])
+            .args(["-m", &parts.ram_mb.to_string(), "-smp", &model.cpus.to_string()])
             .args(["-netdev", &format!("{network},id=net")])
             .args(device("net", ",netdev=net"))
             .args(device("rng", ""));

@@ -1,4 +1,4 @@
-//! `target/bench.json`: one flat object with the newest run of each group.
+//! `target/bench.json` and `published.json`: one flat object with the newest run of each group.
 //!
 //! Figures are numbers. Each group also has two texts: `hardware_GROUP` describes the host that ran it, and `keys_GROUP` lists its
 //! figures, so that its next run can remove those that it does not measure again.
@@ -30,6 +30,19 @@ impl Results {
         self.0.insert(format!("hardware_{group}"), hardware.into());
         for (key, value) in figures {
             self.0.insert(key.clone(), rounded(*value, 4).into());
+        }
+    }
+
+    /// Puts the runs that `other` has of `groups` in the place of their last ones.
+    pub fn take_groups<'a>(&mut self, other: &Results, groups: impl Iterator<Item = &'a str>) {
+        for group in groups {
+            let keys = other.0.get(&format!("keys_{group}")).and_then(Value::as_str);
+            if let Some((keys, hardware)) = keys.zip(other.hardware(group)) {
+                let figures = keys
+                    .split(' ')
+                    .filter_map(|key| Some((key.to_owned(), other.figure(key)?)));
+                self.replace_group(group, hardware, &figures.collect::<Vec<_>>());
+            }
         }
     }
 

@@ -5,12 +5,12 @@ use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use harness::lab::{Lab, Setup, debian, python};
-use quorate::demo::debian::Boot;
+use quorate::demo::debian::{Boot, Parts};
 use quorate::demo::s3::S3;
 use quorate::demo::topology::{EXTERNAL, TAP, Topology, inside, isolate, node, output, spawn, uplink_address};
 use quorate::demo::transactions::{Client, MAIL};
 
-use crate::qemu::{ARM64, Qemu};
+use crate::qemu::{ARM64, Model, Qemu};
 use crate::{Figures, apart, setups};
 
 /// A client that only searches.
@@ -122,6 +122,11 @@ fn on_qemu() -> Served {
 /// What `measure` finds while the same guest runs on plain QEMU, at the address [`GUEST`]: the same way through router and TAP,
 /// no translation.
 pub fn beside_qemu<T>(measure: impl FnOnce() -> T) -> T {
+    beside_qemu_with(ARM64, &debian().parts(Boot::Services), measure)
+}
+
+/// The same with the guest of another board.
+pub fn beside_qemu_with<T>(model: Model, parts: &Parts, measure: impl FnOnce() -> T) -> T {
     isolate().expect("the benchmarks need root");
     let _topology = Topology::build(1).expect("the benchmarks need root");
     let (via, gateway) = (uplink_address(0).to_string(), format!("{GATEWAY}/24"));
@@ -129,7 +134,7 @@ pub fn beside_qemu<T>(measure: impl FnOnce() -> T) -> T {
     ip(&node(0), &["addr", "add", &gateway, "dev", TAP]);
     let dhcp = spawn(&node(0), Command::new("/usr/sbin/dnsmasq").args(DHCP));
     let _dhcp = Stopped(dhcp.expect("dnsmasq is installed"));
-    let mut qemu = Qemu::start(ARM64, &debian().parts(Boot::Services), 0, false);
+    let mut qemu = Qemu::start(model, parts, 0, false);
     qemu.terminal.wait("quorate: boot complete");
     let reached = inside("client", || std::net::TcpStream::connect((GUEST, 389)));
     drop(reached.expect("the guest answers through router and TAP"));

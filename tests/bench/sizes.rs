@@ -57,6 +57,11 @@ pub fn measure(figures: &mut Figures) {
     figures.add("written_restart_ratio", ratio);
 }
 
+/// Lets Debian write so many MiB to its second disk.
+pub fn write_command(mib: u64) -> String {
+    format!("python3 -c \"{WRITE}\" {mib}")
+}
+
 /// One node: three would share the two processors and the disk that the database needs.
 pub fn write(gb: u64) -> Written {
     let image = tempfile::NamedTempFile::new().unwrap();
@@ -70,7 +75,7 @@ pub fn write(gb: u64) -> Written {
     let lab = Lab::start(&setup).expect("the benchmarks need root and PostgreSQL");
     lab.wait("sshd", || connect(lab.guest(22)).is_ok());
     let (shell, begun) = (Guest::log_in(), Instant::now());
-    shell.run(&format!("python3 -c \"{WRITE}\" {}", gb << 10));
+    shell.run(&write_command(gb << 10));
     let written = lab.cluster.status(0).unwrap().applied;
     let kept = |lab: &Lab| lab.cluster.status(0)?.checkpoints?.copy;
     lab.cluster

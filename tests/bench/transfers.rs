@@ -10,7 +10,6 @@ use quorate::demo::ssh;
 use quorate::demo::topology::EXTERNAL;
 use rand::Rng;
 
-use crate::nic::wait_for_checkpoint;
 use crate::services::{GUEST, beside_qemu};
 use crate::throughput::{BYTES, CUBIC, SINKS, at, listen, push, start};
 use crate::turns::{Turn, in_turns};
@@ -62,7 +61,7 @@ pub fn measure_long(figures: &mut Figures) {
     let sink = "/bin/dd of=/dev/vdb bs=1M iflag=fullblock";
     let script = format!("busybox nc -l -p {SINKS} -e {sink} >/dev/null 2>&1 </dev/null &");
     ssh::run(&debian().ssh_key(), &script).expect("the guest takes commands");
-    wait_for_checkpoint(&lab);
+    lab.wait_for_checkpoint();
     let before_mb = database_mb(&lab);
     let periods_mb = send_periods(&lab);
     let after_mb = database_mb(&lab);

@@ -1,0 +1,157 @@
+//! What the README installs: three hosts on one switch, the built-in store, and Debian on a PC with x86-64-v3 and two vCPUs.
+//! Beside it stand the same cluster on one PostgreSQL server, and the same guest on plain QEMU.
+
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
+
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, debian_on, python};
+use quorate::demo::debian::{Boot, Debian};
+use quorate::demo::ssh;
+use quorate::demo::topology::switch::FLOATING;
+use tempfile::TempDir;
+
+use crate::built_in::{end, gap};
+use crate::qemu::PC_V3;
+use crate::services::{GUEST, beside_qemu_with, search, serve};
+use crate::sizes::write_command;
+use crate::throughput::{BYTES, CUBIC, SINKS, SOURCES, at, listen, pull, push};
+use crate::{Figures, apart};
+
+const BOARD: &str = "pc-x86-64";
+const CPUS: u8 = 2;
+const STORES: [(&str, StoreKind); 2] = [("default", StoreKind::BuiltIn), ("pc_postgres", StoreKind::Postgres)];
+/// Each has new clusters and a new QEMU.
+const ROUNDS: usize = 3;
+const FAULTS: usize = 5;
+/// Each way. Their times add up, so that those which meet a checkpoint count, too.
+const TRANSFERS: u16 = 2;
+/// Twice what a guest may write before its disks are slowed.
+const WRITTEN_MIB: u64 = 512;
+
+/// The guest, booted once and saved. Its second disk is empty.
+struct Booted {
+    settings: &'static str,
+    _files: TempDir,
+}
+
+impl Booted {
+    fn new() -> Booted {
+        python(); // a cluster's namespace reaches no packages
+        let (debian, files) = (debian_on(BOARD), tempfile::tempdir().unwrap());
+        let [disk, saved] = ["empty.img", "booted.quorate"].map(|name| files.path().join(name));
+        std::fs::File::create(&disk)
+            .unwrap()
+            .set_len(WRITTEN_MIB << 20)
+            .unwrap();
+        let mut machine = debian.solo(&disk, CPUS).expect("the guest boots");
+        std::fs::write(&saved, machine.guest().save_machine().0).unwrap();
+        let guest = debian.settings(Boot::Services, Some(&saved));
+        let settings =
+            format!("cpus = {CPUS}\ncpus_max = {CPUS}\n{guest}[[guest.disk]]\nimage = {disk:?}\nraw = true\n");
+        Booted {
+            settings: settings.leak(),
+            _files: files,
+        }
+    }
+
+    /// A cluster that has stored its first checkpoint, which has all of the guest's memory.
+    fn start(&self, store: StoreKind) -> Lab {
+        let installed = Setup::default_installation();
+        let setup = Setup {
+            store,
+            guest: GuestKind::Custom,
+            guest_extra: self.settings,
+            network_extra: (installed.network_extra.to_owned() + &Debian::network_settings()).leak(),
+            ..installed
+        };
+        let lab = Lab::start(&setup).expect("the benchmarks need root, etcd and PostgreSQL");
+        lab.wait_for_checkpoint();
+        lab
+    }
+}
+
+fn in_guest(command: &str) {
+    ssh::run_at(FLOATING, &debian_on(BOARD).ssh_key(), command).expect("the guest takes commands");
+}
+
+pub fn measure(figures: &mut Figures) {
+    let booted = Booted::new();
+    figures.medians("default", ROUNDS, |round| {
+        for (side, store) in STORES {
+            apart(|| {
+                let lab = booted.start(store);
+                measure_network(round, side, FLOATING);
+                round.add(&format!("{side}_disk_mb_s"), written_mb_s(&lab));
+                lab.assert_digests_equal();
+                // A member that ends in order waits for its etcd, whose time then is ours and not noise.
+                (0..3)
+                    .filter_map(|host| lab.cluster.member_pid(host))
+                    .for_each(|pid| end(&lab, pid));
+            });
+        }
+        let parts = debian_on(BOARD).parts(Boot::Services);
+        apart(|| {
+            beside_qemu_with(PC_V3.with_cpus(CPUS), &parts, || {
+                measure_network(round, "pc_qemu", GUEST)
+            })
+        });
+        for (figure, unit) in [("ldap", "p50_ms"), ("in", "mb_s"), ("out", "mb_s"), ("disk", "mb_s")] {
+            for peer in ["postgres", "qemu"] {
+                let of = |side: &str| round.get(&format!("{side}_{figure}_{unit}"));
+                if let Some((own, other)) = of("default").zip(of(&format!("pc_{peer}"))) {
+                    round.add(&format!("default_{figure}_over_{peer}"), own / other);
+                }
+            }
+        }
+    });
+}
+
+fn measure_network(round: &mut Figures, side: &str, guest: Ipv4Addr) {
+    round.add(&format!("{side}_ldap_p50_ms"), serve(search(guest)).p50_ms);
+    listen(guest, TRANSFERS, TRANSFERS);
+    let [mut into, mut out] = [Duration::ZERO; 2];
+    for number in 0..TRANSFERS {
+        into += push(at(guest, SINKS + number), CUBIC, BYTES);
+        out += pull(at(guest, SOURCES + number));
+    }
+    for (way, time) in [("in", into), ("out", out)] {
+        let mb = f64::from(TRANSFERS) * BYTES as f64 / 1e6;
+        round.add(&format!("{side}_{way}_mb_s"), mb / time.as_secs_f64());
+    }
+}
+
+/// From the first write until a checkpoint has the last one: in the long run, a guest writes no faster.
+fn written_mb_s(lab: &Lab) -> f64 {
+    lab.wait_for_checkpoint();
+    let begun = Instant::now();
+    in_guest(&write_command(WRITTEN_MIB));
+    lab.wait_for_checkpoint();
+    (WRITTEN_MIB << 20) as f64 / 1e6 / begun.elapsed().as_secs_f64()
+}
+
+/// The host that loses its power has the sequencer, the guest's address and etcd's leader. PostgreSQL is on none of the hosts.
+pub fn measure_failover(figures: &mut Figures) {
+    let booted = Booted::new();
+    figures.add("rounds_default_failover", FAULTS as f64);
+    for (side, store) in STORES {
+        let gaps: Vec<Duration> = apart(|| {
+            let mut lab = booted.start(store);
+            in_guest(
+                "busybox nc -ll -p 7 -e /bin/cat >/dev/null 2>&1 </dev/null & until busybox nc 127.0.0.1 7 </dev/null; do sleep 0.1; done",
+            );
+            let round = |_| {
+                let host = lab.gather_roles();
+                let gap = gap(&mut lab, |lab| lab.power_off(host));
+                lab.power_on(host);
+                lab.cluster.wait_members().unwrap();
+                lab.wait_answering();
+                gap
+            };
+            let gaps = (0..FAULTS).map(round).collect();
+            lab.assert_digests_equal();
+            gaps
+        });
+        println!("  {side}: {gaps:.0?}");
+        figures.add_gaps(&format!("{side}_gap_powered_off"), &gaps);
+    }
+}

@@ -19,7 +19,7 @@ pub enum StoreKind {
     Hosts,
     /// Three PostgreSQL servers with quorum commit and Patroni, on the network between the nodes.
     Quorum,
-    /// The built-in store, with a member beside each node. [`Cluster::kill`](quorate::demo::cluster::Cluster::kill) then takes the whole host.
+    /// The built-in store, with a member beside each node. `Cluster::kill` then takes the whole host.
     BuiltIn,
 }
 

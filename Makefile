@@ -25,13 +25,17 @@ PROGRAMS := simulation $(notdir $(basename $(wildcard $(TEST_DIRECTORIES:=/*.rs)
 	$(patsubst %/main.rs,%,$(wildcard $(TEST_DIRECTORIES:=/*/main.rs))))
 LONG := documents end_to_end firmware lab released strict systems time_travel
 MAIN_JOB := demo::it_prints_one_json_object faults::sequencer_killed_on_sqlite services::stock_clients
-# Each takes about a minute or more on a slow host, where CI has no time for them: make test-slow runs them, and so does make soak.
-SLOW := images::debian_boots snapshots::debian change::linux checkpoints::all_nodes recovery::damage_in_a_copy \
-	debian::mail_ debian::a_clock_is_set debian::it_reboots debian::a_panic evict::a_sequencer_with evict::one_node_down \
-	growing::linux_grows processors::linux_gets screen::people_use web::two_people_share \
-	hosts::hosts_are_added what_happens_to_hosts one_switch::a_floating \
-	arm64::access_flags debian::quirks:: debian::growing::memory_comes debian::an_entry_of_a_second debian::where_the_engine \
-	debian::debian_from_its_disk firmware::boot_loaders firmware::linux_finds firmware::uefi_draws firmware::uefi_finds
+# CI has no time for these on a slow host, and the default installation depends least on them. make test-slow and make soak run them.
+SLOW := images::debian_boots snapshots::debian change::linux checkpoints::all_nodes checkpoints::a_node_that_lost \
+	recovery::damage_in_a_copy debian::mail_ debian::a_clock_is_set debian::the_clock_is_right debian::it_reboots debian::a_panic \
+	evict::a_sequencer_with evict::one_node_down growing::linux_grows processors::linux_gets screen::people_use web::two_people_share \
+	hosts::hosts_are_added what_happens_to_hosts one_switch::a_floating demo::installed::a_bare_copy \
+	faults::kills_in_a_row faults::everybody_loses faults::follower_killed_and_restarted_on_postgres faults::the_ingress_node \
+	hostile::a_node_with_another_cluster_key database::a_client_does_not every_service_of_freertos costs::a_restored_machine \
+	arm64::access_flags arm64::programs_cut_and_restored arm64::programs_end_in_the_same arm64::a_host_without arm64::where_the_engine \
+	arm64::the_size_of debian::quirks:: debian::growing:: debian::seats:: debian::transports:: debian::debugger:: debian::an_entry_of_a_second \
+	debian::where_the_engine debian::the_size_of debian::restored_in_another debian::what_changes debian::debian_from_its_disk smp::linux:: \
+	firmware::boot_loaders firmware::linux_finds firmware::uefi_draws firmware::uefi_finds firmware::uefi_starts pc::screen::
 # Always the whole workspace: another choice of packages has other features, and is compiled again.
 ALL := --release --workspace
 export RUSTC_WRAPPER ?= $(CURDIR)/tests/rustc

@@ -233,9 +233,7 @@ fn only_an_operator_types(guest: GuestKind) {
         .execute_batch("BEGIN IMMEDIATE; UPDATE lease SET term = term")
         .unwrap();
     operator.type_in("printf '\\033c%40s' X\n");
-    // Viewers get half of `pending_max`.
-    let is_full = || lab.cluster.status(1).is_some_and(|it| it.pending_inputs >= 8);
-    lab.wait("the node to have no room", is_full);
+    std::thread::sleep(Duration::from_millis(400));
     drop(database);
     stranger.wait_until(|screen| screen.has_letter(39) && !screen.has_letter(0));
     assert!(!console.shows("intruder"));

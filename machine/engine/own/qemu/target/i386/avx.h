@@ -1,0 +1,48 @@
+/* What translate-vex.inc.c tells its helpers. */
+#ifndef I386_AVX_H
+#define I386_AVX_H
+
+typedef union VexCode {
+    struct {
+        uint32_t opcode : 10; /* with the map above its byte */
+        uint32_t prefix : 2; /* as for vector_form() */
+        uint32_t l : 1; /* 0 where it is ignored */
+        uint32_t w : 1;
+        uint32_t has_memory : 1;
+        uint32_t : 1;
+        uint32_t immediate : 8;
+        uint32_t reg : 4;
+        uint32_t vvvv : 4;
+    };
+    uint32_t bits;
+} VexCode;
+
+/* How a gather finds its elements. */
+typedef union VexAddressing {
+    struct {
+        uint32_t index : 4;
+        uint32_t scale : 2;
+        uint32_t is_wide : 1; /* offsets have 64 bits */
+        uint32_t segment : 3;
+        uint32_t is_checked : 1; /* against the segment */
+    };
+    uint32_t bits;
+} VexAddressing;
+
+/* Elements of @bytes. The host is little-endian. */
+static inline uint64_t vector_get(const ZMMReg *vector, int bytes, int i)
+{
+    return bytes == 1 ? vector->ZMM_B(i) : bytes == 2 ? vector->ZMM_W(i) : bytes == 4 ? vector->ZMM_L(i) : vector->ZMM_Q(i);
+}
+
+static inline void vector_set(ZMMReg *vector, int bytes, int i, uint64_t value)
+{
+    switch (bytes) {
+    case 1: vector->ZMM_B(i) = value; break;
+    case 2: vector->ZMM_W(i) = value; break;
+    case 4: vector->ZMM_L(i) = value; break;
+    default: vector->ZMM_Q(i) = value; break;
+    }
+}
+
+#endif

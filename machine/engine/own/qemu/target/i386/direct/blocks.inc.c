@@ -1,0 +1,157 @@
+/* A block as a whole: its count, its two forms, and its ways out. */
+
+static Insn *last_of(Block *b)
+{
+    return &b->insns[b->count - 1];
+}
+
+static void emit_insns(Block *b, Insn *insn, bool is_careful)
+{
+    b->is_careful = is_careful;
+    b->host_flags = 0;
+    b->in_t = NULL;
+    plan_flags(b);
+    for (; insn <= last_of(b); insn++) {
+        Operand rm;
+
+        if (insn->may_give_up || insn->kind >= BRANCH) {
+            save_vectors(b);
+        }
+        *(is_careful ? &insn->careful : &insn->quick) = b->at;
+        rm = insn->memory.use ? reach(b, insn, &insn->memory) : insn->rm != NONE ? home(insn->rm % HIGH) : in(A);
+        (insn->kind == VECTOR ? emit_vector : emit_integer)(b, insn, rm);
+        finish_flags(b, insn);
+        end_store(b, insn);
+    }
+    release_vectors(b);
+}
+
+/* The main loop never chains a block on two pages, so a jump that may lead to one goes by find_target(). */
+static bool is_in_page(int64_t target)
+{
+    return target >= 0 && target < TARGET_PAGE_SIZE && !may_cross(target);
+}
+
+/* The block's jump number @way, which tb_add_jump() directs. */
+static void emit_chain(Block *b, Code code, int way, int64_t target)
+{
+    go(b, code, NULL);
+    b->tb->jmp_target_arg[way] = b->at - 4 - (uint8_t *)b->tb->tc.ptr;
+    b->has_chain[way] = true;
+    b->targets[way] = target;
+}
+
+static void emit_goto(Block *b, int way, int64_t target)
+{
+    if (!is_in_page(target)) {
+        emit_offset(b, WIDE, T, &(Access){ PAGE, NONE }, target & TARGET_PAGE_MASK);
+        emit_page_check(b, b->unchained[way]);
+    }
+    emit_chain(b, X_JMP, way, target);
+}
+
+static void emit_branch(Block *b, int condition, int64_t taken, int64_t otherwise)
+{
+    if (is_in_page(taken)) {
+        emit_chain(b, X_JCC | condition, 1, taken);
+    } else {
+        go(b, X_JCC | condition, b->far_branch);
+        b->has_chain[1] = true;
+        b->targets[1] = taken;
+    }
+    emit_goto(b, 0, otherwise);
+}
+
+static void emit_end(Block *b, const Insn *last)
+{
+    if (last->kind == BRANCH) {
+        emit_branch(b, condition(b, last->code), last->immediate, last->next);
+    } else if (last->kind == STRING) {
+        emit(b, X_TEST | WIDE, R_ECX, in(R_ECX));
+        emit_branch(b, IF_NE, last->start, last->next);
+    } else if (last->kind == RETURN || (last->kind > BRANCH && last->rm_use)) {
+        load(b, T, last->kind == CALL ? FRAME(value) : in(T));
+        emit_with(b, X_SET, 0, FRAME(branch), last->start << 16 | (uint8_t)last->to_rsp << 8 | 1, 4);
+        emit_find(b);
+    } else {
+        emit_goto(b, 0, last->kind > BRANCH ? last->immediate : last->next);
+    }
+}
+
+static void emit_quick(Block *b)
+{
+    b->tb->entries[true] = b->at = b->tb->tc.ptr;
+    compute(b, DO_SUB, WIDE, in(LEFT), b->ticks);
+    go(b, X_JCC | IF_L, b->limit);
+    b->body = b->at;
+    if (b->uses_mxcsr) {
+        test_byte(b, FRAME(has_mxcsr), true);
+        go(b, X_JCC | IF_E, b->no_mxcsr);
+    }
+    emit_insns(b, b->insns, false);
+    b->end = b->at;
+    b->flags_at_end = last_of(b)->kind == BRANCH ? b->host_flags & flags_of_condition(last_of(b)->code) : 0;
+    emit_end(b, last_of(b));
+}
+
+static void emit_exit(Block *b, const uint8_t *stub, int target, int reason)
+{
+    load_constant(b, T, target);
+    load_constant(b, A, (uintptr_t)b->tb | reason);
+    go(b, X_JMP, stub);
+}
+
+/* Its size does not depend on where anything is. */
+static void emit_rare(Block *b)
+{
+    TranslationBlock *tb = b->tb;
+    Insn *first = b->insns;
+
+    tb->entries[false] = b->at;
+    load_constant(b, T, tb->flags);
+    go(b, X_CALL, b->stubs->enter);
+    go(b, X_JMP, tb->tc.ptr);
+
+    b->limit = b->at; /* a block is entered while anything is left */
+    compute(b, DO_CMP, WIDE, in(LEFT), -b->ticks);
+    go(b, X_JCC | IF_G, b->body);
+    compute(b, DO_ADD, WIDE, in(LEFT), b->ticks);
+    emit_exit(b, b->stubs->exit, first->start, TB_EXIT_REQUESTED);
+
+    for (int way = 0; way < 2; way++) {
+        b->unchained[way] = b->at;
+        if (b->has_chain[way]) {
+            tb->jmp_reset_offset[way] = b->at - (uint8_t *)tb->tc.ptr;
+            emit_exit(b, is_in_page(b->targets[way]) ? b->stubs->exit : b->stubs->chain[b->is_user], b->targets[way] & ~TARGET_PAGE_MASK, way);
+        }
+    }
+    b->no_mxcsr = b->at;
+    if (b->uses_mxcsr) {
+        go(b, X_CALL, b->stubs->load_mxcsr);
+        go(b, X_JMP, b->body);
+    }
+    b->far_branch = b->at;
+    if (b->has_chain[1] && !is_in_page(b->targets[1])) {
+        emit_goto(b, 1, b->targets[1]);
+    }
+    while (first <= last_of(b) && !first->may_give_up) {
+        first++;
+    }
+    if (first <= last_of(b)) {
+        emit_insns(b, first, true);
+        restore_flags(b, b->flags_at_end);
+        go(b, X_JMP, b->end);
+    }
+}
+
+static uint8_t *move_rare(Block *b, const uint8_t *from, uint8_t *to)
+{
+    b->limit += to - from;
+    b->no_mxcsr += to - from;
+    b->far_branch += to - from;
+    b->unchained[0] += to - from;
+    for (Insn *insn = b->insns; insn <= last_of(b); insn++) {
+        insn->careful = insn->careful ? insn->careful + (to - from) : NULL;
+    }
+    return to;
+}

@@ -1,0 +1,283 @@
+/* Instructions on general registers. @rm is their operand in memory, or the home of their register. */
+
+/* A part of a register is written into the rest. */
+static int with_rest(int use, int size)
+{
+    return size < 4 ? use | READS : use;
+}
+
+/* An operand that is only read can stay in the frame. */
+static Operand fetch_rm(Block *b, const Insn *insn, Operand rm, int scratch)
+{
+    if (insn->rm == NONE || (insn->rm < HIGH && insn->rm_use == READS && insn->kind != BIT)) {
+        return rm;
+    }
+    return in(fetch(b, insn->rm, with_rest(insn->rm_use, insn->rm_size), scratch));
+}
+
+static void put_back_rm(Block *b, const Insn *insn, Operand rm)
+{
+    if (!rm.is_memory) {
+        put_back(b, insn->rm, insn->rm_use, rm.base);
+    }
+}
+
+static void emit_same(Block *b, const Insn *insn, Code code, Operand rm)
+{
+    int reg = insn->reg, vvvv = 0;
+
+    if (insn->reg_use) {
+        reg = fetch(b, insn->reg, with_rest(insn->reg_use, insn->size), A);
+    }
+    if (insn->vvvv_use) { /* then reg is only written, and rm only read */
+        vvvv = fetch(b, insn->vvvv, insn->vvvv_use, insn->vvvv_use == WRITES && reg == A ? T : A);
+    }
+    rm = fetch_rm(b, insn, rm, insn->reg_use && reg == A ? T : A);
+    emit_with(b, code | vvvv << VVVV_SHIFT, reg, rm, insn->immediate, insn->immediate_bytes);
+    put_back(b, insn->vvvv, insn->vvvv_use, vvvv);
+    put_back(b, insn->reg, insn->reg_use, reg);
+    put_back_rm(b, insn, rm);
+}
+
+static void emit_move(Block *b, const Insn *insn, int to, int from)
+{
+    if (insn->size == 8 && pinned[from] != NONE) {
+        store(b, home(to), pinned[from]);
+    } else {
+        const int host = fetch(b, to, WRITES, A);
+
+        emit(b, X_LOAD | prefix_for(insn->size), host, home(from));
+        put_back(b, to, WRITES, host);
+    }
+}
+
+static uint8_t *skip_without_count(Block *b, const Insn *insn)
+{
+    test_byte(b, in(R_ECX), 8 * insn->size - 1);
+    return skip(b, X_JCC_SHORT | IF_E);
+}
+
+/* OF is defined for a count of 1 only. Ours is that of the last step. */
+static void emit_shift(Block *b, const Insn *insn, Operand rm)
+{
+    const Code once = sized(X_SHIFT_ONCE, insn->size);
+    const bool in_two_steps = insn->must_compute && insn->reg == DO_SHL && insn->immediate > 1;
+    const Code by_register = X_SHIFTX | (insn->reg == DO_SHL ? P_66 : insn->reg == DO_SHR ? P_F2 : P_F3) | prefix_for(insn->size);
+
+    if (insn->must_compute && !insn->immediate) {
+        uint8_t *done = skip_without_count(b, insn);
+
+        emit(b, X_LEA, A, at(R_ECX, -1));
+        emit(b, by_register | A << VVVV_SHIFT, A, rm);
+        emit(b, once, insn->reg, in(A));
+        save_flags(b, ALL_FLAGS & ~CC_A);
+        land(b, done);
+    }
+    rm = fetch_rm(b, insn, rm, A);
+    if (!insn->immediate && !rm.is_memory) {
+        emit(b, by_register | R_ECX << VVVV_SHIFT, rm.base, rm);
+    } else if (insn->immediate != 1) {
+        emit_with(b, insn->code, insn->reg, rm, insn->immediate - in_two_steps, insn->immediate_bytes);
+    }
+    if (in_two_steps || insn->immediate == 1) {
+        emit(b, once, insn->reg, rm);
+    }
+    put_back_rm(b, insn, rm);
+    b->host_flags = 0;
+}
+
+static void emit_rotate(Block *b, const Insn *insn, Operand rm)
+{
+    emit_same(b, insn, insn->code, rm);
+    if (insn->must_compute) {
+        uint8_t *done = insn->immediate ? NULL : skip_without_count(b, insn);
+
+        emit(b, sized(X_LOAD, insn->size), A, insn->rm >= HIGH ? in(fetch(b, insn->rm, READS, A)) : rm);
+        emit(b, sized(X_SHIFT_ONCE, insn->size), insn->reg ^ 1, in(A));
+        emit(b, sized(X_SHIFT_ONCE, insn->size), insn->reg, in(A));
+        save_carry_and_overflow(b);
+        if (done) {
+            land(b, done);
+        }
+    }
+    b->host_flags = 0;
+}
+
+static void emit_bit(Block *b, const Insn *insn, Operand rm)
+{
+    if (has_bit_offset(insn)) { /* the rest of it is in the address that was looked up */
+        load(b, A, home(insn->reg));
+        compute(b, DO_AND, 0, in(A), 8 * insn->size - 1);
+        emit(b, insn->code, A, rm);
+    } else {
+        emit_same(b, insn, insn->code, rm);
+    }
+    b->host_flags = 0;
+    if (insn->must_compute) {
+        save_carry(b);
+    }
+}
+
+/* BSF and BSR: without any bit, the whole register stays. */
+static void emit_scan(Block *b, const Insn *insn, Operand rm)
+{
+    emit(b, sized(X_LOAD, insn->size), A, rm);
+    emit(b, insn->code, A, in(A));
+    compute(b, DO_CMP, prefix_for(insn->size), rm, 0);
+    emit(b, X_CMOV | IF_E | WIDE, A, home(insn->reg));
+    store(b, home(insn->reg), A);
+}
+
+static void emit_with_rax(Block *b, Code code, int reg, Operand rm)
+{
+    load(b, A, home(R_EAX));
+    emit(b, code, reg, rm);
+    store(b, home(R_EAX), A);
+}
+
+/* The host divides only where it cannot fault. */
+static void emit_quotient(Block *b, const Insn *insn, Operand rm)
+{
+    const Code prefix = prefix_for(insn->size);
+
+    if (b->is_careful) {
+        emit(b, X_LOAD | prefix, T, rm);
+        call_stub(b, insn, b->stubs->divide, request_for(insn));
+        return;
+    }
+    if (insn->reg == DO_DIV) {
+        emit(b, X_CMP | prefix, R_EDX, rm);
+        give_up_if(b, insn, IF_AE);
+    } else {
+        compute(b, DO_CMP, prefix, rm, 0);
+        give_up_if(b, insn, IF_LE);
+        load(b, A, home(R_EAX));
+        emit_with(b, X_SHIFT | prefix, DO_SAR, in(A), 8 * insn->size - 1, 1);
+        emit(b, X_CMP | prefix, A, in(R_EDX));
+        give_up_if(b, insn, IF_NE);
+    }
+    emit_with_rax(b, insn->code, insn->reg, rm);
+}
+
+/* As cpu_compute_eflags(), into @to. */
+static void emit_eflags(Block *b, Operand to)
+{
+    emit(b, X_MOVZX_BYTE, A, FRAME(overflow));
+    compute(b, DO_AND, 0, in(A), CC_A);
+    compute(b, DO_XOR, 0, in(A), ALL_FLAGS & ~CC_O);
+    emit(b, sized(X_AND, 1), A, FRAME(flags));
+    emit(b, X_LOAD_BYTE, AH, FRAME(overflow));
+    emit_with(b, X_SHIFT - 1, DO_SHL, in(AH), ctz32(CC_O) - 8, 1);
+    compute(b, DO_AND, 0, in(A), ALL_FLAGS);
+    store(b, to, A);
+    emit(b, X_LOAD, A, FIELD(b->env->df));
+    compute(b, DO_AND, 0, in(A), DF_MASK);
+    emit(b, X_OR, A, to);
+    store(b, to, A);
+    emit(b, X_LOAD, A, FIELD(b->env->eflags));
+    compute(b, DO_AND, 0, in(A), ~(ALL_FLAGS | DF_MASK | VM_MASK));
+    emit(b, X_OR, A, to);
+    store(b, to, A);
+}
+
+/* As gen_push_for_call(): if the target is not canonical, the store goes there, and faults. */
+static Operand reach_for_call(Block *b, const Insn *insn)
+{
+    emit_with(b, X_SHIFT | WIDE, DO_SAR, in(A), 47, 1);
+    compute(b, DO_ADD, 0, in(A), 1);
+    compute(b, DO_CMP, 0, in(A), 1);
+    if (!b->is_careful) {
+        give_up_if(b, insn, IF_A);
+        return reach(b, insn, &insn->stack);
+    }
+    emit_address(b, insn, &insn->stack, 0);
+    emit(b, X_CMOV | IF_A | WIDE, T, FRAME(value));
+    return reach_carefully(b, insn, &insn->stack);
+}
+
+static void emit_push(Block *b, const Insn *insn, Operand rm)
+{
+    const bool is_indirect = insn->kind == CALL && insn->rm_use;
+    Operand top;
+
+    if (insn->memory.use || is_indirect) {
+        load(b, A, rm);
+        rm = FRAME(value);
+        store(b, rm, A);
+    }
+    top = is_indirect ? reach_for_call(b, insn) : reach(b, insn, &insn->stack);
+    if (insn->kind == CALL) {
+        emit_offset(b, WIDE, A, &(Access){ PAGE, NONE }, insn->next);
+        store(b, top, A);
+    } else if (insn->kind == PUSH_FLAGS) {
+        emit_eflags(b, top);
+    } else if (!insn->rm_use) {
+        emit_with(b, X_SET | WIDE, 0, top, insn->immediate, 4);
+    } else {
+        load(b, rm.is_memory ? A : rm.base, rm);
+        store(b, top, rm.is_memory ? A : rm.base);
+    }
+    emit_offset(b, WIDE, pinned[R_ESP], &insn->stack, 0);
+}
+
+/* A return leaves its target in T. */
+static void emit_pop(Block *b, const Insn *insn)
+{
+    const Operand top = reach(b, insn, &insn->stack);
+    const int host = insn->kind == RETURN ? take_t(b) : fetch(b, insn->rm, WRITES, A);
+
+    emit_offset(b, WIDE, pinned[R_ESP], &insn->stack, 8);
+    load(b, host, top);
+    put_back(b, insn->rm, insn->rm_use, host);
+}
+
+static void emit_integer(Block *b, const Insn *insn, Operand rm)
+{
+    int host;
+
+    switch (insn->kind) {
+    case SAME:
+        restore_flags(b, insn->reads_flags || (insn->effect == FLAGS_BUT_CARRY && insn->must_compute) ? CC_C : 0);
+        if ((insn->code & ~WIDE) == X_STORE && insn->rm != NONE) {
+            emit_move(b, insn, insn->rm, insn->reg);
+        } else {
+            emit_same(b, insn, insn->code, rm);
+        }
+        break;
+    case CONDITIONAL: emit_same(b, insn, (insn->code & ~15) | condition(b, insn->code), rm); break;
+    case LEA:
+        host = fetch(b, insn->reg, WRITES, A);
+        emit_offset(b, prefix_for(insn->size), host, &insn->memory, 0);
+        put_back(b, insn->reg, WRITES, host);
+        break;
+    case CONSTANT:
+    case SWAP_BYTES:
+        host = fetch(b, insn->rm, insn->rm_use, A);
+        emit_short(b, insn->kind == CONSTANT ? X_CONSTANT | prefix_for(insn->size) : insn->code, host);
+        out(b, insn->immediate, insn->immediate_bytes);
+        put_back(b, insn->rm, WRITES, host);
+        break;
+    case SIGN_TO_RDX:
+        load(b, A, home(R_EAX));
+        emit_code(b, insn->code, 0);
+        break;
+    case EXCHANGE: /* the host's XCHG would lock its bus */
+        emit(b, sized(X_LOAD, insn->size), A, rm);
+        emit(b, sized(X_STORE, insn->size), pinned[insn->reg], rm);
+        emit(b, sized(X_LOAD, insn->size), pinned[insn->reg], in(A));
+        break;
+    case COMPARE_EXCHANGE: emit_with_rax(b, insn->code, pinned[insn->reg], rm); break;
+    case WIDE_PRODUCT: emit_with_rax(b, insn->code, insn->reg, rm); break;
+    case QUOTIENT: emit_quotient(b, insn, rm); break;
+    case SHIFT: emit_shift(b, insn, rm); break;
+    case ROTATE: emit_rotate(b, insn, rm); break;
+    case BIT: emit_bit(b, insn, rm); break;
+    case SCAN: emit_scan(b, insn, rm); break;
+    case PUSH: case PUSH_FLAGS: case CALL: emit_push(b, insn, rm); break;
+    case POP: case LEAVE: case RETURN: emit_pop(b, insn); break;
+    case NO_INTERRUPTS: compute(b, DO_AND, WIDE, FIELD(b->env->eflags), ~IF_MASK); break;
+    case STRING: call_stub(b, insn, b->stubs->string_step, request_for(insn)); break;
+    case JUMP: load(b, take_t(b), insn->rm_use ? rm : in(T)); break;
+    default: break;
+    }
+}

@@ -1,0 +1,200 @@
+/* The code that all direct blocks share. */
+
+static uint8_t *begin_stub(Block *b)
+{
+    return b->at = QEMU_ALIGN_PTR_UP(b->at, 16);
+}
+
+/* X_LOAD or X_STORE */
+static void move_pinned(Block *b, Code code)
+{
+    for (int reg = 0; reg < CPU_NB_REGS; reg++) {
+        if (pinned[reg] != NONE) {
+            emit(b, code | WIDE, pinned[reg], FIELD(b->env->regs[reg]));
+        }
+    }
+    emit(b, code | WIDE, LEFT, FIELD(env_neg(b->env)->uc_icount.left));
+}
+
+/* The stack has so many @words below the frame. */
+static void call_service(Block *b, Service *service, int words)
+{
+    emit_code(b, X_VZEROUPPER, 0);
+    load_constant(b, R_ESI, (uintptr_t)b->env);
+    emit(b, X_LEA | WIDE, R_EDX, at(R_ESP, 8 * words));
+    load(b, R_ECX, in(A));
+    load_constant(b, A, (uintptr_t)service);
+    if (words % 2) {
+        emit_short(b, X_PUSH, A);
+    }
+    emit(b, X_GROUP_5, DO_CALL, in(A));
+    if (words % 2) {
+        emit_short(b, X_POP, T);
+    }
+    load(b, T, in(A));
+}
+
+static uint8_t *service_stub(Block *b, Service *service)
+{
+    uint8_t *stub = begin_stub(b);
+
+    move_pinned(b, X_STORE);
+    call_service(b, service, 1);
+    move_pinned(b, X_LOAD);
+    emit_code(b, X_RET, 0);
+    return stub;
+}
+
+/* The lookup of a careful access. */
+static uint8_t *access_stub(Block *b, const CPUTLBEntry *tlb, bool writes, const uint8_t *slow)
+{
+    uint8_t *miss = begin_stub(b), *stub;
+
+    emit_short(b, X_POP, R_EDX);
+    emit_short(b, X_POP, R_ECX);
+    go(b, X_JMP, slow);
+
+    stub = begin_stub(b);
+    emit_short(b, X_PUSH, R_ECX);
+    emit_short(b, X_PUSH, R_EDX);
+    emit_with(b, X_RORX, R_ECX, in(A), 8 * offsetof(Request, access.misaligned), 1);
+    emit(b, sized(X_TEST, 1), R_ECX, in(T));
+    go(b, X_JCC | IF_NE, miss);
+    emit_place(b, R_ECX, T, CPU_TLB_SIZE, sizeof(*tlb));
+    load(b, R_EDX, in(T));
+    emit(b, X_SUB | WIDE, R_EDX, FIELD_BY(R_ECX, tlb->plain_page[writes]));
+    compute(b, DO_CMP, WIDE, in(R_EDX), TARGET_PAGE_SIZE);
+    go(b, X_JCC | IF_AE, miss);
+    emit(b, X_CMP | WORD, R_EDX, in(A));
+    go(b, X_JCC | IF_A, miss);
+    emit(b, X_ADD | WIDE, T, FIELD_BY(R_ECX, tlb->addend));
+    emit_short(b, X_POP, R_EDX);
+    emit_short(b, X_POP, R_ECX);
+    emit_code(b, X_RET, 0);
+    return stub;
+}
+
+static uint8_t *finish_store_stub(Block *b)
+{
+    static const int8_t kept[] = { R_ECX, R_EDX, R_ESI, 8, 9, 10, 11 };
+    uint8_t *stub = begin_stub(b);
+    int i;
+
+    for (i = 0; i < ARRAY_SIZE(kept); i++) {
+        emit_short(b, X_PUSH, kept[i]);
+    }
+    call_service(b, finish_store, 1 + i);
+    while (i-- > 0) {
+        emit_short(b, X_POP, kept[i]);
+    }
+    load(b, LEFT, FIELD(env_neg(b->env)->uc_icount.left));
+    emit_code(b, X_RET, 0);
+    return stub;
+}
+
+/* T is the target's place in the frame's page, and A the jump. One that is chained to another place in RAM stays so. */
+static uint8_t *chain_stub(Block *b, bool is_user, const uint8_t *unchained)
+{
+    uint8_t *stub = begin_stub(b);
+
+    emit(b, X_ADD | WIDE, T, FRAME(page));
+    emit_with(b, X_SET, 0, FRAME(branch), 0, 4);
+    for (int way = 0; way < 2; way++) {
+        uint8_t *other;
+
+        test_byte(b, in(A), 1);
+        other = skip(b, X_JCC_SHORT | (way ? IF_E : IF_NE));
+        compute(b, DO_CMP, WIDE, at(A, offsetof(TranslationBlock, jmp_dest[way]) - way), 0);
+        go(b, X_JCC | IF_E, unchained);
+        land(b, other);
+    }
+    b->is_user = is_user;
+    emit_find(b);
+    return stub;
+}
+
+/* Where emit_find() goes on. */
+static void emit_find_stubs(Block *b, Stubs *stubs)
+{
+    uint8_t *with_key = begin_stub(b), *with_address, *with_jump;
+
+    compute(b, DO_AND, 0, in(T), TARGET_PAGE_SIZE - 1);
+    emit(b, X_ADD | WIDE, T, FRAME(page));
+    with_address = b->at;
+    load_constant(b, A, 0);
+    with_jump = b->at;
+    move_pinned(b, X_STORE);
+    call_service(b, find, 0);
+    move_pinned(b, X_LOAD);
+    emit(b, X_GROUP_5, DO_JMP, in(T));
+
+    stubs->no_target = begin_stub(b);
+    emit_target(b, 1, with_key);
+    for (int user = 0; user < 2; user++) {
+        stubs->no_page[user] = begin_stub(b);
+        emit(b, X_ADD | WIDE, T, FIELD_BY(A, b->env->direct->pages[user].entries->page));
+        go(b, X_JMP, with_address);
+        stubs->chain[user] = chain_stub(b, user, with_jump);
+    }
+}
+
+static void emit_stubs(Block *b, TCGContext *s, Stubs *stubs)
+{
+    const uint8_t *slow_access;
+
+    b->at = s->direct_stubs;
+    stubs->enter = begin_stub(b);
+    call_service(b, enter, 1);
+    move_pinned(b, X_LOAD);
+    emit_code(b, X_RET, 0);
+
+    stubs->leave = begin_stub(b);
+    move_pinned(b, X_STORE);
+    call_service(b, leave, 1);
+    load_constant(b, TCG_AREG0, (uintptr_t)b->env);
+    load_constant(b, TCG_AREG1, (uintptr_t)b->env + TCG_AREG1_OFFSET);
+    emit_code(b, X_RET, 0);
+
+    stubs->exit = begin_stub(b);
+    move_pinned(b, X_STORE);
+    call_service(b, exit_at, 0);
+    go(b, X_JMP, s->tb_ret_addr);
+
+    stubs->load_mxcsr = begin_stub(b);
+    emit(b, X_VMXCSR, DO_LDMXCSR, FIELD(b->env->mxcsr));
+    emit_with(b, X_SET_BYTE, 0, at(R_ESP, 8 + offsetof(Frame, has_mxcsr)), true, 1);
+    emit_code(b, X_RET, 0);
+
+    stubs->zero_upper = begin_stub(b);
+    emit(b, X_VXOR, 0, in(0));
+    for (int reg = 0; reg < CPU_NB_REGS; reg++) {
+        emit(b, X_VSTORE, 0, FIELD(b->env->xmm_regs[reg].ZMM_Q(2)));
+    }
+    emit_code(b, X_RET, 0);
+
+    slow_access = service_stub(b, begin_access);
+    for (int i = 0; i < 4; i++) {
+        stubs->access[i / 2][i % 2] = access_stub(b, tlb_of(b, i / 2), i % 2, slow_access);
+    }
+    stubs->finish_store = finish_store_stub(b);
+    stubs->divide = service_stub(b, divide);
+    stubs->string_step = service_stub(b, string_step);
+    stubs->fuse = service_stub(b, fuse);
+    emit_find_stubs(b, stubs);
+    g_assert(b->at <= s->direct_stubs + TCG_DIRECT_STUB_BYTES);
+}
+
+static void call_stub(Block *b, const Insn *insn, const uint8_t *stub, Request request)
+{
+    request.place = (uintptr_t)insn->quick - (uintptr_t)b->env->uc->tcg_ctx->code_gen_buffer;
+    emit_short(b, X_CONSTANT | WIDE, A);
+    out(b, request.word, 8);
+    go(b, X_CALL, stub);
+    b->host_flags = 0;
+    b->in_t = NULL;
+}
+
+static Request request_for(const Insn *insn)
+{
+    return (Request){ .insn = { insn->code, insn->rm_size, insn->reg, insn->vvvv, (insn->code & WIDE) != 0, (insn->code & YMM) != 0 } };
+}

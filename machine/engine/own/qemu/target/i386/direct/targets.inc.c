@@ -1,0 +1,176 @@
+/*
+ * How a direct block finds one in another page: CodePages has the page's place in RAM, and Direct.targets the block there.
+ * As with the jump cache, a hit means that the TLB of fetches has the page. So no host reads a page table that another does not.
+ */
+
+static Target *targets_for(Direct *direct, uint64_t key)
+{
+    return direct->targets[(uint32_t)key * TB_JMP_HASH >> (32 - TARGET_SET_BITS)];
+}
+
+static uint64_t key_of(const TranslationBlock *tb)
+{
+    return (uint64_t)tb->flags << KEY_FLAGS_SHIFT | tb->page_addr[0] | (tb->pc & ~TARGET_PAGE_MASK);
+}
+
+/* Whether an instruction here may reach into the next page. Only the main loop reads page tables for it: see lookup_tb_ptr_miss(). */
+static bool may_cross(target_ulong pc)
+{
+    return ((pc ^ (pc + 14)) & TARGET_PAGE_MASK) != 0;
+}
+
+static void clear_page(CodePages *pages, size_t index)
+{
+    pages->entries[index].page = (index ^ 1) << TARGET_PAGE_BITS;
+}
+
+static void clear_half(CodePages *pages, bool upper)
+{
+    for (size_t i = 0; i < ARRAY_SIZE(pages->used[upper]); i++) {
+        for (uint64_t *used = &pages->used[upper][i]; *used; *used &= *used - 1) {
+            clear_page(pages, i * 64 + ctz64(*used));
+        }
+    }
+}
+
+void direct_forget_page(CPUX86State *env, target_ulong page)
+{
+    for (int i = 0; env->direct && i < 2; i++) {
+        clear_page(&env->direct->pages[i], (page >> TARGET_PAGE_BITS) % CODE_PAGES);
+    }
+}
+
+void direct_forget_half(CPUX86State *env, bool upper)
+{
+    for (int i = 0; env->direct && i < 2; i++) {
+        clear_half(&env->direct->pages[i], upper);
+    }
+}
+
+void direct_forget_block(CPUX86State *env, const TranslationBlock *tb)
+{
+    for (int way = 0; tb->entries[true] && way < 2; way++) {
+        Target *target = &targets_for(env->direct, key_of(tb))[way];
+
+        if (target->code == tb->entries[true]) {
+            *target = (Target){ 0 };
+        }
+    }
+}
+
+void direct_forget_blocks(CPUX86State *env)
+{
+    if (env->direct && env->direct->has_targets) {
+        memset(env->direct->targets, 0, sizeof(env->direct->targets));
+        env->direct->has_targets = false;
+    }
+}
+
+static CodePages *pages_for(CPUX86State *env, uint32_t flags)
+{
+    return &env->direct->pages[(flags & HF_CPL_MASK) == 3];
+}
+
+static void add_page(CodePages *pages, target_ulong pc, uint64_t key)
+{
+    const size_t index = (pc >> TARGET_PAGE_BITS) % CODE_PAGES;
+
+    pages->entries[index] = (struct CodePage){ pc & TARGET_PAGE_MASK, key & TARGET_PAGE_MASK };
+    pages->used[upper_half(pc)][index / 64] |= UINT64_C(1) << index % 64;
+}
+
+/* A chained jump to another page holds while that page, in T, has the place in RAM that chain() has written into this code. */
+static void emit_page_check(Block *b, const uint8_t *otherwise)
+{
+    const struct CodePage *entry = b->env->direct->pages[b->is_user].entries;
+
+    store(b, FRAME(page), T);
+    emit_place(b, A, T, CODE_PAGES, sizeof(*entry));
+    emit(b, X_CMP | WIDE, T, FIELD_BY(A, entry->page));
+    go(b, X_JCC | IF_NE, otherwise);
+    emit_with(b, X_GROUP_1, DO_CMP, at(A, (intptr_t)&entry->key + 1), 0, 4); /* bits 8 to 39 */
+    go(b, X_JCC | IF_NE, otherwise);
+}
+
+static void chain(TranslationBlock *from, int way, TranslationBlock *to)
+{
+    const int distance = 4 + 6 + 1; /* the place, a conditional jump, and the opcode of the chained one */
+
+    stl_le_p((uint8_t *)from->tc.ptr + (intptr_t)from->jmp_target_arg[way] - distance, to->page_addr[0] >> 8);
+    direct_add_jump(from, way, to);
+}
+
+/*
+ * As helper_lookup_tb_ptr(), with the same effects on the guest. NULL: the main loop must find the block.
+ * @jump is 0, or a block plus the number of its jump that is not chained yet.
+ */
+static void *find_target(CPUX86State *env, uintptr_t jump)
+{
+    CodePages *pages = pages_for(env, env->hflags);
+    const target_ulong pc = env->eip;
+    TranslationBlock *tb;
+    Target *set;
+
+    x86_check_branch(env);
+    if (may_cross(pc)) {
+        const CPUJumpEntry *entry = tb_jmp_cache_find(env_cpu(env), pc, 0, pages->flags);
+
+        tb = entry ? tb_jmp_cache_block(entry) : NULL;
+    } else {
+        const uint64_t key = pages->flags << KEY_FLAGS_SHIFT | get_page_addr_code(env, pc);
+
+        if (key == -1) {
+            return NULL; /* it is no RAM, and a second look could be a second walk */
+        }
+        set = targets_for(env->direct, key);
+        if (!jump && (set[0].key == key || set[1].key == key)) {
+            add_page(pages, pc, key);
+            return set[set[0].key != key].code;
+        }
+        tb = tb_htable_lookup(env_cpu(env), pc, 0, pages->flags, curr_cflags() | (uint32_t)env_cpu(env)->cluster_index << CF_CLUSTER_SHIFT);
+    }
+    if (tb == NULL || !tb->known) {
+        return NULL;
+    }
+    if (tb->page_addr[1] == -1) {
+        add_page(pages, pc, key_of(tb));
+        set = targets_for(env->direct, key_of(tb));
+        if (set[0].key != key_of(tb)) {
+            set[1] = set[0];
+        }
+        set[0] = (Target){ key_of(tb), tb->entries[true] };
+        env->direct->has_targets = true;
+        if (jump) {
+            chain((TranslationBlock *)(jump & ~TB_EXIT_MASK), jump & TB_EXIT_MASK, tb);
+        }
+    }
+    return tb->entries[true];
+}
+
+/* Jumps to the block with the key in T, if this @way of the set at A has it. */
+static void emit_target(Block *b, int way, const uint8_t *otherwise)
+{
+    const Target *target = &b->env->direct->targets[0][way];
+
+    emit(b, X_CMP | WIDE, T, FIELD_BY(A, target->key));
+    go(b, X_JCC | IF_NE, otherwise);
+    emit(b, X_GROUP_5, DO_JMP, FIELD_BY(A, target->code));
+}
+
+/* Jumps to the block at the address in T. */
+static void emit_find(Block *b)
+{
+    const struct CodePage *entry = b->env->direct->pages[b->is_user].entries;
+
+    emit_place(b, A, T, CODE_PAGES, sizeof(*entry));
+    emit(b, X_SUB | WIDE, T, FIELD_BY(A, entry->page));
+    compute(b, DO_CMP, WIDE, in(T), TARGET_PAGE_SIZE);
+    go(b, X_JCC | IF_AE, b->stubs->no_page[b->is_user]);
+    emit(b, X_ADD | WIDE, T, FIELD_BY(A, entry->key));
+    load(b, A, FIELD_BY(A, entry->page));
+    store(b, FRAME(page), A);
+    emit_with(b, X_IMUL_BY, A, in(T), TB_JMP_HASH, 4);
+    emit_with(b, X_SHIFT, DO_SHR, in(A), 32 - TARGET_SET_BITS, 1);
+    emit_with(b, X_SHIFT, DO_SHL, in(A), ctz32(2 * sizeof(Target)), 1);
+    emit_target(b, 0, b->stubs->no_target);
+}

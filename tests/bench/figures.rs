@@ -98,6 +98,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("native", native::measure),
     ("native_pc", native::measure_pc),
     ("qemu_pc", native::measure_pc_beside_qemu),
+    ("smp_pc", smp::measure_pc),
     ("smp", smp::measure),
     ("worst", worst::measure),
     ("services", services::measure),

@@ -60,32 +60,47 @@ const ROUNDS: usize = 15;
 /// A guest runs so long before the other one does. Refilling the host's caches takes a small part of it.
 const SLICE: Duration = Duration::from_millis(50);
 
+const ARM64: (&str, &str) = ("virt-arm64", "arm64");
+const PC: (&str, &str) = ("pc-x86-64", "amd64");
+
+/// The PC's own gain.
+pub fn measure_pc(figures: &mut Figures) {
+    measure_first(figures, "smp_pc", [PC]);
+}
+
+/// arm64's gain, and the PC's relative to that.
 pub fn measure(figures: &mut Figures) {
-    let mut boards = [("virt-arm64", "arm64"), ("pc-x86-64", "amd64")]
-        .map(|(board, architecture)| [1, 2, 1].map(|cpus| prepared(board, architecture, cpus)));
-    figures.add("rounds_smp", ROUNDS as f64);
-    for work in &WORKS {
+    for (work, rounds) in WORKS.iter().zip(measure_first(figures, "smp", [ARM64, PC])) {
+        let paired = rounds.iter().map(|[arm64, pc]| (pc[0] / pc[1]) / (arm64[0] / arm64[1]));
+        figures.add(&format!("smp_pc_over_arm64_{}", work.name), median(paired.collect()));
+    }
+}
+
+/// Runs each round on all `boards` in turn, and adds the gains of the first one. Returns the rounds of each work.
+fn measure_first<const N: usize>(
+    figures: &mut Figures,
+    group: &str,
+    boards: [(&str, &str); N],
+) -> [[[Vec<f64>; N]; ROUNDS]; 4] {
+    let mut boards = boards.map(|(board, architecture)| [1, 2, 1].map(|cpus| prepared(board, architecture, cpus)));
+    figures.add(&format!("rounds_{group}"), ROUNDS as f64);
+    WORKS.each_ref().map(|work| {
         boards
             .as_flattened_mut()
             .iter_mut()
             .for_each(|guest| guest.machine.set_pace(work.step_ticks));
         let rounds = [(); ROUNDS].map(|()| boards.each_mut().map(|guests| round(work, guests)));
         let name = work.name;
-        println!(
-            "  {name}, seconds with one processor, with two, and with two guests, on arm64 and on the PC: {rounds:.2?}"
-        );
-        let gain = |board: usize, side: usize| median(rounds.iter().map(|it| it[board][0] / it[board][side]).collect());
-        for (board, prefix) in ["smp", "smp_pc"].into_iter().enumerate() {
-            if work.is_parallel {
-                figures.add(&format!("{prefix}_speedup_{name}_median"), gain(board, 1));
-                figures.add(&format!("{prefix}_twins_{name}_median"), gain(board, 2));
-            } else {
-                figures.add(&format!("{prefix}_speedup_{name}"), gain(board, 1));
-            }
+        println!("  {name}, seconds with one processor, with two, and with two guests, on each board: {rounds:.2?}");
+        let gain = |side: usize| median(rounds.iter().map(|it| it[0][0] / it[0][side]).collect());
+        if work.is_parallel {
+            figures.add(&format!("{group}_speedup_{name}_median"), gain(1));
+            figures.add(&format!("{group}_twins_{name}_median"), gain(2));
+        } else {
+            figures.add(&format!("{group}_speedup_{name}"), gain(1));
         }
-        let paired = rounds.iter().map(|[arm64, pc]| (pc[0] / pc[1]) / (arm64[0] / arm64[1]));
-        figures.add(&format!("smp_pc_over_arm64_{name}"), median(paired.collect()));
-    }
+        rounds
+    })
 }
 
 fn prepared(board: &str, architecture: &str, cpus: u8) -> Shell {

@@ -4,9 +4,9 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
+use harness::lab::guests::in_default_guest;
 use harness::lab::{GuestKind, Lab, Setup, StoreKind, debian_on, python};
 use quorate::demo::debian::{Boot, Debian};
-use quorate::demo::ssh;
 use quorate::demo::topology::switch::FLOATING;
 use tempfile::TempDir;
 
@@ -70,10 +70,6 @@ impl Booted {
     }
 }
 
-fn in_guest(command: &str) {
-    ssh::run_at(FLOATING, &debian_on(BOARD).ssh_key(), command).expect("the guest takes commands");
-}
-
 pub fn measure(figures: &mut Figures) {
     let booted = Booted::new();
     figures.medians("default", ROUNDS, |round| {
@@ -124,7 +120,7 @@ fn measure_network(round: &mut Figures, side: &str, guest: Ipv4Addr) {
 fn written_mb_s(lab: &Lab) -> f64 {
     lab.wait_for_checkpoint();
     let begun = Instant::now();
-    in_guest(&write_command(WRITTEN_MIB));
+    in_default_guest(&write_command(WRITTEN_MIB));
     lab.wait_for_checkpoint();
     (WRITTEN_MIB << 20) as f64 / 1e6 / begun.elapsed().as_secs_f64()
 }
@@ -136,7 +132,7 @@ pub fn measure_failover(figures: &mut Figures) {
     for (side, store) in STORES {
         let gaps: Vec<Duration> = apart(|| {
             let mut lab = booted.start(store);
-            in_guest(
+            in_default_guest(
                 "busybox nc -ll -p 7 -e /bin/cat >/dev/null 2>&1 </dev/null & until busybox nc 127.0.0.1 7 </dev/null; do sleep 0.1; done",
             );
             let round = |_| {

@@ -6,13 +6,12 @@
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::time::{Duration, Instant};
 
-use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
+use harness::lab::{GuestKind, Lab, Setup, TIMEOUT, ip};
 use harness::terminal::Terminal;
 use quorate::demo::client::connect_from;
 use quorate::demo::topology::{EXTERNAL, SEGMENT_CLIENT, TAP, inside, node};
 
 use crate::noise::{process_s, process_times};
-use crate::services::ip;
 use crate::throughput::{BYTES, CUBIC, SINKS, at, push_into};
 use crate::{Figures, apart, median, setups};
 

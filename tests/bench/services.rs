@@ -4,10 +4,10 @@ use std::net::Ipv4Addr;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
-use harness::lab::{Lab, Setup, debian, python};
+use harness::lab::{Lab, Setup, debian, ip, python};
 use quorate::demo::debian::{Boot, Parts};
 use quorate::demo::s3::S3;
-use quorate::demo::topology::{EXTERNAL, TAP, Topology, inside, isolate, node, output, spawn, uplink_address};
+use quorate::demo::topology::{EXTERNAL, TAP, Topology, inside, isolate, node, spawn, uplink_address};
 use quorate::demo::transactions::{Client, MAIL};
 
 use crate::qemu::{ARM64, Model, Qemu};
@@ -149,10 +149,4 @@ impl Drop for Stopped {
         let _ = self.0.kill(); // ended already: as wanted
         let _ = self.0.wait();
     }
-}
-
-/// Run `ip` in namespace `name`.
-pub fn ip(name: &str, arguments: &[&str]) {
-    let done = output(name, Command::new("ip").args(arguments)).expect("ip is installed");
-    assert!(done.status.success(), "ip {arguments:?}: {done:?}");
 }

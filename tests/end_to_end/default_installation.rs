@@ -1,15 +1,13 @@
 //! What users install: three hosts on one switch, the built-in store, and Debian on a PC with x86-64-v3 and two vCPUs.
 
 use std::net::Ipv4Addr;
-use std::process::Command;
 
-use harness::lab::guests::directory_client;
-use harness::lab::{Lab, Setup, TIMEOUT, debian_on, python};
+use harness::lab::guests::{directory_client, in_default_guest};
+use harness::lab::{Lab, Setup, TIMEOUT, ip, python};
 use quorate::demo::mail::{BUCKET, once};
 use quorate::demo::s3::{self, S3};
-use quorate::demo::ssh;
+use quorate::demo::topology::node;
 use quorate::demo::topology::switch::{CLIENT, CLIENT_NIC, FLOATING};
-use quorate::demo::topology::{node, output};
 use quorate::demo::transactions::{Client, MAIL, Transcript};
 
 use crate::debian::{ended_well, goes_on};
@@ -18,18 +16,15 @@ const SMALL_MAIL_BYTES: &str = "10000";
 /// The client sends it in pieces, with pauses that add up to more than half a second.
 const LARGE_MAIL_BYTES: u64 = 4_000_000;
 
-fn in_guest(command: &str) -> String {
-    ssh::run_at(FLOATING, &debian_on("pc-x86-64").ssh_key(), command).unwrap()
-}
-
 /// Gives the client's host a further address, which the hosts reach through the switch.
 fn add_to_client(address: Ipv4Addr) {
-    let ip = |host: &str, line: String| {
-        let done = output(host, Command::new("ip").args(line.split(' '))).unwrap();
-        assert!(done.status.success(), "ip {line}: {done:?}");
-    };
-    ip("client", format!("addr add {address}/32 dev {CLIENT_NIC}"));
-    (0..3).for_each(|index| ip(&node(index), format!("route add {address} via {CLIENT}")));
+    ip("client", &["addr", "add", &format!("{address}/32"), "dev", CLIENT_NIC]);
+    for index in 0..3 {
+        ip(
+            &node(index),
+            &["route", "add", &address.to_string(), "via", &CLIENT.to_string()],
+        );
+    }
 }
 
 fn bring_back(lab: &mut Lab, host: usize) {
@@ -76,7 +71,7 @@ fn mail_outlives_a_host(lab: &mut Lab) {
     let objects = server.objects(&python(), BUCKET).unwrap();
     let objects = objects.into_iter().map(|object| object.sha256);
     assert_eq!(once(&transcript, objects), acknowledged, "in the bucket, once each");
-    let kept = in_guest("sha256sum /srv/mail/new/* | cut -d ' ' -f 1");
+    let kept = in_default_guest("sha256sum /srv/mail/new/* | cut -d ' ' -f 1");
     let kept = kept.lines().map(str::to_owned);
     assert_eq!(once(&transcript, kept), acknowledged, "in the Maildir, once each");
     bring_back(lab, host);
@@ -90,7 +85,7 @@ fn a_host_loses_its_power_under_an_ldap_connection_and_then_under_a_mail() {
     setup.guest.settings();
     let Some(mut lab) = Lab::start(&setup) else { return };
     harness::terminal::Terminal::open(&lab, lab.cluster.witness(None).unwrap()).wait("quorate: boot complete");
-    let hardware = in_guest("nproc; /lib64/ld-linux-x86-64.so.2 --help | grep -c 'x86-64-v3 (supported'");
+    let hardware = in_default_guest("nproc; /lib64/ld-linux-x86-64.so.2 --help | grep -c 'x86-64-v3 (supported'");
     assert_eq!(hardware, "2\n1\n", "two vCPUs with x86-64-v3");
     directory_outlives_a_host(&mut lab);
     mail_outlives_a_host(&mut lab);

@@ -32,12 +32,6 @@ fn wait_until_in(lab: &Lab, store: &str, conversation: &Conversation) {
     lab.goes_on(conversation);
 }
 
-fn wait_for_checkpoint(lab: &Lab) {
-    let now = lab.cluster.status(0).unwrap().committed;
-    let newest = || Some(lab.cluster.status(0)?.checkpoint?.index);
-    lab.wait("a checkpoint", || newest() > Some(now));
-}
-
 fn restart(lab: &mut Lab, index: usize) {
     lab.cluster.kill(index);
     lab.cluster.start_node(index).unwrap();
@@ -62,7 +56,7 @@ fn one_connection_lives_in_every_kind_of_store() {
     };
     let (sqlite, url) = (lab.cluster.store_url(), postgres.tls_url("10.9.0.254"));
     let conversation = Conversation::start(lab.guest(7), 256, Pace::WhenBack).unwrap();
-    wait_for_checkpoint(&lab);
+    lab.wait_for_checkpoint();
 
     // A node that is away learns of it from the others, with the certificates.
     lab.cluster.kill(2);
@@ -102,12 +96,12 @@ fn one_connection_lives_in_every_kind_of_store() {
     }
     lab.cluster.start_node(1).unwrap();
     wait_until_in(&lab, "etcd:", &conversation);
-    wait_for_checkpoint(&lab);
+    lab.wait_for_checkpoint();
 
     lab.prints(2, &["db", "move", &sqlite]);
     drop(members);
     wait_until_in(&lab, "sqlite:", &conversation);
-    wait_for_checkpoint(&lab);
+    lab.wait_for_checkpoint();
     (0..3).for_each(|index| restart(&mut lab, index));
     wait_until_in(&lab, "sqlite:", &conversation);
     let transcript = conversation.finish();

@@ -232,8 +232,11 @@ fn only_an_operator_types(guest: GuestKind) {
     database
         .execute_batch("BEGIN IMMEDIATE; UPDATE lease SET term = term")
         .unwrap();
+    lab.wait("the node to have no room", || {
+        operator.type_in(" ");
+        lab.cluster.status(1).is_some_and(|it| it.pending_inputs >= 8) // viewers get half of `pending_max`
+    });
     operator.type_in("printf '\\033c%40s' X\n");
-    std::thread::sleep(Duration::from_millis(400));
     drop(database);
     stranger.wait_until(|screen| screen.has_letter(39) && !screen.has_letter(0));
     assert!(!console.shows("intruder"));

@@ -22,7 +22,7 @@ fn settle(lab: &Lab) {
 }
 
 /// Waits until each running host has a checkpoint in its archive that is newer than the log is now.
-fn wait_for_checkpoint(lab: &Lab) {
+fn wait_until_archived(lab: &Lab) {
     let running = lab.cluster.running();
     let now = lab.cluster.status(running[0]).unwrap().committed;
     lab.wait("a checkpoint", || {
@@ -51,7 +51,7 @@ fn one_connection_outlives_each_host_an_empty_disk_and_the_loss_of_all_power() {
         lab.power_off(victim);
         lab.goes_on(&conversation);
         if round == 1 {
-            wait_for_checkpoint(&lab);
+            wait_until_archived(&lab);
             for directory in ["test.store", "test.copy"] {
                 fs::remove_dir_all(lab.cluster.node_directory(victim).join(directory)).unwrap();
             }
@@ -62,7 +62,7 @@ fn one_connection_outlives_each_host_an_empty_disk_and_the_loss_of_all_power() {
     (0..3).for_each(|index| lab.power_off(index));
     (0..3).for_each(|index| lab.power_on(index));
     settle(&lab);
-    wait_for_checkpoint(&lab);
+    wait_until_archived(&lab);
     assert_whole(&lab, conversation);
     for index in 0..3 {
         lab.prints(index, &["log", "verify"]);
@@ -93,9 +93,9 @@ fn a_drain_moves_the_leader_and_a_leader_that_is_cut_off_is_replaced() {
 fn the_third_host_goes_on_after_two_are_lost_and_they_join_it_again() {
     let Some(mut lab) = start() else { return };
     let conversation = lab.converse();
-    wait_for_checkpoint(&lab);
+    wait_until_archived(&lab);
     let past = lab.cluster.status(2).unwrap().checkpoint.unwrap().index.to_string();
-    wait_for_checkpoint(&lab);
+    wait_until_archived(&lab);
     lab.power_off(0);
     lab.power_off(1);
     lab.wait("no quorum", || !lab.cluster.members()[2].state.is_up());
@@ -131,7 +131,7 @@ fn the_third_host_goes_on_after_two_are_lost_and_they_join_it_again() {
     lab.power_on(0);
     lab.power_on(1);
     settle(&lab);
-    wait_for_checkpoint(&lab);
+    wait_until_archived(&lab);
     lab.power_off(2);
     assert_whole(&lab, conversation);
 }

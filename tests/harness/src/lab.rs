@@ -482,3 +482,9 @@ pub fn rounds(usual: usize) -> usize {
 pub fn guest(port: u16) -> SocketAddr {
     SocketAddr::new(IpAddr::V4(EXTERNAL), port)
 }
+
+/// Runs `ip` in the namespace `host`.
+pub fn ip(host: &str, arguments: &[&str]) {
+    let done = output(host, Command::new("ip").args(arguments)).expect("ip is installed");
+    assert!(done.status.success(), "ip {arguments:?}: {done:?}");
+}

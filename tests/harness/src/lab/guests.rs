@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use quorate::demo::cluster;
 use quorate::demo::debian::{Boot, Debian};
+use quorate::demo::ssh;
+use quorate::demo::topology::switch::FLOATING;
 use quorate::demo::transactions::{Client, LDAP};
 use quorate::import;
 
@@ -163,4 +165,9 @@ write_files:
         public.trim(),
         folder.join("disk.img")
     )
+}
+
+/// Runs `command` in the guest of the default installation, and returns its output.
+pub fn in_default_guest(command: &str) -> String {
+    ssh::run_at(FLOATING, &debian_on("pc-x86-64").ssh_key(), command).expect("the guest takes commands")
 }

@@ -55,11 +55,12 @@ endif
 # DEMO="--guest ldap" and DEMO="--guest mail" need the clients' libraries, too, and Debian, which the program builds for its board.
 # DEMO="--rtt 20ms" needs PostgreSQL, and DEMO="--store etcd" needs etcd.
 # A newcomer waits for the compiler, and the default guest needs no optimized node, and no processor but its own.
+# Other guests get the program of the tests: an example has their features.
 OTHER_GUEST := $(findstring --guest,$(DEMO))
 ONCE := --config profile.dev.incremental=false --config profile.dev.codegen-units=1 --config profile.dev.build-override.codegen-units=1
 demo: guests $(if $(findstring ldap,$(DEMO))$(findstring mail,$(DEMO)),install-debian clients) $(if $(findstring office,$(DEMO)),install-debian) \
 		$(if $(findstring --rtt,$(DEMO))$(findstring --apart,$(DEMO)),install-postgresql) $(if $(findstring etcd,$(DEMO)),install-etcd)
-	@$(CARGO) build $(if $(OTHER_GUEST),--release,--no-default-features $(ONCE)) --bin quorate $(if $(findstring door,$(DEMO)),--example intruder)
+	@$(CARGO) build $(if $(OTHER_GUEST),$(ALL) --example intruder,--no-default-features $(ONCE)) --bin quorate
 	@$${CARGO_TARGET_DIR:-target}/$(if $(OTHER_GUEST),release,debug)/quorate demo $(DEMO)
 
 web: install-web

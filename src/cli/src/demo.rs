@@ -153,11 +153,8 @@ pub struct DemoArgs {
 /// Fewer survivors have nobody to be compared with.
 const NODES_MIN_TO_KILL: u16 = 3;
 
-/// Runs the demo in two processes: this one starts itself again, so that it can clean up whatever happens.
-pub(super) fn run(arguments: &DemoArgs) -> Result<(), Failure> {
-    if let (Some(directory), Some(parent)) = (&arguments.inside, arguments.parent) {
-        return tell(arguments, directory, parent);
-    }
+/// Refuses options that do not go together.
+fn check(arguments: &DemoArgs) -> Result<(), Failure> {
     if arguments.kill != Kill::None && arguments.nodes < NODES_MIN_TO_KILL {
         let what = format!(
             "after one of {} nodes is killed, fewer than two remain to compare their states",
@@ -169,6 +166,20 @@ pub(super) fn run(arguments: &DemoArgs) -> Result<(), Failure> {
     if arguments.guest == GuestChoice::Ours(GuestName::Office) && arguments.board != "virt-arm64" {
         let what = "the office demo needs a second vCPU, which only virt-arm64 supports";
         return Err(Failure::new(Exit::Usage, what, "leave out --board"));
+    }
+    let has_board = matches!(arguments.guest, GuestChoice::Ours(GuestName::Ldap | GuestName::Mail));
+    if !has_board && arguments.board != "virt-arm64" {
+        eprintln!("warning: --board has no effect here: it is for --guest ldap and --guest mail");
+    }
+    if !arguments.store.contains([':', '='])
+        && !["sqlite", demo::cluster::BUILT_IN, "postgresql"].contains(&&*arguments.store)
+    {
+        let fix = "use sqlite, etcd (the built-in store), postgresql, or the URL of a database";
+        return Err(Failure::new(
+            Exit::Config,
+            format!("--store: {:?} is no store", arguments.store),
+            fix,
+        ));
     }
     if arguments.apart.is_some() && arguments.store.starts_with("sqlite") {
         let what = "--rtt cannot delay access to SQLite, which is a local file";
@@ -189,6 +200,15 @@ pub(super) fn run(arguments: &DemoArgs) -> Result<(), Failure> {
         let missing = |error: quorate_store::member::MemberError| Failure::new(Exit::Permission, error.to_string(), "");
         quorate_store::member::program().map_err(missing)?;
     }
+    Ok(())
+}
+
+/// Runs the demo in two processes: this one starts itself again, so that it can clean up whatever happens.
+pub(super) fn run(arguments: &DemoArgs) -> Result<(), Failure> {
+    if let (Some(directory), Some(parent)) = (&arguments.inside, arguments.parent) {
+        return tell(arguments, directory, parent);
+    }
+    check(arguments)?;
     let mut files = guests::arguments(arguments)?;
     if let Some(apart) = arguments.apart {
         files.extend(["--rtt".into(), format!("{}us", apart.as_micros()).into()]);

@@ -2,11 +2,13 @@
 //! everything the guest acknowledged must be there, exactly once.
 
 use std::io::{self, Read};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use quorate_node::admin;
 
+use super::client::connect;
 use super::cluster::Cluster;
 use super::debian::{Boot, Console, Debian};
 use super::mail::{BUCKET, maildir, once};
@@ -146,6 +148,9 @@ struct Stage<'a> {
 
 impl Stage<'_> {
     fn play(&self, cluster: &mut Cluster, server: Option<&S3>) -> Result<Tally, DemoError> {
+        // The router learns its route only after the nodes are ready, and the client tries only once.
+        let service = SocketAddr::new(EXTERNAL.into(), if matches!(self.kind, Kind::Ldap) { 389 } else { 25 });
+        cluster.wait_for("the guest to answer", RETURN_TIMEOUT, || connect(service).is_ok())?;
         let client = self.client().map_err(io_error("start the client"))?;
         self.wait_connected(cluster, &client)?;
         self.work(&client);
@@ -208,15 +213,18 @@ impl Stage<'_> {
             });
             local.is_some() || !client.alive()
         })?;
-        if let Some(local) = local {
-            let what = match self.kind {
-                Kind::Ldap => "adds, changes and reads entries of the directory",
-                Kind::Mail => "sends mail of 10 kB to 5 MB, slowly",
-            };
-            self.story.say(&format!(
-                "client {local} opens one TCP connection to {EXTERNAL} and {what}"
-            ));
-        }
+        let Some(local) = local else {
+            return Err(io_error("connect to the guest")(io::Error::other(
+                "the client has ended",
+            )));
+        };
+        let what = match self.kind {
+            Kind::Ldap => "adds, changes and reads entries of the directory",
+            Kind::Mail => "sends mail of 10 kB to 5 MB, slowly",
+        };
+        self.story.say(&format!(
+            "client {local} opens one TCP connection to {EXTERNAL} and {what}"
+        ));
         Ok(())
     }
 

@@ -1,9 +1,10 @@
-//! A log that no checkpoint shortens: strangers are refused before the database is full.
+//! Space runs out: for a log that no checkpoint shortens, and for backups.
 
 use std::net::TcpStream;
 use std::time::Duration;
 
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
+use harness::shell::sh;
 
 use crate::bulk;
 
@@ -34,4 +35,44 @@ fn strangers_are_refused_before_the_database_is_full() {
     let transcript = conversation.finish();
     assert_eq!((transcript.broken.clone(), transcript.bytes_lost()), (None, 0));
     lab.assert_digests_equal();
+}
+
+#[test]
+fn a_backup_makes_room_on_a_full_disk_and_keeps_the_only_one() {
+    let Some(lab) = Lab::start(&Setup {
+        nodes: 1,
+        cluster_extra: "[checkpoint]\nevery_s = 3\n",
+        ..Setup::on(StoreKind::Sqlite)
+    }) else {
+        return;
+    };
+    let disk = tempfile::tempdir().unwrap();
+    let path = disk.path().to_str().unwrap();
+    sh(&format!("mount -t tmpfs -o size=16m backups {path}"));
+    let count = || lab.prints(0, &["backup", "verify", path]).matches("sound").count();
+    let backs_up = |keep| {
+        lab.quorate(0, &["backup", path, "--keep", keep])
+            .output()
+            .unwrap()
+            .status
+            .success()
+    };
+    // A backup has the journal since the last checkpoint.
+    lab.wait("a large backup", || {
+        bulk::echo(guest(7), &bulk::payload(600_000)).unwrap();
+        assert!(backs_up("99"));
+        let usage = nix::sys::statvfs::statvfs(path).unwrap();
+        (usage.blocks() - usage.blocks_free()) * usage.fragment_size() > 600_000
+    });
+    (0..2).for_each(|_| lab.wait_for_checkpoint());
+    assert!(backs_up("99"));
+    let (before, fill) = (count(), || {
+        sh(&format!("cat /dev/zero >>{path}/other 2>/dev/null || true"))
+    });
+    fill();
+    assert!(!backs_up("99") && count() == before);
+    assert!(backs_up("1") && count() == 1);
+    fill();
+    assert!(!backs_up("1") && count() == 1);
+    sh(&format!("umount {path}"));
 }

@@ -3,6 +3,7 @@
 pub(super) mod restore;
 mod settings;
 
+use std::io::ErrorKind;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -10,7 +11,7 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use comfy_table::Table;
 use indicatif::HumanBytes;
-use quorate_guest::backup::{BackupError, Backups, Manifest, Origin};
+use quorate_guest::backup::{BackupError, Backups, Manifest, Origin, Taken};
 use quorate_guest::config::Config;
 use quorate_guest::copy::Directory;
 use quorate_guest::explain::rfc3339;
@@ -129,18 +130,17 @@ fn make(arguments: &BackupArgs, directory: &Path, file: &Path) -> Result<(), Fai
         texts,
         files,
     };
-    let (backups, progress) = (Backups::create(directory)?, progress("reading the machine", 0));
-    let taken = backups.take(&origin, |bytes| progress.inc(bytes));
-    progress.finish_and_clear();
-    let taken = taken?;
+    let backups = Backups::create(directory)?;
+    let (taken, mut removed) = take(&backups, &origin, arguments.keep)?;
     // Only the status would lack it.
     let _ = admin::Client::connect(&config.admin.socket).and_then(|node| node.backed_up(taken.manifest.entry.0));
+    if let Some(count) = arguments.keep {
+        removed.extend(backups.keep(count.get())?);
+    }
     let made = Made {
         backup: Listed::new(&taken.name, &taken.manifest),
         added_bytes: taken.added_bytes,
-        removed: arguments
-            .keep
-            .map_or(Ok(Vec::new()), |count| backups.keep(count.get()))?,
+        removed,
     };
     if arguments.json {
         return print_json(&made);
@@ -158,6 +158,36 @@ fn make(arguments: &BackupArgs, directory: &Path, file: &Path) -> Result<(), Fai
         format!("backup {name} has {machine} after entry {entry}, and has added {added} to {directory}\n{removed}")
             .as_bytes(),
     )
+}
+
+/// Makes a backup. On a full disk, the backups that `keep` would remove afterwards go first, but never the only one. Returns their names.
+fn take(backups: &Backups, origin: &Origin<'_>, keep: Option<NonZeroUsize>) -> Result<(Taken, Vec<String>), Failure> {
+    let attempt = || {
+        let progress = progress("reading the machine", 0);
+        let taken = backups.take(origin, |bytes| progress.inc(bytes));
+        progress.finish_and_clear();
+        taken
+    };
+    let is_full = |error: &BackupError| {
+        let full = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded];
+        matches!(error, BackupError::File { error, .. } if full.contains(&error.kind()))
+    };
+    let (mut taken, mut removed) = (attempt(), Vec::new());
+    if let Some(count) = keep.filter(|_| taken.as_ref().is_err_and(is_full)) {
+        backups.drop_incoming()?;
+        removed = backups.keep((count.get() - 1).max(1))?;
+        taken = attempt();
+    }
+    match taken {
+        Err(error) if is_full(&error) => {
+            backups.drop_incoming()?;
+            removed.iter().for_each(|name| eprintln!("removed: {name}"));
+            let fix = "the disk must hold a new backup beside the ones that stay: make room, or name fewer with --keep";
+            let what = error.to_string();
+            Err(Failure::new(Failure::from(error).exit, what, fix))
+        }
+        taken => Ok((taken?, removed)),
+    }
 }
 
 /// Refuses a directory that has other files, and never had a backup.

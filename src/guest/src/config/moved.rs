@@ -3,6 +3,7 @@
 //! ```text
 //!   STATE_DIR/MACHINE.moved/
 //!     next      the newest notice of a store to which the node has not gone
+//!     earlier   the notices that `next` has replaced: their moves may still be under way
 //!     current   the notice that it has followed, and the stores that it has left; it is in force while the settings name one of them
 //!     HASH/     the certificates and keys of a notice
 //! ```
@@ -21,6 +22,8 @@ use super::{Config, ConfigError, Store};
 /// The first byte of what [`write_kept`] writes; postcard follows.
 const FORMAT: u8 = 1;
 const NEXT: &str = "next";
+const EARLIER: &str = "earlier";
+const EARLIER_MAX: usize = 4;
 const CURRENT: &str = "current";
 const LEFT_MAX: usize = 64;
 
@@ -55,6 +58,16 @@ impl Moves {
     #[must_use]
     pub fn next(&self) -> Option<MoveNotice> {
         self.read(NEXT).ok()?
+    }
+
+    /// All notices that the node has not followed, the newest first. Several commands may copy at once, and any of them may finish.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn announced(&self) -> Vec<MoveNotice> {
+        let earlier: Option<Vec<MoveNotice>> = self.read(EARLIER).unwrap_or_default();
+        self.next().map_or(Vec::new(), |next| {
+            [next].into_iter().chain(earlier.unwrap_or_default()).collect()
+        })
     }
 
     /// The notice that has brought the node to `store`.
@@ -96,19 +109,27 @@ impl Moves {
         for (name, text) in &notice.files {
             replace(&directory, name, text.as_bytes())?;
         }
+        let mut earlier = self.announced();
+        earlier.retain(|other| other.url != notice.url);
+        earlier.truncate(EARLIER_MAX);
+        self.write(EARLIER, &earlier)?;
         self.write(NEXT, notice)?;
         let current = self.read::<Current>(CURRENT).ok().flatten();
-        let needed = [Some(directory), current.map(|(_, notice)| self.files_of(&notice))];
+        let kept = earlier
+            .iter()
+            .chain([notice])
+            .chain(current.iter().map(|(_, notice)| notice));
+        let needed: Vec<PathBuf> = kept.map(|notice| self.files_of(notice)).collect();
         for entry in fs::read_dir(&self.path)? {
             let path = entry?.path();
-            if path.is_dir() && !needed.contains(&Some(path.clone())) {
+            if path.is_dir() && !needed.contains(&path) {
                 fs::remove_dir_all(path)?;
             }
         }
         Ok(())
     }
 
-    /// The node leaves the store `from` for that of `notice`, which was the next one.
+    /// The node leaves the store `from` for that of `notice`, which was announced.
     ///
     /// # Errors
     /// A file cannot be written.
@@ -125,7 +146,8 @@ impl Moves {
         left.push(mark(from));
         left.retain(|it| new.as_ref().ok() != Some(it));
         self.write(CURRENT, &(left, notice))?;
-        fs::remove_file(self.path.join(NEXT))
+        fs::remove_file(self.path.join(NEXT))?;
+        fs::remove_file(self.path.join(EARLIER)).or(Ok(())) // without `next`, it does not count
     }
 
     fn files_of(&self, notice: &MoveNotice) -> PathBuf {

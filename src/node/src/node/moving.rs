@@ -86,6 +86,10 @@ impl<L: Log> Node<L> {
             }
             checks.insert(self.admin.node_name(node).into_owned(), fault);
         }
+        // The next announcement asks again, and so puts the notice before those of other commands.
+        if checks.values().all(Option::is_none) {
+            self.moving.checked.clear();
+        }
         Ok(checks)
     }
 
@@ -155,9 +159,10 @@ pub(super) async fn arrival(config: &Config, directory: &Directory, (genesis, re
         (log.head().await.ok()?.term > notice.term).then_some(store)
     };
     loop {
-        if let Some(notice) = moves.next()
-            && let Some(store) = open_store(&notice).await
-        {
+        for notice in moves.announced() {
+            let Some(store) = open_store(&notice).await else {
+                continue;
+            };
             info!(%store, "the machine has moved to another store");
             if let Err(error) = moves.follow(&config.cluster.store, &notice) {
                 error!(%error, "the node cannot record its new store: set `store` in cluster.toml");

@@ -20,7 +20,7 @@ LAB ?= switch
 # Other people's disks that only make soak boots
 IMAGES := alpine-arm64 alpine-x86-64 debian-arm64 installer-arm64 installer-x86-64 live-x86-64
 # All test programs, as cargo finds them. make test runs all but the long ones, and of end_to_end only the main job.
-TEST_DIRECTORIES := tests machine/tests machine/diskimage/tests nat/tests netbridge/tests
+TEST_DIRECTORIES := tests machine/tests machine/diskimage/tests nat/tests netbridge/tests src/membership/tests
 PROGRAMS := simulation $(notdir $(basename $(wildcard $(TEST_DIRECTORIES:=/*.rs))) \
 	$(patsubst %/main.rs,%,$(wildcard $(TEST_DIRECTORIES:=/*/main.rs))))
 LONG := documents end_to_end firmware lab released strict systems time_travel
@@ -29,7 +29,7 @@ MAIN_JOB := demo::it_prints_one_json_object faults::sequencer_killed_on_sqlite s
 SLOW := images::debian_boots snapshots::debian change::linux checkpoints::all_nodes checkpoints::a_node_that_lost \
 	recovery::damage_in_a_copy debian::mail_ debian::a_clock_is_set debian::the_clock_is_right debian::it_reboots debian::a_panic \
 	evict::a_sequencer_with evict::one_node_down growing::linux_grows processors::linux_gets screen::people_use web::two_people_share \
-	hosts::hosts_are_added what_happens_to_hosts one_switch::a_floating demo::installed::a_bare_copy \
+	hosts::hosts_are_ what_happens_to_hosts one_switch::a_floating demo::installed::a_bare_copy \
 	faults::kills_in_a_row faults::everybody_loses faults::follower_killed_and_restarted_on_postgres faults::the_ingress_node \
 	hostile::a_node_with_another_cluster_key database::a_client_does_not every_service_of_freertos costs::a_restored_machine \
 	arm64::access_flags arm64::programs_cut_and_restored arm64::programs_end_in_the_same arm64::a_host_without arm64::where_the_engine \

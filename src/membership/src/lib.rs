@@ -1,0 +1,26 @@
+//! Every decision about the members of the built-in store: who begins a cluster, joins, leaves or gives its data up, what a command may do,
+//! and which hosts may fail. This crate is pure. `quorate-store` carries the decisions out, and its own tests run them against
+//! a model of etcd.
+//!
+//! ```text
+//!   disk, own etcd, other members --> Look --> Controller::decide --> Step --> disk, own etcd, the store
+//! ```
+
+#![doc(hidden)] // only our own crates use it
+#![forbid(unsafe_code)]
+
+mod controller;
+mod look;
+pub mod quorum;
+mod rank;
+pub mod recovery;
+mod roster;
+mod step;
+pub mod tolerance;
+pub mod version;
+
+pub use controller::Controller;
+pub use look::{Epoch, Etcd, Hashes, Listed, Look, Order, Process, Record, Report, Stage, View, source};
+pub use rank::Rank;
+pub use roster::{Host, Roster};
+pub use step::{Begin, Discard, Reason, Step};

@@ -1,0 +1,77 @@
+//! Which hosts the cluster's settings want as members.
+
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::View;
+
+/// A member's name, and the address of its etcd for clients.
+pub type Host = (String, SocketAddr);
+
+/// The nodes announce it in etcd, where hosts learn it that were away, and witnesses, which have no log.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Roster {
+    /// The entry of the log since which it holds. The higher one counts.
+    pub entry: u64,
+    /// The hosts that shall be members.
+    pub members: Vec<Host>,
+    /// The hosts that were members once. One that was replaced at the same address is in both lists.
+    pub removed: Vec<Host>,
+}
+
+impl Roster {
+    /// Whether the member at `address` has to leave.
+    #[must_use]
+    pub fn evicts(&self, address: SocketAddr) -> bool {
+        let has = |hosts: &[Host]| hosts.iter().any(|host| host.1 == address);
+        has(&self.removed) && !has(&self.members)
+    }
+
+    /// Goes on with `later`. A member of whose name that says nothing stays: it is a witness that only some hosts' files name.
+    pub fn follow(&mut self, later: &Roster) {
+        let mut members = std::mem::replace(self, later.clone()).members;
+        members.retain(|own| later.members.iter().chain(&later.removed).all(|it| it.0 != own.0));
+        members.retain(|own| later.members.iter().all(|it| it.1 != own.1));
+        self.members.extend(members);
+    }
+
+    /// Makes it the successor of what `view` has: whoever was wanted or is a member there, and is not wanted here, has to leave.
+    pub fn succeed(&mut self, view: &View) {
+        for host in view.roster.iter().flat_map(|it| it.members.iter().chain(&it.removed)) {
+            if !self.members.contains(host) && !self.removed.contains(host) {
+                self.removed.push(host.clone());
+            }
+        }
+        for member in &view.members {
+            if self
+                .members
+                .iter()
+                .chain(&self.removed)
+                .all(|host| host.1 != member.address)
+            {
+                self.removed.push((member.address.to_string(), member.address));
+            }
+        }
+    }
+
+    /// Gives the member called `name` this `address`, from `entry` on. Its node keeps its number, so only one host may run it.
+    pub fn readdress(&mut self, name: &str, address: SocketAddr, entry: u64) {
+        self.entry = entry.max(self.entry + 1);
+        let former = self.members.extract_if(.., |it| it.0 == name);
+        self.removed
+            .extend(former.filter(|it| it.1 != address).map(|it| moved(&it)));
+        self.members.push((name.to_owned(), address));
+    }
+
+    /// Whether [`Roster::readdress`] has taken the place of this `host`.
+    #[must_use]
+    pub fn has_moved(&self, host: &Host) -> bool {
+        self.evicts(host.1) && self.removed.contains(&moved(host))
+    }
+}
+
+/// No member's name has a space, and release 0.2.0 reads no other list.
+fn moved((name, address): &Host) -> Host {
+    (format!("{name} moved"), *address)
+}

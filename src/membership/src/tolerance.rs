@@ -1,0 +1,210 @@
+//! The one answer to "which hosts may fail now?", for every command, the metrics and the browser console.
+
+use serde::Serialize;
+
+/// Something that the guest needs of a host. `None`: the host does not have it. An error says why it does not work now.
+pub type Part = Option<Result<(), String>>;
+
+/// What is known of one host.
+#[derive(Debug, Clone, Default)]
+pub struct Standing {
+    /// Of its node, or of the witness.
+    pub name: String,
+    /// Its vote in etcd.
+    pub vote: Part,
+    /// Its archive.
+    pub archive: Part,
+    /// Its node.
+    pub node: Part,
+    /// Why nobody should rely on it, although it may work now.
+    pub risk: Option<String>,
+}
+
+/// The answer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Tolerance {
+    /// Any so many hosts may fail at once. It is negative while the guest is paused.
+    pub spare_hosts: i64,
+    /// Each of these hosts may fail, if it is the only one.
+    pub may_fail: Vec<String>,
+    /// What is wrong with the hosts.
+    pub reasons: Vec<String>,
+    /// The same for people.
+    pub summary: String,
+}
+
+/// One kind of [`Part`], and how many of them have to work.
+struct Need {
+    part: fn(&Standing) -> &Part,
+    of: fn(usize) -> usize,
+    /// What follows if not even one works, or for votes no majority.
+    outage: &'static str,
+}
+
+const VOTES: Need = Need {
+    part: |host| &host.vote,
+    of: |all| all / 2 + 1,
+    outage: "the store has no quorum, so the guest is paused",
+};
+const ARCHIVES: Need = Need {
+    part: |host| &host.archive,
+    of: |_| 1,
+    outage: "no archive has the machine's newest state",
+};
+/// One node keeps the guest running, but checkpoints need half of them.
+const NODES: Need = Need {
+    part: |host| &host.node,
+    of: |all| all.div_ceil(2),
+    outage: "no node serves, so the guest is paused",
+};
+
+impl Need {
+    /// How many more work than are needed, of those that `count`. `None`: no host has this part.
+    fn spare(&self, hosts: &[Standing], counts: impl Fn(&Standing) -> bool) -> Option<i64> {
+        let all = hosts.iter().filter(|host| (self.part)(host).is_some()).count();
+        let works = |host: &&Standing| matches!((self.part)(host), Some(Ok(()))) && counts(host);
+        (all > 0).then(|| hosts.iter().filter(works).count() as i64 - (self.of)(all) as i64)
+    }
+}
+
+fn spare(hosts: &[Standing], counts: impl Fn(&Standing) -> bool) -> i64 {
+    let each = [VOTES, ARCHIVES, NODES].map(|need| need.spare(hosts, &counts));
+    each.into_iter().flatten().min().unwrap_or(-1)
+}
+
+impl Standing {
+    /// The first thing that is wrong with it.
+    fn reason(&self) -> Option<String> {
+        let faults = [&self.vote, &self.node, &self.archive].map(|part| part.as_ref()?.as_ref().err());
+        let why = faults.into_iter().flatten().next().or(self.risk.as_ref())?;
+        Some(format!("{}: {why}", self.name))
+    }
+}
+
+/// Judges `hosts`.
+#[must_use]
+pub fn tolerance(hosts: &[Standing]) -> Tolerance {
+    let is_lacking = |need: &Need| need.spare(hosts, |_| true).is_some_and(|spare| spare < 0);
+    let has_no_node = hosts.iter().any(|it| it.node.is_some()) && hosts.iter().all(|it| it.node != Some(Ok(())));
+    let outages = [
+        (is_lacking(&VOTES), VOTES),
+        (is_lacking(&ARCHIVES), ARCHIVES),
+        (has_no_node, NODES),
+    ];
+    let outage = outages.into_iter().find(|it| it.0).map(|it| it.1.outage);
+    let survives = |lost: &&Standing| spare(hosts, |it| it.risk.is_none() && it.name != lost.name) >= 0;
+    let spare_hosts = outage.map_or_else(|| spare(hosts, |it| it.risk.is_none()).max(0), |_| -1);
+    let voters: Vec<&str> = hosts
+        .iter()
+        .filter(|it| it.vote.is_some())
+        .map(|it| &*it.name)
+        .collect();
+    let verdict = match (outage, spare_hosts, &voters[..]) {
+        (Some(outage), ..) => outage.to_owned(),
+        (_, _, [only]) => format!("the machine is on {only} alone: if that host is lost, the machine is lost"),
+        (_, _, [one, other]) => {
+            format!("every entry is on {one} and {other}, but the guest pauses if either host fails")
+        }
+        (_, 0, _) if VOTES.spare(hosts, |_| true) == Some(0) => "the guest pauses if one more host fails".to_owned(),
+        (_, 0, _) => "no further host may fail".to_owned(),
+        (_, 1, _) => "any one host may fail".to_owned(),
+        (_, spare, _) => format!("any {spare} hosts may fail"),
+    };
+    let reasons: Vec<String> = hosts.iter().filter_map(Standing::reason).collect();
+    Tolerance {
+        spare_hosts,
+        may_fail: hosts.iter().filter(survives).map(|it| it.name.clone()).collect(),
+        summary: match reasons.is_empty() {
+            true => verdict,
+            false => format!("{verdict} ({})", reasons.join("; ")),
+        },
+        reasons,
+    }
+}
+
+/// Checks that the store goes on when the host called `name` is no member any more.
+///
+/// # Errors
+/// What is wrong with the hosts that it would need.
+pub fn may_leave(hosts: &[Standing], name: &str) -> Result<(), Vec<String>> {
+    let (leaving, others): (Vec<Standing>, Vec<Standing>) = hosts.iter().cloned().partition(|it| it.name == name);
+    let lacks = |need: &Need| {
+        let takes_one = leaving.iter().any(|it| (need.part)(it).is_some());
+        takes_one && need.spare(&others, |_| true).is_none_or(|spare| spare < 0)
+    };
+    let Some(need) = [VOTES, ARCHIVES].into_iter().find(lacks) else {
+        return Ok(());
+    };
+    let missing = others.iter().filter(|it| (need.part)(it) != &Some(Ok(())));
+    Err(missing.filter_map(Standing::reason).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A word for each host: its vote, archive and node (`+` works, `-` does not, `.` is absent), and `!` for a risk.
+    fn hosts(words: &str) -> Vec<Standing> {
+        let host = |(name, word): (char, &str)| {
+            let part = |at: usize, what: &str| match word.as_bytes()[at] {
+                b'+' => Some(Ok(())),
+                b'-' => Some(Err(what.to_owned())),
+                _ => None,
+            };
+            Standing {
+                name: name.to_string(),
+                vote: part(0, "vote"),
+                archive: part(1, "archive"),
+                node: part(2, "node"),
+                risk: word.ends_with('!').then(|| "risk".to_owned()),
+            }
+        };
+        ('a'..).zip(words.split(' ')).map(host).collect()
+    }
+
+    #[test]
+    fn a_host_may_fail_only_if_the_others_have_all_that_the_guest_needs() {
+        for (words, spare, may_fail, summary) in [
+            ("+++ +++ +++", 1, "abc", "any one host may fail"),
+            ("+++ +++ +..", 1, "abc", "any one host may fail"),
+            ("+++ +++ +++ +++ +++", 2, "abcde", "any 2 hosts may fail"),
+            (
+                "+++ +++ ---",
+                0,
+                "c",
+                "the guest pauses if one more host fails (c: vote)",
+            ),
+            ("+++ +++ ++-", 0, "c", "no further host may fail (c: node)"),
+            ("+++ +++ +++!", 0, "c", "no further host may fail (c: risk)"),
+            ("+++ +-+ +..", 0, "bc", "no further host may fail (b: archive)"),
+            (
+                "+++ --- ---",
+                -1,
+                "",
+                "the store has no quorum, so the guest is paused (b: vote; c: vote)",
+            ),
+            (
+                "++- ++- +..",
+                -1,
+                "",
+                "no node serves, so the guest is paused (a: node; b: node)",
+            ),
+        ] {
+            let found = tolerance(&hosts(words));
+            let found = (found.spare_hosts, found.may_fail.concat(), found.summary);
+            assert_eq!(found, (spare, may_fail.to_owned(), summary.to_owned()), "{words}");
+        }
+    }
+
+    #[test]
+    fn a_host_leaves_only_if_the_others_keep_the_quorum_and_an_archive() {
+        let refusal = |words, name| may_leave(&hosts(words), name).err().map(|why| why.concat());
+        assert_eq!(refusal("+++ +++ -++", "b").as_deref(), Some("c: vote"));
+        assert_eq!(refusal("+++ +++ -..", "b").as_deref(), Some("c: vote"));
+        assert_eq!(refusal("+++ +-+ +..", "a").as_deref(), Some("b: archive"));
+        assert_eq!(refusal("+++ ..-", "a").as_deref(), Some("b: node"));
+        for (words, name) in [("+++ +++ -++", "c"), ("+++ +++", "b"), ("+++ ..-", "b")] {
+            assert_eq!(refusal(words, name), None, "{words}");
+        }
+    }
+}

@@ -6,6 +6,9 @@ use harness::network::{FLOATING, number};
 /// Runs `command` on `a`, and gives the invitation that it prints to `host`, which is new.
 fn invite(lab: &Lab, command: &str, host: &str) {
     let said = lab.on("a", command);
+    if said.contains("systemctl restart quorate@door") {
+        lab.on("a", "systemctl restart quorate@door");
+    }
     let invitation = said.lines().find(|line| line.starts_with("quorate1-"));
     let invitation = invitation.unwrap_or_else(|| panic!("no invitation:\n{said}"));
     lab.on(
@@ -64,5 +67,52 @@ fn hosts_are_added_removed_and_replaced() {
     lab.on("d", "quorate check");
     lab.on("b", "quorate log verify");
     // Neither of the other two was there at the beginning.
+    lab.survives(FLOATING[0], "powered off", |lab, _, _| lab.power_off("a"));
+}
+
+pub fn wait_for_verdict(lab: &Lab, verdict: &str) {
+    let says = |lab: &Lab, command| lab.try_on("a", command).is_ok_and(|text| text.contains(verdict));
+    lab.wait(verdict, |lab| says(lab, "quorate status") && says(lab, "quorate list"));
+}
+
+#[test]
+fn hosts_are_lost_after_a_change_of_the_settings_and_there_is_a_way_back() {
+    let Some(mut lab) = Lab::start_bare() else { return };
+    lab.on(
+        "a",
+        "quorate config show | sed s,tcp/80,tcp/81, >/root/new.toml && quorate config apply /root/new.toml",
+    );
+    wait_for_verdict(&lab, "any one host may fail");
+    lab.on("c", "systemctl disable quorate@door");
+    wait_for_verdict(
+        &lab,
+        "no further host may fail (c: quorate@door.service would not start at boot",
+    );
+    lab.on("c", "systemctl stop quorate-store@door");
+    let refusal = lab.try_on("a", "quorate node remove b").unwrap_err();
+    assert!(
+        refusal.contains("would stop without b (c: its member is unreachable)"),
+        "{refusal}"
+    );
+
+    lab.exchange("c");
+    lab.power_off("b");
+    lab.on("a", "quorate db recover --accept-data-loss --timeout 5");
+    lab.wait_answering(FLOATING[0]);
+    lab.add_host("d");
+    invite(&lab, &format!("quorate node replace b=10.9.0.{}", number("d")), "d");
+    lab.wait("the new b", |lab| {
+        lab.try_on("a", "quorate list")
+            .is_ok_and(|text| text.contains("2 of 3"))
+    });
+    // The former b learns that it is no member, and does not shut the new one out.
+    lab.power_on("b");
+    let has_ended = |lab: &Lab, unit| lab.try_on("b", unit).is_ok_and(|text| text.contains("was removed"));
+    lab.wait("its services to end", |lab| {
+        has_ended(lab, "journalctl -u quorate-store@door") && has_ended(lab, "journalctl -u quorate@door")
+    });
+    invite(&lab, "quorate node replace c", "c");
+    wait_for_nodes(&lab, 3);
+    wait_for_verdict(&lab, "any one host may fail");
     lab.survives(FLOATING[0], "powered off", |lab, _, _| lab.power_off("a"));
 }

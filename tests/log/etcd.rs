@@ -15,7 +15,7 @@ use crate::suite::{self, Place, TIMEOUT, genesis, row};
 
 const MIB: u64 = 1 << 20;
 
-async fn begun(members: &Members) -> AnyLog {
+pub async fn begun(members: &Members) -> AnyLog {
     let log = open(&members.url, MACHINE, TIMEOUT, Missing::Create).await.unwrap();
     log.genesis(genesis().to_row()).await.unwrap();
     assert_eq!(log.barrier(row(1, 1, 1)).await, Ok(Appended::Committed));
@@ -30,13 +30,13 @@ fn long_row(index: u64, bytes: usize) -> Row {
     }
 }
 
-async fn append(log: &AnyLog, indexes: std::ops::RangeInclusive<u64>, bytes: usize) {
+pub async fn append(log: &AnyLog, indexes: std::ops::RangeInclusive<u64>, bytes: usize) {
     for index in indexes {
         assert_eq!(log.append(long_row(index, bytes)).await, Ok(Appended::Committed));
     }
 }
 
-async fn archive(members: &Members, at: usize) -> AnyLog {
+pub async fn archive(members: &Members, at: usize) -> AnyLog {
     open(&members.archive(at), MACHINE, TIMEOUT, Missing::Refuse)
         .await
         .unwrap()

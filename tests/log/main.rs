@@ -16,6 +16,7 @@ mod heartbeats;
 mod hosts;
 mod late;
 mod limits;
+mod members;
 mod memory;
 mod plans;
 mod postgres;

@@ -78,6 +78,9 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
     findings.extend(config.cluster.guest.cpu.map(processor));
     findings.extend(database(config, arguments.time_limit));
     findings.extend(peers(config, status.ok()));
+    status
+        .iter()
+        .for_each(|status| judge_hosts(&mut findings, config, status));
     for Finding { remedy, .. } in &mut findings {
         *remedy = remedy.replace("@MACHINE", &format!("@{}", config.cluster.machine));
         if remedy == super::recover::ADVICE
@@ -102,6 +105,30 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
             format!("{count} of the checks failed"),
             "see the last column",
         )),
+    }
+}
+
+/// The store's own line knows nothing of the nodes, and the node has asked the members some seconds ago.
+fn judge_hosts(findings: &mut [Finding], config: &Config, status: &Status) {
+    let url = config.cluster.store.url();
+    let ask = || {
+        runtime()
+            .ok()?
+            .block_on(store::etcd::status::members(&url, &config.cluster.machine))
+            .ok()
+    };
+    let store_members = ask().unwrap_or_default();
+    let status = Status {
+        store_members,
+        ..status.clone()
+    };
+    if let Some(tolerance) = status.tolerance() {
+        let whole = store::etcd::standing::finding(&tolerance, &status.store_members);
+        findings
+            .iter_mut()
+            .rfind(|it| it.about == whole.about)
+            .into_iter()
+            .for_each(|it| *it = whole.clone());
     }
 }
 

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use comfy_table::Table;
 use quorate_guest::config::{Config, Witness};
+use quorate_membership::tolerance::Tolerance;
 use quorate_node::admin::{self, AdminError, NodeState};
 use serde::Serialize;
 
@@ -31,6 +32,8 @@ struct Listed {
     nodes_ready: Option<usize>,
     nodes: Option<usize>,
     settings: PathBuf,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tolerance: Option<Tolerance>,
 }
 
 /// The files called `name` of all machines on this host.
@@ -65,6 +68,7 @@ fn describe(file: &Path, listed: &mut Listed) -> Result<(), Failure> {
                 Some(power::state(&status)),
                 NodeState::from(status.readiness).to_string(),
             );
+            listed.tolerance = status.tolerance();
             listed.nodes_ready = Some(status.nodes.iter().filter(|it| it.state == NodeState::Ready).count());
         }
     }
@@ -111,5 +115,13 @@ pub(super) fn list(arguments: &ListArgs, named: Option<&Path>) -> Result<(), Fai
             .map_or("-".to_owned(), |(ready, all)| format!("{ready} of {all}"));
         table.add_row([&it.machine, it.guest.unwrap_or("-"), &ready, &it.node, &it.state]);
     }
-    print(format!("{}\n", table.trim_fmt()).as_bytes())
+    let verdict = |it: &Listed| Some(format!(" {}: {}\n", it.machine, it.tolerance.as_ref()?.summary));
+    print(
+        format!(
+            "{}\n{}",
+            table.trim_fmt(),
+            all.iter().filter_map(verdict).collect::<String>()
+        )
+        .as_bytes(),
+    )
 }

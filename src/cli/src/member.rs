@@ -6,7 +6,9 @@ use clap::Args;
 use comfy_table::Table;
 use quorate_guest::config::{Config, LogSettings, Moves, Store, Witness};
 use quorate_host::lifetime::end_with;
+use quorate_membership::tolerance::{Tolerance, tolerance};
 use quorate_node::node::scheduling::yield_to_others;
+use quorate_store::etcd::standing::standings;
 use quorate_store::etcd::status::{self, MemberStatus};
 use quorate_store::etcd::url::Url;
 use quorate_store::member::{self, MemberError, Settings, archive_file};
@@ -40,6 +42,7 @@ pub(super) fn witness(file: &Path) -> Result<Option<Witness>, Failure> {
 
 /// Runs the member until SIGTERM or SIGINT.
 pub(super) fn run(file: &Path, arguments: &MemberArgs) -> Result<(), Failure> {
+    let mut past = (Vec::new(), false);
     let (settings, log) = match witness(file)? {
         Some(witness) => {
             let settings = Settings {
@@ -56,10 +59,15 @@ pub(super) fn run(file: &Path, arguments: &MemberArgs) -> Result<(), Failure> {
             config if store_of(&config).is_none() && super::moving::unfinished(file).is_some() => {
                 return print(b"the machine has left the built-in store; run `quorate db move --finish`\n");
             }
-            config if config.cluster.node(config.me).removed => {
-                return print(format!("{}\n", MemberError::Removed).as_bytes());
+            config => {
+                let (cluster, own) = (&config.cluster, config.cluster.node(config.me));
+                let removed = cluster.removed().into_iter().map(|id| cluster.node(id).member());
+                past = (removed.map(|it| (it.name, it.address)).collect(), own.removed);
+                if own.removed && !archive_file(&config.state_dir, &cluster.machine).exists() {
+                    return print(format!("{}\n", MemberError::Removed).as_bytes());
+                }
+                of_node(config)?
             }
-            config => of_node(config)?,
         },
     };
     logging::start(&log);
@@ -75,7 +83,7 @@ pub(super) fn run(file: &Path, arguments: &MemberArgs) -> Result<(), Failure> {
                 _ = interrupt.recv() => {}
             }
         };
-        match member::run(settings, yield_to_others, stop).await {
+        match member::run_after(settings, past, yield_to_others, stop).await {
             Err(removed @ MemberError::Removed) => print(format!("{removed}\n").as_bytes()),
             ended => Ok(ended?),
         }
@@ -93,7 +101,7 @@ pub(super) fn store_of(config: &Config) -> Option<Url> {
 }
 
 fn of_node(config: Config) -> Result<(Settings, LogSettings), Failure> {
-    let Some(url) = store_of(&config) else {
+    let Some(mut url) = store_of(&config) else {
         let what = format!("machine {} does not use the built-in store", config.cluster.machine);
         return Err(Failure::new(
             Exit::Config,
@@ -101,6 +109,12 @@ fn of_node(config: Config) -> Result<(Settings, LogSettings), Failure> {
             "disable quorate-store@.service for it",
         ));
     };
+    // The quorum may still need the member of a removed node.
+    let own = config.cluster.node(config.me);
+    if own.removed {
+        url.members.retain(|member| member.name != own.name);
+        url.members.push(own.member());
+    }
     let settings = Settings {
         url,
         revised_at: config.cluster.revised_at().0,
@@ -115,17 +129,22 @@ fn of_node(config: Config) -> Result<(Settings, LogSettings), Failure> {
 /// `quorate status` and `quorate check` on a witness. Only the latter fails if something `must_be_well` and is not.
 pub(super) fn report(witness: &Witness, json: bool, must_be_well: bool) -> Result<(), Failure> {
     let members = runtime()?.block_on(status::members(&witness.store.to_string(), &witness.machine))?;
-    let findings = status::findings(&members, &witness.machine);
+    let (findings, tolerance) = (
+        status::findings(&members, &witness.machine),
+        tolerance(&standings(&members)),
+    );
     match (must_be_well, json) {
         (true, true) => print_json(&findings),
         (true, false) => print(findings_table(&findings).as_bytes()),
-        (false, true) => print_json(&serde_json::json!({ "machine": witness.machine, "store_members": members })),
+        (false, true) => print_json(
+            &serde_json::json!({ "machine": witness.machine, "store_members": members, "tolerance": tolerance }),
+        ),
         (false, false) => print(
             format!(
                 "{} is a witness of {}\n{}",
                 witness.name,
                 witness.machine,
-                show(&members)
+                show(&members, &tolerance)
             )
             .as_bytes(),
         ),
@@ -140,11 +159,8 @@ pub(super) fn report(witness: &Witness, json: bool, must_be_well: bool) -> Resul
     }
 }
 
-/// The members for people; nothing with another store.
-pub(super) fn show(members: &[MemberStatus]) -> String {
-    if members.is_empty() {
-        return String::new();
-    }
+/// The members for people.
+pub(super) fn show(members: &[MemberStatus], tolerance: &Tolerance) -> String {
     let mut table = Table::new();
     table.load_style(comfy_table::presets::NOTHING);
     table.set_header(["store member", "state", "archive"]);
@@ -158,7 +174,7 @@ pub(super) fn show(members: &[MemberStatus]) -> String {
         };
         table.add_row([member.member.clone(), member.state.to_string(), archive]);
     }
-    format!("\n{}\n {}\n", table.trim_fmt(), status::protection(members))
+    format!("\n{}\n {}\n", table.trim_fmt(), tolerance.summary)
 }
 
 /// The URL from which this host can read the machine's past: that of its own archive while the built-in store has no quorum.

@@ -3,7 +3,6 @@
 mod finish;
 mod target;
 
-use std::fs::File;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -25,7 +24,7 @@ use super::status::print_json;
 use super::{Exit, Failure, print, runtime, seconds};
 use target::Target;
 
-pub(super) use finish::{if_interrupted, on_witness, unfinished};
+pub(super) use finish::{if_interrupted, on_witness, replace_file, unfinished};
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
@@ -71,10 +70,7 @@ struct Present<'a> {
 }
 
 pub(super) fn run(arguments: &MoveArgs, file: &Path, config: &Config) -> Result<(), Failure> {
-    let lock = File::open(&config.state_dir);
-    let unreadable = |error| Failure::of_file(&error, format!("{}: {error}", config.state_dir.display()));
-    let lock = lock.map_err(unreadable)?;
-    lock.try_lock().map_err(|_| Failure::from(MoveError::Contended))?;
+    let _lock = super::recover::lock(config)?.ok_or(MoveError::Contended)?;
     let Some(wanted) = &arguments.store else {
         return finish::finish(file, arguments.json);
     };
@@ -145,13 +141,13 @@ impl<'a> Present<'a> {
             nodes: u16::try_from(config.cluster.nodes.len()).unwrap_or(u16::MAX),
         };
         let (stage, moves) = (mover.stage().await?, Moves::of(config));
-        let announced = moves.next().and_then(|next| moves.store(&next).ok());
+        let is_announced = |notice: &MoveNotice| moves.store(notice).is_ok_and(|it| it.id() == store.id());
         match stage {
             Stage::Running => {
                 self.announce(&notice).await?;
                 super::recover::send_files(config, &store.url(), self.arguments.time_limit).await?;
             }
-            _ if announced.is_none_or(|it| it.id() != store.id()) => return Err(MoveError::Closed.into()),
+            _ if !moves.announced().iter().any(is_announced) => return Err(MoveError::Closed.into()),
             Stage::Interrupted => {}
             Stage::Done => return Ok((store, None, vec![config.node.clone()])),
         }

@@ -3,6 +3,7 @@
 mod anew;
 
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -32,6 +33,9 @@ pub(super) const ADVICE: &str = "`quorate db recover` writes them into the datab
 const RUNS_MS: u64 = 10_000;
 /// How long the database of the settings is tried when another one is named: it is probably gone.
 const FORMER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A member takes the lock of `state_dir` for a moment, to see whether a command has it.
+const LOCK_ATTEMPTS: u32 = 10;
 
 /// What to recover from.
 #[derive(Debug, Args)]
@@ -74,6 +78,7 @@ struct Recovered {
 }
 
 /// The node on this host.
+#[derive(Clone)]
 struct Own<'a> {
     config: &'a Config,
     arguments: &'a RecoverArgs,
@@ -83,6 +88,8 @@ struct Own<'a> {
     reached: Reached,
     /// What it hears of the others; nothing if it does not run.
     peers: Vec<PeerStatus>,
+    /// It runs, and serves.
+    serves: bool,
 }
 
 pub(super) fn recover(arguments: &RecoverArgs, config: &Config) -> Result<(), Failure> {
@@ -92,9 +99,11 @@ pub(super) fn recover(arguments: &RecoverArgs, config: &Config) -> Result<(), Fa
         let fix = "run the command as root, on a host whose node has run the machine";
         return Err(Failure::new(Exit::Data, what, fix));
     };
+    let status = admin::client::status(&config.admin.socket).ok();
     let own = Own {
         url: arguments.store.clone().unwrap_or_else(|| config.cluster.store.url()),
-        peers: admin::client::status(&config.admin.socket).map_or(Vec::new(), |status| status.peers),
+        serves: status.as_ref().is_some_and(|status| status.readiness.votes()),
+        peers: status.map_or(Vec::new(), |status| status.peers),
         config,
         arguments,
         directory,
@@ -124,9 +133,12 @@ impl Own<'_> {
                 return Err(Failure::new(Exit::Config, what, fix));
             }
             Err(LogError::Damaged { .. }) if arguments.replace => None,
-            Err(LogError::Unavailable(_)) if self.is_store_lost().await? => return self.anew().await.map(Some),
+            Err(LogError::Unavailable(_)) if self.is_store_lost(false).await? => return self.anew().await.map(Some),
             Err(error) => return Err(error.into()),
         };
+        if self.is_store_lost(true).await? {
+            return self.anew().await.map(Some);
+        }
         match &found {
             Some((_, Standing::Whole | Standing::GivenUp)) if !arguments.replace => {
                 let mut waiting = self
@@ -296,7 +308,10 @@ impl Own<'_> {
     }
 
     fn moves(&self) -> bool {
-        self.url != self.config.cluster.store.url()
+        self.arguments
+            .store
+            .as_ref()
+            .is_some_and(|url| *url != self.config.cluster.store.url())
     }
 
     /// The machine in the database of the settings, if that has it and answers.
@@ -384,6 +399,19 @@ impl Recovered {
             is_unverifiable: false,
         }
     }
+}
+
+/// Excludes other recoveries and moves on this host. `None`: one of them runs.
+pub(super) fn lock(config: &Config) -> Result<Option<File>, Failure> {
+    let unreadable = |error| Failure::of_file(&error, format!("{}: {error}", config.state_dir.display()));
+    let directory = File::open(&config.state_dir).map_err(unreadable)?;
+    let is_taken = |_| {
+        directory
+            .try_lock()
+            .inspect_err(|_| std::thread::sleep(Duration::from_millis(10)))
+            .is_ok()
+    };
+    Ok((0..LOCK_ATTEMPTS).any(is_taken).then_some(directory))
 }
 
 /// Opens `machine` in the database at `url`, which gets the tables and the machine's name if it lacks them.

@@ -9,6 +9,7 @@ use clap::Args;
 use comfy_table::Table;
 use quorate_guest::config::Config;
 use quorate_guest::explain::rfc3339;
+use quorate_membership::tolerance::Tolerance;
 use quorate_node::admin::{
     CheckpointStatus, EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Process, Status, StoppedMachine,
 };
@@ -53,10 +54,20 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
         if let Some(&count) = dropped.get("not_ip") {
             dropped.insert("not_ipv4".to_owned(), count);
         }
-        return print_json(&status);
+        let tolerance = status.tolerance();
+        return print_json(&Judged { status, tolerance });
     }
-    let members = super::member::show(&status.store_members);
+    let show_members = |tolerance| super::member::show(&status.store_members, &tolerance);
+    let members = status.tolerance().map(show_members).unwrap_or_default();
     print(format!("{}\n{}{members}", show(&status), show_nodes(&status.nodes)).as_bytes())
+}
+
+#[derive(Serialize)]
+struct Judged {
+    #[serde(flatten)]
+    status: Status,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tolerance: Option<Tolerance>,
 }
 
 pub(super) fn print_json(value: &impl Serialize) -> Result<(), Failure> {

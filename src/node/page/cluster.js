@@ -76,6 +76,8 @@ export class Cluster {
       ["Checkpoint", checkpoint ? `entry ${number(checkpoint.index)}${checkpointAge}` : "none yet"],
     ];
     if (rights.ages) facts.push(newestBackup(all));
+    const { tolerance } = status;
+    if (tolerance) facts.push(["Protection", tolerance.summary, tolerance.spare_hosts > 0 ? "" : "bad"]);
     for (const { member, state, fault } of status.store_members ?? []) {
       const works = /^(leader|follower)$/.test(state) && !fault;
       facts.push([`Store on ${member}`, fault ?? state.replace("-", " "), works ? "" : "bad"]);

@@ -51,6 +51,11 @@ use quorate_protocol::log::rows::{before_hole, check_size, no_genesis};
 #[doc(hidden)]
 pub use TIMEOUT as PATIENCE;
 
+/// Terms in an era: a loss of entries that an operator accepts begins the next one. Several takeovers a second would not use them up in ten
+/// years.
+#[doc(hidden)]
+pub const ERA_TERMS: u64 = 1_000_000_000;
+
 fn no_machine(name: &str, there_are: &[String]) -> LogError {
     LogError::Machine(match there_are {
         [] => format!("no machine {name:?}: the database has no machines yet"),

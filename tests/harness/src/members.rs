@@ -81,9 +81,8 @@ impl Members {
                 .enable_all()
                 .build()
                 .unwrap();
-            runtime
-                .block_on(member::run(settings, || (), async { drop(stopped.await) }))
-                .unwrap();
+            let ended = runtime.block_on(member::run(settings, || (), async { drop(stopped.await) }));
+            assert!(matches!(ended, Ok(()) | Err(member::MemberError::Removed)), "{ended:?}");
         });
         self.running[at] = Some((stop, thread));
     }

@@ -239,7 +239,7 @@ impl<'a> Change<'a> {
                 AdminError::Refused(why) => {
                     let fix = match settings(&self.socket).is_ok_and(|now| now.revision != self.revision) {
                         true => "start again from the new settings, so that you do not undo the other change",
-                        false => "see `quorate status`: more than half of the nodes must run; remove dead nodes before others",
+                        false => "see `quorate status`: more than half of the nodes must run; remove or replace dead nodes first",
                     };
                     Failure::new(Exit::Temporary, format!("nothing was changed: {why}"), fix)
                 }
@@ -247,7 +247,7 @@ impl<'a> Change<'a> {
             })
     }
 
-    fn wait<T>(&self, what: &'static str, mut look: impl FnMut() -> Option<T>) -> Result<T, Failure> {
+    pub(super) fn wait<T>(&self, what: &'static str, mut look: impl FnMut() -> Option<T>) -> Result<T, Failure> {
         let (begun, progress) = (Instant::now(), progress(what, 0));
         progress.set_style(indicatif::ProgressStyle::default_spinner());
         let found = loop {
@@ -354,7 +354,7 @@ impl<'a> Change<'a> {
     }
 }
 
-fn show(changes: &[Difference]) -> String {
+pub(super) fn show(changes: &[Difference]) -> String {
     let mut text = String::new();
     for Difference { key, before, after } in changes {
         for (sign, value) in [('-', before), ('+', after)] {

@@ -2,6 +2,8 @@
 
 pub(super) mod change;
 pub(super) mod guest;
+mod leaving;
+mod minority;
 pub(super) mod nodes;
 
 use std::fs;

@@ -12,6 +12,7 @@ use quorate_protocol::log::signing::PublicKey;
 use toml::{Table, Value};
 
 use super::change::{Change, ChangeArgs, Changed};
+use super::{leaving, minority};
 use crate::init::{self, built_in};
 use crate::install::{self, Invitation, Secret, at, clear_host};
 use crate::operator::OperatorArgs;
@@ -59,7 +60,7 @@ fn nodes(settings: &mut SharedSettings) -> &mut Vec<Value> {
 }
 
 /// `settings` in which node `id` has `value` as its `key`.
-fn with(mut settings: SharedSettings, id: NodeId, key: &str, value: Value) -> SharedSettings {
+pub(super) fn with(mut settings: SharedSettings, id: NodeId, key: &str, value: Value) -> SharedSettings {
     if let Some(Value::Table(node)) = nodes(&mut settings).get_mut(usize::from(id.0)) {
         node.insert(key.to_owned(), value);
     }
@@ -67,7 +68,7 @@ fn with(mut settings: SharedSettings, id: NodeId, key: &str, value: Value) -> Sh
 }
 
 /// The same in which `node` has `key` beside its others: what it has signed must count until checkpoints stand for it.
-fn with_key(settings: SharedSettings, (id, node): (NodeId, &ClusterNode), key: PublicKey) -> SharedSettings {
+pub(super) fn with_key(settings: SharedSettings, (id, node): (NodeId, &ClusterNode), key: PublicKey) -> SharedSettings {
     let keys: Vec<String> = node.keys.iter().chain([&key]).map(ToString::to_string).collect();
     with(settings, id, "key", keys.into())
 }
@@ -83,7 +84,8 @@ fn remove_node(change: &mut Change<'_>, name: &str) -> Result<Changed, Failure> 
     let cluster = change.present.check()?;
     let Some(id) = cluster.node_id(name) else {
         let was_one = cluster.nodes.iter().any(|node| node.name == name);
-        return was_one.then(Changed::default).ok_or_else(|| unknown(&cluster, name));
+        was_one.then_some(()).ok_or_else(|| unknown(&cluster, name))?;
+        return leaving::wait_until_out(change, name).map(|()| Changed::default());
     };
     if cluster.members().count() == 1 {
         return Err(Failure::new(
@@ -100,7 +102,9 @@ fn remove_node(change: &mut Change<'_>, name: &str) -> Result<Changed, Failure> 
         let what = format!("{name} is the only node with a member of the store");
         return Err(Failure::new(Exit::Usage, what, "add another one first"));
     }
-    change.make(with(change.present.clone(), id, "removed", true.into()), Path::new(""))
+    leaving::check(change, name)?;
+    let changed = change.make(with(change.present.clone(), id, "removed", true.into()), Path::new(""))?;
+    leaving::wait_until_out(change, name).map(|()| changed)
 }
 
 pub(crate) fn remove(arguments: &RemoveArgs, file: impl FnOnce() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
@@ -153,6 +157,9 @@ pub(crate) fn add(
         None if cluster.has_node_keys() => init::node_key().map(|(secret, key)| (Some(secret), Some(key)))?,
         key => (None, key),
     };
+    if replaces && let Some(id) = cluster.node_id(&name).filter(|_| minority::is_needed(&change, &name)) {
+        return minority::replace(&change, (id, peer), (secret, key));
+    }
     let mut changed = if replaces {
         remove_node(&mut change, &name)?
     } else {
@@ -185,10 +192,10 @@ pub(crate) fn add(
 }
 
 #[derive(serde::Serialize)]
-struct Added {
+pub(super) struct Added {
     #[serde(flatten)]
-    changed: Changed,
-    invitation: Option<String>,
+    pub changed: Changed,
+    pub invitation: Option<String>,
 }
 
 /// Without a port, the address has that of the other nodes.
@@ -282,7 +289,7 @@ fn with_node(
 }
 
 /// The invitation of `node`, without its key. `file`: this node's settings.
-fn invitation(file: &Path, config: &Config, node: &str) -> Result<Invitation, Failure> {
+pub(super) fn invitation(file: &Path, config: &Config, node: &str) -> Result<Invitation, Failure> {
     let failed = |path: &Path| {
         let path = path.display().to_string();
         move |error: std::io::Error| {
@@ -380,6 +387,10 @@ fn add_key(
     let is_possible = 2 * following.count() > config.cluster.members().count() && has_settings();
     if config.cluster.revision.is_none() && !(is_possible && config.settings_from_log) {
         return init::add_key_in_file(file, config, &arguments.node, key);
+    }
+    if !is_possible {
+        let settings = with_key(config.shared.clone(), (id, config.cluster.node(id)), key);
+        return minority::write(file, config, &settings, &arguments.node);
     }
     let quiet = ChangeArgs {
         dry_run: false,

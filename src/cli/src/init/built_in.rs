@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use quorate_guest::config::{Config, Witness};
 use quorate_store::etcd::files::{self, FetchError};
+use quorate_store::etcd::status::survey;
 use quorate_store::etcd::url::{Member, PORT_STEP, Url};
-use quorate_store::member::{archive_file, program};
+use quorate_store::member::{archive_file, version};
 
 use super::{progress, start_services};
 use crate::install::{self, Invitation, Prepared, SETTINGS, STATE};
@@ -50,7 +51,7 @@ pub(super) fn check_host(url: &Url, name: &str) -> Result<bool, Failure> {
         return Ok(false);
     };
     let fix = "nothing was changed: install it, and run this command again";
-    program().map_err(|error| Failure::new(Exit::Permission, error.to_string(), fix))?;
+    version().map_err(|error| Failure::new(Exit::Permission, error.to_string(), fix))?;
     for address in [member.address, member.raft(), member.service()] {
         if TcpListener::bind(address).is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse) {
             let what = format!("the store needs port {} of this host, which is in use", address.port());
@@ -59,6 +60,17 @@ pub(super) fn check_host(url: &Url, name: &str) -> Result<bool, Failure> {
         }
     }
     Ok(true)
+}
+
+/// Refuses if the member called `name`, if `url` has one, could not join the others with this host's etcd.
+pub(crate) fn check_version(url: &Url, name: &str, machine: &str) -> Result<(), Failure> {
+    let Some(own) = url.position(name).map(|_| version()).transpose()?.flatten() else {
+        return Ok(());
+    };
+    let reports = runtime()?.block_on(survey(&url.to_string(), machine))?;
+    let fits = own.fits(reports.iter().filter(|it| it.is_up).filter_map(|it| it.version));
+    let fix = "then run this command again; store.md says which versions work together";
+    fits.map_err(|misfit| Failure::new(Exit::Config, misfit.to_string(), fix))
 }
 
 /// Refuses if this host's member cannot begin the store.
@@ -175,6 +187,7 @@ pub(super) fn join_as_witness(invitation: &Invitation, no_start: bool) -> Result
     }
     let (staged, witness) = install::stage_witness(invitation)?;
     check_host(&witness.store, &witness.name)?;
+    check_version(&witness.store, &witness.name, machine)?;
     print(format!("{}: settings of witness {}\n", staged.finish()?.display(), witness.name).as_bytes())?;
     print(start_services(&witness.machine, &[SERVICE], no_start)?.as_bytes())
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use quorate_guest::config::{Config, Moves, Store, Witness};
 use quorate_protocol::log::moving::MoveNotice;
 use quorate_store::etcd::status;
-use quorate_store::member::{left_over, program};
+use quorate_store::member::left_over;
 use quorate_store::{Finding, Verdict};
 use serde::Deserialize;
 use toml::{Spanned, Value};
@@ -122,7 +122,7 @@ fn fit_member(file: &Path, config: &Config) -> Result<String, Failure> {
     if let Store::Etcd(url) = &config.cluster.store
         && url.position(&config.node).is_some()
     {
-        program()?;
+        built_in::check_version(url, &config.node, machine)?;
         let members = runtime()?.block_on(status::members(&url.to_string(), machine))?;
         if !members.iter().any(|it| it.member == config.node && it.state.is_up()) {
             text += &start_services(machine, &[built_in::SERVICE], !is_packaged(file))?;
@@ -148,7 +148,7 @@ fn write_store(node_file: &Path, config: &Config, notice: &MoveNotice) -> Result
             made.and_then(|()| chown(&secrets, Some(owner), None))
                 .map_err(at(&secrets))?;
         }
-        replace(&secrets.join(name), text, key)?;
+        replace_file(&secrets.join(name), text, key)?;
     }
     let store = Moves::of(config).store(notice)?;
     let store = store.with_files(|path| Path::new(SECRETS).join(path.file_name().unwrap_or_default()));
@@ -158,7 +158,7 @@ fn write_store(node_file: &Path, config: &Config, notice: &MoveNotice) -> Result
         Value::String(store.url()),
         &text[span.end..]
     );
-    replace(&file.canonicalize().map_err(at(&file))?, &text, &file)?;
+    replace_file(&file.canonicalize().map_err(at(&file))?, &text, &file)?;
     // `quorate invite` would pass on those of an earlier move.
     for name in ["store.key", "store-1.pem", "store-2.pem", "store-3.pem"] {
         if notice.files.iter().all(|(needed, _)| needed != name) {
@@ -169,7 +169,7 @@ fn write_store(node_file: &Path, config: &Config, notice: &MoveNotice) -> Result
 }
 
 /// Writes all of `text` or nothing, with the owner and mode of the file `like`.
-fn replace(file: &Path, text: &str, like: &Path) -> Result<(), InstallError> {
+pub(crate) fn replace_file(file: &Path, text: &str, like: &Path) -> Result<(), InstallError> {
     let write = || -> io::Result<()> {
         let (like, directory) = (like.metadata()?, file.with_file_name("."));
         let mut new = tempfile::NamedTempFile::new_in(&directory)?;

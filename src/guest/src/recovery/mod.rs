@@ -13,12 +13,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_protocol::log::{AgreedTime, Appended, Entry, Index, Lease, Log, LogError, NodeId, Term};
-use quorate_store::{self as store, AnyLog, Missing, Restore};
+use quorate_store::{self as store, AnyLog, ERA_TERMS, Missing, Restore};
 
 use crate::copy::{Directory, Reached, journal};
 
-/// Terms in an era. Several takeovers a second would not use them up in ten years.
-const ERA_TERMS: u64 = 1_000_000_000;
 /// Rows in one read.
 const PAGE: u32 = 128;
 

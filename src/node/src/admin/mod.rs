@@ -16,6 +16,7 @@ mod nodes;
 mod protocol;
 mod server;
 mod settings;
+mod tolerance;
 mod upgrade;
 
 #[cfg(test)]

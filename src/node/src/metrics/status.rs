@@ -167,20 +167,17 @@ impl Collected {
     /// Only the built-in store has these.
     fn members(&self, to: &mut DescriptorEncoder) -> fmt::Result {
         let members = &self.0.store_members;
-        if members.is_empty() {
+        let Some(tolerance) = self.0.tolerance() else {
             return Ok(());
-        }
+        };
+        let help = "How many hosts may fail now, whichever they are; negative while the guest is paused";
+        gauge(to, "spare_hosts", help, None, tolerance.spare_hosts as f64)?;
         let each =
             |value: fn(&MemberStatus) -> f64| members.iter().map(move |it| ([("of", it.member.as_str())], value(it)));
         let help = "How many more members of the store may fail before the guest pauses";
         gauge(to, "store_spare_members", help, None, spare(members) as f64)?;
         let up = each(|it| (it.state.is_up() && it.fault.is_none()).into());
-        labelled(
-            to,
-            "store_member_up",
-            "Whether a member votes, and its archive works",
-            up,
-        )?;
+        labelled(to, "store_member_up", "Whether a member votes, and has no fault", up)?;
         let leads = each(|it| (it.state == MemberState::Leader).into());
         labelled(to, "store_member_leader", "Whether a member leads", leads)?;
         let bytes = each(|it| it.database_bytes as f64);

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_guest::config::Config;
-use quorate_guest::config::{Cluster, Store};
+use quorate_guest::config::{Cluster, ConfigError, Store};
+use quorate_protocol::log::Index;
 use quorate_store::AnyLog;
 use quorate_store::etcd::membership::Membership;
 use quorate_store::etcd::status::MemberStatus;
@@ -12,6 +13,8 @@ use quorate_store::etcd::url::Member;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tracing::info;
+
+use super::NodeError;
 
 /// How often the members are asked.
 const ASK_EVERY: Duration = Duration::from_secs(2);
@@ -26,9 +29,11 @@ pub(super) struct Members {
 }
 
 impl Members {
-    /// For the node of `config`, whose member has the same name.
-    pub(super) fn start(log: &Arc<AnyLog>, config: &Config) -> Members {
-        let (name, wanted) = (config.node.clone(), membership(&config.cluster));
+    /// For the node of `config`, whose member has the same name. The log has put settings into force at entry `revised_at`; the host's own
+    /// may be from entries that were given up, and then they are not announced.
+    pub(super) fn start(log: &Arc<AnyLog>, config: &Config, revised_at: Option<Index>) -> Members {
+        let wanted = membership(&config.cluster).filter(|wanted| Some(Index(wanted.entry)) == revised_at);
+        let name = config.node.clone();
         let ((tell, seen), leaves, mut tasks) = (watch::channel(Vec::new()), Arc::new(Notify::new()), JoinSet::new());
         let (log, told) = (Arc::clone(log), Arc::clone(&leaves));
         tasks.spawn(async move {
@@ -71,6 +76,20 @@ impl Members {
     /// This host is drained, so another one should lead the store.
     pub(super) fn leave(&self) {
         self.leaves.notify_one();
+    }
+}
+
+/// Refuses if another host runs this node now. A start here would count as a restart of that one, and the others would shut it out.
+pub(super) async fn check_place(log: &AnyLog, config: &Config) -> Result<(), NodeError> {
+    match log {
+        AnyLog::Etcd(store) if store.has_moved(&config.node).await? => Err(NodeError::Config(ConfigError::Misfit {
+            what: format!(
+                "this host was removed: node {} runs at another address now",
+                config.node
+            ),
+            fix: "clear this host, as docs/nodes.md says",
+        })),
+        _ => Ok(()),
     }
 }
 

@@ -455,6 +455,7 @@ async fn patiently<T>(attempt: impl AsyncFn() -> Result<T, NodeError>) -> Result
 /// Reach the database, and count this start.
 async fn begin(makings: &Makings) -> Result<Begun, NodeError> {
     let (config, (log, genesis, keys)) = (&makings.config, makings.reach().await?);
+    super::members::check_place(&log, config).await?;
     check_order(config, &log).await?;
     wait_for_one_build(config, &log).await?;
     // A database that was restored may have counted fewer starts.
@@ -514,7 +515,7 @@ async fn open(
         incarnation,
         started_after: start.end.index,
         moving: super::moving::Moving::new(config, genesis),
-        members: super::members::Members::start(&log, config),
+        members: super::members::Members::start(&log, config, replica.cluster_state().revision().map(|it| it.entry)),
         log,
         sessions: 1,
         answers: Default::default(),

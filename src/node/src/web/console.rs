@@ -123,6 +123,7 @@ fn overview(status: &Status, rights: Rights) -> serde_json::Value {
         "append_p50_us": status.append_p50_us,
         "store_available": status.store_available,
         "store_members": status.store_members,
+        "tolerance": status.tolerance(),
         "checkpoint": checkpoint,
         "backup": status.backup.filter(|_| rights.ages),
         "nodes": status.nodes,

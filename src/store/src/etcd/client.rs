@@ -3,19 +3,21 @@
 //! A request that went to a silent leader gets no answer, also through a follower. So while one is late, the client asks all members who
 //! leads, and sends the request again as soon as that changes. Repeating it blindly would multiply the load of a store that is only busy.
 //!
-//! `quorate db recover` may begin a new etcd cluster. Each one has a higher **generation**, and a client never goes back to a lower one.
+//! `quorate db recover` may begin a new etcd cluster. A client takes the one of the highest [`Rank`], and never goes back to a lower one.
+//! Until that command has opened it, only the command and the member that began it use it.
 
 use std::net::UdpSocket;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use quorate_membership::Rank;
 use quorate_protocol::log::LogError;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::channel::{CallError, Channel};
-use super::keys::{self, GENERATION};
-use super::proto::{EtcdStatus, Fields, Listed, Message, Origin, Outcome, Txn, after_prefix};
+use super::proto::{EtcdStatus, Fields, Message, Origin, Outcome, Txn, after_prefix};
+use super::quorum::{identified, identity};
 use super::tls::Identity;
 use super::url::Url;
 
@@ -28,13 +30,17 @@ const PAUSE: Duration = Duration::from_millis(20);
 const PROBE_WITHIN: Duration = Duration::from_secs(2);
 /// A request is repeated after this time although the leader is the same: a follower may have lost it. The time doubles.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
+/// A member is asked for the rank of its store no more often.
+const RANK_EVERY: Duration = Duration::from_secs(1);
+/// Added to a URL before a member's name, it makes the client act for that member.
+pub(super) const AS_MEMBER: &str = "&as_member=";
 /// A watch may miss changes while its member is cut off, so it ends after this time.
 const WATCH_MAX: Duration = Duration::from_secs(5);
 
 /// The member that gets the requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Target {
-    generation: u64,
+    rank: Rank,
     term: u64,
     standing: Standing,
     cluster: u64,
@@ -53,8 +59,8 @@ struct Probe {
     next: Instant,
     /// Why the member cannot be the target.
     fault: String,
-    /// Its cluster, and the generation of that.
-    known: Option<(u64, u64)>,
+    /// Its cluster, the rank of that, and when it has said so.
+    known: Option<(u64, Rank, Instant)>,
 }
 
 /// The connections of one handle to all members. Clones share them.
@@ -64,6 +70,7 @@ pub(crate) struct Client(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     url: Url,
+    own: Option<usize>,
     etcd: Vec<Channel>,
     services: Vec<Channel>,
     /// The members' positions, this host's first.
@@ -96,13 +103,24 @@ impl Client {
             probes: members.iter().map(|_| Mutex::new(probe())).collect(),
             target: watch::Sender::new(None),
             nearest,
+            own,
             url,
         })))
     }
 
     pub(crate) fn of(url: &str) -> Result<Client, LogError> {
-        let parsed = Url::parse(url).map_err(|what| LogError::Url(format!("not a URL of the built-in store: {what}")));
-        Client::new(parsed?, None)
+        let (url, own) = url.rsplit_once(AS_MEMBER).unwrap_or((url, ""));
+        let url = Url::parse(url).map_err(|what| LogError::Url(format!("not a URL of the built-in store: {what}")))?;
+        match url.position(own) {
+            Some(at) => Client::new(
+                Url {
+                    members: vec![url.members[at].clone()],
+                    ..url
+                },
+                Some(0),
+            ),
+            None => Client::new(url, None),
+        }
     }
 
     pub(crate) fn url(&self) -> &Url {
@@ -142,12 +160,9 @@ impl Client {
         Outcome::of(&self.call(TXN, txn.message(), time_limit).await?).map_err(unavailable)
     }
 
-    /// etcd's members, as a quorum knows them; and the generation.
-    pub(crate) async fn listed(&self, time_limit: Duration) -> Result<(Vec<Listed>, u64), LogError> {
-        let generation = keys::number(self.txn(&Txn::default().get(GENERATION), time_limit).await?.one());
-        let (method, request) = ("etcdserverpb.Cluster/MemberList", Message::default());
-        let answer = self.call(method, &request, time_limit).await?;
-        Ok((Listed::all(&answer, 2).map_err(unavailable)?, generation))
+    /// The member that has answered last, if any has.
+    pub(crate) fn target(&self) -> Option<usize> {
+        self.0.target.borrow().map(|target| target.member)
     }
 
     /// Sends a request that may be repeated, until it has an answer.
@@ -239,21 +254,24 @@ impl Client {
             return Err(CallError::passing("it runs, but without a majority"));
         }
         let (cluster, known) = (status.origin.cluster, self.probe(member).known);
-        let generation = match known.filter(|known| known.0 == cluster) {
-            Some((_, generation)) => generation,
-            None => keys::number(self.txn_at(member, &Txn::local(true).get(GENERATION)).await?.one()),
+        let rank = match known.filter(|known| known.0 == cluster && known.2.elapsed() < RANK_EVERY) {
+            Some((_, rank, _)) => rank,
+            None => {
+                let view = identified(&mut self.txn_at(member, &identity(true)).await?)?;
+                if view.generation == 0 || view.is_provisional && self.0.own != Some(member) {
+                    return Err(CallError::passing("it is being set up"));
+                }
+                self.probe(member).known = Some((cluster, view.rank(), Instant::now()));
+                view.rank()
+            }
         };
-        if generation == 0 {
-            return Err(CallError::passing("it is being set up"));
-        }
-        self.probe(member).known = Some((cluster, generation));
         let standing = if status.leads() {
             Standing::Leader
         } else {
             Standing::Follower
         };
         Ok(Target {
-            generation,
+            rank,
             term: status.origin.term,
             standing,
             cluster,
@@ -264,7 +282,7 @@ impl Client {
     /// Takes note of what `member` has said. Requests are sent again only if the member or the term changes.
     fn consider(&self, member: usize, found: Option<Target>) {
         self.0.target.send_if_modified(|target| {
-            let rank = |it: Target| (it.generation, it.term, it.standing);
+            let rank = |it: Target| (it.rank, it.term, it.standing);
             let place = |it: Target| (it.cluster, it.term, it.member);
             let before = *target;
             match (found, target.as_mut()) {
@@ -278,7 +296,7 @@ impl Client {
 
     /// Begins to watch the keys with `prefix`. The result is ready when one of them may have changed since.
     pub(crate) async fn watch(&self, prefix: &str) -> impl Future<Output = ()> + use<> {
-        let member = self.0.target.borrow().map_or(self.0.nearest[0], |target| target.member);
+        let member = self.target().unwrap_or(self.0.nearest[0]);
         let range = Message::default().bytes(1, prefix).bytes(2, after_prefix(prefix));
         let create = Message::default().bytes(1, range).framed();
         let created = timeout(PROBE_WITHIN, async {

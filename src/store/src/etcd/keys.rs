@@ -2,6 +2,8 @@
 //!
 //! ```text
 //!   generation                  of this etcd cluster; written last when it is set up      8 bytes, big-endian
+//!   provisional                 exists until `quorate db recover` has opened the store
+//!   epoch, membership           `Epoch` and `Roster` of `quorate_membership`, with checksums; the epoch's covers the generation
 //!   full                        exists while appends must wait for the archives
 //!   archive/MEMBER              this member has an archive
 //!   machine/NAME                [`Marker`]
@@ -21,6 +23,9 @@ use super::proto::Pair;
 /// The version of this layout, and of the messages between members.
 pub(crate) const FORMAT: u32 = 1;
 pub(crate) const GENERATION: &str = "generation";
+pub(crate) const PROVISIONAL: &str = "provisional";
+pub(crate) const EPOCH: &str = "epoch";
+pub(crate) const ROSTER: &str = "membership";
 pub(crate) const FULL: &str = "full";
 pub(crate) const ARCHIVES: &str = "archive/";
 pub(crate) const MACHINES: &str = "machine/";
@@ -128,6 +133,26 @@ pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
 pub(crate) fn decode<T: DeserializeOwned>(pair: &Pair) -> Result<T, LogError> {
     let unreadable = |error| LogError::Refused(format!("etcd's key {} cannot be read: {error}", pair.key));
     postcard::from_bytes(&pair.value).map_err(unreadable)
+}
+
+/// `value`, and 8 bytes of a hash of it and of `context`. Members act on such a value before they have compared their data.
+pub(crate) fn encode_checked(value: &impl Serialize, context: u64) -> Vec<u8> {
+    let bytes = encode(value);
+    [&bytes[..], &checksum(&bytes, context)].concat()
+}
+
+/// What [`encode_checked`] has written, or release 0.2.0 without the hash. `None`: it is damaged.
+pub(crate) fn decode_checked<T: DeserializeOwned>(pair: &Pair, context: u64) -> Option<T> {
+    let (value, hash) = postcard::take_from_bytes(&pair.value).ok()?;
+    (hash.is_empty() || hash == checksum(&pair.value[..pair.value.len() - hash.len()], context)).then_some(value)
+}
+
+pub(crate) fn checksum(bytes: &[u8], context: u64) -> [u8; 8] {
+    let hash = blake3::Hasher::new()
+        .update(&context.to_le_bytes())
+        .update(bytes)
+        .finalize();
+    *hash.as_bytes().first_chunk().expect("a hash has 32 bytes")
 }
 
 /// The value of a key that holds 8 bytes; 0 if there is none.

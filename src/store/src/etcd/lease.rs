@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::Etcd;
-use super::keys::decode;
-use super::proto::Pair;
+use super::keys::{PROVISIONAL, decode};
+use super::proto::{Pair, Txn};
 use crate::heartbeats::{Heartbeat, Heartbeats, Seen};
 
 /// Term, renewal, holder and incarnation.
@@ -70,10 +70,12 @@ impl Ages {
 impl Etcd {
     /// Replaces the lease if `change` returns another one. Returns the lease as it is then.
     pub(super) async fn change_lease(&self, change: impl Fn(Lease) -> Option<Lease>) -> Result<Lease, LogError> {
-        let update = |value: &mut Stored, txn| match change(lease(*value)) {
+        let update = |value: &mut Stored, txn: Txn| match change(lease(*value)) {
             Some(new) => {
+                // In one transaction: no node may follow a store that its member could still give up as unfinished.
+                let opens = lease(*value).incarnation == Lease::RECOVERING && new.incarnation != Lease::RECOVERING;
                 *value = stored(new);
-                (new, Some(txn))
+                (new, Some(if opens { txn.delete(PROVISIONAL, "") } else { txn }))
             }
             None => (lease(*value), None),
         };

@@ -2,18 +2,18 @@
 
 use std::net::SocketAddr;
 
-use quorate_protocol::log::LogError;
+use quorate_membership::Roster;
+use quorate_membership::quorum::next_to_leave;
+use quorate_protocol::log::{Log, LogError};
 use serde::{Deserialize, Serialize};
 use tracing::info;
 
 use super::Etcd;
-use super::client::Client;
-use super::keys::{ARCHIVES, decode, encode};
-use super::proto::{Message, Txn};
-use super::url::{Member, Url};
-
-/// Has a [`Membership`]: a witness has no log to learn it from.
-const KEY: &str = "membership";
+use super::client::unavailable;
+use super::keys::{ARCHIVES, ROSTER, decode, decode_checked, encode_checked};
+use super::proto::Txn;
+use super::quorum::At;
+use super::status::reports;
 
 /// The members according to the cluster's settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,68 +26,94 @@ pub struct Membership {
     pub removed: Vec<(String, SocketAddr)>,
 }
 
-impl Membership {
-    /// The newest one that the nodes have announced.
-    pub(crate) async fn read(client: &Client, time_limit: std::time::Duration) -> Result<Membership, LogError> {
-        let pair = client.txn(&Txn::default().get(KEY), time_limit).await?.one();
-        Ok(pair.as_ref().map(decode).transpose()?.unwrap_or_default())
-    }
-
-    /// `url` with these members. Those of which the settings say nothing stay.
-    pub(crate) fn of(&self, url: &Url) -> Url {
-        let mut url = url.clone();
-        let mut named = self
-            .members
-            .iter()
-            .chain(&self.removed)
-            .map(|(name, _)| name)
-            .collect::<Vec<_>>();
-        named.sort_unstable();
-        url.members.retain(|member| named.binary_search(&&member.name).is_err());
-        url.members.extend(self.members.iter().map(member));
-        url
-    }
-}
-
-fn member((name, address): &(String, SocketAddr)) -> Member {
-    let (name, address) = (name.clone(), *address);
-    Member { name, address }
-}
-
 impl Etcd {
     /// Announces `wanted`, unless there is a newer one, and takes the members of removed nodes out of etcd's quorum.
     ///
     /// # Errors
     /// The store is away, or it would lose its quorum. Try again later.
     pub async fn follow(&self, wanted: &Membership) -> Result<(), LogError> {
-        let pair = self.run(&Txn::default().get(KEY)).await?.one();
-        let known: Membership = pair.as_ref().map(decode).transpose()?.unwrap_or_default();
-        if known.entry > wanted.entry {
+        let wanted = Roster {
+            entry: wanted.entry,
+            members: wanted.members.clone(),
+            removed: wanted.removed.clone(),
+        };
+        self.announce(|known| (known.entry < wanted.entry).then_some(wanted))
+            .await?;
+        let at = self.leader();
+        loop {
+            let view = at.view(false).await.map_err(unavailable)?;
+            let is_unwanted = |address| view.roster.as_ref().is_some_and(|roster| roster.evicts(address));
+            if !view.members.iter().any(|member| is_unwanted(member.address)) {
+                return Ok(());
+            }
+            let Some(next) = next_to_leave(&view, &reports(&self.client, &self.machine).await, is_unwanted) else {
+                return Err(LogError::Unavailable(
+                    "the quorum needs the member of a removed node".to_owned(),
+                ));
+            };
+            at.remove(next.id).await.map_err(unavailable)?;
+            info!(member = %next.address, "the member of a removed node has left the store");
+        }
+    }
+
+    /// Announces that the member called `name` has this `address` now, while the nodes cannot agree on new settings.
+    ///
+    /// # Errors
+    /// The store is away, or somebody else was faster.
+    #[doc(hidden)]
+    pub async fn readdress(&self, name: &str, address: SocketAddr) -> Result<(), LogError> {
+        let (entry, members) = (self.head().await?.index.0, self.client.url().hosts());
+        let readdressed = |known: &Roster| {
+            let mut roster = Roster {
+                members,
+                ..Roster::default()
+            };
+            roster.follow(known);
+            roster.readdress(name, address, entry);
+            Some(roster)
+        };
+        self.announce(readdressed).await
+    }
+
+    /// Whether [`Etcd::readdress`] has given the place of the member called `name`, as this handle's URL has it, to another host.
+    ///
+    /// # Errors
+    /// The store is away.
+    #[doc(hidden)]
+    pub async fn has_moved(&self, name: &str) -> Result<bool, LogError> {
+        let pair = self.run(&Txn::default().get(ROSTER)).await?.one();
+        let roster: Roster = pair.and_then(|pair| decode_checked(&pair, 0)).unwrap_or_default();
+        Ok(self
+            .client
+            .url()
+            .hosts()
+            .iter()
+            .any(|host| host.0 == name && roster.has_moved(host)))
+    }
+
+    /// The etcd that has answered last.
+    fn leader(&self) -> At<'_> {
+        At(&self.client, self.client.target().unwrap_or_default())
+    }
+
+    async fn announce(&self, change: impl FnOnce(&Roster) -> Option<Roster>) -> Result<(), LogError> {
+        let pair = self.run(&Txn::default().get(ROSTER)).await?.one();
+        let known: Roster = pair.as_ref().map(decode).transpose()?.unwrap_or_default();
+        let Some(mut wanted) = change(&known) else {
             return Ok(());
+        };
+        wanted.succeed(&self.leader().view(false).await.map_err(unavailable)?);
+        let mut txn = Txn::default().if_revision(ROSTER, pair.map_or(0, |pair| pair.revision));
+        let has_left = |name: &&String| wanted.members.iter().all(|(other, _)| other != *name);
+        let left: std::collections::BTreeSet<_> = wanted.removed.iter().map(|it| &it.0).filter(has_left).collect();
+        for name in left {
+            txn = txn.delete(&format!("{ARCHIVES}{name}"), "");
         }
-        if known.entry < wanted.entry {
-            let mut txn = Txn::default().if_revision(KEY, pair.map_or(0, |pair| pair.revision));
-            let has_left = |name: &&String| wanted.members.iter().all(|(other, _)| other != *name);
-            let left: std::collections::BTreeSet<_> = wanted.removed.iter().map(|it| &it.0).filter(has_left).collect();
-            for name in left {
-                txn = txn.delete(&format!("{ARCHIVES}{name}"), "");
-            }
-            self.run(&txn.put(KEY, encode(wanted))).await?;
+        match self.run(&txn.put(ROSTER, encode_checked(&wanted, 0))).await?.succeeded {
+            true => Ok(()),
+            false => Err(LogError::Unavailable(
+                "another host has just announced the members".to_owned(),
+            )),
         }
-        let (listed, _) = self.client.listed(self.time_limit).await?;
-        let has = |all: &[(String, SocketAddr)], url: &str| all.iter().any(|it| member(it).raft_url() == url);
-        for former in listed {
-            if has(&wanted.removed, &former.raft_url) && !has(&wanted.members, &former.raft_url) {
-                let request = Message::default().number(1, former.id);
-                self.client
-                    .call("etcdserverpb.Cluster/MemberRemove", &request, self.time_limit)
-                    .await?;
-                info!(
-                    member = former.raft_url,
-                    "the member of a removed node has left the store"
-                );
-            }
-        }
-        Ok(())
     }
 }

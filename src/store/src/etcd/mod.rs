@@ -17,8 +17,11 @@ pub(crate) mod lease;
 pub(crate) mod log;
 pub mod membership;
 pub(crate) mod proto;
+pub(crate) mod quorum;
 pub(crate) mod reading;
 pub(crate) mod service;
+#[doc(hidden)]
+pub mod standing;
 pub mod status;
 pub(crate) mod tls;
 pub mod url;

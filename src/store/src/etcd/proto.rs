@@ -115,6 +115,7 @@ pub(crate) struct EtcdStatus {
     /// 0: it knows none.
     pub leader: u64,
     pub is_learner: bool,
+    pub has_alarm: bool,
 }
 
 impl EtcdStatus {
@@ -127,30 +128,14 @@ impl EtcdStatus {
             used_bytes: answer.number(9),
             leader: answer.number(4),
             is_learner: answer.number(10) != 0,
+            has_alarm: answer
+                .all(8)
+                .any(|error| String::from_utf8_lossy(error).contains("alarm:")),
         })
     }
 
     pub(crate) fn leads(&self) -> bool {
         self.leader == self.origin.member
-    }
-}
-
-/// A member as etcd lists it.
-#[derive(Debug, Clone)]
-pub(crate) struct Listed {
-    pub id: u64,
-    pub raft_url: String,
-    pub is_learner: bool,
-}
-
-impl Listed {
-    pub(crate) fn all(answer: &Fields, field: u32) -> Result<Vec<Listed>, CallError> {
-        let listed = |member: &Fields| Listed {
-            id: member.number(1),
-            raft_url: member.text(3),
-            is_learner: member.number(5) != 0,
-        };
-        Ok(answer.messages(field)?.iter().map(listed).collect())
     }
 }
 

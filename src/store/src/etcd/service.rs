@@ -16,6 +16,7 @@ use crate::{ChangeKey, Content, Frame, Header, Place, ReadableState, Serial};
 
 /// Has the version of the messages.
 pub(crate) const METHOD: &str = "quorate.Member1/Ask";
+pub(crate) const OTHER_VERSION: &str = "it runs another version of quorate";
 /// How long an archive may take to say what it holds.
 const HOLDING_WITHIN: Duration = Duration::from_millis(1500);
 /// Between two rounds of questions to all archives.
@@ -36,6 +37,8 @@ pub(crate) enum Request {
         marker: Marker,
         ask: Box<Ask>,
     },
+    /// Returns a `Reported`. Release 0.2.0 refuses it with [`OTHER_VERSION`].
+    Report { machine: String },
 }
 
 /// Unless said otherwise, each returns what the method of [`Store`](crate::Store) with its name does.

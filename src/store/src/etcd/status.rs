@@ -3,17 +3,19 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use quorate_membership::tolerance::tolerance;
+use quorate_membership::version::Version;
+use quorate_membership::{Rank, Report};
 use quorate_protocol::log::LogError;
 use serde::{Deserialize, Serialize};
 
 use super::Etcd;
 use super::client::Client;
-use super::service::{Refusal, Request, request};
+use super::service::{OTHER_VERSION, Refusal, Request, request};
+use super::standing::{BEHIND_ENTRIES, finding, standings, voters};
 use crate::{Finding, Verdict};
 
 const ANSWER_WITHIN: Duration = Duration::from_millis(1500);
-/// An archive that lacks more entries than this is catching up.
-const BEHIND_ENTRIES: u64 = 10_000;
 
 /// A member's part in etcd's quorum.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,7 +91,59 @@ pub struct MemberStatus {
     pub fault: Option<String>,
 }
 
-pub(crate) async fn ask_all(client: &Client, machine: &str) -> Vec<MemberStatus> {
+/// What a member tells the others.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Reported {
+    pub status: MemberStatus,
+    pub rank: Rank,
+    pub is_recovering: bool,
+}
+
+/// Of the members that answer.
+pub(crate) async fn reports(client: &Client, machine: &str) -> Vec<Report> {
+    let ask = async |member| {
+        let machine = machine.to_owned();
+        let asked = Request::Report {
+            machine: machine.clone(),
+        };
+        let reported = match request(client, member, &asked, ANSWER_WITHIN).await {
+            Err(Refusal::Failed(why)) if why == OTHER_VERSION => {
+                let status: MemberStatus = request(client, member, &Request::Status { machine }, ANSWER_WITHIN)
+                    .await
+                    .ok()?;
+                Reported {
+                    rank: Rank::new(status.generation, 0),
+                    status,
+                    is_recovering: false,
+                }
+            }
+            reported => reported.ok()?,
+        };
+        Some(Report {
+            address: client.url().members[member].address,
+            rank: reported.rank,
+            is_up: reported.status.state.is_up(),
+            version: Version::parse(&reported.status.version),
+            is_recovering: reported.is_recovering,
+        })
+    };
+    join_all((0..client.url().members.len()).map(ask))
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// What the members of the store at `url` tell each other.
+///
+/// # Errors
+/// The URL or the key is of no use.
+#[doc(hidden)]
+pub async fn survey(url: &str, machine: &str) -> Result<Vec<Report>, LogError> {
+    Ok(reports(&Client::of(url)?, machine).await)
+}
+
+async fn ask_all(client: &Client, machine: &str) -> Vec<MemberStatus> {
     let machine = machine.to_owned();
     let asked = Request::Status { machine };
     let ask = async |member| {
@@ -125,12 +179,6 @@ impl Etcd {
     }
 }
 
-/// As the member knows them that is most up to date.
-fn voters(members: &[MemberStatus]) -> &[String] {
-    let rank = |it: &&MemberStatus| (it.generation, it.state == MemberState::Leader, it.voters.len());
-    members.iter().max_by_key(rank).map_or(&[], |best| &best.voters)
-}
-
 /// How many more members may fail before the guest pauses; negative if the store has no quorum.
 #[must_use]
 pub fn spare(members: &[MemberStatus]) -> i64 {
@@ -143,31 +191,12 @@ pub fn spare(members: &[MemberStatus]) -> i64 {
 /// What the store withstands now, in a sentence.
 #[must_use]
 pub fn protection(members: &[MemberStatus]) -> String {
-    match (spare(members), voters(members)) {
-        (..0, _) => "the store has no quorum, so the guest is paused".to_owned(),
-        (_, [only]) => format!("the machine is on {only} alone: if that host is lost, the machine is lost"),
-        (_, [one, other]) => format!("every entry is on {one} and {other}, but the guest pauses if either host fails"),
-        (0, _) => "the guest pauses if one more host fails".to_owned(),
-        (1, _) => "any one host may fail".to_owned(),
-        (spare, _) => format!("any {spare} hosts may fail"),
-    }
+    tolerance(&standings(members)).summary
 }
 
 /// The lines of `quorate check` about the store of `machine`.
 #[must_use]
 pub fn findings(members: &[MemberStatus], machine: &str) -> Vec<Finding> {
-    let (verdict, remedy) = match spare(members) {
-        ..0 => (
-            Verdict::Wrong,
-            "start the other hosts; if they are lost for good, run `quorate db recover`",
-        ),
-        0 if members.len() < 3 => (
-            Verdict::Look,
-            "only a store of three hosts withstands a failure; one may be a witness",
-        ),
-        0 => (Verdict::Look, "join or start the other hosts"),
-        _ => (Verdict::Good, ""),
-    };
     let newest = members.iter().map(|member| member.archived).max().unwrap_or_default();
     let of_member = |it: &MemberStatus| {
         let (name, state, unit) = (&it.member, it.state, format!("quorate-store@{machine}"));
@@ -220,7 +249,7 @@ pub fn findings(members: &[MemberStatus], machine: &str) -> Vec<Finding> {
         };
         Finding::new(&format!("store member {name}"), found, verdict, &remedy)
     };
-    let whole = Finding::new("store", protection(members), verdict, remedy);
+    let whole = finding(&tolerance(&standings(members)), members);
     std::iter::once(whole).chain(members.iter().map(of_member)).collect()
 }
 
@@ -239,12 +268,13 @@ mod tests {
             ([Follower, Unreachable, Unreachable], 3, "one more host", Verdict::Look),
             ([NoQuorum, Unreachable, Unreachable], 3, "no quorum", Verdict::Wrong),
         ] {
-            let member = |state| MemberStatus {
-                state,
+            let member = |at: usize| MemberStatus {
+                member: ["a", "b", "c"][at].to_owned(),
+                state: states[at],
                 voters: ["a", "b", "c"].map(String::from)[..voters].to_vec(),
                 ..MemberStatus::default()
             };
-            let whole = findings(&states.map(member), "door").remove(0);
+            let whole = findings(&[0, 1, 2].map(member), "door").remove(0);
             assert!(whole.found.contains(said) && whole.verdict == verdict, "{whole:?}");
         }
     }

@@ -38,11 +38,6 @@ impl Member {
         SocketAddr::new(self.address.ip(), self.address.port() + 2 * PORT_STEP)
     }
 
-    /// By this, etcd's list of members names it.
-    pub(crate) fn raft_url(&self) -> String {
-        format!("https://{}", self.raft())
-    }
-
     fn parse(text: &str) -> Result<Member, String> {
         let form = || format!("{text:?} is not a member: write NAME=ADDRESS or NAME=ADDRESS:PORT");
         let (name, address) = text.split_once('=').ok_or_else(form)?;
@@ -73,6 +68,20 @@ pub struct Url {
 }
 
 impl Url {
+    /// The members' names and addresses.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn hosts(&self) -> Vec<(String, SocketAddr)> {
+        self.members.iter().map(|it| (it.name.clone(), it.address)).collect()
+    }
+
+    /// As text, for a client that uses only the etcd of the member called `name`, and its store even if that is provisional.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn as_member(&self, name: &str) -> String {
+        format!("{self}{}{name}", super::client::AS_MEMBER)
+    }
+
     /// No file is read, and nothing is connected to.
     ///
     /// # Errors
@@ -135,7 +144,10 @@ mod tests {
     fn a_url_is_read_as_it_was_written() {
         let url = Url::parse("etcd://a=192.0.2.1,b=[2001:db8::2]:7201?election_ms=300&key_file=/a%20b/k").unwrap();
         assert_eq!(url.members[0].service(), "192.0.2.1:7400".parse().unwrap());
-        assert_eq!(url.members[1].raft_url(), "https://[2001:db8::2]:7301");
+        assert_eq!(
+            super::super::quorum::raft_url(url.members[1].address),
+            "https://[2001:db8::2]:7301"
+        );
         assert_eq!((url.key_file.to_str(), url.election_ms), (Some("/a b/k"), Some(300)));
         assert_eq!(Url::parse(&url.to_string()), Ok(url));
     }

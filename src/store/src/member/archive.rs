@@ -5,28 +5,33 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use quorate_protocol::log::{Index, LogError};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::warn;
 
 use super::shelf::Shelf;
-use super::{LOOK_EVERY, follow};
-use crate::etcd::client::Client;
-use crate::etcd::keys::{ARCHIVES, MACHINES, Marker};
+use super::{Board, LOOK_EVERY, follow};
+use crate::etcd::client::{Client, unavailable};
+use crate::etcd::keys::{ARCHIVES, GENERATION, MACHINES, Marker, encode, number};
 use crate::etcd::proto::Txn;
+use crate::etcd::quorum::At;
 use crate::etcd::service::Refusal;
+use crate::etcd::standing::ARCHIVE_FAILS;
 use crate::etcd::status::MemberStatus;
 use crate::etcd::{Etcd, machines};
 use crate::{Missing, Restore, Sqlite};
 
 /// How long a call to etcd, to another archive or to the file is tried.
 const TIMEOUT: Duration = Duration::from_secs(20);
+const APPLIED_WITHIN: Duration = Duration::from_millis(100);
 
 pub(super) struct Archive {
     client: Client,
     me: usize,
     path: PathBuf,
+    board: Board,
     shelves: Mutex<BTreeMap<String, Arc<Shelf>>>,
     /// The tasks that fill each shelf. Whoever replaces a shelf holds this lock.
     followers: tokio::sync::Mutex<BTreeMap<String, JoinSet<()>>>,
@@ -39,11 +44,12 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Archive {
-    pub(super) fn new(client: Client, me: usize, path: PathBuf) -> Arc<Archive> {
+    pub(super) fn new(client: Client, me: usize, path: PathBuf, board: Board) -> Arc<Archive> {
         Arc::new(Archive {
             client,
             me,
             path,
+            board,
             shelves: Mutex::default(),
             followers: tokio::sync::Mutex::default(),
             fault: Mutex::default(),
@@ -62,11 +68,14 @@ impl Archive {
         loop {
             let changed = self.client.watch(MACHINES).await;
             let key = format!("{ARCHIVES}{}", self.client.name(self.me));
-            let listed = Txn::default().if_revision(&key, 0).put(&key, []);
-            let (Ok(_), Ok(names)) = (
-                self.client.txn(&listed, TIMEOUT).await,
-                machines(&self.client, TIMEOUT).await,
-            ) else {
+            let listed = async {
+                let own = Txn::default().if_equal(GENERATION, &self.own_generation().await?.to_be_bytes());
+                self.client
+                    .txn(&own.if_revision(&key, 0).put(&key, []), TIMEOUT)
+                    .await?;
+                machines(&self.client, TIMEOUT).await
+            };
+            let Ok(names) = listed.await else {
                 sleep(LOOK_EVERY).await;
                 continue; // the member reports a store without a quorum
             };
@@ -75,11 +84,49 @@ impl Archive {
             for name in &known {
                 failure = self.adopt(name).await.err().or(failure);
             }
-            if failure.is_none() {
-                known = BTreeSet::from_iter(names);
-            }
+            let has_failed = failure.is_some();
             self.note(failure);
-            changed.await;
+            if has_failed {
+                sleep(LOOK_EVERY).await;
+            } else {
+                known = BTreeSet::from_iter(names);
+                changed.await;
+            }
+        }
+    }
+
+    /// Fails unless the client has found the member's own store. The member sets the archive aside before it joins another one.
+    async fn own_generation(&self) -> Result<u64, LogError> {
+        let found = number(self.client.txn(&Txn::default().get(GENERATION), TIMEOUT).await?.one());
+        let other = || LogError::Unavailable("its member has not joined this store".to_owned());
+        (found == self.board.get().generation)
+            .then_some(found)
+            .ok_or_else(other)
+    }
+
+    /// Fails unless most voters have this `marker` of the machine in `store`. A leader with damaged data must not empty sound archives.
+    async fn confirm(&self, store: &Etcd, marker: Option<Marker>) -> Result<(), LogError> {
+        let leader = At(&self.client, self.client.target().unwrap_or(self.me));
+        let (view, own) = (
+            leader.view(false).await.map_err(unavailable)?,
+            self.own_generation().await?,
+        );
+        let (read, wanted) = (
+            Txn::local(true).get(GENERATION).get(&store.keys().marker),
+            marker.as_ref().map(encode),
+        );
+        let agrees = async |member: usize| {
+            view.at(self.client.url().members[member].address)
+                .filter(|it| !it.is_learner)?;
+            let mut found = At(&self.client, member).txn(&read).await.ok()?;
+            (number(found.one()) == own && found.one().map(|pair| pair.value.to_vec()) == wanted).then_some(())
+        };
+        let answers = join_all((0..self.client.url().members.len()).map(agrees)).await;
+        match 2 * answers.into_iter().flatten().count() > view.voters().len() {
+            true => Ok(()),
+            false => Err(LogError::Unavailable(
+                "most members do not confirm that the machine was replaced".to_owned(),
+            )),
         }
     }
 
@@ -119,6 +166,11 @@ impl Archive {
         let before = lock(&self.shelves).get(machine).cloned();
         if before.as_ref().is_some_and(|shelf| Some(shelf.marker) == marker) {
             return Ok(());
+        }
+        // The followers may not have applied the leader's last write yet.
+        if self.confirm(&store, marker).await.is_err() {
+            sleep(APPLIED_WITHIN).await;
+            self.confirm(&store, marker).await?;
         }
         lock(&self.shelves).remove(machine);
         followers.remove(machine).unwrap_or_default().shutdown().await;
@@ -162,7 +214,8 @@ impl Archive {
         status.fetching = fetching.map(|(_, has, of)| (has, of));
         if status.state.is_up() {
             let faults = holding.faults.into_iter().chain([lock(&self.fault).clone()]);
-            status.fault = faults.flatten().next().map(|why| format!("its archive fails: {why}"));
+            let fault = faults.flatten().next().map(|why| format!("{ARCHIVE_FAILS}: {why}"));
+            status.fault = fault.or(status.fault.take());
         }
     }
 }

@@ -2,15 +2,25 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use quorate_membership::{Discard, Order, Record, Stage};
+use serde::{Deserialize, Serialize};
+
 use super::{MemberError, Settings, io_error};
+use crate::etcd::keys::{checksum, encode};
 use crate::etcd::tls::Identity;
 use crate::etcd::url::Url;
 
 /// With less free space, etcd's failures say nothing about its data.
 const ROOM_BYTES_MIN: u64 = 256 << 20;
+/// The contents of the [`found_file`] of a recovery. Otherwise it is empty.
+const RECOVER: &str = "recover\n";
+const MEMBER: &str = "member";
+const RECORD: &str = "member.json";
+/// The log comes first: without it, the file is an older archive, and still a whole one.
+const ARCHIVE: [&str; 3] = ["archive.sqlite-wal", "archive.sqlite-shm", "archive.sqlite"];
 
 fn directory(state_dir: &Path, machine: &str) -> PathBuf {
     state_dir.join(format!("{machine}.store"))
@@ -22,10 +32,26 @@ pub fn archive_file(state_dir: &Path, machine: &str) -> PathBuf {
     directory(state_dir, machine).join("archive.sqlite")
 }
 
-/// While this file exists, the member begins a new etcd cluster from its archive. Then it removes the file.
+/// This file asks the member to begin the store, unless one of the members has done so before. Then it removes the file.
 #[must_use]
 pub fn found_file(state_dir: &Path, machine: &str) -> PathBuf {
     state_dir.join(format!("{machine}.found"))
+}
+
+/// Asks the member to begin a new store from its archive. The order holds while the caller has an exclusive lock of `state_dir`.
+///
+/// # Errors
+/// The file cannot be written.
+pub fn order_recovery(state_dir: &Path, machine: &str) -> io::Result<()> {
+    let file = found_file(state_dir, machine);
+    let new = file.with_added_extension("new");
+    absent(fs::remove_file(&new))?;
+    // Not through a link: the directory is the service's.
+    let mut to = File::options().write(true).create_new(true).mode(0o644).open(&new)?;
+    to.set_permissions(PermissionsExt::from_mode(0o644))?;
+    to.write_all(RECOVER.as_bytes())?;
+    to.sync_all()?;
+    fs::rename(new, file)
 }
 
 /// The directory of a member that has served another store than `present`, or any store if there is none now.
@@ -41,15 +67,36 @@ pub fn left_over(state_dir: &Path, machine: &str, present: Option<&Url>) -> Opti
 
 /// The fingerprint of the store, and the generation.
 fn read(directory: &Path) -> Option<(String, u64)> {
-    let text = fs::read_to_string(directory.join("member")).ok()?;
+    let text = fs::read_to_string(directory.join(MEMBER)).ok()?;
     let (fingerprint, generation) = text.trim().split_once(' ')?;
     Some((fingerprint.to_owned(), generation.parse().ok()?))
+}
+
+/// `member.json`. Release 0.2.0 knows only the file `member`, so the record counts only while that has one of these `generations`.
+#[derive(PartialEq, Serialize, Deserialize)]
+struct Kept {
+    generations: [u64; 2],
+    record: Record,
+    /// A damaged rank would make all other members give their store up.
+    checksum: String,
+}
+
+impl Kept {
+    fn new(generations: [u64; 2], record: Record) -> Kept {
+        let checksum = hex::encode(checksum(&encode(&(generations, record)), 0));
+        Kept {
+            generations,
+            record,
+            checksum,
+        }
+    }
 }
 
 pub(super) struct Directory {
     path: PathBuf,
     found: PathBuf,
     fingerprint: String,
+    record: Record,
     _lock: File,
 }
 
@@ -64,15 +111,25 @@ impl Directory {
             .try_lock()
             .map_err(|_| io::Error::other("another member runs there"));
         locked.map_err(io_error("lock", &path))?;
-        let directory = Directory {
+        let mut directory = Directory {
             found: found_file(&settings.state_dir, &settings.machine),
             path,
             fingerprint,
+            record: Record::default(),
             _lock: lock,
         };
         match read(&directory.path) {
-            None => directory.set_generation(0)?,
-            Some((fingerprint, _)) if fingerprint == directory.fingerprint => {}
+            None => directory.write(directory.kept().map_or(Record::default(), |kept| kept.record))?,
+            Some((fingerprint, generation)) if fingerprint == directory.fingerprint => {
+                let kept = directory.kept().filter(|kept| kept.generations.contains(&generation));
+                directory.record = kept.map_or(
+                    Record {
+                        generation,
+                        ..Record::default()
+                    },
+                    |kept| kept.record,
+                );
+            }
             Some(_) => {
                 let (path, key) = (directory.path.display(), settings.url.key_file.display());
                 return Err(MemberError::Settings(format!(
@@ -87,17 +144,33 @@ impl Directory {
         &self.path
     }
 
-    /// Of etcd's data; `None`: there is none that etcd can start from.
-    pub(super) fn generation(&self) -> Option<u64> {
-        let generation = read(&self.path).map(|(_, generation)| generation);
-        generation.filter(|generation| *generation > 0 && self.path.join("etcd/member/wal").is_dir())
+    pub(super) fn record(&self) -> Record {
+        self.record
     }
 
-    pub(super) fn set_generation(&self, generation: u64) -> Result<(), MemberError> {
-        let (new, file) = (self.path.join("member.new"), self.path.join("member"));
+    fn kept(&self) -> Option<Kept> {
+        let kept: Kept = serde_json::from_slice(&fs::read(self.path.join(RECORD)).ok()?).ok()?;
+        (kept == Kept::new(kept.generations, kept.record)).then_some(kept)
+    }
+
+    pub(super) fn write(&mut self, record: Record) -> Result<(), MemberError> {
+        let is_open = matches!(record.stage, Stage::Member | Stage::GivenUp);
+        let generations = [
+            read(&self.path).map_or(0, |it| it.1),
+            if is_open { record.generation } else { 0 },
+        ];
+        let json = serde_json::to_string(&Kept::new(generations, record)).expect("it has only numbers and words");
+        self.replace(RECORD, &json)?;
+        self.replace(MEMBER, &format!("{} {}", self.fingerprint, generations[1]))?;
+        self.record = record;
+        Ok(())
+    }
+
+    fn replace(&self, name: &str, line: &str) -> Result<(), MemberError> {
+        let (new, file) = (self.path.join("member.new"), self.path.join(name));
         let write = || {
             let mut to = File::create(&new)?;
-            writeln!(to, "{} {generation}", self.fingerprint)?;
+            writeln!(to, "{line}")?;
             to.sync_all()?;
             fs::rename(&new, &file)?;
             File::open(&self.path)?.sync_all()
@@ -105,32 +178,62 @@ impl Directory {
         write().map_err(io_error("write", &file))
     }
 
-    /// Makes room for new data of etcd. What it could start from replaces `etcd.old`.
-    pub(super) fn set_aside(&self) -> Result<(), MemberError> {
+    /// Whether etcd has data that it can start from.
+    pub(super) fn has_data(&self) -> bool {
+        self.path.join("etcd/member/wal").is_dir()
+    }
+
+    /// Makes room for new data of etcd. Returns the directory of what it has set aside for good.
+    pub(super) fn discard(&self, discard: Discard) -> Result<Option<PathBuf>, MemberError> {
         let (data, old) = (self.path.join("etcd"), self.path.join("etcd.old"));
-        if self.generation().is_some() {
+        let mut aside = match discard {
+            Discard::Etcd => vec!["etcd"],
+            Discard::History => [&ARCHIVE[..], &["etcd"]].concat(),
+            Discard::Broken | Discard::Unused => Vec::new(),
+        };
+        aside.retain(|name| self.path.join(name).exists());
+        let numbered = (1_u32..).map(|number| self.path.join(format!("aside/{number}")));
+        let to = numbered.take_while(|_| !aside.is_empty()).find(|path| !path.exists());
+        if let Some(to) = &to {
+            let moved = || {
+                fs::create_dir_all(to)?;
+                aside
+                    .iter()
+                    .try_for_each(|name| fs::rename(self.path.join(name), to.join(name)))?;
+                to.ancestors()
+                    .take(3)
+                    .try_for_each(|directory| File::open(directory)?.sync_all())
+            };
+            moved().map_err(io_error("move the former store's data to", to))?;
+        }
+        if discard == Discard::Broken {
             absent(fs::remove_dir_all(&old)).map_err(io_error("remove", &old))?;
             fs::rename(&data, &old).map_err(io_error("rename", &data))?;
-            self.set_generation(0)?;
         }
-        absent(fs::remove_dir_all(&data)).map_err(io_error("remove", &data))
+        absent(fs::remove_dir_all(&data)).map_err(io_error("remove", &data))?;
+        Ok(to)
     }
 
-    pub(super) fn is_to_found(&self) -> bool {
-        self.found.exists()
+    pub(super) fn order(&self) -> Option<Order> {
+        let bytes = self.found.metadata().ok()?.len();
+        Some(if bytes == 0 { Order::Begin } else { Order::Recover })
     }
 
-    /// The new cluster has all that it begins with.
-    pub(super) fn founded(&self, generation: u64) -> Result<(), MemberError> {
-        self.set_generation(generation)?;
-        let synced = || File::open(self.found.parent().unwrap_or(&self.path))?.sync_all();
+    /// Whether a command has the lock of `state_dir`.
+    pub(super) fn is_attended(&self) -> bool {
+        let is_locked = |file: File| matches!(file.try_lock_shared(), Err(fs::TryLockError::WouldBlock));
+        File::open(self.path.with_file_name(".")).is_ok_and(is_locked)
+    }
+
+    pub(super) fn drop_order(&self) -> Result<(), MemberError> {
+        let synced = || File::open(self.path.with_file_name("."))?.sync_all();
         let removed = absent(fs::remove_file(&self.found)).and_then(|()| synced());
         removed.map_err(io_error("remove", &self.found))
     }
 
     /// etcd and SQLite would go on with files that somebody has removed.
     pub(super) fn check(&self) -> Result<(), MemberError> {
-        let file = self.path.join("member");
+        let file = self.path.join(MEMBER);
         file.metadata().map(drop).map_err(io_error("find", &file))
     }
 

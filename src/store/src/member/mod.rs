@@ -3,23 +3,25 @@
 //! ```text
 //!   STATE_DIR/MACHINE.store/
 //!     member           the store's fingerprint, and the generation of the etcd cluster that `etcd/` belongs to
+//!     member.json      the member's `Record`
 //!     etcd/, tls/      etcd's data, and its certificate
 //!     archive.sqlite   the log and the checkpoints, with the tables and views of the SQLite store; not on a witness
+//!     etcd.old/        etcd's data before the last repair
+//!     aside/N/         etcd's data and the archive of a store that was given up
 //!   STATE_DIR/MACHINE.found   asks the member to begin a new etcd cluster; `quorate init` and `quorate db recover` create it
 //! ```
 //!
-//! Invariants:
-//! 1. Only that file begins a cluster. A member without data waits until a quorum of the others has added it.
-//! 2. A member that has lost its data joins under a new id, so no vote is cast twice.
-//! 3. It gives its etcd's data up only if the others have a quorum without it, or a later generation. Then the data stays in `etcd.old`.
+//! The [`Controller`] decides. This module `look`s for it, and takes its `steps`.
 
 mod archive;
 mod directory;
 mod follow;
-mod joining;
+mod look;
 mod process;
+mod seed;
 mod server;
 mod shelf;
+mod steps;
 mod upkeep;
 
 use std::io;
@@ -27,32 +29,32 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use quorate_membership::{Controller, Host, Reason, Roster, Step};
 use quorate_protocol::log::LogError;
-use tokio::time::{Instant, sleep};
-use tracing::{info, warn};
+use tokio::time::sleep;
+use tracing::{debug, info, warn};
 
 use crate::etcd::client::Client;
-use crate::etcd::membership::Membership;
-use crate::etcd::status::{MemberState, MemberStatus, ask_all};
+use crate::etcd::status::{MemberState, MemberStatus, Reported};
 use crate::etcd::tls::Identity;
-use crate::etcd::url::Url;
+use crate::etcd::url::{self, Url};
 use directory::Directory;
-use process::{Begin, Process};
+use look::Looks;
+use process::Process;
 
+#[doc(hidden)]
+pub use directory::order_recovery;
 pub use directory::{archive_file, found_file, left_over};
 pub use process::program;
+#[doc(hidden)]
+pub use process::version;
 
 /// How long a request to the other members is tried.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How often the member looks at its etcd, and how long it waits after a failure.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// The other members are asked for their generation with one look in so many.
-const LOOKS_PER_SURVEY: u64 = 6;
-/// An etcd that does not answer for this long is started again.
-const SILENT_MAX: Duration = Duration::from_secs(60);
-/// An etcd that ends this often in a row, each time this soon, was removed by the others or has damaged data.
-const FAILURES_MAX: u32 = 3;
-const FAILS_WITHIN: Duration = Duration::from_secs(20);
+/// The same while it starts or joins.
+const LOOK_SOON: Duration = Duration::from_millis(150);
 
 /// What a member is.
 #[derive(Debug, Clone)]
@@ -98,34 +100,50 @@ fn io_error(what: &str, path: &Path) -> impl FnOnce(io::Error) -> MemberError + 
     move |error| MemberError::Io { what, error }
 }
 
-/// The member's status without that of its archive.
+/// What the member's service and its archive know of it.
 #[derive(Debug, Clone, Default)]
-struct Board(Arc<Mutex<MemberStatus>>);
+struct Board(Arc<Mutex<Posted>>);
+
+#[derive(Debug, Default)]
+struct Posted {
+    /// Without the status of the archive.
+    reported: Reported,
+    /// Of the only store that the archive may follow.
+    generation: u64,
+}
 
 impl Board {
-    fn get(&self) -> MutexGuard<'_, MemberStatus> {
+    fn get(&self) -> MutexGuard<'_, Posted> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn fail(&self, state: MemberState, fault: String) {
-        let mut status = self.get();
-        if status.fault.as_ref() != Some(&fault) {
+    /// Logs what has changed.
+    fn set(&self, state: MemberState, fault: Option<String>) {
+        let status = &mut self.get().reported.status;
+        if std::mem::replace(&mut status.state, state) != state {
+            info!("this member of the store is now: {state}");
+        }
+        if let Some(fault) = fault.as_ref().filter(|_| status.fault != fault) {
             warn!("{fault}");
         }
-        (status.state, status.fault) = (state, Some(fault));
+        status.fault = fault;
     }
 }
 
 struct Member {
+    /// Their URL follows the controller's roster, and always has this member.
     settings: Settings,
     /// Its position in the URL.
     me: usize,
+    controller: Controller,
     client: Client,
     identity: Identity,
     directory: Directory,
     board: Board,
+    looks: Looks,
     process: Option<Process>,
-    failures: u32,
+    /// Why etcd has ended or a step has failed, until etcd answers again.
+    failure: Option<String>,
     server: Option<server::Server>,
     lower_priority: fn(),
 }
@@ -135,186 +153,154 @@ struct Member {
 /// # Errors
 /// It cannot begin. What fails later is logged, shown in its status, and tried again.
 pub async fn run(settings: Settings, lower_priority: fn(), stop: impl Future<Output = ()>) -> Result<(), MemberError> {
+    run_after(settings, (Vec::new(), false), lower_priority, stop).await
+}
+
+/// The same in a cluster that has `removed` these members. One that `is_removed` itself runs as long as the quorum needs it.
+///
+/// # Errors
+/// See [`run`].
+#[doc(hidden)]
+pub async fn run_after(
+    settings: Settings,
+    (removed, is_removed): (Vec<Host>, bool),
+    lower_priority: fn(),
+    stop: impl Future<Output = ()>,
+) -> Result<(), MemberError> {
     let unlisted = || MemberError::Settings(format!("the store's URL has no member {}", settings.name));
     let me = settings.url.position(&settings.name).ok_or_else(unlisted)?;
     let identity = Identity::new(&settings.url.key_file, Some(settings.url.members[me].address.ip()));
     let (identity, board) = (identity.map_err(MemberError::Settings)?, Board::default());
-    program()?;
-    let directory = Directory::open(&settings, identity.fingerprint())?;
-    *board.get() = MemberStatus {
+    let looks = Looks::new(version()?);
+    let (directory, is_witness) = (
+        Directory::open(&settings, identity.fingerprint())?,
+        settings.guest_files.is_none(),
+    );
+    board.get().reported.status = MemberStatus {
         member: settings.name.clone(),
         state: MemberState::Joining,
-        is_witness: settings.guest_files.is_none(),
-        generation: directory.generation().unwrap_or_default(),
+        is_witness,
         ..MemberStatus::default()
     };
-    let server = Some(server::start(&settings, me, &identity, board.clone(), lower_priority)?);
+    let roster = Roster {
+        entry: settings.revised_at,
+        members: settings.url.hosts(),
+        removed,
+    };
     let mut member = Member {
+        controller: Controller::new(roster.members[me].clone(), is_witness, roster, is_removed),
         client: Client::new(settings.url.clone(), Some(me))?,
         settings,
         me,
         identity,
         directory,
         board,
+        looks,
         process: None,
-        failures: 0,
-        server,
+        failure: None,
+        server: None,
         lower_priority,
     };
-    let lost = tokio::select! {
-        () = stop => None,
-        lost = member.keep_running() => Some(lost),
+    let ended = tokio::select! {
+        () = stop => Ok(()),
+        ended = member.keep_running() => ended,
     };
-    if let Some(process) = member.process.take() {
-        if crate::etcd::hand_over(&member.client, me).await {
-            info!("another member leads now");
-        }
-        process.stop().await;
-    }
-    lost.map_or(Ok(()), Err)
+    member.stop_etcd().await;
+    ended
 }
 
 impl Member {
-    /// Returns only when the member's files are gone, or it was removed.
-    async fn keep_running(&mut self) -> MemberError {
+    /// Returns only when the member's files are gone, its port is taken, or it was removed.
+    async fn keep_running(&mut self) -> Result<(), MemberError> {
+        let (mut upkeep, mut last) = (upkeep::Upkeep::default(), None);
         loop {
-            let ended = self.run_etcd().await;
-            if matches!(ended, Err(MemberError::Removed)) {
-                return MemberError::Removed;
-            }
-            if let Some(process) = self.process.take() {
-                process.stop().await;
-            }
-            if let Err(error) = self.directory.check() {
-                return error;
-            }
-            if let Err(error) = ended {
-                self.board.fail(MemberState::Failed, error.to_string());
+            self.directory.check()?;
+            if !self.serve()? {
                 sleep(LOOK_EVERY).await;
+                continue;
             }
+            let (look, status) = self.look().await;
+            let step = self.controller.decide(&look);
+            self.post(&look, status.as_ref(), &step);
+            let pause = match &step {
+                Step::End => return Err(MemberError::Removed),
+                Step::Wait(Reason::Well | Reason::Differs) => LOOK_EVERY,
+                _ if self.failure.is_some() && matches!(step, Step::Start(_)) => LOOK_EVERY,
+                Step::Wait(_) | Step::Start(_) => LOOK_SOON,
+                _ if last.as_ref() == Some(&step) => LOOK_SOON,
+                _ => Duration::ZERO,
+            };
+            match self.take(&step).await {
+                Ok(()) => {}
+                // The next look shows whether it has had its effect.
+                Err(MemberError::Store(error)) => debug!(%error, ?step, "a request to etcd may have failed"),
+                Err(error) => self.failure = Some(error.to_string()),
+            }
+            if let (Step::Wait(Reason::Well | Reason::Differs), Some(status)) = (&step, &status) {
+                upkeep.look(self, status).await;
+            }
+            self.follow_roster().await?;
+            last = Some(step);
+            sleep(pause).await;
         }
     }
 
-    /// Starts etcd, and looks after it until it has to start again.
-    async fn run_etcd(&mut self) -> Result<(), MemberError> {
-        let Some((begin, generation)) = self.beginning().await? else {
-            sleep(LOOK_EVERY).await;
-            return Ok(());
-        };
-        let election = process::election(&self.settings.url, self.me, self.directory.path()).await;
-        let started = Process::start(self, &begin, election)?;
-        info!(election_ms = election.as_millis(), generation, "etcd is starting");
-        self.process = Some(started);
-        self.board.get().election_ms = u64::try_from(election.as_millis()).unwrap_or(u64::MAX);
-        if matches!(begin, Begin::Found) {
-            joining::found(self, generation).await?;
-        }
-        self.board.get().generation = generation;
-        let (begun, mut answered, mut upkeep) = (Instant::now(), Instant::now(), upkeep::Upkeep::default());
-        for look in 1.. {
-            sleep(LOOK_EVERY).await;
-            let process = self.process.as_mut().expect("it was started above");
-            if let Some(why) = process.ended().await {
-                self.failures = if begun.elapsed() < FAILS_WITHIN {
-                    self.failures + 1
-                } else {
-                    0
-                };
-                return Err(MemberError::Settings(why));
-            }
-            self.board.get().memory_bytes = process.memory_bytes();
-            match self.client.status_at(self.me).await {
-                Ok(status) => {
-                    answered = Instant::now();
-                    joining::look(self, &status, generation).await;
-                    upkeep.look(self, &status).await;
-                    self.follow_nodes(LOOK_EVERY).await?;
-                }
-                Err(error) if answered.elapsed() > SILENT_MAX => {
-                    return Err(MemberError::Settings(format!("etcd does not answer: {}", error.what)));
-                }
-                Err(_) => self.board.get().state = MemberState::NoQuorum,
-            }
-            let is_outdated = look % LOOKS_PER_SURVEY == 0 && self.newest_generation().await > generation;
-            if is_outdated || self.directory.is_to_found() || self.directory.check().is_err() {
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    /// How etcd starts, and in which generation; `None`: it cannot yet.
-    async fn beginning(&mut self) -> Result<Option<(Begin, u64)>, MemberError> {
-        let (own, newest) = (self.directory.generation(), self.newest_generation().await);
-        if self.directory.is_to_found() {
-            self.directory.set_aside()?;
-            // By the clock, so that the later of two recoveries on different hosts wins.
-            let generation = (newest + 1).max(quorate_host::clock::wall_ns() / 1_000_000_000);
-            return Ok(Some((Begin::Found, generation)));
-        }
-        if own.is_none() || self.failures > 0 {
-            self.follow_nodes(TIMEOUT).await?; // a member that was removed must not join again
-        }
-        let is_broken = self.failures >= FAILURES_MAX && self.directory.has_room();
-        match own {
-            Some(own) if own < newest => warn!("the store was recovered on another host: this member joins it anew"),
-            Some(_) if is_broken && self.client.listed(TIMEOUT).await.is_ok() => {
-                warn!("etcd keeps failing, and the other members have a quorum: this member joins them anew");
-            }
-            Some(own) => return Ok(Some((Begin::Again, own))),
-            None => {}
-        }
-        self.directory.set_aside()?;
-        self.failures = 0;
-        match joining::join(self).await {
-            Ok((members, generation)) => {
-                self.directory.set_generation(generation)?;
-                Ok(Some((Begin::Join(members), generation)))
-            }
-            Err(error) => {
-                self.board
-                    .fail(MemberState::Joining, format!("this member cannot join yet: {error}"));
-                Ok(None)
-            }
-        }
-    }
-
-    /// Goes on with the members that the nodes have announced last. etcd keeps running.
-    async fn follow_nodes(&mut self, time_limit: Duration) -> Result<(), MemberError> {
-        let announced = Membership::read(&self.client, time_limit).await.unwrap_or_default();
-        if announced.entry > self.settings.revised_at {
-            let url = announced.of(&self.settings.url);
-            let own = &self.settings.url.members[self.me];
-            let me = url
-                .members
-                .iter()
-                .position(|it| it == own)
-                .ok_or(MemberError::Removed)?;
-            let known = &self.settings.url.members;
-            if url.members.len() != known.len() || !url.members.iter().all(|it| known.contains(it)) {
-                info!(store = %url, "the store has other members now");
-                (self.client, self.me, self.settings.url) = (Client::new(url.clone(), Some(me))?, me, url);
-                if let Some(server) = self.server.take() {
-                    server.close().await;
-                }
-            }
-            self.settings.revised_at = announced.entry;
-        }
+    /// Starts the member's service unless it runs. Returns false while this host lacks the member's address.
+    fn serve(&mut self) -> Result<bool, MemberError> {
         if self.server.is_none() {
+            self.post_record();
             let board = self.board.clone();
-            self.server = Some(server::start(
-                &self.settings,
-                self.me,
-                &self.identity,
-                board,
-                self.lower_priority,
-            )?);
+            match server::start(&self.settings, self.me, &self.identity, board, self.lower_priority) {
+                Err(MemberError::Io { error, .. }) if error.kind() == io::ErrorKind::AddrNotAvailable => {
+                    let (name, address) = (&self.settings.name, self.address().ip());
+                    let fault = format!(
+                        "this host lacks the address {address}, so its member waits; if the address is wrong, run \
+                         `quorate node replace {name}=ADDRESS` on another host"
+                    );
+                    self.board.set(MemberState::Failed, Some(fault));
+                }
+                started => self.server = Some(started?),
+            }
+        }
+        Ok(self.server.is_some())
+    }
+
+    fn address(&self) -> std::net::SocketAddr {
+        self.settings.url.members[self.me].address
+    }
+
+    /// Goes on with the members that the controller knows. etcd keeps running.
+    async fn follow_roster(&mut self) -> Result<(), MemberError> {
+        let (own, known) = (self.settings.url.members[self.me].clone(), &self.settings.url.members);
+        let hosts = self.controller.roster().members.iter().cloned();
+        let mut members: Vec<_> = hosts.map(|(name, address)| url::Member { name, address }).collect();
+        let me = members.iter().position(|it| *it == own).unwrap_or_else(|| {
+            members.push(own);
+            members.len() - 1
+        });
+        if members.len() != known.len() || !members.iter().all(|it| known.contains(it)) {
+            (self.me, self.settings.url.members) = (me, members);
+            info!(store = %self.settings.url, "the store has other members now");
+            self.reconnect().await?;
         }
         Ok(())
     }
 
-    async fn newest_generation(&self) -> u64 {
-        let members = ask_all(&self.client, &self.settings.machine).await;
-        members.iter().map(|member| member.generation).max().unwrap_or_default()
+    /// Closes the service and the archive, and forgets which store the client has used.
+    async fn reconnect(&mut self) -> Result<(), MemberError> {
+        if let Some(server) = self.server.take() {
+            server.close().await;
+        }
+        self.client = Client::new(self.settings.url.clone(), Some(self.me))?;
+        Ok(())
+    }
+
+    async fn stop_etcd(&mut self) {
+        if let Some(process) = self.process.take() {
+            if crate::etcd::hand_over(&self.client, self.me).await {
+                info!("another member leads now");
+            }
+            process.stop().await;
+        }
     }
 }

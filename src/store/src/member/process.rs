@@ -10,6 +10,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use quorate_membership::version::Version;
+use quorate_membership::{Begin, Listed};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
@@ -17,6 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use super::{Member, MemberError, io_error};
+use crate::etcd::quorum::raft_url;
 use crate::etcd::url::{self, Url};
 
 /// Names another etcd than the one on `PATH`.
@@ -33,17 +36,17 @@ const STOP_WITHIN: Duration = Duration::from_millis(300);
 /// Of etcd's last line.
 const SAID_CHARACTERS_MAX: usize = 400;
 pub(super) const QUOTA_BYTES: u64 = 2 << 30;
+/// An etcd whose file has reached its quota cannot even be trimmed. So the quota is at least this far above the file's size at the start.
+const HEADROOM_BYTES: u64 = 1 << 30;
 
-const FIXED: [(&str, &str); 17] = [
+const FIXED: [(&str, &str); 16] = [
     ("ETCD_CLIENT_CERT_AUTH", "true"),
     ("ETCD_PEER_CLIENT_CERT_AUTH", "true"),
-    // A host with several addresses may connect from another one than its certificate has.
-    ("ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION", "true"),
     ("ETCD_ENABLE_GRPC_GATEWAY", "false"),
     // A member that comes back does not unseat the leader.
     ("ETCD_PRE_VOTE", "true"),
     ("ETCD_INITIAL_ELECTION_TICK_ADVANCE", "false"),
-    // Members are added as learners, which cannot endanger the quorum.
+    // The controller guards the quorum. This check would refuse a learner while any host is down.
     ("ETCD_STRICT_RECONFIG_CHECK", "false"),
     // etcd keeps this many requests in memory, and 5,000 more.
     ("ETCD_SNAPSHOT_COUNT", "1000"),
@@ -60,16 +63,6 @@ const FIXED: [(&str, &str); 17] = [
     ("GOMEMLIMIT", "340MiB"),
 ];
 
-/// How etcd starts.
-pub(super) enum Begin {
-    /// As the only member of a new cluster.
-    Found,
-    /// As a new member beside these, as `NAME=URL`; it is one of them.
-    Join(Vec<String>),
-    /// With its data.
-    Again,
-}
-
 /// etcd's program.
 ///
 /// # Errors
@@ -81,6 +74,34 @@ pub fn program() -> Result<PathBuf, MemberError> {
     let missing = "the built-in store needs etcd, which this host lacks: run `apt install etcd-server`";
     let found = programs.find(|program| program.is_file());
     found.ok_or_else(|| MemberError::Settings(missing.to_owned()))
+}
+
+/// The version of etcd's program; `None`: it is a wrapper that does not pass its arguments on.
+///
+/// # Errors
+/// It is not installed, or does not run.
+pub fn version() -> Result<Option<Version>, MemberError> {
+    let (program, unreadable) = (program()?, ("ETCD_HEARTBEAT_INTERVAL", "never")); // an etcd without the argument must not start
+    let mut command = std::process::Command::new(&program);
+    let output = command
+        .env_clear()
+        .envs(FIXED)
+        .envs([unreadable])
+        .arg("--version")
+        .output();
+    let said = String::from_utf8_lossy(&output.map_err(io_error("run", &program))?.stdout).into_owned();
+    Ok(said
+        .lines()
+        .find_map(|line| Version::parse(line.strip_prefix("etcd Version:")?)))
+}
+
+/// A host with several addresses may connect from another one than its certificate has. etcd 3.7 knows only the second name of this
+/// setting, and 3.6 refuses to get both.
+fn any_peer_address(version: Option<Version>) -> (&'static str, &'static str) {
+    match version < Some(Version(3, 6, 0)) {
+        true => ("ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION", "true"),
+        false => ("ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION", "true"),
+    }
 }
 
 /// An election timeout that fits the round trips from member `me` to the others, and the disk of `directory`.
@@ -124,6 +145,7 @@ fn sync_time(file: &Path) -> io::Result<Duration> {
 /// It is killed when this is dropped, and when the thread ends that has started it.
 pub(super) struct Process {
     child: Child,
+    quota_bytes: u64,
     /// Returns the last line that it wrote.
     said: JoinHandle<String>,
 }
@@ -140,6 +162,7 @@ impl Process {
         command
             .env_clear()
             .envs(FIXED)
+            .envs([any_peer_address(member.looks.version)])
             .env("ETCD_DATA_DIR", directory.join("etcd"));
         fs::create_dir_all(&tls).map_err(io_error("create", &tls))?;
         let files = [("ca.crt", "TRUSTED_CA"), ("member.crt", "CERT"), ("member.key", "KEY")];
@@ -148,25 +171,34 @@ impl Process {
             fs::write(&file, text).map_err(io_error("write", &file))?;
             command.envs(["ETCD", "ETCD_PEER"].map(|side| (format!("{side}_{kind}_FILE"), &file)));
         }
-        let alone = format!("{}={}", own.name, own.raft_url());
+        let alone = format!("{}={}", own.name, raft_url(own.address));
         let (cluster, state) = match begin {
             Begin::Found => (alone, "new"),
-            Begin::Join(members) => (members.join(","), "existing"),
+            Begin::Join(members) => {
+                let other = |it: &Listed| format!("{:x}={}", it.id, raft_url(it.address));
+                let others = members.iter().filter(|it| it.address != own.address).map(other);
+                (others.chain([alone]).collect::<Vec<_>>().join(","), "existing")
+            }
             Begin::Again => (alone, "existing"),
         };
+        let file_bytes = directory
+            .join("etcd/member/snap/db")
+            .metadata()
+            .map_or(0, |file| file.len());
+        let quota_bytes = QUOTA_BYTES.max(file_bytes + HEADROOM_BYTES);
         command.envs([
             ("ETCD_NAME", own.name.clone()),
             ("ETCD_LISTEN_CLIENT_URLS", format!("https://{}", own.address)),
             ("ETCD_ADVERTISE_CLIENT_URLS", format!("https://{}", own.address)),
-            ("ETCD_LISTEN_PEER_URLS", own.raft_url()),
-            ("ETCD_INITIAL_ADVERTISE_PEER_URLS", own.raft_url()),
+            ("ETCD_LISTEN_PEER_URLS", raft_url(own.address)),
+            ("ETCD_INITIAL_ADVERTISE_PEER_URLS", raft_url(own.address)),
             ("ETCD_INITIAL_CLUSTER", cluster),
             ("ETCD_INITIAL_CLUSTER_STATE", state.to_owned()),
             // It decides the cluster's id, by which members of different generations refuse each other.
             ("ETCD_INITIAL_CLUSTER_TOKEN", crate::etcd::keys::random()?.to_string()),
             ("ETCD_HEARTBEAT_INTERVAL", HEARTBEAT_MS.to_string()),
             ("ETCD_ELECTION_TIMEOUT", election.as_millis().to_string()),
-            ("ETCD_QUOTA_BACKEND_BYTES", QUOTA_BYTES.to_string()),
+            ("ETCD_QUOTA_BACKEND_BYTES", quota_bytes.to_string()),
         ]);
         command
             .stdin(Stdio::null())
@@ -183,7 +215,11 @@ impl Process {
             }
             last
         });
-        Ok(Process { child, said })
+        Ok(Process {
+            child,
+            quota_bytes,
+            said,
+        })
     }
 
     /// How it has ended, if it has. Call this only once more after that.
@@ -191,6 +227,10 @@ impl Process {
         let status = self.child.try_wait().ok()??;
         let said = (&mut self.said).await.unwrap_or_default();
         Some(format!("etcd has ended ({status}): {said}"))
+    }
+
+    pub(super) fn is_at_quota(&self, file_bytes: u64) -> bool {
+        file_bytes + HEADROOM_BYTES / 16 > self.quota_bytes
     }
 
     pub(super) fn memory_bytes(&self) -> u64 {

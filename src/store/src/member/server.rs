@@ -18,7 +18,8 @@ use crate::etcd::channel::{CONNECTION_WINDOW, Messages, STREAM_WINDOW, framed, t
 use crate::etcd::client::Client;
 use crate::etcd::files;
 use crate::etcd::keys::encode;
-use crate::etcd::service::{METHOD, Refusal, Request};
+use crate::etcd::service::{METHOD, OTHER_VERSION, Refusal, Request};
+use crate::etcd::status::Reported;
 use crate::etcd::tls::Identity;
 
 /// Connections whose handshake is under way, and how long that may take. Strangers get no further.
@@ -60,16 +61,8 @@ pub(super) fn start(
         what: format!("serve on {address}"),
         error,
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let (runtime, socket) = (
-        runtime.map_err(failed)?,
-        std::net::TcpListener::bind(address).map_err(failed)?,
-    );
+    let socket = std::net::TcpListener::bind(address).map_err(failed)?;
     socket.set_nonblocking(true).map_err(failed)?;
-    let listener = {
-        let _entered = runtime.enter();
-        TcpListener::from_std(socket).map_err(failed)?
-    };
     let acceptor = TlsAcceptor::from(identity.server().map_err(MemberError::Settings)?);
     let (client, file) = (
         Client::new(settings.url.clone(), Some(me))?,
@@ -78,8 +71,22 @@ pub(super) fn start(
     let kept = settings
         .guest_files
         .clone()
-        .map(|files| (Archive::new(client, me, file), files));
+        .map(|files| (Archive::new(client, me, file, board.clone()), files));
     let (service, (stop, stopped)) = (Arc::new(Service { board, kept }), oneshot::channel());
+    // Last, because a runtime that is dropped within another one panics.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(failed)?;
+    let listener = {
+        let _entered = runtime.enter();
+        TcpListener::from_std(socket)
+    };
+    let listener = match listener {
+        Ok(listener) => listener,
+        Err(error) => {
+            runtime.shutdown_background();
+            return Err(failed(error));
+        }
+    };
     let body = move || {
         lower_priority();
         runtime.block_on(async {
@@ -135,7 +142,7 @@ async fn respond_to(
     let message = Messages::new(request.into_body()).next().await.ok()?;
     let answer = match postcard::from_bytes(&message) {
         Ok(request) if is_known => service.answer(request).await,
-        _ => Err(Refusal::Failed("it runs another version of quorate".to_owned())),
+        _ => Err(Refusal::Failed(OTHER_VERSION.to_owned())),
     };
     let answer = answer.unwrap_or_else(|refusal| encode(&Err::<(), _>(refusal)));
     let mut body = respond.send_response(http::Response::new(()), false).ok()?;
@@ -148,15 +155,18 @@ pub(super) fn answer(value: impl serde::Serialize) -> Vec<u8> {
 }
 
 impl Service {
+    fn reported(&self, machine: &str) -> Reported {
+        let mut reported = self.board.get().reported.clone();
+        if let Some((archive, _)) = &self.kept {
+            archive.describe(machine, &mut reported.status);
+        }
+        reported
+    }
+
     async fn answer(&self, request: Request) -> Result<Vec<u8>, Refusal> {
         match (request, &self.kept) {
-            (Request::Status { machine }, kept) => {
-                let mut status = self.board.get().clone();
-                if let Some((archive, _)) = kept {
-                    archive.describe(&machine, &mut status);
-                }
-                Ok(answer(status))
-            }
+            (Request::Status { machine }, _) => Ok(answer(self.reported(&machine).status)),
+            (Request::Report { machine }, _) => Ok(answer(self.reported(&machine))),
             (_, None) => Err(Refusal::Lacks),
             (Request::File { name, number, has }, Some((_, directory))) => {
                 let directory = directory.clone();

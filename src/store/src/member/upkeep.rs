@@ -136,7 +136,7 @@ async fn forget_lost(store: &Etcd, archives: &[usize]) -> Result<(), LogError> {
 /// Defragments one member that needs it, if all are there. The leader hands over instead, and is the next one's turn.
 async fn defragment_one(member: &Member) {
     let (client, mut large) = (&member.client, Vec::new());
-    let voters = member.board.get().voters.clone();
+    let voters = member.board.get().reported.status.voters.clone();
     for at in voters.iter().filter_map(|name| client.url().position(name)) {
         let Ok(status) = client.status_at(at).await else { return };
         large.extend((status.file_bytes > FILE_BYTES_MAX).then_some(at));

@@ -1,0 +1,104 @@
+//! What the members' status means for the hosts: the facts on which [`quorate_membership::tolerance`] judges.
+
+use quorate_membership::tolerance::{Standing, Tolerance};
+
+use super::status::{MemberState, MemberStatus, spare};
+use crate::{Finding, Verdict};
+
+/// An archive that lacks more entries than this is catching up.
+pub(super) const BEHIND_ENTRIES: u64 = 10_000;
+/// How a member's fault begins if it is that of its archive.
+pub(crate) const ARCHIVE_FAILS: &str = "its archive fails";
+
+/// The member that is most up to date.
+fn best(members: &[MemberStatus]) -> Option<&MemberStatus> {
+    let rank = |it: &&MemberStatus| {
+        (
+            it.generation,
+            it.state == MemberState::Leader,
+            it.state.is_up(),
+            it.voters.len(),
+        )
+    };
+    members.iter().max_by_key(rank)
+}
+
+/// etcd's voters, by their names. One that the settings do not list has its address.
+#[must_use]
+pub fn voters(members: &[MemberStatus]) -> &[String] {
+    best(members).map_or(&[], |best| &best.voters)
+}
+
+/// The hosts of `members`, and those of other voters. Nothing is known of their nodes.
+#[must_use]
+pub fn standings(members: &[MemberStatus]) -> Vec<Standing> {
+    let (voters, generation) = (voters(members), best(members).map_or(0, |best| best.generation));
+    let newest = members.iter().map(|member| member.archived).max().unwrap_or_default();
+    let standing = |it: &MemberStatus| {
+        let vote = match &it.fault {
+            _ if it.state.is_up() && it.generation == generation => Ok(()),
+            _ if it.state.is_up() => Err("its member has an earlier store".to_owned()),
+            Some(fault) if it.state != MemberState::Unreachable => Err(fault.clone()),
+            _ if it.state == MemberState::Failed => Err("its etcd has failed".to_owned()),
+            _ => Err(format!("its member is {}", it.state)),
+        };
+        let archive = match it.fault.clone().filter(|fault| fault.starts_with(ARCHIVE_FAILS)) {
+            Some(fault) => Err(fault),
+            None if it.fetching.is_some() || newest - it.archived > BEHIND_ENTRIES => {
+                Err("its archive is catching up".to_owned())
+            }
+            None => Ok(()),
+        };
+        let votes = voters.is_empty() || voters.contains(&it.member);
+        Standing {
+            name: it.member.clone(),
+            risk: vote.clone().err().filter(|_| !votes).or_else(|| it.fault.clone()),
+            archive: (votes && !it.is_witness).then(|| vote.clone().and(archive)),
+            vote: votes.then_some(vote),
+            node: None,
+        }
+    };
+    let unlisted = voters
+        .iter()
+        .filter(|name| members.iter().all(|it| it.member != **name));
+    let unlisted = unlisted.map(|name| Standing {
+        name: name.clone(),
+        vote: Some(Err("it still votes, but the settings do not list it".to_owned())),
+        ..Standing::default()
+    });
+    let mut hosts: Vec<Standing> = members.iter().map(standing).chain(unlisted).collect();
+    // A member that knows a leader has a quorum, even if this host cannot ask the others.
+    let up = hosts.iter().filter(|host| host.vote == Some(Ok(()))).count();
+    let unseen = if up > 0 {
+        (voters.len() / 2 + 1).saturating_sub(up)
+    } else {
+        0
+    };
+    for host in hosts
+        .iter_mut()
+        .filter(|host| matches!(host.vote, Some(Err(_))))
+        .take(unseen)
+    {
+        host.risk = host.vote.replace(Ok(())).and_then(Result::err);
+    }
+    hosts
+}
+
+/// The line of `quorate check` with this `tolerance`.
+#[must_use]
+pub fn finding(tolerance: &Tolerance, members: &[MemberStatus]) -> Finding {
+    let has_archive = standings(members).iter().any(|host| host.archive == Some(Ok(())));
+    let (verdict, remedy) = match tolerance.spare_hosts {
+        1.. => (Verdict::Good, ""),
+        _ if spare(members) < 0 || !has_archive => (
+            Verdict::Wrong,
+            "start the other hosts; if they are lost for good, run `quorate db recover`",
+        ),
+        _ if members.len() < 3 => (
+            Verdict::Look,
+            "only a store of three hosts withstands a failure; one may be a witness",
+        ),
+        _ => (Verdict::Look, "join, start or repair the other hosts"),
+    };
+    Finding::new("store", tolerance.summary.clone(), verdict, remedy)
+}

@@ -1,0 +1,269 @@
+//! Gathers what the controller decides on, and posts the member's status.
+
+use std::path::Path;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorate_membership::version::Version;
+use quorate_membership::{Etcd, Hashes, Look, Process, Reason, Report, Stage, Step, View, source};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::{LOOK_SOON, Member, version};
+use crate::etcd::keys::random;
+use crate::etcd::proto::EtcdStatus;
+use crate::etcd::quorum::At;
+use crate::etcd::status::{MemberState, reports};
+
+/// How often the other members are asked for their reports while this one votes.
+const SURVEY_EVERY: Duration = Duration::from_secs(2);
+/// How often etcd's data is compared with that of the others, and how soon after a comparison without a result.
+const COMPARE_EVERY: Duration = Duration::from_secs(10);
+const COMPARE_SOON: Duration = Duration::from_secs(1);
+/// A larger etcd is busy enough with its backlog.
+const COMPARED_BYTES_MAX: u64 = 64 << 20;
+/// The other members have applied a revision by then.
+const APPLIED_WITHIN: Duration = Duration::from_millis(20);
+
+/// What one look leaves for the next.
+pub(super) struct Looks {
+    begun: Instant,
+    pub version: Option<Version>,
+    /// `None`: the first survey has not ended.
+    reports: Option<Vec<Report>>,
+    /// A host that is off makes a survey slow, so it runs beside the looks.
+    survey: JoinSet<Vec<Report>>,
+    surveyed_at: Instant,
+    compare_at: Instant,
+}
+
+impl Looks {
+    pub(super) fn new(version: Option<Version>) -> Looks {
+        let now = Instant::now();
+        Looks {
+            begun: now,
+            version,
+            reports: None,
+            survey: JoinSet::new(),
+            surveyed_at: now,
+            compare_at: now,
+        }
+    }
+}
+
+impl Member {
+    /// Reads in the order that [`Look`] asks for.
+    pub(super) async fn look(&mut self) -> (Look, Option<EtcdStatus>) {
+        let (record, order) = (self.directory.record(), self.directory.order());
+        let may_recover = order.is_some() || matches!(record.stage, Stage::Seeding | Stage::Provisional);
+        let (is_recovering, has_data) = (may_recover && self.directory.is_attended(), self.directory.has_data());
+        let reports = self.reports(order.is_some() || self.controller.is_leaving()).await;
+        let (process, status) = self.own_etcd().await;
+        if matches!(process, Process::Ended) || self.board.get().reported.status.fault.is_some() && !process.runs() {
+            self.looks.version = version().unwrap_or(self.looks.version); // the operator may have installed another one
+        }
+        let (random, mut other) = (random().unwrap_or_default(), None);
+        if let Some(address) = source(&reports, &process, random)
+            && let Some(at) = self.at(address)
+        {
+            other = at.view(false).await.ok().map(|view| (address, view));
+        }
+        let hashes = match (process.current(), &status) {
+            (Some(view), Some(status)) => self.compare(view, status, &reports).await,
+            _ => None,
+        };
+        let look = Look {
+            now: self.looks.begun.elapsed(),
+            random,
+            record,
+            has_data,
+            has_room: self.directory.has_room(),
+            version: self.looks.version,
+            order,
+            is_recovering,
+            reports,
+            process,
+            other,
+            hashes,
+        };
+        (look, status)
+    }
+
+    pub(super) fn at(&self, address: std::net::SocketAddr) -> Option<At<'_>> {
+        let position = self.settings.url.members.iter().position(|it| it.address == address);
+        Some(At(&self.client, position?))
+    }
+
+    /// The newest reports of the others. The first look waits for them.
+    async fn reports(&mut self, is_urgent: bool) -> Vec<Report> {
+        let (own, votes) = (self.address(), self.board.get().reported.status.state.is_up());
+        let (looks, every) = (
+            &mut self.looks,
+            if votes && !is_urgent { SURVEY_EVERY } else { LOOK_SOON },
+        );
+        if looks.survey.is_empty() && (looks.reports.is_none() || looks.surveyed_at.elapsed() >= every) {
+            let (client, machine) = (self.client.clone(), self.settings.machine.clone());
+            looks.survey.spawn(async move { reports(&client, &machine).await });
+            looks.surveyed_at = Instant::now();
+        }
+        let ended = match looks.reports {
+            None => looks.survey.join_next().await,
+            Some(_) => looks.survey.try_join_next(),
+        };
+        if let Some(Ok(reports)) = ended {
+            looks.reports = Some(reports.into_iter().filter(|report| report.address != own).collect());
+        }
+        looks.reports.clone().unwrap_or_default()
+    }
+
+    async fn own_etcd(&mut self) -> (Process, Option<EtcdStatus>) {
+        let Some(process) = &mut self.process else {
+            return (Process::Stopped, None);
+        };
+        if let Some(why) = process.ended().await {
+            (self.process, self.failure) = (None, Some(why));
+            return (Process::Ended, None);
+        }
+        let Ok(status) = self.client.status_at(self.me).await else {
+            return (Process::Silent, None);
+        };
+        let (at, mut view) = (At(&self.client, self.me), None);
+        if status.leader != 0 && !status.is_learner {
+            view = at.view(false).await.ok();
+        }
+        let is_current = view.is_some();
+        if !is_current && !status.is_learner {
+            view = at.view(true).await.ok();
+        }
+        let etcd = Etcd {
+            id: status.origin.member,
+            is_learner: status.is_learner,
+            leads: status.leads(),
+            has_alarm: status.has_alarm,
+            is_at_quota: process.is_at_quota(status.file_bytes),
+            view,
+            is_current,
+        };
+        self.failure = None;
+        (Process::Answers(Box::new(etcd)), Some(status))
+    }
+
+    /// etcd's own checks stop a member, or all, if any one peer differs. These hashes let a majority decide.
+    async fn compare(&mut self, view: &View, status: &EtcdStatus, reports: &[Report]) -> Option<Hashes> {
+        let is_due = Instant::now() >= self.looks.compare_at || self.controller.doubts();
+        if !is_due || status.used_bytes > COMPARED_BYTES_MAX {
+            return None;
+        }
+        self.looks.compare_at = Instant::now() + COMPARE_SOON;
+        // Minor versions need not hash alike.
+        let minor = Version::parse(&status.version).map(Version::minor);
+        let is_peer = |it: &&Report| {
+            let votes = view.at(it.address).is_some_and(|member| !member.is_learner);
+            it.is_up && votes && it.rank.generation() == view.generation && it.version.map(Version::minor) == minor
+        };
+        let peers: Vec<At<'_>> = reports
+            .iter()
+            .filter(is_peer)
+            .filter_map(|it| self.at(it.address))
+            .collect();
+        let (revision, asked) = (status.origin.revision, Some(peers.len()).filter(|count| *count > 0)?);
+        sleep(APPLIED_WITHIN).await;
+        let own = At(&self.client, self.me);
+        let (own, others) = tokio::join!(
+            own.hash(revision),
+            join_all(peers.iter().map(|peer| peer.hash(revision)))
+        );
+        let (own, compacted) = own.ok()?;
+        let others: Vec<u64> = others
+            .into_iter()
+            .flatten()
+            .filter(|it| it.1 == compacted)
+            .map(|it| it.0)
+            .collect();
+        if others.len() == asked && others.iter().all(|hash| *hash == own) {
+            self.looks.compare_at = Instant::now() + COMPARE_EVERY;
+        }
+        Some(Hashes { own, others })
+    }
+
+    pub(super) fn post_record(&self) {
+        let (record, mut posted) = (self.directory.record(), self.board.get());
+        posted.generation = if record.stage == Stage::GivenUp {
+            0
+        } else {
+            record.generation
+        };
+        posted.reported.rank = self.controller.rank(&record);
+        posted.reported.status.generation = posted.reported.rank.generation();
+    }
+
+    /// Tells the others and the operator how this member is.
+    pub(super) fn post(&self, look: &Look, status: Option<&EtcdStatus>, step: &Step) {
+        let view = look.process.etcd().and_then(|etcd| etcd.view.as_ref());
+        let is_open = look.record.stage == Stage::Member && view.is_some_and(|view| view.generation > 0);
+        let state = match status {
+            Some(status) if status.is_learner => MemberState::Joining,
+            Some(status) if is_open && status.leads() => MemberState::Leader,
+            Some(status) if is_open && status.leader != 0 => MemberState::Follower,
+            _ if self.failure.is_some() => MemberState::Failed,
+            _ if look.process.runs() => MemberState::NoQuorum,
+            _ => MemberState::Joining,
+        };
+        let fault = match step {
+            Step::Wait(reason) if !matches!(reason, Reason::Well | Reason::NoQuorum) => Some(reason.to_string()),
+            _ if self.failure.is_some() => self.failure.clone(),
+            _ if status.is_some_and(|status| status.has_alarm) => Some("etcd is full, and takes no writes".to_owned()),
+            _ if !look.has_room => Some("its disk is nearly full".to_owned()),
+            _ => self
+                .disabled_unit()
+                .map(|unit| format!("{unit} would not start at boot: run `systemctl enable {unit}`")),
+        };
+        self.post_record();
+        self.board.set(state, fault);
+        let reported = &mut self.board.get().reported;
+        reported.is_recovering = look.is_recovering;
+        reported.status.memory_bytes = self.process.as_ref().map_or(0, super::Process::memory_bytes);
+        if let Some(status) = status {
+            (reported.status.database_bytes, reported.status.version) = (status.file_bytes, status.version.clone());
+        }
+        if let Some(view) = view.filter(|_| is_open) {
+            reported.status.voters = self.names_of_voters(view);
+        } else if look.record.stage != Stage::Member {
+            reported.status.voters.clear();
+        }
+    }
+
+    fn names_of_voters(&self, view: &View) -> Vec<String> {
+        let votes = |address| view.at(address).is_some_and(|member| !member.is_learner);
+        let named = self
+            .controller
+            .roster()
+            .members
+            .iter()
+            .filter(|(_, address)| votes(*address));
+        let is_named = |address| named.clone().any(|host| host.1 == address);
+        let others = view.members.iter().filter(|it| !it.is_learner && !is_named(it.address));
+        named
+            .clone()
+            .map(|host| host.0.clone())
+            .chain(others.map(|it| it.address.to_string()))
+            .collect()
+    }
+
+    /// One of this host's services that is not enabled, if systemd runs this member.
+    fn disabled_unit(&self) -> Option<String> {
+        let machine = &self.settings.machine;
+        let units = [
+            format!("quorate-store@{machine}.service"),
+            format!("quorate@{machine}.service"),
+        ];
+        std::fs::read_to_string("/proc/self/cgroup")
+            .ok()
+            .filter(|groups| groups.contains(&units[0]))?;
+        let wants = Path::new("/etc/systemd/system/multi-user.target.wants");
+        let mut needed = units
+            .into_iter()
+            .take(if self.settings.guest_files.is_some() { 2 } else { 1 });
+        needed.find(|unit| wants.join(unit).symlink_metadata().is_err())
+    }
+}

@@ -1,0 +1,251 @@
+//! The life of the built-in store's members, with real etcd. `src/membership/tests` tries far more orders of events on a model.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use harness::members::{MACHINE, Members};
+use quorate::log::{Index, Log, LogError};
+use quorate::store::etcd::membership::Membership;
+use quorate::store::etcd::status::{self, MemberState, MemberStatus};
+use quorate::store::etcd::url::Url;
+use quorate::store::member::{self, Settings, found_file, order_recovery};
+use quorate::store::{Etcd, Missing, open};
+
+use crate::etcd::{append, archive, begun};
+use crate::suite::TIMEOUT;
+
+async fn archived(members: &Members, last: u64) {
+    members
+        .wait("the archives", |all| all.iter().all(|it| it.archived == last))
+        .await;
+}
+
+fn copy(from: &Path, to: &Path) {
+    let _ = fs::remove_dir_all(to);
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .args([from, to])
+            .status()
+            .unwrap()
+            .success()
+    );
+}
+
+fn is_generation(generation: u64) -> impl Fn(&[MemberStatus]) -> bool {
+    move |all| {
+        all.iter()
+            .all(|it| it.generation == generation && it.state.is_up() && it.voters.len() == 3)
+    }
+}
+
+async fn generation(members: &Members) -> u64 {
+    status::members(&members.url, MACHINE).await.unwrap()[0].generation
+}
+
+#[tokio::test]
+async fn the_member_with_a_flipped_bit_begins_anew_and_the_archives_stay() {
+    let Some(mut members) = Members::start(false).await else {
+        return;
+    };
+    let log = begun(&members).await;
+    append(&log, 2..=9, 100).await;
+    archived(&members, 9).await;
+    let (directory, key) = (members.state_dir(2).join("test.store"), b"\x0a\x0cmachine/test\x10");
+    let (file, has_key) = (directory.join("etcd/member/snap/db"), |it: &[u8]| it == key);
+    members
+        .wait("etcd's file", |_| {
+            fs::read(&file).unwrap().windows(key.len()).any(has_key)
+        })
+        .await;
+    members.stop(2);
+    let mut bytes = fs::read(&file).unwrap();
+    for at in 0..bytes.len() - 32 {
+        if has_key(&bytes[at..at + key.len()]) {
+            bytes[at + key.len() + 10] ^= 1; // within the marker's first random number
+        }
+    }
+    fs::write(&file, bytes).unwrap();
+    members.run(2);
+    let begun = std::time::Instant::now();
+    while !directory.join("etcd.old").exists() {
+        assert!(begun.elapsed() < 3 * TIMEOUT, "the damage goes unnoticed");
+        quorate::store::etcd::make_leader(&members.url, "c").await;
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    members.wait_all().await;
+    for at in 0..3 {
+        assert_eq!(archive(&members, at).await.tail(Index(0), 99).await.unwrap().len(), 10);
+        assert_eq!(members.state_dir(at).join("test.store/etcd.old").exists(), at == 2);
+    }
+    append(
+        &open(&members.url, MACHINE, TIMEOUT, Missing::Refuse).await.unwrap(),
+        10..=10,
+        100,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn an_alarm_without_a_cause_is_cleared() {
+    let Some(members) = Members::start(false).await else {
+        return;
+    };
+    let (log, tls) = (begun(&members).await, members.state_dir(0).join("test.store/tls"));
+    // A gRPC message: ACTIVATE, for member 1, NOSPACE.
+    fs::write(tls.join("request"), [0, 0, 0, 0, 6, 8, 1, 16, 1, 24, 1]).unwrap();
+    let address = Url::parse(&members.url).unwrap().members[0].address;
+    let options = "-sS --noproxy * --max-time 20 --http2 --cacert ca.crt --cert member.crt --key member.key --data-binary @request";
+    let mut curl = Command::new("curl");
+    curl.args(options.split(' '))
+        .args(["-H", "content-type: application/grpc"])
+        .current_dir(tls);
+    let answer = curl
+        .arg(format!("https://{address}/etcdserverpb.Maintenance/Alarm"))
+        .output()
+        .unwrap();
+    assert!(
+        answer.stdout.ends_with(&[8, 1, 16, 1]),
+        "the alarm is raised: {answer:?}"
+    );
+    append(&log, 2..=3, 100).await;
+}
+
+#[tokio::test]
+async fn a_host_returns_with_an_unfinished_recovery_and_the_store_stays() {
+    let Some(mut members) = Members::start(false).await else {
+        return;
+    };
+    let (log, before, state_dir) = (begun(&members).await, generation(&members).await, members.state_dir(0));
+    archived(&members, 1).await;
+    // The command ends before the member has seen its order.
+    members.stop(0);
+    order_recovery(&state_dir, MACHINE).unwrap();
+    members.run(0);
+    members
+        .wait("the order to go", |_| !found_file(&state_dir, MACHINE).exists())
+        .await;
+    members.wait("the same store", is_generation(before)).await;
+    assert!(!state_dir.join("test.store/aside").exists());
+
+    // It ends after the member has begun the new store.
+    let command = File::open(&state_dir).unwrap();
+    command.lock().unwrap();
+    order_recovery(&state_dir, MACHINE).unwrap();
+    members
+        .wait("a new store", |_| !found_file(&state_dir, MACHINE).exists())
+        .await;
+    assert!(state_dir.join("test.store/aside/1/etcd").exists());
+    append(&log, 2..=5, 100).await;
+    drop(command);
+    members.wait("the same store", is_generation(before)).await;
+    append(&log, 6..=9, 100).await;
+    archived(&members, 9).await;
+}
+
+#[tokio::test]
+async fn an_image_from_the_time_before_the_others_joined_gives_way() {
+    let Some(mut members) = Members::start(false).await else {
+        return;
+    };
+    let (image, own) = (members.directory.path().join("image"), members.state_dir(0));
+    // Once more, with an image in between.
+    for at in 0..3 {
+        members.stop(at);
+        fs::remove_dir_all(members.state_dir(at)).unwrap();
+    }
+    fs::create_dir(&own).unwrap();
+    File::create(found_file(&own, MACHINE)).unwrap();
+    members.run(0);
+    let log = begun(&members).await;
+    members.wait("its archive", |all| all[0].archived == 1).await;
+    members.stop(0);
+    copy(&own, &image);
+    (0..3).for_each(|at| members.run(at));
+    members.wait_all().await;
+    append(&log, 2..=9, 100).await;
+    archived(&members, 9).await;
+    members.stop(0);
+    copy(&image, &own);
+    members.run(0);
+    members
+        .wait("a to join anew", |all| all[0].state.is_up() && all[0].voters.len() == 3)
+        .await;
+    append(&log, 10..=12, 100).await;
+    members.wait("its archive", |all| all[0].archived == 12).await;
+}
+
+#[tokio::test]
+async fn a_removed_member_votes_until_the_others_have_a_quorum_without_it() {
+    let Some(mut members) = Members::start(false).await else {
+        return;
+    };
+    let (log, mut hosts) = (begun(&members).await, Url::parse(&members.url).unwrap().hosts());
+    members.stop(2);
+    let wanted = Membership {
+        entry: 1,
+        removed: vec![hosts.remove(1)],
+        members: hosts,
+    };
+    let store = Etcd::open(&members.url, MACHINE, TIMEOUT, Missing::Refuse)
+        .await
+        .unwrap();
+    let refusal = store.follow(&wanted).await;
+    assert!(
+        matches!(&refusal, Err(LogError::Unavailable(why)) if why.contains("quorum needs")),
+        "{refusal:?}"
+    );
+    members
+        .wait("b to know", |all| all[1].voters.iter().all(|name| name != "b"))
+        .await;
+    append(&log, 2..=9, 100).await;
+    members.run(2);
+    let has_left = |all: &[MemberStatus]| all[0].voters == ["a", "c"] && all[1].state == MemberState::NotJoined;
+    members.wait("b to leave", has_left).await;
+    append(&log, 10..=12, 100).await;
+}
+
+#[tokio::test]
+async fn a_member_waits_for_an_address_that_its_host_lacks() {
+    let Some(members) = Members::start(false).await else {
+        return;
+    };
+    let mut url = Url::parse(&members.url).unwrap();
+    url.members.truncate(1);
+    url.members[0].address.set_ip([192, 0, 2, 1].into());
+    let settings = Settings {
+        url,
+        revised_at: 0,
+        name: "a".to_owned(),
+        machine: MACHINE.to_owned(),
+        state_dir: members.directory.path().join("elsewhere"),
+        guest_files: None,
+    };
+    let ended = member::run(settings, || (), tokio::time::sleep(Duration::from_secs(1))).await;
+    assert!(ended.is_ok(), "{ended:?}");
+}
+
+#[tokio::test]
+async fn a_damaged_rank_does_not_make_the_others_give_their_store_up() {
+    let Some(mut members) = Members::start(false).await else {
+        return;
+    };
+    let (log, before) = (begun(&members).await, generation(&members).await);
+    let directory = members.state_dir(2).join("test.store");
+    let read = |name| fs::read_to_string(directory.join(name)).unwrap();
+    members
+        .wait("an epoch", |_| !read("member.json").contains(r#""epoch":0,"floor""#))
+        .await;
+    for name in ["member.json", "member"] {
+        members.stop(2);
+        let higher = read(name).replace(&before.to_string(), &format!("{before}000000"));
+        fs::write(directory.join(name), higher).unwrap();
+        members.run(2);
+        members.wait("the same store", is_generation(before)).await;
+    }
+    append(&log, 2..=9, 100).await;
+    archived(&members, 9).await;
+    assert!((0..3).all(|at| !members.state_dir(at).join("test.store/aside").exists()));
+}

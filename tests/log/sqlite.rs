@@ -153,3 +153,21 @@ async fn people_read_the_cluster_in_a_view() {
     assert_eq!((digest, applied, behind), ("09".repeat(32), 7, 0));
     assert!((-1.0..60.0).contains(&age_s), "{age_s}");
 }
+
+#[tokio::test]
+async fn the_write_ahead_log_shrinks_when_a_reader_has_gone() {
+    let (folder, url) = fresh().await;
+    let log = open(&url, "test", TIMEOUT, Missing::Create).await.unwrap();
+    log.genesis(suite::genesis().to_row()).await.unwrap();
+    assert_eq!(log.barrier(row(1, 1, 1)).await, Ok(Appended::Committed));
+    let mib = || folder.path().join("log.sqlite-wal").metadata().unwrap().len() >> 20;
+    let reader = rusqlite::Connection::open(folder.path().join("log.sqlite")).unwrap();
+    reader
+        .execute_batch("BEGIN; CREATE TEMP TABLE seen AS SELECT count(*) FROM log")
+        .unwrap();
+    crate::etcd::append(&log, 2..=41, 1 << 20).await;
+    assert!(mib() >= 40);
+    drop(reader);
+    crate::etcd::append(&log, 42..=60, 100).await;
+    assert!(mib() <= 16, "{} MiB", mib());
+}

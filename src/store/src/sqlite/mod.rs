@@ -64,6 +64,8 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// Of a new file. SQLite makes four system calls for each page of an entry. With its own 4 KiB an upload is a third slower, and a short
 /// append a tenth of a millisecond faster.
 const PAGE_BYTES: u32 = 16 << 10;
+/// The write-ahead log grows while a reader keeps a query open. SQLite cuts it back to this size when it begins anew.
+const WAL_BYTES_KEPT: u32 = 16 << 20;
 /// About one long entry. SQLite synchronizes the file only after a copy that no commit has overtaken. After longer copies, one commit
 /// would have to do that for the whole write-ahead log, which takes 30 ms.
 const COPY_AHEAD_BYTES: usize = 512 << 10;
@@ -445,6 +447,7 @@ pub fn connect(path: &Path, flags: OpenFlags) -> Result<Connection, Failure> {
         ))));
     }
     connection.execute_batch("PRAGMA synchronous = FULL")?;
+    connection.pragma_update(None, "journal_size_limit", WAL_BYTES_KEPT)?;
     Ok(connection)
 }
 

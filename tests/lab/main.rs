@@ -7,6 +7,7 @@ mod backups;
 mod built_in;
 mod every_fault;
 mod hosts;
+mod nemesis;
 mod one_switch;
 mod year;
 

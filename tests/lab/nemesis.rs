@@ -1,0 +1,238 @@
+//! Seeded faults and commands on three installed hosts with the built-in store, under a client that checks every acknowledged write.
+//!
+//! The guest counts its HTTP requests, so each answer must have a higher count than the one before. `QUORATE_SEED` names the only seed;
+//! otherwise there are `QUORATE_ROUNDS` of them.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use harness::disk::Disk;
+use harness::hosts::Lab;
+use harness::network::{FLOATING, HOSTS, Layout, set_silent};
+use quorate::demo::client::get;
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom, SliceRandom};
+use rand::{RngExt, SeedableRng};
+
+use crate::hosts::wait_for_verdict;
+
+const STEPS: usize = 16;
+const STATE: &str = "/var/lib/quorate/door";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fault {
+    /// With all that was not synced.
+    Power,
+    Cable,
+    Hangs,
+    FullDisk,
+    MemberStopped,
+    EmptyDisk,
+    /// The host comes back with the member's files of its first day.
+    OldImage,
+}
+
+use Fault::{Cable, EmptyDisk, FullDisk, Hangs, MemberStopped, OldImage, Power};
+
+/// Each may fail, as long as the guest does not.
+const COMMANDS: [&str; 4] = [
+    "quorate snapshot create one; quorate snapshot delete one",
+    "quorate backup /root/backups --keep 2 && quorate backup verify /root/backups",
+    "quorate config show | sed 's/every_s = 3/every_s = 4/;t;s/every_s = 4/every_s = 3/' >/root/new.toml; quorate config apply /root/new.toml --wait 30",
+    "quorate db recover --accept-data-loss --timeout 5",
+];
+
+struct Site {
+    random: StdRng,
+    /// The counts in the guest's answers. The client begins no request while this is locked, and ends when it is dropped.
+    counts: Arc<Mutex<Vec<u64>>>,
+    disks: [Disk; 3],
+    lab: Lab,
+}
+
+fn ask() -> Option<u64> {
+    let (_, body) = get(SocketAddr::new(FLOATING[0].parse().unwrap(), 80), "/status.json").ok()?;
+    serde_json::from_slice::<serde_json::Value>(&body).ok()?["http_requests"].as_u64()
+}
+
+impl Site {
+    fn start(seed: u64) -> Option<Site> {
+        let mut lab = Lab::boot_all(Layout::Floating)?;
+        let disks = HOSTS.map(|host| {
+            lab.power_off(host);
+            let disk = Disk::new(
+                lab.folder.path().join(format!("{host}.img")),
+                lab.root(host).join(&STATE[1..]),
+            );
+            lab.power_on(host);
+            disk
+        });
+        let runs = |lab: &Lab, host| lab.try_on(host, "systemctl is-active -q multi-user.target").is_ok();
+        lab.wait("the hosts to boot", |lab| HOSTS.iter().all(|host| runs(lab, host)));
+        lab.install();
+        lab.on("a", "(quorate config show; printf '[checkpoint]\\nevery_s = 3\\n') >/root/new.toml; quorate config apply /root/new.toml");
+        for host in HOSTS {
+            let copy = format!("cp -a --sparse=always {STATE}/door.store /root/image");
+            lab.on(
+                host,
+                &format!("systemctl stop quorate-store@door; {copy}; systemctl start quorate-store@door"),
+            );
+            lab.settle();
+        }
+        let counts = Arc::new(Mutex::new(Vec::new()));
+        let shared = Arc::downgrade(&counts);
+        std::thread::spawn(move || {
+            while let Some(counts) = shared.upgrade() {
+                drop(counts.lock().unwrap());
+                let answer = ask();
+                counts.lock().unwrap().extend(answer);
+                std::thread::sleep(Duration::from_millis(50));
+            }
+        });
+        Some(Site {
+            random: StdRng::seed_from_u64(seed),
+            counts,
+            disks,
+            lab,
+        })
+    }
+
+    fn goes_on(&self) {
+        let answers = || self.counts.lock().unwrap().len();
+        let before = answers();
+        self.lab.wait("the guest to answer", |_| answers() > before + 10);
+        let counts = self.counts.lock().unwrap();
+        assert_eq!(
+            counts.windows(2).find(|it| it[0] >= it[1]),
+            None,
+            "the guest has forgotten a request"
+        );
+    }
+
+    fn strike(&mut self, at: usize, fault: Fault) {
+        let host = HOSTS[at];
+        eprintln!("{host}: {fault:?}");
+        match fault {
+            Power | EmptyDisk => {
+                self.lab.power_off(host);
+                self.disks[at].lose_power();
+            }
+            Cable => set_silent(Layout::Floating, host, true),
+            Hangs => drop(self.lab.on(host, "kill -s STOP -- -1")),
+            FullDisk => self.disks[at].fill(true),
+            MemberStopped | OldImage => drop(self.lab.on(host, "systemctl stop quorate-store@door")),
+        }
+    }
+
+    fn mend(&mut self, at: usize, fault: Fault) {
+        let (host, start) = (HOSTS[at], "systemctl start quorate-store@door");
+        match fault {
+            Power => self.lab.power_on(host),
+            EmptyDisk => {
+                self.disks[at].replace();
+                self.lab.power_on(host);
+            }
+            Cable => set_silent(Layout::Floating, host, false),
+            Hangs => drop(self.lab.on(host, "kill -s CONT -- -1")),
+            FullDisk => self.disks[at].fill(false),
+            MemberStopped => drop(self.lab.on(host, start)),
+            OldImage => drop(self.lab.on(
+                host,
+                &format!("rm -r {STATE}/door.store; cp -a /root/image {STATE}/door.store; {start}"),
+            )),
+        }
+    }
+
+    /// Two hosts lose their power, and the third recovers the store. The command is `interrupted`, or the others join its store later.
+    fn recover(&mut self, [own, one, other]: [usize; 3], interrupted: bool) {
+        eprintln!("{}: recovers, interrupted: {interrupted}", HOSTS[own]);
+        let counts = Arc::clone(&self.counts);
+        // The recovery may lose what this node has not executed.
+        let paused = counts.lock().unwrap();
+        let entry = || {
+            HOSTS
+                .iter()
+                .filter_map(|host| self.lab.status(host))
+                .map(|it| it.committed)
+                .max()
+        };
+        let last = entry();
+        self.lab.wait("the last answer", |lab| {
+            lab.status(HOSTS[own]).map(|it| it.applied) > last
+        });
+        self.strike(one, Power);
+        self.strike(other, Power);
+        drop(paused);
+        let command = "quorate db recover --accept-data-loss --timeout 5";
+        let wait = format!(
+            "until [ -e {STATE}/door.found ] || ! kill -0 $!; do sleep 0.01; done; sleep 0.{}",
+            self.random.random_range(0..9)
+        );
+        if interrupted {
+            drop(self.lab.try_on(HOSTS[own], &format!("{command} & {wait}; kill -9 $!")));
+        } else {
+            self.lab.on(HOSTS[own], command);
+            self.goes_on();
+        }
+        self.mend(one, Power);
+        self.mend(other, Power);
+    }
+
+    fn step(&mut self) {
+        let mut order = [0, 1, 2];
+        order.shuffle(&mut self.random);
+        let (kind, [first, second, third]) = (self.random.random_range(0..8), order);
+        let fault = *[Power, Power, Cable, Hangs, FullDisk, MemberStopped, EmptyDisk, OldImage]
+            .choose(&mut self.random)
+            .unwrap();
+        if kind < 2 {
+            return self.recover(order, kind == 0);
+        }
+        self.strike(first, fault);
+        self.goes_on();
+        let admits = |lab: &Lab| {
+            lab.try_on(HOSTS[third], "quorate status")
+                .is_ok_and(|it| !it.contains("any one host"))
+        };
+        self.lab.wait("the status to say so", admits);
+        if kind < 6 {
+            let command = COMMANDS[kind - 2];
+            eprintln!(
+                "{}: {command}: {:?}",
+                HOSTS[third],
+                self.lab.try_on(HOSTS[third], command).map(drop)
+            );
+            self.goes_on();
+        } else {
+            self.strike(second, Power);
+            self.mend(second, Power);
+        }
+        self.mend(first, fault);
+    }
+}
+
+fn run(seed: u64) {
+    eprintln!("QUORATE_SEED={seed}");
+    let Some(mut site) = Site::start(seed) else { return };
+    for _ in 0..STEPS {
+        site.step();
+        site.lab.settle();
+        wait_for_verdict(&site.lab, "any one host may fail");
+        site.goes_on();
+    }
+    for host in HOSTS {
+        site.lab.on(host, "quorate log verify");
+    }
+}
+
+#[test]
+#[ignore = "make soak"]
+fn no_acknowledged_write_is_lost_and_the_hosts_heal() {
+    let only = std::env::var("QUORATE_SEED")
+        .ok()
+        .map(|seed| seed.parse::<u64>().unwrap());
+    for seed in only.map_or(0..harness::lab::rounds(1) as u64, |seed| seed..seed + 1) {
+        std::thread::spawn(move || run(seed)).join().unwrap(); // a thread has one lab
+    }
+}

@@ -90,7 +90,7 @@ impl Controller {
         }
     }
 
-    /// Whether it waits for the moment at which it may leave.
+    /// Whether it waits for the moment at which it may leave. Then each look needs new reports.
     #[must_use]
     pub fn is_leaving(&self) -> bool {
         self.is_removed
@@ -111,7 +111,11 @@ impl Controller {
     /// The next step.
     pub fn decide(&mut self, look: &Look) -> Step {
         self.note_process(look);
+        let was_removed = self.is_removed;
         self.note_roster(look);
+        if self.is_removed && !was_removed && look.process.runs() {
+            return Step::Wait(Reason::NoQuorum); // these reports may be too old to say who is up
+        }
         let urgent = self.obey(look).or_else(|| self.give_way(look));
         let step = urgent.unwrap_or_else(|| match &look.process {
             Process::Stopped | Process::Ended => self.begin(look),

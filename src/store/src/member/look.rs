@@ -57,7 +57,10 @@ impl Member {
         let (record, order) = (self.directory.record(), self.directory.order());
         let may_recover = order.is_some() || matches!(record.stage, Stage::Seeding | Stage::Provisional);
         let (is_recovering, has_data) = (may_recover && self.directory.is_attended(), self.directory.has_data());
-        let reports = self.reports(order.is_some() || self.controller.is_leaving()).await;
+        if self.controller.is_leaving() {
+            (self.looks.survey, self.looks.reports) = (JoinSet::new(), None);
+        }
+        let reports = self.reports(order.is_some()).await;
         let (process, status) = self.own_etcd().await;
         if matches!(process, Process::Ended) || self.board.get().reported.status.fault.is_some() && !process.runs() {
             self.looks.version = version().unwrap_or(self.looks.version); // the operator may have installed another one

@@ -125,20 +125,21 @@ fn two_people_type_while_nodes_hang_and_die() {
     let pages = two_people(&secrets, &lab, &browser, [lab.follower(None), lab.sequencer()]);
     let [ann, bob] = &pages;
     ann.shows("#serial", "net up");
-    ann.type_in("help\recho hung ");
-    bob.shows("#serial", "echo hung");
+    // Bob waits until he sees Ann's last key, so that key must be a visible one.
+    ann.type_in("help\recho hung:");
+    bob.shows("#serial", "echo hung:");
     // What a node got while it hung reaches the log a second time when it wakes up.
     let hung = type_through(&pages, |index| lab.cluster.pause(index));
-    shows_all_keys(ann, "echo hung");
+    shows_all_keys(ann, "echo hung:");
     lab.cluster.resume(hung);
     lab.cluster.wait_ready(TIMEOUT).unwrap();
 
-    ann.type_in("\recho killed ");
-    bob.shows("#serial", "echo killed");
+    ann.type_in("\recho killed:");
+    bob.shows("#serial", "echo killed:");
     let killed = type_through(&pages, |index| lab.cluster.kill(index));
     for page in &pages {
-        shows_all_keys(page, "echo killed");
-        shows_all_keys(page, "echo hung");
+        shows_all_keys(page, "echo killed:");
+        shows_all_keys(page, "echo hung:");
         page.shows("#health", "2 of 3 nodes ready");
         page.shows(&format!("#nodes > :nth-child({})", killed + 1), "lost");
     }

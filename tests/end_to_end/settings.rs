@@ -113,7 +113,6 @@ fn set_up_anew(lab: &mut Lab, index: usize, add: impl FnOnce(&Lab, &str)) {
     let key = directory.join("node.key");
     create_key_file(&key).unwrap();
     add(lab, &read_node_key(&key).unwrap().public().to_string());
-    lab.wait_for_checkpoint(); // in an earlier one, a node of this name is removed
     let local: String = cluster.split_inclusive('\n').take(3).collect();
     fs::write(
         directory.join("cluster.toml"),

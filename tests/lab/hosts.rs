@@ -3,11 +3,15 @@
 use harness::hosts::Lab;
 use harness::network::{FLOATING, number};
 
-/// Runs `command` on `a`, and gives the invitation that it prints to `host`, which is new.
 fn invite(lab: &Lab, command: &str, host: &str) {
-    let said = lab.on("a", command);
+    invite_from(lab, "a", command, host);
+}
+
+/// Runs `command` on `from`, and gives the invitation that it prints to `host`, which is new.
+pub fn invite_from(lab: &Lab, from: &str, command: &str, host: &str) {
+    let said = lab.on(from, command);
     if said.contains("systemctl restart quorate@door") {
-        lab.on("a", "systemctl restart quorate@door");
+        lab.on(from, "systemctl restart quorate@door");
     }
     let invitation = said.lines().find(|line| line.starts_with("quorate1-"));
     let invitation = invitation.unwrap_or_else(|| panic!("no invitation:\n{said}"));

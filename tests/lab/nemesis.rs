@@ -10,12 +10,13 @@ use std::time::Duration;
 use harness::disk::Disk;
 use harness::hosts::Lab;
 use harness::network::{FLOATING, HOSTS, Layout, set_silent};
+use harness::shell::sh;
 use quorate::demo::client::get;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
-use crate::hosts::wait_for_verdict;
+use crate::hosts::{invite_from, wait_for_verdict};
 
 const STEPS: usize = 16;
 const STATE: &str = "/var/lib/quorate/door";
@@ -27,13 +28,16 @@ enum Fault {
     Cable,
     Hangs,
     FullDisk,
+    HungDisk,
     MemberStopped,
     EmptyDisk,
     /// The host comes back with the member's files of its first day.
     OldImage,
+    /// In etcd's database.
+    FlippedBit,
 }
 
-use Fault::{Cable, EmptyDisk, FullDisk, Hangs, MemberStopped, OldImage, Power};
+use Fault::{Cable, EmptyDisk, FlippedBit, FullDisk, Hangs, HungDisk, MemberStopped, OldImage, Power};
 
 /// Each may fail, as long as the guest does not.
 const COMMANDS: [&str; 4] = [
@@ -56,20 +60,29 @@ fn ask() -> Option<u64> {
     serde_json::from_slice::<serde_json::Value>(&body).ok()?["http_requests"].as_u64()
 }
 
+fn new_disk(lab: &Lab, host: &str) -> Disk {
+    Disk::new(
+        lab.folder.path().join(format!("{host}.img")),
+        lab.root(host).join(&STATE[1..]),
+    )
+}
+
+fn wait_for_boot(lab: &Lab, host: &str) {
+    lab.wait("a boot", |lab| {
+        lab.try_on(host, "systemctl is-active -q multi-user.target").is_ok()
+    });
+}
+
 impl Site {
     fn start(seed: u64) -> Option<Site> {
         let mut lab = Lab::boot_all(Layout::Floating)?;
         let disks = HOSTS.map(|host| {
             lab.power_off(host);
-            let disk = Disk::new(
-                lab.folder.path().join(format!("{host}.img")),
-                lab.root(host).join(&STATE[1..]),
-            );
+            let disk = new_disk(&lab, host);
             lab.power_on(host);
             disk
         });
-        let runs = |lab: &Lab, host| lab.try_on(host, "systemctl is-active -q multi-user.target").is_ok();
-        lab.wait("the hosts to boot", |lab| HOSTS.iter().all(|host| runs(lab, host)));
+        HOSTS.iter().for_each(|host| wait_for_boot(&lab, host));
         lab.install();
         lab.on("a", "(quorate config show; printf '[checkpoint]\\nevery_s = 3\\n') >/root/new.toml; quorate config apply /root/new.toml");
         for host in HOSTS {
@@ -121,7 +134,8 @@ impl Site {
             Cable => set_silent(Layout::Floating, host, true),
             Hangs => drop(self.lab.on(host, "kill -s STOP -- -1")),
             FullDisk => self.disks[at].fill(true),
-            MemberStopped | OldImage => drop(self.lab.on(host, "systemctl stop quorate-store@door")),
+            HungDisk => self.disks[at].freeze(true),
+            MemberStopped | OldImage | FlippedBit => drop(self.lab.on(host, "systemctl stop quorate-store@door")),
         }
     }
 
@@ -136,7 +150,21 @@ impl Site {
             Cable => set_silent(Layout::Floating, host, false),
             Hangs => drop(self.lab.on(host, "kill -s CONT -- -1")),
             FullDisk => self.disks[at].fill(false),
+            HungDisk => self.disks[at].freeze(false),
             MemberStopped => drop(self.lab.on(host, start)),
+            FlippedBit => {
+                let file = self
+                    .lab
+                    .root(host)
+                    .join(&STATE[1..])
+                    .join("door.store/etcd/member/snap/db");
+                let mut bytes = std::fs::read(&file).unwrap();
+                let used: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
+                let (choice, bit) = (self.random.random::<u32>() as usize, self.random.random_range(0..8));
+                bytes[used[choice % used.len()]] ^= 1 << bit;
+                std::fs::write(file, bytes).unwrap();
+                self.lab.on(host, start);
+            }
             OldImage => drop(self.lab.on(
                 host,
                 &format!("rm -r {STATE}/door.store; cp -a /root/image {STATE}/door.store; {start}"),
@@ -179,15 +207,53 @@ impl Site {
         self.mend(other, Power);
     }
 
+    /// Another host takes the place of host `at`, by a command on `from` that is killed the first time.
+    fn replace(&mut self, at: usize, from: &str) {
+        let (host, kept) = (HOSTS[at], self.lab.folder.path().join("image"));
+        eprintln!("{from}: replaces {host}");
+        let (image, kept) = (self.lab.root(host).join("root/image"), kept.display());
+        sh(&format!(
+            "rm -rf {kept}; cp -a --sparse=always {} {kept}",
+            image.display()
+        ));
+        self.lab.exchange(host);
+        self.lab.power_off(host);
+        self.disks[at] = new_disk(&self.lab, host);
+        sh(&format!("cp -a --sparse=always {kept} {}", image.display()));
+        self.lab.power_on(host);
+        wait_for_boot(&self.lab, host);
+        let (command, ms) = (
+            format!("quorate node replace {host}"),
+            self.random.random_range(1..3000),
+        );
+        drop(self.lab.try_on(from, &format!("timeout -s KILL {ms}e-3 {command}")));
+        self.goes_on();
+        invite_from(&self.lab, from, &command, host);
+    }
+
     fn step(&mut self) {
         let mut order = [0, 1, 2];
         order.shuffle(&mut self.random);
-        let (kind, [first, second, third]) = (self.random.random_range(0..8), order);
-        let fault = *[Power, Power, Cable, Hangs, FullDisk, MemberStopped, EmptyDisk, OldImage]
-            .choose(&mut self.random)
-            .unwrap();
+        let (kind, [first, second, third]) = (self.random.random_range(0..10), order);
+        let fault = *[
+            Power,
+            Power,
+            Cable,
+            Hangs,
+            FullDisk,
+            HungDisk,
+            MemberStopped,
+            EmptyDisk,
+            OldImage,
+            FlippedBit,
+        ]
+        .choose(&mut self.random)
+        .unwrap();
         if kind < 2 {
             return self.recover(order, kind == 0);
+        }
+        if kind == 9 {
+            return self.replace(first, HOSTS[second]);
         }
         self.strike(first, fault);
         self.goes_on();
@@ -204,6 +270,11 @@ impl Site {
                 self.lab.try_on(HOSTS[third], command).map(drop)
             );
             self.goes_on();
+        } else if kind == 8 && !matches!(fault, FullDisk | HungDisk) {
+            let command = format!("quorate node remove {}", HOSTS[second]);
+            let refusal = self.lab.try_on(HOSTS[third], &command).unwrap_err();
+            assert!(refusal.contains(&format!("({}: ", HOSTS[first])), "{refusal}");
+            self.goes_on();
         } else {
             self.strike(second, Power);
             self.mend(second, Power);
@@ -212,10 +283,10 @@ impl Site {
     }
 }
 
-fn run(seed: u64) {
+fn run(seed: u64, steps: usize) {
     eprintln!("QUORATE_SEED={seed}");
     let Some(mut site) = Site::start(seed) else { return };
-    for _ in 0..STEPS {
+    for _ in 0..steps {
         site.step();
         site.lab.settle();
         wait_for_verdict(&site.lab, "any one host may fail");
@@ -227,12 +298,17 @@ fn run(seed: u64) {
 }
 
 #[test]
+fn a_minute_of_faults_loses_nothing() {
+    run(0, 3);
+}
+
+#[test]
 #[ignore = "make soak"]
 fn no_acknowledged_write_is_lost_and_the_hosts_heal() {
     let only = std::env::var("QUORATE_SEED")
         .ok()
         .map(|seed| seed.parse::<u64>().unwrap());
     for seed in only.map_or(0..harness::lab::rounds(1) as u64, |seed| seed..seed + 1) {
-        std::thread::spawn(move || run(seed)).join().unwrap(); // a thread has one lab
+        std::thread::spawn(move || run(seed, STEPS)).join().unwrap(); // a thread has one lab
     }
 }

@@ -1,6 +1,7 @@
 //! `quorate check`: everything a node needs of its host, its database and the other nodes, in a table; each line that fails says what
 //! to do.
 
+mod members;
 pub(super) mod recovery;
 mod segment;
 mod service;
@@ -51,15 +52,21 @@ pub(super) struct CheckArgs {
 }
 
 pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<(), Failure> {
-    if config.cluster.node(config.me).removed {
-        let found = format!("node {} was removed from the cluster", config.node);
+    let status = admin::client::status(&config.admin.socket);
+    let removed = config
+        .cluster
+        .node(config.me)
+        .removed
+        .then_some("was removed from the cluster");
+    let has_moved = || status.is_err() && members::has_moved(config, arguments.time_limit);
+    if let Some(found) = removed.or_else(|| has_moved().then_some("runs on another host now")) {
+        let found = format!("node {} {found}", config.node);
         let fix = format!("clear this host:\n{}", clear_host(&config.cluster.machine));
         if arguments.json {
             print_json(&[Finding::new("node", found.clone(), Verdict::Wrong, &fix)])?;
         }
         return Err(Failure::new(Exit::Config, found, fix));
     }
-    let status = admin::client::status(&config.admin.socket);
     let status = status.as_ref();
     let mut findings = vec![node(status)];
     if status.is_err() {
@@ -77,10 +84,11 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
     findings.extend(room(config, status.is_ok()));
     findings.extend(config.cluster.guest.cpu.map(processor));
     findings.extend(database(config, arguments.time_limit));
+    findings.extend(members::set_aside(config));
     findings.extend(peers(config, status.ok()));
     status
         .iter()
-        .for_each(|status| judge_hosts(&mut findings, config, status));
+        .for_each(|status| members::judge_hosts(&mut findings, config, status));
     for Finding { remedy, .. } in &mut findings {
         *remedy = remedy.replace("@MACHINE", &format!("@{}", config.cluster.machine));
         if remedy == super::recover::ADVICE
@@ -105,30 +113,6 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
             format!("{count} of the checks failed"),
             "see the last column",
         )),
-    }
-}
-
-/// The store's own line knows nothing of the nodes, and the node has asked the members some seconds ago.
-fn judge_hosts(findings: &mut [Finding], config: &Config, status: &Status) {
-    let url = config.cluster.store.url();
-    let ask = || {
-        runtime()
-            .ok()?
-            .block_on(store::etcd::status::members(&url, &config.cluster.machine))
-            .ok()
-    };
-    let store_members = ask().unwrap_or_default();
-    let status = Status {
-        store_members,
-        ..status.clone()
-    };
-    if let Some(tolerance) = status.tolerance() {
-        let whole = store::etcd::standing::finding(&tolerance, &status.store_members);
-        findings
-            .iter_mut()
-            .rfind(|it| it.about == whole.about)
-            .into_iter()
-            .for_each(|it| *it = whole.clone());
     }
 }
 

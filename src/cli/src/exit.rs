@@ -8,6 +8,8 @@ use quorate_guest::config::ConfigError;
 use quorate_node::admin::AdminError;
 use quorate_protocol::log::LogError;
 
+const UNCHANGED: &str = "nothing was changed: ";
+
 /// Exit codes. The service's unit does not restart after 64, 65, 70, 77 and 78: trying again does not help.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
@@ -101,6 +103,17 @@ impl Failure {
     #[must_use]
     pub fn is_told(&self) -> bool {
         self.what.is_empty()
+    }
+
+    /// Something that a command has refused.
+    pub(crate) fn unchanged(exit: Exit, why: impl fmt::Display, fix: impl Into<String>) -> Failure {
+        Failure::new(exit, format!("{UNCHANGED}{why}"), fix)
+    }
+
+    /// The same failure in a command that has `done` something before.
+    pub(crate) fn after(self, done: &str) -> Failure {
+        let what = format!("{done}: {}", self.what.trim_start_matches(UNCHANGED));
+        Failure { what, ..self }
     }
 
     /// Why a service cannot read its settings. systemd starts it again if only the name server may be late.

@@ -255,18 +255,9 @@ fn show(Moved { store, entry, absent }: &Moved, file: &Path, config: &Config, ar
         text += "until the next step, the store is on this host alone\n";
     }
     text += "now run `quorate db move --finish` on each node's host, one after the other\n";
-    if let Store::Etcd(former) = &config.cluster.store {
-        for witness in former
-            .members
-            .iter()
-            .filter(|it| config.cluster.node_id(&it.name).is_none())
-        {
-            text += &format!(
-                "on the former witness {}, {}\n",
-                witness.name,
-                built_in::retire_witness(&config.cluster.machine)
-            );
-        }
+    for witness in config.cluster.witnesses() {
+        let retire = built_in::retire_witness(&config.cluster.machine);
+        text += &format!("on the former witness {}, {retire}\n", witness.name);
     }
     if let Some((name, _)) = &arguments.witness {
         text += &format!("then run `quorate invite {name}` for the witness\n");
@@ -293,7 +284,8 @@ impl From<MoveError> for Failure {
             ),
             MoveError::Closed => (
                 Exit::Temporary,
-                "run that command again; if the other nodes have moved, set `store` in this host's cluster.toml",
+                "run that command again, or `quorate db recover` to stay in this store; if the other nodes have moved, set `store` in this \
+                 host's cluster.toml",
             ),
             MoveError::Contended => (Exit::Temporary, "run the command again, on one host only"),
             MoveError::Outrun => (

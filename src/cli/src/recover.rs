@@ -133,11 +133,16 @@ impl Own<'_> {
                 return Err(Failure::new(Exit::Config, what, fix));
             }
             Err(LogError::Damaged { .. }) if arguments.replace => None,
-            Err(LogError::Unavailable(_)) if self.is_store_lost(false).await? => return self.anew().await.map(Some),
+            Err(error @ LogError::Unavailable(_)) => {
+                return self
+                    .anew(self.if_store_is_lost(false).await?.ok_or(error)?)
+                    .await
+                    .map(Some);
+            }
             Err(error) => return Err(error.into()),
         };
-        if self.is_store_lost(true).await? {
-            return self.anew().await.map(Some);
+        if let Some(command) = self.if_store_is_lost(true).await? {
+            return self.anew(command).await.map(Some);
         }
         match &found {
             Some((_, Standing::Whole | Standing::GivenUp)) if !arguments.replace => {

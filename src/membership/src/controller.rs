@@ -27,6 +27,10 @@ const LEARNER_MAX: Duration = Duration::from_secs(30);
 const OUTVOTED_MAX: u32 = 2;
 /// Between two attempts, the leader makes room.
 const DISARM_EVERY: Duration = Duration::from_secs(3);
+/// The members of a running store ask this one for its report within this time.
+const CALLED_WITHIN: Duration = Duration::from_secs(3);
+/// A guide has this long to answer before another one takes its place.
+const GUIDE_MIN: Duration = Duration::from_secs(10);
 
 /// One member. All that must outlast a restart is in its [`Record`].
 #[derive(Debug, Clone)]
@@ -37,6 +41,9 @@ pub struct Controller {
     is_removed: bool,
     /// The two above, as this host's own settings have them.
     settings: (Roster, bool),
+    /// A member of a later store that its roster lacks, and since when it knows that one. An old disk may name no host that still exists.
+    guide: Option<(SocketAddr, Duration)>,
+    first_look_at: Option<Duration>,
     /// When it has last started etcd.
     started_at: Option<Duration>,
     /// The generation that etcd has shown last.
@@ -62,6 +69,8 @@ impl Controller {
             settings: (roster.clone(), is_removed),
             roster,
             is_removed,
+            guide: None,
+            first_look_at: None,
             started_at: None,
             shown: 0,
             founding: None,
@@ -74,10 +83,17 @@ impl Controller {
         }
     }
 
-    /// The hosts that it asks for their reports.
+    /// The newest one that it knows.
     #[must_use]
     pub fn roster(&self) -> &Roster {
         &self.roster
+    }
+
+    /// The hosts that it asks for their reports.
+    #[must_use]
+    pub fn contacts(&self) -> Vec<Host> {
+        let guide = self.guide.map(|(address, _)| (address.to_string(), address));
+        self.roster.members.iter().cloned().chain(guide).collect()
     }
 
     /// What it reports. A store without an epoch is not reported until etcd has shown its generation: the record may be damaged, or the
@@ -113,6 +129,7 @@ impl Controller {
         self.note_process(look);
         let was_removed = self.is_removed;
         self.note_roster(look);
+        self.note_caller(look);
         if self.is_removed && !was_removed && look.process.runs() {
             return Step::Wait(Reason::NoQuorum); // these reports may be too old to say who is up
         }
@@ -179,6 +196,36 @@ impl Controller {
         let is_alone = look.record.epoch == 0 && !look.is_recovering;
         self.is_removed |=
             is_barred || is_alone && of_rival.is_some_and(|it| it.entry > self.roster.entry && evicts(it));
+    }
+
+    fn note_caller(&mut self, look: &Look) {
+        self.first_look_at.get_or_insert(look.now);
+        let (roster, current) = (&self.roster, look.process.current().map(View::rank));
+        let is_known = |address| {
+            roster
+                .members
+                .iter()
+                .chain(&roster.removed)
+                .any(|host| host.1 == address)
+        };
+        let is_later = |rank: Rank| rank.generation() > 0 && rank >= look.record.rank() && Some(rank) > current;
+        let report = self
+            .guide
+            .and_then(|guide| look.reports.iter().find(|it| it.address == guide.0));
+        let is_useless = |since: Duration| report.is_none_or(|it| !is_later(it.rank)) && look.now >= since + GUIDE_MIN;
+        self.guide
+            .take_if(|(address, since)| is_known(*address) || is_useless(*since));
+        let caller = look
+            .caller
+            .filter(|(address, rank)| !is_known(*address) && is_later(*rank));
+        self.guide = self.guide.or(caller.map(|(address, _)| (address, look.now)));
+    }
+
+    /// Whether it has just started, and may still hear that its store was replaced. Until then, its node must not run the guest.
+    fn may_be_called(&self, look: &Look) -> bool {
+        let since = self.guide.map(|guide| guide.1).max(self.first_look_at);
+        let is_early = since.is_some_and(|since| look.now < since + CALLED_WITHIN);
+        is_early && self.started_at.is_none() && look.reports.is_empty() && self.roster.members.len() > 1
     }
 
     /// The steps from an order to a cluster that has all that it begins with.
@@ -303,6 +350,7 @@ impl Controller {
         }
         let may_repair = is_broken && other.is_some_and(|(_, view)| is_same(view));
         match other {
+            _ if has_data && self.may_be_called(look) => Step::Wait(Reason::NoQuorum),
             _ if has_data && !may_repair && !self.is_damaged() => Step::Start(Begin::Again),
             Some((at, view)) if !has_data || is_same(view) => self.join(look, at, view),
             _ if record.stage == Stage::GivenUp => Step::Wait(Reason::Outranked),

@@ -9,8 +9,10 @@
 #![doc(hidden)] // only our own crates use it
 #![forbid(unsafe_code)]
 
+pub mod change;
 mod controller;
 mod look;
+pub mod moving;
 pub mod quorum;
 mod rank;
 pub mod recovery;

@@ -32,6 +32,8 @@ pub struct Look {
     pub is_recovering: bool,
     /// Of the other members that answer.
     pub reports: Vec<Report>,
+    /// The member with the highest rank that has asked for this one's report since the last look.
+    pub caller: Option<(SocketAddr, Rank)>,
     /// This host's etcd.
     pub process: Process,
     /// The current view of the member that [`source`] names, if it has one.

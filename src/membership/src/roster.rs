@@ -64,6 +64,16 @@ impl Roster {
         self.members.push((name.to_owned(), address));
     }
 
+    /// Gives each of the `witnesses` the address to which it has moved in the `known` roster. Only the hosts' own files name a witness, and
+    /// one of them may be out of date.
+    pub fn keep_moves(&mut self, known: &Roster, witnesses: &[String]) {
+        for host in self.members.iter_mut().filter(|it| witnesses.contains(&it.0)) {
+            if let Some(moved) = known.members.iter().find(|it| it.0 == host.0 && known.has_moved(host)) {
+                host.1 = moved.1;
+            }
+        }
+    }
+
     /// Whether [`Roster::readdress`] has taken the place of this `host`.
     #[must_use]
     pub fn has_moved(&self, host: &Host) -> bool {

@@ -15,6 +15,18 @@ pub trait Restore: Log {
     fn raise_incarnation(&self, node: NodeId, incarnation: u64) -> impl Future<Output = Result<(), LogError>> + Send;
     /// Removes all checkpoints, and all entries but the first, page by page. Contents stay: the next checkpoint has most of them.
     fn clear(&self) -> impl Future<Output = Result<(), LogError>> + Send;
+    /// The same, but it removes nothing more once the lease has a later `term`: another command may be filling the log by then.
+    #[doc(hidden)]
+    fn clear_in(&self, term: Term) -> impl Future<Output = Result<(), LogError>> + Send {
+        let (seen, cleared) = (self.watch(), self.clear());
+        async move {
+            if seen.await?.0.term <= term {
+                cleared.await
+            } else {
+                Ok(())
+            }
+        }
+    }
     /// Removes the contents from a cleared log, too.
     fn clear_contents(&self) -> impl Future<Output = Result<(), LogError>> + Send;
     /// Puts a row into a cleared log, without its predecessor.
@@ -32,6 +44,10 @@ impl Restore for AnyLog {
 
     async fn clear(&self) -> Result<(), LogError> {
         each!(self, log => log.clear())
+    }
+
+    async fn clear_in(&self, term: Term) -> Result<(), LogError> {
+        each!(self, log => log.clear_in(term))
     }
 
     async fn clear_contents(&self) -> Result<(), LogError> {

@@ -1,9 +1,10 @@
 //! A disk of its own for a host of the lab: an ext4 file system that can lose its power, run full, or be slow.
 
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
-use crate::shell::sh;
+use crate::shell::{output, sh};
 
 /// `EXT4_IOC_SHUTDOWN` with `EXT4_GOING_FLAGS_NOLOGFLUSH`: nothing more reaches the disk, not even the journal.
 const SHUT_DOWN: &str =
@@ -17,7 +18,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// A new one. Its host must be off, as for all but [`Disk::fill`] and [`Disk::slow_during`].
+    /// A new one. Its host must be off, as for [`Disk::lose_power`] and [`Disk::replace`].
     pub fn new(image: PathBuf, at: PathBuf) -> Disk {
         let disk = Disk { image, at };
         disk.format();
@@ -65,6 +66,15 @@ impl Disk {
         }
     }
 
+    /// No write ends while it is frozen.
+    pub fn freeze(&self, is_frozen: bool) {
+        sh(&format!(
+            "fsfreeze -{} {}",
+            if is_frozen { 'f' } else { 'u' },
+            self.at.display()
+        ));
+    }
+
     /// During `work`, a write takes up to a tenth of a second.
     pub fn slow_during(&self, work: impl FnOnce() + Send) {
         let at = self.at.display();
@@ -77,5 +87,12 @@ impl Disk {
                 ));
             }
         });
+    }
+}
+
+impl Drop for Disk {
+    /// A process that waits for a frozen disk cannot be killed.
+    fn drop(&mut self) {
+        let _ = output(Command::new("fsfreeze").arg("-u").arg(&self.at));
     }
 }

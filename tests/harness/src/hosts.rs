@@ -234,10 +234,11 @@ impl Lab {
             Layout::Anycast => String::new(),
             _ => format!("for tap in door door-up; do ip -n {host} link del $tap 2>/dev/null; done"),
         };
+        let group = self.control_group(host);
         // Without a systemd outside, all containers would share one control group: each gets a parent of its own. With
         // --keep-unit, nspawn ends with 133 when the host inside reboots, and wants to be started again.
         let script = format!(
-            "for tree in {}; do [ ! -d $tree ] || {{ mkdir -p $tree/quorate-lab-{host}; echo $$ >$tree/quorate-lab-{host}/cgroup.procs; }}; done
+            "for tree in {}; do [ ! -d $tree ] || {{ mkdir -p $tree/{group}; echo $$ >$tree/{group}/cgroup.procs; }}; done
              export SYSTEMD_NSPAWN_API_VFS_WRITABLE=network
              while
                {forget_taps}
@@ -260,6 +261,11 @@ impl Lab {
         command.arg(&script).stdin(Stdio::null());
         command.stdout(console.try_clone().unwrap()).stderr(console);
         self.hosts.insert(host.to_owned(), Some(command.spawn().unwrap()));
+    }
+
+    /// Labs that run side by side share none.
+    fn control_group(&self, host: &str) -> String {
+        format!("{}-{host}", self.folder.path().file_name().unwrap().display())
     }
 
     /// PID 1 of a host, as seen from outside.
@@ -429,12 +435,11 @@ impl Drop for Lab {
     fn drop(&mut self) {
         for host in &self.hosts.keys().cloned().collect::<Vec<_>>() {
             self.end(host);
-            let root = self.root(host);
+            let (root, group) = (self.root(host), self.control_group(host));
             let _ = output(Command::new("umount").arg("-R").arg(&root));
             for tree in CGROUPS {
-                let groups = format!(
-                    "[ ! -d {tree}/quorate-lab-{host} ] || find {tree}/quorate-lab-{host} -depth -type d -exec rmdir {{}} \\;"
-                );
+                let groups =
+                    format!("[ ! -d {tree}/{group} ] || find {tree}/{group} -depth -type d -exec rmdir {{}} \\;");
                 let _ = output(Command::new("sh").args(["-c", &groups]));
             }
         }

@@ -40,7 +40,12 @@ pub async fn a_past_can_be_put_back(place: &suite::Place) {
     let (lease, _) = store.watch().await.unwrap();
     assert_eq!(store.take(lease, NodeId(1), 6, LEASE).await, Ok(Some(Term(8))));
 
-    store.clear().await.unwrap();
+    store.clear_in(Term(7)).await.unwrap();
+    assert_eq!(
+        (store.head().await.unwrap().index, read(&store, 1, 9).await),
+        (Index(1), vec![(0, 1, 2)])
+    );
+    store.clear_in(Term(8)).await.unwrap();
     assert_eq!(store.head().await.unwrap().index, Index(0));
     assert_eq!((agreed(&store).await, read(&store, 1, 9).await), (vec![], vec![]));
     assert_eq!(store.contents(vec![hash_of(2)]).await.unwrap().len(), 1);

@@ -97,6 +97,13 @@ impl<'a> Change<'a> {
         })
     }
 
+    /// Takes the settings that the node runs with now. Returns whether somebody else has changed them.
+    pub(super) fn refresh(&mut self) -> Result<bool, Failure> {
+        let now = settings(&self.socket)?;
+        self.present = now.text.parse()?;
+        Ok(std::mem::replace(&mut self.revision, now.revision) != now.revision)
+    }
+
     pub(super) fn status(&self) -> Result<Status, Failure> {
         Ok(admin::client::status(&self.socket)?)
     }
@@ -210,8 +217,7 @@ impl<'a> Change<'a> {
         if is_own_removed {
             return Ok(());
         }
-        let now = settings(&self.socket)?;
-        (self.present, self.revision) = (now.text.parse()?, now.revision);
+        self.refresh()?;
         if !self.present.differences(&planned.settings).is_empty() {
             let what = "somebody else has changed the settings at the same time";
             return Err(Failure::new(Exit::Temporary, what, "run this command again"));
@@ -231,14 +237,19 @@ impl<'a> Change<'a> {
     }
 
     fn order(&self, step: Step) -> Result<(), Failure> {
-        let signer = self.arguments.operator.signer(&self.socket)?;
+        let (signer, is_proposal) = (
+            self.arguments.operator.signer(&self.socket)?,
+            matches!(step, Step::Propose(_)),
+        );
         let order = signer.map(|mut signer| signer.sign(Act::Upgrade(step.clone())));
         Client::connect(&self.socket)?
             .upgrade(step, order)
             .map_err(|error| match error {
                 AdminError::Refused(why) => {
+                    let is_on_trial = self.status().is_ok_and(|now| now.upgrade.trial.is_some());
                     let fix = match settings(&self.socket).is_ok_and(|now| now.revision != self.revision) {
                         true => "start again from the new settings, so that you do not undo the other change",
+                        false if is_on_trial && is_proposal => "another change is under way: wait for it, and run this command again",
                         false => "see `quorate status`: more than half of the nodes must run; remove or replace dead nodes first",
                     };
                     Failure::new(Exit::Temporary, format!("nothing was changed: {why}"), fix)
@@ -268,12 +279,33 @@ impl<'a> Change<'a> {
         })
     }
 
+    /// The failure of a command whose node somebody else has removed.
+    fn if_removed(&self, error: &AdminError) -> Option<Failure> {
+        let host = self
+            .host
+            .as_ref()
+            .filter(|_| matches!(error, AdminError::NotRunning(_)))?;
+        let config = Config::load(&host.file).ok()?;
+        let (what, fix) = (
+            "this host's node was removed meanwhile",
+            "see `quorate config show` on another host, and go on there",
+        );
+        config
+            .cluster
+            .node(config.me)
+            .removed
+            .then(|| Failure::new(Exit::Temporary, what, fix))
+    }
+
     /// Returns when all ready nodes, and those that are about to leave, have checked `proposal`.
     fn propose(&self, proposal: Proposal) -> Result<TrialStatus, Failure> {
         let (before, begun) = (self.status()?.committed, Instant::now());
         self.order(Step::Propose(Box::new(proposal)))?;
         let checked = || {
-            let status = admin::client::status(&self.socket).ok()?;
+            let status = match admin::client::status(&self.socket) {
+                Ok(status) => status,
+                Err(error) => return self.if_removed(&error).map(Err),
+            };
             let follows = |name: &str| {
                 status
                     .nodes
@@ -287,9 +319,9 @@ impl<'a> Change<'a> {
             let answers = trial.nodes.iter().filter(|node| node.finding.is_some()).count();
             let is_early = 2 * answers < trial.nodes.len() && begun.elapsed() < MOST_ANSWER_WITHIN;
             let is_over = !is_early && !trial.nodes.iter().any(is_open);
-            (trial.of_settings && trial.since > before && is_over).then_some(trial)
+            (trial.of_settings && trial.since > before && is_over).then_some(Ok(trial))
         };
-        self.wait("waiting for the nodes to check the settings", checked)
+        self.wait("waiting for the nodes to check the settings", checked)?
     }
 
     /// Prints what the nodes have found, and refuses if one cannot go on.
@@ -348,7 +380,8 @@ impl<'a> Change<'a> {
                 };
                 Some(Some(revision).filter(|entry| *entry > since.0).ok_or_else(lost))
             }
-            _ => None,
+            Ok(_) => None,
+            Err(error) => self.if_removed(&error).map(Err),
         };
         self.wait("waiting for the switch", switched)?
     }

@@ -1,121 +1,146 @@
-//! Gives a lost node's place to a new host while too few nodes run to agree on that in the log.
+//! Gives a place to a new host without the log: that of a lost node while too few nodes run, or that of the witness.
 //!
-//! The node keeps its number, so the majority stays what it was. Only its key and its address change, in this host's cluster.toml. The
-//! next change of the settings takes them into the log.
+//! Only this host's cluster.toml changes. A node keeps its number, and gets another key and address. The next change of the settings takes
+//! them into the log.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use quorate_guest::config::{Config, SharedSettings};
+use quorate_guest::config::{Config, Difference, SharedSettings, Store};
 use quorate_protocol::log::NodeId;
 use quorate_protocol::log::signing::PublicKey;
+use quorate_store::etcd::membership::Membership;
+use quorate_store::etcd::url::{PORT_STEP, Url};
 use quorate_store::{self as store, AnyLog, Missing};
+use toml::Table;
 
-use super::change::{Change, Changed};
-use super::nodes::{Added, invitation, with, with_key};
-use crate::install::{Secret, at, cluster_table};
-use crate::status::print_json;
-use crate::{Exit, Failure, init, moving, runtime};
+use super::guest::Host;
+use super::nodes::{with, with_key};
+use crate::install::{at, cluster_table};
+use crate::{Exit, Failure, moving, runtime};
 
-/// Whether node `name` is lost, and the others are too few to remove it.
-pub(super) fn is_needed(change: &Change<'_>, name: &str) -> bool {
-    let nodes = change.status().map_or(Vec::new(), |status| status.nodes);
-    let mut following = nodes.iter().filter(|node| super::follows(node.state));
-    change.host.is_some() && 2 * following.clone().count() < nodes.len() && following.all(|node| node.node != name)
+fn member_at(peer: SocketAddr) -> SocketAddr {
+    SocketAddr::new(peer.ip(), peer.port().saturating_add(PORT_STEP))
 }
 
-/// `quorate node replace`: node `id` gets the address `peer`, and the `key` of this `secret`.
-pub(super) fn replace(
-    change: &Change<'_>,
+/// Tells the store's members that the one called `name` is on the host of `peer` now.
+pub(super) fn announce(config: &Config, name: &str, peer: SocketAddr) -> Result<(), Failure> {
+    let (url, machine) = (config.cluster.store.url(), &config.cluster.machine);
+    Ok(runtime()?.block_on(async {
+        let AnyLog::Etcd(store) = store::open(&url, machine, store::TIMEOUT, Missing::Refuse).await? else {
+            return Ok(());
+        };
+        store.readdress(name, member_at(peer)).await?;
+        let _ = store.follow(&Membership::default()).await; // if the former member cannot leave now, the nodes try again
+        Ok::<_, quorate_protocol::log::LogError>(())
+    })?)
+}
+
+/// Gives node `id` the address `peer`, and `key`. Returns the differences, and what is left to do.
+pub(super) fn replace_node(
+    (host, is_dry): (&Host, bool),
     (id, peer): (NodeId, SocketAddr),
-    (secret, key): (Option<Secret>, Option<PublicKey>),
-) -> Result<(), Failure> {
-    let (host, cluster) = (
-        change.host.as_ref().expect("`is_needed` asks for one"),
-        change.present.check()?,
-    );
+    key: Option<PublicKey>,
+) -> Result<(Vec<Difference>, String), Failure> {
     // The file may have replacements already that the running node does not know.
     let (node, mut settings) = (host.config.cluster.node(id), host.config.shared.clone());
-    if let Some(key) = key.filter(|key| !node.keys.contains(key)) {
+    if let Some(key) = key {
         settings = with_key(settings, (id, node), key);
-    }
-    let has_member = change.status()?.store_members.iter().any(|it| it.member == node.name);
-    if peer != node.peer && !has_member {
-        // Only the built-in store can tell the former host that it must not run the node again.
-        let what = format!(
-            "nothing was changed: too few nodes run to give {} another address",
-            node.name
-        );
-        return Err(Failure::new(
-            Exit::Temporary,
-            what,
-            format!("give the new host the address {}", node.peer.ip()),
-        ));
     }
     if peer != node.peer {
         settings = with(settings, id, "peer", peer.to_string().into());
         settings = with(settings, id, "store_member", true.into());
     }
-    let (changes, wanted) = (host.config.shared.differences(&settings), settings.check()?);
-    let mut added = Added {
-        changed: Changed {
-            changes,
-            ..Changed::default()
-        },
-        invitation: None,
-    };
-    let mut text = super::change::show(&added.changed.changes);
-    if !change.arguments.dry_run {
-        if has_member && (peer != node.peer || peer != cluster.node(id).peer) {
-            announce(&host.config, &node.name, wanted.node(id).member().address)?;
-        }
-        text += &write(&host.file, &host.config, &settings, &node.name)?;
-        if secret.is_some() || key.is_none() {
-            let mut invited = invitation(&host.file, &Config::load(&host.file)?, &node.name)?;
-            invited.secrets.extend(secret);
-            text += &init::explain_line(&node.name, added.invitation.insert(invited.to_string()), peer.ip());
-        }
-    }
-    if change.arguments.json {
-        print_json(&added)
-    } else {
-        change.say(&text)
-    }
+    settings.check()?;
+    let text = (!is_dry).then(|| write(&host.file, &host.config, &settings, &node.name));
+    Ok((
+        host.config.shared.differences(&settings),
+        text.transpose()?.unwrap_or_default(),
+    ))
 }
 
-/// Tells the store's members the new `address` of the one called `name`.
-fn announce(config: &Config, name: &str, address: SocketAddr) -> Result<(), Failure> {
-    let (url, machine) = (config.cluster.store.url(), &config.cluster.machine);
-    Ok(runtime()?.block_on(async {
-        match store::open(&url, machine, store::TIMEOUT, Missing::Refuse).await? {
-            AnyLog::Etcd(store) => store.readdress(name, address).await,
-            _ => Ok(()),
-        }
-    })?)
+/// The same for the witness called `name`.
+pub(super) fn replace_witness(
+    (host, is_dry): (&Host, bool),
+    name: &str,
+    peer: SocketAddr,
+) -> Result<(Vec<Difference>, String), Failure> {
+    let (path, mut own) = own_table(&host.file)?;
+    let before = own
+        .get("store")
+        .and_then(|store| store.as_str())
+        .unwrap_or_default()
+        .to_owned();
+    let url = Url::parse(&before)
+        .ok()
+        .filter(|_| matches!(host.config.cluster.store, Store::Etcd(_)));
+    let mut url = url.ok_or_else(|| {
+        let what = format!("`store` in {} does not name the witness", path.display());
+        Failure::new(Exit::Config, what, "run `quorate db move --finish` first")
+    })?;
+    let Some(at) = url
+        .position(name)
+        .filter(|at| url.members[*at].address != member_at(peer))
+    else {
+        return Ok(Default::default());
+    };
+    url.members[at].address = member_at(peer);
+    own.insert("store".to_owned(), url.to_string().into());
+    let changes = vec![Difference {
+        key: "store".to_owned(),
+        before: Some(format!("{before:?}")),
+        after: Some(format!("{:?}", url.to_string())),
+    }];
+    if is_dry {
+        return Ok((changes, String::new()));
+    }
+    let old = save(&path, &own)?;
+    let (machine, path, old) = (&host.config.cluster.machine, path.display(), old.display());
+    let text = format!(
+        "\nOnly the hosts' own files name a witness, so {path} has the change; the former file is {old}.\n\
+         Copy it to every other node's host. Then run `systemctl restart quorate@{machine}` on one host after the other.\n"
+    );
+    Ok((changes, text))
+}
+
+/// The cluster.toml of the node's `file`.
+fn own_table(file: &Path) -> Result<(PathBuf, Table), Failure> {
+    let (path, own) = cluster_table(file)?;
+    let (why, fix) = (
+        format!(
+            "the log cannot take this change, and {} has no cluster.toml",
+            file.display()
+        ),
+        "edit the key and the address there, on every host",
+    );
+    (path != file)
+        .then_some((path, own))
+        .ok_or_else(|| Failure::unchanged(Exit::Config, why, fix))
+}
+
+/// Returns the file with the former contents of `path`.
+fn save(path: &Path, table: &Table) -> Result<PathBuf, Failure> {
+    let old = path.with_added_extension("old");
+    moving::replace_file(&old, &quorate_host::text::read(path).map_err(at(path))?, path)?;
+    moving::replace_file(path, &table.to_string(), path)?;
+    Ok(old)
+}
+
+/// The node for which [`write()`] was called last.
+pub(super) fn filed(file: &Path) -> Option<String> {
+    std::fs::read_to_string(file.with_file_name("invited")).ok()
 }
 
 /// Puts `settings` for a new host of node `name` into the cluster.toml of the node's `file`. Returns what is left to do.
 pub(super) fn write(file: &Path, config: &Config, settings: &SharedSettings, name: &str) -> Result<String, Failure> {
-    let (path, own) = cluster_table(file)?;
-    if path == file {
-        let what = format!(
-            "nothing was changed: too few nodes run, and {} has no cluster.toml",
-            file.display()
-        );
-        return Err(Failure::new(
-            Exit::Config,
-            what,
-            "edit the node's key and address there, on every host",
-        ));
-    }
-    let old = path.with_added_extension("old");
-    moving::replace_file(&old, &quorate_host::text::read(&path).map_err(at(&path))?, &path)?;
-    moving::replace_file(&path, &settings.on_host(&own).to_string(), &path)?;
+    let (path, own) = own_table(file)?;
+    let old = save(&path, &settings.on_host(&own))?;
+    moving::replace_file(&file.with_file_name("invited"), name, &path)?;
     let (machine, path, old) = (&config.cluster.machine, path.display(), old.display());
     Ok(format!(
         "\nToo few nodes run to change the settings in the log, so {path} has the change; the former file is {old}.\n\
          Copy it to every other host that remains. Then run `systemctl restart quorate@{machine}` on this host and those, and only then \
-         let {name} join.\nReplace the next host only after that: a host that joins with an earlier invitation needs this file, too.\n\
+         let {name} join.\nReplace the next host when it serves.\n\
          The former key of {name} stays valid: if that host was stolen, remove the key an hour later.\n"
     ))
 }

@@ -1,8 +1,8 @@
 //! `quorate config` and `quorate guest cdrom`: the cluster's settings, changed in one place.
 
 pub(super) mod change;
+mod facts;
 pub(super) mod guest;
-mod leaving;
 mod minority;
 pub(super) mod nodes;
 

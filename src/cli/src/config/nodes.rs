@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_guest::config::{Cluster, ClusterNode, Config, SharedSettings, Store, read_node_key, spelling};
+use quorate_membership::Host;
+use quorate_membership::change::{Action, Command, Facts, Refusal, Wish};
 use quorate_node::admin;
 use quorate_protocol::log::NodeId;
 use quorate_protocol::log::signing::PublicKey;
 use toml::{Table, Value};
 
 use super::change::{Change, ChangeArgs, Changed};
-use super::{leaving, minority};
+use super::{facts, minority};
 use crate::init::{self, built_in};
 use crate::install::{self, Invitation, Secret, at, clear_host};
 use crate::operator::OperatorArgs;
@@ -69,47 +71,100 @@ pub(super) fn with(mut settings: SharedSettings, id: NodeId, key: &str, value: V
 
 /// The same in which `node` has `key` beside its others: what it has signed must count until checkpoints stand for it.
 pub(super) fn with_key(settings: SharedSettings, (id, node): (NodeId, &ClusterNode), key: PublicKey) -> SharedSettings {
+    if node.keys.contains(&key) {
+        return settings;
+    }
     let keys: Vec<String> = node.keys.iter().chain([&key]).map(ToString::to_string).collect();
     with(settings, id, "key", keys.into())
 }
 
-fn unknown(cluster: &Cluster, name: &str) -> Failure {
-    let names: Vec<&str> = cluster.members().map(|(_, node)| node.name.as_str()).collect();
-    let what = format!("{name} is not a node of this cluster");
-    Failure::new(Exit::Usage, what, format!("use one of {}", names.join(", ")))
+/// What a command has done, and what is left to do.
+#[derive(Default)]
+struct Outcome {
+    changed: Changed,
+    /// `None`: the change went through the log.
+    left: Option<String>,
 }
 
-/// Nothing happens if it was removed before.
-fn remove_node(change: &mut Change<'_>, name: &str) -> Result<Changed, Failure> {
-    let cluster = change.present.check()?;
-    let Some(id) = cluster.node_id(name) else {
-        let was_one = cluster.nodes.iter().any(|node| node.name == name);
-        was_one.then_some(()).ok_or_else(|| unknown(&cluster, name))?;
-        return leaving::wait_until_out(change, name).map(|()| Changed::default());
+/// Takes the steps of `command`. A new node gets `key`.
+fn carry_out(change: &mut Change<'_>, mut command: Command, key: Option<PublicKey>) -> Result<Outcome, Failure> {
+    let (name, is_dry, mut outcome) = (command.name.clone(), change.arguments.dry_run, Outcome::default());
+    let peer = match command.wish {
+        Wish::Add(peer) | Wish::Replace(peer) => peer,
+        Wish::Remove => SocketAddr::from(([0; 4], 0)),
     };
-    if cluster.members().count() == 1 {
-        return Err(Failure::new(
-            Exit::Usage,
-            format!("{name} is the only node"),
-            "add another one first",
-        ));
+    let (mut facts, mut is_removed) = (facts::gather(change, Some(&change.status()?))?, false);
+    let mut next = command.next(&facts);
+    loop {
+        let (cluster, settings) = (change.present.check()?, change.present.clone());
+        let tell = |failure: Failure| match is_removed {
+            true => failure.after(&format!("the former node {name} is removed")),
+            false => failure,
+        };
+        let action = next.map_err(|refusal| tell(facts::explain(refusal, &name, &cluster)))?;
+        let id = |at: usize| NodeId(u16::try_from(at).expect("the settings bound their number"));
+        let host = change.host.as_ref().map(|host| (host, is_dry));
+        let wanted = match (action, host) {
+            (Action::Done, _) => return Ok(outcome),
+            (Action::Wait, _) if is_dry => return Ok(outcome),
+            (Action::Wait, _) => {
+                (next, facts) = wait_until_out(change, &mut command)?;
+                continue;
+            }
+            (Action::Remove(at), _) => Some(with(settings, id(at), "removed", true.into())),
+            (Action::Add { has_member }, _) => Some(with_node(settings, (&name, peer), key, has_member)),
+            (Action::AddKey(at), _) => key.map(|key| with_key(settings, (id(at), &cluster.nodes[at]), key)),
+            (Action::Announce, Some((host, false))) => minority::announce(&host.config, &name, peer).map(|()| None)?,
+            (Action::File(node), Some(host)) => {
+                let (changes, left) = match node {
+                    Some(at) => minority::replace_node(host, (id(at), peer), key)?,
+                    None => minority::replace_witness(host, &name, peer)?,
+                };
+                change.say(&(super::change::show(&changes) + &left))?;
+                (outcome.changed.changes, outcome.left) = (changes, Some(left));
+                None
+            }
+            (Action::Announce | Action::File(_), _) => None,
+        };
+        if let Some(wanted) = wanted {
+            let earlier = std::mem::replace(&mut outcome.changed, change.make(wanted, Path::new("")).map_err(tell)?);
+            outcome.changed.changes.splice(..0, earlier.changes);
+            if is_dry {
+                return Ok(outcome);
+            }
+        }
+        if let Action::Remove(_) = action {
+            (is_removed, facts) = (true, facts::gather(change, None)?);
+        }
+        next = command.next(&facts);
     }
-    if let Some(Store::Etcd(url)) = change.host.as_ref().map(|host| &host.config.cluster.store)
-        && cluster
-            .members()
-            .all(|(other, node)| other == id || url.position(&node.name).is_none())
-    {
-        let what = format!("{name} is the only node with a member of the store");
-        return Err(Failure::new(Exit::Usage, what, "add another one first"));
+}
+
+/// Returns the next step when the member of the removed node has no vote any more.
+fn wait_until_out(change: &mut Change<'_>, command: &mut Command) -> Result<(Result<Action, Refusal>, Facts), Failure> {
+    let is_out = || {
+        let facts = facts::gather(change, None).ok()?;
+        (command.clone().next(&facts) != Ok(Action::Wait)).then_some(facts)
+    };
+    let mut facts = change
+        .wait("waiting for its member to leave the store", is_out)
+        .map_err(|failure| {
+            let what = format!(
+                "node {} is removed, but its member still votes, because the store's quorum needs it",
+                command.name
+            );
+            let fix = "keep its host running; start the hosts that `quorate status` misses, and run this command again";
+            Failure::new(failure.exit, what, fix)
+        })?;
+    if command.wish != Wish::Remove && change.refresh()? {
+        facts = facts::gather(change, None)?;
     }
-    leaving::check(change, name)?;
-    let changed = change.make(with(change.present.clone(), id, "removed", true.into()), Path::new(""))?;
-    leaving::wait_until_out(change, name).map(|()| changed)
+    Ok((command.next(&facts), facts))
 }
 
 pub(crate) fn remove(arguments: &RemoveArgs, file: impl FnOnce() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
     let (mut change, name) = (Change::begin(&arguments.change, file)?, &arguments.name);
-    let changed = remove_node(&mut change, name)?;
+    let changed = carry_out(&mut change, Command::new(name, Wish::Remove), None)?.changed;
     match change.arguments {
         ChangeArgs { json: true, .. } => print_json(&changed),
         ChangeArgs { dry_run: true, .. } => Ok(()),
@@ -125,7 +180,7 @@ pub(crate) fn remove(arguments: &RemoveArgs, file: impl FnOnce() -> Result<PathB
     }
 }
 
-/// `node add`, or (`replaces`) `node replace`: that removes the node, and adds one of the same name.
+/// `node add`, or (`replaces`) `node replace`.
 pub(crate) fn add(
     arguments: &NewNodeArgs,
     replaces: bool,
@@ -133,58 +188,37 @@ pub(crate) fn add(
 ) -> Result<(), Failure> {
     let mut change = Change::begin(&arguments.change, file)?;
     let cluster = change.present.check()?;
-    let (name, peer) = name_and_address(&arguments.node, replaces, &cluster)?;
+    let (name, peer) = name_and_address(&arguments.node, replaces, &cluster, &facts::witnesses(&change))?;
     if change.host.is_none() && arguments.node_key.is_none() && cluster.has_node_keys() {
         let what = "an invitation has the cluster's secrets, which only its hosts know";
         let fix = "on a host, run `quorate key node FILE`; repeat this command with its key as --node-key; then run `quorate invite NAME --key FILE` there";
         return Err(Failure::new(Exit::Usage, what, fix));
     }
-    if let Some(host) = change
-        .host
-        .as_ref()
-        .filter(|_| !arguments.change.dry_run && arguments.node_key.is_none())
-    {
-        if host.config.node == name {
-            return Err(Failure::new(
-                Exit::Usage,
-                format!("{name} is this host's node"),
-                "run this command on another host",
-            ));
-        }
+    let invites = !arguments.change.dry_run && arguments.node_key.is_none();
+    if let Some(host) = change.host.as_ref().filter(|_| invites) {
         invitation(&host.file, &host.config, &name)?; // before anything has changed
     }
     let (secret, key) = match arguments.node_key {
         None if cluster.has_node_keys() => init::node_key().map(|(secret, key)| (Some(secret), Some(key)))?,
         key => (None, key),
     };
-    if replaces && let Some(id) = cluster.node_id(&name).filter(|_| minority::is_needed(&change, &name)) {
-        return minority::replace(&change, (id, peer), (secret, key));
-    }
-    let mut changed = if replaces {
-        remove_node(&mut change, &name)?
-    } else {
-        Changed::default()
-    };
-    if !(replaces && arguments.change.dry_run) {
-        let wanted = with_node(&change, (&name, peer), key)?;
-        let removal = std::mem::replace(&mut changed, change.make(wanted, Path::new(""))?);
-        changed.changes.splice(..0, removal.changes);
-    }
-    let host = change
-        .host
-        .as_ref()
-        .filter(|_| !arguments.change.dry_run && arguments.node_key.is_none());
-    let invitation = host
-        .map(|host| invitation(&host.file, &Config::load(&host.file)?, &name))
-        .transpose()?;
-    let invitation = invitation.map(|mut invitation| {
+    let wish = if replaces { Wish::Replace(peer) } else { Wish::Add(peer) };
+    let Outcome { changed, left } = carry_out(&mut change, Command::new(&name, wish), key)?;
+    let invite = |file: &Path| {
+        let config = Config::load(file)?;
+        let mut invitation = invitation(file, &config, &name)?;
         invitation.secrets.extend(secret);
-        invitation.to_string()
-    });
+        Ok::<_, Failure>(match &config.cluster.store {
+            Store::Etcd(url) if config.cluster.node_id(&name).is_none() => built_in::of_witness(&invitation, url),
+            _ => invitation,
+        })
+    };
+    let file = change.host.as_ref().filter(|_| invites).map(|host| &*host.file);
+    let invitation = file.map(invite).transpose()?.map(|it| it.to_string());
     match invitation {
         _ if arguments.change.json => print_json(&Added { changed, invitation }),
         Some(invitation) => change.say(&init::explain_line(&name, &invitation, peer.ip())),
-        None if arguments.change.dry_run => Ok(()),
+        None if arguments.change.dry_run || left.is_some() => Ok(()),
         None => change.say(&format!(
             "{name} is added; `quorate invite {name} --key FILE` prints its invitation\n"
         )),
@@ -192,24 +226,26 @@ pub(crate) fn add(
 }
 
 #[derive(serde::Serialize)]
-pub(super) struct Added {
+struct Added {
     #[serde(flatten)]
-    pub changed: Changed,
-    pub invitation: Option<String>,
+    changed: Changed,
+    invitation: Option<String>,
 }
 
 /// Without a port, the address has that of the other nodes.
-fn name_and_address(text: &str, replaces: bool, cluster: &Cluster) -> Result<(String, SocketAddr), Failure> {
+fn name_and_address(text: &str, replaces: bool, cluster: &Cluster, witnesses: &[Host]) -> Result<Host, Failure> {
     let (name, address) = text.split_once('=').unwrap_or((text, ""));
-    let former = cluster.nodes.iter().rfind(|node| node.name == name);
-    if replaces && former.is_none() {
-        return Err(unknown(cluster, name));
-    }
-    let port = former.unwrap_or(&cluster.nodes[0]).peer.port();
+    let former = cluster
+        .nodes
+        .iter()
+        .rfind(|node| node.name == name)
+        .map(|node| node.peer);
+    let former = witnesses.iter().find(|it| it.0 == name).map(|it| it.1).or(former);
     let peer = match former {
-        Some(node) if replaces && address.is_empty() => Ok(node.peer),
+        None if replaces => return Err(facts::explain(Refusal::Unknown, name, cluster)),
+        Some(peer) if replaces && address.is_empty() => Ok(peer),
         _ if address.is_empty() => Err(format!("{text:?} has no IP address")),
-        _ => init::name(name).and_then(|_| spelling::address(address, port)),
+        _ => init::name(name).and_then(|_| spelling::address(address, former.unwrap_or(cluster.nodes[0].peer).port())),
     };
     let peer = peer.map_err(|what| Failure::new(Exit::Usage, what, "write NAME=ADDRESS, as in d=192.0.2.4"))?;
     let mut external = cluster.translated().flat_map(|(_, nat)| &nat.external);
@@ -217,46 +253,16 @@ fn name_and_address(text: &str, replaces: bool, cluster: &Cluster) -> Result<(St
         let what = format!("{} is an address of the guest", peer.ip());
         return Err(Failure::new(Exit::Usage, what, "name the new host's own address"));
     }
-    match cluster
-        .members()
-        .find(|(_, node)| (node.name == name) != (node.peer == peer))
-    {
-        Some((_, node)) if node.name != name || !replaces => {
-            let what = format!("there is a node {} at {}", node.name, node.peer);
-            Err(Failure::new(
-                Exit::Usage,
-                what,
-                "choose another name and address, or use `quorate node replace`",
-            ))
-        }
-        _ => Ok((name.to_owned(), peer)),
-    }
+    Ok((name.to_owned(), peer))
 }
 
-/// The settings with a further node. One that is there has never run, so the command was interrupted: it gets `key`, too.
+/// `settings` with a further node.
 fn with_node(
-    change: &Change<'_>,
+    mut settings: SharedSettings,
     (name, peer): (&str, SocketAddr),
     key: Option<PublicKey>,
-) -> Result<SharedSettings, Failure> {
-    let (cluster, mut settings) = (change.present.check()?, change.present.clone());
-    let status = change.status()?;
-    if let Some(id) = cluster.node_id(name) {
-        if status
-            .nodes
-            .iter()
-            .any(|node| node.node == name && node.version.is_some())
-        {
-            let what = format!("{name} is a node already");
-            return Err(Failure::new(
-                Exit::Usage,
-                what,
-                "`quorate node replace` gives its place to another host",
-            ));
-        }
-        let new = key.filter(|key| !cluster.node(id).keys.contains(key));
-        return Ok(new.map_or(settings.clone(), |key| with_key(settings, (id, cluster.node(id)), key)));
-    }
+    has_member: bool,
+) -> SharedSettings {
     let mut node = Table::new();
     let values = [
         ("name", Some(name.to_owned())),
@@ -268,28 +274,13 @@ fn with_node(
             .into_iter()
             .filter_map(|(key, value)| Some((key.to_owned(), value?.into()))),
     );
-    let members = &status.store_members;
-    if members.iter().any(|it| it.member == name && it.is_witness) {
-        return Err(Failure::new(
-            Exit::Usage,
-            format!("{name} is the store's witness"),
-            "choose another name",
-        ));
-    }
-    let others = cluster
-        .members()
-        .filter(|(_, node)| members.iter().any(|it| it.member == node.name));
-    if status.store.starts_with(quorate_store::etcd::url::SCHEME)
-        && (members.is_empty() || others.count() < built_in::NODE_MEMBERS_MAX)
-    {
-        node.insert("store_member".to_owned(), true.into());
-    }
+    node.extend(has_member.then(|| ("store_member".to_owned(), true.into())));
     nodes(&mut settings).push(node.into());
-    Ok(settings)
+    settings
 }
 
 /// The invitation of `node`, without its key. `file`: this node's settings.
-pub(super) fn invitation(file: &Path, config: &Config, node: &str) -> Result<Invitation, Failure> {
+fn invitation(file: &Path, config: &Config, node: &str) -> Result<Invitation, Failure> {
     let failed = |path: &Path| {
         let path = path.display().to_string();
         move |error: std::io::Error| {

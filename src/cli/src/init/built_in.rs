@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_guest::config::{Config, Witness};
+use quorate_membership::change::NODE_MEMBERS_MAX;
 use quorate_store::etcd::files::{self, FetchError};
 use quorate_store::etcd::status::survey;
 use quorate_store::etcd::url::{Member, PORT_STEP, Url};
@@ -19,8 +20,6 @@ use crate::{Exit, Failure, print, runtime};
 pub(crate) const KEY: &str = "store.key";
 /// The service of a member, and its command.
 pub(crate) const SERVICE: (&str, &str) = ("quorate-store", "store");
-/// Further nodes have no member: five withstand two failures, and each one slows every append.
-pub(crate) const NODE_MEMBERS_MAX: usize = 5;
 
 /// The URL of a new store on these hosts. Each member's ports follow from the node's.
 pub(crate) fn url(nodes: &[(String, SocketAddr)], witness: Option<&(String, SocketAddr)>) -> Result<String, Failure> {

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use quorate_guest::config::Store;
 use quorate_guest::recovery::Standing;
-use quorate_membership::recovery::{Refusal, may_begin};
-use quorate_store::etcd::standing::standings;
+use quorate_membership::recovery::{Action, Command, Refusal, may_begin};
+use quorate_store::etcd::standing::has_archive;
 use quorate_store::etcd::status;
 use quorate_store::etcd::url::Url;
 use quorate_store::member::{archive_file, found_file, order_recovery};
@@ -16,10 +16,7 @@ use quorate_store::{self as store, AnyLog, Missing, Store as _};
 use super::{Own, Recovered, last_entry, lock};
 use crate::{Exit, Failure};
 
-/// How long the member may take to begin the cluster.
-const FOUND_WITHIN: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-const UNCHANGED: &str = "nothing was changed: ";
 
 impl Own<'_> {
     /// The built-in store, if the command may replace it.
@@ -30,85 +27,67 @@ impl Own<'_> {
         }
     }
 
-    /// Whether only a new cluster can bring the store back, which `answers` or not.
-    pub(super) async fn is_store_lost(&self, answers: bool) -> Result<bool, Failure> {
+    /// The command to go on with, if only a new cluster can bring the store back, which `answers` or not.
+    pub(super) async fn if_store_is_lost(&self, answers: bool) -> Result<Option<Command>, Failure> {
         let (machine, name) = (&self.config.cluster.machine, &self.config.node);
-        let Some(url) = self.built_in() else { return Ok(false) };
+        let Some(url) = self.built_in() else { return Ok(None) };
         let (members, reports) =
             tokio::try_join!(status::members(&self.url, machine), status::survey(&self.url, machine))?;
-        let has_archive = standings(&members).iter().any(|host| host.archive == Some(Ok(())));
         let has_faults = members.iter().any(|it| it.state.is_up() && it.fault.is_some());
-        let is_useless = !self.serves && (!has_archive || self.arguments.replace && (!answers || has_faults));
+        let is_useless = !self.serves && (!has_archive(&members) || self.arguments.replace && (!answers || has_faults));
         let own = url
             .position(name)
             .map_or(self.config.listen, |at| url.members[at].address);
-        let (what, fix) = match may_begin(own, &reports, is_useless) {
-            _ if answers && !is_useless => return Ok(false),
-            Ok(()) => return Ok(true),
-            Err(Refusal::NotLost) => return Ok(false),
-            Err(Refusal::NoMember) => (
-                "this host's member of the store does not run".to_owned(),
-                format!("run `systemctl start quorate-store@{machine}` first"),
-            ),
-            Err(Refusal::Contended(other)) => (
-                format!("`quorate db recover` runs on the host {}, too", other.ip()),
-                "let it finish; this host then joins that one".to_owned(),
-            ),
-        };
-        Err(Failure::new(Exit::Temporary, format!("{UNCHANGED}{what}"), fix))
+        match may_begin(own, &reports, is_useless) {
+            _ if answers && !is_useless => Ok(None),
+            Ok(()) => Ok(Some(Command::new(own, is_useless))),
+            Err(Refusal::NotLost) => Ok(None),
+            Err(refusal) => Err(explain(refusal, machine)),
+        }
     }
 
-    pub(super) async fn anew(&self) -> Result<Recovered, Failure> {
+    pub(super) async fn anew(&self, mut command: Command) -> Result<Recovered, Failure> {
         let (state_dir, machine) = (&self.config.state_dir, &self.config.cluster.machine);
-        let what = format!("{UNCHANGED}another `quorate db recover` or `db move` runs on this host");
-        let _lock = lock(self.config)?.ok_or_else(|| Failure::new(Exit::Temporary, what, "wait until it has ended"))?;
+        let why = "another `quorate db recover` or `db move` runs on this host";
+        let _lock =
+            lock(self.config)?.ok_or_else(|| Failure::unchanged(Exit::Temporary, why, "wait until it has ended"))?;
         let url = format!("sqlite:{}", archive_file(state_dir, machine).display());
         let archive = self.usable(&url).await;
         self.judge(archive.as_ref().map(|(log, standing)| (log, standing)))
             .await?;
         drop(archive);
-        let file = found_file(state_dir, machine);
-        let unwritable = |error| {
-            Failure::io(
-                &error,
-                format!("{}: {error}", file.display()),
-                "run the command as root",
-            )
+        let (file, begun) = (found_file(state_dir, machine), Instant::now());
+        let unwritable = |error| Failure::of_file(&error, format!("{}: {error}", file.display()));
+        let filled = loop {
+            let reports = match command.needs_reports() {
+                true => status::survey(&self.url, machine).await?,
+                false => Vec::new(),
+            };
+            match command.next(begun.elapsed(), &reports, file.exists()) {
+                Err(refusal) => return Err(explain(refusal, machine)),
+                Ok(Action::Order) => order_recovery(state_dir, machine).map_err(unwritable)?,
+                Ok(Action::Wait) => tokio::time::sleep(LOOK_EVERY).await,
+                Ok(Action::Fill) => break self.fill().await,
+                Ok(Action::GiveUp) => {
+                    let fix = format!("`journalctl -u quorate-store@{machine}` says why; then run the command again");
+                    break Err(Failure::new(
+                        Exit::Temporary,
+                        "this host's member has not begun a new store",
+                        fix,
+                    ));
+                }
+            }
         };
-        order_recovery(state_dir, machine).map_err(unwritable)?;
-        let recovered = self.fill().await.map_err(|failure| {
-            let what = format!(
-                "the recovery is not complete: {}",
-                failure.what().trim_start_matches(UNCHANGED)
-            );
-            Failure::new(failure.exit, what, failure.fix())
-        })?;
+        let recovered = filled.map_err(|failure| failure.after("the recovery is not complete"))?;
         eprintln!("the store is on this host alone now; if the other hosts are only cut off, switch them off");
         Ok(recovered)
     }
 
-    /// Waits until the member has obeyed, and writes what its new store lacks.
+    /// Writes what the member's new store lacks.
     async fn fill(&self) -> Result<Recovered, Failure> {
-        let (machine, begun) = (&self.config.cluster.machine, Instant::now());
-        while found_file(&self.config.state_dir, machine).exists() {
-            if begun.elapsed() > FOUND_WITHIN {
-                let fix = format!("`journalctl -u quorate-store@{machine}` says why; then run the command again");
-                return Err(Failure::new(
-                    Exit::Temporary,
-                    "this host's member has not begun a new store",
-                    fix,
-                ));
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
         let url = self.built_in().expect("it was lost").as_member(&self.config.node);
-        let (found, own) = (
-            self.usable(&url).await,
-            Own {
-                url: url.clone(),
-                ..self.clone()
-            },
-        );
+        let found = self.usable(&url).await;
+        let own = Own { url, ..self.clone() };
         own.write(found.as_ref().map(|(log, standing)| (log, standing))).await
     }
 
@@ -125,4 +104,22 @@ impl Own<'_> {
         let (last, newest) = (last_entry(&log).await.ok()?, log.agreed().await.ok()?.pop()?);
         (newest.index <= last.index && !self.is_foreign(&log).await).then(|| (log, Standing::Older(Box::new(last))))
     }
+}
+
+fn explain(refusal: Refusal, machine: &str) -> Failure {
+    let (why, fix) = match refusal {
+        Refusal::NotLost => (
+            "the store has a quorum again".to_owned(),
+            "see `quorate status`".to_owned(),
+        ),
+        Refusal::NoMember => (
+            "this host's member of the store does not run".to_owned(),
+            format!("run `systemctl start quorate-store@{machine}` first"),
+        ),
+        Refusal::Contended(other) => (
+            format!("`quorate db recover` runs on the host {}, too", other.ip()),
+            "let it finish; this host then joins that one".to_owned(),
+        ),
+    };
+    Failure::unchanged(Exit::Temporary, why, fix)
 }

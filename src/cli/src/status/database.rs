@@ -126,7 +126,7 @@ fn of_heartbeat(one: &Seen, all: &[Seen], limit_ms: u64) -> NodeStatus {
         role: unword(&heartbeat.role).filter(|_| !lost),
         applied: Some(heartbeat.applied.0),
         lag_entries: Some(applied - heartbeat.applied.0),
-        lag_ms: Some((time_ns - heartbeat.time.0) / 1_000_000),
+        lag_ms: (heartbeat.time.0 > 0).then(|| (time_ns - heartbeat.time.0) / 1_000_000),
         digest: verdict(one, all),
         carrier: Some(heartbeat.carrier).filter(|_| !lost),
         heartbeat_age_ms: Some(one.age_ms),

@@ -177,12 +177,7 @@ impl Backups {
     /// A file cannot be removed.
     #[doc(hidden)]
     pub fn drop_incoming(&self) -> Result<(), BackupError> {
-        let incoming = self.path.join("incoming");
-        let files = fs::read_dir(&incoming).into_iter().flatten();
-        files
-            .into_iter()
-            .try_for_each(|file| fs::remove_file(file?.path()))
-            .map_err(at(&incoming))
+        Chunks::below(&self.path).begin()
     }
 
     /// Removes all but the newest `count` backups, and the chunks that no other one needs. Returns the names of the removed ones.

@@ -120,8 +120,9 @@ impl Backups {
             return Err(BackupError::Occupied);
         }
         let done = |is_done: bool| is_done.then_some(()).ok_or(BackupError::Occupied);
-        done(take_lease(store, NodeId(0), Lease::RECOVERING).await?)?;
-        store.clear().await?;
+        let claim = take_lease(store, NodeId(0), Lease::RECOVERING).await?;
+        let claim = claim.ok_or(BackupError::Occupied)?;
+        store.clear_in(claim).await?;
         if let Some(checkpoint) = &manifest.checkpoint {
             done(
                 self.restore_checkpoint(manifest, (checkpoint, &first), store, wrote)
@@ -131,9 +132,10 @@ impl Backups {
         }
         let reached = Reached::default().after(&last);
         done(mend(store, &first, &reached, self.entries(manifest)).await? == last.index)?;
+        done(store.watch().await?.0.term == claim)?;
         // A host that still has a newer copy of the machine gives it up.
         accept_loss(store, &reached).await?;
-        done(take_lease(store, NodeId(0), 0).await?)
+        done(take_lease(store, NodeId(0), 0).await?.is_some())
     }
 
     /// False: somebody else writes to `store`.

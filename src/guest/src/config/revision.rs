@@ -156,6 +156,17 @@ impl ClusterNode {
 }
 
 impl Cluster {
+    /// The members of the built-in store that have no node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn witnesses(&self) -> Vec<Member> {
+        let Store::Etcd(url) = &self.store else {
+            return Vec::new();
+        };
+        let others = url.members.iter().filter(|it| self.node_id(&it.name).is_none());
+        others.cloned().collect()
+    }
+
     /// Goes on with `store`. If that is the built-in one, its members follow the nodes that were added and removed.
     pub fn use_store(&mut self, mut store: Store) {
         if let Store::Etcd(Url { members, .. }) = &mut store {

@@ -1,11 +1,12 @@
 //! Moves between stores in memory and in files, without nodes.
 
 use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
-use quorate_protocol::log::AgreedTime;
 use quorate_protocol::log::signing::{NodeKey, PublicKeys};
-use quorate_store::{AGREED, Content, Header, Memory, Missing, Place, STORING, WHOLE};
+use quorate_protocol::log::{AgreedTime, Appended, Lease, NodeId};
+use quorate_store::{AGREED, Content, Header, Memory, Missing, Place, Restore, STORING, Store, WHOLE};
 
 use super::*;
+use crate::recovery::take_in as take;
 
 /// A machine whose sequencer is node 1.
 struct Machine {
@@ -21,7 +22,7 @@ fn memory() -> AnyLog {
 }
 
 async fn is_open(log: &AnyLog) -> bool {
-    !is_closed(log.watch().await.unwrap().0)
+    log.watch().await.unwrap().0.incarnation != Lease::RECOVERING
 }
 
 impl Machine {
@@ -123,13 +124,16 @@ impl Machine {
     }
 
     /// What a process leaves that dies just before it opens the target.
-    async fn close_for(&self, target: &AnyLog, id: u8, mut copied: Copied) {
+    async fn close_for(&self, target: &AnyLog, id: u8, copied: Copied) {
         let before = self.log.watch().await.unwrap().0.term;
         let term = take(&self.log, before, NodeId(0), Lease::RECOVERING)
             .await
             .unwrap()
             .unwrap();
-        self.to(target, id).complete(&mut copied, term, false).await.unwrap();
+        let (mover, claim) = (self.to(target, id), copied.term.0);
+        let mut steps = Steps::new(&mover, &drop);
+        steps.has = copied;
+        moving::complete(&mut steps, (claim, term.0), false).await.unwrap();
     }
 
     async fn assert_is_in(&self, target: &AnyLog) {
@@ -171,7 +175,11 @@ async fn the_target_gets_the_newest_checkpoint_and_all_that_comes_meanwhile() {
     machine.take_over().await;
     machine.store(&[(2, 0), (3, 8), (3000, 9)]).await;
     machine.append(40).await;
-    let copied = machine.to(&target, 1).catch_up(copied, &drop).await.unwrap();
+    let mover = machine.to(&target, 1);
+    let mut steps = Steps::new(&mover, &drop);
+    steps.has = copied;
+    steps.catch_up().await.unwrap();
+    let copied = steps.has;
     machine.append(40).await;
     let barrier = machine.to(&target, 1).switch(copied).await.unwrap();
     assert_eq!(
@@ -242,6 +250,22 @@ async fn an_interrupted_move_ends_only_in_its_own_target() {
     let again = machine.to(&second, 2);
     assert!(again.switch(again.copy(drop).await.unwrap()).await.is_err());
     assert!(!is_open(&second).await);
+}
+
+#[tokio::test]
+async fn an_interrupted_move_does_not_end_in_a_target_that_another_one_has_begun_to_clear() {
+    let (mut machine, target) = (Machine::new(memory()).await, memory());
+    machine.store(&[(1, 1)]).await;
+    machine.close_for(&target, 1, machine.copy_to(&target, 1).await).await;
+    let AnyLog::Memory(tables) = &target else {
+        unreachable!()
+    };
+    tables.lose_checkpoints(1);
+    assert!(matches!(
+        machine.to(&target, 1).copy(drop).await,
+        Err(MoveError::Closed)
+    ));
+    assert!(target.head().await.unwrap().index > Index(0) && !is_open(&target).await);
 }
 
 #[tokio::test]

@@ -233,11 +233,24 @@ pub async fn mend(
     Ok(end)
 }
 
-/// Takes the lease, whoever has it, for an `incarnation` that no process has. False: somebody else was faster.
-pub(crate) async fn take_lease(log: &impl Log, holder: NodeId, incarnation: u64) -> Result<bool, LogError> {
-    let (mut seen, _) = log.watch().await?;
-    seen.renewal = Lease::ANY_RENEWAL;
-    Ok(log.take(seen, holder, incarnation, Duration::ZERO).await?.is_some())
+/// Takes the lease, whoever has it, for an `incarnation` that no process has. `None`: somebody else was faster.
+pub(crate) async fn take_lease(log: &impl Log, holder: NodeId, incarnation: u64) -> Result<Option<Term>, LogError> {
+    take_in(log, log.watch().await?.0.term, holder, incarnation).await
+}
+
+/// The same if its term is still `term`.
+pub(crate) async fn take_in(
+    log: &impl Log,
+    term: Term,
+    holder: NodeId,
+    incarnation: u64,
+) -> Result<Option<Term>, LogError> {
+    let seen = Lease {
+        term,
+        renewal: Lease::ANY_RENEWAL,
+        ..Lease::default()
+    };
+    log.take(seen, holder, incarnation, Duration::ZERO).await
 }
 
 /// Gives up all that nodes have run beyond `log`; one of them has `reached` this.

@@ -7,12 +7,12 @@ use std::borrow::Cow;
 use std::io;
 
 use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
-use quorate_protocol::log::{Entry, Lease, Log, LogError, NodeId, Payload};
+use quorate_protocol::log::{Entry, Lease, Log, LogError, NodeId, Payload, Term};
 use quorate_protocol::replica::cluster_state::ClusterState;
 use quorate_store::checkpoints::unpack;
 use quorate_store::{AGREED, Header, Place, Restore, STORING, Store, WHOLE};
 
-use super::{accept_loss, following, mend, take_lease};
+use super::{accept_loss, following, mend, take_in, take_lease};
 use crate::checkpoint::{SORTED_CONTENTS, Upload};
 use crate::copy::{Directory, Kept, Reached, journal};
 use crate::state::Guest;
@@ -142,13 +142,17 @@ impl Writer<'_> {
         wrote: impl Fn(u64),
     ) -> Result<(), RestoreError> {
         store.raise_term(self.reached.term.max(plan.last.term)).await?;
-        self.take_lease(store, Lease::RECOVERING).await?;
+        let mut claim = self.claim(store).await?;
         if self.accepts_loss {
             accept_loss(store, &self.reached).await?;
+            claim = self.claim(store).await?;
         }
         store.raise_incarnation(self.me, self.reached.incarnation).await?;
         if plan.replaces {
-            store.clear().await?;
+            store.clear_in(claim).await?;
+        }
+        if store.watch().await?.0.term != claim {
+            return Err(RestoreError::Contended);
         }
         if plan.replaces && self.replaces_contents {
             store.clear_contents().await?;
@@ -165,7 +169,8 @@ impl Writer<'_> {
         if mend(store, &plan.first, &self.reached, journal::entries(self.directory)).await? < plan.last.index {
             return Err(RestoreError::Contended);
         }
-        self.take_lease(store, 0).await
+        let opened = take_in(store, claim, self.me, 0).await?;
+        opened.map(drop).ok_or(RestoreError::Contended)
     }
 
     /// Makes nodes wait that still name `former`, from which the machine moves. They would become a second machine.
@@ -173,13 +178,14 @@ impl Writer<'_> {
     /// # Errors
     /// See [`RestoreError`].
     pub async fn close(&self, former: &impl Log) -> Result<(), RestoreError> {
-        self.take_lease(former, Lease::RECOVERING).await
+        self.claim(former).await.map(drop)
     }
 
-    /// As this `incarnation`, which no process has.
-    async fn take_lease(&self, log: &impl Log, incarnation: u64) -> Result<(), RestoreError> {
-        let is_taken = take_lease(log, self.me, incarnation).await?;
-        is_taken.then_some(()).ok_or(RestoreError::Contended)
+    /// Closes `log`. Returns the term, which lasts until another command does the same.
+    async fn claim(&self, log: &impl Log) -> Result<Term, RestoreError> {
+        take_lease(log, self.me, Lease::RECOVERING)
+            .await?
+            .ok_or(RestoreError::Contended)
     }
 
     async fn write_checkpoint(

@@ -1,16 +1,23 @@
 //! The nodes, and the commands of the manual.
 
-use std::time::Duration;
+use std::net::SocketAddr;
 
+use quorate_membership::change::{self, Action, Facts, Node, Wish};
 use quorate_membership::quorum::next_to_leave;
-use quorate_membership::tolerance::{Standing, may_leave};
-use quorate_membership::{Order, Roster, Stage, recovery};
+use quorate_membership::tolerance::Standing;
+use quorate_membership::{Host, Order, Roster, Stage, recovery};
 
 use crate::etcd::Op;
 use crate::rules::Broken;
 use crate::world::{Computer, Flaw, World, address};
 
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+/// `quorate node add`, `remove` or `replace`.
+#[derive(Debug, Clone)]
+pub struct Changing {
+    command: change::Command,
+    /// It has decided on this step with these settings, and not taken it yet.
+    planned: Option<(Action, Roster)>,
+}
 
 /// Whether it has a node that is not known to be removed, and is on.
 pub fn has_node(host: &Computer) -> bool {
@@ -54,14 +61,20 @@ impl World {
         host.followed = state.view.rank();
         let logged = state.history.settings.entry;
         if logged > host.disk.settings.entry {
+            // Only the host's own file names the witness.
+            let witness = host.disk.settings.members.iter().find(|it| it.0 == "w").cloned();
             host.disk.settings = state.history.settings;
+            host.disk.settings.members.retain(|it| it.0 != "w");
+            host.disk.settings.members.extend(witness);
             host.disk.is_removed = !host.disk.settings.members.contains(&host.me);
         }
         let settings = host.disk.settings.clone();
-        if host.disk.is_removed || settings.entry != logged || self.etcds.apply(store, Op::Announce(settings.clone())) {
+        let (roster, mut wanted) = (state.view.roster.clone().unwrap_or_default(), settings.clone());
+        wanted.keep_moves(&roster, &["w".to_owned()]);
+        if host.disk.is_removed || settings.entry == logged && self.etcds.apply(store, Op::Announce(wanted)) {
             return Ok(());
         }
-        let (roster, mut reports) = (state.view.roster.clone().unwrap_or_default(), self.ask(at, &settings));
+        let mut reports = self.ask(at, &settings.members);
         if self.flaw == Some(Flaw::RemovesBlindly) {
             let gone = state.view.members.iter().find(|it| roster.evicts(it.address));
             return gone.map_or(Ok(()), |gone| self.change(store, Op::Remove(gone.id), self.events));
@@ -114,102 +127,160 @@ impl World {
         Some(self.etcds.read(self.store_of(at)?)?.history.entries.len() as u64 + 1)
     }
 
-    /// Puts `change` into force through the log.
-    fn revise(&mut self, at: usize, leaving: &str, change: impl FnOnce(&mut Roster)) -> Option<Roster> {
-        let (mut settings, logged) = (
-            self.hosts[at].disk.settings.clone(),
-            self.etcds.read(self.store_of(at)?)?,
-        );
+    fn facts(&self, at: usize) -> Facts {
+        let (disk, mut hosts) = (&self.hosts[at].disk, self.standings(at));
+        let state = self.store_of(at).and_then(|store| self.etcds.read(store));
+        let node = |((name, address), is_removed): (&Host, bool)| Node {
+            name: name.clone(),
+            address: *address,
+            is_removed,
+            follows: hosts.iter().any(|it| it.name == *name && it.node == Some(Ok(()))),
+            has_run: self.hosts.iter().any(|it| it.me.1 == *address),
+            has_member: true,
+            votes: state.is_some_and(|it| it.view.at(*address).is_some_and(|it| !it.is_learner)),
+        };
+        let (witnesses, present): (Vec<Host>, _) = disk.settings.members.iter().cloned().partition(|it| it.0 == "w");
+        let removed = disk.settings.removed.iter().map(|it| (it, true));
+        let nodes = removed.chain(present.iter().map(|it| (it, false))).map(node).collect();
+        hosts.iter_mut().for_each(|host| host.node = None);
+        if self.flaw == Some(Flaw::RemovesBlindly) {
+            hosts.clear();
+        }
+        let (own, filed) = (Some(self.hosts[at].me.0.clone()), disk.filed.clone());
+        Facts {
+            nodes,
+            witnesses,
+            hosts,
+            own,
+            filed,
+        }
+    }
+
+    /// An address that no host has had.
+    pub fn new_address(&mut self) -> SocketAddr {
+        self.addresses += 1;
+        address(self.addresses)
+    }
+
+    /// The operator enters the command, in place of one that runs.
+    pub fn begin_change(&mut self, at: usize, name: &str, wish: Wish) {
+        let (command, planned) = (change::Command::new(name, wish), None);
+        self.hosts[at].change = Some(Changing { command, planned });
+    }
+
+    /// The command looks and decides, or takes its step. After the last one, the operator lets the new host join.
+    pub fn go_on_with_change(&mut self, at: usize) -> Option<()> {
+        let Changing { mut command, planned } = self.hosts[at].change.take()?;
+        let planned = match planned {
+            None => Some((
+                command.next(&self.facts(at)).ok()?,
+                self.hosts[at].disk.settings.clone(),
+            )),
+            Some((action, settings)) => {
+                let new = match command.wish {
+                    Wish::Add(address) | Wish::Replace(address) => Some((command.name.clone(), address)),
+                    Wish::Remove => None,
+                };
+                self.take(at, (action, settings), &command.name, new)?;
+                None
+            }
+        };
+        self.hosts[at].change = Some(Changing { command, planned });
+        Some(())
+    }
+
+    /// `None`: the command ends.
+    fn take(
+        &mut self,
+        at: usize,
+        (action, mut settings): (Action, Roster),
+        name: &str,
+        new: Option<Host>,
+    ) -> Option<()> {
+        if action != Action::Wait {
+            self.say(at, format!("{action:?} for {name}, {new:?}"));
+        }
+        match action {
+            Action::Wait | Action::AddKey(_) => Some(()),
+            Action::Remove(_) => self.revise(at, settings, name, None),
+            Action::Add { .. } => self.revise(at, settings, "", new),
+            Action::Announce => {
+                let store = self.store_of(at)?;
+                let mut roster = self.etcds.read(store)?.view.roster.clone()?;
+                roster.readdress(name, new?.1, self.next_entry(at)?);
+                self.append(at, None).then_some(())?;
+                self.etcds.apply(store, Op::Announce(roster)).then_some(())
+            }
+            Action::File(node) => {
+                let (new, before) = (new?, settings.clone());
+                settings
+                    .members
+                    .iter_mut()
+                    .filter(|it| it.0 == name)
+                    .for_each(|it| *it = new.clone());
+                self.hosts[at].disk.filed = node.map(|_| name.to_owned());
+                // The operator copies the file, as the command asks.
+                for other in self.all(|it| {
+                    has_node(it) && it.disk.settings.entry == before.entry && settings.members.contains(&it.me)
+                }) {
+                    self.hosts[other].disk.settings = settings.clone();
+                }
+                Some(())
+            }
+            Action::Done => {
+                let new = self.install(new.filter(|new| settings.members.contains(new))?, settings);
+                self.power_on(new);
+                None
+            }
+        }
+    }
+
+    /// Changes `settings` through the log, unless somebody else has done so.
+    fn revise(&mut self, at: usize, mut settings: Roster, leaving: &str, new: Option<Host>) -> Option<()> {
+        let logged = self.etcds.read(self.store_of(at)?)?;
         if logged.history.settings.entry > settings.entry || !self.has_majority(at, leaving) {
             return None;
         }
         settings.entry = self.next_entry(at)?;
-        change(&mut settings);
+        settings
+            .removed
+            .extend(settings.members.extract_if(.., |it| it.0 == leaving));
+        settings.members.extend(new);
         self.append(at, Some(settings.clone())).then_some(())?;
         self.say(at, format!("revises: {settings:?}"));
-        self.hosts[at].disk.settings = settings.clone();
-        Some(settings)
-    }
-
-    /// `quorate node remove`, of another node.
-    pub fn remove(&mut self, at: usize, name: &str) -> Option<()> {
-        let is_checked = self.flaw != Some(Flaw::RemovesBlindly);
-        if name == "w" || name == self.hosts[at].me.0 || is_checked && may_leave(&self.standings(at), name).is_err() {
-            return None;
-        }
-        let change = |settings: &mut Roster| {
-            settings
-                .removed
-                .extend(settings.members.extract_if(.., |it| it.0 == name))
-        };
-        self.revise(at, name, change).map(drop)
-    }
-
-    /// `quorate node add`, and `quorate join` on a new host.
-    pub fn add(&mut self, at: usize, name: &str) -> Option<()> {
-        let new = (name.to_owned(), address(self.hosts.len()));
-        let settings = self.revise(at, "", |settings| settings.members.push(new.clone()))?;
-        let new = self.install(new, settings);
-        self.power_on(new);
-        Some(())
-    }
-
-    /// `quorate node replace` at a new address, and `quorate join` there. A witness keeps its address.
-    pub fn replace(&mut self, at: usize, name: &str) -> Option<()> {
-        let (store, mut settings) = (self.store_of(at)?, self.hosts[at].disk.settings.clone());
-        if name != "w" && self.has_majority(at, name) {
-            return self.remove(at, name).and_then(|()| self.add(at, name));
-        }
-        let new = settings
-            .members
-            .iter_mut()
-            .find(|it| it.0 == name && it.0 != self.hosts[at].me.0)?;
-        if name != "w" {
-            new.1 = address(self.hosts.len());
-            let mut roster = self.etcds.read(store)?.view.roster.clone()?;
-            roster.readdress(name, new.1, self.next_entry(at)?);
-            self.append(at, None).then_some(())?;
-            self.etcds.apply(store, Op::Announce(roster)).then_some(())?;
-        }
-        let new = new.clone();
-        self.say(at, format!("replaces without the log: {new:?}"));
-        for other in self.all(|host| {
-            has_node(host) && host.disk.settings.entry == settings.entry && settings.members.contains(&host.me)
-        }) {
-            self.hosts[other].disk.settings = settings.clone(); // as the command asks
-        }
-        let new = self.install(new, settings);
-        self.power_on(new);
-        Some(())
-    }
-
-    /// `quorate db recover --accept-data-loss` up to its order.
-    pub fn begin_recovery(&mut self, at: usize, is_useless: bool) {
-        let host = &self.hosts[at];
-        if has_copy(host)
-            && !host.is_recovering
-            && recovery::may_begin(host.me.1, &self.ask(at, &host.disk.settings), is_useless).is_ok()
-        {
-            self.say(at, "recovers");
-            self.hosts[at].ordered_at = self.hosts[at].clock;
-            (self.hosts[at].is_recovering, self.hosts[at].disk.order) = (true, Some(Order::Recover));
-        }
-    }
-
-    /// The rest of it, when the member has obeyed.
-    pub fn complete_recovery(&mut self, at: usize) {
         let host = &mut self.hosts[at];
-        if host.is_recovering && host.clock > host.ordered_at + COMMAND_TIMEOUT {
-            host.is_recovering = false;
-            self.say(at, "has waited in vain");
+        (host.disk.is_removed, host.disk.settings) = (host.me.0 == leaving, settings);
+        Some(())
+    }
+
+    /// The operator enters `quorate db recover --accept-data-loss`.
+    pub fn begin_recovery(&mut self, at: usize, is_useless: bool) {
+        let host = &mut self.hosts[at];
+        if has_copy(host) && host.recovery.is_none() {
+            host.recovery = Some(recovery::Command::new(host.me.1, is_useless));
         }
+    }
+
+    /// That command takes a step.
+    pub fn go_on_with_recovery(&mut self, at: usize) {
+        let Some(mut command) = self.hosts[at].recovery.take() else {
+            return;
+        };
         let host = &self.hosts[at];
+        let (reports, stage) = (self.ask(at, &host.disk.settings.members), host.disk.record.stage);
         let is_open = self.etcds.read(at).is_some_and(|state| state.view.generation > 0);
-        if host.is_recovering && host.disk.order.is_none() && (is_open || host.disk.record.stage != Stage::Provisional)
-        {
-            self.may_lose |= host.disk.record.stage == Stage::Provisional && self.etcds.apply(at, Op::Complete);
-            self.hosts[at].is_recovering = false;
-            self.say(at, "has recovered");
+        match command.next(host.clock, &reports, host.disk.order.is_some()) {
+            Ok(recovery::Action::Order) => {
+                self.say(at, "recovers");
+                self.hosts[at].disk.order = Some(Order::Recover);
+            }
+            Ok(recovery::Action::Fill) if is_open || stage != Stage::Provisional => {
+                self.may_lose |= stage == Stage::Provisional && self.etcds.apply(at, Op::Complete);
+                return self.say(at, "has recovered");
+            }
+            Ok(recovery::Action::Wait) => {}
+            ended => return self.say(at, format!("does not recover: {ended:?}")),
         }
+        self.hosts[at].recovery = Some(command);
     }
 }

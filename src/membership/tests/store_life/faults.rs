@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use quorate_membership::change::Wish;
+
 use crate::commands::has_node;
 use crate::etcd::Op;
 use crate::rules::Broken;
@@ -23,7 +25,8 @@ impl World {
             2 => self.archive(at),
             3 => self.node(at)?,
             4 => _ = self.append(at, None),
-            5 => self.complete_recovery(at),
+            5 => self.go_on_with_recovery(at),
+            7 => _ = self.go_on_with_change(at),
             6 => self.deliver(),
             _ => self.turn(at, true)?,
         }
@@ -69,7 +72,7 @@ impl World {
             10 => self.strike_disk(at),
             11 => {
                 self.say(at, "interrupts its command");
-                self.hosts[at].is_recovering = false;
+                (self.hosts[at].recovery, self.hosts[at].change) = (None, None);
             }
             12 if self.etcds.apply(at, Op::Alarm(true)) => self.say(at, "raises an alarm"),
             13 => self.hosts[at].clock += Duration::from_secs(3600), // it was suspended
@@ -124,11 +127,15 @@ impl World {
 
     fn command(&mut self, at: usize) {
         let members = self.hosts[at].disk.settings.members.clone();
-        let (name, has_space) = (&members[self.below(members.len())].0, self.hosts.len() < HOSTS_MAX);
-        match self.below(8) {
-            0 | 1 => _ = self.remove(at, name),
-            2 if has_space && members.len() < 5 => _ = self.add(at, &format!("n{}", self.hosts.len())),
-            3 if has_space => _ = self.replace(at, name),
+        let ((name, former), has_space) = (&members[self.below(members.len())], self.hosts.len() < HOSTS_MAX);
+        let new = self.new_address();
+        match self.below(9) {
+            0 | 1 => self.begin_change(at, name, Wish::Remove),
+            2 if has_space && members.len() < 5 => {
+                self.begin_change(at, &format!("n{}", self.addresses), Wish::Add(new))
+            }
+            3 if has_space => self.begin_change(at, name, Wish::Replace(new)),
+            5 if has_space => self.begin_change(at, name, Wish::Replace(*former)),
             4 => self.begin_recovery(at, true),
             _ => self.begin_recovery(at, false),
         }

@@ -10,6 +10,7 @@ mod conformance;
 mod etcd;
 mod faults;
 mod member;
+mod moves;
 mod rules;
 mod world;
 
@@ -76,6 +77,7 @@ fn each_rule_catches_a_broken_variant() {
         (Flaw::NoRanks, Rule::OneStore),
         (Flaw::RemovesBlindly, Rule::KeepsQuorum),
         (Flaw::ObeysOldOrders, Rule::HarmlessReturn),
+        (Flaw::IgnoresCallers, Rule::HarmlessReturn),
         (Flaw::Deletes, Rule::KeepsData),
         (Flaw::NeverDisarms, Rule::WayBack),
         (Flaw::CountsAnswers, Rule::TrueVerdict),

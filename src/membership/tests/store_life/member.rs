@@ -33,14 +33,25 @@ impl World {
             heard: None,
             planned: None,
             last: None,
+            caller: None,
         });
     }
 
     /// The member asks the others for their reports.
     pub fn survey(&mut self, at: usize) {
         let Some(member) = &self.hosts[at].member else { return };
-        let mut reports = self.ask(at, member.controller.roster());
-        reports.retain(|report| report.address != self.hosts[at].me.1);
+        let (mut reports, own) = (self.ask(at, &member.controller.contacts()), member.report.clone());
+        reports.retain(|report| report.address != own.address);
+        let is_noted = !matches!(self.flaw, Some(Flaw::NoRanks | Flaw::IgnoresCallers));
+        for report in reports.iter().filter(|_| is_noted) {
+            let asked = self.reach(at, report.address).unwrap();
+            let caller = &mut self.hosts[asked].member.as_mut().unwrap().caller;
+            *caller = caller
+                .take()
+                .into_iter()
+                .chain([(own.address, own.rank)])
+                .max_by_key(|it| it.1);
+        }
         if self.flaw == Some(Flaw::NoRanks) {
             reports.iter_mut().for_each(|report| report.rank = Rank::default());
         }
@@ -95,6 +106,7 @@ impl World {
 
     fn look(&mut self, at: usize) -> Look {
         let (random, has_ended) = (self.random(), self.has_ended(at));
+        let caller = self.hosts[at].member.as_mut().unwrap().caller.take();
         let (host, server, current) = (&self.hosts[at], &self.etcds.servers[at], self.etcds.read(at));
         let process = match self.etcds.running(at) {
             None if has_ended => Process::Ended,
@@ -124,13 +136,14 @@ impl World {
             has_room: !server.is_full,
             version: Some(VERSION),
             order: host.disk.order,
-            is_recovering: host.is_recovering || obeys,
+            is_recovering: host.recovery.is_some() || obeys,
             other: source(&reports, &process, random).and_then(view_of),
             hashes: current.map(|_| Hashes {
                 own: damage(at),
                 others: (0..self.hosts.len()).filter(is_peer).map(damage).collect(),
             }),
             reports,
+            caller,
             process,
         }
     }
@@ -205,7 +218,7 @@ impl World {
         let Some(member) = host.member.as_ref().filter(|_| !host.is_witness) else {
             return;
         };
-        for (_, address) in &member.controller.roster().members {
+        for (_, address) in &member.controller.contacts() {
             let state = self.reach(at, *address).and_then(|other| self.etcds.read(other));
             let own = state.filter(|it| it.view.generation == host.disk.record.generation && it.view.generation > 0);
             newest = own

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_membership::change::Wish;
 use quorate_membership::tolerance::tolerance;
 use quorate_membership::{Reason, Step};
 
@@ -103,7 +104,8 @@ impl World {
                 (0..2).try_for_each(|_| self.turn(at, false))?;
                 self.archive(at);
                 self.node(at)?;
-                self.complete_recovery(at);
+                self.go_on_with_recovery(at);
+                (0..2).for_each(|_| _ = self.go_on_with_change(at));
             }
             quiet = if self.trace.len() == before { quiet + 1 } else { 0 };
             let are_well = self.hosts.iter().all(|host| host.member.is_none() || is_well(host));
@@ -153,6 +155,9 @@ impl World {
         self.try_on_copy(|world| {
             world.heal();
             world.rest()?;
+            for host in &mut world.hosts {
+                (host.recovery, host.change) = (None, None);
+            }
             let (Some(at), Some(off)) = (world.serving(), world.any(|host| !host.is_on && !host.is_lost)) else {
                 return Ok(());
             };
@@ -181,7 +186,14 @@ impl World {
             }
             world.power_on(off);
             world.rest()?;
-            // A host that knows none of the present ones cannot learn of them, and may run a store of its own.
+            // Nobody calls a host that was removed. If it knows none of the present ones, it may run a store of its own.
+            let is_member = before
+                .view
+                .roster
+                .iter()
+                .any(|it| it.members.contains(&world.hosts[off].me));
+            let is_alone = is_member && world.leaders().contains(&off) && world.leaders().len() > 1;
+            Rule::HarmlessReturn.holds(!is_alone, "a host that returned runs a store of its own")?;
             let after = world
                 .append(at, None)
                 .then(|| world.etcds.read(world.store_of(at).unwrap()).unwrap());
@@ -200,8 +212,8 @@ impl World {
         self.rest()?;
         let leaders = self.leaders();
         let knows = |one: usize, other: usize| {
-            let roster = self.hosts[one].member.as_ref().unwrap().controller.roster();
-            let asked = roster.members.iter().filter_map(|it| self.reach(one, it.1));
+            let roster = self.hosts[one].member.as_ref().unwrap().controller.contacts();
+            let asked = roster.iter().filter_map(|it| self.reach(one, it.1));
             asked
                 .into_iter()
                 .any(|at| self.etcds.servers[at].leader == Some(other) && !self.etcds.is_learner(at))
@@ -262,13 +274,19 @@ impl World {
                     .as_ref()
                     .is_some_and(|it| it.last == Some(Step::Wait(Reason::Differs)))
             };
-            match (self.store_of(at), ill.min_by_key(|it| it.name != "w")) {
+            let (filed, new) = (self.hosts[at].disk.filed.clone(), self.new_address());
+            match (
+                self.store_of(at),
+                ill.min_by_key(|it| (Some(&it.name) != filed.as_ref(), it.name != "w")),
+            ) {
                 (None, _) => self.begin_recovery(at, false),
                 _ if self.hosts.iter().any(differs) => self.begin_recovery(at, true),
-                (_, Some(ill)) => _ = self.replace(at, &ill.name.clone()),
-                _ if standings.len() < 3 => _ = self.add(at, &format!("n{}", self.hosts.len())),
+                (_, Some(ill)) => self.begin_change(at, &ill.name, Wish::Replace(new)),
+                _ if standings.len() < 3 => self.begin_change(at, &format!("n{}", self.addresses), Wish::Add(new)),
                 _ if tolerance(&standings).spare_hosts > 0 && self.append(at, None) => return Ok(()),
-                _ if standings.iter().filter(|it| it.node.is_some()).count() < 2 => _ = self.add(at, "m"),
+                _ if standings.iter().filter(|it| it.node.is_some()).count() < 2 => {
+                    self.begin_change(at, "m", Wish::Add(new))
+                }
                 _ => {}
             }
         }

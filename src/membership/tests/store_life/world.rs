@@ -3,10 +3,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use quorate_membership::{Controller, Host, Order, Rank, Record, Report, Roster, Step};
+use quorate_membership::{Controller, Host, Order, Rank, Record, Report, Roster, Step, recovery};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use crate::commands::Changing;
 use crate::etcd::{Data, Etcds, History, Op, Run};
 
 /// A mistake that is built into a run on purpose. The simulation has to find each.
@@ -16,6 +17,8 @@ pub enum Flaw {
     NoRanks,
     /// Members are removed whoever is down.
     RemovesBlindly,
+    /// A member does not note who asks for its report.
+    IgnoresCallers,
     /// A recovery goes on without its command.
     ObeysOldOrders,
     /// What is given up is deleted.
@@ -35,6 +38,8 @@ pub struct Disk {
     /// The archives that were given up.
     pub aside: Vec<History>,
     pub settings: Roster,
+    /// The node that has last got a new host without the log.
+    pub filed: Option<String>,
     /// The settings have removed this host's node.
     pub is_removed: bool,
 }
@@ -53,6 +58,7 @@ pub struct Member {
     /// It has decided on this with the reports of that time, and not done it yet.
     pub planned: Option<(Step, u64)>,
     pub last: Option<Step>,
+    pub caller: Option<(SocketAddr, Rank)>,
 }
 
 #[derive(Debug, Clone)]
@@ -66,8 +72,9 @@ pub struct Computer {
     pub images: Vec<Image>,
     pub member: Option<Member>,
     /// `quorate db recover` runs.
-    pub is_recovering: bool,
-    pub ordered_at: Duration,
+    pub recovery: Option<recovery::Command>,
+    /// `quorate node` runs.
+    pub change: Option<Changing>,
     /// The node never goes back to a lower store while it runs.
     pub followed: Rank,
     /// Each clock has its own beginning.
@@ -88,6 +95,8 @@ pub struct World {
     pub events: u64,
     /// A disk went back in time or was renewed while its data counted, or somebody accepted a loss.
     pub may_lose: bool,
+    /// The number of the last address that was given out.
+    pub addresses: usize,
     pub trace: Vec<String>,
 }
 
@@ -103,6 +112,7 @@ impl World {
             acknowledged: Vec::new(),
             events: 0,
             may_lose: false,
+            addresses: 5,
             trace: Vec::new(),
         };
         let (nodes, has_witness) =
@@ -153,8 +163,8 @@ impl World {
             },
             images: Vec::new(),
             member: None,
-            is_recovering: false,
-            ordered_at: Duration::ZERO,
+            recovery: None,
+            change: None,
             followed: Rank::default(),
             clock: Duration::ZERO,
             me: me.clone(),
@@ -178,17 +188,17 @@ impl World {
         (0..self.hosts.len()).find(is_it)
     }
 
-    /// What the members of `roster` answer to host `from`.
-    pub fn ask(&self, from: usize, roster: &Roster) -> Vec<Report> {
+    /// What the members of `hosts` answer to host `from`.
+    pub fn ask(&self, from: usize, hosts: &[Host]) -> Vec<Report> {
         let report = |(_, address): &Host| {
             let host = &self.hosts[self.reach(from, *address)?];
             let report = host.member.as_ref()?.report.clone();
             Some(Report {
-                is_recovering: host.is_recovering,
+                is_recovering: host.recovery.is_some(),
                 ..report
             })
         };
-        roster.members.iter().filter_map(report).collect()
+        hosts.iter().filter_map(report).collect()
     }
 
     pub fn power_on(&mut self, at: usize) {
@@ -203,7 +213,7 @@ impl World {
     pub fn power_off(&mut self, at: usize) {
         self.say(at, "off");
         let host = &mut self.hosts[at];
-        (host.is_on, host.is_recovering, host.followed) = (false, false, Rank::default());
+        (host.is_on, host.recovery, host.change, host.followed) = (false, None, None, Rank::default());
         self.stop_member(at);
     }
 

@@ -7,9 +7,7 @@ use super::{NodeState, Status};
 
 impl Status {
     /// What this node knows of each host. It is empty unless members of the built-in store have answered.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn standings(&self) -> Vec<Standing> {
+    fn standings(&self) -> Vec<Standing> {
         let mut hosts = standings(&self.store_members);
         for node in self.nodes.iter().filter(|_| !self.store_members.is_empty()) {
             let at = hosts.iter().position(|host| host.name == node.node).unwrap_or_else(|| {
@@ -25,7 +23,7 @@ impl Status {
         hosts
     }
 
-    /// `None`: see [`Status::standings`].
+    /// `None`: no member of the built-in store has answered.
     #[doc(hidden)]
     #[must_use]
     pub fn tolerance(&self) -> Option<Tolerance> {

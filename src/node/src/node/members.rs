@@ -33,7 +33,11 @@ impl Members {
     /// may be from entries that were given up, and then they are not announced.
     pub(super) fn start(log: &Arc<AnyLog>, config: &Config, revised_at: Option<Index>) -> Members {
         let wanted = membership(&config.cluster).filter(|wanted| Some(Index(wanted.entry)) == revised_at);
-        let name = config.node.clone();
+        let (name, witnesses) = (config.node.clone(), config.cluster.witnesses());
+        let (wanted, witnesses) = (
+            wanted.unwrap_or_default(),
+            Vec::from_iter(witnesses.into_iter().map(|it| it.name)),
+        );
         let ((tell, seen), leaves, mut tasks) = (watch::channel(Vec::new()), Arc::new(Notify::new()), JoinSet::new());
         let (log, told) = (Arc::clone(log), Arc::clone(&leaves));
         tasks.spawn(async move {
@@ -53,8 +57,8 @@ impl Members {
                 }
             };
             let follow = async {
-                while let Some(wanted) = &wanted {
-                    let followed = store.follow(wanted).await;
+                loop {
+                    let followed = store.follow_beside(&wanted, &witnesses).await;
                     let pause = followed.map_or(ASK_EVERY, |()| FOLLOW_EVERY);
                     tokio::time::sleep(pause).await;
                 }

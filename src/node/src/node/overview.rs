@@ -163,7 +163,9 @@ fn other<L: Log>(node: &Node<L>, view: &PeerView, now: Mono) -> NodeStatus {
     let state = state(view, cluster_state);
     let applied = said.map(|said| said.applied).max(row.map(|row| row.applied));
     let time = applied.and_then(|applied| {
-        let written = row.filter(|row| row.applied == applied).map(|row| row.time);
+        let written = row
+            .filter(|row| row.applied == applied && row.time.0 > 0)
+            .map(|row| row.time);
         node.health.time_of(applied).or(written)
     });
     let role = match said {

@@ -172,13 +172,22 @@ impl Etcd {
         Ok((marker, decided))
     }
 
-    /// Makes the archives drop the log and the checkpoints; also the contents, unless it `keeps_contents`.
-    async fn clear_with(&self, keeps_contents: bool) -> Result<(), LogError> {
-        let (before, mut marker) = (self.read(|txn| txn).await?.0, Marker::new()?);
+    /// Makes the archives drop the log and the checkpoints; also the contents, unless it `keeps_contents`. Nothing happens if the lease has
+    /// a later `term`.
+    async fn clear_with(&self, keeps_contents: bool, term: Option<Term>) -> Result<(), LogError> {
+        let key = self.keys.named("lease");
+        let ((before, mut found), mut marker) = (self.read(|txn| txn.get(&key)).await?, Marker::new()?);
+        let (lease, mut txn) = (found.one(), self.unless_cleared(before));
+        if let Some(term) = term {
+            if super::lease::of(lease.as_ref())?.term > term {
+                return Ok(());
+            }
+            txn = txn.if_revision(&key, lease.map_or(0, |pair| pair.revision));
+        }
         if keeps_contents {
             marker.contents = before.contents;
         }
-        let txn = remove_before(self.unless_cleared(before), &self.keys, Index(u64::MAX));
+        let txn = remove_before(txn, &self.keys, Index(u64::MAX));
         let txn = txn.delete(&self.keys.state(), "");
         let txn = txn.delete_all(&self.keys.named("checkpoint/agreed/"));
         self.run(&super::create(txn, &self.keys, marker)).await.map(drop)
@@ -273,11 +282,15 @@ impl Restore for Etcd {
     }
 
     async fn clear(&self) -> Result<(), LogError> {
-        self.clear_with(true).await
+        self.clear_with(true, None).await
+    }
+
+    async fn clear_in(&self, term: Term) -> Result<(), LogError> {
+        self.clear_with(true, Some(term)).await
     }
 
     async fn clear_contents(&self) -> Result<(), LogError> {
-        self.clear_with(false).await
+        self.clear_with(false, None).await
     }
 
     async fn put_row(&self, row: Row) -> Result<(), LogError> {

@@ -32,13 +32,25 @@ impl Etcd {
     /// # Errors
     /// The store is away, or it would lose its quorum. Try again later.
     pub async fn follow(&self, wanted: &Membership) -> Result<(), LogError> {
-        let wanted = Roster {
+        self.follow_beside(wanted, &[]).await
+    }
+
+    /// The same, but these `witnesses` keep an address that [`Etcd::readdress`] has given them.
+    ///
+    /// # Errors
+    /// See [`Etcd::follow`].
+    #[doc(hidden)]
+    pub async fn follow_beside(&self, wanted: &Membership, witnesses: &[String]) -> Result<(), LogError> {
+        let mut wanted = Roster {
             entry: wanted.entry,
             members: wanted.members.clone(),
             removed: wanted.removed.clone(),
         };
-        self.announce(|known| (known.entry < wanted.entry).then_some(wanted))
-            .await?;
+        let later = |known: &Roster| {
+            wanted.keep_moves(known, witnesses);
+            (known.entry < wanted.entry).then_some(wanted)
+        };
+        self.announce(later).await?;
         let at = self.leader();
         loop {
             let view = at.view(false).await.map_err(unavailable)?;
@@ -46,7 +58,8 @@ impl Etcd {
             if !view.members.iter().any(|member| is_unwanted(member.address)) {
                 return Ok(());
             }
-            let Some(next) = next_to_leave(&view, &reports(&self.client, &self.machine).await, is_unwanted) else {
+            let Some(next) = next_to_leave(&view, &reports(&self.client, &self.machine, None).await, is_unwanted)
+            else {
                 return Err(LogError::Unavailable(
                     "the quorum needs the member of a removed node".to_owned(),
                 ));

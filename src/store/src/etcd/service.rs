@@ -1,8 +1,10 @@
 //! What a member's own service can be asked, and the client's side of it. Requests and answers are postcard.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use quorate_membership::Rank;
 use quorate_protocol::log::{Index, LogError, Row, Term};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -38,7 +40,11 @@ pub(crate) enum Request {
         ask: Box<Ask>,
     },
     /// Returns a `Reported`. Release 0.2.0 refuses it with [`OTHER_VERSION`].
-    Report { machine: String },
+    Report {
+        machine: String,
+        /// The member that asks.
+        from: Option<(SocketAddr, Rank)>,
+    },
 }
 
 /// Unless said otherwise, each returns what the method of [`Store`](crate::Store) with its name does.

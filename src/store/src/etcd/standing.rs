@@ -84,13 +84,18 @@ pub fn standings(members: &[MemberStatus]) -> Vec<Standing> {
     hosts
 }
 
+/// Whether some archive has the machine's newest state.
+#[must_use]
+pub fn has_archive(members: &[MemberStatus]) -> bool {
+    standings(members).iter().any(|host| host.archive == Some(Ok(())))
+}
+
 /// The line of `quorate check` with this `tolerance`.
 #[must_use]
 pub fn finding(tolerance: &Tolerance, members: &[MemberStatus]) -> Finding {
-    let has_archive = standings(members).iter().any(|host| host.archive == Some(Ok(())));
     let (verdict, remedy) = match tolerance.spare_hosts {
         1.. => (Verdict::Good, ""),
-        _ if spare(members) < 0 || !has_archive => (
+        _ if spare(members) < 0 || !has_archive(members) => (
             Verdict::Wrong,
             "start the other hosts; if they are lost for good, run `quorate db recover`",
         ),

@@ -1,5 +1,6 @@
 //! What the members say of themselves, and what that means: for `quorate status`, `quorate check` and the metrics.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -99,12 +100,13 @@ pub(crate) struct Reported {
     pub is_recovering: bool,
 }
 
-/// Of the members that answer.
-pub(crate) async fn reports(client: &Client, machine: &str) -> Vec<Report> {
+/// Of the members that answer. If a member asks, they learn `from` whom.
+pub(crate) async fn reports(client: &Client, machine: &str, from: Option<(SocketAddr, Rank)>) -> Vec<Report> {
     let ask = async |member| {
         let machine = machine.to_owned();
         let asked = Request::Report {
             machine: machine.clone(),
+            from,
         };
         let reported = match request(client, member, &asked, ANSWER_WITHIN).await {
             Err(Refusal::Failed(why)) if why == OTHER_VERSION => {
@@ -140,7 +142,7 @@ pub(crate) async fn reports(client: &Client, machine: &str) -> Vec<Report> {
 /// The URL or the key is of no use.
 #[doc(hidden)]
 pub async fn survey(url: &str, machine: &str) -> Result<Vec<Report>, LogError> {
-    Ok(reports(&Client::of(url)?, machine).await)
+    Ok(reports(&Client::of(url)?, machine, None).await)
 }
 
 async fn ask_all(client: &Client, machine: &str) -> Vec<MemberStatus> {

@@ -65,6 +65,13 @@ pub fn left_over(state_dir: &Path, machine: &str, present: Option<&Url>) -> Opti
     (path.exists() && present.is_none_or(is_of_another)).then_some(path)
 }
 
+/// The directory with the stores that this host has given up, if it has any.
+#[must_use]
+pub fn set_aside(state_dir: &Path, machine: &str) -> Option<PathBuf> {
+    let path = directory(state_dir, machine).join("aside");
+    fs::read_dir(&path).ok()?.next().map(|_| path)
+}
+
 /// The fingerprint of the store, and the generation.
 fn read(directory: &Path) -> Option<(String, u64)> {
     let text = fs::read_to_string(directory.join(MEMBER)).ok()?;

@@ -35,6 +35,8 @@ pub(super) struct Looks {
     survey: JoinSet<Vec<Report>>,
     surveyed_at: Instant,
     compare_at: Instant,
+    /// Of this process.
+    control_groups: String,
 }
 
 impl Looks {
@@ -47,6 +49,7 @@ impl Looks {
             survey: JoinSet::new(),
             surveyed_at: now,
             compare_at: now,
+            control_groups: std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default(),
         }
     }
 }
@@ -61,6 +64,7 @@ impl Member {
             (self.looks.survey, self.looks.reports) = (JoinSet::new(), None);
         }
         let reports = self.reports(order.is_some()).await;
+        let caller = self.board.get().caller.take();
         let (process, status) = self.own_etcd().await;
         if matches!(process, Process::Ended) || self.board.get().reported.status.fault.is_some() && !process.runs() {
             self.looks.version = version().unwrap_or(self.looks.version); // the operator may have installed another one
@@ -85,6 +89,7 @@ impl Member {
             order,
             is_recovering,
             reports,
+            caller,
             process,
             other,
             hashes,
@@ -106,7 +111,10 @@ impl Member {
         );
         if looks.survey.is_empty() && (looks.reports.is_none() || looks.surveyed_at.elapsed() >= every) {
             let (client, machine) = (self.client.clone(), self.settings.machine.clone());
-            looks.survey.spawn(async move { reports(&client, &machine).await });
+            let from = Some((own, self.board.get().reported.rank));
+            looks
+                .survey
+                .spawn(async move { reports(&client, &machine, from).await });
             looks.surveyed_at = Instant::now();
         }
         let ended = match looks.reports {
@@ -217,9 +225,7 @@ impl Member {
             _ if self.failure.is_some() => self.failure.clone(),
             _ if status.is_some_and(|status| status.has_alarm) => Some("etcd is full, and takes no writes".to_owned()),
             _ if !look.has_room => Some("its disk is nearly full".to_owned()),
-            _ => self
-                .disabled_unit()
-                .map(|unit| format!("{unit} would not start at boot: run `systemctl enable {unit}`")),
+            _ => self.probe.fault().or_else(|| self.disabled_unit()),
         };
         self.post_record();
         self.board.set(state, fault);
@@ -253,20 +259,19 @@ impl Member {
             .collect()
     }
 
-    /// One of this host's services that is not enabled, if systemd runs this member.
+    /// Names one of this host's services that is not enabled, if systemd runs this member.
     fn disabled_unit(&self) -> Option<String> {
         let machine = &self.settings.machine;
         let units = [
             format!("quorate-store@{machine}.service"),
             format!("quorate@{machine}.service"),
         ];
-        std::fs::read_to_string("/proc/self/cgroup")
-            .ok()
-            .filter(|groups| groups.contains(&units[0]))?;
+        self.looks.control_groups.contains(&units[0]).then_some(())?;
         let wants = Path::new("/etc/systemd/system/multi-user.target.wants");
         let mut needed = units
             .into_iter()
             .take(if self.settings.guest_files.is_some() { 2 } else { 1 });
-        needed.find(|unit| wants.join(unit).symlink_metadata().is_err())
+        let unit = needed.find(|unit| wants.join(unit).symlink_metadata().is_err())?;
+        Some(format!("{unit} would not start at boot: run `systemctl enable {unit}`"))
     }
 }

@@ -6,6 +6,7 @@
 //!     member.json      the member's `Record`
 //!     etcd/, tls/      etcd's data, and its certificate
 //!     archive.sqlite   the log and the checkpoints, with the tables and views of the SQLite store; not on a witness
+//!     probe            is written every few seconds, to see whether the disk works
 //!     etcd.old/        etcd's data before the last repair
 //!     aside/N/         etcd's data and the archive of a store that was given up
 //!   STATE_DIR/MACHINE.found   asks the member to begin a new etcd cluster; `quorate init` and `quorate db recover` create it
@@ -15,6 +16,7 @@
 
 mod archive;
 mod directory;
+mod disk;
 mod follow;
 mod look;
 mod process;
@@ -25,11 +27,12 @@ mod steps;
 mod upkeep;
 
 use std::io;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorate_membership::{Controller, Host, Reason, Roster, Step};
+use quorate_membership::{Controller, Host, Rank, Reason, Roster, Step};
 use quorate_protocol::log::LogError;
 use tokio::time::sleep;
 use tracing::{debug, info, warn};
@@ -42,9 +45,9 @@ use directory::Directory;
 use look::Looks;
 use process::Process;
 
-#[doc(hidden)]
-pub use directory::order_recovery;
 pub use directory::{archive_file, found_file, left_over};
+#[doc(hidden)]
+pub use directory::{order_recovery, set_aside};
 pub use process::program;
 #[doc(hidden)]
 pub use process::version;
@@ -110,11 +113,18 @@ struct Posted {
     reported: Reported,
     /// Of the only store that the archive may follow.
     generation: u64,
+    /// See [`Look::caller`](quorate_membership::Look::caller).
+    caller: Option<(SocketAddr, Rank)>,
 }
 
 impl Board {
     fn get(&self) -> MutexGuard<'_, Posted> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn note_caller(&self, from: Option<(SocketAddr, Rank)>) {
+        let caller = &mut self.get().caller;
+        *caller = caller.take().into_iter().chain(from).max_by_key(|it| it.1);
     }
 
     /// Logs what has changed.
@@ -141,6 +151,7 @@ struct Member {
     directory: Directory,
     board: Board,
     looks: Looks,
+    probe: disk::Probe,
     process: Option<Process>,
     /// Why etcd has ended or a step has failed, until etcd answers again.
     failure: Option<String>,
@@ -190,6 +201,7 @@ pub async fn run_after(
     let mut member = Member {
         controller: Controller::new(roster.members[me].clone(), is_witness, roster, is_removed),
         client: Client::new(settings.url.clone(), Some(me))?,
+        probe: disk::Probe::start(directory.path())?,
         settings,
         me,
         identity,
@@ -265,14 +277,14 @@ impl Member {
         Ok(self.server.is_some())
     }
 
-    fn address(&self) -> std::net::SocketAddr {
+    fn address(&self) -> SocketAddr {
         self.settings.url.members[self.me].address
     }
 
     /// Goes on with the members that the controller knows. etcd keeps running.
     async fn follow_roster(&mut self) -> Result<(), MemberError> {
         let (own, known) = (self.settings.url.members[self.me].clone(), &self.settings.url.members);
-        let hosts = self.controller.roster().members.iter().cloned();
+        let hosts = self.controller.contacts().into_iter();
         let mut members: Vec<_> = hosts.map(|(name, address)| url::Member { name, address }).collect();
         let me = members.iter().position(|it| *it == own).unwrap_or_else(|| {
             members.push(own);

@@ -166,7 +166,10 @@ impl Service {
     async fn answer(&self, request: Request) -> Result<Vec<u8>, Refusal> {
         match (request, &self.kept) {
             (Request::Status { machine }, _) => Ok(answer(self.reported(&machine).status)),
-            (Request::Report { machine }, _) => Ok(answer(self.reported(&machine))),
+            (Request::Report { machine, from }, _) => {
+                self.board.note_caller(from);
+                Ok(answer(self.reported(&machine)))
+            }
             (_, None) => Err(Refusal::Lacks),
             (Request::File { name, number, has }, Some((_, directory))) => {
                 let directory = directory.clone();

@@ -21,7 +21,8 @@ macro_rules! by_position {
         delete_page!(
             $table,
             $key,
-            "WHERE machine = $1::INT8 AND pos >= $2::INT8 ORDER BY pos LIMIT $3::INT8"
+            "WHERE machine = $1::INT8 AND pos >= $2::INT8 AND coalesce((SELECT term FROM lease WHERE machine = $1::INT8), 0) <= $3::INT8
+             ORDER BY pos LIMIT $4::INT8"
         )
     };
 }
@@ -37,7 +38,8 @@ const BY_POSITION: [(Forms, i64); 6] = [
 const BLOCKS: Forms = delete_page!(
     "block",
     "space, number, pos",
-    "WHERE machine = $1::INT8 AND (space, number, pos) > ($2::INT8, $3::INT8, $4::INT8) ORDER BY space, number, pos LIMIT $5::INT8"
+    "WHERE machine = $1::INT8 AND (space, number, pos) > ($2::INT8, $3::INT8, $4::INT8)
+     AND coalesce((SELECT term FROM lease WHERE machine = $1::INT8), 0) <= $5::INT8 ORDER BY space, number, pos LIMIT $6::INT8"
 );
 const BY_HASH: [Forms; 2] = [
     delete_page!(
@@ -100,16 +102,23 @@ async fn last_of(
     Ok(pace.page(lane, CHANGE, lane.form(forms), params).await?.pop())
 }
 
-/// Removes all blocks, and the checkpoints and entries from position `first` on.
-pub(super) async fn clear_history(lane: &Lane, machine: i64, first: i64) -> Result<(), LogError> {
+/// Removes all blocks, and the checkpoints and entries from position `first` on, until the lease has a later `term`.
+pub(super) async fn clear_history(lane: &Lane, machine: i64, first: i64, term: i64) -> Result<(), LogError> {
     for (forms, rows_max) in BY_POSITION {
         let (mut pace, mut from) = (Pace::up_to(rows_max), first);
-        while let Some(last) = last_of(lane, &mut pace, forms, &[&machine, &from]).await? {
+        while let Some(last) = last_of(lane, &mut pace, forms, &[&machine, &from, &term]).await? {
             from = value(&last, 0)?;
         }
     }
     let (mut pace, mut after) = (Pace::up_to(ROWS_MAX), (i64::MIN, 0_i64, 0_i64));
-    while let Some(last) = last_of(lane, &mut pace, BLOCKS, &[&machine, &after.0, &after.1, &after.2]).await? {
+    while let Some(last) = last_of(
+        lane,
+        &mut pace,
+        BLOCKS,
+        &[&machine, &after.0, &after.1, &after.2, &term],
+    )
+    .await?
+    {
         after = (value(&last, 0)?, value(&last, 1)?, value(&last, 2)?);
     }
     Ok(())
@@ -126,7 +135,7 @@ pub(super) async fn clear_contents(lane: &Lane, machine: i64) -> Result<(), LogE
 }
 
 async fn clear(lane: &Lane, machine: i64) -> Result<(), LogError> {
-    clear_history(lane, machine, 0).await?;
+    clear_history(lane, machine, 0, i64::MAX).await?;
     clear_contents(lane, machine).await?;
     for statement in REST {
         ask(lane, statement, &[&machine]).await?;

@@ -25,7 +25,11 @@ impl Restore for Postgres {
     }
 
     async fn clear(&self) -> Result<(), LogError> {
-        machines::clear_history(&self.checkpoint, self.machine, 1).await
+        machines::clear_history(&self.checkpoint, self.machine, 1, i64::MAX).await
+    }
+
+    async fn clear_in(&self, term: Term) -> Result<(), LogError> {
+        machines::clear_history(&self.checkpoint, self.machine, 1, column::put("term", term.0)?).await
     }
 
     async fn clear_contents(&self) -> Result<(), LogError> {

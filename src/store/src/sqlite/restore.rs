@@ -11,6 +11,7 @@ const RAISE_INCARNATION: &str = "INSERT INTO node (machine, node, incarnation) V
     ON CONFLICT (machine, node) DO UPDATE SET incarnation = max(node.incarnation, excluded.incarnation)";
 const ROW_ADD: &str = "INSERT INTO log (machine, pos, term, id, entry) VALUES (?1, ?2, ?3, ?4, ?5)
     ON CONFLICT (machine, pos) DO NOTHING";
+const UNTIL_TERM: &str = "coalesce((SELECT term FROM lease WHERE machine = ?1), 0) <= ?2";
 /// A page each. Checkpoints first: without them nobody takes half of one for whole.
 const CLEAR: [&str; 7] = [
     "DELETE FROM checkpoint WHERE machine = ?1 AND pos IN (SELECT pos FROM checkpoint WHERE machine = ?1 LIMIT 64)",
@@ -28,13 +29,13 @@ const CLEAR_CONTENTS: [&str; 2] = [
 ];
 
 impl Sqlite {
-    /// Runs each of `statements` until it removes nothing more.
-    async fn remove_pages(&self, statements: &[&'static str]) -> Result<(), LogError> {
+    /// Runs each of `statements` until it removes nothing more, or the lease has a later `term`.
+    async fn remove_pages(&self, statements: &[&'static str], term: i64) -> Result<(), LogError> {
         let machine = self.machine;
         for &statement in statements {
             let page = || {
                 call(&self.write, self.time_limit, move |to| {
-                    Ok(to.execute(statement, [machine])?)
+                    Ok(to.execute(&format!("{statement} AND {UNTIL_TERM}"), [machine, term])?)
                 })
             };
             while page().await? > 0 {}
@@ -61,11 +62,15 @@ impl Restore for Sqlite {
     }
 
     async fn clear(&self) -> Result<(), LogError> {
-        self.remove_pages(&CLEAR).await
+        self.remove_pages(&CLEAR, i64::MAX).await
+    }
+
+    async fn clear_in(&self, term: Term) -> Result<(), LogError> {
+        self.remove_pages(&CLEAR, column::put("term", term.0)?).await
     }
 
     async fn clear_contents(&self) -> Result<(), LogError> {
-        self.remove_pages(&CLEAR_CONTENTS).await
+        self.remove_pages(&CLEAR_CONTENTS, i64::MAX).await
     }
 
     async fn put_row(&self, row: Row) -> Result<(), LogError> {

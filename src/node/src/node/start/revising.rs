@@ -81,10 +81,14 @@ impl Makings {
         let Some(revision) = warm.guest.cluster_state().revision() else {
             return Ok(false);
         };
-        let (is_newer, logged) = (
-            revision.entry > self.config.cluster.revised_at(),
-            SharedSettings::in_force(revision)?,
-        );
+        let logged = SharedSettings::in_force(revision)?;
+        // Settings without this node's number are from before it was added, whatever its file says. A removed node may have its name there.
+        let nodes = logged
+            .0
+            .get("node")
+            .and_then(|nodes| nodes.as_array())
+            .map_or(0, Vec::len);
+        let is_newer = revision.entry > self.config.cluster.revised_at() && usize::from(self.config.me.0) < nodes;
         let shared = match is_newer {
             true => logged,
             false if self.supplies(warm.guest.device_config()) => self.config.shared.clone(),

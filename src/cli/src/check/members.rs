@@ -1,0 +1,54 @@
+//! What only the built-in store can say about this host and the others.
+
+use std::time::Duration;
+
+use quorate_guest::config::{Config, Store};
+use quorate_node::admin::Status;
+use quorate_store::etcd::{standing, status};
+use quorate_store::{Etcd, Finding, Missing, member};
+
+use crate::runtime;
+
+/// The store's own line knows nothing of the nodes, and the node has asked the members some seconds ago.
+pub(super) fn judge_hosts(findings: &mut [Finding], config: &Config, status: &Status) {
+    let url = config.cluster.store.url();
+    let ask = || {
+        runtime()
+            .ok()?
+            .block_on(status::members(&url, &config.cluster.machine))
+            .ok()
+    };
+    let status = Status {
+        store_members: ask().unwrap_or_default(),
+        ..status.clone()
+    };
+    let whole = status
+        .tolerance()
+        .map(|it| standing::finding(&it, &status.store_members));
+    if let Some(whole) = whole
+        && let Some(line) = findings.iter_mut().rfind(|it| it.about == whole.about)
+    {
+        *line = whole;
+    }
+}
+
+/// Whether `quorate node replace` has given this host's node to another one, without the log.
+pub(super) fn has_moved(config: &Config, time_limit: Duration) -> bool {
+    let (url, machine) = (config.cluster.store.url(), &config.cluster.machine);
+    let ask = async {
+        Etcd::open(&url, machine, time_limit, Missing::Refuse)
+            .await?
+            .has_moved(&config.node)
+            .await
+    };
+    matches!(config.cluster.store, Store::Etcd(_)) && runtime().is_ok_and(|runtime| runtime.block_on(ask) == Ok(true))
+}
+
+pub(super) fn set_aside(config: &Config) -> Option<Finding> {
+    let path = member::set_aside(&config.state_dir, &config.cluster.machine)?;
+    let found = format!(
+        "{} has what this host has given up; remove it when you do not need it",
+        path.display()
+    );
+    Some(Finding::good("former stores", found))
+}

@@ -1,0 +1,115 @@
+//! Gathers the facts on which [`quorate_membership::change`] decides, and explains its refusals.
+
+use std::net::SocketAddr;
+
+use quorate_guest::config::{Cluster, ClusterNode, Store};
+use quorate_membership::Host;
+use quorate_membership::change::{Facts, Node, Refusal};
+use quorate_node::admin::Status;
+use quorate_store::etcd::standing::{standings, voters};
+use quorate_store::etcd::status::{self, MemberStatus};
+use quorate_store::etcd::url::{PORT_STEP, SCHEME};
+
+use super::change::Change;
+use super::minority;
+use crate::{Exit, Failure, runtime};
+
+/// What the members say. On a host they are asked now, which also works after its own node has left. It is empty with another store.
+fn members(change: &Change<'_>) -> Result<Vec<MemberStatus>, Failure> {
+    if let Some(cluster) = change.host.as_ref().map(|host| &host.config.cluster) {
+        let Store::Etcd(url) = &cluster.store else {
+            return Ok(Vec::new());
+        };
+        return Ok(runtime()?.block_on(status::members(&url.to_string(), &cluster.machine))?);
+    }
+    let heard = || match change.status() {
+        Ok(status) if status.store.starts_with(SCHEME) && status.store_members.is_empty() => None,
+        status => Some(status.map_or(Vec::new(), |status| status.store_members)),
+    };
+    change.wait("waiting for the store's members", heard)
+}
+
+/// The witnesses in this host's file, with the addresses that nodes would have there.
+pub(super) fn witnesses(change: &Change<'_>) -> Vec<Host> {
+    let members = change.host.iter().flat_map(|host| host.config.cluster.witnesses());
+    let peer = |address: SocketAddr| SocketAddr::new(address.ip(), address.port().saturating_sub(PORT_STEP));
+    members.map(|it| (it.name, peer(it.address))).collect()
+}
+
+/// `status`: of the node that the command talks to, if that still runs.
+pub(super) fn gather(change: &Change<'_>, status: Option<&Status>) -> Result<Facts, Failure> {
+    let (cluster, members) = (change.present.check()?, members(change)?);
+    let node = |node: &ClusterNode| {
+        let mut all = status.iter().flat_map(|status| &status.nodes);
+        let (seen, address) = (all.find(|it| it.node == node.name), node.member().address.to_string());
+        Node {
+            name: node.name.clone(),
+            address: node.peer,
+            is_removed: node.removed,
+            follows: seen.is_some_and(|it| super::follows(it.state)),
+            has_run: seen.is_some_and(|it| it.version.is_some()),
+            has_member: members.iter().any(|it| it.member == node.name),
+            votes: voters(&members).iter().any(|it| *it == node.name || *it == address),
+        }
+    };
+    let unplaced = members.iter().filter(|it| it.is_witness && change.host.is_none());
+    let unplaced = unplaced.map(|it| (it.member.clone(), SocketAddr::from(([0; 4], 0))));
+    Ok(Facts {
+        nodes: cluster.nodes.iter().map(node).collect(),
+        witnesses: unplaced.chain(witnesses(change)).collect(),
+        hosts: standings(&members),
+        own: change.host.as_ref().map(|host| host.config.node.clone()),
+        filed: change.host.as_ref().and_then(|host| minority::filed(&host.file)),
+    })
+}
+
+/// Why nothing happens to the host called `name`.
+pub(super) fn explain(refusal: Refusal, name: &str, cluster: &Cluster) -> Failure {
+    let usage = |what: String, fix: &str| Failure::new(Exit::Usage, what, fix);
+    let later = |why: String, fix: &str| Failure::unchanged(Exit::Temporary, why, fix);
+    match refusal {
+        Refusal::Unknown => {
+            let names: Vec<&str> = cluster.members().map(|(_, node)| node.name.as_str()).collect();
+            let fix = format!("use one of {}", names.join(", "));
+            usage(format!("{name} is not a node of this cluster"), &fix)
+        }
+        Refusal::Own => usage(
+            format!("{name} is this host's node"),
+            "run this command on another host",
+        ),
+        Refusal::OnlyNode => usage(format!("{name} is the only node"), "add another one first"),
+        Refusal::OnlyMember => usage(
+            format!("{name} is the only node with a member of the store"),
+            "add another one first",
+        ),
+        Refusal::Exists => usage(
+            format!("{name} is a node already"),
+            "`quorate node replace` gives its place to another host",
+        ),
+        Refusal::Taken((other, address)) => {
+            let kind = cluster.node_id(&other).map_or("witness", |_| "node");
+            let fix = "choose another name and address, or use `quorate node replace`";
+            usage(format!("there is a {kind} {other} at {address}"), fix)
+        }
+        Refusal::Witness => usage(
+            format!("{name} is the store's witness"),
+            "choose another name; `quorate node replace` on a node's host gives the witness another host",
+        ),
+        Refusal::Needed(missing) => later(
+            format!("the store would stop without {name} ({})", missing.join("; ")),
+            "first start these hosts, or remove or replace them",
+        ),
+        Refusal::KeepsAddress(address) => later(
+            format!("too few nodes run to give {name} another address"),
+            &format!("give the new host the address {}", address.ip()),
+        ),
+        Refusal::Unjoined(other) => later(
+            format!("node {other} has got a new host, which does not serve"),
+            &format!("let that host join first; if it is lost, too, run `quorate node replace {other}` first"),
+        ),
+        Refusal::Contended => later(
+            format!("another command has added {name} meanwhile"),
+            "use the invitation that it has printed, or run this command again",
+        ),
+    }
+}

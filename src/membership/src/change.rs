@@ -1,0 +1,225 @@
+//! Decides the steps of `quorate node add`, `remove` and `replace`. A command looks, takes one step, and looks again.
+//!
+//! A command that was interrupted is run again, and goes on from what it finds.
+
+use std::net::SocketAddr;
+
+use crate::Host;
+use crate::tolerance::{Standing, may_leave, tolerance};
+
+/// Further nodes have no member: five withstand two failures, and each one slows every append.
+pub const NODE_MEMBERS_MAX: usize = 5;
+
+/// What the operator wants for a host of some name. An address is the one for the node's peers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Wish {
+    /// A further node.
+    Add(SocketAddr),
+    /// One node less.
+    Remove,
+    /// Another host for a node, or for the witness.
+    Replace(SocketAddr),
+}
+
+/// One node of the settings.
+#[derive(Debug, Clone)]
+pub struct Node {
+    /// A removed node may have the same.
+    pub name: String,
+    /// For its peers.
+    pub address: SocketAddr,
+    /// It only keeps its number.
+    pub is_removed: bool,
+    /// It takes part in a change of the settings.
+    pub follows: bool,
+    /// It has ever run.
+    pub has_run: bool,
+    /// The settings give it a member of the built-in store.
+    pub has_member: bool,
+    /// Its member, or that of an earlier host at its address, has a vote.
+    pub votes: bool,
+}
+
+/// One look at the cluster.
+#[derive(Debug, Clone, Default)]
+pub struct Facts {
+    /// By their numbers.
+    pub nodes: Vec<Node>,
+    /// Its address is the one that a node on its host would have.
+    pub witnesses: Vec<Host>,
+    /// What the members of the built-in store say. It is empty with another store.
+    pub hosts: Vec<Standing>,
+    /// The node of this host. `None`: the command runs on another computer, and can write no host's files.
+    pub own: Option<String>,
+    /// The node that has last got a new host in this host's file.
+    pub filed: Option<String>,
+}
+
+/// What the command does next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    /// Remove the node of this number, through the log.
+    Remove(usize),
+    /// Look again: the member of the removed node still votes.
+    Wait,
+    /// Add the node, through the log.
+    Add {
+        /// It gets a member of the built-in store.
+        has_member: bool,
+    },
+    /// Give the node of this number a further key, through the log. It was added before, and has never run.
+    AddKey(usize),
+    /// Tell the store's members the new host's address. Only they can tell the former host that it must not come back.
+    Announce,
+    /// Write the new host of the node with this number, or of the witness, into this host's file.
+    File(Option<usize>),
+    /// The change is complete.
+    Done,
+}
+
+/// Why the command does nothing, or nothing more.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Refusal {
+    /// No node has ever had this name.
+    Unknown,
+    /// A host cannot replace itself.
+    Own,
+    /// No node would remain.
+    OnlyNode,
+    /// No archive would remain.
+    OnlyMember,
+    /// The store would stop. This is what is wrong with the other hosts.
+    Needed(Vec<String>),
+    /// A node of this name has run.
+    Exists,
+    /// This host has the name or the address.
+    Taken(Host),
+    /// The name is the witness's.
+    Witness,
+    /// Too few nodes run, and a node without a member must keep this address.
+    KeepsAddress(SocketAddr),
+    /// The new host of this node has to join first: its invitation would lack the next key.
+    Unjoined(String),
+    /// Another command has added a node of this name meanwhile.
+    Contended,
+}
+
+/// One run of a command.
+#[derive(Debug, Clone)]
+pub struct Command {
+    /// Of the host.
+    pub name: String,
+    /// See there.
+    pub wish: Wish,
+    /// The step that it has taken last.
+    last: Option<Action>,
+}
+
+impl Command {
+    /// It has taken no step.
+    #[must_use]
+    pub fn new(name: &str, wish: Wish) -> Command {
+        let (name, last) = (name.to_owned(), None);
+        Command { name, wish, last }
+    }
+
+    /// The next step. The command ends when a step fails.
+    ///
+    /// # Errors
+    /// See [`Refusal`].
+    pub fn next(&mut self, facts: &Facts) -> Result<Action, Refusal> {
+        let present = facts.nodes.iter().position(|it| it.name == self.name && !it.is_removed);
+        let action = match (self.last, self.wish, present) {
+            (Some(Action::Announce), ..) => Action::File(present),
+            (Some(Action::Remove(_) | Action::Wait), Wish::Remove, Some(_)) => Action::Done,
+            (Some(Action::Remove(_) | Action::Wait), _, Some(_)) => return Err(Refusal::Contended),
+            (Some(Action::Remove(_) | Action::Wait), _, None) => self.after_removal(facts)?,
+            (Some(_), ..) => Action::Done,
+            (None, Wish::Remove, Some(at)) => self.remove(facts, at)?,
+            (None, Wish::Remove, None) => self.after_removal(facts)?,
+            (None, Wish::Add(address), _) => self.add(facts, address)?,
+            (None, Wish::Replace(address), _) => self.replace(facts, present, address)?,
+        };
+        self.last = Some(action);
+        Ok(action)
+    }
+
+    fn remove(&self, facts: &Facts, at: usize) -> Result<Action, Refusal> {
+        let mut others = facts.present().filter(|node| node.name != self.name);
+        if others.clone().next().is_none() {
+            return Err(Refusal::OnlyNode);
+        }
+        if !facts.hosts.is_empty() && !others.any(|node| node.has_member) {
+            return Err(Refusal::OnlyMember);
+        }
+        may_leave(&facts.hosts, &self.name).map_err(Refusal::Needed)?;
+        Ok(Action::Remove(at))
+    }
+
+    fn after_removal(&self, facts: &Facts) -> Result<Action, Refusal> {
+        let removed = facts.nodes.iter().rfind(|it| it.name == self.name);
+        let has_store = facts.hosts.is_empty() || tolerance(&facts.hosts).spare_hosts >= 0;
+        match self.wish {
+            _ if removed.ok_or(Refusal::Unknown)?.votes || !has_store => Ok(Action::Wait),
+            Wish::Remove => Ok(Action::Done),
+            Wish::Add(address) | Wish::Replace(address) => self.add(facts, address),
+        }
+    }
+
+    fn add(&self, facts: &Facts, address: SocketAddr) -> Result<Action, Refusal> {
+        self.check_address(facts, address)?;
+        if facts.witnesses.iter().any(|it| it.0 == self.name) {
+            return Err(Refusal::Witness);
+        }
+        let members = facts.present().filter(|node| node.has_member).count();
+        let has_member = !facts.hosts.is_empty() && members < NODE_MEMBERS_MAX;
+        match (0..)
+            .zip(&facts.nodes)
+            .find(|(_, it)| it.name == self.name && !it.is_removed)
+        {
+            Some((_, node)) if node.address != address => Err(Refusal::Taken((node.name.clone(), node.address))),
+            Some((_, node)) if node.has_run => Err(Refusal::Exists),
+            Some((at, _)) => Ok(Action::AddKey(at)),
+            None => Ok(Action::Add { has_member }),
+        }
+    }
+
+    fn replace(&self, facts: &Facts, present: Option<usize>, address: SocketAddr) -> Result<Action, Refusal> {
+        self.check_address(facts, address)?;
+        if facts.own.as_ref() == Some(&self.name) {
+            return Err(Refusal::Own);
+        }
+        let Some(at) = present else {
+            return match facts.witnesses.iter().any(|it| it.0 == self.name) {
+                true if facts.own.is_some() => Ok(Action::Announce),
+                true => Err(Refusal::Witness),
+                false => self.after_removal(facts),
+            };
+        };
+        let (node, following) = (&facts.nodes[at], facts.present().filter(|it| it.follows).count());
+        if node.follows || facts.own.is_none() || 2 * following >= facts.present().count() {
+            return self.remove(facts, at);
+        }
+        // The node keeps its number, so the majority stays what it was.
+        let is_unjoined = |it: &&Node| Some(&it.name) == facts.filed.as_ref() && it.name != self.name && !it.follows;
+        match facts.present().find(is_unjoined) {
+            Some(other) => Err(Refusal::Unjoined(other.name.clone())),
+            None if node.has_member => Ok(Action::Announce),
+            None if node.address == address => Ok(Action::File(present)),
+            None => Err(Refusal::KeepsAddress(node.address)),
+        }
+    }
+
+    fn check_address(&self, facts: &Facts, address: SocketAddr) -> Result<(), Refusal> {
+        let nodes = facts.present().map(|node| (node.name.clone(), node.address));
+        let mut hosts = nodes.chain(facts.witnesses.iter().cloned());
+        let other = hosts.find(|host| host.1 == address && host.0 != self.name);
+        other.map_or(Ok(()), |other| Err(Refusal::Taken(other)))
+    }
+}
+
+impl Facts {
+    fn present(&self) -> impl Iterator<Item = &Node> + Clone {
+        self.nodes.iter().filter(|node| !node.is_removed)
+    }
+}

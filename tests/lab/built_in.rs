@@ -83,6 +83,32 @@ fn two_nodes_and_a_witness_beside_debians_own_etcd() {
     lab.survives(FLOATING[0], "the witness is powered off", |lab, _, _| {
         lab.power_off("c")
     });
+
+    lab.add_host("d");
+    let said = lab.on("a", &format!("quorate node replace c=10.9.0.{}", number("d")));
+    lab.on(
+        "d",
+        &format!("dpkg -i /root/quorate.deb && echo {} | quorate join", invitation(&said)),
+    );
+    assert_checks_pass(&lab, "d", "any one host may fail");
+    // The file of b still has the former address.
+    lab.on(
+        "b",
+        "quorate config show >/root/new.toml; printf '[checkpoint]\\nevery_s = 9\\n' >>/root/new.toml",
+    );
+    lab.on("b", "quorate config apply /root/new.toml");
+    let file = |host| lab.root(host).join("etc/quorate/door/cluster.toml");
+    std::fs::write(file("b"), std::fs::read(file("a")).unwrap()).unwrap();
+    for host in ["a", "b"] {
+        lab.on(host, "systemctl restart quorate@door");
+        assert_checks_pass(&lab, host, "any one host may fail");
+    }
+    lab.power_on("c");
+    lab.wait("the former witness to end", |lab| {
+        lab.try_on("c", "journalctl -u quorate-store@door")
+            .is_ok_and(|text| text.contains("was removed"))
+    });
+    lab.survives(FLOATING[0], "powered off", |lab, host, _| lab.power_off(host));
 }
 
 #[test]

@@ -3,16 +3,17 @@
 use harness::hosts::Lab;
 use harness::network::{FLOATING, number};
 
+/// Runs `command` on `a`, and gives the invitation that it prints to `host`, which is new.
 fn invite(lab: &Lab, command: &str, host: &str) {
-    invite_from(lab, "a", command, host);
+    let said = lab.on("a", command);
+    if said.contains("systemctl restart quorate@door") {
+        lab.on("a", "systemctl restart quorate@door");
+    }
+    join(lab, &said, host);
 }
 
-/// Runs `command` on `from`, and gives the invitation that it prints to `host`, which is new.
-pub fn invite_from(lab: &Lab, from: &str, command: &str, host: &str) {
-    let said = lab.on(from, command);
-    if said.contains("systemctl restart quorate@door") {
-        lab.on(from, "systemctl restart quorate@door");
-    }
+/// The new `host` gets the invitation in what a command has `said`.
+pub fn join(lab: &Lab, said: &str, host: &str) {
     let invitation = said.lines().find(|line| line.starts_with("quorate1-"));
     let invitation = invitation.unwrap_or_else(|| panic!("no invitation:\n{said}"));
     lab.on(
@@ -104,7 +105,11 @@ fn hosts_are_lost_after_a_change_of_the_settings_and_there_is_a_way_back() {
     lab.on("a", "quorate db recover --accept-data-loss --timeout 5");
     lab.wait_answering(FLOATING[0]);
     lab.add_host("d");
-    invite(&lab, &format!("quorate node replace b=10.9.0.{}", number("d")), "d");
+    let command = format!("quorate node replace b=10.9.0.{}", number("d"));
+    lab.on("a", &command);
+    let refusal = lab.try_on("a", "quorate node replace c").unwrap_err();
+    assert!(refusal.contains("node b has got a new host"), "{refusal}");
+    invite(&lab, &command, "d");
     lab.wait("the new b", |lab| {
         lab.try_on("a", "quorate list")
             .is_ok_and(|text| text.contains("2 of 3"))
@@ -115,6 +120,11 @@ fn hosts_are_lost_after_a_change_of_the_settings_and_there_is_a_way_back() {
     lab.wait("its services to end", |lab| {
         has_ended(lab, "journalctl -u quorate-store@door") && has_ended(lab, "journalctl -u quorate@door")
     });
+    assert!(
+        lab.try_on("b", "quorate check")
+            .unwrap_err()
+            .contains("runs on another host now")
+    );
     invite(&lab, "quorate node replace c", "c");
     wait_for_nodes(&lab, 3);
     wait_for_verdict(&lab, "any one host may fail");

@@ -3,6 +3,7 @@
 //! The guest counts its HTTP requests, so each answer must have a higher count than the one before. `QUORATE_SEED` names the only seed;
 //! otherwise there are `QUORATE_ROUNDS` of them.
 
+use std::cell::OnceCell;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -16,7 +17,7 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
-use crate::hosts::{invite_from, wait_for_verdict};
+use crate::hosts::{join, wait_for_verdict};
 
 const STEPS: usize = 16;
 const STATE: &str = "/var/lib/quorate/door";
@@ -100,7 +101,7 @@ impl Site {
                 drop(counts.lock().unwrap());
                 let answer = ask();
                 counts.lock().unwrap().extend(answer);
-                std::thread::sleep(Duration::from_millis(50));
+                std::thread::sleep(Duration::from_millis(100));
             }
         });
         Some(Site {
@@ -114,7 +115,7 @@ impl Site {
     fn goes_on(&self) {
         let answers = || self.counts.lock().unwrap().len();
         let before = answers();
-        self.lab.wait("the guest to answer", |_| answers() > before + 10);
+        self.lab.wait("the guest to answer", |_| answers() > before + 5);
         let counts = self.counts.lock().unwrap();
         assert_eq!(
             counts.windows(2).find(|it| it[0] >= it[1]),
@@ -228,7 +229,13 @@ impl Site {
         );
         drop(self.lab.try_on(from, &format!("timeout -s KILL {ms}e-3 {command}")));
         self.goes_on();
-        invite_from(&self.lab, from, &command, host);
+        let said = OnceCell::new();
+        let succeeds = |lab: &Lab| {
+            let tried = lab.try_on(from, &command).inspect_err(|why| eprintln!("{why}"));
+            tried.is_ok_and(|text| said.set(text).is_ok())
+        };
+        self.lab.wait("the replacement", succeeds);
+        join(&self.lab, said.get().unwrap(), host);
     }
 
     fn step(&mut self) {

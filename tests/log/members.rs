@@ -147,6 +147,15 @@ async fn a_host_returns_with_an_unfinished_recovery_and_the_store_stays() {
 
 #[tokio::test]
 async fn an_image_from_the_time_before_the_others_joined_gives_way() {
+    an_image_gives_way(false).await;
+}
+
+#[tokio::test]
+async fn an_image_that_names_no_present_host_gives_way() {
+    an_image_gives_way(true).await;
+}
+
+async fn an_image_gives_way(have_others_moved: bool) {
     let Some(mut members) = Members::start(false).await else {
         return;
     };
@@ -158,18 +167,35 @@ async fn an_image_from_the_time_before_the_others_joined_gives_way() {
     }
     fs::create_dir(&own).unwrap();
     File::create(found_file(&own, MACHINE)).unwrap();
-    members.run(0);
+    let (present, mut former) = (members.url.clone(), Url::parse(&members.url).unwrap());
+    for member in former.members.iter_mut().skip(1).filter(|_| have_others_moved) {
+        member.address.set_port(7201);
+    }
+    let run_as_then = |members: &mut Members| {
+        members.url = former.to_string();
+        members.run(0);
+        members.url.clone_from(&present);
+    };
+    run_as_then(&mut members);
     let log = begun(&members).await;
     members.wait("its archive", |all| all[0].archived == 1).await;
     members.stop(0);
     copy(&own, &image);
-    (0..3).for_each(|at| members.run(at));
+    members.run(0);
+    let wanted = Membership {
+        entry: 1,
+        members: Url::parse(&present).unwrap().hosts(),
+        removed: Vec::new(),
+    };
+    let store = Etcd::open(&present, MACHINE, TIMEOUT, Missing::Refuse).await.unwrap();
+    store.follow(&wanted).await.unwrap();
+    (1..3).for_each(|at| members.run(at));
     members.wait_all().await;
     append(&log, 2..=9, 100).await;
     archived(&members, 9).await;
     members.stop(0);
     copy(&image, &own);
-    members.run(0);
+    run_as_then(&mut members);
     members
         .wait("a to join anew", |all| all[0].state.is_up() && all[0].voters.len() == 3)
         .await;
@@ -248,4 +274,26 @@ async fn a_damaged_rank_does_not_make_the_others_give_their_store_up() {
     append(&log, 2..=9, 100).await;
     archived(&members, 9).await;
     assert!((0..3).all(|at| !members.state_dir(at).join("test.store/aside").exists()));
+}
+
+#[tokio::test]
+async fn a_host_whose_disk_does_not_write_is_not_relied_on() {
+    let Some(members) = Members::start(false).await else {
+        return;
+    };
+    let (file, link) = (
+        members.state_dir(2).join("test.store/probe"),
+        members.state_dir(2).join("link"),
+    );
+    std::os::unix::fs::symlink("/dev/full", &link).unwrap();
+    fs::rename(link, &file).unwrap();
+    let says = |text: &'static str| move |all: &[MemberStatus]| status::protection(all).starts_with(text);
+    members
+        .wait(
+            "the verdict",
+            says("no further host may fail (c: its disk fails: No space"),
+        )
+        .await;
+    fs::remove_file(file).unwrap();
+    members.wait("the disk to work", says("any one host may fail")).await;
 }

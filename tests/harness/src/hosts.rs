@@ -348,7 +348,7 @@ impl Lab {
         let begun = Instant::now();
         while !condition(self) {
             assert!(begun.elapsed() < self.timeout, "waited for {what}\n{}", self.describe());
-            std::thread::sleep(Duration::from_millis(50));
+            std::thread::sleep((begun.elapsed() / 4).clamp(Duration::from_millis(50), Duration::from_millis(500)));
         }
     }
 

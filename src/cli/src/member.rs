@@ -8,7 +8,7 @@ use quorate_guest::config::{Config, LogSettings, Moves, Store, Witness};
 use quorate_host::lifetime::end_with;
 use quorate_membership::tolerance::{Tolerance, tolerance};
 use quorate_node::node::scheduling::yield_to_others;
-use quorate_store::etcd::standing::standings;
+use quorate_store::etcd::standing::{has_moved, standings};
 use quorate_store::etcd::status::{self, MemberStatus};
 use quorate_store::etcd::url::Url;
 use quorate_store::member::{self, MemberError, Settings, archive_file};
@@ -129,6 +129,14 @@ fn of_node(config: Config) -> Result<(Settings, LogSettings), Failure> {
 /// `quorate status` and `quorate check` on a witness. Only the latter fails if something `must_be_well` and is not.
 pub(super) fn report(witness: &Witness, json: bool, must_be_well: bool) -> Result<(), Failure> {
     let members = runtime()?.block_on(status::members(&witness.store.to_string(), &witness.machine))?;
+    if members.iter().any(|it| it.member == witness.name && has_moved(it)) {
+        let what = format!("the witness {} runs on another host now", witness.name);
+        return Err(Failure::new(
+            Exit::Config,
+            what,
+            crate::init::built_in::retire_witness(&witness.machine),
+        ));
+    }
     let (findings, tolerance) = (
         status::findings(&members, &witness.machine),
         tolerance(&standings(&members)),

@@ -18,8 +18,10 @@ pub(super) fn judge_hosts(findings: &mut [Finding], config: &Config, status: &St
             .block_on(status::members(&url, &config.cluster.machine))
             .ok()
     };
+    // Until its restart, the node does not use the addresses in this host's files.
+    let outdated = Some(status.store_members.clone()).filter(|members| members.iter().any(standing::has_moved));
     let status = Status {
-        store_members: ask().unwrap_or_default(),
+        store_members: outdated.or_else(ask).unwrap_or_default(),
         ..status.clone()
     };
     let whole = status

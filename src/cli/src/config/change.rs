@@ -8,6 +8,7 @@ use clap::Args;
 use quorate_guest::config::{Cluster, Config, Difference, Revised, SharedSettings};
 use quorate_node::admin::{self, AdminError, Client, Process, SettingsStatus, Status, TrialStatus, TriedStatus};
 use quorate_protocol::log::{Act, EncodedDeviceConfig, Finding, Index, Proposal, Step};
+use quorate_protocol::replica::cluster_state::Obstacle;
 use serde::Serialize;
 
 use super::guest::{self, Host, Planned};
@@ -237,20 +238,20 @@ impl<'a> Change<'a> {
     }
 
     fn order(&self, step: Step) -> Result<(), Failure> {
-        let (signer, is_proposal) = (
-            self.arguments.operator.signer(&self.socket)?,
-            matches!(step, Step::Propose(_)),
-        );
+        let signer = self.arguments.operator.signer(&self.socket)?;
         let order = signer.map(|mut signer| signer.sign(Act::Upgrade(step.clone())));
         Client::connect(&self.socket)?
             .upgrade(step, order)
             .map_err(|error| match error {
                 AdminError::Refused(why) => {
-                    let is_on_trial = self.status().is_ok_and(|now| now.upgrade.trial.is_some());
-                    let fix = match settings(&self.socket).is_ok_and(|now| now.revision != self.revision) {
-                        true => "start again from the new settings, so that you do not undo the other change",
-                        false if is_on_trial && is_proposal => "another change is under way: wait for it, and run this command again",
-                        false => "see `quorate status`: more than half of the nodes must run; remove or replace dead nodes first",
+                    let lacks_most = |now: Status| 2 * now.nodes.iter().filter(|it| super::follows(it.state)).count() <= now.nodes.len();
+                    let is_revised = || settings(&self.socket).is_ok_and(|now| now.revision != self.revision);
+                    let fix = match self.status().is_ok_and(lacks_most) {
+                        _ if why == Obstacle::Outdated.to_string() || is_revised() => {
+                            "start again from the new settings, so that you do not undo the other change"
+                        }
+                        true => "see `quorate status`: more than half of the nodes must run; remove or replace dead nodes first",
+                        false => "see `quorate status`: another change may be under way",
                     };
                     Failure::new(Exit::Temporary, format!("nothing was changed: {why}"), fix)
                 }

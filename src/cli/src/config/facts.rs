@@ -88,7 +88,10 @@ pub(super) fn explain(refusal: Refusal, name: &str, cluster: &Cluster) -> Failur
         ),
         Refusal::Taken((other, address)) => {
             let kind = cluster.node_id(&other).map_or("witness", |_| "node");
-            let fix = "choose another name and address, or use `quorate node replace`";
+            let fix = match other == name {
+                true => "choose another name, or use `quorate node replace`",
+                false => "choose another address",
+            };
             usage(format!("there is a {kind} {other} at {address}"), fix)
         }
         Refusal::Witness => usage(

@@ -139,8 +139,9 @@ pub(super) fn write(file: &Path, config: &Config, settings: &SharedSettings, nam
     let (machine, path, old) = (&config.cluster.machine, path.display(), old.display());
     Ok(format!(
         "\nToo few nodes run to change the settings in the log, so {path} has the change; the former file is {old}.\n\
-         Copy it to every other host that remains. Then run `systemctl restart quorate@{machine}` on this host and those, and only then \
-         let {name} join.\nReplace the next host when it serves.\n\
+         Copy it to every other host that remains, also to one that comes back later: its node cannot read the log without it.\n\
+         Then run `systemctl restart quorate@{machine}` on this host and those, and only then let {name} join.\n\
+         Replace the next host when it serves.\n\
          The former key of {name} stays valid: if that host was stolen, remove the key an hour later.\n"
     ))
 }

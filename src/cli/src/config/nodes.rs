@@ -121,6 +121,9 @@ fn carry_out(change: &mut Change<'_>, mut command: Command, key: Option<PublicKe
                     None => minority::replace_witness(host, &name, peer)?,
                 };
                 change.say(&(super::change::show(&changes) + &left))?;
+                if change.arguments.json {
+                    eprint!("{left}");
+                }
                 (outcome.changed.changes, outcome.left) = (changes, Some(left));
                 None
             }

@@ -10,6 +10,15 @@ pub(super) const BEHIND_ENTRIES: u64 = 10_000;
 /// How a member's fault begins if it is that of its archive.
 pub(crate) const ARCHIVE_FAILS: &str = "its archive fails";
 
+/// The fault of a member that `quorate node replace` has given another address than the URL has.
+pub(super) const MOVED: &str = "it has a new address, and this host still uses the former one";
+
+/// Whether `member` was asked at its former address.
+#[must_use]
+pub fn has_moved(member: &MemberStatus) -> bool {
+    member.fault.as_deref() == Some(MOVED)
+}
+
 /// The member that is most up to date.
 fn best(members: &[MemberStatus]) -> Option<&MemberStatus> {
     let rank = |it: &&MemberStatus| {
@@ -38,7 +47,7 @@ pub fn standings(members: &[MemberStatus]) -> Vec<Standing> {
         let vote = match &it.fault {
             _ if it.state.is_up() && it.generation == generation => Ok(()),
             _ if it.state.is_up() => Err("its member has an earlier store".to_owned()),
-            Some(fault) if it.state != MemberState::Unreachable => Err(fault.clone()),
+            Some(fault) if it.state != MemberState::Unreachable || has_moved(it) => Err(fault.clone()),
             _ if it.state == MemberState::Failed => Err("its etcd has failed".to_owned()),
             _ => Err(format!("its member is {}", it.state)),
         };
@@ -98,6 +107,10 @@ pub fn finding(tolerance: &Tolerance, members: &[MemberStatus]) -> Finding {
         _ if spare(members) < 0 || !has_archive(members) => (
             Verdict::Wrong,
             "start the other hosts; if they are lost for good, run `quorate db recover`",
+        ),
+        _ if members.iter().any(has_moved) => (
+            Verdict::Look,
+            "copy cluster.toml from the host on which `quorate node replace` ran, and restart this node",
         ),
         _ if members.len() < 3 => (
             Verdict::Look,

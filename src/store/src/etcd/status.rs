@@ -6,14 +6,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorate_membership::tolerance::tolerance;
 use quorate_membership::version::Version;
-use quorate_membership::{Rank, Report};
+use quorate_membership::{Host, Rank, Report, Roster};
 use quorate_protocol::log::LogError;
 use serde::{Deserialize, Serialize};
 
 use super::Etcd;
 use super::client::Client;
 use super::service::{OTHER_VERSION, Refusal, Request, request};
-use super::standing::{BEHIND_ENTRIES, finding, standings, voters};
+use super::standing::{BEHIND_ENTRIES, MOVED, finding, has_moved, standings, voters};
 use crate::{Finding, Verdict};
 
 const ANSWER_WITHIN: Duration = Duration::from_millis(1500);
@@ -98,29 +98,37 @@ pub(crate) struct Reported {
     pub status: MemberStatus,
     pub rank: Rank,
     pub is_recovering: bool,
+    pub roster: Roster,
+}
+
+async fn ask(
+    client: &Client,
+    member: usize,
+    machine: &str,
+    from: Option<(SocketAddr, Rank)>,
+) -> Result<Reported, Refusal> {
+    let machine = machine.to_owned();
+    let asked = Request::Report {
+        machine: machine.clone(),
+        from,
+    };
+    match request(client, member, &asked, ANSWER_WITHIN).await {
+        Err(Refusal::Failed(why)) if why == OTHER_VERSION => {
+            let status: MemberStatus = request(client, member, &Request::Status { machine }, ANSWER_WITHIN).await?;
+            Ok(Reported {
+                rank: Rank::new(status.generation, 0),
+                status,
+                ..Reported::default()
+            })
+        }
+        reported => reported,
+    }
 }
 
 /// Of the members that answer. If a member asks, they learn `from` whom.
 pub(crate) async fn reports(client: &Client, machine: &str, from: Option<(SocketAddr, Rank)>) -> Vec<Report> {
-    let ask = async |member| {
-        let machine = machine.to_owned();
-        let asked = Request::Report {
-            machine: machine.clone(),
-            from,
-        };
-        let reported = match request(client, member, &asked, ANSWER_WITHIN).await {
-            Err(Refusal::Failed(why)) if why == OTHER_VERSION => {
-                let status: MemberStatus = request(client, member, &Request::Status { machine }, ANSWER_WITHIN)
-                    .await
-                    .ok()?;
-                Reported {
-                    rank: Rank::new(status.generation, 0),
-                    status,
-                    is_recovering: false,
-                }
-            }
-            reported => reported.ok()?,
-        };
+    let report = async |member| {
+        let reported = ask(client, member, machine, from).await.ok()?;
         Some(Report {
             address: client.url().members[member].address,
             rank: reported.rank,
@@ -129,11 +137,8 @@ pub(crate) async fn reports(client: &Client, machine: &str, from: Option<(Socket
             is_recovering: reported.is_recovering,
         })
     };
-    join_all((0..client.url().members.len()).map(ask))
-        .await
-        .into_iter()
-        .flatten()
-        .collect()
+    let all = join_all((0..client.url().members.len()).map(report)).await;
+    all.into_iter().flatten().collect()
 }
 
 /// What the members of the store at `url` tell each other.
@@ -146,19 +151,27 @@ pub async fn survey(url: &str, machine: &str) -> Result<Vec<Report>, LogError> {
 }
 
 async fn ask_all(client: &Client, machine: &str) -> Vec<MemberStatus> {
-    let machine = machine.to_owned();
-    let asked = Request::Status { machine };
-    let ask = async |member| {
-        let answer = request(client, member, &asked, ANSWER_WITHIN).await;
-        answer.unwrap_or_else(|refusal: Refusal| MemberStatus {
-            member: client.name(member).to_owned(),
-            fault: Some(refusal.to_string()),
+    let hosts = client.url().hosts();
+    let answers = join_all((0..hosts.len()).map(|member| ask(client, member, machine, None))).await;
+    let working = answers.iter().flatten().filter(|it| it.status.state.is_up());
+    let roster = working
+        .max_by_key(|it| (it.rank, it.roster.entry))
+        .map(|it| it.roster.clone())
+        .unwrap_or_default();
+    let status = |(answer, host): (Result<Reported, Refusal>, &Host)| {
+        answer.map(|it| it.status).unwrap_or_else(|refusal| MemberStatus {
+            member: host.0.clone(),
+            fault: Some(if roster.has_moved(host) {
+                MOVED.to_owned()
+            } else {
+                refusal.to_string()
+            }),
             ..MemberStatus::default()
         })
     };
-    let mut members = join_all((0..client.url().members.len()).map(ask)).await;
+    let mut members: Vec<MemberStatus> = answers.into_iter().zip(&hosts).map(status).collect();
     let voters = voters(&members).to_vec();
-    for member in &mut members {
+    for member in members.iter_mut().filter(|it| !has_moved(it)) {
         if member.state == MemberState::Unreachable && !voters.is_empty() && !voters.contains(&member.member) {
             (member.state, member.fault) = (MemberState::NotJoined, None);
         }
@@ -200,59 +213,67 @@ pub fn protection(members: &[MemberStatus]) -> String {
 #[must_use]
 pub fn findings(members: &[MemberStatus], machine: &str) -> Vec<Finding> {
     let newest = members.iter().map(|member| member.archived).max().unwrap_or_default();
-    let of_member = |it: &MemberStatus| {
-        let (name, state, unit) = (&it.member, it.state, format!("quorate-store@{machine}"));
-        let behind = newest.saturating_sub(it.archived);
-        let (found, verdict, remedy) = match (&it.fault, it.fetching) {
-            _ if state == MemberState::NotJoined => (
-                state.to_string(),
-                Verdict::Look,
-                format!(
-                    "start {name}; if it is new, run `quorate join` there, or `quorate db move --finish` after a move"
-                ),
-            ),
-            (Some(fault), _) if state == MemberState::Unreachable => (
-                format!("{state}: {fault}"),
-                Verdict::Look,
-                format!("start {unit} on {name}, and check the firewalls"),
-            ),
-            (Some(fault), _) => (
-                format!("{state}: {fault}"),
-                Verdict::Wrong,
-                format!("read `journalctl -u {unit}` on {name}"),
-            ),
-            _ if !state.is_up() => (
-                state.to_string(),
-                Verdict::Look,
-                "it needs most of the other members".to_owned(),
-            ),
-            (_, Some((has, of))) => (
-                format!(
-                    "{state}; it has fetched {} of {} MiB of a checkpoint",
-                    has >> 20,
-                    of >> 20
-                ),
-                Verdict::Look,
-                "wait".to_owned(),
-            ),
-            _ if !it.is_witness && behind > BEHIND_ENTRIES => (
-                format!("{state}; its archive lacks {behind} entries"),
-                Verdict::Look,
-                "wait".to_owned(),
-            ),
-            _ => {
-                let (witness, mib) = (if it.is_witness { ", witness" } else { "" }, it.database_bytes >> 20);
-                let found = format!(
-                    "{state}{witness}; etcd {}, {mib} MiB, elects after {} ms",
-                    it.version, it.election_ms
-                );
-                (found, Verdict::Good, String::new())
-            }
-        };
-        Finding::new(&format!("store member {name}"), found, verdict, &remedy)
-    };
     let whole = finding(&tolerance(&standings(members)), members);
-    std::iter::once(whole).chain(members.iter().map(of_member)).collect()
+    let each = members.iter().map(|member| of_member(member, newest, machine));
+    std::iter::once(whole).chain(each).collect()
+}
+
+/// `newest`: the last entry in any archive.
+fn of_member(it: &MemberStatus, newest: u64, machine: &str) -> Finding {
+    let (name, state, unit) = (&it.member, it.state, format!("quorate-store@{machine}"));
+    let behind = newest.saturating_sub(it.archived);
+    let (found, verdict, remedy) = match (&it.fault, it.fetching) {
+        _ if state == MemberState::NotJoined => (
+            state.to_string(),
+            Verdict::Look,
+            format!("start {name}; if it is new, run `quorate join` there, or `quorate db move --finish` after a move"),
+        ),
+        _ if has_moved(it) => (
+            MOVED.to_owned(),
+            Verdict::Wrong,
+            format!(
+                "copy cluster.toml from the host on which `quorate node replace` ran, and restart quorate@{machine}"
+            ),
+        ),
+        (Some(fault), _) if state == MemberState::Unreachable => (
+            format!("{state}: {fault}"),
+            Verdict::Look,
+            format!("start {unit} on {name}, and check the firewalls"),
+        ),
+        (Some(fault), _) => (
+            format!("{state}: {fault}"),
+            Verdict::Wrong,
+            format!("read `journalctl -u {unit}` on {name}"),
+        ),
+        _ if !state.is_up() => (
+            state.to_string(),
+            Verdict::Look,
+            "it needs most of the other members".to_owned(),
+        ),
+        (_, Some((has, of))) => (
+            format!(
+                "{state}; it has fetched {} of {} MiB of a checkpoint",
+                has >> 20,
+                of >> 20
+            ),
+            Verdict::Look,
+            "wait".to_owned(),
+        ),
+        _ if !it.is_witness && behind > BEHIND_ENTRIES => (
+            format!("{state}; its archive lacks {behind} entries"),
+            Verdict::Look,
+            "wait".to_owned(),
+        ),
+        _ => {
+            let (witness, mib) = (if it.is_witness { ", witness" } else { "" }, it.database_bytes >> 20);
+            let found = format!(
+                "{state}{witness}; etcd {}, {mib} MiB, elects after {} ms",
+                it.version, it.election_ms
+            );
+            (found, Verdict::Good, String::new())
+        }
+    };
+    Finding::new(&format!("store member {name}"), found, verdict, &remedy)
 }
 
 #[cfg(test)]

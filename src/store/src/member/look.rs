@@ -230,7 +230,7 @@ impl Member {
         self.post_record();
         self.board.set(state, fault);
         let reported = &mut self.board.get().reported;
-        reported.is_recovering = look.is_recovering;
+        (reported.is_recovering, reported.roster) = (look.is_recovering, self.controller.roster().clone());
         reported.status.memory_bytes = self.process.as_ref().map_or(0, super::Process::memory_bytes);
         if let Some(status) = status {
             (reported.status.database_bytes, reported.status.version) = (status.file_bytes, status.version.clone());

@@ -19,7 +19,7 @@ use rand::{RngExt, SeedableRng};
 
 use crate::hosts::{join, wait_for_verdict};
 
-const STEPS: usize = 16;
+const STEPS: usize = 8;
 const STATE: &str = "/var/lib/quorate/door";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -71,8 +71,8 @@ pub enum Action {
     AddKey(usize),
     /// Tell the store's members the new host's address. Only they can tell the former host that it must not come back.
     Announce,
-    /// Write the new host of the node with this number, or of the witness, into this host's file.
-    File(Option<usize>),
+    /// Write the new host into this host's file.
+    File,
     /// The change is complete.
     Done,
 }
@@ -130,7 +130,7 @@ impl Command {
     pub fn next(&mut self, facts: &Facts) -> Result<Action, Refusal> {
         let present = facts.nodes.iter().position(|it| it.name == self.name && !it.is_removed);
         let action = match (self.last, self.wish, present) {
-            (Some(Action::Announce), ..) => Action::File(present),
+            (Some(Action::Announce), ..) => Action::File,
             (Some(Action::Remove(_) | Action::Wait), Wish::Remove, Some(_)) => Action::Done,
             (Some(Action::Remove(_) | Action::Wait), _, Some(_)) => return Err(Refusal::Contended),
             (Some(Action::Remove(_) | Action::Wait), _, None) => self.after_removal(facts)?,
@@ -205,7 +205,7 @@ impl Command {
         match facts.present().find(is_unjoined) {
             Some(other) => Err(Refusal::Unjoined(other.name.clone())),
             None if node.has_member => Ok(Action::Announce),
-            None if node.address == address => Ok(Action::File(present)),
+            None if node.address == address => Ok(Action::File),
             None => Err(Refusal::KeepsAddress(node.address)),
         }
     }

@@ -7,7 +7,6 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use quorate_guest::config::{Config, Difference, SharedSettings, Store};
-use quorate_protocol::log::NodeId;
 use quorate_protocol::log::signing::PublicKey;
 use quorate_store::etcd::membership::Membership;
 use quorate_store::etcd::url::{PORT_STEP, Url};
@@ -36,12 +35,16 @@ pub(super) fn announce(config: &Config, name: &str, peer: SocketAddr) -> Result<
     })?)
 }
 
-/// Gives node `id` the address `peer`, and `key`. Returns the differences, and what is left to do.
-pub(super) fn replace_node(
+/// Gives the host called `name` the address `peer`, and its node `key`. Returns the differences, and what is left to do.
+pub(super) fn replace(
     (host, is_dry): (&Host, bool),
-    (id, peer): (NodeId, SocketAddr),
+    (name, peer): (&str, SocketAddr),
     key: Option<PublicKey>,
 ) -> Result<(Vec<Difference>, String), Failure> {
+    let (path, own) = own_table(&host.file)?;
+    let Some(id) = host.config.cluster.node_id(name) else {
+        return replace_witness((host, is_dry), (&path, own), (name, peer));
+    };
     // The file may have replacements already that the running node does not know.
     let (node, mut settings) = (host.config.cluster.node(id), host.config.shared.clone());
     if let Some(key) = key {
@@ -59,13 +62,12 @@ pub(super) fn replace_node(
     ))
 }
 
-/// The same for the witness called `name`.
-pub(super) fn replace_witness(
+/// `own`: the contents of the cluster.toml at `path`.
+fn replace_witness(
     (host, is_dry): (&Host, bool),
-    name: &str,
-    peer: SocketAddr,
+    (path, mut own): (&Path, Table),
+    (name, peer): (&str, SocketAddr),
 ) -> Result<(Vec<Difference>, String), Failure> {
-    let (path, mut own) = own_table(&host.file)?;
     let before = own
         .get("store")
         .and_then(|store| store.as_str())
@@ -85,6 +87,7 @@ pub(super) fn replace_witness(
         return Ok(Default::default());
     };
     url.members[at].address = member_at(peer);
+    Url::parse(&url.to_string()).map_err(|what| Failure::unchanged(Exit::Usage, what, "choose another address"))?;
     own.insert("store".to_owned(), url.to_string().into());
     let changes = vec![Difference {
         key: "store".to_owned(),
@@ -94,7 +97,7 @@ pub(super) fn replace_witness(
     if is_dry {
         return Ok((changes, String::new()));
     }
-    let old = save(&path, &own)?;
+    let old = save(path, &own)?;
     let (machine, path, old) = (&host.config.cluster.machine, path.display(), old.display());
     let text = format!(
         "\nOnly the hosts' own files name a witness, so {path} has the change; the former file is {old}.\n\

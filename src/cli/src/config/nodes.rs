@@ -114,12 +114,12 @@ fn carry_out(change: &mut Change<'_>, mut command: Command, key: Option<PublicKe
             (Action::Remove(at), _) => Some(with(settings, id(at), "removed", true.into())),
             (Action::Add { has_member }, _) => Some(with_node(settings, (&name, peer), key, has_member)),
             (Action::AddKey(at), _) => key.map(|key| with_key(settings, (id(at), &cluster.nodes[at]), key)),
-            (Action::Announce, Some((host, false))) => minority::announce(&host.config, &name, peer).map(|()| None)?,
-            (Action::File(node), Some(host)) => {
-                let (changes, left) = match node {
-                    Some(at) => minority::replace_node(host, (id(at), peer), key)?,
-                    None => minority::replace_witness(host, &name, peer)?,
-                };
+            (Action::Announce, Some((host, false))) => {
+                minority::replace((host, true), (&name, peer), key)?; // before anything has changed
+                minority::announce(&host.config, &name, peer).map(|()| None)?
+            }
+            (Action::File, Some(host)) => {
+                let (changes, left) = minority::replace(host, (&name, peer), key)?;
                 change.say(&(super::change::show(&changes) + &left))?;
                 if change.arguments.json {
                     eprint!("{left}");
@@ -127,7 +127,7 @@ fn carry_out(change: &mut Change<'_>, mut command: Command, key: Option<PublicKe
                 (outcome.changed.changes, outcome.left) = (changes, Some(left));
                 None
             }
-            (Action::Announce | Action::File(_), _) => None,
+            (Action::Announce | Action::File, _) => None,
         };
         if let Some(wanted) = wanted {
             let earlier = std::mem::replace(&mut outcome.changed, change.make(wanted, Path::new("")).map_err(tell)?);

@@ -3,7 +3,7 @@
 use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
 use quorate_protocol::log::signing::{NodeKey, PublicKeys};
 use quorate_protocol::log::{AgreedTime, Appended, Lease, NodeId};
-use quorate_store::{AGREED, Content, Header, Memory, Missing, Place, Restore, STORING, Store, WHOLE};
+use quorate_store::{AGREED, Content, Header, Memory, Missing, Place, STORING, Store, WHOLE};
 
 use super::*;
 use crate::recovery::take_in as take;

@@ -211,14 +211,14 @@ impl World {
                 self.append(at, None).then_some(())?;
                 self.etcds.apply(store, Op::Announce(roster)).then_some(())
             }
-            Action::File(node) => {
+            Action::File => {
                 let (new, before) = (new?, settings.clone());
                 settings
                     .members
                     .iter_mut()
                     .filter(|it| it.0 == name)
                     .for_each(|it| *it = new.clone());
-                self.hosts[at].disk.filed = node.map(|_| name.to_owned());
+                self.hosts[at].disk.filed = (name != "w").then(|| name.to_owned());
                 // The operator copies the file, as the command asks.
                 for other in self.all(|it| {
                     has_node(it) && it.disk.settings.entry == before.entry && settings.members.contains(&it.me)

@@ -26,15 +26,21 @@ impl Probe {
     pub(super) fn start(directory: &Path) -> Result<Probe, MemberError> {
         let (state, file) = (Arc::new(Mutex::new(State::default())), directory.join("probe"));
         let shared = Arc::downgrade(&state);
-        let write = move || {
-            let mut to = File::options().write(true).create(true).truncate(false).open(&file)?;
+        let write = move |creates| {
+            let mut to = File::options()
+                .write(true)
+                .create(creates)
+                .truncate(false)
+                .open(&file)?;
             to.write_all(b"\n").and_then(|()| to.sync_data())
         };
         let body = move || {
+            let mut has_written = false; // a file that comes back at once would make `rm -r` fail
             while let Some(state) = shared.upgrade() {
                 let lock = || state.lock().unwrap_or_else(PoisonError::into_inner);
                 lock().writing_since = Some(Instant::now());
-                let (error, writing_since) = (write().err(), None);
+                let (error, writing_since) = (write(!has_written).err(), None);
+                has_written = error.is_none();
                 *lock() = State { writing_since, error };
                 drop(state);
                 std::thread::sleep(WRITE_EVERY);

@@ -44,6 +44,8 @@ pub struct Controller {
     /// A member of a later store that its roster lacks, and since when it knows that one. An old disk may name no host that still exists.
     guide: Option<(SocketAddr, Duration)>,
     first_look_at: Option<Duration>,
+    /// The members in the roster that its etcd has shown last. Its own roster may be from a history that was given up.
+    announced: Vec<Host>,
     /// When it has last started etcd.
     started_at: Option<Duration>,
     /// The generation that etcd has shown last.
@@ -71,6 +73,7 @@ impl Controller {
             is_removed,
             guide: None,
             first_look_at: None,
+            announced: Vec::new(),
             started_at: None,
             shown: 0,
             founding: None,
@@ -92,8 +95,13 @@ impl Controller {
     /// The hosts that it asks for their reports.
     #[must_use]
     pub fn contacts(&self) -> Vec<Host> {
-        let guide = self.guide.map(|(address, _)| (address.to_string(), address));
-        self.roster.members.iter().cloned().chain(guide).collect()
+        let mut hosts = self.roster.members.clone();
+        for address in self.announced.iter().map(|it| it.1).chain(self.guide.map(|it| it.0)) {
+            if hosts.iter().all(|host| host.1 != address) {
+                hosts.push((address.to_string(), address));
+            }
+        }
+        hosts
     }
 
     /// What it reports. A store without an epoch is not reported until etcd has shown its generation: the record may be damaged, or the
@@ -175,6 +183,9 @@ impl Controller {
 
     fn note_roster(&mut self, look: &Look) {
         let own = look.process.etcd().and_then(|etcd| etcd.view.as_ref());
+        if let Some(roster) = own.and_then(|view| view.roster.as_ref()) {
+            self.announced.clone_from(&roster.members);
+        }
         let other = joinable(look).map(|(_, view)| view);
         for later in own.into_iter().chain(other).filter_map(|view| view.roster.as_ref()) {
             if later.entry > self.roster.entry {

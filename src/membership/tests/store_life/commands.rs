@@ -74,7 +74,8 @@ impl World {
         if host.disk.is_removed || settings.entry == logged && self.etcds.apply(store, Op::Announce(wanted)) {
             return Ok(());
         }
-        let mut reports = self.ask(at, &settings.members);
+        let listed = Vec::from_iter(state.view.members.iter().map(|it| (String::new(), it.address)));
+        let mut reports = self.ask(at, &listed);
         if self.flaw == Some(Flaw::RemovesBlindly) {
             let gone = state.view.members.iter().find(|it| roster.evicts(it.address));
             return gone.map_or(Ok(()), |gone| self.change(store, Op::Remove(gone.id), self.events));

@@ -66,6 +66,14 @@ fn no_order_of_faults_and_commands_breaks_a_rule() {
 }
 
 #[test]
+fn rare_orders_break_no_rule() {
+    // A roster from a history that was given up; a node without its member; a quorum that rests on a removed member.
+    for seed in [1006, 3759, 10829] {
+        assert!(run(seed, None).0.is_none(), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_seed_decides_the_whole_run() {
     assert_eq!(run(7, None).1, run(7, None).1);
     assert_ne!(run(7, None).1, run(8, None).1);

@@ -274,10 +274,11 @@ impl World {
                     .as_ref()
                     .is_some_and(|it| it.last == Some(Step::Wait(Reason::Differs)))
             };
+            // As the refusals say, dead nodes are replaced first.
             let (filed, new) = (self.hosts[at].disk.filed.clone(), self.new_address());
             match (
                 self.store_of(at),
-                ill.min_by_key(|it| (Some(&it.name) != filed.as_ref(), it.name != "w")),
+                ill.min_by_key(|it| (Some(&it.name) != filed.as_ref(), it.name != "w", works(&it.node))),
             ) {
                 (None, _) => self.begin_recovery(at, false),
                 _ if self.hosts.iter().any(differs) => self.begin_recovery(at, true),

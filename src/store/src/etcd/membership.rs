@@ -2,18 +2,19 @@
 
 use std::net::SocketAddr;
 
-use quorate_membership::Roster;
 use quorate_membership::quorum::next_to_leave;
+use quorate_membership::{Listed, Roster};
 use quorate_protocol::log::{Log, LogError};
 use serde::{Deserialize, Serialize};
 use tracing::info;
 
 use super::Etcd;
-use super::client::unavailable;
+use super::client::{Client, unavailable};
 use super::keys::{ARCHIVES, ROSTER, decode, decode_checked, encode_checked};
 use super::proto::Txn;
 use super::quorum::At;
 use super::status::reports;
+use super::url::{Member, Url};
 
 /// The members according to the cluster's settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,8 +59,17 @@ impl Etcd {
             if !view.members.iter().any(|member| is_unwanted(member.address)) {
                 return Ok(());
             }
-            let Some(next) = next_to_leave(&view, &reports(&self.client, &self.machine, None).await, is_unwanted)
-            else {
+            // The URL lacks the removed members, and the quorum may rest on one of them.
+            let member = |it: &Listed| Member {
+                name: it.address.to_string(),
+                address: it.address,
+            };
+            let listed = Url {
+                members: view.members.iter().map(member).collect(),
+                ..self.client.url().clone()
+            };
+            let reports = reports(&Client::new(listed, None)?, &self.machine, None).await;
+            let Some(next) = next_to_leave(&view, &reports, is_unwanted) else {
                 return Err(LogError::Unavailable(
                     "the quorum needs the member of a removed node".to_owned(),
                 ));

@@ -135,7 +135,7 @@ impl Own<'_> {
             Err(LogError::Damaged { .. }) if arguments.replace => None,
             Err(error @ LogError::Unavailable(_)) => {
                 return self
-                    .anew(self.if_store_is_lost(false).await?.ok_or(error)?)
+                    .anew(self.if_store_stays_lost().await?.ok_or(error)?)
                     .await
                     .map(Some);
             }

@@ -16,6 +16,8 @@ use quorate_store::{self as store, AnyLog, Missing, Store as _};
 use super::{Own, Recovered, last_entry, lock};
 use crate::{Exit, Failure};
 
+/// A member that has lost its quorum says so by then.
+const NOTICED_WITHIN: Duration = Duration::from_secs(15);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 impl Own<'_> {
@@ -43,6 +45,19 @@ impl Own<'_> {
             Ok(()) => Ok(Some(Command::new(own, is_useless))),
             Err(Refusal::NotLost) => Ok(None),
             Err(refusal) => Err(explain(refusal, machine)),
+        }
+    }
+
+    /// The same for a store that does not answer. A member may notice later than its clients that the quorum is gone.
+    pub(super) async fn if_store_stays_lost(&self) -> Result<Option<Command>, Failure> {
+        let begun = Instant::now();
+        loop {
+            match self.if_store_is_lost(false).await? {
+                None if self.built_in().is_some() && begun.elapsed() < NOTICED_WITHIN => {
+                    tokio::time::sleep(LOOK_EVERY).await
+                }
+                found => return Ok(found),
+            }
         }
     }
 

@@ -268,6 +268,7 @@ impl World {
             let works = |part: &Option<Result<(), String>>| part.as_ref().is_some_and(Result::is_ok);
             let ill = standings
                 .iter()
+                .filter(|it| !it.name.contains(':')) // no command can name a voter that the settings lack
                 .filter(|it| !works(&it.vote) || it.node.as_ref().is_some_and(Result::is_err));
             let differs = |host: &Computer| {
                 host.member

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Stdio;
 
 use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, guest};
 use harness::terminal::Terminal;
@@ -43,6 +44,27 @@ fn often() -> Setup {
     Setup {
         cluster_extra: OFTEN,
         ..Setup::on(StoreKind::Postgres)
+    }
+}
+
+#[test]
+fn of_two_changes_at_once_none_waits_in_vain() {
+    let Some(lab) = Lab::start(&often()) else {
+        return;
+    };
+    let shown = lab.prints(0, &["config", "show"]);
+    let apply = |index: usize| {
+        let (rule, file) = (
+            format!("\"tcp/{}\"", 7 + index),
+            beside(&lab, &format!("wanted{index}.toml")),
+        );
+        fs::write(&file, shown.replace("\"all\"", &rule)).unwrap();
+        let mut command = lab.quorate(index, &["config", "apply", &file, "--wait", "100"]);
+        command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap()
+    };
+    for ended in [0, 1].map(apply).map(|command| command.wait_with_output().unwrap()) {
+        let is_timeout = String::from_utf8_lossy(&ended.stderr).contains("timeout");
+        assert!(matches!(ended.status.code(), Some(0 | 75)) && !is_timeout, "{ended:?}");
     }
 }
 

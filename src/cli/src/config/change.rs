@@ -205,23 +205,26 @@ impl<'a> Change<'a> {
     fn put_into_force(&mut self, proposal: Proposal, planned: &Planned, changed: &mut Changed) -> Result<(), Failure> {
         let own = self.status()?.node;
         let is_own_removed = planned.cluster.node_id(&own).is_none();
-        let trial = self.propose(proposal)?;
-        let adopted = self
-            .judge(&trial, &changed.changes)
-            .and_then(|()| self.adopt(Index(trial.since), is_own_removed));
-        let is_open = |status: Status| status.upgrade.trial.is_some_and(|now| now.since == trial.since);
-        if adopted.is_err() && admin::client::status(&self.socket).is_ok_and(is_open) {
-            let _ = self.order(Step::Cancel); // the first failure is the one to tell
+        if let Some(trial) = self.propose(proposal)? {
+            let adopted = self
+                .judge(&trial, &changed.changes)
+                .and_then(|()| self.adopt(Index(trial.since), is_own_removed));
+            let is_open = |status: Status| status.upgrade.trial.is_some_and(|now| now.since == trial.since);
+            if adopted.is_err() && admin::client::status(&self.socket).is_ok_and(is_open) {
+                let _ = self.order(Step::Cancel); // the first failure is the one to tell
+            }
+            (changed.entry, changed.nodes) = (Some(adopted?), trial.nodes);
         }
-        (changed.entry, changed.nodes) = (Some(adopted?), trial.nodes);
         let before = std::mem::replace(&mut self.present, planned.settings.clone());
-        if is_own_removed {
+        if is_own_removed && changed.entry.is_some() {
             return Ok(());
         }
         self.refresh()?;
+        changed.entry.get_or_insert(self.revision);
         if !self.present.differences(&planned.settings).is_empty() {
-            let what = "somebody else has changed the settings at the same time";
-            return Err(Failure::new(Exit::Temporary, what, "run this command again"));
+            let what = "somebody else has changed the settings at the same time, or has ended the trial";
+            let fix = "see `quorate config show`; if your change is still needed, run this command again";
+            return Err(Failure::new(Exit::Temporary, what, fix));
         }
         if planned.is_rebuild {
             // Until then, a node that restarts needs the former files.
@@ -298,9 +301,10 @@ impl<'a> Change<'a> {
             .then(|| Failure::new(Exit::Temporary, what, fix))
     }
 
-    /// Returns when all ready nodes, and those that are about to leave, have checked `proposal`.
-    fn propose(&self, proposal: Proposal) -> Result<TrialStatus, Failure> {
-        let (before, begun) = (self.status()?.committed, Instant::now());
+    /// Returns when all ready nodes, and those that are about to leave, have checked `proposal`. `None`: another command has ended the
+    /// trial, and may have put this proposal into force.
+    fn propose(&self, proposal: Proposal) -> Result<Option<TrialStatus>, Failure> {
+        let (before, begun, mut has_begun) = (self.status()?.committed, Instant::now(), false);
         self.order(Step::Propose(Box::new(proposal)))?;
         let checked = || {
             let status = match admin::client::status(&self.socket) {
@@ -316,11 +320,16 @@ impl<'a> Change<'a> {
             let is_open = |node: &TriedStatus| {
                 (node.is_ready || follows(&node.node)) && node.finding.is_none_or(|it| it == Finding::Behind)
             };
-            let trial = status.upgrade.trial.clone()?;
+            let Some(trial) = status.upgrade.trial.clone() else {
+                let runs = matches!(status.upgrade.process, Process::Running | Process::StandsIn);
+                let now = Client::connect(&self.socket).and_then(Client::settings).ok()?;
+                return (runs && (has_begun || now.revision != self.revision)).then_some(Ok(None));
+            };
+            has_begun |= trial.since > before;
             let answers = trial.nodes.iter().filter(|node| node.finding.is_some()).count();
             let is_early = 2 * answers < trial.nodes.len() && begun.elapsed() < MOST_ANSWER_WITHIN;
             let is_over = !is_early && !trial.nodes.iter().any(is_open);
-            (trial.of_settings && trial.since > before && is_over).then_some(Ok(trial))
+            (trial.of_settings && trial.since > before && is_over).then_some(Ok(Some(trial)))
         };
         self.wait("waiting for the nodes to check the settings", checked)?
     }

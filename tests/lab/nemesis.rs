@@ -20,6 +20,8 @@ use rand::{RngExt, SeedableRng};
 use crate::hosts::{join, wait_for_verdict};
 
 const STEPS: usize = 8;
+/// A member compares its data with the others' every ten seconds.
+const DAMAGE_SHOWS_WITHIN: Duration = Duration::from_secs(15);
 const STATE: &str = "/var/lib/quorate/door";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -165,6 +167,9 @@ impl Site {
                 bytes[used[choice % used.len()]] ^= 1 << bit;
                 std::fs::write(file, bytes).unwrap();
                 self.lab.on(host, start);
+                // etcd may vote before it comes upon the damage. Until then, no verdict can know of it, and a further fault is a second one.
+                wait_for_verdict(&self.lab, "any one host may fail");
+                std::thread::sleep(DAMAGE_SHOWS_WITHIN);
             }
             OldImage => drop(self.lab.on(
                 host,

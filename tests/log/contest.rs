@@ -12,7 +12,7 @@ use crate::suite::{LEASE, Place, genesis};
 /// What one sequencer was told is in the log.
 type Acknowledged = Vec<(Index, u128)>;
 
-/// Run `count` sequencers and a reader for `duration`, then look at the whole log.
+/// Run `count` sequencers and a reader for `duration`, and until each has had two terms. Then look at the whole log.
 pub async fn sequencers_compete(place: &Place, count: u16, duration: Duration) {
     let log = place.open("contest").await;
     log.genesis(genesis().to_row()).await.unwrap();
@@ -80,11 +80,13 @@ async fn read_along(log: AnyLog, over: Arc<AtomicBool>) -> Vec<Row> {
 async fn sequence(log: AnyLog, node: NodeId, duration: Duration) -> Acknowledged {
     let until = Instant::now() + duration;
     let incarnation = log.incarnate(node).await.unwrap();
-    let mut acknowledged = Acknowledged::new();
-    while Instant::now() < until {
+    let (mut acknowledged, mut reigns) = (Acknowledged::new(), 0);
+    while Instant::now() < until || reigns < 2 {
         let seen = log.watch().await.unwrap().0;
         if let Some(term) = log.take(seen, node, incarnation, LEASE).await.unwrap() {
+            let before = acknowledged.len();
             reign(&log, term, node, &mut acknowledged).await.unwrap();
+            reigns += u32::from(acknowledged.len() > before);
         }
     }
     acknowledged

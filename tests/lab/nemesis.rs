@@ -166,14 +166,14 @@ impl Site {
                 let (choice, bit) = (self.random.random::<u32>() as usize, self.random.random_range(0..8));
                 bytes[used[choice % used.len()]] ^= 1 << bit;
                 std::fs::write(file, bytes).unwrap();
-                self.lab.on(host, start);
+                self.lab.on(host, &format!("sync -f {STATE}; {start}"));
                 // etcd may vote before it comes upon the damage. Until then, no verdict can know of it, and a further fault is a second one.
                 wait_for_verdict(&self.lab, "any one host may fail");
                 std::thread::sleep(DAMAGE_SHOWS_WITHIN);
             }
             OldImage => drop(self.lab.on(
                 host,
-                &format!("rm -r {STATE}/door.store; cp -a /root/image {STATE}/door.store; {start}"),
+                &format!("rm -r {STATE}/door.store; cp -a /root/image {STATE}/door.store; sync -f {STATE}; {start}"),
             )),
         }
     }

@@ -41,10 +41,12 @@ impl Disk {
         ));
     }
 
-    /// Loses all that was not synced.
+    /// Loses all that was not synced. It goes on with a copy of the image, so that no late write of the former device can damage it.
     pub fn lose_power(&self) {
-        let at = self.at.display();
-        sh(&format!("python3 -c '{SHUT_DOWN}' {at}; umount -l {at}"));
+        let (image, at) = (self.image.display(), self.at.display());
+        sh(&format!(
+            "python3 -c '{SHUT_DOWN}' {at}; cp --sparse=always {image} {image}.new; umount -l {at}; mv {image}.new {image}"
+        ));
         self.mount();
     }
 

@@ -167,7 +167,7 @@ impl Site {
                 bytes[used[choice % used.len()]] ^= 1 << bit;
                 std::fs::write(file, bytes).unwrap();
                 self.lab.on(host, &format!("sync -f {STATE}; {start}"));
-                // etcd may vote before it comes upon the damage. Until then, no verdict can know of it, and a further fault is a second one.
+                // etcd may vote before it comes upon the damage. No verdict can know of it until then.
                 wait_for_verdict(&self.lab, "any one host may fail");
                 std::thread::sleep(DAMAGE_SHOWS_WITHIN);
             }

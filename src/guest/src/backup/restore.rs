@@ -120,6 +120,7 @@ impl Backups {
             return Err(BackupError::Occupied);
         }
         let done = |is_done: bool| is_done.then_some(()).ok_or(BackupError::Occupied);
+        store.raise_term(last.term).await?; // or the entries would raise it, and end the claim
         let claim = take_lease(store, NodeId(0), Lease::RECOVERING).await?;
         let claim = claim.ok_or(BackupError::Occupied)?;
         store.clear_in(claim).await?;

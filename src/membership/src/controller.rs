@@ -104,6 +104,16 @@ impl Controller {
         hosts
     }
 
+    /// The removed hosts that it calls while it leads. It ignores what they say, but one that starts from an old disk finds the store so.
+    #[must_use]
+    pub fn former_hosts(&self) -> Vec<Host> {
+        let (asked, mut hosts) = (self.contacts(), self.roster.removed.clone());
+        hosts.retain(|host| asked.iter().all(|it| it.1 != host.1));
+        hosts.sort_by_key(|host| host.1);
+        hosts.dedup_by_key(|host| host.1);
+        hosts
+    }
+
     /// What it reports. A store without an epoch is not reported until etcd has shown its generation: the record may be damaged, or the
     /// member may still give way to a sibling.
     #[must_use]

@@ -43,7 +43,10 @@ impl World {
         let (mut reports, own) = (self.ask(at, &member.controller.contacts()), member.report.clone());
         reports.retain(|report| report.address != own.address);
         let is_noted = !matches!(self.flaw, Some(Flaw::NoRanks | Flaw::IgnoresCallers));
-        for report in reports.iter().filter(|_| is_noted) {
+        let calls_former = self.etcds.servers[at].leader == Some(at) && self.flaw != Some(Flaw::ForgetsRemoved);
+        let former = self.ask(at, &member.controller.former_hosts());
+        let called = reports.iter().chain(former.iter().filter(|_| calls_former));
+        for report in called.filter(|_| is_noted) {
             let asked = self.reach(at, report.address).unwrap();
             let caller = &mut self.hosts[asked].member.as_mut().unwrap().caller;
             *caller = caller

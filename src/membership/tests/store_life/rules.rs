@@ -186,13 +186,7 @@ impl World {
             }
             world.power_on(off);
             world.rest()?;
-            // Nobody calls a host that was removed. If it knows none of the present ones, it may run a store of its own.
-            let is_member = before
-                .view
-                .roster
-                .iter()
-                .any(|it| it.members.contains(&world.hosts[off].me));
-            let is_alone = is_member && world.leaders().contains(&off) && world.leaders().len() > 1;
+            let is_alone = world.leaders().contains(&off) && world.leaders().len() > 1;
             Rule::HarmlessReturn.holds(!is_alone, "a host that returned runs a store of its own")?;
             let after = world
                 .append(at, None)

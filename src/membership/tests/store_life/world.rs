@@ -19,6 +19,8 @@ pub enum Flaw {
     RemovesBlindly,
     /// A member does not note who asks for its report.
     IgnoresCallers,
+    /// Nobody calls a removed host.
+    ForgetsRemoved,
     /// A recovery goes on without its command.
     ObeysOldOrders,
     /// What is given up is deleted.

@@ -10,10 +10,12 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::{LOOK_SOON, Member, version};
+use crate::etcd::client::Client;
 use crate::etcd::keys::random;
 use crate::etcd::proto::EtcdStatus;
 use crate::etcd::quorum::At;
 use crate::etcd::status::{MemberState, reports};
+use crate::etcd::url;
 
 /// How often the other members are asked for their reports while this one votes.
 const SURVEY_EVERY: Duration = Duration::from_secs(2);
@@ -34,6 +36,8 @@ pub(super) struct Looks {
     /// A host that is off makes a survey slow, so it runs beside the looks.
     survey: JoinSet<Vec<Report>>,
     surveyed_at: Instant,
+    /// The leader's call to the removed hosts.
+    call: JoinSet<()>,
     compare_at: Instant,
     /// Of this process.
     control_groups: String,
@@ -48,6 +52,7 @@ impl Looks {
             reports: None,
             survey: JoinSet::new(),
             surveyed_at: now,
+            call: JoinSet::new(),
             compare_at: now,
             control_groups: std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default(),
         }
@@ -64,6 +69,7 @@ impl Member {
             (self.looks.survey, self.looks.reports) = (JoinSet::new(), None);
         }
         let reports = self.reports(order.is_some()).await;
+        self.call_former_hosts();
         let caller = self.board.get().caller.take();
         let (process, status) = self.own_etcd().await;
         if matches!(process, Process::Ended) || self.board.get().reported.status.fault.is_some() && !process.runs() {
@@ -125,6 +131,23 @@ impl Member {
             looks.reports = Some(reports.into_iter().filter(|report| report.address != own).collect());
         }
         looks.reports.clone().unwrap_or_default()
+    }
+
+    /// See [`Controller::former_hosts`](quorate_membership::Controller::former_hosts).
+    fn call_former_hosts(&mut self) {
+        self.looks.call.try_join_next();
+        let (hosts, reported) = (self.controller.former_hosts(), self.board.get().reported.clone());
+        if hosts.is_empty() || reported.status.state != MemberState::Leader || !self.looks.call.is_empty() {
+            return;
+        }
+        let (mut url, machine) = (self.settings.url.clone(), self.settings.machine.clone());
+        url.members = Vec::from_iter(hosts.into_iter().map(|(name, address)| url::Member { name, address }));
+        let from = Some((self.address(), reported.rank));
+        self.looks.call.spawn(async move {
+            if let Ok(client) = Client::new(url, None) {
+                tokio::join!(reports(&client, &machine, from), sleep(SURVEY_EVERY));
+            }
+        });
     }
 
     async fn own_etcd(&mut self) -> (Process, Option<EtcdStatus>) {

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_protocol::log::{APPENDS_MAX, Index, LogError};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
 use super::process::QUOTA_BYTES;
-use super::{Member, TIMEOUT};
+use super::{LOOK_EVERY, Member, TIMEOUT};
 use crate::etcd::client::unavailable;
 use crate::etcd::keys::{FULL, Marker};
 use crate::etcd::log::remove_before;
@@ -45,8 +45,16 @@ impl Upkeep {
             return;
         }
         self.looks += 1;
-        if let Err(error) = self.lead(member, status).await {
-            debug!(%error, "the upkeep of the store was interrupted");
+        // Without a quorum, its requests wait for their timeouts, while the member still reports that it leads.
+        let deposed = async {
+            sleep(LOOK_EVERY).await;
+            while member.client.status_at(member.me).await.map_or(true, |it| it.leads()) {
+                sleep(LOOK_EVERY).await;
+            }
+        };
+        tokio::select! {
+            led = self.lead(member, status) => led.unwrap_or_else(|error| debug!(%error, "the upkeep was interrupted")),
+            () = deposed => {}
         }
     }
 

@@ -1,12 +1,16 @@
 //! `quorate db move` under a running guest.
 
 use std::process::{Child, Stdio};
+use std::time::Duration;
 
 use harness::lab::{Lab, Setup, StoreKind};
 use harness::postgres::{Options, Postgres};
+use quorate::config::{Config, Moves};
 use quorate::demo::client::{Conversation, Pace};
 use quorate::demo::topology::{PEERS, node, spawn};
+use quorate::log::{Lease, Log, NodeId};
 use quorate::store::etcd::status::spare;
+use quorate::store::{self, AnyLog, Missing};
 
 /// `quorate store` on a host; killed when dropped.
 struct Member(Child);
@@ -108,6 +112,49 @@ fn one_connection_lives_in_every_kind_of_store() {
     assert_eq!((transcript.bytes_lost(), &transcript.broken), (0, &None));
     lab.assert_digests_equal();
     lab.prints(1, &["log", "verify"]);
+}
+
+#[test]
+fn a_recovery_opens_no_second_store_beside_a_move() {
+    let Some(mut lab) = Lab::start(&Setup::floating(StoreKind::Sqlite)) else {
+        return;
+    };
+    let (former, url) = (
+        lab.cluster.store_url(),
+        lab.cluster.store_url().replace("/log.", "/new."),
+    );
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let open = |url: &str| {
+        runtime
+            .block_on(store::open(url, "test", store::TIMEOUT, Missing::Refuse))
+            .unwrap()
+    };
+    let take = |log: &AnyLog, seen: Lease, incarnation| {
+        let renewal = Lease::ANY_RENEWAL;
+        runtime
+            .block_on(log.take(Lease { renewal, ..seen }, NodeId(0), incarnation, Duration::ZERO))
+            .unwrap()
+    };
+    let lease = |log: &AnyLog| runtime.block_on(log.watch()).unwrap().0;
+
+    // Node 2 has the notice, and has stopped before it could follow.
+    lab.cluster.kill(2);
+    lab.prints(0, &["db", "move", &url]);
+    (0..2).for_each(|index| _ = lab.cluster.kill(index));
+    let moves = |index| Moves::of(&Config::load(&lab.cluster.node_directory(index).join("node.toml")).unwrap());
+    let notice = moves(0).that_led_to(&url.clone().try_into().unwrap());
+    moves(2).announce(&notice.unwrap()).unwrap();
+    let recover = ["db", "recover", "--accept-data-loss"];
+    lab.fails(2, &recover, 75, "has taken the machine to sqlite:");
+    assert_eq!(lease(&open(&former)).incarnation, Lease::RECOVERING);
+
+    // The same if the command is suspended before its last step.
+    let target = open(&url);
+    take(&target, lease(&target), Lease::RECOVERING).unwrap();
+    let claim = lease(&target);
+    lab.prints(2, &recover);
+    assert_eq!(take(&target, claim, 0), None);
+    assert_ne!(lease(&open(&former)).incarnation, Lease::RECOVERING);
 }
 
 #[test]

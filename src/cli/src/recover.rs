@@ -1,6 +1,7 @@
 //! `quorate db recover`: writes this node's copy of the machine into a database, or makes the nodes go back to what a database has.
 
 mod anew;
+mod moves;
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -235,7 +236,9 @@ impl Own<'_> {
         {
             writer.close(&former).await?;
         }
-        let written = writer.write(&store, (&plan, blocks), wrote).await;
+        let claim = writer.begin(&store, &plan).await?;
+        self.end_moves(claim).await?;
+        let written = writer.fill((&store, claim), (&plan, blocks), wrote).await;
         progress.finish_and_clear();
         written?;
         let mut recovered = Recovered::at(&plan.last, blocks, lost_ns, losses);
@@ -305,11 +308,7 @@ impl Own<'_> {
                  persists, add --accept-data-loss"
             }
         };
-        Err(Failure::new(
-            Exit::Data,
-            format!("nothing was changed: {}", losses.join("; ")),
-            fix,
-        ))
+        Err(Failure::unchanged(Exit::Data, losses.join("; "), fix))
     }
 
     fn moves(&self) -> bool {
@@ -352,12 +351,9 @@ impl Own<'_> {
         let names = now.iter().filter(|seen| seen.wrote_since(&before));
         match &names.map(|seen| seen.heartbeat.name.as_str()).collect::<Vec<_>>()[..] {
             [] => Ok(()),
-            names => Err(Failure::new(
+            names => Err(Failure::unchanged(
                 Exit::Temporary,
-                format!(
-                    "nothing was changed: these nodes run the machine from its database: {}",
-                    names.join(", ")
-                ),
+                format!("these nodes run the machine from its database: {}", names.join(", ")),
                 "stop them first; or, to make this node follow them, use --from-database",
             )),
         }
@@ -462,12 +458,9 @@ async fn last_entry(log: &AnyLog) -> Result<Entry, LogError> {
 }
 
 fn elsewhere(peer: &PeerStatus) -> Failure {
-    let what = format!(
-        "nothing was changed: node {} has a newer state than this one",
-        peer.node
-    );
+    let what = format!("node {} has a newer state than this one", peer.node);
     let fix = "run the command on its host; if its copy is damaged, stop that node and run the command here again";
-    Failure::new(Exit::Temporary, what, fix)
+    Failure::unchanged(Exit::Temporary, what, fix)
 }
 
 impl From<RestoreError> for Failure {

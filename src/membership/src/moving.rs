@@ -11,6 +11,7 @@
 //! 3. The source opens again only through the process that has closed it, and only if that has not tried to open the target.
 //! 4. A process clears the target only under a claim after which it has seen the source open. A process opens the target only if it has
 //!    seen its own claim after it has closed the source. So no process opens what another one clears.
+//! 5. `quorate db recover` is the exception to 3. It closes the source itself, and then [`revoke`]s the claims on all announced targets.
 
 /// One of the two stores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,6 +31,12 @@ pub struct Seen {
     pub is_closed: bool,
     /// The term of the last entry; `None`: the log has only its first entry.
     pub last_term: Option<u64>,
+}
+
+impl Seen {
+    fn serves(self) -> bool {
+        !self.is_closed && self.last_term.is_some()
+    }
 }
 
 /// The source's last entry, which the target has, too.
@@ -104,7 +111,7 @@ pub trait Stores {
 /// The target cannot take the machine.
 pub async fn look<S: Stores>(stores: &mut S) -> Result<(Stage, u64), S::Error> {
     let (target, source) = (stores.watch(Side::Target).await?, stores.watch(Side::Source).await?);
-    let stage = match (source.is_closed, !target.is_closed && target.last_term.is_some()) {
+    let stage = match (source.is_closed, target.serves()) {
         (false, false) if source.last_term.is_some() => Stage::Running,
         (true, false) => Stage::Interrupted,
         (true, true) if target.last_term >= source.last_term => Stage::Done,
@@ -178,4 +185,20 @@ pub async fn complete<S: Stores>(stores: &mut S, (claim, term): (u64, u64), was_
         return Err(Refusal::Contended.into());
     }
     stores.raise(term).await
+}
+
+/// Keeps every process from opening a target that has closed the source before `term`. Returns false if one has opened it.
+///
+/// # Errors
+/// Of [`Stores::watch`] and [`Stores::raise`], for that target.
+pub async fn revoke<E>(
+    term: u64,
+    watch: impl AsyncFn() -> Result<Seen, E>,
+    raise: impl AsyncFn(u64) -> Result<(), E>,
+) -> Result<bool, E> {
+    let before = watch().await?;
+    if !before.serves() {
+        raise(term.max(before.term + 1)).await?;
+    }
+    Ok(!before.serves() && !watch().await?.serves())
 }

@@ -1,8 +1,8 @@
-//! What a store must offer so that nodes can write their machine into it again. None of it is fenced, and all of it may be repeated.
+//! What a store must offer so that nodes can write their machine into it again. All of it may be repeated.
 
 use std::future::Future;
 
-use quorate_protocol::log::{Log, LogError, NodeId, Row, Term};
+use quorate_protocol::log::{Head, Lease, Log, LogError, NodeId, Row, Term};
 
 use super::AnyLog;
 use super::any::each;
@@ -18,19 +18,29 @@ pub trait Restore: Log {
     /// The same, but it removes nothing more once the lease has a later `term`: another command may be filling the log by then.
     #[doc(hidden)]
     fn clear_in(&self, term: Term) -> impl Future<Output = Result<(), LogError>> + Send {
-        let (seen, cleared) = (self.watch(), self.clear());
-        async move {
-            if seen.await?.0.term <= term {
-                cleared.await
-            } else {
-                Ok(())
-            }
-        }
+        unless_later(self.watch(), term, self.clear())
     }
     /// Removes the contents from a cleared log, too.
     fn clear_contents(&self) -> impl Future<Output = Result<(), LogError>> + Send;
+    /// The same until the lease has a later `term`.
+    #[doc(hidden)]
+    fn clear_contents_in(&self, term: Term) -> impl Future<Output = Result<(), LogError>> + Send {
+        unless_later(self.watch(), term, self.clear_contents())
+    }
     /// Puts a row into a cleared log, without its predecessor.
     fn put_row(&self, row: Row) -> impl Future<Output = Result<(), LogError>> + Send;
+}
+
+async fn unless_later(
+    seen: impl Future<Output = Result<(Lease, Head), LogError>>,
+    term: Term,
+    cleared: impl Future<Output = Result<(), LogError>>,
+) -> Result<(), LogError> {
+    if seen.await?.0.term <= term {
+        cleared.await
+    } else {
+        Ok(())
+    }
 }
 
 impl Restore for AnyLog {
@@ -52,6 +62,10 @@ impl Restore for AnyLog {
 
     async fn clear_contents(&self) -> Result<(), LogError> {
         each!(self, log => log.clear_contents())
+    }
+
+    async fn clear_contents_in(&self, term: Term) -> Result<(), LogError> {
+        each!(self, log => log.clear_contents_in(term))
     }
 
     async fn put_row(&self, row: Row) -> Result<(), LogError> {

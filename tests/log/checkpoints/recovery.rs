@@ -48,8 +48,9 @@ pub async fn a_past_can_be_put_back(place: &suite::Place) {
     store.clear_in(Term(8)).await.unwrap();
     assert_eq!(store.head().await.unwrap().index, Index(0));
     assert_eq!((agreed(&store).await, read(&store, 1, 9).await), (vec![], vec![]));
+    store.clear_contents_in(Term(7)).await.unwrap();
     assert_eq!(store.contents(vec![hash_of(2)]).await.unwrap().len(), 1);
-    store.clear_contents().await.unwrap();
+    store.clear_contents_in(Term(8)).await.unwrap();
     assert_eq!(store.contents(vec![hash_of(2)]).await, Ok(vec![]));
     for _ in 0..2 {
         store.put_row(row(50, 4, 50)).await.unwrap();

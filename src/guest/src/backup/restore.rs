@@ -18,7 +18,7 @@ use super::manifest::Checkpoint;
 use super::{BackupError, Backups, Item, Manifest, at, damaged};
 use crate::checkpoint::Upload;
 use crate::copy::Reached;
-use crate::recovery::{accept_loss, mend, take_lease};
+use crate::recovery::{accept_loss, mend, take_in, take_lease};
 use crate::state::Guest;
 
 /// So many chunks are in memory, and their blocks are written in the order of their hashes.
@@ -120,7 +120,9 @@ impl Backups {
             return Err(BackupError::Occupied);
         }
         let done = |is_done: bool| is_done.then_some(()).ok_or(BackupError::Occupied);
-        store.raise_term(last.term).await?; // or the entries would raise it, and end the claim
+        // A host that still has a newer copy of the machine gives it up.
+        let reached = Reached::default().after(&last);
+        accept_loss(store, &reached).await?;
         let claim = take_lease(store, NodeId(0), Lease::RECOVERING).await?;
         let claim = claim.ok_or(BackupError::Occupied)?;
         store.clear_in(claim).await?;
@@ -131,12 +133,8 @@ impl Backups {
             )?;
             store.put_row(first.to_row_again()).await?;
         }
-        let reached = Reached::default().after(&last);
         done(mend(store, &first, &reached, self.entries(manifest)).await? == last.index)?;
-        done(store.watch().await?.0.term == claim)?;
-        // A host that still has a newer copy of the machine gives it up.
-        accept_loss(store, &reached).await?;
-        done(take_lease(store, NodeId(0), 0).await?.is_some())
+        done(take_in(store, claim, NodeId(0), 0).await?.is_some())
     }
 
     /// False: somebody else writes to `store`.

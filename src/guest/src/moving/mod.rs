@@ -11,7 +11,7 @@ mod test;
 
 use quorate_membership::moving::{self, Failed, Refusal};
 use quorate_protocol::log::{Entry, Index, Keys, Log, LogError, Term};
-use quorate_store::AnyLog;
+use quorate_store::{AnyLog, Restore};
 
 use steps::Steps;
 
@@ -142,4 +142,14 @@ impl Mover<'_> {
             Err(Failed::Paused(error)) => Err(MoveError::Paused(Box::new(error))),
         }
     }
+}
+
+/// Keeps a move that has closed its source before `term` from opening `target`. Returns false if it has done that.
+///
+/// # Errors
+/// The target.
+#[doc(hidden)]
+pub async fn revoke(target: &AnyLog, term: Term) -> Result<bool, LogError> {
+    let watch = async || target.watch().await.map(steps::seen);
+    moving::revoke(term.0, watch, async |term| target.raise_term(Term(term)).await).await
 }

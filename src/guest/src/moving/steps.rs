@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use quorate_membership::moving::{Last, Seen, Side, Stores};
-use quorate_protocol::log::{Appended, Entry, Grant, Index, Lease, Log, LogError, NodeId, Term};
+use quorate_protocol::log::{Appended, Entry, Grant, Head, Index, Lease, Log, LogError, NodeId, Term};
 use quorate_store::{AnyLog, Restore, Store};
 
 use super::{Copied, MoveError, Mover, checkpoint, entries};
@@ -18,6 +18,14 @@ const ROUND_MAX: Duration = Duration::from_secs(2);
 const SLOW_ROUNDS_MAX: u32 = 5;
 /// A sequencer that has lost its lease has stopped by then.
 const BARRIER_WITHIN: Duration = Duration::from_secs(30);
+
+pub(super) fn seen((lease, head): (Lease, Head)) -> Seen {
+    Seen {
+        term: lease.term.0,
+        is_closed: lease.incarnation == Lease::RECOVERING,
+        last_term: (head.index > Index(0)).then_some(head.term.0),
+    }
+}
 
 pub(super) struct Steps<'a, F> {
     mover: &'a Mover<'a>,
@@ -91,11 +99,7 @@ impl<F: Fn(u64)> Stores for Steps<'_, F> {
         if side == Side::Source {
             self.holder = lease.holder;
         }
-        Ok(Seen {
-            term: lease.term.0,
-            is_closed: lease.incarnation == Lease::RECOVERING,
-            last_term: (head.index > Index(0)).then_some(head.term.0),
-        })
+        Ok(seen((lease, head)))
     }
 
     async fn close(&mut self, side: Side, term: u64) -> Result<Option<u64>, MoveError> {

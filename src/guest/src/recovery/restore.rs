@@ -141,21 +141,45 @@ impl Writer<'_> {
         (plan, blocks): (&Plan, u64),
         wrote: impl Fn(u64),
     ) -> Result<(), RestoreError> {
+        let claim = self.begin(store, plan).await?;
+        self.fill((store, claim), (plan, blocks), wrote).await
+    }
+
+    /// The first half of [`Writer::write`]: closes `store`, and returns the claim.
+    ///
+    /// # Errors
+    /// See [`RestoreError`].
+    #[doc(hidden)]
+    pub async fn begin(&self, store: &impl Restore, plan: &Plan) -> Result<Term, RestoreError> {
         store.raise_term(self.reached.term.max(plan.last.term)).await?;
         let mut claim = self.claim(store).await?;
         if self.accepts_loss {
             accept_loss(store, &self.reached).await?;
             claim = self.claim(store).await?;
         }
+        Ok(claim)
+    }
+
+    /// The second half, which opens `store` in the end.
+    ///
+    /// # Errors
+    /// See [`RestoreError`].
+    #[doc(hidden)]
+    pub async fn fill(
+        &self,
+        (store, claim): (&(impl Store + Restore), Term),
+        (plan, blocks): (&Plan, u64),
+        wrote: impl Fn(u64),
+    ) -> Result<(), RestoreError> {
         store.raise_incarnation(self.me, self.reached.incarnation).await?;
         if plan.replaces {
             store.clear_in(claim).await?;
         }
+        if plan.replaces && self.replaces_contents {
+            store.clear_contents_in(claim).await?;
+        }
         if store.watch().await?.0.term != claim {
             return Err(RestoreError::Contended);
-        }
-        if plan.replaces && self.replaces_contents {
-            store.clear_contents().await?;
         }
         if let Some((kept, cluster_state)) = &plan.checkpoint {
             for node in (0..self.nodes).map(NodeId) {

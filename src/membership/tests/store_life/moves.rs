@@ -1,5 +1,5 @@
-//! `quorate db move` on several hosts at once, between three stores. A request may fail before or after its effect, a process may wait for
-//! any time before each request, and its power may fail there.
+//! `quorate db move` and `db recover` on several hosts at once, with three stores. A request may fail before or after its effect, a process
+//! may wait for any time before each request, and its power may fail there.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -20,6 +20,10 @@ enum Flaw {
     LooksOnce,
     /// An interrupted move does not check the beginning of the target's log.
     TrustsTheEnd,
+    /// A recovery ignores the targets.
+    RevokesNothing,
+    /// A recovery raises a target's term only by one.
+    RevokesTheClaimOnly,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +51,14 @@ impl Store {
             (self.term, self.is_closed) = (term + 1, is_closed);
             self.term
         })
+    }
+
+    fn seen(&self) -> Seen {
+        Seen {
+            term: self.term,
+            is_closed: self.is_closed,
+            last_term: self.last().map(|it| it.term),
+        }
     }
 
     fn serves(&self) -> bool {
@@ -85,7 +97,17 @@ struct Process<'a> {
     source: Option<Seen>,
 }
 
-impl Process<'_> {
+impl<'a> Process<'a> {
+    fn new(world: &'a RefCell<World>, target: usize) -> Process<'a> {
+        Process {
+            world,
+            target,
+            copied: 0,
+            claimed: false,
+            source: None,
+        }
+    }
+
     /// One request with the source and the target, after the others have had their turn.
     async fn request<T>(&self, effect: impl FnOnce(&mut Store, &mut Store) -> T) -> Result<T, Error> {
         let mut is_due = false;
@@ -124,12 +146,7 @@ impl Stores for Process<'_> {
         if std::mem::take(&mut self.claimed) && self.has(Flaw::LooksOnce) {
             return Ok(self.source.unwrap());
         }
-        let see = |store: &mut Store| Seen {
-            term: store.term,
-            is_closed: store.is_closed,
-            last_term: store.last().map(|it| it.term),
-        };
-        let seen = self.request(|source, target| see(pick(side, source, target))).await?;
+        let seen = self.request(|source, target| pick(side, source, target).seen()).await?;
         self.source = Some(seen);
         Ok(seen)
     }
@@ -214,18 +231,28 @@ impl Stores for Process<'_> {
 
 /// Returns whether the command says that the machine has moved.
 async fn command(world: &RefCell<World>, target: usize) -> bool {
-    let (copied, claimed, source) = (0, false, None);
-    let mut process = Process {
-        world,
-        target,
-        copied,
-        claimed,
-        source,
-    };
+    let mut process = Process::new(world, target);
     let Ok(claim) = moving::copy(&mut process).await else {
         return false;
     };
     moving::switch(&mut process, claim).await.is_ok()
+}
+
+/// Opens the source again.
+async fn recover(world: &RefCell<World>) -> Result<(), Error> {
+    let mut process = Process::new(world, 1);
+    let before = process.watch(Side::Source).await?.term;
+    let claim = process.close(Side::Source, before).await?.ok_or(Refusal::Contended)?;
+    for it in [1, 2].map(|target| Process::new(world, target)) {
+        let watch = async || it.request(|_, target| target.seen()).await;
+        let raise = async |term| it.request(|_, target| target.term = target.term.max(term)).await;
+        let term = if it.has(Flaw::RevokesTheClaimOnly) { 0 } else { claim };
+        if !it.has(Flaw::RevokesNothing) && !moving::revoke(term, watch, raise).await? {
+            return Err(Refusal::Occupied.into());
+        }
+    }
+    let is_open = process.open(Side::Source, claim).await?;
+    is_open.then_some(()).ok_or(Refusal::Contended.into())
 }
 
 type Running<'a> = (usize, Pin<Box<dyn Future<Output = bool> + 'a>>);
@@ -293,6 +320,9 @@ fn run(seed: u64, flaw: Option<Flaw>) -> Result<Option<usize>, &'static str> {
                 let target = [1, 1, 1, 2][random.random_range(0..4)];
                 processes.push((target, Box::pin(command(&world, target))));
             }
+            15 if processes.len() < 3 && seed.is_multiple_of(2) && world.borrow().stores[0].is_closed => {
+                processes.push((0, Box::pin(async { recover(&world).await.is_ok() })));
+            }
             4..=6 => world.borrow_mut().work(),
             7..=13 => at = random.random_range(0..3),
             _ if at >= processes.len() => at = 0,
@@ -326,7 +356,13 @@ fn no_order_of_moves_and_faults_opens_two_stores_or_loses_an_entry() {
 
 #[test]
 fn each_precaution_of_a_move_is_needed() {
-    for flaw in [Flaw::ClearsOn, Flaw::LooksOnce, Flaw::TrustsTheEnd] {
+    for flaw in [
+        Flaw::ClearsOn,
+        Flaw::LooksOnce,
+        Flaw::TrustsTheEnd,
+        Flaw::RevokesNothing,
+        Flaw::RevokesTheClaimOnly,
+    ] {
         assert!(
             (0..500_000).any(|seed| run(seed, Some(flaw)).is_err()),
             "{flaw:?} does no harm"

@@ -293,6 +293,10 @@ impl Restore for Etcd {
         self.clear_with(false, None).await
     }
 
+    async fn clear_contents_in(&self, term: Term) -> Result<(), LogError> {
+        self.clear_with(false, Some(term)).await
+    }
+
     async fn put_row(&self, row: Row) -> Result<(), LogError> {
         let (marker, mut found) = self.read(|txn| txn.get(&self.keys.floor())).await?;
         let first = keys::number(found.one()).max(row.index.0).to_be_bytes();

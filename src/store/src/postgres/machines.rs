@@ -41,18 +41,17 @@ const BLOCKS: Forms = delete_page!(
     "WHERE machine = $1::INT8 AND (space, number, pos) > ($2::INT8, $3::INT8, $4::INT8)
      AND coalesce((SELECT term FROM lease WHERE machine = $1::INT8), 0) <= $5::INT8 ORDER BY space, number, pos LIMIT $6::INT8"
 );
-const BY_HASH: [Forms; 2] = [
-    delete_page!(
-        "content_use",
-        "hash",
-        "WHERE machine = $1::INT8 AND hash > $2::BYTEA ORDER BY hash LIMIT $3::INT8"
-    ),
-    delete_page!(
-        "content",
-        "hash",
-        "WHERE machine = $1::INT8 AND hash > $2::BYTEA ORDER BY hash LIMIT $3::INT8"
-    ),
-];
+macro_rules! by_hash {
+    ($table:literal) => {
+        delete_page!(
+            $table,
+            "hash",
+            "WHERE machine = $1::INT8 AND hash > $2::BYTEA AND coalesce((SELECT term FROM lease WHERE machine = $1::INT8), 0) <= $3::INT8
+             ORDER BY hash LIMIT $4::INT8"
+        )
+    };
+}
+const BY_HASH: [Forms; 2] = [by_hash!("content_use"), by_hash!("content")];
 const ROWS_MAX: i64 = 1024;
 /// What is small. The name is last: as long as it is there, the removal can be run again.
 const REST: [&str; 4] = [
@@ -124,10 +123,10 @@ pub(super) async fn clear_history(lane: &Lane, machine: i64, first: i64, term: i
     Ok(())
 }
 
-pub(super) async fn clear_contents(lane: &Lane, machine: i64) -> Result<(), LogError> {
+pub(super) async fn clear_contents(lane: &Lane, machine: i64, term: i64) -> Result<(), LogError> {
     for forms in BY_HASH {
         let (mut pace, mut after) = (Pace::up_to(ROWS_MAX), Vec::<u8>::new());
-        while let Some(last) = last_of(lane, &mut pace, forms, &[&machine, &after]).await? {
+        while let Some(last) = last_of(lane, &mut pace, forms, &[&machine, &after, &term]).await? {
             after = value(&last, 0)?;
         }
     }
@@ -136,7 +135,7 @@ pub(super) async fn clear_contents(lane: &Lane, machine: i64) -> Result<(), LogE
 
 async fn clear(lane: &Lane, machine: i64) -> Result<(), LogError> {
     clear_history(lane, machine, 0, i64::MAX).await?;
-    clear_contents(lane, machine).await?;
+    clear_contents(lane, machine, i64::MAX).await?;
     for statement in REST {
         ask(lane, statement, &[&machine]).await?;
     }

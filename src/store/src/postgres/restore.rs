@@ -33,7 +33,11 @@ impl Restore for Postgres {
     }
 
     async fn clear_contents(&self) -> Result<(), LogError> {
-        machines::clear_contents(&self.checkpoint, self.machine).await
+        machines::clear_contents(&self.checkpoint, self.machine, i64::MAX).await
+    }
+
+    async fn clear_contents_in(&self, term: Term) -> Result<(), LogError> {
+        machines::clear_contents(&self.checkpoint, self.machine, column::put("term", term.0)?).await
     }
 
     async fn put_row(&self, row: Row) -> Result<(), LogError> {

@@ -73,6 +73,10 @@ impl Restore for Sqlite {
         self.remove_pages(&CLEAR_CONTENTS, i64::MAX).await
     }
 
+    async fn clear_contents_in(&self, term: Term) -> Result<(), LogError> {
+        self.remove_pages(&CLEAR_CONTENTS, column::put("term", term.0)?).await
+    }
+
     async fn put_row(&self, row: Row) -> Result<(), LogError> {
         let (index, term) = (column::put("position", row.index.0)?, column::put("term", row.term.0)?);
         let machine = self.machine;

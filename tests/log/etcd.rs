@@ -22,7 +22,7 @@ pub async fn begun(members: &Members) -> AnyLog {
     log
 }
 
-fn long_row(index: u64, bytes: usize) -> Row {
+pub fn long_row(index: u64, bytes: usize) -> Row {
     let entry = vec![index as u8; bytes];
     Row {
         entry,

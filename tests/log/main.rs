@@ -18,6 +18,7 @@ mod late;
 mod limits;
 mod members;
 mod memory;
+mod payloads;
 mod plans;
 mod postgres;
 mod sqlite;

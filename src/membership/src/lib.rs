@@ -13,6 +13,7 @@ pub mod change;
 mod controller;
 mod look;
 pub mod moving;
+pub mod payloads;
 pub mod quorum;
 mod rank;
 pub mod recovery;

@@ -261,6 +261,12 @@ impl Log for AnyLog {
         }
     }
 
+    fn write_as_before(&self, is_needed: bool) {
+        if let AnyLog::Etcd(log) = self {
+            log.write_as_before(is_needed);
+        }
+    }
+
     async fn incarnate(&self, node: NodeId) -> Result<u64, LogError> {
         each!(self, log => log.incarnate(node))
     }

@@ -16,6 +16,7 @@ pub mod member;
 pub mod memory;
 #[doc(hidden)]
 pub mod old;
+mod payloads;
 pub mod postgres;
 pub mod removal;
 mod restore;

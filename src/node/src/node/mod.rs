@@ -479,6 +479,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         self.look_at_move();
         web::look(self);
         self.look_at_upgrade()?;
+        self.log.write_as_before(self.replica.cluster_state().trial().is_some());
         let sessions = self.log.keep_sessions(self.replica.sessions_wanted());
         if std::mem::replace(&mut self.sessions, sessions) != sessions {
             self.handle(Event::Sessions(sessions))?;

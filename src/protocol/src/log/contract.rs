@@ -164,6 +164,9 @@ pub trait Log: Send + Sync + 'static {
     fn keep_sessions(&self, _wanted: u8) -> u8 {
         1
     }
+    /// While this `is_needed`, appends use nothing that an earlier release cannot read.
+    #[doc(hidden)]
+    fn write_as_before(&self, _is_needed: bool) {}
     /// Count this node's start: returns its new incarnation (1, 2, ...).
     fn incarnate(&self, node: NodeId) -> impl Future<Output = Result<u64, LogError>> + Send;
 }

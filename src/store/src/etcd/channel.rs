@@ -140,10 +140,16 @@ pub(crate) fn tune(stream: &TcpStream) -> std::io::Result<()> {
 
 /// `message` as it is sent.
 pub(crate) fn framed(message: &[u8]) -> Bytes {
-    let mut framed = BytesMut::with_capacity(PREFIX_BYTES + message.len());
+    framed_parts(&[message])
+}
+
+/// The same of a message that consists of `parts`.
+pub(crate) fn framed_parts(parts: &[&[u8]]) -> Bytes {
+    let length: usize = parts.iter().map(|part| part.len()).sum();
+    let mut framed = BytesMut::with_capacity(PREFIX_BYTES + length);
     framed.put_u8(0);
-    framed.put_u32(u32::try_from(message.len()).unwrap_or(u32::MAX)); // the receiver refuses far less
-    framed.put_slice(message);
+    framed.put_u32(u32::try_from(length).unwrap_or(u32::MAX)); // the receiver refuses far less
+    parts.iter().for_each(|part| framed.put_slice(part));
     framed.freeze()
 }
 
@@ -171,6 +177,8 @@ impl Messages {
                     self.buffer.advance(PREFIX_BYTES);
                     return Ok(self.buffer.split_to(length).freeze());
                 }
+                let missing = PREFIX_BYTES + length - self.buffer.len();
+                self.buffer.reserve(missing.min(STREAM_WINDOW as usize));
             }
             let Some(data) = self.stream.data().await else {
                 let trailers = self.stream.trailers().await.map_err(CallError::passing)?;

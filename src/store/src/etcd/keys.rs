@@ -10,6 +10,7 @@
 //!   data/NAME|lease, |node/ID, |beat/ID    the lease, each node's starts, and its heartbeat
 //!   data/NAME|floor             etcd has the entries from this one on, and the first      8 bytes, big-endian
 //!   data/NAME|row/!INDEX        [`Meta`]; the index is inverted, so the newest row is first
+//!                               The stub of a [payload](crate::payloads) may follow. Release 0.2.0 then waits for a piece that never comes
 //!   data/NAME|piece/INDEX/ID/N  a piece of an entry, as it is
 //!   data/NAME|checkpoint/       `state`, `agreed/INDEX`, and `oldest`: nothing before this entry is kept
 //! ```
@@ -19,6 +20,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::proto::Pair;
+use crate::payloads::Name;
 
 /// The version of this layout, and of the messages between members.
 pub(crate) const FORMAT: u32 = 1;
@@ -60,9 +62,22 @@ pub(crate) struct Meta {
     /// It is in the log if the rows from this one up to it are.
     pub base: Index,
     pub pieces: usize,
+    /// It takes the place of the pieces.
+    #[serde(skip)]
+    pub payload: Option<Name>,
 }
 
 impl Meta {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        [encode(self), self.payload.map_or(Vec::new(), |name| name.stub())].concat()
+    }
+
+    pub(crate) fn decode(pair: &Pair) -> Result<Meta, LogError> {
+        let meta: Meta = decode(pair)?;
+        let payload = pair.value.get(encode(&meta).len()..).and_then(Name::in_stub);
+        Ok(Meta { payload, ..meta })
+    }
+
     pub(crate) fn head(&self) -> Head {
         Head {
             index: self.index,

@@ -1,7 +1,7 @@
 //! Appends to the log in etcd, and puts a machine's past back.
 //!
 //! One transaction checks the term of the row's base, checks that the position is free, and writes the row. A long entry goes ahead of
-//! it in pieces, because etcd keeps its last 5,000 requests in memory.
+//! it, as a payload or else in pieces: etcd keeps its last 5,000 requests in memory.
 
 use std::collections::BTreeSet;
 use std::sync::{MutexGuard, PoisonError};
@@ -11,7 +11,7 @@ use futures_util::future::try_join_all;
 use quorate_protocol::log::{Appended, Head, Index, Lease, Log, LogError, NewRow, NodeId, Row, Term};
 
 use super::Etcd;
-use super::keys::{self, FULL, Keys, Marker, Meta, decode, encode};
+use super::keys::{self, FULL, Keys, Marker, Meta};
 use super::proto::Txn;
 use super::reading::Extent;
 use crate::Restore;
@@ -58,6 +58,7 @@ fn cut(row: &Row, base: Index) -> (Meta, Vec<&[u8]>) {
         id: row.id,
         base,
         pieces: pieces.len(),
+        payload: None,
     };
     (meta, pieces)
 }
@@ -67,7 +68,7 @@ pub(crate) fn put_whole(txn: Txn, keys: &Keys, row: &Row) -> Txn {
     let (meta, pieces) = cut(row, row.index);
     let put = |txn: Txn, (number, piece): (usize, &[u8])| txn.put(&keys.piece(&meta, number), piece);
     let txn = pieces.into_iter().enumerate().fold(txn, put);
-    txn.put(&keys.row(row.index), encode(&meta))
+    txn.put(&keys.row(row.index), meta.encode())
 }
 
 /// Adds to `txn` the removal of the entries from 1 on and before `end`.
@@ -98,7 +99,14 @@ impl Etcd {
             };
             let guarded = || self.unless_cleared(marker).if_revision(FULL, 0);
             let mut txn = guarded().if_revision(&self.keys.row(row.index), revision);
-            if let Some((last, early)) = pieces.split_last() {
+            let durable = self.payloads.send(&self.client, marker, &row).await;
+            let meta = Meta {
+                payload: durable.as_ref().map(|it| it.name),
+                ..meta
+            };
+            if let Some(durable) = &durable {
+                txn = durable.guard(txn);
+            } else if let Some((last, early)) = pieces.split_last() {
                 let key = |number| self.keys.piece(&meta, number);
                 let puts = early
                     .iter()
@@ -118,13 +126,14 @@ impl Etcd {
                 txn = txn.if_equal(&self.keys.floor(), &1_u64.to_be_bytes());
             }
             if self
-                .run(&txn.put(&self.keys.row(row.index), encode(&meta)))
+                .run(&txn.put(&self.keys.row(row.index), meta.encode()))
                 .await?
                 .succeeded
             {
                 self.counted().note(marker, base, row.index, row.term);
                 return Ok(Appended::Committed);
             }
+            self.payloads.forget_plan();
         }
         Err(LogError::Unavailable("others keep writing the same entry".to_owned()))
     }
@@ -147,7 +156,7 @@ impl Etcd {
             .one()
             .filter(|_| is_in_log)
             .as_ref()
-            .map(decode::<Meta>)
+            .map(Meta::decode)
             .transpose()?;
         let may_follow = |term: &Term| {
             if is_barrier {
@@ -160,7 +169,7 @@ impl Etcd {
             return Ok((marker, Err(Appended::Fenced)));
         };
         let present = found.one();
-        let decided = match present.as_ref().map(decode::<Meta>).transpose()? {
+        let decided = match present.as_ref().map(Meta::decode).transpose()? {
             Some(meta) if meta.id == row.id => Err(Appended::Committed),
             Some(meta) if meta.head().term >= term => Err(Appended::Taken),
             _ if found.one().is_some() => {
@@ -254,6 +263,10 @@ impl Log for Etcd {
 
     fn keep_sessions(&self, wanted: u8) -> u8 {
         wanted.max(1) // they are streams of one connection
+    }
+
+    fn write_as_before(&self, is_needed: bool) {
+        self.payloads.switch_off(is_needed);
     }
 
     async fn incarnate(&self, node: NodeId) -> Result<u64, LogError> {

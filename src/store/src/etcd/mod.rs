@@ -3,6 +3,7 @@
 //!
 //! ```text
 //!   append ------> etcd's quorum ------> each archive follows ------> etcd is trimmed to what most archives have
+//!   a long one --> most members' files -> etcd's quorum gets its name, and so do the archives
 //!   checkpoint --> one archive --------> the others fetch it -------> it is whole when most archives have it
 //! ```
 //!
@@ -16,6 +17,7 @@ pub(crate) mod keys;
 pub(crate) mod lease;
 pub(crate) mod log;
 pub mod membership;
+mod payloads;
 pub(crate) mod proto;
 pub(crate) mod quorum;
 pub(crate) mod reading;
@@ -52,6 +54,7 @@ pub struct Etcd {
     time_limit: Duration,
     counted: Mutex<log::Counted>,
     ages: Mutex<lease::Ages>,
+    payloads: payloads::Sender,
 }
 
 impl Etcd {
@@ -82,6 +85,7 @@ impl Etcd {
             time_limit,
             counted: Mutex::default(),
             ages: Mutex::default(),
+            payloads: payloads::Sender::default(),
         }
     }
 

@@ -3,16 +3,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use quorate_protocol::log::{APPENDS_MAX, Head, Index, LogError, Row, TAIL_BYTES_MAX};
 
 use super::Etcd;
-use super::keys::{self, Keys, Marker, Meta, decode};
+use super::keys::{self, Keys, Marker, Meta};
 use super::proto::{Outcome, Pair, Txn};
 use super::service::{Ask, StoredRow};
+use crate::payloads::Name;
 
 /// Rows and pieces in one read: at most 8 MiB.
 const ROWS_AT_ONCE: u64 = 256;
 const PIECES_AT_ONCE: u64 = 256;
+/// Payloads in one read.
+const PAYLOAD_BYTES_AT_ONCE: usize = 8 << 20;
 /// How long this host's own member may take, before the leader is asked.
 const LOCAL_WITHIN: Duration = Duration::from_secs(1);
 
@@ -58,7 +62,7 @@ impl Extent {
 
 /// Ascending.
 fn metas(pairs: &[Pair]) -> Result<Vec<Meta>, LogError> {
-    pairs.iter().rev().map(decode).collect()
+    pairs.iter().rev().map(Meta::decode).collect()
 }
 
 impl Etcd {
@@ -80,6 +84,7 @@ impl Etcd {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         while rows.len() < limit as usize && bytes < TAIL_BYTES_MAX {
             let (extent, page) = self.page(from, u64::from(limit) - rows.len() as u64, None).await?;
+            let page = self.with_payloads(page).await?;
             from = match page.last() {
                 Some(last) => last.index.next(),
                 None if skips_hole && from < extent.oldest => extent.oldest,
@@ -94,8 +99,26 @@ impl Etcd {
         Ok(rows)
     }
 
-    /// Some rows from `from` on, without a hole; none only if the log does not have that one. With `local`, that member is asked first, and
-    /// the newest rows may be missing.
+    /// The first of `rows`, each with its entry in the place of a stub.
+    async fn with_payloads(&self, rows: Vec<Row>) -> Result<Vec<Row>, LogError> {
+        let mut bytes = 0;
+        let fits = |row: &Row| {
+            let more = Name::in_stub(&row.entry).map_or(0, |name| name.bytes);
+            let before = bytes;
+            bytes = more.saturating_add(before);
+            before < PAYLOAD_BYTES_AT_ONCE
+        };
+        let whole = async |mut row: Row| {
+            if let Some(name) = Name::in_stub(&row.entry) {
+                row.entry = self.fetch(name).await?.into();
+            }
+            Ok(row)
+        };
+        try_join_all(rows.into_iter().take_while(fits).map(whole)).await
+    }
+
+    /// Some rows from `from` on, without a hole; none only if the log does not have that one. They may have stubs. With `local`,
+    /// that member is asked first, and the newest rows may be missing.
     pub(crate) async fn page(
         &self,
         from: Index,
@@ -153,7 +176,11 @@ impl Etcd {
         let pieces: BTreeMap<String, _> = pieces.into_iter().map(|pair| (pair.key, pair.value)).collect();
         let whole = |meta: &Meta| {
             let own = (0..meta.pieces).map(|number| pieces.get(&self.keys.piece(meta, number)).map(|it| &it[..]));
-            let (Head { index, term, id }, entry) = (meta.head(), own.collect::<Option<Vec<_>>>()?.concat());
+            let entry = match meta.payload {
+                Some(name) => name.stub(),
+                None => own.collect::<Option<Vec<_>>>()?.concat(),
+            };
+            let Head { index, term, id } = meta.head();
             Some(Row { index, term, id, entry })
         };
         wanted.iter().map_while(whole).collect()

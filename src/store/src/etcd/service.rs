@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_membership::Rank;
 use quorate_protocol::log::{Index, LogError, Row, Term};
@@ -14,6 +15,7 @@ use super::Etcd;
 use super::channel::framed;
 use super::client::Client;
 use super::keys::{Marker, encode};
+use crate::payloads::Name;
 use crate::{ChangeKey, Content, Frame, Header, Place, ReadableState, Serial};
 
 /// Has the version of the messages.
@@ -45,6 +47,10 @@ pub(crate) enum Request {
         /// The member that asks.
         from: Option<(SocketAddr, Rank)>,
     },
+    /// Its bytes follow the request. Returns when they are on the disk of a member of this `generation`.
+    PutPayload { generation: u64, name: Name },
+    /// Its bytes follow the answer. Release 0.2.0 refuses both with [`OTHER_VERSION`].
+    GetPayload(Name),
 }
 
 /// Unless said otherwise, each returns what the method of [`Store`](crate::Store) with its name does.
@@ -190,14 +196,22 @@ pub(crate) async fn request<T: DeserializeOwned>(
     request: &Request,
     time_limit: Duration,
 ) -> Result<T, Refusal> {
-    let answer = timeout(
-        time_limit,
-        client.service(member).call(METHOD, framed(&encode(request))),
-    )
-    .await;
+    Ok(exchange(client, member, framed(&encode(request)), time_limit).await?.0)
+}
+
+/// The same with a [`framed`] request. Also returns the bytes that follow the answer.
+pub(super) async fn exchange<T: DeserializeOwned>(
+    client: &Client,
+    member: usize,
+    message: Bytes,
+    time_limit: Duration,
+) -> Result<(T, Bytes), Refusal> {
+    let answer = timeout(time_limit, client.service(member).call(METHOD, message)).await;
     let answer = answer.map_err(|_| Refusal::Failed("no answer".to_owned()))?;
     let answer = answer.map_err(|error| Refusal::Failed(error.what))?;
-    postcard::from_bytes(&answer).map_err(|error| Refusal::Failed(format!("its answer cannot be read: {error}")))?
+    let unreadable = |error| Refusal::Failed(format!("its answer cannot be read: {error}"));
+    let (value, rest) = postcard::take_from_bytes::<Result<T, Refusal>>(&answer).map_err(unreadable)?;
+    Ok((value?, answer.slice_ref(rest)))
 }
 
 impl Etcd {

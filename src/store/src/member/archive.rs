@@ -1,22 +1,22 @@
 //! A member's archive: one SQLite file that follows all machines in etcd, each as a [`Shelf`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use quorate_protocol::log::{Index, LogError};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::warn;
 
+use super::payloads::Payloads;
 use super::shelf::Shelf;
-use super::{Board, LOOK_EVERY, follow};
-use crate::etcd::client::{Client, unavailable};
-use crate::etcd::keys::{ARCHIVES, GENERATION, MACHINES, Marker, encode, number};
-use crate::etcd::proto::Txn;
-use crate::etcd::quorum::At;
+use super::{Board, LOOK_EVERY, confirm, follow};
+use crate::etcd::client::Client;
+use crate::etcd::keys::{ARCHIVES, GENERATION, MACHINES, Marker, encode};
+use crate::etcd::proto::{Outcome, Txn};
 use crate::etcd::service::Refusal;
 use crate::etcd::standing::ARCHIVE_FAILS;
 use crate::etcd::status::MemberStatus;
@@ -32,6 +32,7 @@ pub(super) struct Archive {
     me: usize,
     path: PathBuf,
     board: Board,
+    payloads: Arc<Payloads>,
     shelves: Mutex<BTreeMap<String, Arc<Shelf>>>,
     /// The tasks that fill each shelf. Whoever replaces a shelf holds this lock.
     followers: tokio::sync::Mutex<BTreeMap<String, JoinSet<()>>>,
@@ -44,12 +45,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Archive {
-    pub(super) fn new(client: Client, me: usize, path: PathBuf, board: Board) -> Arc<Archive> {
+    pub(super) fn new(client: Client, me: usize, path: PathBuf, board: Board, payloads: Arc<Payloads>) -> Arc<Archive> {
         Arc::new(Archive {
             client,
             me,
             path,
             board,
+            payloads,
             shelves: Mutex::default(),
             followers: tokio::sync::Mutex::default(),
             fault: Mutex::default(),
@@ -69,7 +71,10 @@ impl Archive {
             let changed = self.client.watch(MACHINES).await;
             let key = format!("{ARCHIVES}{}", self.client.name(self.me));
             let listed = async {
-                let own = Txn::default().if_equal(GENERATION, &self.own_generation().await?.to_be_bytes());
+                let own = Txn::default().if_equal(
+                    GENERATION,
+                    &confirm::own_generation(&self.client, &self.board).await?.to_be_bytes(),
+                );
                 self.client
                     .txn(&own.if_revision(&key, 0).put(&key, []), TIMEOUT)
                     .await?;
@@ -95,38 +100,25 @@ impl Archive {
         }
     }
 
-    /// Fails unless the client has found the member's own store. The member sets the archive aside before it joins another one.
-    async fn own_generation(&self) -> Result<u64, LogError> {
-        let found = number(self.client.txn(&Txn::default().get(GENERATION), TIMEOUT).await?.one());
-        let other = || LogError::Unavailable("its member has not joined this store".to_owned());
-        (found == self.board.get().generation)
-            .then_some(found)
-            .ok_or_else(other)
+    /// Fails unless most voters have this `marker` of the machine in `store`.
+    async fn confirm(&self, store: &Etcd, marker: Option<Marker>) -> Result<(), LogError> {
+        let wanted = marker.as_ref().map(encode);
+        let is_wanted = |mut found: Outcome| found.one().map(|pair| pair.value.to_vec()) == wanted;
+        confirm::most_find(
+            &self.client,
+            &self.board,
+            |txn| txn.get(&store.keys().marker),
+            is_wanted,
+        )
+        .await
     }
 
-    /// Fails unless most voters have this `marker` of the machine in `store`. A leader with damaged data must not empty sound archives.
-    async fn confirm(&self, store: &Etcd, marker: Option<Marker>) -> Result<(), LogError> {
-        let leader = At(&self.client, self.client.target().unwrap_or(self.me));
-        let (view, own) = (
-            leader.view(false).await.map_err(unavailable)?,
-            self.own_generation().await?,
-        );
-        let (read, wanted) = (
-            Txn::local(true).get(GENERATION).get(&store.keys().marker),
-            marker.as_ref().map(encode),
-        );
-        let agrees = async |member: usize| {
-            view.at(self.client.url().members[member].address)
-                .filter(|it| !it.is_learner)?;
-            let mut found = At(&self.client, member).txn(&read).await.ok()?;
-            (number(found.one()) == own && found.one().map(|pair| pair.value.to_vec()) == wanted).then_some(())
-        };
-        let answers = join_all((0..self.client.url().members.len()).map(agrees)).await;
-        match 2 * answers.into_iter().flatten().count() > view.voters().len() {
-            true => Ok(()),
-            false => Err(LogError::Unavailable(
-                "most members do not confirm that the machine was replaced".to_owned(),
-            )),
+    /// The entries of `machine` that it has, or none if its file cannot be used. `None`: it cannot say yet.
+    pub(super) async fn span(&self, machine: &str, marker: Marker) -> Option<Range<u64>> {
+        let shelf = lock(&self.shelves).get(machine).cloned();
+        match shelf.filter(|shelf| shelf.marker == marker) {
+            Some(shelf) => shelf.file.span().await.ok(),
+            None => lock(&self.fault).as_ref().map(|_| 0..0),
         }
     }
 
@@ -195,7 +187,7 @@ impl Archive {
             .filter(|(own, _)| *own == marker)
             .map_or(Index(1), |(_, first)| first);
         file.set_origin(marker, first).await?;
-        let shelf = Arc::new(Shelf::open(store, self.me, file, marker, first).await?);
+        let shelf = Arc::new(Shelf::open(store, self.me, (file, Arc::clone(&self.payloads)), marker, first).await?);
         let tasks = followers.entry(machine.to_owned()).or_default();
         tasks.spawn(follow::log(Arc::clone(&shelf)));
         tasks.spawn(follow::checkpoints(Arc::clone(&shelf)));

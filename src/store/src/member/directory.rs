@@ -12,6 +12,7 @@ use super::{MemberError, Settings, io_error};
 use crate::etcd::keys::{checksum, encode};
 use crate::etcd::tls::Identity;
 use crate::etcd::url::Url;
+use crate::payloads;
 
 /// With less free space, etcd's failures say nothing about its data.
 const ROOM_BYTES_MIN: u64 = 256 << 20;
@@ -195,7 +196,7 @@ impl Directory {
         let (data, old) = (self.path.join("etcd"), self.path.join("etcd.old"));
         let mut aside = match discard {
             Discard::Etcd => vec!["etcd"],
-            Discard::History => [&ARCHIVE[..], &["etcd"]].concat(),
+            Discard::History => [&ARCHIVE[..], &[payloads::DIRECTORY, "etcd"]].concat(),
             Discard::Broken | Discard::Unused => Vec::new(),
         };
         aside.retain(|name| self.path.join(name).exists());
@@ -245,9 +246,13 @@ impl Directory {
     }
 
     pub(super) fn has_room(&self) -> bool {
-        let disk = nix::sys::statvfs::statvfs(&self.path);
-        disk.is_ok_and(|disk| disk.blocks_available() * disk.fragment_size() >= ROOM_BYTES_MIN)
+        has_room(&self.path)
     }
+}
+
+pub(super) fn has_room(directory: &Path) -> bool {
+    let disk = nix::sys::statvfs::statvfs(directory);
+    disk.is_ok_and(|disk| disk.blocks_available() * disk.fragment_size() >= ROOM_BYTES_MIN)
 }
 
 fn absent(removed: io::Result<()>) -> io::Result<()> {

@@ -134,7 +134,7 @@ impl Shelf {
         let mut has_stored = false;
         loop {
             let next = self.holding.borrow().last.next();
-            let (extent, rows) = match self.store.page(next, u64::MAX, Some(self.me)).await {
+            let (extent, mut rows) = match self.store.page(next, u64::MAX, Some(self.me)).await {
                 Ok(page) => page,
                 Err(error) => {
                     let extent = self.own(self.store.extent().await?)?;
@@ -146,6 +146,9 @@ impl Shelf {
             let Some(last) = rows.last().map(|row| row.index) else {
                 return Ok(has_stored);
             };
+            for row in &mut rows {
+                self.payloads.keep(&self.store, self.marker, row).await?;
+            }
             self.file.put_rows(rows).await?;
             self.holding
                 .send_modify(|it| (it.last, it.faults[Holding::LOG]) = (it.last.max(last), None));

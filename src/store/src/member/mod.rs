@@ -6,19 +6,22 @@
 //!     member.json      the member's `Record`
 //!     etcd/, tls/      etcd's data, and its certificate
 //!     archive.sqlite   the log and the checkpoints, with the tables and views of the SQLite store; not on a witness
+//!     payloads/        the long entries, which etcd and the archive only name
 //!     probe            is written every few seconds, to see whether the disk works
 //!     etcd.old/        etcd's data before the last repair
-//!     aside/N/         etcd's data and the archive of a store that was given up
+//!     aside/N/         etcd's data, the archive and the payloads of a store that was given up
 //!   STATE_DIR/MACHINE.found   asks the member to begin a new etcd cluster; `quorate init` and `quorate db recover` create it
 //! ```
 //!
 //! The [`Controller`] decides. This module `look`s for it, and takes its `steps`.
 
 mod archive;
+mod confirm;
 mod directory;
 mod disk;
 mod follow;
 mod look;
+mod payloads;
 mod process;
 mod seed;
 mod server;

@@ -3,16 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_protocol::log::{Index, Log, LogError};
+use quorate_protocol::log::{Index, Log, LogError, Row};
 use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 use tracing::warn;
 
+use super::payloads::Payloads;
 use super::server::answer;
 use crate::checkpoints::contents;
 use crate::etcd::Etcd;
 use crate::etcd::keys::Marker;
 use crate::etcd::service::{Ask, Holding, Named, Refusal, StoredRow};
+use crate::payloads::Name;
 use crate::{AGREED, Changes, Content, Header, Place, Sqlite, Store, StoredBlock, WHOLE};
 
 /// How long a request waits for a checkpoint, or for the end of a fetch.
@@ -26,6 +28,7 @@ pub(super) struct Shelf {
     /// This member's position.
     pub me: usize,
     pub file: Arc<Sqlite>,
+    pub payloads: Arc<Payloads>,
     pub marker: Marker,
     pub holding: watch::Sender<Holding>,
     /// Is held while a checkpoint is begun or fetched.
@@ -43,7 +46,7 @@ impl Shelf {
     pub(super) async fn open(
         store: Etcd,
         me: usize,
-        file: Arc<Sqlite>,
+        (file, payloads): (Arc<Sqlite>, Arc<Payloads>),
         marker: Marker,
         first: Index,
     ) -> Result<Shelf, LogError> {
@@ -61,6 +64,7 @@ impl Shelf {
             store,
             me,
             file,
+            payloads,
             marker,
             holding: watch::Sender::new(holding),
             writing: Mutex::default(),
@@ -80,7 +84,7 @@ impl Shelf {
                 answer(&*self.holding.borrow())
             }
             Ask::Rows { from, limit } => {
-                let rows = file.tail(from, limit.min(LIMIT_MAX)).await?.into_iter();
+                let rows = self.rows(from, limit.min(LIMIT_MAX)).await?.into_iter();
                 let rows: Vec<_> = rows.map(|it| StoredRow(it.index, it.term, it.id, it.entry)).collect();
                 answer(Some(rows).filter(|rows| !rows.is_empty()).ok_or(Refusal::Lacks)?)
             }
@@ -107,6 +111,24 @@ impl Shelf {
             Ask::PutReadable(index, readable) => answer(file.put_readable(index, readable.into()).await?),
             Ask::Finish(index) => answer(self.finish(index).await?),
         })
+    }
+
+    /// The archive's rows. A payload that is damaged here is fetched from other members, and replaced.
+    async fn rows(&self, from: Index, limit: u32) -> Result<Vec<Row>, LogError> {
+        let mut rows = self.file.tail(from, limit).await?;
+        let Some((at, name)) = (0..)
+            .zip(&rows)
+            .find_map(|(at, row)| Some((at, Name::in_stub(&row.entry)?)))
+        else {
+            return Ok(rows);
+        };
+        rows.truncate(at + 1);
+        rows[at].entry = self.payloads.fetch(&self.store, name).await?.into();
+        warn!(
+            entry = name.index.0,
+            "the archive had a damaged entry; check this host's disk"
+        );
+        Ok(rows)
     }
 
     /// Refuses unless the archive has this checkpoint whole.

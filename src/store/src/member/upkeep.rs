@@ -18,7 +18,7 @@ use crate::etcd::{Etcd, archives, hand_over, is_enough, machines};
 
 /// The newest rows stay in etcd: appends build on them.
 const ROWS_KEPT: u64 = 2 * APPENDS_MAX as u64;
-/// etcd is trimmed and compacted after so many rows or writes, or when it holds so many bytes.
+/// etcd is trimmed and compacted after so many rows or writes, or when it holds so many bytes. Rows that name payloads go at once.
 const TRIM_ROWS: u64 = 512;
 const COMPACT_WRITES: u64 = 1024;
 const SMALL_BYTES: u64 = 16 << 20;
@@ -66,7 +66,11 @@ impl Upkeep {
             let store = Etcd::new(client.clone(), &name, TIMEOUT);
             let extent = store.extent().await?;
             let end = Index(extent.head.map_or(0, |head| head.index.0.saturating_sub(ROWS_KEPT)));
-            if end.0 >= extent.floor.0 + if is_large { 1 } else { TRIM_ROWS } {
+            let has_payloads = member
+                .server
+                .as_ref()
+                .is_some_and(|it| it.payloads.has_untrimmed(extent.marker));
+            if end.0 >= extent.floor.0 + if is_large || has_payloads { 1 } else { TRIM_ROWS } {
                 let archived = archived(&store.holdings(&archives, extent.marker).await);
                 let earlier = before.get(&name).filter(|(marker, _)| *marker == extent.marker);
                 let earlier = earlier.map_or(Index(0), |(_, earlier)| archived.min(*earlier));

@@ -1,5 +1,6 @@
 //! What an SQLite file needs beyond a store's tables to be the archive of a [member](crate::member) of the built-in store.
 
+use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -18,6 +19,8 @@ const NAMES: &str = "SELECT name FROM machine JOIN archive_1 USING (machine) ORD
 const ORIGIN: &str = "SELECT log, contents, first FROM archive_1 WHERE machine = ?1";
 const ORIGIN_SET: &str = "INSERT OR REPLACE INTO archive_1 (machine, log, contents, first) VALUES (?1, ?2, ?3, ?4)";
 const ROW_ADD: &str = "INSERT OR REPLACE INTO log (machine, pos, term, id, entry) VALUES (?1, ?2, ?3, ?4, ?5)";
+const ROWS: &str =
+    "SELECT (SELECT min(pos) FROM log WHERE machine = ?1 AND pos > 0), (SELECT max(pos) FROM log WHERE machine = ?1)";
 const NEWEST: &str = "SELECT pos, digest FROM checkpoint WHERE machine = ?1 AND state >= ?2 AND pos <= ?3
     ORDER BY pos DESC LIMIT 1";
 const DROP_PENDING: &str = "DELETE FROM checkpoint WHERE machine = ?1 AND state < 2";
@@ -97,6 +100,17 @@ impl Sqlite {
                 add.execute(params![machine, position(row.index), term, id, row.entry])?;
             }
             Ok(changes.commit()?)
+        })
+        .await
+    }
+
+    /// The positions from its oldest entry after the first one to its newest.
+    pub(crate) async fn span(&self) -> Result<Range<u64>, LogError> {
+        self.with(|to, machine| {
+            Ok(match to.query_row(ROWS, [machine], |row| row.try_into())? {
+                (Some(first), Some(last)) => column::index(first)?.0..column::index(last)?.0 + 1,
+                _ => 0..0,
+            })
         })
         .await
     }

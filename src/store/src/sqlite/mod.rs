@@ -28,6 +28,7 @@ use rusqlite::ffi::{ErrorCode, SQLITE_CONSTRAINT_NOTNULL};
 use rusqlite::{Connection, OpenFlags, OptionalExtension, TransactionBehavior, params};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::payloads::{Files, Name};
 use crate::schema::{self, Migrated};
 use crate::{Missing, column};
 
@@ -156,7 +157,7 @@ impl Sqlite {
     /// # Errors
     /// See [`LogError`].
     pub async fn range(&self, from: Index, limit: u32) -> Result<Vec<Row>, LogError> {
-        let machine = self.machine;
+        let (machine, payloads) = (self.machine, Files::beside(&self.file.0));
         let Ok(from) = i64::try_from(from.0) else {
             return Ok(Vec::new());
         };
@@ -170,6 +171,10 @@ impl Sqlite {
             {
                 let head = head(row, 0)?;
                 let entry = row.get::<_, Vec<u8>>(3)?;
+                // The stub of a payload that is lost is no entry, so its reader finds the damage.
+                let entry = Name::in_stub(&entry)
+                    .and_then(|name| payloads.read(&name))
+                    .unwrap_or(entry);
                 bytes += entry.len();
                 rows.push(Row {
                     index: head.index,

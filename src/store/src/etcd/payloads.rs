@@ -1,0 +1,208 @@
+//! Sends [payloads](crate::payloads) to the members, and fetches them.
+//!
+//! An entry goes into etcd itself whenever its payload cannot be used. That is slow, and always safe.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use quorate_membership::payloads::{Tally, holders};
+use quorate_protocol::log::{APPENDS_MAX, LogError, Row};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::debug;
+
+use super::Etcd;
+use super::channel::framed_parts;
+use super::client::Client;
+use super::keys::{EPOCH, GENERATION, Marker, encode, encode_checked};
+use super::proto::Txn;
+use super::quorum::At;
+use super::service::{OTHER_VERSION, RETRY_AFTER, Refusal, Request, exchange};
+use crate::payloads::{BYTES_MIN, Name};
+
+/// How long a member may take to store a payload.
+const STORED_WITHIN: Duration = Duration::from_secs(1);
+/// After a failure, the members are not asked again before this time.
+const PLAN_EVERY: Duration = Duration::from_secs(1);
+/// One more member is asked for a payload after this time.
+const HEDGE_AFTER: Duration = Duration::from_millis(200);
+/// A member that has so many payloads to answer gets no further one. Its archive fetches what it has missed.
+const UNDER_WAY_MAX: usize = 2 * APPENDS_MAX as usize;
+
+/// Where payloads go during one epoch.
+#[derive(Debug)]
+struct Plan {
+    generation: u64,
+    /// The value of [`EPOCH`], if there is one.
+    epoch: Option<Vec<u8>>,
+    /// Their positions in the URL, if that has them, and their room for payloads under way.
+    holders: Vec<Option<(usize, Arc<Semaphore>)>>,
+}
+
+/// What a handle knows about sending payloads. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Sender(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    state: Mutex<State>,
+    /// See [`Log::write_as_before`](quorate_protocol::log::Log::write_as_before).
+    is_off: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    plan: Option<Arc<Plan>>,
+    is_planning: bool,
+    planned_at: Option<Instant>,
+}
+
+/// A payload that most voters have.
+pub(super) struct Durable {
+    pub name: Name,
+    plan: Arc<Plan>,
+}
+
+impl Durable {
+    /// Makes `txn` depend on these voters.
+    pub(super) fn guard(&self, txn: Txn) -> Txn {
+        let txn = txn.if_equal(GENERATION, &self.plan.generation.to_be_bytes());
+        match &self.plan.epoch {
+            Some(epoch) => txn.if_equal(EPOCH, epoch),
+            None => txn.if_revision(EPOCH, 0),
+        }
+    }
+}
+
+impl Sender {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn switch_off(&self, is_off: bool) {
+        self.0.is_off.store(is_off, Ordering::Relaxed);
+    }
+
+    /// The voters may have changed.
+    pub(super) fn forget_plan(&self) {
+        self.state().plan = None;
+    }
+
+    /// Never waits for a new plan: a host that is off makes that slow.
+    fn plan(&self, client: &Client) -> Option<Arc<Plan>> {
+        let mut state = self.state();
+        if state.plan.is_none() && !state.is_planning && state.planned_at.is_none_or(|at| at.elapsed() >= PLAN_EVERY) {
+            state.is_planning = true;
+            let (sender, client) = (self.clone(), client.clone());
+            tokio::spawn(async move {
+                let plan = plan(&client).await.map(Arc::new);
+                *sender.state() = State {
+                    plan,
+                    is_planning: false,
+                    planned_at: Some(Instant::now()),
+                };
+            });
+        }
+        state.plan.clone()
+    }
+
+    /// `None`: the entry has to go into etcd.
+    pub(super) async fn send(&self, client: &Client, marker: Marker, row: &Row) -> Option<Durable> {
+        if row.entry.len() < BYTES_MIN || self.0.is_off.load(Ordering::Relaxed) {
+            return None;
+        }
+        let plan = self.plan(client)?;
+        let (name, generation) = (Name::of(marker.contents, row.index, &row.entry), plan.generation);
+        let message = framed_parts(&[&encode(&Request::PutPayload { generation, name }), &row.entry]);
+        // Tasks, because the slowest member gets its payload after the append has returned.
+        let put = |holder: &Option<(usize, Arc<Semaphore>)>| {
+            let (sender, client, holder, message) = (self.clone(), client.clone(), holder.clone(), message.clone());
+            tokio::spawn(async move {
+                let (member, room) = holder?;
+                let _place = room.try_acquire().ok()?;
+                let stored = exchange::<()>(&client, member, message, STORED_WITHIN).await;
+                if is_too_old(&stored) {
+                    sender.forget_plan();
+                }
+                let log = |why: &Refusal| debug!(member = client.name(member), %why, "a member lacks a payload");
+                stored.inspect_err(log).ok()
+            })
+        };
+        let mut answers: FuturesUnordered<_> = plan.holders.iter().map(put).collect();
+        let mut tally = Tally::of(plan.holders.len());
+        while let Some(answer) = answers.next().await {
+            match tally.count(matches!(answer, Ok(Some(_)))) {
+                Some(true) => return Some(Durable { name, plan }),
+                Some(false) => break,
+                None => {}
+            }
+        }
+        let mut state = self.state();
+        (state.plan, state.planned_at) = (None, Some(Instant::now()));
+        None
+    }
+}
+
+/// The archive of a member of release 0.2.0 would wait at the first payload until etcd has been trimmed.
+fn is_too_old<T>(answer: &Result<T, Refusal>) -> bool {
+    matches!(answer, Err(Refusal::Failed(why)) if why == OTHER_VERSION)
+}
+
+async fn plan(client: &Client) -> Option<Plan> {
+    let nothing = Name::of(0, Default::default(), &[]);
+    let answers = (0..client.url().members.len()).map(|member| timeout(HEDGE_AFTER, get(client, member, nothing)));
+    if join_all(answers).await.iter().flatten().any(is_too_old) {
+        return None;
+    }
+    let view = At(client, client.target()?).view(false).await.ok()?;
+    let holder = |address| {
+        let member = client.url().members.iter().position(|it| it.address == address)?;
+        Some((member, Arc::new(Semaphore::new(UNDER_WAY_MAX))))
+    };
+    Some(Plan {
+        generation: view.generation,
+        epoch: (view.epoch.number > 0).then(|| encode_checked(&view.epoch, view.generation)),
+        holders: holders(&view)?.into_iter().map(holder).collect(),
+    })
+}
+
+async fn get(client: &Client, member: usize, name: Name) -> Result<Bytes, Refusal> {
+    let message = framed_parts(&[&encode(&Request::GetPayload(name))]);
+    let ((), entry) = exchange(client, member, message, Duration::MAX).await?;
+    name.matches(&entry).then_some(entry).ok_or(Refusal::Lacks)
+}
+
+impl Etcd {
+    /// The payload, from the nearest member that has it.
+    pub(crate) async fn fetch(&self, name: Name) -> Result<Bytes, LogError> {
+        let (client, mut refusals) = (&self.client, Vec::new());
+        let rounds = async {
+            loop {
+                let (mut members, mut asked, mut lacking) = (client.nearest().iter(), FuturesUnordered::new(), 0);
+                let ask = async |member: usize| (member, get(client, member, name).await);
+                refusals.clear();
+                while refusals.len() < client.nearest().len() {
+                    asked.extend(members.next().copied().map(ask));
+                    match timeout(HEDGE_AFTER, asked.next()).await {
+                        Ok(Some((_, Ok(entry)))) => return Some(entry),
+                        Ok(Some((member, Err(refusal)))) => {
+                            lacking += usize::from(refusal == Refusal::Lacks);
+                            refusals.push(format!("{}: {refusal}", client.name(member)));
+                        }
+                        _ => {}
+                    }
+                }
+                (lacking < refusals.len()).then_some(())?;
+                sleep(RETRY_AFTER).await;
+            }
+        };
+        let found = timeout(self.time_limit, rounds).await.ok().flatten();
+        let (entry, refusals) = (name.index.0, refusals.join("; "));
+        found.ok_or_else(|| LogError::Unavailable(format!("no member sends entry {entry} ({refusals})")))
+    }
+}

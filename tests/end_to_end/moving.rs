@@ -137,14 +137,16 @@ fn a_recovery_opens_no_second_store_beside_a_move() {
     };
     let lease = |log: &AnyLog| runtime.block_on(log.watch()).unwrap().0;
 
-    // Node 2 has the notice, and has stopped before it could follow.
     lab.cluster.kill(2);
     lab.prints(0, &["db", "move", &url]);
     (0..2).for_each(|index| _ = lab.cluster.kill(index));
+    let recover = ["db", "recover", "--accept-data-loss"];
+    lab.fails(2, &recover, 75, "a store that this node has not heard of");
+
+    // It has the notice, and has stopped before it could follow.
     let moves = |index| Moves::of(&Config::load(&lab.cluster.node_directory(index).join("node.toml")).unwrap());
     let notice = moves(0).that_led_to(&url.clone().try_into().unwrap());
     moves(2).announce(&notice.unwrap()).unwrap();
-    let recover = ["db", "recover", "--accept-data-loss"];
     lab.fails(2, &recover, 75, "has taken the machine to sqlite:");
     assert_eq!(lease(&open(&former)).incarnation, Lease::RECOVERING);
 
@@ -152,7 +154,13 @@ fn a_recovery_opens_no_second_store_beside_a_move() {
     let target = open(&url);
     take(&target, lease(&target), Lease::RECOVERING).unwrap();
     let claim = lease(&target);
+    let head = runtime.block_on(open(&former).head()).unwrap();
     lab.prints(2, &recover);
+    assert_eq!(
+        runtime.block_on(open(&former).head()),
+        Ok(head),
+        "what node 2 has missed stays"
+    );
     assert_eq!(take(&target, claim, 0), None);
     assert_ne!(lease(&open(&former)).incarnation, Lease::RECOVERING);
 }

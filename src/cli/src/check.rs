@@ -53,13 +53,9 @@ pub(super) struct CheckArgs {
 
 pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<(), Failure> {
     let status = admin::client::status(&config.admin.socket);
-    let removed = config
-        .cluster
-        .node(config.me)
-        .removed
-        .then_some("was removed from the cluster");
-    let has_moved = || status.is_err() && members::has_moved(config, arguments.time_limit);
-    if let Some(found) = removed.or_else(|| has_moved().then_some("runs on another host now")) {
+    let removed = config.cluster.node(config.me).removed.then_some(members::REMOVED);
+    let serves = status.as_ref().is_ok_and(|status| status.readiness.votes());
+    if let Some(found) = removed.or_else(|| (!serves).then(|| members::fate(config, arguments.time_limit))?) {
         let found = format!("node {} {found}", config.node);
         let fix = format!("clear this host:\n{}", clear_host(&config.cluster.machine));
         if arguments.json {

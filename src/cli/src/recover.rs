@@ -6,7 +6,7 @@ mod moves;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use machine::state::parts::BLOCK_BYTES;
@@ -35,6 +35,8 @@ const RUNS_MS: u64 = 10_000;
 /// How long the database of the settings is tried when another one is named: it is probably gone.
 const FORMER_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// A node sends something over each link within this time.
+const HEARD_WITHIN: Duration = Duration::from_secs(3);
 /// A member takes the lock of `state_dir` for a moment, to see whether a command has it.
 const LOCK_ATTEMPTS: u32 = 10;
 
@@ -185,10 +187,12 @@ impl Own<'_> {
     /// accepted.
     async fn judge(&self, found: Option<(&AnyLog, &Standing)>) -> Result<(Plan, u64, u64, Vec<String>), Failure> {
         let end = match found {
-            Some((_, Standing::Older(last))) if !self.arguments.replace => Some(&**last),
+            _ if self.arguments.replace => None,
+            Some((_, Standing::Older(last))) => Some((**last).clone()),
+            Some((log, Standing::Recovering)) => self.end_if_whole(log).await,
             _ => None,
         };
-        let plan = Plan::best(&self.directory, &self.genesis, end);
+        let plan = Plan::best(&self.directory, &self.genesis, end.as_ref());
         if let Some(peer) = self.peers.iter().max_by_key(|peer| peer.applied)
             && peer.applied > Some(plan.last.index.0)
         {
@@ -214,9 +218,18 @@ impl Own<'_> {
         Ok((plan, blocks, lost_ns, losses))
     }
 
+    /// The last entry of a closed `log` that has a state to begin with, and all that this node has run. A move leaves such a one.
+    async fn end_if_whole(&self, log: &AnyLog) -> Option<Entry> {
+        let first = log.agreed().await.ok()?.pop().map_or(Index(1), |newest| newest.index);
+        let at = async |index| Entry::decode(log.tail(index, 1).await.ok()?.first()?).ok();
+        let is_whole = at(first).await.is_some() && at(self.reached.index).await?.chain == self.reached.chain;
+        last_entry(log).await.ok().filter(|_| is_whole)
+    }
+
     async fn write(&self, found: Option<(&AnyLog, &Standing)>) -> Result<Recovered, Failure> {
         let former = self.former().await;
         if let Some(former) = &former {
+            self.check_move_is_known(former).await?;
             self.check_nobody_serves(former).await?;
         }
         let (plan, blocks, lost_ns, losses) = self.judge(found).await?;
@@ -270,14 +283,10 @@ impl Own<'_> {
                     .to_owned(),
             );
         }
+        let heard = self.heard();
         for (id, node) in self.config.cluster.members() {
             let (name, served) = (&node.name, plan.ready.as_ref().is_none_or(|ready| ready.contains(&id)));
-            match self
-                .peers
-                .iter()
-                .find(|peer| peer.node == *name && peer.link_up)
-                .and_then(|peer| peer.known)
-            {
+            match heard.iter().find(|peer| peer.node == *name).and_then(|peer| peer.known) {
                 Some(known) if known > last.index.0.max(reached.index.0) => {
                     losses.push(format!(
                         "node {name} has executed entry {known}, but its copy lacks that entry"
@@ -292,6 +301,26 @@ impl Own<'_> {
             }
         }
         (lost_ns, losses)
+    }
+
+    /// The nodes from which this one hears now. The link to a host that has just been cut off still counts as up.
+    fn heard(&self) -> Vec<PeerStatus> {
+        let look = || admin::client::status(&self.config.admin.socket).map_or(Vec::new(), |status| status.peers);
+        let (before, begun) = (look(), Instant::now());
+        loop {
+            let mut now = look();
+            now.retain(|peer| peer.link_up);
+            let has_sent = |peer: &PeerStatus| {
+                before
+                    .iter()
+                    .any(|it| it.node == peer.node && it.traffic.bytes_in != peer.traffic.bytes_in)
+            };
+            if now.iter().all(has_sent) || begun.elapsed() > HEARD_WITHIN {
+                now.retain(has_sent);
+                return now;
+            }
+            std::thread::sleep(HEARD_WITHIN / 100);
+        }
     }
 
     fn accept(&self, losses: &[String]) -> Result<(), Failure> {

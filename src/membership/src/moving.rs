@@ -73,7 +73,7 @@ pub enum Refusal {
 /// How a switch has failed.
 #[derive(Debug)]
 pub enum Failed<E> {
-    /// This process has left the source as it was.
+    /// This process has left the source as it was, or the source is open.
     Stays(E),
     /// The source may be closed.
     Paused(E),
@@ -151,16 +151,25 @@ pub async fn switch<S: Stores>(stores: &mut S, claim: u64) -> Result<(), Failed<
         return Err(if is_open {
             Failed::Stays(error)
         } else {
-            Failed::Paused(error)
+            failed(stores, error).await
         });
     }
     let is_open = stores
         .open(Side::Target, term.max(claim))
         .await
         .map_err(Failed::Paused)?;
-    is_open
-        .then_some(())
-        .ok_or_else(|| Failed::Paused(Refusal::Contended.into()))
+    match is_open {
+        true => Ok(()),
+        false => Err(failed(stores, Refusal::Contended.into()).await),
+    }
+}
+
+/// A recovery may have opened the source meanwhile.
+async fn failed<S: Stores>(stores: &mut S, error: S::Error) -> Failed<S::Error> {
+    match stores.watch(Side::Source).await {
+        Ok(source) if !source.is_closed => Failed::Stays(error),
+        _ => Failed::Paused(error),
+    }
 }
 
 /// Fences the source in `term`, and gives the target all that it lacks.

@@ -9,6 +9,8 @@ use quorate_store::{Etcd, Finding, Missing, member};
 
 use crate::runtime;
 
+pub(super) const REMOVED: &str = "was removed from the cluster";
+
 /// The store's own line knows nothing of the nodes, and the node has asked the members some seconds ago.
 pub(super) fn judge_hosts(findings: &mut [Finding], config: &Config, status: &Status) {
     let url = config.cluster.store.url();
@@ -34,16 +36,21 @@ pub(super) fn judge_hosts(findings: &mut [Finding], config: &Config, status: &St
     }
 }
 
-/// Whether `quorate node replace` has given this host's node to another one, without the log.
-pub(super) fn has_moved(config: &Config, time_limit: Duration) -> bool {
+/// What has become of this host's node, if the store knows more than the host's own settings.
+pub(super) fn fate(config: &Config, time_limit: Duration) -> Option<&'static str> {
     let (url, machine) = (config.cluster.store.url(), &config.cluster.machine);
     let ask = async {
-        Etcd::open(&url, machine, time_limit, Missing::Refuse)
-            .await?
-            .has_moved(&config.node)
-            .await
+        let store = Etcd::open(&url, machine, time_limit, Missing::Refuse).await.ok()?;
+        match store.has_moved(&config.node).await.ok()? {
+            true => Some("runs on another host now"),
+            false => store
+                .has_removed(&config.node, config.cluster.revised_at().0)
+                .await
+                .ok()?
+                .then_some(REMOVED),
+        }
     };
-    matches!(config.cluster.store, Store::Etcd(_)) && runtime().is_ok_and(|runtime| runtime.block_on(ask) == Ok(true))
+    matches!(config.cluster.store, Store::Etcd(_)).then(|| runtime().ok()?.block_on(ask))?
 }
 
 pub(super) fn set_aside(config: &Config) -> Option<Finding> {

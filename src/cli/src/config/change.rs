@@ -243,8 +243,14 @@ impl<'a> Change<'a> {
     fn order(&self, step: Step) -> Result<(), Failure> {
         let signer = self.arguments.operator.signer(&self.socket)?;
         let order = signer.map(|mut signer| signer.sign(Act::Upgrade(step.clone())));
+        // A node ends its main loop at the switch, and may do so before it has answered.
+        let may_switch = matches!(step, Step::Adopt { .. });
         Client::connect(&self.socket)?
             .upgrade(step, order)
+            .or_else(|error| match error {
+                AdminError::Refused(why) if may_switch && why == admin::STOPPING => Ok(()),
+                error => Err(error),
+            })
             .map_err(|error| match error {
                 AdminError::Refused(why) => {
                     let lacks_most = |now: Status| 2 * now.nodes.iter().filter(|it| super::follows(it.state)).count() <= now.nodes.len();

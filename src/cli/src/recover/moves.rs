@@ -1,14 +1,37 @@
 //! Ends the moves that this node has heard of, before `quorate db recover` opens a store. Their commands may only be suspended.
 
 use quorate_guest::config::{Moves, Store};
-use quorate_guest::moving::revoke;
+use quorate_guest::moving::{leads_elsewhere, revoke};
 use quorate_guest::recovery::{self, Found, Standing};
-use quorate_protocol::log::{Log, LogError, Term};
+use quorate_protocol::log::{Lease, Log, LogError, Term};
+use quorate_store::AnyLog;
 
 use super::{FORMER_TIMEOUT, Own};
 use crate::{Exit, Failure};
 
 impl Own<'_> {
+    /// Fails if a move has closed `former` for a store that this node does not know. The other nodes may serve from there.
+    pub(super) async fn check_move_is_known(&self, former: &AnyLog) -> Result<(), Failure> {
+        let Ok((lease, head)) = former.watch().await else {
+            return Ok(());
+        };
+        let moves = Moves::of(self.config);
+        let announced = moves
+            .announced()
+            .into_iter()
+            .filter_map(|notice| moves.store(&notice).ok());
+        let known = announced
+            .chain(Store::try_from(self.url.clone()))
+            .map(|store| store.id());
+        if lease.incarnation != Lease::RECOVERING || self.arguments.replace || !leads_elsewhere(head, known) {
+            return Ok(());
+        }
+        let why = "`quorate db move` has taken the machine to a store that this node has not heard of";
+        let fix = "start this node: it learns of the move from the others. If the move was interrupted, run this command on another \
+                   host. Only if all other hosts are lost for good, add --replace";
+        Err(Failure::unchanged(Exit::Temporary, why, fix))
+    }
+
     /// Fails if one of them is complete. `claim`: the term in which this command has closed its store.
     pub(super) async fn end_moves(&self, claim: Term) -> Result<(), Failure> {
         let (moves, machine) = (Moves::of(self.config), &self.config.cluster.machine);

@@ -79,15 +79,15 @@ impl<'a, F: Fn(u64)> Steps<'a, F> {
         }
         Err(MoveError::Outrun)
     }
+}
 
-    /// Its upper half says that it ends a move, and its lower half where to.
-    fn barrier_id(&self, term: Term) -> u128 {
-        let half = |bytes: &[u8]| {
-            let hash = blake3::derive_key("quorate 1 barrier of a move", &[&term.0.to_le_bytes(), bytes].concat());
-            u128::from(u64::from_le_bytes(*hash.first_chunk().expect("it has 32 bytes")))
-        };
-        half(&[]) << 64 | half(&self.mover.target_id)
-    }
+/// Its upper half says that it ends a move, and its lower half where to.
+pub(super) fn barrier_id(term: Term, target_id: &[u8; 32]) -> u128 {
+    let half = |bytes: &[u8]| {
+        let hash = blake3::derive_key("quorate 1 barrier of a move", &[&term.0.to_le_bytes(), bytes].concat());
+        u128::from(u64::from_le_bytes(*hash.first_chunk().expect("it has 32 bytes")))
+    };
+    half(&[]) << 64 | half(target_id)
 }
 
 impl<F: Fn(u64)> Stores for Steps<'_, F> {
@@ -152,7 +152,7 @@ impl<F: Fn(u64)> Stores for Steps<'_, F> {
 
     async fn copy_entries(&mut self) -> Result<Last, MoveError> {
         entries::copy(self.mover, &mut self.has.last, self.copied).await?;
-        let (last, own) = (&self.has.last, self.barrier_id(self.has.last.term));
+        let (last, own) = (&self.has.last, barrier_id(self.has.last.term, &self.mover.target_id));
         Ok(Last {
             term: last.term.0,
             leads_elsewhere: last.id != own && last.id >> 64 == own >> 64,
@@ -165,7 +165,13 @@ impl<F: Fn(u64)> Stores for Steps<'_, F> {
         }
         let (keys, last, term) = (self.mover.keys, &self.has.last, Term(term));
         let grant = Grant { ticks: 0, ..last.grant };
-        let mut barrier = Entry::by(keys.me(), last, (term, self.barrier_id(term)), Vec::new(), grant);
+        let mut barrier = Entry::by(
+            keys.me(),
+            last,
+            (term, barrier_id(term, &self.mover.target_id)),
+            Vec::new(),
+            grant,
+        );
         keys.sign_entry(&mut barrier, Vec::new());
         Ok(self
             .mover

@@ -150,3 +150,7 @@ impl AdminError {
         matches!(self, AdminError::Refused(why) if why.starts_with(UNKNOWN_REQUEST))
     }
 }
+
+/// The refusal of a node whose main loop has ended. The request may have had its effect.
+#[doc(hidden)]
+pub const STOPPING: &str = "the node is stopping";

@@ -110,7 +110,7 @@ impl Backend {
 }
 
 pub(super) fn stopping() -> Refusal {
-    Refusal("the node is stopping".into())
+    Refusal(crate::admin::STOPPING.into())
 }
 
 impl AdminBackend for Backend {

@@ -104,14 +104,31 @@ impl Etcd {
     /// The store is away.
     #[doc(hidden)]
     pub async fn has_moved(&self, name: &str) -> Result<bool, LogError> {
-        let pair = self.run(&Txn::default().get(ROSTER)).await?.one();
-        let roster: Roster = pair.and_then(|pair| decode_checked(&pair, 0)).unwrap_or_default();
+        let roster = self.roster().await?;
         Ok(self
             .client
             .url()
             .hosts()
             .iter()
             .any(|host| host.0 == name && roster.has_moved(host)))
+    }
+
+    /// Whether settings after the entry `revised_at` have removed the host of the member called `name`.
+    ///
+    /// # Errors
+    /// The store is away.
+    #[doc(hidden)]
+    pub async fn has_removed(&self, name: &str, revised_at: u64) -> Result<bool, LogError> {
+        let (roster, url) = (self.roster().await?, self.client.url());
+        Ok(roster.entry > revised_at
+            && url
+                .position(name)
+                .is_some_and(|at| roster.evicts(url.members[at].address)))
+    }
+
+    async fn roster(&self) -> Result<Roster, LogError> {
+        let pair = self.run(&Txn::default().get(ROSTER)).await?.one();
+        Ok(pair.and_then(|pair| decode_checked(&pair, 0)).unwrap_or_default())
     }
 
     /// The etcd that has answered last.

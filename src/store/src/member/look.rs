@@ -235,10 +235,11 @@ impl Member {
     pub(super) fn post(&self, look: &Look, status: Option<&EtcdStatus>, step: &Step) {
         let view = look.process.etcd().and_then(|etcd| etcd.view.as_ref());
         let is_open = look.record.stage == Stage::Member && view.is_some_and(|view| view.generation > 0);
+        let votes = is_open && look.process.current().is_some();
         let state = match status {
             Some(status) if status.is_learner => MemberState::Joining,
-            Some(status) if is_open && status.leads() => MemberState::Leader,
-            Some(status) if is_open && status.leader != 0 => MemberState::Follower,
+            Some(status) if votes && status.leads() => MemberState::Leader,
+            Some(_) if votes => MemberState::Follower,
             _ if self.failure.is_some() => MemberState::Failed,
             _ if look.process.runs() => MemberState::NoQuorum,
             _ => MemberState::Joining,

@@ -10,7 +10,7 @@
 use super::BLOCK_BYTES;
 use std::borrow::Cow;
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::BinaryHeap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -54,21 +54,27 @@ pub struct Slots {
     room: Mutex<Room>,
 }
 
-/// A thread that reads what it borrowed does not lock it: it may have a low priority, and must not hold up a machine.
+/// A thread that only reads what it borrowed does not lock it: it may have a low priority, and must not hold up a machine.
 #[derive(Default)]
 struct Room {
     /// Blocks from here on were never used.
     end: u32,
     /// Free ones before. The lowest is taken first: the file stays short, and what is written in order lies in order.
     free: BinaryHeap<Reverse<u32>>,
-    /// Given back while they were lent, in this order.
-    lent: VecDeque<Arc<Use>>,
+    /// Further free ones, which take no room on the host: see [`Slots::shrink`].
+    holes: BinaryHeap<Reverse<u32>>,
     /// How many holds were made. That is the number of the next one.
     holds_made: u32,
-    /// Those that may still exist, with their numbers.
-    holds: Vec<(u32, Weak<()>)>,
-    /// Given back while a hold needs them, each with the number of the first hold that does not.
-    held: Vec<(Use, u32)>,
+    /// Those that may still exist, ascending.
+    holds: Vec<Held>,
+}
+
+/// What the room knows of a [`Hold`].
+struct Held {
+    number: u32,
+    exists: Weak<()>,
+    /// Blocks that were given back, and that no later hold needs.
+    blocks: Vec<Use>,
 }
 
 /// One use of a block.
@@ -116,19 +122,38 @@ impl Slots {
     /// The owner of a block that is in use and has none. The block is free again when the owner is dropped.
     pub fn adopt(self: &Arc<Slots>, number: u32) -> Slot {
         let first_hold = self.room().holds_made;
-        Slot {
+        Slot(Lent {
             slots: Arc::clone(self),
-            number: Arc::new(Use { number, first_hold }),
-        }
+            used: Some(Arc::new(Use { number, first_hold })),
+        })
     }
 
     /// Keeps what all slots hold now.
     pub fn hold(&self) -> Hold {
         let (exists, mut room) = (Arc::new(()), self.room());
         let number = room.holds_made;
-        room.holds.push((number, Arc::downgrade(&exists)));
+        room.holds.push(Held {
+            number,
+            exists: Arc::downgrade(&exists),
+            blocks: Vec::new(),
+        });
         room.holds_made += 1;
         Hold { _exists: exists }
+    }
+
+    /// Passes at most `count` free blocks to `discard`, ascending, each once until it is used again. It leaves `spare` for the next writes.
+    #[doc(hidden)]
+    pub fn shrink(&self, spare: usize, count: usize, discard: impl FnOnce(&[u32])) {
+        let mut room = self.room();
+        room.collect();
+        let count = count.min(room.free.len().saturating_sub(spare));
+        let mut free = std::mem::take(&mut room.free).into_vec();
+        let mut numbers: Vec<u32> = free.drain(free.len() - count..).map(|Reverse(number)| number).collect();
+        room.free = free.into();
+        drop(room);
+        numbers.sort_unstable();
+        discard(&numbers);
+        self.room().holes.extend(numbers.into_iter().map(Reverse));
     }
 
     /// Everything in memory.
@@ -167,25 +192,27 @@ impl Slots {
 impl Room {
     /// Nobody owns or borrows this block any more; holds from number `until` on were made later.
     fn give_back(&mut self, used: Use, until: u32) {
-        let needs = |(number, _): &(u32, Weak<()>)| (used.first_hold..until).contains(number);
-        match self.holds.iter().any(needs) {
-            true => self.held.push((used, until)),
-            false => self.free.push(Reverse(used.number)),
+        let before = self.holds.partition_point(|hold| hold.number < until);
+        match self.holds[..before]
+            .last_mut()
+            .filter(|hold| hold.number >= used.first_hold)
+        {
+            Some(hold) => hold.blocks.push(used),
+            None => self.free.push(Reverse(used.number)),
+        }
+    }
+
+    /// Frees what is not held any more.
+    fn collect(&mut self) {
+        while let Some(at) = self.holds.iter().position(|hold| hold.exists.strong_count() == 0) {
+            let Held { number, blocks, .. } = self.holds.remove(at);
+            blocks.into_iter().for_each(|used| self.give_back(used, number));
         }
     }
 
     fn take(&mut self, count: usize) -> Vec<u32> {
-        let holds = self.holds.len();
-        self.holds.retain(|(_, exists)| exists.strong_count() > 0);
-        if self.holds.len() < holds {
-            for (used, until) in std::mem::take(&mut self.held) {
-                self.give_back(used, until);
-            }
-        }
-        while let Some(used) = self.lent.pop_front_if(|used| Arc::get_mut(used).is_some()) {
-            self.give_back(*used, self.holds_made);
-        }
-        let mut take_one = || match self.free.pop() {
+        self.collect();
+        let mut take_one = || match self.free.pop().or_else(|| self.holes.pop()) {
             Some(Reverse(number)) => number,
             None => {
                 self.end += 1;
@@ -197,34 +224,24 @@ impl Room {
 }
 
 /// A written block that is in a [`Scratch`].
-pub struct Slot {
-    slots: Arc<Slots>,
-    number: Arc<Use>,
-}
+pub struct Slot(Lent);
 
 impl Slot {
     /// Its contents, for as long as they are needed: they stay, whatever the guest writes.
     pub fn lend(&self) -> Lent {
-        Lent {
-            slots: Arc::clone(&self.slots),
-            number: Arc::clone(&self.number),
-        }
+        self.0.clone()
+    }
+
+    /// Another owner of the same contents.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn share(&self) -> Slot {
+        Slot(self.lend())
     }
 
     /// Which block of the scratch it is.
     pub fn number(&self) -> u32 {
-        self.number.number
-    }
-}
-
-impl Drop for Slot {
-    fn drop(&mut self) {
-        let mut room = self.slots.room();
-        let until = room.holds_made;
-        match Arc::get_mut(&mut self.number) {
-            Some(used) => room.give_back(*used, until),
-            None => room.lent.push_back(Arc::clone(&self.number)),
-        }
+        self.0.number()
     }
 }
 
@@ -232,26 +249,41 @@ impl Drop for Slot {
 #[derive(Clone)]
 pub struct Lent {
     slots: Arc<Slots>,
-    number: Arc<Use>,
+    /// `None` only while it is dropped.
+    used: Option<Arc<Use>>,
+}
+
+impl Drop for Lent {
+    fn drop(&mut self) {
+        if let Some(used) = self.used.take().and_then(Arc::into_inner) {
+            let mut room = self.slots.room();
+            let until = room.holds_made;
+            room.give_back(used, until);
+        }
+    }
 }
 
 impl Lent {
+    fn number(&self) -> u32 {
+        self.used.as_ref().expect("it is not being dropped").number
+    }
+
     /// The bytes.
     pub fn read(&self) -> [u8; BLOCK_BYTES] {
         let mut bytes = [0; BLOCK_BYTES];
-        self.slots.read(self.number.number, &mut bytes);
+        self.slots.read(self.number(), &mut bytes);
         bytes
     }
 
     /// Which block of `slots` it is; `None`: it is of other slots.
     pub fn number_in(&self, slots: &Arc<Slots>) -> Option<u32> {
-        Arc::ptr_eq(&self.slots, slots).then_some(self.number.number)
+        Arc::ptr_eq(&self.slots, slots).then_some(self.number())
     }
 }
 
 impl fmt::Debug for Lent {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_tuple("Lent").field(&self.number.number).finish()
+        formatter.debug_tuple("Lent").field(&self.number()).finish()
     }
 }
 

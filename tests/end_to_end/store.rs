@@ -6,12 +6,16 @@ use std::time::{Duration, Instant};
 use harness::lab::{Lab, Setup, StoreKind};
 use quorate::demo::client::{Conversation, Pace};
 use quorate::store::etcd::status::MemberState;
+use quorate::store::{self, Missing, Store};
 
 use crate::bulk;
 
-fn start() -> Option<Lab> {
+const IN_ARCHIVES: &str = "[checkpoint]\nevery_s = 2\n";
+const ON_NODES: &str = "[checkpoint]\nevery_s = 2\nsql_blocks = false\n";
+
+fn start(cluster_extra: &'static str) -> Option<Lab> {
     Lab::start(&Setup {
-        cluster_extra: "[checkpoint]\nevery_s = 2\n",
+        cluster_extra,
         ..Setup::floating(StoreKind::BuiltIn)
     })
 }
@@ -43,7 +47,11 @@ fn assert_whole(lab: &Lab, conversation: Conversation) {
 
 #[test]
 fn one_connection_outlives_each_host_an_empty_disk_and_the_loss_of_all_power() {
-    let Some(mut lab) = start() else { return };
+    [IN_ARCHIVES, ON_NODES].into_iter().for_each(outlives_each_host);
+}
+
+fn outlives_each_host(settings: &'static str) {
+    let Some(mut lab) = start(settings) else { return };
     let conversation = Conversation::start(lab.guest(7), 256, Pace::WhenBack).unwrap();
     for round in 0..harness::lab::rounds(3) {
         let victim = lab.sequencer();
@@ -71,7 +79,7 @@ fn one_connection_outlives_each_host_an_empty_disk_and_the_loss_of_all_power() {
 
 #[test]
 fn a_drain_moves_the_leader_and_a_leader_that_is_cut_off_is_replaced() {
-    let Some(lab) = start() else { return };
+    let Some(lab) = start(ON_NODES) else { return };
     let conversation = lab.converse();
     let leads = |index: usize| lab.cluster.members()[index].state == MemberState::Leader;
     lab.cluster.lead_store(1).unwrap();
@@ -91,7 +99,19 @@ fn a_drain_moves_the_leader_and_a_leader_that_is_cut_off_is_replaced() {
 
 #[test]
 fn the_third_host_goes_on_after_two_are_lost_and_they_join_it_again() {
-    let Some(mut lab) = start() else { return };
+    [IN_ARCHIVES, ON_NODES].into_iter().for_each(third_host_goes_on);
+}
+
+fn rows(lab: &Lab, index: usize, table: &str) -> i64 {
+    let archive = rusqlite::Connection::open(lab.cluster.node_directory(index).join("test.store/archive.sqlite"));
+    archive
+        .unwrap()
+        .query_row(&format!("SELECT count(*) FROM {table}"), [], |row| row.get(0))
+        .unwrap()
+}
+
+fn third_host_goes_on(settings: &'static str) {
+    let Some(mut lab) = start(settings) else { return };
     let conversation = lab.converse();
     wait_until_archived(&lab);
     let past = lab.cluster.status(2).unwrap().checkpoint.unwrap().index.to_string();
@@ -103,18 +123,10 @@ fn the_third_host_goes_on_after_two_are_lost_and_they_join_it_again() {
     // Its own files are enough to look into the past.
     lab.prints(2, &["log", "verify"]);
     lab.prints(2, &["replay", "--to", &past]);
-    let archive = rusqlite::Connection::open(lab.cluster.node_directory(2).join("test.store/archive.sqlite")).unwrap();
-    for view in [
-        "machine_registers",
-        "machine_devices",
-        "machine_memory",
-        "nic_rx",
-        "cluster_status",
-    ] {
-        let count = archive.query_row(&format!("SELECT count(*) FROM {view}"), [], |row| row.get::<_, i64>(0));
-        assert!(count.unwrap() > 0, "{view}");
+    for view in ["machine_registers", "machine_devices", "nic_rx", "cluster_status"] {
+        assert!(rows(&lab, 2, view) > 0, "{view}");
     }
-    drop(archive);
+    assert_eq!(rows(&lab, 2, "machine_memory") > 0, settings == IN_ARCHIVES);
 
     lab.fails(
         2,
@@ -132,8 +144,82 @@ fn the_third_host_goes_on_after_two_are_lost_and_they_join_it_again() {
     lab.power_on(1);
     settle(&lab);
     wait_until_archived(&lab);
+    let aside = format!(
+        "sqlite:{}/test.store/aside/1/archive.sqlite",
+        lab.cluster.node_directory(0).display()
+    );
+    assert!(blocks_of_newest(&aside) > 0, "what a host has given up can be read");
     lab.power_off(2);
     assert_whole(&lab, conversation);
+}
+
+/// Reads and checks all blocks of the newest checkpoint at `url`, and counts them.
+fn blocks_of_newest(url: &str) -> usize {
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let store = store::open(url, "test", store::TIMEOUT, Missing::Refuse).await.unwrap();
+        let newest = store.agreed().await.unwrap().pop().unwrap().index;
+        let blocks = store.blocks(newest, None, 10_000).await.unwrap();
+        blocks
+            .iter()
+            .map(|block| store::checkpoints::contents(block).unwrap())
+            .count()
+    })
+}
+
+#[test]
+fn blocks_leave_the_archives_and_come_back_under_a_connection() {
+    let Some(mut lab) = start("[checkpoint]\nevery_s = 1\nkeep = 4\nkeep_s = 0\n") else {
+        return;
+    };
+    let conversation = Conversation::start(lab.guest(7), 256, Pace::WhenBack).unwrap();
+    let set = |lab: &Lab, value: &str| {
+        let shown = lab.prints(0, &["config", "show"]).replace("sql_blocks = false\n", "");
+        let file = lab.cluster.node_directory(0).join("new.toml");
+        fs::write(
+            &file,
+            shown.replace("[checkpoint]\n", &format!("[checkpoint]\nsql_blocks = {value}\n")),
+        )
+        .unwrap();
+        lab.prints(0, &["config", "apply", file.to_str().unwrap()]);
+    };
+    let kept = |lab: &Lab, index| {
+        let files = fs::read_dir(lab.cluster.node_directory(index).join("test.copy")).unwrap();
+        let number = |name: String| name.strip_prefix("checkpoint.")?.parse::<u64>().ok();
+        files
+            .filter_map(|file| number(file.unwrap().file_name().into_string().unwrap()))
+            .min()
+    };
+    wait_until_archived(&lab);
+    set(&lab, "false");
+    lab.wait("empty tables", || {
+        (0..3).all(|at| rows(&lab, at, "content") + rows(&lab, at, "block") == 0)
+    });
+    let oldest = kept(&lab, 1).unwrap();
+    lab.wait("the oldest checkpoint to go", || kept(&lab, 1).unwrap() > oldest);
+
+    // The others give its checkpoint up meanwhile.
+    lab.cluster.kill(2);
+    let known = lab.cluster.status(0).unwrap().committed;
+    lab.wait("a later oldest one", || {
+        (0..2).all(|at| kept(&lab, at).unwrap() > known)
+    });
+    lab.cluster.start_node(2).unwrap();
+    settle(&lab);
+    wait_until_archived(&lab);
+
+    set(&lab, "true");
+    lab.wait("the copies to have only the newest", || {
+        (0..3).all(|at| kept(&lab, at).is_none())
+    });
+    for at in 0..3 {
+        assert!(rows(&lab, at, "machine_memory") > 0);
+    }
+    lab.cluster.kill(1);
+    fs::remove_dir_all(lab.cluster.node_directory(1).join("test.copy")).unwrap();
+    lab.cluster.start_node(1).unwrap();
+    settle(&lab);
+    assert_whole(&lab, conversation);
+    lab.prints(1, &["log", "verify"]);
 }
 
 #[test]

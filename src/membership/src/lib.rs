@@ -11,6 +11,7 @@
 
 pub mod change;
 mod controller;
+pub mod keeping;
 mod look;
 pub mod moving;
 pub mod payloads;

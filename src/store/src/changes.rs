@@ -1,6 +1,6 @@
 //! Reads only a part of a checkpoint: for a node that has an older one on its own disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 
 use quorate_protocol::log::{Index, LogError};
@@ -46,6 +46,17 @@ pub trait Changes: Store {
     ) -> impl Future<Output = Result<Vec<(Index, Place)>, LogError>> + Send;
     /// Those of these contents that are there, in any order.
     fn contents(&self, hashes: Vec<[u8; 32]>) -> impl Future<Output = Result<Vec<Content>, LogError>> + Send;
+    /// The same for blocks of the checkpoint at `index`. A node's copy finds these much faster.
+    #[doc(hidden)]
+    fn contents_at(
+        &self,
+        _index: Index,
+        places: Vec<Place>,
+    ) -> impl Future<Output = Result<Vec<Content>, LogError>> + Send {
+        self.contents(Vec::from_iter(BTreeSet::from_iter(
+            places.iter().map(|place| place.hash),
+        )))
+    }
 }
 
 impl Changes for AnyLog {
@@ -55,5 +66,9 @@ impl Changes for AnyLog {
 
     async fn contents(&self, hashes: Vec<[u8; 32]>) -> Result<Vec<Content>, LogError> {
         each!(self, log => log.contents(hashes))
+    }
+
+    async fn contents_at(&self, index: Index, places: Vec<Place>) -> Result<Vec<Content>, LogError> {
+        each!(self, log => log.contents_at(index, places))
     }
 }

@@ -9,6 +9,8 @@ mod changes;
 mod check;
 pub mod checkpoints;
 mod column;
+#[doc(hidden)]
+pub mod copies;
 mod damage;
 pub mod etcd;
 pub mod heartbeats;

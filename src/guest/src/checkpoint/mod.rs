@@ -25,8 +25,10 @@ mod vouch;
 mod write;
 
 pub use load::{LoadError, Loaded};
-pub(crate) use snapshot::has_contents;
+pub(crate) use quorate_store::copies::index::has_contents;
 pub use snapshot::{Filled, Record, Snapshot};
 pub(crate) use upload::{SORTED_CONTENTS, Upload, ZSTD_LEVEL};
 pub use vouch::Trust;
+#[doc(hidden)]
+pub use write::confirm_copies;
 pub use write::{is_base_lost, is_lost, retire, store_at_pace, store_snapshot};

@@ -4,11 +4,12 @@
 use std::borrow::Cow;
 
 use machine::disk::{Contents, Lent};
-use machine::state::parts::{BLOCK_BYTES, Mark, REMOVED_BLOCK, REMOVED_CONTENTS, Space, ZERO_BLOCK};
+use machine::state::parts::{BLOCK_BYTES, Mark, REMOVED_BLOCK, REMOVED_CONTENTS, Space};
 use quorate_protocol::log::{AgreedTime, Index, StateDigest};
 use quorate_store::{Frame, Place, ReadableState, Serial, space_number};
 use serde_json::Value;
 
+use super::has_contents;
 use crate::state::Guest;
 
 /// Serial output that waits for a checkpoint, at most: further bytes are not kept for people (the console has them).
@@ -194,11 +195,6 @@ impl Snapshot {
         let on_disks = self.places().filter(|place| place.space != space_number(Space::Memory));
         (on_disks.count() * BLOCK_BYTES) as u64
     }
-}
-
-/// Whether a block is neither zero nor removed.
-pub(crate) fn has_contents(place: &Place) -> bool {
-    place.hash != ZERO_BLOCK && place.hash != REMOVED_BLOCK
 }
 
 /// What a block of a snapshot holds.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use machine::state::parts::{Space, ZERO_BLOCK};
 use quorate_protocol::log::{Index, LogError, NodeId};
 use quorate_store::checkpoints::{Header, Place, Store, WHOLE, space_of};
-use quorate_store::{Removal, Retention};
+use quorate_store::{Etcd, Removal, Retention};
 
 use super::snapshot::{Filled, Snapshot};
 use super::upload::{Upload, ZSTD_LEVEL, uncompressed};
@@ -45,14 +45,8 @@ pub async fn store_at_pace<R: Future<Output = ()>>(
         None => newest_before(store, snapshot, &rest).await?,
     };
     let header = Header {
-        index: snapshot.index,
-        state: quorate_store::STORING,
-        uploader: me,
-        at_ns: snapshot.at_ns,
-        digest: snapshot.digest,
         description: zstd::bulk::compress(&snapshot.description, ZSTD_LEVEL).map_err(uncompressed)?,
-        blocks: (snapshot.places.len() + snapshot.lent.len() + cleared.len()) as u64,
-        bytes: snapshot.bytes() + snapshot.log_bytes,
+        ..header(me, snapshot, cleared.len())
     };
     if !store.begin(&header, base).await? {
         let there = store.header(snapshot.index).await?;
@@ -72,6 +66,28 @@ pub async fn store_at_pace<R: Future<Output = ()>>(
     }
     store.put_readable(snapshot.index, snapshot.readable.clone()).await?;
     store.raise(snapshot.index, WHOLE).await
+}
+
+/// Without its description. The snapshot brings so many `further` blocks.
+fn header(uploader: NodeId, snapshot: &Snapshot, further: usize) -> Header {
+    Header {
+        index: snapshot.index,
+        state: quorate_store::STORING,
+        uploader,
+        at_ns: snapshot.at_ns,
+        digest: snapshot.digest,
+        description: Vec::new(),
+        blocks: (snapshot.places.len() + snapshot.lent.len() + further) as u64,
+        bytes: snapshot.bytes() + snapshot.log_bytes,
+    }
+}
+
+/// Like [`store_snapshot`] where each node keeps the blocks in its own copy.
+///
+/// # Errors
+/// Too few hosts have it.
+pub async fn confirm_copies(store: &Etcd, me: NodeId, snapshot: &Snapshot) -> Result<bool, LogError> {
+    store.confirm_copies(&header(me, snapshot, 0), snapshot.base).await
 }
 
 /// The newest agreed checkpoint before `snapshot`, which contains everything; and the places that hold something there but

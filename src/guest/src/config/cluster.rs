@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
 use super::apart::{self, Apart};
+use super::checkpoint::CheckpointTable;
 use super::error::Source;
 use super::guest::{self, Guest, GuestTable};
 use super::network::{self, Network, NetworkTable};
@@ -315,7 +316,7 @@ pub(super) struct ClusterFile {
     apart: Option<Spanned<Apart>>,
     web: Option<Spanned<WebTable>>,
     #[serde(default)]
-    checkpoint: Checkpoints,
+    checkpoint: CheckpointTable,
     revision: Option<Revised>,
 }
 
@@ -382,7 +383,7 @@ pub(super) fn resolve(source: &Source, file: ClusterFile) -> Result<Cluster, Con
         timing: file.timing,
         detect,
         apart: apart::resolve(source, file.apart)?,
-        checkpoint: file.checkpoint,
+        checkpoint: file.checkpoint.resolve(),
         revision: file.revision,
     })
 }

@@ -9,6 +9,7 @@
 //! defaults, and `tests/documents/settings.rs` compares it with this module.
 
 pub mod apart;
+mod checkpoint;
 pub mod cloud_init;
 pub mod cluster;
 mod cluster_at;

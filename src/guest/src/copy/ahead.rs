@@ -38,7 +38,7 @@ impl Ahead {
             return;
         }
         self.looked_at_ns = guest.time().0;
-        let mut pages = self.unwritten(guest, since);
+        let mut pages = self.unwritten(copy, guest, since);
         let seen = std::mem::take(&mut self.seen);
         if pages.len() > COPIED_MAX / 2 {
             let short = |(number, hash, _): &Page<'_>| (*number, u64::from_le_bytes(*hash.first_chunk().expect("32")));
@@ -59,7 +59,7 @@ impl Ahead {
         record: &mut Record,
     ) -> Taken {
         guest.machine_mut().spill_to(&copy.slots);
-        let pages = self.unwritten(guest, base.map(|(_, mark)| mark));
+        let pages = self.unwritten(copy, guest, base.map(|(_, mark)| mark));
         self.write(copy, pages.get(COPIED_MAX..).unwrap_or_default());
         let in_file = |place: &Place| {
             let (hash, slot) = self.written.get(&place.number)?;
@@ -79,12 +79,12 @@ impl Ahead {
             pages: lent.into_iter().map(|(place, slot)| (place.number, slot)).collect(),
             snapshot: Arc::new(snapshot),
             row: entry.to_row_again(),
-            hold: copy.slots.hold(),
+            hold: Arc::new(copy.slots.hold()),
         }
     }
 
     /// The pages that changed `since`, are not zero, and are not in the file.
-    fn unwritten<'a>(&self, guest: &'a Guest, since: Option<&Mark>) -> Vec<Page<'a>> {
+    fn unwritten<'a>(&mut self, copy: &LocalCopy, guest: &'a Guest, since: Option<&Mark>) -> Vec<Page<'a>> {
         let page = |block: Block<'a>| {
             let (number, Some(Contents::Memory(bytes))) = (block.number.cast_signed(), block.contents) else {
                 return None;
@@ -95,7 +95,29 @@ impl Ahead {
         let memory = guest
             .changed_since(since)
             .take_while(|block| block.space == Space::Memory);
-        memory.filter_map(page).collect()
+        let mut pages: Vec<Page<'a>> = memory.filter_map(page).collect();
+        // Release 0.2.0 takes a slot with two owners for damage, and runs with no listed copy.
+        if copy.is_listed() && !pages.is_empty() {
+            self.share(copy, guest.changed_since(since), &mut pages);
+        }
+        pages
+    }
+
+    /// Takes out the `pages` that are in the file as one of the `changed` blocks of a disk. The guest's page cache has what it has written.
+    fn share<'a>(&mut self, copy: &LocalCopy, changed: impl Iterator<Item = Block<'a>>, pages: &mut Vec<Page<'_>>) {
+        let in_file = |block: Block<'a>| match block.contents? {
+            Contents::Scratch(slot) => Some((block.hash, slot)),
+            Contents::Memory(_) => None,
+        };
+        let on_disks: BTreeMap<[u8; 32], &Slot> = changed.filter_map(in_file).collect();
+        pages.retain(|(number, hash, _)| {
+            let slot = on_disks
+                .get(hash)
+                .filter(|slot| slot.lend().number_in(&copy.slots).is_some());
+            self.written
+                .extend(slot.map(|slot| (*number, (*hash, Arc::new(slot.share())))));
+            slot.is_none()
+        });
     }
 
     /// If the disk is full, they are copied like the others, and keeping the checkpoint says so.

@@ -1,22 +1,25 @@
-//! The thread that waits for the node's disk: it keeps checkpoints, synchronizes and trims the journal, and mends damaged blocks.
+//! The thread that waits for the node's disk: it keeps checkpoints, synchronizes and trims the journal, mends blocks and frees space.
 //!
 //! It also reads all blocks, slowly and once a day, so that damage is found while the database can still mend it.
 
 use std::io;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use quorate_protocol::log::Entry;
+use quorate_protocol::log::{Entry, Index, LogError};
 use quorate_store::checkpoints::contents;
-use quorate_store::{self as store, Missing, Place};
+use quorate_store::{self as store, AnyLog, Missing, Place, Store};
+use tokio::runtime::Runtime;
 use tracing::{debug, error, warn};
 
+use super::fetching::with_contents;
 use super::index::Record;
 use super::journal::Journal;
-use super::load::with_contents;
 use super::{LocalCopy, Taken};
+use crate::checkpoint::LoadError;
 
 /// The journal is synchronized this often.
 const TICK: Duration = Duration::from_secs(1);
@@ -53,6 +56,7 @@ pub enum Condition {
 }
 
 enum Job {
+    Prepare(Box<Taken>),
     Keep(Box<Taken>),
     Mend(u32, SyncSender<bool>),
     End,
@@ -72,12 +76,22 @@ pub struct Keeping {
     journal: Arc<Journal>,
     /// At most one job waits for each checkpoint, and the thread skips all but the newest.
     jobs: Sender<Job>,
+    /// The built-in store lists this copy's checkpoints, and has no blocks itself.
+    is_listed: bool,
 }
 
 impl Keeping {
     /// See [`Journal::append`].
     pub fn runs(&self, entry: &Entry) {
         self.journal.append(entry);
+    }
+
+    /// The nodes may confirm this snapshot, which needs it on most disks.
+    #[doc(hidden)]
+    pub fn prepare(&self, taken: &Taken) {
+        if self.is_listed {
+            let _ = self.jobs.send(Job::Prepare(Box::new(taken.clone()))); // the node is ending
+        }
     }
 
     /// The nodes have confirmed this snapshot.
@@ -97,6 +111,21 @@ impl Copier {
         source: Source,
         begin: fn(),
     ) -> io::Result<Copier> {
+        Copier::start_as(copy, (start, incarnation), (source, false), begin)
+    }
+
+    /// The same for a copy that `is_listed`: the built-in store lists its checkpoints, and has no blocks itself.
+    ///
+    /// # Errors
+    /// See [`Copier::start`].
+    #[doc(hidden)]
+    pub fn start_as(
+        copy: Arc<LocalCopy>,
+        (start, incarnation): (&Entry, u64),
+        (source, is_listed): (Source, bool),
+        begin: fn(),
+    ) -> io::Result<Copier> {
+        copy.is_listed.store(is_listed, Ordering::Relaxed);
         let journal = Arc::new(Journal::open(&copy.directory, start, incarnation)?);
         let (jobs, queue) = channel();
         let asks = jobs.clone();
@@ -108,6 +137,7 @@ impl Copier {
             copy: Arc::clone(&copy),
             journal: Arc::clone(&journal),
             source,
+            store: None,
             scrub: (Instant::now() + SCRUB_FIRST, 0),
             failure: None,
             unkept: None,
@@ -119,7 +149,11 @@ impl Copier {
             work.run(&queue);
         })?;
         Ok(Copier {
-            keeping: Keeping { journal, jobs },
+            keeping: Keeping {
+                journal,
+                jobs,
+                is_listed,
+            },
             copy,
             condition,
             thread: Some(thread),
@@ -172,6 +206,8 @@ struct Work {
     copy: Arc<LocalCopy>,
     journal: Arc<Journal>,
     source: Source,
+    /// Once it was needed.
+    store: Option<(AnyLog, Runtime)>,
     /// When more blocks are read for damage, and from which key on.
     scrub: (Instant, u64),
     /// What was reported last.
@@ -191,19 +227,26 @@ impl Work {
                 Err(RecvTimeoutError::Timeout) => None,
                 job => Some(job.unwrap_or(Job::End)),
             };
-            let (mut newest, mut ends) = (None, false);
+            let (mut newest, mut next, mut ends) = (None, None, false);
             for job in first.into_iter().chain(queue.try_iter()) {
                 match job {
-                    Job::Keep(taken) => newest = Some(taken),
+                    Job::Prepare(taken) => next = Some(taken),
+                    Job::Keep(taken) => (newest, next) = (Some(taken), None),
                     Job::Mend(slot, reply) => drop(reply.send(self.mend_slot(slot))),
                     Job::End => ends = true,
                 }
             }
-            if let Some(taken) = newest {
-                self.keep(*taken);
-            }
+            let has_kept = newest.map(|taken| self.keep(*taken)).is_some();
             if ends {
                 return;
+            }
+            if let Some(taken) = next {
+                let prepared = self.copy.prepare(&taken);
+                self.note_unkept(taken.snapshot.index, prepared);
+            }
+            if has_kept {
+                let retired = self.retire();
+                self.report(retired);
             }
             if Instant::now() >= due {
                 let ticked = self.tick();
@@ -216,22 +259,57 @@ impl Work {
     }
 
     fn keep(&mut self, taken: Taken) {
-        let (entry, begun) = (taken.snapshot.index.0, Instant::now());
+        let (index, begun) = (taken.snapshot.index, Instant::now());
         // First the votes for it, which a database needs that is written from this copy.
-        let kept = self.journal.sync().and_then(|()| self.copy.keep(taken));
-        self.unkept = kept
-            .as_ref()
-            .err()
-            .map(|error| format!("the checkpoint cannot be saved locally: {error}"));
-        match kept {
-            Ok(()) => debug!(entry, ms = begun.elapsed().as_millis(), "checkpoint saved locally"),
-            Err(error) => error!(entry, %error, "this node cannot save the checkpoint to its disk"),
+        self.note_unkept(index, self.journal.sync().and_then(|()| self.copy.keep(taken)));
+        if self.unkept.is_none() {
+            debug!(
+                entry = index.0,
+                ms = begun.elapsed().as_millis(),
+                "checkpoint saved locally"
+            );
         }
+    }
+
+    fn note_unkept(&mut self, index: Index, kept: io::Result<()>) {
+        let log =
+            |error: &io::Error| error!(entry = index.0, %error, "this node cannot save the checkpoint to its disk");
+        let failure = kept.inspect_err(log).err();
+        self.unkept = failure.map(|error| format!("the checkpoint cannot be saved locally: {error}"));
+    }
+
+    fn ask<T>(&mut self, question: impl AsyncFnOnce(&AnyLog) -> Result<T, LoadError>) -> io::Result<T> {
+        let (store, runtime) = match &mut self.store {
+            Some(open) => open,
+            closed => {
+                let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+                let open = store::open(&self.source.url, &self.source.machine, TIMEOUT, Missing::Refuse);
+                closed.insert((runtime.block_on(open).map_err(io::Error::other)?, runtime))
+            }
+        };
+        let answer = runtime.block_on(question(store)).map_err(io::Error::other);
+        self.store.take_if(|_| answer.is_err() || !self.copy.is_listed());
+        answer
+    }
+
+    /// Removes the earlier checkpoints that the store does not list any more.
+    fn retire(&mut self) -> io::Result<()> {
+        let (copy, mut agreed) = (Arc::clone(&self.copy), None);
+        if self.source.url.starts_with(store::etcd::url::SCHEME) && !copy.directory.checkpoints().indexes().is_empty() {
+            let listed = async |store: &AnyLog| {
+                let late = || LogError::Unavailable("no answer".to_owned());
+                Ok(tokio::time::timeout(TICK, store.agreed()).await.map_err(|_| late())??)
+            };
+            let Ok(listed) = self.ask(listed) else { return Ok(()) }; // the next checkpoint makes up for it
+            agreed = Some(listed);
+        }
+        copy.retire(agreed.as_deref())
     }
 
     fn tick(&mut self) -> io::Result<()> {
         self.journal.sync()?;
         self.journal.trim(self.copy.checkpoint(), self.source.has_checkpoints)?;
+        self.copy.shrink();
         if Instant::now() < self.scrub.0 {
             return Ok(());
         }
@@ -288,18 +366,16 @@ impl Work {
     }
 
     /// Fetches the contents of `damaged` blocks, and writes them where they belong.
-    fn mend(&self, damaged: &[Record]) -> io::Result<()> {
+    fn mend(&mut self, damaged: &[Record]) -> io::Result<()> {
         if damaged.is_empty() {
             return Ok(());
         }
         let places: Vec<Place> = damaged.iter().map(|record| record.place).collect();
-        let fetch = async {
-            let store = store::open(&self.source.url, &self.source.machine, TIMEOUT, Missing::Refuse).await?;
-            with_contents(&store, &places).await
-        };
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let lacks = |what: String| io::Error::other(format!("a damaged block cannot be fetched again: {what}"));
-        let blocks = runtime.block_on(fetch).map_err(|error| lacks(error.to_string()))?;
+        let (index, lacks) = (self.copy.checkpoint().unwrap_or_default(), |what: String| {
+            io::Error::other(format!("a damaged block cannot be fetched again: {what}"))
+        });
+        let blocks = self.ask(async |store| with_contents(store, index, &places).await);
+        let blocks = blocks.map_err(|error| lacks(error.to_string()))?;
         for (record, block) in damaged.iter().zip(&blocks) {
             if let Some(contents) = contents(block).map_err(lacks)? {
                 self.copy.file.store(record.slot, &contents)?;

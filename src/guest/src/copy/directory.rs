@@ -1,7 +1,8 @@
 //! The directory of a copy, and the small files in it that are replaced as a whole.
 //!
-//! Each of those is the magic "QCPY", a version byte, postcard, and the BLAKE3 of all that. One that is damaged counts as missing.
+//! Each of those is [sealed](quorate_store::copies::seal). One that is damaged counts as missing.
 
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -10,6 +11,7 @@ use std::path::{Path, PathBuf};
 use machine::disk::BLOCK_BYTES;
 use quorate_protocol::log::{Entry, Index, Row, Term};
 use quorate_store::Place;
+use quorate_store::copies::{BLOCKS, Checkpoints, FROZEN, Listing, seal, unseal};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -17,10 +19,9 @@ use tracing::warn;
 use super::index::{self, RunWriter, Runs};
 use crate::files::scratch::ScratchFile;
 
-const MAGIC: &[u8] = b"QCPY\x01";
 const GENESIS: &str = "genesis";
 const HEAD: &str = "checkpoint";
-const BLOCKS: &str = ".blocks";
+const PARTIAL: &str = "fetching";
 const RUN: &str = ".index";
 
 /// Where a node keeps its copy of a machine.
@@ -66,6 +67,14 @@ impl Head {
         }
     }
 
+    pub fn listing(&self) -> Listing {
+        Listing {
+            id: self.id.clone(),
+            runs: self.runs.clone(),
+            digest: self.digest,
+        }
+    }
+
     pub fn index(&self) -> Index {
         self.row.0
     }
@@ -73,6 +82,14 @@ impl Head {
     pub fn entry(&self) -> Option<Entry> {
         self.row.entry()
     }
+}
+
+/// A checkpoint that was being fetched: the blocks up to this space and number.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Partial {
+    pub listing: Listing,
+    pub index: Index,
+    pub last: (i64, i64),
 }
 
 /// The checkpoint of a copy, to be read. A node may have the same one open, as long as it keeps no newer one.
@@ -145,7 +162,7 @@ impl Directory {
             None => {}
         }
         DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
-        self.write(GENESIS, &SavedRow::from(genesis.to_row_again()))?;
+        self.write(GENESIS, &seal(&SavedRow::from(genesis.to_row_again())))?;
         self.0.parent().map_or(Ok(()), sync_directory)
     }
 
@@ -156,7 +173,7 @@ impl Directory {
         let file = File::open(self.0.join(format!("{}{BLOCKS}", head.id))).ok()?;
         Some(Kept {
             entry: head.entry()?,
-            runs: self.runs(&head).ok()?,
+            runs: self.checkpoints().runs(&head.runs).ok()?,
             file: ScratchFile::over(file, &self.0),
             digest: head.digest,
             description: head.description,
@@ -176,13 +193,43 @@ impl Directory {
     }
 
     pub(super) fn write_head(&self, head: &Head) -> io::Result<()> {
-        let _lock = self.lock();
-        sync_directory(&self.0)?; // the names of the files that it names
-        self.write(HEAD, head)
+        self.publish(HEAD, &seal(head))?;
+        self.forget_partial()
     }
 
-    pub(super) fn runs(&self, head: &Head) -> io::Result<Runs> {
-        Runs::open(&head.runs, |name| File::open(self.0.join(name)))
+    pub(super) fn partial(&self) -> Option<Partial> {
+        self.read(PARTIAL)
+    }
+
+    pub(super) fn write_partial(&self, partial: &Partial) -> io::Result<()> {
+        self.publish(PARTIAL, &seal(partial))
+    }
+
+    pub(super) fn forget_partial(&self) -> io::Result<()> {
+        super::journal::unless_gone(fs::remove_file(self.0.join(PARTIAL)))
+    }
+
+    /// Writes a file that names others.
+    pub(super) fn publish(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        let _lock = self.lock();
+        sync_directory(&self.0)?; // their names
+        self.write(name, bytes)
+    }
+
+    /// Those that it keeps for the built-in store.
+    pub(super) fn checkpoints(&self) -> Checkpoints {
+        Checkpoints(self.0.clone())
+    }
+
+    /// Where the blocks of each of those are.
+    pub(super) fn listings(&self) -> Vec<(Index, Listing)> {
+        let all = self.checkpoints();
+        let listed = |index| Some((index, all.listing(index)?));
+        all.indexes().into_iter().filter_map(listed).collect()
+    }
+
+    fn is_frozen(&self, id: &str) -> bool {
+        self.0.join(format!("{id}{FROZEN}")).exists()
     }
 
     /// A new file of blocks, and its id.
@@ -196,6 +243,10 @@ impl Directory {
 
     /// The file of blocks with this id, and how many it has.
     pub(super) fn open_blocks(&self, id: &str) -> io::Result<(ScratchFile, u64)> {
+        if self.is_frozen(id) {
+            return Err(io::Error::other("a store that was set aside needs its blocks"));
+        }
+        let _lock = self.lock();
         let file = private().open(self.0.join(format!("{id}{BLOCKS}")))?;
         file.try_lock()?;
         let blocks = file.metadata()?.len() / BLOCK_BYTES as u64;
@@ -222,7 +273,7 @@ impl Directory {
         files.filter_map(|file| file.file_name().into_string().ok()).collect()
     }
 
-    /// Whether a file is gone that the process with this `id` and these `runs` does not write again.
+    /// Whether a file is gone or frozen that the process with this `id` and these `runs` does not write again.
     pub(super) fn lacks_files(&self, id: &str, runs: Vec<String>) -> bool {
         let names = [
             format!("{id}{BLOCKS}"),
@@ -230,23 +281,29 @@ impl Directory {
             super::reached::NAME.to_owned(),
         ];
         let is_gone = |name: String| self.0.join(name).try_exists().is_ok_and(|exists| !exists);
-        names.into_iter().chain(runs).any(is_gone)
+        names.into_iter().chain(runs).any(is_gone) || self.is_frozen(id)
     }
 
-    /// Removes files of blocks and runs that neither the checkpoint nor a process needs. This process has `own_id`, with `own_runs`.
+    /// Removes files of blocks and runs that neither a checkpoint nor a process needs. This process has `own_id`, with `own_runs`.
     pub(super) fn remove_unused(&self, own_id: &str, own_runs: &[String]) {
         let _lock = self.lock();
-        let head = self.head();
+        let others = self
+            .head()
+            .map(|head| head.listing())
+            .into_iter()
+            .chain(self.partial().map(|it| it.listing));
+        let listings = self.listings().into_iter().map(|(_, listing)| listing).chain(others);
+        let mut needed = BTreeSet::from_iter(own_runs.iter().cloned().chain([own_id.to_owned()]));
+        needed.extend(listings.flat_map(|it| it.runs.into_iter().chain([it.id])));
         for name in self.names() {
             let id = name.split('.').next().unwrap_or_default();
-            let is_needed = |runs: &[String]| name.ends_with(BLOCKS) || runs.contains(&name);
             let is_locked = || {
-                self.open_blocks(id)
-                    .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+                let file = File::open(self.0.join(format!("{id}{BLOCKS}")));
+                file.is_ok_and(|file| matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock)))
             };
-            let stays = !(name.ends_with(BLOCKS) || name.ends_with(RUN))
-                || head.as_ref().is_some_and(|head| head.id == id && is_needed(&head.runs))
-                || if id == own_id { is_needed(own_runs) } else { is_locked() };
+            let stays = ![BLOCKS, RUN, FROZEN].iter().any(|ending| name.ends_with(ending))
+                || needed.contains(if name.ends_with(RUN) { name.as_str() } else { id })
+                || id != own_id && is_locked();
             if !stays && let Err(error) = fs::remove_file(self.0.join(&name)) {
                 warn!(%error, name, "an obsolete file of the node's copy cannot be removed");
             }
@@ -259,19 +316,14 @@ impl Directory {
     }
 
     fn read<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
-        let bytes = fs::read(self.0.join(name)).ok()?;
-        let (signed, hash) = bytes.split_last_chunk::<32>()?;
-        let body = signed.strip_prefix(MAGIC).filter(|_| blake3::hash(signed) == *hash)?;
-        postcard::from_bytes(body).ok()
+        unseal(&fs::read(self.0.join(name)).ok()?)
     }
 
-    /// After a power cut the file holds the old or the new value.
-    fn write(&self, name: &str, value: &impl Serialize) -> io::Result<()> {
-        let mut bytes = postcard::to_extend(value, MAGIC.to_vec()).map_err(io::Error::other)?;
-        let (hash, new) = (blake3::hash(&bytes), self.0.join(format!("{name}.new")));
-        bytes.extend_from_slice(hash.as_bytes());
+    /// After a power cut the file holds the old or the new `bytes`.
+    fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        let new = self.0.join(format!("{}.new", name.split('.').next().unwrap_or(name)));
         let mut file = private().create(true).truncate(true).open(&new)?;
-        file.write_all(&bytes)?;
+        file.write_all(bytes)?;
         file.sync_data()?;
         fs::rename(new, self.0.join(name))?;
         sync_directory(&self.0)

@@ -3,7 +3,7 @@
 //! The contents of the disks are not read: their hashes in the index give the digest, and each is checked when the guest reads it. If
 //! the digest is another one, all contents are checked and the damaged ones fetched; if that does not help, everything is.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,22 +13,23 @@ use machine::Definition;
 use machine::disk::{BLOCK_BYTES, Slot};
 use machine::state::parts::{REMOVED_BLOCK, REMOVED_CONTENTS, Space, ZERO_BLOCK};
 use quorate_protocol::log::{Index, Log};
-use quorate_store::checkpoints::{contents, unpack};
-use quorate_store::{Changes, Place, StoredBlock, space_of};
+use quorate_store::checkpoints::unpack;
+use quorate_store::copies::Listing;
+use quorate_store::{Changes, Place, space_of};
 use tracing::{info, warn};
 
-use super::directory::Head;
-use super::index::{self, Record, RunWriter, Runs};
+use super::directory::{Head, Partial};
+use super::fetching::{Fetched, Fetching, Wanted, with_contents};
+use super::history::History;
+use super::index::Runs;
 use super::{Directory, LocalCopy};
 use crate::checkpoint::load::{described, in_log, newest_by, newest_vouched};
-use crate::checkpoint::{LoadError, Loaded, Trust, has_contents};
+use crate::checkpoint::{LoadError, Loaded, Trust};
 use crate::state::{Guest, GuestAssembly, GuestError, NetworkConfig};
 
 /// Blocks fetched at once: some 4 MiB; and changes, which have no contents.
 const BLOCKS_AT_ONCE: usize = 1024;
 const CHANGES_AT_ONCE: u32 = 8192;
-/// Blocks between two words about the progress.
-const SAY_EVERY: u64 = 16 * 1024;
 
 /// Where a guest comes from.
 pub struct Loader<'a, S> {
@@ -47,33 +48,8 @@ pub struct Loader<'a, S> {
 /// A guest, and the copy that its disks are in.
 pub type WithCopy = (Loaded, Arc<LocalCopy>);
 
-/// A checkpoint to be loaded.
-struct Wanted {
-    index: Index,
-    digest: [u8; 32],
-    /// Compressed.
-    packed: Vec<u8>,
-}
-
-impl Wanted {
-    fn damaged(&self, what: impl ToString) -> LoadError {
-        let (index, what) = (self.index, what.to_string());
-        LoadError::Damaged { index, what }
-    }
-}
-
 /// How the guest is begun.
 type Begin = fn(&Definition, &[NetworkConfig], &[u8]) -> Result<GuestAssembly, GuestError>;
-
-/// A copy whose index describes the wanted checkpoint, and whose slots have no owners yet.
-struct Fetched {
-    copy: Arc<LocalCopy>,
-    runs: Runs,
-    /// Blocks that came from the database.
-    count: u64,
-    /// Those of the directory's checkpoint that this one does not have.
-    replaced: Vec<Slot>,
-}
 
 impl<S: Changes + Log> Loader<'_, S> {
     /// The guest at the newest checkpoint, be it the copy's or the database's; see [`load::newest`](crate::checkpoint::load::newest).
@@ -97,7 +73,10 @@ impl<S: Changes + Log> Loader<'_, S> {
             {
                 return Ok(loaded);
             }
-            self.checked(self.fetch_all(&wanted).await?, &wanted).await
+            if let Some(loaded) = self.by_partial(&wanted).await? {
+                return Ok(loaded);
+            }
+            self.checked(self.fetch_all(&wanted, true).await?, &wanted).await
         };
         newest_by(self.store, None, Some(self.trust), load).await
     }
@@ -112,7 +91,7 @@ impl<S: Changes + Log> Loader<'_, S> {
             return Ok(None);
         };
         let wanted = self.wanted(index).await?;
-        let fetched = self.fetch_all(&wanted).await?;
+        let fetched = self.fetch_all(&wanted, false).await?;
         if self.store.header(index).await?.is_none() {
             return Err(wanted.damaged("it was removed while it was being loaded"));
         }
@@ -130,11 +109,13 @@ impl<S: Changes + Log> Loader<'_, S> {
     /// `None`: the copy is of no use.
     async fn by_copy(&self, head: &Head, wanted: &Wanted) -> Result<Option<WithCopy>, LoadError> {
         for reads_all in [false, true] {
-            let loaded = match self.fetch_changes(head, wanted, reads_all).await {
-                Ok(fetched) => self.checked(fetched, wanted).await,
-                Err(error) => Err(error),
+            let loaded = async {
+                let to = self
+                    .fetch_changes((&head.listing(), head.index(), u64::MAX), wanted, reads_all)
+                    .await?;
+                self.checked(to.finish()?, wanted).await
             };
-            match loaded {
+            match loaded.await {
                 Err(error @ LoadError::Damaged { .. }) if !reads_all => {
                     warn!(%error, "verifying the node's whole copy")
                 }
@@ -153,6 +134,32 @@ impl<S: Changes + Log> Loader<'_, S> {
         Ok(None)
     }
 
+    /// Goes on where an earlier fetch has stopped. `None`: there is none, or it is of no use.
+    async fn by_partial(&self, wanted: &Wanted) -> Result<Option<WithCopy>, LoadError> {
+        let Some(Partial { listing, index, last }) = self.directory.partial().filter(|it| it.index <= wanted.index)
+        else {
+            return Ok(None);
+        };
+        let loaded = async {
+            let (space, number, hash) = (last.0, last.1, ZERO_BLOCK);
+            let end = wanted.key(&Place { space, number, hash })?;
+            let to = self.fetch_changes((&listing, index, end), wanted, false).await?;
+            self.checked(self.fetch_rest(to, Some(last), true).await?, wanted).await
+        };
+        match loaded.await {
+            Err(error @ (LoadError::Damaged { .. } | LoadError::Guest { .. })) if self.is_listed(wanted).await? => {
+                warn!(%error, "what was fetched before is not used");
+                self.directory.forget_partial().map_err(LoadError::Copy).map(|()| None)
+            }
+            loaded => loaded.map(Some),
+        }
+    }
+
+    /// A store answers with no blocks once it has removed their checkpoint.
+    async fn is_listed(&self, wanted: &Wanted) -> Result<bool, LoadError> {
+        Ok(self.store.agreed().await?.iter().any(|it| it.index == wanted.index))
+    }
+
     /// The guest, if it has the digest that the nodes voted for.
     async fn checked(&self, fetched: Fetched, wanted: &Wanted) -> Result<WithCopy, LoadError> {
         let begun = Instant::now();
@@ -165,34 +172,50 @@ impl<S: Changes + Log> Loader<'_, S> {
         let loaded = in_log(self.store, guest, wanted.index).await?;
         let (entry, ms) = (wanted.index.0, begun.elapsed().as_millis());
         info!(entry, fetched = fetched.count, ms, "checkpoint loaded");
-        let Fetched {
-            copy, runs, replaced, ..
-        } = fetched;
+        let Fetched { copy, runs, .. } = fetched;
         let row = loaded.start.end.to_row_again();
         let head = Head::new(&copy.id, &runs, wanted.digest, wanted.packed.clone(), row);
-        copy.state().fetched = Some((head, replaced));
+        copy.state().fetched = Some(head);
         Ok((loaded, copy))
     }
 
-    /// All blocks, into new files.
-    async fn fetch_all(&self, wanted: &Wanted) -> Result<Fetched, LoadError> {
+    /// All blocks, into new files. If it `is_resumable`, the directory names what it has so far.
+    async fn fetch_all(&self, wanted: &Wanted, is_resumable: bool) -> Result<Fetched, LoadError> {
         let copy = LocalCopy::empty(self.directory).map_err(LoadError::Copy)?;
-        let mut to = Fetching::new(&copy, wanted)?;
-        let mut after = None;
-        loop {
-            let blocks = self.store.blocks(wanted.index, after, BLOCKS_AT_ONCE as u32).await?;
-            let Some(last) = blocks.last() else { break };
-            after = Some((last.place.space, last.place.number));
-            to.put(&blocks)?;
-        }
-        to.finish(Runs::default(), Vec::new())
+        let to = Fetching::new(copy, wanted, Runs::default(), BTreeSet::new());
+        self.fetch_rest(to, None, is_resumable).await
     }
 
-    /// The blocks that changed since `head`; and, if it `reads_all`, those that are damaged.
-    async fn fetch_changes(&self, head: &Head, wanted: &Wanted, reads_all: bool) -> Result<Fetched, LoadError> {
+    /// The blocks `after` this one.
+    async fn fetch_rest(
+        &self,
+        mut to: Fetching<'_>,
+        mut after: Option<(i64, i64)>,
+        is_resumable: bool,
+    ) -> Result<Fetched, LoadError> {
+        loop {
+            let blocks = self.store.blocks(to.wanted.index, after, BLOCKS_AT_ONCE as u32).await?;
+            let Some(last) = blocks.last().map(|last| (last.place.space, last.place.number)) else {
+                return to.finish();
+            };
+            after = Some(last);
+            to.put(&blocks)?;
+            if to.is_due() && is_resumable {
+                to.save(last).map_err(LoadError::Copy)?;
+            }
+        }
+    }
+
+    /// The blocks up to the key `end` that have changed since the checkpoint of `listing`; and, if it `reads_all`, those that are damaged.
+    async fn fetch_changes<'w>(
+        &self,
+        (listing, since, end): (&Listing, Index, u64),
+        wanted: &'w Wanted,
+        reads_all: bool,
+    ) -> Result<Fetching<'w>, LoadError> {
         let unreadable = |error: io::Error| wanted.damaged(format!("the node's copy: {error}"));
-        let (copy, runs) = reopen(self.directory, head, reads_all).map_err(unreadable)?;
-        let (mut lacking, mut replaced) = (self.changes(head.index(), wanted).await?, Vec::new());
+        let (copy, runs) = reopen(self.directory, listing, reads_all).map_err(unreadable)?;
+        let (mut lacking, mut replaced) = (self.changes((&runs, since, end), wanted).await?, BTreeSet::new());
         let mut records = runs.from(0).map_err(unreadable)?;
         while let Some(record) = records.next().filter(|_| reads_all || !lacking.is_empty()) {
             let record = record.map_err(unreadable)?;
@@ -200,20 +223,26 @@ impl<S: Changes + Log> Loader<'_, S> {
             let is_damaged = || reads_all && record.is_filled() && super::read(&copy.file, &record).is_none();
             if place != record.place || is_damaged() {
                 lacking.insert(record.key(), place);
-                replaced.extend(record.is_filled().then(|| copy.slots.adopt(record.slot)));
+                replaced.extend(record.is_filled().then_some(record.slot));
             }
         }
-        let mut to = Fetching::new(&copy, wanted)?;
-        let mut lacking = lacking.into_values().peekable();
+        let (mut to, mut lacking) = (
+            Fetching::new(copy, wanted, runs, replaced),
+            lacking.into_values().peekable(),
+        );
         while lacking.peek().is_some() {
             let places: Vec<Place> = lacking.by_ref().take(BLOCKS_AT_ONCE).collect();
-            to.put(&with_contents(self.store, &places).await?)?;
+            to.put(&with_contents(self.store, wanted.index, &places).await?)?;
         }
-        to.finish(runs, replaced)
+        Ok(to)
     }
 
-    /// What the blocks hold at the `wanted` checkpoint that have changed after the one at `since`.
-    async fn changes(&self, since: Index, wanted: &Wanted) -> Result<BTreeMap<u64, Place>, LoadError> {
+    /// What the blocks up to the key `end` hold at the `wanted` checkpoint that have changed after `since`, which has these `runs`.
+    async fn changes(
+        &self,
+        (runs, since, end): (&Runs, Index, u64),
+        wanted: &Wanted,
+    ) -> Result<BTreeMap<u64, Place>, LoadError> {
         let (mut after, mut changes) = ((since, i64::MAX, i64::MAX), BTreeMap::new());
         if since == wanted.index {
             return Ok(changes);
@@ -222,8 +251,21 @@ impl<S: Changes + Log> Loader<'_, S> {
             let page = self.store.changes(after, wanted.index, CHANGES_AT_ONCE).await?;
             let Some((index, last)) = page.last() else { break };
             after = (*index, last.space, last.number);
-            for (_, place) in page {
-                changes.insert(key(&place, wanted)?, place);
+            let keys = page
+                .iter()
+                .map(|(_, place)| wanted.key(place))
+                .collect::<Result<Vec<_>, _>>()?;
+            // A host that has given `since` up names all blocks, in their order. Most are the same, and would only take memory.
+            let own = match *index == since.next() && keys.is_sorted() {
+                true => runs
+                    .find(&keys)
+                    .map_err(|error| wanted.damaged(format!("the node's copy: {error}")))?,
+                false => vec![None; keys.len()],
+            };
+            for ((key, (_, place)), own) in keys.into_iter().zip(page).zip(own) {
+                if key <= end && own.is_none_or(|own| own.place != place) {
+                    changes.insert(key, place);
+                }
             }
         }
         Ok(changes)
@@ -236,23 +278,30 @@ impl<S: Changes + Log> Loader<'_, S> {
         let description = unpack(&wanted.packed).map_err(|what| wanted.damaged(what))?;
         let mut assembly = begin(&copy.fit(self.definition), self.networks, &description).map_err(of_guest)?;
         let (in_file, mut own) = (assembly.machine().disks_in(&copy.slots), Vec::new());
-        let mut contents = [0; BLOCK_BYTES];
+        // Pages of memory come first. Each may share its slot with other pages, and with one block of a disk.
+        let (mut contents, mut pages) = ([0; BLOCK_BYTES], BTreeMap::<u32, Arc<Slot>>::new());
+        let mut replaced = fetched.replaced.clone();
         for record in fetched.runs.from(0).map_err(unreadable)? {
             let record = record.map_err(unreadable)?;
             let (number, hash) = (record.place.number.cast_unsigned(), record.place.hash);
+            if record.is_filled() {
+                replaced.remove(&record.slot);
+            }
+            let page = pages.get(&record.slot);
+            let owner = || page.map_or_else(|| copy.slots.adopt(record.slot), |page| page.share());
             let put = match space_of(record.place.space) {
                 None => return Err(wanted.damaged("a block in the node's copy names an unknown memory or disk")),
                 Some(space) if hash == REMOVED_BLOCK => assembly.put(space, number, Some(&REMOVED_CONTENTS)),
                 Some(space) if !record.is_filled() => assembly.put(space, number, None),
                 Some(Space::Disk(disk)) if in_file.contains(&disk) => {
-                    let adopted = assembly
-                        .machine()
-                        .adopt(disk, number, hash, copy.slots.adopt(record.slot));
+                    let adopted = assembly.machine().adopt(disk, number, hash, owner());
                     adopted.map_err(GuestError::from)
                 }
                 Some(space) => {
                     copy.file.load(record.slot, &mut contents).map_err(unreadable)?;
-                    own.push((record.key(), Arc::new(copy.slots.adopt(record.slot))));
+                    let owner = Arc::new(owner());
+                    pages.insert(record.slot, Arc::clone(&owner));
+                    own.push((record.key(), owner));
                     assembly.put(space, number, Some(&contents))
                 }
             };
@@ -260,7 +309,8 @@ impl<S: Changes + Log> Loader<'_, S> {
         }
         let mut state = copy.state();
         (state.runs, state.own) = (fetched.runs.clone(), own.into_iter().collect());
-        state.hold = Some(copy.slots.hold());
+        state.hold = Some(Arc::new(copy.slots.hold()));
+        state.history.inherit(replaced);
         copy.index.store(index.0, Ordering::Release);
         assembly.finish().map_err(of_guest)
     }
@@ -299,108 +349,35 @@ pub async fn newest_description(
     }
 }
 
-/// Opens the files that `head` names. `may_be_short`: the file of blocks need not have all of them.
-fn reopen(directory: &Directory, head: &Head, may_be_short: bool) -> io::Result<(Arc<LocalCopy>, Runs)> {
-    let ((file, blocks), runs) = (directory.open_blocks(&head.id)?, directory.runs(head)?);
+/// Opens the files of `listing`. `may_be_short`: the file of blocks need not have all of them.
+fn reopen(directory: &Directory, listing: &Listing, may_be_short: bool) -> io::Result<(Arc<LocalCopy>, Runs)> {
+    let ((file, blocks), runs) = (
+        directory.open_blocks(&listing.id)?,
+        directory.checkpoints().runs(&listing.runs)?,
+    );
     // A file has few free slots, so a number far beyond them is damage in the index.
     let beyond = match may_be_short {
         true => blocks + 4 * runs.from(0)?.count() as u64,
         false => blocks,
     };
-    let mut used = Vec::new();
+    let (mut used, mut on_disks) = (Vec::new(), Vec::new());
     for record in runs.from(0)? {
         let record = record?;
         let slot = record.slot as usize;
         if !record.is_filled() {
             continue;
         }
-        if slot as u64 >= beyond || used.get(slot) == Some(&true) {
+        if slot as u64 >= beyond || on_disks.get(slot) == Some(&true) {
             return Err(io::Error::other("its index names a block that the file does not have"));
         }
         used.resize(used.len().max(slot + 1), false);
-        used[slot] = true;
+        on_disks.resize(used.len(), false);
+        (used[slot], on_disks[slot]) = (true, record.place.space >= 0);
         file.expect(record.slot, record.sum);
     }
-    Ok((LocalCopy::over(directory, head.id.clone(), file, &used), runs))
-}
-
-fn key(place: &Place, wanted: &Wanted) -> Result<u64, LoadError> {
-    match index::is_possible(place) {
-        true => Ok(index::key(place)),
-        false => Err(wanted.damaged(format!("there is no block {} of space {}", place.number, place.space))),
-    }
-}
-
-/// `places` with what the store has of their contents.
-pub(super) async fn with_contents(store: &impl Changes, places: &[Place]) -> Result<Vec<StoredBlock>, LoadError> {
-    let hashes = places.iter().map(|place| place.hash).filter(|hash| *hash != ZERO_BLOCK);
-    let found = store.contents(hashes.collect()).await?.into_iter();
-    let found: BTreeMap<_, _> = found.map(|content| (content.hash, content.data)).collect();
-    let block = |place: &Place| StoredBlock {
-        place: *place,
-        data: found.get(&place.hash).cloned(),
-    };
-    Ok(places.iter().map(block).collect())
-}
-
-/// Writes blocks from the database into a copy.
-struct Fetching<'a> {
-    copy: &'a Arc<LocalCopy>,
-    wanted: &'a Wanted,
-    run: RunWriter,
-    count: u64,
-}
-
-impl<'a> Fetching<'a> {
-    fn new(copy: &'a Arc<LocalCopy>, wanted: &'a Wanted) -> Result<Fetching<'a>, LoadError> {
-        let run = copy.directory.create_run(&copy.id).map_err(LoadError::Copy)?;
-        Ok(Fetching {
-            copy,
-            wanted,
-            run,
-            count: 0,
-        })
-    }
-
-    /// Checks `blocks`, which follow those before.
-    fn put(&mut self, blocks: &[StoredBlock]) -> Result<(), LoadError> {
-        let mut filled = Vec::new();
-        for block in blocks {
-            let Place { space, number, .. } = block.place;
-            key(&block.place, self.wanted)?;
-            let damaged = |what| self.wanted.damaged(format!("block {number} of space {space}: {what}"));
-            filled.extend(contents(block).map_err(damaged)?.filter(|_| has_contents(&block.place)));
-        }
-        let slots = self.copy.slots.reserve(filled.len());
-        let filled: Vec<&[u8]> = filled.iter().map(|contents| contents.as_slice()).collect();
-        self.copy.write(&slots, &filled).map_err(LoadError::Copy)?;
-        let mut slots = slots.into_iter();
-        for StoredBlock { place, .. } in blocks {
-            let slot = has_contents(place).then(|| slots.next()).flatten();
-            let record = slot.map_or(Record::of_zeroes(*place), |slot| self.copy.record(*place, slot));
-            self.run.push(&record).map_err(LoadError::Copy)?;
-            self.count += 1;
-            if self.count.is_multiple_of(SAY_EVERY) {
-                info!(
-                    entry = self.wanted.index.0,
-                    blocks = self.count,
-                    "loading the checkpoint"
-                );
-            }
-        }
-        Ok(())
-    }
-
-    fn finish(self, before: Runs, replaced: Vec<Slot>) -> Result<Fetched, LoadError> {
-        let runs = match self.count {
-            0 => before,
-            _ => before.and(self.run).map_err(LoadError::Copy)?,
-        };
-        Ok(Fetched {
-            copy: Arc::clone(self.copy),
-            runs,
-            count: self.count,
-            replaced,
-        })
-    }
+    let history = History::open(directory, (&listing.id, blocks), &mut used);
+    used.resize(used.len().max(blocks as usize), false); // so that the space of the last ones is given back
+    let copy = LocalCopy::over(directory, listing.id.clone(), file, &used);
+    copy.state().history = history;
+    Ok((copy, runs))
 }

@@ -1,26 +1,29 @@
-//! A node's own copy of the machine: its newest confirmed checkpoint, and the entries that it has run since.
+//! A node's own copy of the machine: its newest confirmed checkpoint, the entries that it has run since, and perhaps earlier checkpoints.
 //!
 //! ```text
 //!   STATE_DIR/MACHINE.copy/
 //!     genesis           the log's first entry
 //!     checkpoint        names the files below, and has the description and the digest (`directory`)
+//!     checkpoint.N      each checkpoint that the built-in store lists, if its blocks stay on the nodes (`history`)
+//!     fetching          names the part of a checkpoint that was fetched so far (`load`)
 //!     ID.blocks         contents of 4 KiB, of memory and disks. The running guest's disks use the same file
-//!     ID.*.index        which block of the guest is where in that file, with its hash (`index`)
+//!     ID.*.index        which block of the guest is where in that file, with its hash ([`quorate_store::copies`])
 //!     journal.N         entries (`journal`)
 //!     reached           the highest entry that this node has run (`reached`)
 //! ```
 //!
 //! Invariants, whenever the power fails:
 //! 1. `checkpoint` is replaced by a rename, after all that it names is on the disk.
-//! 2. No block that `checkpoint` needs is written again before another `checkpoint` is on the disk ([`Hold`]).
+//! 2. No block that a checkpoint needs is written again or discarded while the directory names that checkpoint ([`Hold`]).
 //! 3. Nothing is believed: the index must give the digest that the nodes voted for, and contents must have their checksum.
 //! 4. A process has its file of blocks locked. Files of others are removed only if nobody has that lock.
-//! 5. Only who has the directory locked creates a file of blocks, replaces `checkpoint`, or removes unused files.
+//! 5. Only who has the directory locked opens a file of blocks, replaces `checkpoint`, or removes unused files.
 
 mod ahead;
 mod copier;
 mod directory;
-mod index;
+mod fetching;
+mod history;
 pub mod journal;
 pub mod load;
 mod reached;
@@ -29,18 +32,19 @@ mod test;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use machine::Definition;
 use machine::disk::{BLOCK_BYTES, Hold, Slot, Slots};
-use machine::state::parts::{REMOVED_BLOCK, REMOVED_CONTENTS};
+use machine::state::parts::{REMOVED_BLOCK, REMOVED_CONTENTS, ZERO_BLOCK};
 use quorate_protocol::log::{Index, Row};
-use quorate_store::Place;
+use quorate_store::copies::index::{self, Record, Runs};
+use quorate_store::{Header, Place};
 
 use crate::checkpoint::{Filled, Snapshot, ZSTD_LEVEL, has_contents};
 use crate::files::scratch::{ScratchFile, Shared};
-use index::{Record, Runs};
+use history::History;
 
 pub use ahead::Ahead;
 pub use copier::{Condition, Copier, Keeping, Source};
@@ -49,6 +53,9 @@ pub use reached::Reached;
 
 /// Blocks of each disk that a node has in memory: 16 MiB. They are written at every snapshot, while the guest stands still.
 const IN_MEMORY_MAX: usize = 4096;
+/// So many free slots keep their space, because the next checkpoint needs them: 64 MiB. Of the others, 1 GiB is discarded at a time.
+const SPARE_SLOTS: usize = 16 << 10;
+const DISCARDED_AT_ONCE: usize = 256 << 10;
 /// Stands for no checkpoint.
 const NONE: u64 = u64::MAX;
 
@@ -61,6 +68,8 @@ pub struct LocalCopy {
     slots: Arc<Slots>,
     /// The checkpoint that `state` describes. Apart from it, because the executor must not wait for the disk.
     index: AtomicU64,
+    /// The built-in store lists its checkpoints, and has no blocks itself.
+    is_listed: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -70,12 +79,22 @@ struct State {
     /// Owners of the blocks that belong to no disk of the guest: those of its memory and its flash.
     own: BTreeMap<u64, Arc<Slot>>,
     /// Keeps the blocks of the disks.
-    hold: Option<Hold>,
-    /// The checkpoint was just fetched, and the directory does not name it yet; and the blocks of the one that it names.
-    fetched: Option<(directory::Head, Vec<Slot>)>,
+    hold: Option<Arc<Hold>>,
+    /// A later checkpoint whose blocks are on the disk.
+    prepared: Option<Prepared>,
+    history: History,
+    /// The checkpoint was just fetched, and the directory does not name it yet.
+    fetched: Option<directory::Head>,
+}
+
+struct Prepared {
+    head: directory::Head,
+    runs: Runs,
+    own: BTreeMap<u64, Arc<Slot>>,
 }
 
 /// A snapshot with all that a copy needs, in case the nodes confirm it.
+#[derive(Clone)]
 pub struct Taken {
     /// The changes.
     pub snapshot: Arc<Snapshot>,
@@ -83,7 +102,7 @@ pub struct Taken {
     row: Row,
     /// Owners of the pages of memory that it has borrowed, by their numbers.
     pages: BTreeMap<i64, Arc<Slot>>,
-    hold: Hold,
+    hold: Arc<Hold>,
 }
 
 impl LocalCopy {
@@ -104,6 +123,7 @@ impl LocalCopy {
             slots: Slots::with_used(Box::new(Shared(Arc::clone(&file))), IN_MEMORY_MAX, used),
             file,
             index: AtomicU64::new(NONE),
+            is_listed: AtomicBool::new(false),
             state: Mutex::default(),
         })
     }
@@ -124,12 +144,59 @@ impl LocalCopy {
         Some(Index(self.index.load(Ordering::Acquire))).filter(|index| index.0 != NONE)
     }
 
+    fn is_listed(&self) -> bool {
+        self.is_listed.load(Ordering::Relaxed)
+    }
+
     /// Makes a confirmed snapshot the checkpoint. It must have all changes since [`LocalCopy::checkpoint`].
     ///
     /// # Errors
     /// The disk fails or is full. The checkpoint before stays then.
     pub fn keep(&self, taken: Taken) -> io::Result<()> {
+        self.prepare(&taken)?;
         let (snapshot, mut state) = (&*taken.snapshot, self.state());
+        let Prepared { head, runs, own } = state.prepared.as_ref().expect("it was just prepared");
+        self.directory.write_head(head)?;
+        self.directory.remove_unused(&self.id, &head.runs);
+        let (runs, own) = (runs.clone(), own.clone());
+        for place in snapshot.places() {
+            state.own.remove(&index::key(place));
+        }
+        if snapshot.base.is_none() {
+            state.own.clear();
+        }
+        state.own.extend(own);
+        state.history.confirm(snapshot.index);
+        (state.runs, state.hold, state.fetched, state.prepared) = (runs, Some(taken.hold), None, None);
+        self.index.store(snapshot.index.0, Ordering::Release);
+        Ok(())
+    }
+
+    /// Puts the blocks of a snapshot on the disk, unless they are there. If this copy is listed, its host's member finds them from now on.
+    fn prepare(&self, taken: &Taken) -> io::Result<()> {
+        let (snapshot, mut state) = (&*taken.snapshot, self.state());
+        if state
+            .prepared
+            .as_ref()
+            .is_none_or(|it| (it.head.index(), it.head.digest) != (snapshot.index, snapshot.digest))
+        {
+            state.prepared = None;
+            state.prepared = Some(self.write_blocks(taken, &state.runs)?);
+        } else if state.history.has(snapshot.index) {
+            return Ok(());
+        }
+        let State { prepared, history, .. } = &mut *state;
+        let Some(prepared) = prepared.as_ref().filter(|_| self.is_listed()) else {
+            return Ok(());
+        };
+        // The second hold keeps the pages that were just written.
+        let holds = vec![Arc::clone(&taken.hold), Arc::new(self.slots.hold())];
+        history.add(&self.directory, (&prepared.head, snapshot.readable.clone()), holds)
+    }
+
+    /// `runs`: those of an earlier checkpoint.
+    fn write_blocks(&self, taken: &Taken, runs: &Runs) -> io::Result<Prepared> {
+        let snapshot = &*taken.snapshot;
         let zeroes = snapshot.places.iter().filter(|place| !has_contents(place));
         let mut records: Vec<Record> = zeroes.map(|place| Record::of_zeroes(*place)).collect();
         let (mut copied, mut own) = (Vec::new(), BTreeMap::new());
@@ -149,26 +216,27 @@ impl LocalCopy {
             own.insert(index::key(place), Arc::new(slot));
         }
         records.sort_unstable_by_key(Record::key);
-        let before = snapshot.base.map(|_| state.runs.clone()).unwrap_or_default();
+        let before = match snapshot.base {
+            Some(_) => runs.clone(),
+            None => {
+                // A host with an earlier checkpoint has to learn which pages have become zero.
+                let pages = runs.from(0)?.map_while(Result::ok).take_while(|it| it.place.space < 0);
+                let gone = pages.filter(|page| records.binary_search_by_key(&page.key(), Record::key).is_err());
+                let gone = Vec::from_iter(gone.map(|it| {
+                    Record::of_zeroes(Place {
+                        hash: ZERO_BLOCK,
+                        ..it.place
+                    })
+                }));
+                records.extend(gone);
+                records.sort_unstable_by_key(Record::key);
+                Runs::default()
+            }
+        };
         let runs = before.with(records, || self.directory.create_run(&self.id))?;
         let description = zstd::bulk::compress(&snapshot.description, ZSTD_LEVEL)?;
-        self.commit(&directory::Head::new(
-            &self.id,
-            &runs,
-            snapshot.digest,
-            description,
-            taken.row,
-        ))?;
-        for place in snapshot.places() {
-            state.own.remove(&index::key(place));
-        }
-        if snapshot.base.is_none() {
-            state.own.clear();
-        }
-        state.own.extend(own);
-        (state.runs, state.hold, state.fetched) = (runs, Some(taken.hold), None);
-        self.index.store(snapshot.index.0, Ordering::Release);
-        Ok(())
+        let head = directory::Head::new(&self.id, &runs, snapshot.digest, description, taken.row.clone());
+        self.file.sync().map(|()| Prepared { head, runs, own })
     }
 
     /// Makes the checkpoint that was fetched for it the directory's.
@@ -176,20 +244,36 @@ impl LocalCopy {
     /// # Errors
     /// As for [`LocalCopy::keep`].
     pub fn settle(&self) -> io::Result<()> {
-        let mut state = self.state();
-        match &state.fetched {
-            Some((head, _)) => self.commit(head)?,
-            None => self.directory.remove_unused(&self.id, &state.runs.names()),
+        let state = &mut *self.state();
+        if let Some(head) = &state.fetched {
+            self.file.sync()?;
+            state
+                .history
+                .begin_with(&self.directory, head, self.is_listed(), state.hold.clone())?;
+            self.directory.write_head(head)?;
         }
+        let prepared = state.prepared.iter().flat_map(|it| it.runs.names());
+        self.directory
+            .remove_unused(&self.id, &Vec::from_iter(prepared.chain(state.runs.names())));
         state.fetched = None;
+        state.history.release(&self.slots);
         Ok(())
     }
 
-    fn commit(&self, head: &directory::Head) -> io::Result<()> {
-        self.file.sync()?;
-        self.directory.write_head(head)?;
-        self.directory.remove_unused(&self.id, &head.runs);
+    /// See [`History::retire`].
+    fn retire(&self, agreed: Option<&[Header]>) -> io::Result<()> {
+        let mut state = self.state();
+        state.history.retire(&self.directory, agreed)?;
+        if state.fetched.is_none() {
+            state.history.release(&self.slots);
+        }
         Ok(())
+    }
+
+    /// Gives the host the space of some free slots back.
+    fn shrink(&self) {
+        self.slots
+            .shrink(SPARE_SLOTS, DISCARDED_AT_ONCE, |numbers| self.file.discard(numbers));
     }
 
     /// Writes each block into a free slot.

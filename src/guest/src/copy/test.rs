@@ -1,6 +1,7 @@
 //! A real guest on a real file system, with a store in memory: restarts, damage, and what a power cut may leave.
 
 mod backups;
+mod history;
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -158,6 +159,8 @@ impl Site {
             },
         };
         let (mut loaded, copy) = loader.newest().await?.expect("a checkpoint");
+        copy.is_listed
+            .store(!self.directory.listings().is_empty(), Ordering::Relaxed);
         copy.settle().unwrap();
         Ok(Node {
             mark: Some((loaded.guest.applied(), loaded.guest.mark())),

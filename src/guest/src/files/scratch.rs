@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use machine::disk::{BLOCK_BYTES, Scratch};
-use tracing::error;
+use nix::fcntl::{FallocateFlags, fallocate};
+use tracing::{debug, error};
 
 /// EX_TEMPFAIL of sysexits.h: the service starts the node again.
 const EXIT: i32 = 75;
@@ -93,6 +94,22 @@ impl ScratchFile {
             sum.store(of_block, Ordering::Release);
         }
         Ok(())
+    }
+
+    /// Makes holes of these ascending blocks. A file system that cannot do that keeps them.
+    pub(crate) fn discard(&self, numbers: &[u32]) {
+        let mode = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+        let punch = |run: &[u32]| {
+            fallocate(
+                &self.file,
+                mode,
+                offset(run[0]).cast_signed(),
+                (run.len() * BLOCK_BYTES) as i64,
+            )
+        };
+        if let Err(error) = numbers.chunk_by(|number, next| number + 1 == *next).try_for_each(punch) {
+            debug!(%error, "free blocks keep their space");
+        }
     }
 
     fn sum(&self, number: u32) -> &AtomicU32 {

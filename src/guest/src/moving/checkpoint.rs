@@ -1,7 +1,7 @@
 //! Copies one checkpoint: all of it, or what has changed since the one before. Each block is checked against its hash.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::future::ready;
 
 use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
@@ -50,9 +50,11 @@ impl Pages<'_> {
         self.after = changes
             .last()
             .map_or(self.after, |(at, last)| (*at, last.space, last.number));
-        let hashes: BTreeSet<_> = changes.iter().map(|(_, place)| place.hash).collect();
-        let hashes = hashes.into_iter().filter(|hash| *hash != ZERO_BLOCK).collect();
-        let found = self.source.contents(hashes).await?;
+        let filled = changes
+            .iter()
+            .map(|(_, place)| *place)
+            .filter(|place| place.hash != ZERO_BLOCK);
+        let found = self.source.contents_at(self.index, filled.collect()).await?;
         let found: BTreeMap<_, _> = found.into_iter().map(|it| (it.hash, it.data)).collect();
         let blocks = changes.into_iter().map(|(_, place)| StoredBlock {
             place,

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use quorate_guest::checkpoint::{Snapshot, is_base_lost, retire, store_at_pace};
+use quorate_guest::checkpoint::{Snapshot, confirm_copies, is_base_lost, retire, store_at_pace};
 use quorate_protocol::log::{Index, LogError, NodeId};
 use quorate_protocol::replica::CHECKPOINT_BYTES;
 use quorate_store::checkpoints::{AGREED, Store};
@@ -132,6 +132,8 @@ struct Shared {
     next: Mutex<Option<Arc<Snapshot>>>,
     /// There are no pauses.
     hurries: AtomicBool,
+    /// Each node has the blocks in its copy, and the store needs none.
+    is_on_nodes: bool,
 }
 
 impl Shared {
@@ -155,8 +157,19 @@ impl Uploader {
     /// # Errors
     /// The host cannot make a thread.
     pub fn start(target: Target, report: impl Fn(Uploaded) + Send + 'static) -> std::io::Result<Uploader> {
+        Uploader::start_as(target, false, report)
+    }
+
+    pub(super) fn start_as(
+        target: Target,
+        is_on_nodes: bool,
+        report: impl Fn(Uploaded) + Send + 'static,
+    ) -> std::io::Result<Uploader> {
         let (jobs, queue) = mpsc::channel(2);
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(Shared {
+            is_on_nodes,
+            ..Shared::default()
+        });
         let seen = Arc::clone(&shared);
         let (stop, stopped) = oneshot::channel::<()>();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -254,7 +267,13 @@ async fn work(target: &Target, mut queue: mpsc::Receiver<Job>, shared: &Shared, 
                 }
             }
             Some(Job::Agree(index, evicted)) => match store.raise(index, AGREED).await {
-                Ok(_) => clearing.begin(evicted),
+                Ok(_) => {
+                    // One small transaction does it there, and the nodes' disks wait for it.
+                    if shared.is_on_nodes {
+                        clearing.next = Instant::now();
+                    }
+                    clearing.begin(evicted);
+                }
                 Err(error) => warn!(%error, "the database could not mark the checkpoint as agreed"),
             },
             None => clearing.go_on(store, target.retention, true).await,
@@ -300,8 +319,14 @@ async fn store_logged(
             rest(Duration::ZERO).await;
         }
     };
+    let stores = async {
+        match store {
+            AnyLog::Etcd(store) if shared.is_on_nodes => confirm_copies(store, me, snapshot).await,
+            _ => store_at_pace(store, me, snapshot, rest).await,
+        }
+    };
     let stored = tokio::select! {
-        stored = store_at_pace(store, me, snapshot, rest) => stored,
+        stored = stores => stored,
         never = spreads, if matches!(store, AnyLog::Etcd(_)) => never,
     };
     match stored {

@@ -1,7 +1,8 @@
 //! Checkpoints in the built-in store. etcd decides which ones exist; the archives have their descriptions and blocks.
 //!
 //! Invariants:
-//! 1. At most one checkpoint is **pending**, that is not agreed. Its uploader writes it into one archive, which has its base.
+//! 1. At most one checkpoint is **pending**, that is not agreed. Its uploader writes it into one archive, which has its base; or
+//!    each node has it in its own copy ([`Etcd::confirm_copies`]).
 //! 2. The pending checkpoint becomes whole only when enough archives have it on disk (`is_enough`).
 
 use std::collections::BTreeSet;
@@ -15,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::keys::{self, Keys, Marker, decode, encode};
 use super::proto::Txn;
-use super::service::{Ask, Holding, Named, RETRY_AFTER, Refusal};
+use super::service::{Ask, Holding, Named, OTHER_VERSION, RETRY_AFTER, Refusal, is_too_old};
 use super::{Etcd, archives, is_enough};
 use crate::{
     AGREED, ChangeKey, Changes, Content, Header, Page, Place, ReadableState, STORING, Store, StoredBlock, WHOLE,
@@ -32,7 +33,7 @@ pub(crate) struct State {
 pub(crate) struct Pending {
     /// Without its description.
     pub header: Header,
-    /// The member whose archive gets it from the uploader.
+    /// The member whose archive gets it from the uploader; empty: each archive gets it from its node's copy.
     pub archive: String,
     /// Tells this attempt from others at the same entry.
     pub claim: u64,
@@ -75,7 +76,7 @@ impl Etcd {
     }
 
     /// Makes `new` the pending checkpoint, if [`Store::begin`] allows that.
-    async fn claim(&self, new: Pending, base: Option<Index>) -> Result<bool, LogError> {
+    pub(super) async fn claim(&self, new: Pending, base: Option<Index>) -> Result<bool, LogError> {
         let index = new.header.index;
         let change = |state: &mut State, txn| {
             let txn = state.agree(base, &self.keys, txn);
@@ -106,7 +107,7 @@ impl Etcd {
     }
 
     /// Changes the pending checkpoint, if it has this `claim`.
-    async fn change_pending(&self, claim: u64, change: impl Fn(&mut Pending)) -> Result<bool, LogError> {
+    pub(super) async fn change_pending(&self, claim: u64, change: impl Fn(&mut Pending)) -> Result<bool, LogError> {
         let change = |state: &mut State, txn| {
             let is_there = state
                 .pending
@@ -319,14 +320,40 @@ impl Changes for Etcd {
     }
 
     async fn contents(&self, hashes: Vec<[u8; 32]>) -> Result<Vec<Content>, LogError> {
-        let (marker, mut lacking) = (self.read(|txn| txn).await?.0, BTreeSet::from_iter(hashes));
-        let (mut found, mut failure) = (Vec::new(), None);
+        self.gather(hashes.into_iter().collect(), None).await
+    }
+
+    async fn contents_at(&self, index: Index, places: Vec<Place>) -> Result<Vec<Content>, LogError> {
+        self.gather(places.iter().map(|place| place.hash).collect(), Some((index, places)))
+            .await
+    }
+}
+
+impl Etcd {
+    /// Asks one archive after the other for the contents that are still `lacking`. `at`: where a checkpoint has them.
+    async fn gather(
+        &self,
+        mut lacking: BTreeSet<[u8; 32]>,
+        at: Option<(Index, Vec<Place>)>,
+    ) -> Result<Vec<Content>, LogError> {
+        let (marker, mut found, mut failure) = (self.read(|txn| txn).await?.0, Vec::new(), None);
         for member in archives(&self.client, self.time_limit).await? {
             if lacking.is_empty() {
                 break;
             }
-            let ask = Ask::Contents(lacking.iter().copied().collect());
-            match self.ask::<Vec<Content>>(member, marker, ask).await {
+            let mut answer = Err(Refusal::Failed(OTHER_VERSION.to_owned()));
+            if let Some((index, places)) = &at {
+                let places = places.iter().filter(|place| lacking.contains(&place.hash)).copied();
+                answer = self
+                    .ask::<Vec<Content>>(member, marker, Ask::ContentsAt(*index, places.collect()))
+                    .await;
+            }
+            if is_too_old(&answer) {
+                answer = self
+                    .ask(member, marker, Ask::Contents(lacking.iter().copied().collect()))
+                    .await;
+            }
+            match answer {
                 Ok(some) => found.extend(some.into_iter().filter(|content| lacking.remove(&content.hash))),
                 Err(refusal) => failure = Some(format!("the archive of {}: {refusal}", self.client.name(member))),
             }

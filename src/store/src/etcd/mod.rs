@@ -12,6 +12,7 @@
 pub(crate) mod channel;
 pub(crate) mod checkpoints;
 pub(crate) mod client;
+mod copies;
 pub mod files;
 pub(crate) mod keys;
 pub(crate) mod lease;
@@ -91,6 +92,10 @@ impl Etcd {
 
     pub(crate) fn client(&self) -> &Client {
         &self.client
+    }
+
+    pub(crate) fn machine(&self) -> &str {
+        &self.machine
     }
 
     pub(crate) fn keys(&self) -> &Keys {

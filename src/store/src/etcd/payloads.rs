@@ -22,7 +22,7 @@ use super::client::Client;
 use super::keys::{EPOCH, GENERATION, Marker, encode, encode_checked};
 use super::proto::Txn;
 use super::quorum::At;
-use super::service::{OTHER_VERSION, RETRY_AFTER, Refusal, Request, exchange};
+use super::service::{RETRY_AFTER, Refusal, Request, exchange, is_too_old};
 use crate::payloads::{BYTES_MIN, Name};
 
 /// How long a member may take to store a payload.
@@ -148,14 +148,10 @@ impl Sender {
     }
 }
 
-/// The archive of a member of release 0.2.0 would wait at the first payload until etcd has been trimmed.
-fn is_too_old<T>(answer: &Result<T, Refusal>) -> bool {
-    matches!(answer, Err(Refusal::Failed(why)) if why == OTHER_VERSION)
-}
-
 async fn plan(client: &Client) -> Option<Plan> {
     let nothing = Name::of(0, Default::default(), &[]);
     let answers = (0..client.url().members.len()).map(|member| timeout(HEDGE_AFTER, get(client, member, nothing)));
+    // The archive of a member of release 0.2.0 would wait at the first payload until etcd has been trimmed.
     if join_all(answers).await.iter().flatten().any(is_too_old) {
         return None;
     }

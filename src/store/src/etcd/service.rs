@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_membership::Rank;
+use quorate_membership::keeping::Keeps;
 use quorate_protocol::log::{Index, LogError, Row, Term};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -94,6 +95,13 @@ pub(crate) enum Ask {
     PutReadable(Index, Readable),
     /// Returns whether the checkpoint is whole here.
     Finish(Index),
+    /// Returns a `Keeps`; after a second at most if it `waits`. Release 0.2.0 refuses this and what follows.
+    Keeps {
+        of: Named,
+        waits: bool,
+    },
+    /// Returns only contents that match their hashes.
+    ContentsAt(Index, Vec<Place>),
 }
 
 /// Why a member does not answer a request.
@@ -104,6 +112,11 @@ pub(crate) enum Refusal {
     /// It is fetching its first checkpoint, and has so many bytes of so many.
     Fetching(u64, u64),
     Failed(String),
+}
+
+/// Whether the member's version does not know the request.
+pub(crate) fn is_too_old<T>(answer: &Result<T, Refusal>) -> bool {
+    matches!(answer, Err(Refusal::Failed(why)) if why == OTHER_VERSION)
 }
 
 impl From<LogError> for Refusal {
@@ -256,6 +269,16 @@ impl Etcd {
     ) -> Result<Holding, Refusal> {
         let ask = self.request(marker, Ask::Holding { awaits });
         request(&self.client, member, &ask, HOLDING_WITHIN).await
+    }
+
+    pub(crate) async fn keeps(&self, member: usize, marker: Marker, of: Named, waits: bool) -> Result<Keeps, Refusal> {
+        request(
+            &self.client,
+            member,
+            &self.request(marker, Ask::Keeps { of, waits }),
+            HOLDING_WITHIN,
+        )
+        .await
     }
 
     /// What each of these archives has now; `None`: it does not answer.

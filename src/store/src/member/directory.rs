@@ -9,6 +9,7 @@ use quorate_membership::{Discard, Order, Record, Stage};
 use serde::{Deserialize, Serialize};
 
 use super::{MemberError, Settings, io_error};
+use crate::copies::Checkpoints;
 use crate::etcd::keys::{checksum, encode};
 use crate::etcd::tls::Identity;
 use crate::etcd::url::Url;
@@ -205,6 +206,9 @@ impl Directory {
         if let Some(to) = &to {
             let moved = || {
                 fs::create_dir_all(to)?;
+                if discard == Discard::History {
+                    Checkpoints(self.path.with_extension("copy")).set_aside(&to.join("copy"))?;
+                }
                 aside
                     .iter()
                     .try_for_each(|name| fs::rename(self.path.join(name), to.join(name)))?;

@@ -1,4 +1,4 @@
-//! Fills a shelf: with the log from etcd, and with checkpoints from the other archives.
+//! Fills a shelf: with the log from etcd, and with checkpoints from its node's copy or the other archives.
 //!
 //! An archive that is new, or was away for longer than checkpoints are kept, begins at the newest checkpoint. Otherwise it fetches all
 //! that it has missed. Contents stay when a fetch is interrupted, so the next one goes on from there.
@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
+use quorate_membership::keeping::Keeps;
 use quorate_protocol::log::{Index, Log, LogError};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
@@ -18,7 +19,7 @@ use super::LOOK_EVERY;
 use super::shelf::{END, Shelf, is_sound};
 use crate::etcd::archives;
 use crate::etcd::reading::Extent;
-use crate::etcd::service::{Ask, Holding, Named, Readable};
+use crate::etcd::service::{Ask, Holding, Named, Readable, is_too_old};
 use crate::heartbeats::Heartbeats;
 use crate::{AGREED, ChangeKey, ChangedBlocks, Changes, Content, Header, Place, Removal, Store, WHOLE};
 
@@ -64,12 +65,18 @@ pub(super) async fn checkpoints(shelf: Arc<Shelf>) {
             .client()
             .watch(&shelf.store.keys().named("checkpoint/"))
             .await;
-        let done =
-            async { Ok::<_, LogError>(!shelf.fetch_next().await? & shelf.remove_old(&mut removal).await?) }.await;
+        let mut expected = Vec::new();
+        let done = async {
+            Ok::<_, LogError>(!shelf.fetch_next(&mut expected).await? & shelf.remove_old(&mut removal).await?)
+        }
+        .await;
         let is_done = done == Ok(true);
         shelf.note(Holding::CHECKPOINTS, done.err()).await;
         if is_done {
-            changed.await;
+            tokio::select! {
+                () = changed => {}
+                () = shelf.until_in_copy(&expected) => {}
+            }
         }
     }
 }
@@ -168,37 +175,75 @@ impl Shelf {
         Ok(())
     }
 
-    /// Fetches the next checkpoint that the archive lacks. Returns whether there was one.
-    async fn fetch_next(&self) -> Result<bool, LogError> {
+    /// Gets the next checkpoint that the archive lacks. Returns whether there was one. Those that only its node can bring are `expected`.
+    async fn fetch_next(&self, expected: &mut Vec<Named>) -> Result<bool, LogError> {
         let _writing = self.writing.lock().await;
         let extent = self.own(self.store.extent().await?)?;
         self.skip_past(extent, false).await?;
+        self.drop_lost().await?;
         // In this order, or a checkpoint that is agreed in between would be fetched again.
         let state = self.store.state().await?;
         let base = self.settle().await?;
+        let is_local = state.pending.as_ref().is_some_and(|it| it.archive.is_empty());
+        if state.pending.is_some() && !is_local && state.newest == base {
+            self.fill(base).await?;
+        }
         let mut wanted = Vec::new();
         if let Some(newest) = state.newest.filter(|newest| Some(*newest) > base) {
             let next = base.map_or(Index(0), Index::next).max(self.holding.borrow().first);
             let is_kept = base.is_none_or(|base| base >= extent.oldest);
-            wanted.extend(
-                self.store
-                    .agreed_from(next)
-                    .await?
-                    .filter(|it| is_kept && it.index < newest),
-            );
+            let next = self.store.agreed_from(next).await?;
+            wanted.extend(next.filter(|it| is_kept && it.index < newest));
             wanted.extend(self.store.agreed_from(newest).await?);
-        } else if let Some(pending) = state.pending.filter(|it| it.is_uploaded && state.newest == base) {
-            wanted.push(pending.header);
-            wanted.retain(|it| self.holding.borrow().checkpoint != Some((it.index, it.digest)));
+        }
+        if let Some(pending) = state
+            .pending
+            .filter(|it| is_local || it.is_uploaded && state.newest == base)
+        {
+            if self.holding.borrow().checkpoint == Some((pending.header.index, pending.header.digest)) {
+                return Ok(false);
+            }
+            wanted.extend(Some(pending.header).filter(|it| Some(it.index) > base));
         }
         let mut failure = None;
-        for named in wanted.iter().map(|header| (header.index, header.digest)) {
-            for source in archives(self.store.client(), super::TIMEOUT).await? {
-                if source == self.me || self.store.holding(source, self.marker, None).await.is_err() {
-                    continue;
-                }
+        for header in &wanted {
+            let named = (header.index, header.digest);
+            if self.adopt(header, base).await? {
+                return Ok(true);
+            }
+            // No block of a pending checkpoint in the nodes' copies crosses the network.
+            match is_local && header.state < AGREED {
+                true => expected.push(named),
+                false => match self.fetch(named, base).await {
+                    Ok(true) => return Ok(true),
+                    Ok(false) => expected.push(named),
+                    Err(error) => failure = Some((named, error)),
+                },
+            }
+        }
+        match failure {
+            // One that was replaced meanwhile is no failure.
+            Some((named, error)) => match self.store.find(named.0).await?.2.is_some_and(|it| it.digest == named.1) {
+                true => Err(error),
+                false => Ok(true),
+            },
+            None => Ok(false),
+        }
+    }
+
+    /// Fetches a checkpoint from the tables of another archive. Returns false if it is hollow there.
+    async fn fetch(&self, named: Named, base: Option<Index>) -> Result<bool, LogError> {
+        let (shelf, mut failure, mut is_hollow) = (self, None, self.is_hollow(base).await?);
+        for source in archives(self.store.client(), super::TIMEOUT).await? {
+            if source == self.me {
+                continue;
+            }
+            let keeps = self.store.keeps(source, self.marker, named, false).await;
+            is_hollow |= keeps == Ok(Keeps::InCopy);
+            if keeps == Ok(Keeps::InTables) || is_too_old(&keeps) {
+                self.fill(base).await?;
                 let fetched = Fetch {
-                    shelf: self,
+                    shelf,
                     source,
                     named,
                     base,
@@ -212,20 +257,8 @@ impl Shelf {
                 }
             }
         }
-        match wanted.last() {
-            // One that was replaced meanwhile is no failure.
-            Some(newest)
-                if self
-                    .store
-                    .find(newest.index)
-                    .await?
-                    .2
-                    .is_some_and(|it| it.digest == newest.digest) =>
-            {
-                Err(failure.unwrap_or_else(|| interrupted("no other archive answers")))
-            }
-            newest => Ok(newest.is_some()),
-        }
+        let failure = failure.or_else(|| (!is_hollow).then(|| interrupted("no other archive has the checkpoint")));
+        failure.map_or(Ok(false), Err)
     }
 
     /// Removes some of what is not kept any more. Returns whether nothing of that is left.
@@ -241,7 +274,8 @@ impl Shelf {
                 .send_modify(|holding| holding.first = holding.first.max(oldest));
             self.file.set_origin(self.marker, oldest).await?;
         }
-        removal.run(&*self.file, oldest, PAGES_AT_ONCE, |_| ready(())).await
+        let is_done = removal.run(&*self.file, oldest, PAGES_AT_ONCE, |_| ready(())).await?;
+        Ok(is_done && self.file.drop_leftovers().await?)
     }
 }
 

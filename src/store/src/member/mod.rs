@@ -15,6 +15,7 @@
 //!
 //! The [`Controller`] decides. This module `look`s for it, and takes its `steps`.
 
+mod adopt;
 mod archive;
 mod confirm;
 mod directory;

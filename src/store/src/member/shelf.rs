@@ -18,7 +18,7 @@ use crate::payloads::Name;
 use crate::{AGREED, Changes, Content, Header, Place, Sqlite, Store, StoredBlock, WHOLE};
 
 /// How long a request waits for a checkpoint, or for the end of a fetch.
-const WAIT_MAX: Duration = Duration::from_secs(1);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(1);
 /// Most blocks, changes or rows in one answer.
 const LIMIT_MAX: u32 = 16 * 1024;
 pub(super) const END: Index = Index(u64::MAX);
@@ -104,6 +104,13 @@ impl Shelf {
                 found.retain(|content| is_sound(content.hash, Some(&content.data)));
                 answer(found)
             }
+            Ask::ContentsAt(index, mut places) => {
+                places.truncate(LIMIT_MAX as usize);
+                let mut found = file.contents_at(index, places).await?;
+                found.retain(|content| is_sound(content.hash, Some(&content.data)));
+                answer(found)
+            }
+            Ask::Keeps { of, waits } => answer(self.keeps(of, waits).await?),
             Ask::Begin { header, base, claim } => answer(self.begin(&header, base, claim).await?),
             Ask::PutContents(index, contents) => answer(file.put_contents(index, contents).await?),
             Ask::Reuse(index, hashes) => answer(file.reuse(index, hashes).await?),
@@ -151,7 +158,7 @@ impl Shelf {
         if !damaged.is_empty() {
             let sound = self
                 .store
-                .contents(damaged.iter().map(|it| it.place.hash).collect())
+                .contents_at(index, damaged.iter().map(|it| it.place).collect())
                 .await?;
             for block in &mut damaged {
                 let own = |it: &&Content| it.hash == block.place.hash;
@@ -159,7 +166,10 @@ impl Shelf {
             }
             let (blocks, mended) = (damaged.len(), sound.len());
             warn!(blocks, mended, "the archive has damaged blocks; check this host's disk");
-            self.file.mend(index, sound).await?;
+            // The node mends its copy itself.
+            if !self.is_hollow(Some(index)).await? {
+                self.file.mend(index, sound).await?;
+            }
         }
         Ok(blocks)
     }
@@ -172,7 +182,7 @@ impl Shelf {
         if state.pending.is_none_or(|pending| pending.claim != claim) {
             return Ok(false);
         }
-        if self.settle().await? != base {
+        if self.settle().await? != base || self.is_hollow(base).await? {
             return Err(Refusal::Lacks);
         }
         Ok(self.restart(header, base).await?)
@@ -191,7 +201,7 @@ impl Shelf {
         self.note_newest().await.map(|()| is_whole)
     }
 
-    async fn note_newest(&self) -> Result<(), LogError> {
+    pub(super) async fn note_newest(&self) -> Result<(), LogError> {
         let newest = self.file.newest(WHOLE, END).await?;
         self.holding.send_modify(|holding| holding.checkpoint = newest);
         Ok(())

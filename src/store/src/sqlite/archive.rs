@@ -53,7 +53,7 @@ impl Sqlite {
     }
 
     /// Runs `what` with the machine's number, in order with the calls about checkpoints.
-    async fn with<T: Send + 'static>(
+    pub(super) async fn with<T: Send + 'static>(
         &self,
         what: impl Fn(&Connection, i64) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, LogError> {

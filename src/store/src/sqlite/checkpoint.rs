@@ -71,7 +71,7 @@ const BLOCKS: &str = "SELECT b.space, b.number, b.hash, c.data FROM block b
 
 impl Sqlite {
     /// Do something in a transaction that writes.
-    async fn change<T: Send + 'static>(
+    pub(super) async fn change<T: Send + 'static>(
         &self,
         what: impl Fn(&Transaction<'_>) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, LogError> {
@@ -262,7 +262,7 @@ impl Store for Sqlite {
     }
 
     async fn header(&self, index: Index) -> Result<Option<Header>, LogError> {
-        let (machine, index) = (self.machine, column::put("position", index.0)?);
+        let (machine, index, copy) = (self.machine, column::put("position", index.0)?, self.copy());
         call(&self.checkpoint, self.time_limit, move |to| {
             let mut statement = to.prepare_cached(HEADER)?;
             let mut rows = statement.query(params![machine, index])?;
@@ -275,14 +275,18 @@ impl Store for Sqlite {
             {
                 found.description = description;
             }
+            Sqlite::describe(&copy, &mut found)?;
             Ok(Some(found))
         })
         .await
     }
 
     async fn blocks(&self, index: Index, after: Option<(i64, i64)>, limit: u32) -> Result<Vec<StoredBlock>, LogError> {
-        let (machine, index) = (self.machine, column::put("position", index.0)?);
         let (space, at) = after.unwrap_or((i64::MIN, i64::MIN));
+        if let Some(blocks) = self.hollow_blocks(index, (space, at), limit).await? {
+            return Ok(blocks);
+        }
+        let (machine, index) = (self.machine, column::put("position", index.0)?);
         call(&self.checkpoint, self.time_limit, move |to| {
             let mut statement = to.prepare_cached(BLOCKS)?;
             let mut rows = statement.query(params![machine, index, space, at, limit])?;

@@ -13,6 +13,7 @@ mod archive;
 mod changes;
 mod checkpoint;
 mod heartbeat;
+mod hollow;
 mod machines;
 mod removal;
 mod restore;

@@ -149,7 +149,15 @@ impl RunningGuest {
         };
         self.uploads = uploads;
         self.mark();
+        self.prepare();
         snapshot
+    }
+
+    /// See [`Keeping::prepare`].
+    pub(in crate::node) fn prepare(&self) {
+        if let (Some(taken), Some(keeping)) = (&self.taken, &self.keeping) {
+            keeping.prepare(taken);
+        }
     }
 
     /// The snapshot that this node was storing when its last main loop ended.

@@ -41,7 +41,7 @@ pub(super) fn uploader(
     let report = move |uploaded| {
         let _ = to.send(uploaded); // the node is ending: nobody waits for it
     };
-    let uploader = Uploader::start(target, report);
+    let uploader = Uploader::start_as(target, config.keeps_blocks_on_nodes(), report);
     let uploader = uploader.map_err(io_error("start the checkpoints' thread".into()))?;
     if let Some(snapshot) = warm.unfinished() {
         uploader.store(snapshot);
@@ -62,9 +62,15 @@ pub(super) fn copier(
         has_checkpoints: config.cluster.checkpoint.every().is_some(),
     };
     let copy = warm.copy.clone().expect("a node's guest has one");
-    let copier = Copier::start(copy, (start, incarnation), source, yield_to_others);
+    let copier = Copier::start_as(
+        copy,
+        (start, incarnation),
+        (source, config.keeps_blocks_on_nodes()),
+        yield_to_others,
+    );
     let copier = copier.map_err(io_error(format!("write in {}", config.state_dir.display())))?;
     warm.keeping = Some(copier.keeping());
+    warm.prepare();
     Ok(copier)
 }
 

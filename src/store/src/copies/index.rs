@@ -18,28 +18,37 @@ use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-use quorate_store::{Place, space_of};
+use machine::state::parts::{REMOVED_BLOCK, ZERO_BLOCK};
+
+use crate::{Place, space_of};
 
 const RECORD_BYTES: usize = 48;
-const NUMBER_BITS: u32 = 48;
+pub(super) const NUMBER_BITS: u32 = 48;
 /// Records in one read.
 const AT_ONCE: u64 = 1024;
+/// The same in a search.
+const NEAR: u64 = 128;
 
 /// One block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Record {
+pub struct Record {
     pub place: Place,
     pub slot: u32,
     pub sum: u32,
 }
 
 /// Whether a guest can have a block there. Only then does it have a [`key`].
-pub(super) fn is_possible(place: &Place) -> bool {
+pub fn is_possible(place: &Place) -> bool {
     space_of(place.space).is_some() && (0..1 << NUMBER_BITS).contains(&place.number)
 }
 
+/// Whether a block is neither zero nor removed.
+pub fn has_contents(place: &Place) -> bool {
+    place.hash != ZERO_BLOCK && place.hash != REMOVED_BLOCK
+}
+
 /// Orders places as the database does.
-pub(super) fn key(place: &Place) -> u64 {
+pub fn key(place: &Place) -> u64 {
     ((place.space + 1) << NUMBER_BITS | place.number).cast_unsigned()
 }
 
@@ -54,7 +63,7 @@ impl Record {
 
     /// Whether it has a slot.
     pub fn is_filled(&self) -> bool {
-        crate::checkpoint::has_contents(&self.place)
+        has_contents(&self.place)
     }
 
     fn encode(&self) -> [u8; RECORD_BYTES] {
@@ -109,7 +118,7 @@ impl Run {
 }
 
 /// Writes a run.
-pub(super) struct RunWriter {
+pub struct RunWriter {
     name: String,
     to: BufWriter<File>,
     records: u64,
@@ -123,7 +132,7 @@ impl RunWriter {
     }
 
     /// Records come in ascending order.
-    pub fn push(&mut self, record: &Record) -> io::Result<()> {
+    fn push(&mut self, record: &Record) -> io::Result<()> {
         self.records += 1;
         self.to.write_all(&record.encode())
     }
@@ -131,7 +140,7 @@ impl RunWriter {
 
 /// An index: its runs, the oldest first.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Runs(Vec<Arc<Run>>);
+pub struct Runs(Vec<Arc<Run>>);
 
 impl Runs {
     /// `open` gives the file of each name.
@@ -149,7 +158,7 @@ impl Runs {
     }
 
     /// These runs, and after them the one that was written, which is on the disk then.
-    pub fn and(mut self, written: RunWriter) -> io::Result<Runs> {
+    fn and(mut self, written: RunWriter) -> io::Result<Runs> {
         let RunWriter { name, to, records } = written;
         let file = to.into_inner()?;
         file.sync_data()?;
@@ -174,6 +183,40 @@ impl Runs {
             to.push(&record?)?;
         }
         self.and(to)
+    }
+
+    /// This index and `other` without the runs with which both begin, and whether there are any.
+    pub(super) fn apart_from(&self, other: &Runs) -> (Runs, Runs, bool) {
+        let shared = self
+            .0
+            .iter()
+            .zip(&other.0)
+            .take_while(|(one, other)| one.name == other.name)
+            .count();
+        (
+            Runs(self.0[shared..].to_vec()),
+            Runs(other.0[shared..].to_vec()),
+            shared > 0,
+        )
+    }
+
+    /// The records of these ascending `keys`.
+    pub fn find(&self, keys: &[u64]) -> io::Result<Vec<Option<Record>>> {
+        let mut found = vec![None; keys.len()];
+        for run in self.0.iter().rev() {
+            let mut near = VecDeque::<Record>::new();
+            for (key, record) in keys.iter().zip(&mut found).filter(|(_, record)| record.is_none()) {
+                if near.back().is_none_or(|last| last.key() < *key) {
+                    near.clear();
+                    run.read(run.before(*key)?, NEAR, &mut near)?;
+                }
+                if near.is_empty() {
+                    break;
+                }
+                *record = near.binary_search_by_key(key, Record::key).ok().map(|at| near[at]);
+            }
+        }
+        Ok(found)
     }
 
     /// The records from this key on, ascending.
@@ -212,7 +255,7 @@ impl Cursor {
 }
 
 /// See [`Runs::from`].
-pub(super) struct Records(Vec<Cursor>);
+pub struct Records(Vec<Cursor>);
 
 impl Records {
     fn lowest(&mut self) -> io::Result<Option<Record>> {

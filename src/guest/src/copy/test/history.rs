@@ -1,0 +1,137 @@
+//! Earlier checkpoints in the copy, shared slots, free space, and a fetch that is interrupted.
+
+use std::os::unix::fs::MetadataExt;
+
+use super::*;
+
+async fn listed() -> (Site, Node) {
+    let (site, node) = Site::new().await;
+    node.copy.is_listed.store(true, Ordering::Relaxed);
+    (site, node)
+}
+
+/// The records of each checkpoint that the copy lists. All their blocks must be sound.
+fn checked(site: &Site) -> Vec<Vec<index::Record>> {
+    let check = |(index, listing): (Index, quorate_store::copies::Listing)| {
+        let file = fs::File::open(site.directory.path().join(format!("{}.blocks", listing.id))).unwrap();
+        let runs = site.directory.checkpoints().runs(&listing.runs).unwrap();
+        let records: Vec<_> = runs.from(0).unwrap().map(Result::unwrap).collect();
+        for record in records.iter().filter(|record| record.is_filled()) {
+            let mut bytes = [0; BLOCK_BYTES];
+            file.read_exact_at(&mut bytes, u64::from(record.slot) * BLOCK_BYTES as u64)
+                .unwrap();
+            assert_eq!(blake3::hash(&bytes), record.place.hash, "{index:?}: {record:?}");
+        }
+        records
+    };
+    site.directory.listings().into_iter().map(check).collect()
+}
+
+async fn keep_last(site: &Site, node: &Node, count: usize) {
+    let agreed = site.store.agreed().await.unwrap();
+    node.copy
+        .retire(Some(&agreed[agreed.len().saturating_sub(count)..]))
+        .unwrap();
+    node.copy
+        .slots
+        .shrink(0, usize::MAX, |numbers| node.copy.file.discard(numbers));
+}
+
+fn blocks_on_disk(site: &Site) -> usize {
+    let sectors = site
+        .files(".blocks")
+        .into_iter()
+        .map(|file| file.metadata().unwrap().blocks());
+    sectors.sum::<u64>() as usize / 8
+}
+
+#[tokio::test]
+async fn earlier_checkpoints_outlast_writes_and_restarts_and_then_give_their_space_back() {
+    let (mut site, mut node) = listed().await;
+    for round in 0..14 {
+        site.write(&mut node, round * 20..round * 20 + 1000);
+        let (taken, digest) = site.snapshot(&mut node).await;
+        let state = (digest, all_of(&mut node).1);
+        node.copy.prepare(&taken).unwrap();
+        // The power fails before or after the node learns of the confirmation.
+        if round % 4 != 1 {
+            node.copy.keep(taken).unwrap();
+        }
+        if round % 4 == 1 || round == 7 {
+            site.write(&mut node, 0..DISK_BLOCKS);
+            node.guest.machine_mut().spill_to(&node.copy.slots);
+            drop(node);
+            node = site.start(&site.store).await.unwrap();
+            assert_eq!(all_of(&mut node), state);
+        }
+        keep_last(&site, &node, 3).await;
+        assert_eq!(checked(&site).len(), (round as usize + 1).min(3));
+    }
+    assert!(blocks_on_disk(&site) > 3000);
+    site.checkpoint(&mut node).await;
+    keep_last(&site, &node, 1).await;
+    let needed = checked(&site)[0].iter().filter(|it| it.is_filled()).count();
+    assert!(
+        blocks_on_disk(&site) < needed + 100,
+        "{} for {needed}",
+        blocks_on_disk(&site)
+    );
+}
+
+#[tokio::test]
+async fn a_page_shares_the_slot_of_a_block_until_both_are_gone() {
+    let (mut site, mut node) = listed().await;
+    site.run(&mut node, Vec::new());
+    node.guest.current_digest();
+    let page = node
+        .guest
+        .changed_since(None)
+        .find_map(|block| Some(*block.contents?.bytes()))
+        .unwrap();
+    node.guest.machine_mut().disk_mut(0).unwrap().write(0, &page).unwrap();
+    site.checkpoint(&mut node).await;
+    let owners = |site: &Site| {
+        let all = checked(site).pop().unwrap().into_iter();
+        Vec::from_iter(all.filter(|it| blake3::hash(&page) == it.place.hash).map(|it| it.slot))
+    };
+    let [in_memory, on_disk] = owners(&site)[..] else {
+        panic!("{:?}", owners(&site))
+    };
+    assert_eq!(in_memory, on_disk);
+    // Only the store has the checkpoint in which the block has changed.
+    site.write(&mut node, 0..1);
+    let state = (site.snapshot(&mut node).await.1, all_of(&mut node).1);
+    drop(node);
+    let mut node = site.start(&site.store).await.unwrap();
+    assert_eq!(all_of(&mut node), state);
+    for _ in 0..2 {
+        site.write(&mut node, 0..DISK_BLOCKS);
+        site.checkpoint(&mut node).await;
+        keep_last(&site, &node, 1).await;
+    }
+    assert_eq!(owners(&site), [in_memory]);
+}
+
+#[tokio::test]
+async fn a_fetch_goes_on_where_it_has_stopped_also_for_a_later_checkpoint() {
+    let (mut site, mut node) = Site::new().await;
+    site.write(&mut node, 0..DISK_BLOCKS);
+    let StateDigest { index, digest } = site.checkpoint(&mut node).await;
+    site.write(&mut node, 10..20);
+    site.write(&mut node, 2000..2010);
+    let state = (site.snapshot(&mut node).await.1, all_of(&mut node).1);
+    drop(node);
+    site.directory.forget_checkpoint().unwrap();
+
+    let (copy, packed) = (LocalCopy::empty(&site.directory).unwrap(), Vec::new());
+    let (id, wanted) = (copy.id.clone(), fetching::Wanted { index, digest, packed });
+    let mut blocks = site.store.blocks(index, None, u32::MAX).await.unwrap();
+    blocks.retain(|it| (it.place.space, it.place.number) <= (0, 999));
+    let mut to = fetching::Fetching::new(copy, &wanted, Runs::default(), Default::default());
+    to.put(&blocks).unwrap();
+    to.save((0, 999)).unwrap();
+    drop(to);
+    let mut node = site.start(&site.store).await.unwrap();
+    assert_eq!((all_of(&mut node), &node.copy.id), (state, &id));
+    assert!(site.directory.partial().is_none());
+}

@@ -1,0 +1,274 @@
+//! Reads the checkpoints that a node keeps in its copy of the machine. Its member serves them, also while the node is stopped.
+//!
+//! ```text
+//!   STATE_DIR/MACHINE.copy/
+//!     checkpoint.INDEX   the length of what follows first (4 bytes, little endian), a sealed `Listing`, and a sealed `Details`
+//!     ID.blocks          contents of 4 KiB. All checkpoints and the running disks share them
+//!     ID.*.index         which block of the guest is where in that file (`index`)
+//!     ID.frozen          a store that was set aside has a link to ID.blocks, so no node may write it any more
+//! ```
+//!
+//! A reader takes no lock. The node may reuse the slots of a checkpoint that it has removed, so each block is checked against its hash.
+
+#![allow(missing_docs, clippy::missing_errors_doc, clippy::must_use_candidate)] // only our own crates use it
+
+pub mod index;
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use machine::state::parts::{BLOCK_BYTES, REMOVED_BLOCK, REMOVED_CONTENTS, ZERO_BLOCK};
+use quorate_protocol::log::Index;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::etcd::keys::encode;
+use crate::etcd::service::Readable;
+use crate::{Content, Place, ReadableState};
+use index::{Record, Runs};
+
+pub const BLOCKS: &str = ".blocks";
+pub const FROZEN: &str = ".frozen";
+const CHECKPOINT: &str = "checkpoint.";
+/// Ends with the version.
+const MAGIC: &[u8] = b"QCPY\x01";
+const ZSTD_LEVEL: i32 = 1;
+
+/// [`MAGIC`], `value` as postcard, and the BLAKE3 of all that.
+pub fn seal(value: &impl Serialize) -> Vec<u8> {
+    let signed = [MAGIC, &encode(value)].concat();
+    [&signed[..], blake3::hash(&signed).as_bytes()].concat()
+}
+
+/// `None`: it is damaged.
+pub fn unseal<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    let (signed, hash) = bytes.split_last_chunk::<32>()?;
+    let body = signed.strip_prefix(MAGIC).filter(|_| blake3::hash(signed) == *hash)?;
+    postcard::from_bytes(body).ok()
+}
+
+/// Where the blocks of a checkpoint are.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Listing {
+    /// Begins the names of its files.
+    pub id: String,
+    pub runs: Vec<String>,
+    pub digest: [u8; 32],
+}
+
+/// The rest of a checkpoint, which may be long.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Details {
+    /// Compressed with zstd.
+    pub description: Vec<u8>,
+    pub readable: Readable,
+}
+
+pub fn file_name(index: Index) -> String {
+    format!("{CHECKPOINT}{}", index.0)
+}
+
+/// The contents of that file.
+pub fn file_contents(listing: &Listing, description: Vec<u8>, readable: ReadableState) -> Vec<u8> {
+    let (listing, readable) = (seal(listing), readable.into());
+    let length = u32::try_from(listing.len()).expect("there are few runs").to_le_bytes();
+    [&length[..], &listing, &seal(&Details { description, readable })].concat()
+}
+
+/// The directory of a node's copy.
+#[derive(Debug, Clone)]
+pub struct Checkpoints(pub PathBuf);
+
+impl Checkpoints {
+    /// Those that belong to an `archive`: its node's, or the links beside one that was set aside.
+    pub(crate) fn of_archive(archive: &Path) -> Checkpoints {
+        let (aside, member) = (archive.with_file_name("copy"), archive.parent().unwrap_or(archive));
+        Checkpoints(if aside.is_dir() {
+            aside
+        } else {
+            member.with_extension("copy")
+        })
+    }
+
+    fn names(&self) -> impl Iterator<Item = String> + use<> {
+        let files = fs::read_dir(&self.0).into_iter().flatten().flatten();
+        files.filter_map(|file| file.file_name().into_string().ok())
+    }
+
+    /// Ascending.
+    pub fn indexes(&self) -> BTreeSet<Index> {
+        self.names()
+            .filter_map(|name| name.strip_prefix(CHECKPOINT)?.parse().ok().map(Index))
+            .collect()
+    }
+
+    /// The listing, and the file from there on.
+    fn begin(&self, index: Index) -> Option<(Listing, File)> {
+        let (mut file, mut length, mut bytes) = (File::open(self.0.join(file_name(index))).ok()?, [0; 4], Vec::new());
+        file.read_exact(&mut length).ok()?;
+        (&file)
+            .take(u32::from_le_bytes(length).into())
+            .read_to_end(&mut bytes)
+            .ok()?;
+        Some((unseal(&bytes)?, file))
+    }
+
+    /// `None`: it is missing or damaged, as everywhere here.
+    pub fn listing(&self, index: Index) -> Option<Listing> {
+        Some(self.begin(index)?.0)
+    }
+
+    pub(crate) fn details(&self, index: Index, digest: [u8; 32]) -> Option<Details> {
+        let ((listing, mut file), mut bytes) = (self.begin(index)?, Vec::new());
+        file.read_to_end(&mut bytes).ok()?;
+        unseal(&bytes).filter(|_| listing.digest == digest)
+    }
+
+    pub fn runs(&self, names: &[String]) -> io::Result<Runs> {
+        Runs::open(names, |name| File::open(self.0.join(name)))
+    }
+
+    pub(crate) fn open(&self, index: Index, digest: Option<[u8; 32]>) -> Option<Reader> {
+        let listing = self
+            .listing(index)
+            .filter(|it| digest.is_none_or(|digest| digest == it.digest))?;
+        Some(Reader {
+            runs: self.runs(&listing.runs).ok()?,
+            file: File::open(self.0.join(listing.id + BLOCKS)).ok()?,
+        })
+    }
+
+    /// Whether a node runs with this copy. It has its file of blocks locked.
+    pub(crate) fn is_in_use(&self) -> bool {
+        let is_locked = |name: String| {
+            let file = File::open(self.0.join(name));
+            file.is_ok_and(|file| matches!(file.try_lock_shared(), Err(fs::TryLockError::WouldBlock)))
+        };
+        // A node that starts must not find this lock in its way, so it opens the file only while it has the directory locked.
+        let Some(_lock) = File::open(&self.0).ok().filter(|it| it.try_lock().is_ok()) else {
+            return self.0.exists();
+        };
+        self.names().filter(|name| name.ends_with(BLOCKS)).any(is_locked)
+    }
+
+    /// Links all checkpoints into the new directory `to`, and freezes their files.
+    pub(crate) fn set_aside(&self, to: &Path) -> io::Result<()> {
+        let mut names = BTreeSet::new();
+        for index in self.indexes() {
+            let Some(Listing { id, runs, .. }) = self.listing(index) else {
+                continue;
+            };
+            if names.insert(format!("{id}{BLOCKS}")) {
+                File::create(self.0.join(id + FROZEN))?;
+            }
+            names.extend(runs.into_iter().chain([file_name(index)]));
+        }
+        if names.is_empty() {
+            return Ok(());
+        }
+        fs::create_dir(to)?;
+        for name in names {
+            match fs::hard_link(self.0.join(&name), to.join(name)) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {} // the node has just removed it
+                linked => linked?,
+            }
+        }
+        [&self.0, to]
+            .iter()
+            .try_for_each(|directory| File::open(directory)?.sync_all())
+    }
+}
+
+/// The blocks of one checkpoint.
+pub(crate) struct Reader {
+    runs: Runs,
+    file: File,
+}
+
+/// The key of the first block `after` this space and number.
+pub(crate) fn key_after((space, number): (i64, i64)) -> u64 {
+    let start = |space: i64| i128::from(space + 1) << index::NUMBER_BITS;
+    let space = space.clamp(-2, 256);
+    let key = (start(space) + i128::from(number.max(-1)) + 1).min(start(space + 1));
+    u64::try_from(key).unwrap_or_default()
+}
+
+impl Reader {
+    /// At most `limit` from this key on.
+    pub(crate) fn records(&self, from: u64, limit: usize) -> io::Result<Vec<Record>> {
+        self.runs.from(from)?.take(limit).collect()
+    }
+
+    /// Compressed. `None`: it is zero, or damaged.
+    pub(crate) fn content(&self, record: &Record) -> Option<Content> {
+        let (hash, mut bytes) = (record.place.hash, REMOVED_CONTENTS);
+        if hash != REMOVED_BLOCK {
+            let at = record
+                .is_filled()
+                .then_some(u64::from(record.slot) * BLOCK_BYTES as u64)?;
+            self.file
+                .read_exact_at(&mut bytes, at)
+                .ok()
+                .filter(|()| blake3::hash(&bytes) == hash)?;
+        }
+        let data = zstd::bulk::compress(&bytes, ZSTD_LEVEL).ok()?;
+        Some(Content { hash, data })
+    }
+
+    /// The contents of those `places` that are the same in this checkpoint.
+    pub(crate) fn contents_at(&self, places: &[Place]) -> io::Result<Vec<Content>> {
+        let wanted: BTreeSet<&Place> = places.iter().filter(|place| index::is_possible(place)).collect();
+        let found = self
+            .runs
+            .find(&Vec::from_iter(wanted.iter().map(|place| index::key(place))))?;
+        let same = found.iter().flatten().filter(|record| wanted.contains(&record.place));
+        Ok(same.filter_map(|record| self.content(record)).collect())
+    }
+
+    /// Takes what it finds out of `hashes`. This reads the whole index.
+    pub(crate) fn contents_of(&self, hashes: &mut BTreeSet<[u8; 32]>) -> io::Result<Vec<Content>> {
+        let (mut records, mut found) = (self.runs.from(0)?, Vec::new());
+        while let Some(record) = records.next().filter(|_| !hashes.is_empty()).transpose()? {
+            let content = hashes
+                .contains(&record.place.hash)
+                .then(|| self.content(&record))
+                .flatten();
+            found.extend(content.filter(|it| hashes.remove(&it.hash)));
+        }
+        Ok(found)
+    }
+
+    /// At most `limit` blocks from this key on that differ from those of `since`, or are zero only here. Without `since`, all count.
+    pub(crate) fn changes(&self, since: Option<&Reader>, from: u64, limit: usize) -> io::Result<Vec<Place>> {
+        let (new, old, shares_runs) = self
+            .runs
+            .apart_from(&since.map_or(Runs::default(), |it| it.runs.clone()));
+        let (mut new, mut old, mut changes) = (new.from(from)?, old.from(from)?, Vec::new());
+        let (mut now, mut before) = (new.next().transpose()?, old.next().transpose()?);
+        while let Some(key) = [now, before]
+            .iter()
+            .flatten()
+            .map(Record::key)
+            .min()
+            .filter(|_| changes.len() < limit)
+        {
+            let place = |record: Option<Record>| record.filter(|it| it.key() == key).map(|it| it.place);
+            let (is, was) = (place(now), place(before));
+            // A page of memory that has always been zero, as far as a node knows, has no record.
+            let cleared = was
+                .filter(|it| !shares_runs && it.space < 0)
+                .map(|it| Place { hash: ZERO_BLOCK, ..it });
+            changes.extend(is.or(cleared).filter(|place| Some(*place) != was));
+            if is.is_some() {
+                now = new.next().transpose()?;
+            }
+            if was.is_some() {
+                before = old.next().transpose()?;
+            }
+        }
+        Ok(changes)
+    }
+}

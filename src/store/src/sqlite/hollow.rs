@@ -1,0 +1,258 @@
+//! An archive's **hollow** checkpoints: it has their headers and the tables for people, and the node's [copy](crate::copies) has the rest.
+
+use std::collections::BTreeSet;
+use std::io;
+
+use machine::state::parts::ZERO_BLOCK;
+use quorate_protocol::log::{Index, LogError};
+use rusqlite::{Connection, OptionalExtension, params};
+
+use super::{Failure, Sqlite, call, column};
+use crate::copies::{Checkpoints, Reader, index, key_after};
+use crate::etcd::service::Named;
+use crate::schema::pieces;
+use crate::{ChangeKey, Content, Header, Place, Store, StoredBlock};
+
+/// Takes the place of the description, and ends with its version. No frame of zstd begins like this.
+pub(super) const STUB: &[u8] = b"\xffQCOPY\x01";
+const DIGEST: &str = "SELECT digest FROM checkpoint WHERE machine = ?1 AND pos = ?2 AND description = ?3";
+const NEWEST: &str = "SELECT max(pos) FROM checkpoint WHERE machine = ?1 AND description = ?2";
+const FINISH: &str = "UPDATE checkpoint SET state = 1 WHERE machine = ?1 AND pos = ?2 AND state = 0 AND digest = ?3";
+const DROP: &str = "DELETE FROM checkpoint WHERE machine = ?1 AND pos = ?2 AND description = ?3";
+/// All checkpoints are hollow, and the tables still have blocks.
+const HAS_LEFTOVERS: &str = "SELECT coalesce((SELECT min(description = ?2) FROM checkpoint WHERE machine = ?1), 0)
+    AND EXISTS (SELECT 1 FROM content WHERE machine = ?1)";
+/// A page each.
+const LEFTOVERS: [&str; 3] = [
+    "DELETE FROM block WHERE (machine, space, number, pos) IN
+        (SELECT machine, space, number, pos FROM block WHERE machine = ?1 LIMIT 4096)",
+    "DELETE FROM content_use WHERE machine = ?1 AND hash IN (SELECT hash FROM content_use WHERE machine = ?1 LIMIT 4096)",
+    "DELETE FROM content WHERE rowid IN (SELECT rowid FROM content WHERE machine = ?1 LIMIT 2048)",
+];
+/// Pages of the tables that the copy does not know are zero.
+const CLEAR_MEMORY: &str = "INSERT OR IGNORE INTO block (machine, space, number, pos, hash)
+    SELECT DISTINCT machine, space, number, ?2, zeroblob(32) FROM block WHERE machine = ?1 AND space = -1";
+const PLACE_ADD: &str = "INSERT OR REPLACE INTO block (machine, space, number, pos, hash) VALUES (?1, ?2, ?3, ?4, ?5)";
+const CONTENT_ADD: &str = "INSERT OR IGNORE INTO content (machine, hash, pos, data) VALUES (?1, ?2, ?3, ?4)";
+const USE_ADD: &str = "INSERT OR REPLACE INTO content_use (machine, hash, pos) VALUES (?1, ?2, ?3)";
+const DESCRIBE: &str = "UPDATE checkpoint SET description = ?3 WHERE machine = ?1 AND pos = ?2";
+/// Blocks in one transaction.
+const FILLED_AT_ONCE: u32 = 2048;
+
+fn lacks(index: Index) -> LogError {
+    let what = "this host's copy of the machine lacks its checkpoint".to_owned();
+    LogError::Damaged { index, what }
+}
+
+fn unreadable(error: io::Error) -> Failure {
+    LogError::Unavailable(format!("this host's copy of the machine: {error}")).into()
+}
+
+fn add_contents(to: &Connection, (machine, at): (i64, i64), contents: &[Content]) -> Result<(), Failure> {
+    for Content { hash, data } in contents {
+        to.prepare_cached(CONTENT_ADD)?
+            .execute(params![machine, hash, at, data])?;
+        to.prepare_cached(USE_ADD)?.execute(params![machine, hash, at])?;
+    }
+    Ok(())
+}
+
+impl Sqlite {
+    pub(crate) fn copy(&self) -> Checkpoints {
+        Checkpoints::of_archive(&self.file.0)
+    }
+
+    /// The digest of the checkpoint at `index`, if that is hollow.
+    pub(crate) async fn hollow(&self, index: Index) -> Result<Option<[u8; 32]>, LogError> {
+        let at = column::put("position", index.0)?;
+        self.with(move |to, machine| {
+            let mut digest = to.prepare_cached(DIGEST)?;
+            Ok(digest
+                .query_row(params![machine, at, STUB], |row| row.get(0))
+                .optional()?)
+        })
+        .await
+    }
+
+    pub(crate) async fn newest_hollow(&self) -> Result<Option<Index>, LogError> {
+        let newest = self.with(|to, machine| Ok(to.query_row(NEWEST, params![machine, STUB], |row| row.get(0))?));
+        let newest: Option<i64> = newest.await?;
+        newest.map(column::index).transpose()
+    }
+
+    /// Reads the checkpoint at `index` if it is hollow.
+    async fn in_copy<T: Send + 'static>(
+        &self,
+        index: Index,
+        read: impl Fn(&Reader, &Checkpoints) -> io::Result<T> + Send + 'static,
+    ) -> Result<Option<T>, LogError> {
+        let (Some(digest), copy) = (self.hollow(index).await?, self.copy()) else {
+            return Ok(None);
+        };
+        let read = move |_: &Connection| {
+            let reader = copy.open(index, Some(digest)).ok_or_else(|| lacks(index))?;
+            read(&reader, &copy).map(Some).map_err(unreadable)
+        };
+        call(&self.read, self.time_limit, read).await
+    }
+
+    /// Gives a hollow `header` its description.
+    pub(super) fn describe(copy: &Checkpoints, header: &mut Header) -> Result<(), LogError> {
+        if header.description == STUB {
+            let details = copy.details(header.index, header.digest);
+            header.description = details.ok_or_else(|| lacks(header.index))?.description;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn hollow_blocks(
+        &self,
+        index: Index,
+        after: (i64, i64),
+        limit: u32,
+    ) -> Result<Option<Vec<StoredBlock>>, LogError> {
+        self.in_copy(index, move |reader, _| {
+            let block = |record: &index::Record| StoredBlock {
+                place: record.place,
+                data: reader.content(record).map(|content| content.data),
+            };
+            Ok(reader
+                .records(key_after(after), limit as usize)?
+                .iter()
+                .map(block)
+                .collect())
+        })
+        .await
+    }
+
+    /// A copy does not know which checkpoint has brought a change. It names the entry after the base, which the next page needs.
+    pub(super) async fn hollow_changes(
+        &self,
+        after: ChangeKey,
+        until: Index,
+        limit: u32,
+    ) -> Result<Option<Vec<(Index, Place)>>, LogError> {
+        let (at, from) = match after {
+            (base, i64::MAX, _) => (base.next(), 0),
+            (at, space, number) => (at, key_after((space, number))),
+        };
+        self.in_copy(until, move |reader, copy| {
+            let since = at.0.checked_sub(1).and_then(|base| copy.open(Index(base), None));
+            let limit = if at > until { 0 } else { limit as usize };
+            let changes = reader.changes(since.as_ref(), from, limit)?;
+            Ok(changes.into_iter().map(|place| (at, place)).collect())
+        })
+        .await
+    }
+
+    /// What the copy has of `places`, which are those of the checkpoint at `index`.
+    pub(super) async fn hollow_contents_at(&self, index: Index, places: Vec<Place>) -> Result<Vec<Content>, LogError> {
+        let copy = self.copy();
+        let read = move |_: &Connection| {
+            let reader = copy
+                .open(index, None)
+                .or_else(|| copy.open(*copy.indexes().last()?, None));
+            reader
+                .map_or(Ok(Vec::new()), |it| it.contents_at(&places))
+                .map_err(unreadable)
+        };
+        call(&self.read, self.time_limit, read).await
+    }
+
+    /// What the copy has of these `hashes`. That is slow, because it has no index by hash.
+    pub(super) async fn hollow_contents(&self, mut hashes: BTreeSet<[u8; 32]>) -> Result<Vec<Content>, LogError> {
+        hashes.remove(&ZERO_BLOCK);
+        if hashes.is_empty() || self.newest_hollow().await?.is_none() {
+            return Ok(Vec::new());
+        }
+        let copy = self.copy();
+        let read = move |_: &Connection| {
+            let mut found = Vec::new();
+            for index in copy.indexes().into_iter().rev() {
+                if let Some(reader) = (!hashes.is_empty()).then(|| copy.open(index, None)).flatten() {
+                    found.extend(reader.contents_of(&mut hashes).map_err(unreadable)?);
+                }
+            }
+            Ok(found)
+        };
+        call(&self.read, self.time_limit, read).await
+    }
+
+    /// Begins the copy's checkpoint as a hollow one, and makes it whole. False: see [`Store::begin`]; or the copy lacks it.
+    pub(crate) async fn put_hollow(&self, header: &Header, base: Option<Index>) -> Result<bool, LogError> {
+        let (description, (index, digest)) = (STUB.to_vec(), (header.index, header.digest));
+        let Some(details) = self.copy().details(index, digest) else {
+            return Ok(false);
+        };
+        if !self.begin(&Header { description, ..*header }, base).await? {
+            return Ok(false);
+        }
+        self.put_readable(index, details.readable.into()).await?;
+        let at = column::put("position", index.0)?;
+        self.with(move |to, machine| Ok(to.execute(FINISH, params![machine, at, digest])? > 0))
+            .await
+    }
+
+    pub(crate) async fn drop_hollow(&self, index: Index) -> Result<(), LogError> {
+        let at = column::put("position", index.0)?;
+        self.with(move |to, machine| Ok(to.execute(DROP, params![machine, at, STUB])?))
+            .await
+            .map(drop)
+    }
+
+    /// Writes all blocks of a hollow checkpoint into the tables, so that the next one can build on it there. `wrote` counts them.
+    pub(crate) async fn fill(&self, (index, digest): Named, wrote: impl Fn(usize)) -> Result<(), LogError> {
+        let (machine, at, mut after) = (self.machine, column::put("position", index.0)?, (i64::MIN, 0));
+        loop {
+            let blocks = self
+                .hollow_blocks(index, after, FILLED_AT_ONCE)
+                .await?
+                .ok_or_else(|| lacks(index))?;
+            let Some(last) = blocks.last() else { break };
+            after = (last.place.space, last.place.number);
+            wrote(blocks.len());
+            self.change(move |to| {
+                for StoredBlock { place, data } in &blocks {
+                    let (hash, data) = (place.hash, data.clone());
+                    if hash != ZERO_BLOCK {
+                        let data = data.ok_or_else(|| lacks(index))?;
+                        add_contents(to, (machine, at), &[Content { hash, data }])?;
+                    }
+                    to.prepare_cached(PLACE_ADD)?
+                        .execute(params![machine, place.space, place.number, at, hash])?;
+                }
+                Ok(())
+            })
+            .await?;
+        }
+        let details = self.copy().details(index, digest).ok_or_else(|| lacks(index))?;
+        self.change(move |to| {
+            let (description, pieces) = pieces::split(&details.description);
+            add_contents(to, (machine, at), &pieces)?;
+            to.execute(CLEAR_MEMORY, [machine, at])?;
+            Ok(to.execute(DESCRIBE, params![machine, at, description]).map(drop)?)
+        })
+        .await
+    }
+
+    /// Removes some of the tables' blocks if all checkpoints are hollow, and in the end gives the host their space back. Returns whether
+    /// nothing of that is left to do.
+    pub(crate) async fn drop_leftovers(&self) -> Result<bool, LogError> {
+        self.with(|to, machine| {
+            let has_some = || to.query_row(HAS_LEFTOVERS, params![machine, STUB], |row| row.get::<_, bool>(0));
+            if !has_some()? {
+                return Ok(true);
+            }
+            for statement in LEFTOVERS {
+                if to.execute(statement, [machine])? > 0 {
+                    break;
+                }
+            }
+            if !has_some()? {
+                to.execute_batch("VACUUM")?;
+            }
+            Ok(false)
+        })
+        .await
+    }
+}

@@ -250,6 +250,7 @@ impl Own<'_> {
             writer.close(&former).await?;
         }
         let claim = writer.begin(&store, &plan).await?;
+        self.check_move_is_known(&store).await?;
         self.end_moves(claim).await?;
         let written = writer.fill((&store, claim), (&plan, blocks), wrote).await;
         progress.finish_and_clear();

@@ -11,7 +11,8 @@
 //! 3. The source opens again only through the process that has closed it, and only if that has not tried to open the target.
 //! 4. A process clears the target only under a claim after which it has seen the source open. A process opens the target only if it has
 //!    seen its own claim after it has closed the source. So no process opens what another one clears.
-//! 5. `quorate db recover` is the exception to 3. It closes the source itself, and then [`revoke`]s the claims on all announced targets.
+//! 5. `quorate db recover` is the exception to 3. It closes the source itself, and then [`revoke`]s the claims on the targets that it knows.
+//!    It refuses if the barrier names another one. A process that has fenced the source only later sees that it has lost its term there.
 
 /// One of the two stores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -190,7 +191,7 @@ pub async fn complete<S: Stores>(stores: &mut S, (claim, term): (u64, u64), was_
         }
     }
     stores.copy_rest().await?;
-    if stores.watch(Side::Target).await?.term != claim {
+    if stores.watch(Side::Source).await?.term != term || stores.watch(Side::Target).await?.term != claim {
         return Err(Refusal::Contended.into());
     }
     stores.raise(term).await

@@ -24,6 +24,8 @@ enum Flaw {
     RevokesNothing,
     /// A recovery raises a target's term only by one.
     RevokesTheClaimOnly,
+    /// A recovery goes on after a move that it has not heard of.
+    IgnoresTheBarrier,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -243,7 +245,18 @@ async fn recover(world: &RefCell<World>) -> Result<(), Error> {
     let mut process = Process::new(world, 1);
     let before = process.watch(Side::Source).await?.term;
     let claim = process.close(Side::Source, before).await?.ok_or(Refusal::Contended)?;
-    for it in [1, 2].map(|target| Process::new(world, target)) {
+    let known = Vec::from_iter(
+        [1, 2]
+            .into_iter()
+            .filter(|_| world.borrow_mut().random.random_ratio(3, 4)),
+    );
+    let barrier = process
+        .request(|source, _| source.last().and_then(|it| it.leads_to))
+        .await?;
+    if barrier.is_some_and(|to| !known.contains(&to)) && !process.has(Flaw::IgnoresTheBarrier) {
+        return Err(Refusal::Closed.into());
+    }
+    for it in known.into_iter().map(|target| Process::new(world, target)) {
         let watch = async || it.request(|_, target| target.seen()).await;
         let raise = async |term| it.request(|_, target| target.term = target.term.max(term)).await;
         let term = if it.has(Flaw::RevokesTheClaimOnly) { 0 } else { claim };
@@ -362,6 +375,7 @@ fn each_precaution_of_a_move_is_needed() {
         Flaw::TrustsTheEnd,
         Flaw::RevokesNothing,
         Flaw::RevokesTheClaimOnly,
+        Flaw::IgnoresTheBarrier,
     ] {
         assert!(
             (0..500_000).any(|seed| run(seed, Some(flaw)).is_err()),

@@ -148,7 +148,10 @@ impl Slots {
         room.collect();
         let count = count.min(room.free.len().saturating_sub(spare));
         let mut free = std::mem::take(&mut room.free).into_vec();
-        let mut numbers: Vec<u32> = free.drain(free.len() - count..).map(|Reverse(number)| number).collect();
+        if count < free.len() {
+            free.select_nth_unstable(count); // the highest ones, which lie together
+        }
+        let mut numbers: Vec<u32> = free.drain(..count).map(|Reverse(number)| number).collect();
         room.free = free.into();
         drop(room);
         numbers.sort_unstable();

@@ -17,6 +17,8 @@ use tracing::{debug, error};
 const EXIT: i32 = 75;
 /// Checksums that are allocated together.
 const SUMS_AT_ONCE: usize = 1 << 16;
+/// The guest's writes wait while a hole is made, so that has at most 4 MiB.
+const PUNCHED_AT_ONCE: usize = 1024;
 
 /// Tries to write a damaged block again, from elsewhere. Whether that was possible.
 pub(crate) type Mend = Arc<dyn Fn(u32) -> bool + Send + Sync>;
@@ -107,7 +109,8 @@ impl ScratchFile {
                 (run.len() * BLOCK_BYTES) as i64,
             )
         };
-        if let Err(error) = numbers.chunk_by(|number, next| number + 1 == *next).try_for_each(punch) {
+        let runs = numbers.chunk_by(|number, next| number + 1 == *next);
+        if let Err(error) = runs.flat_map(|run| run.chunks(PUNCHED_AT_ONCE)).try_for_each(punch) {
             debug!(%error, "free blocks keep their space");
         }
     }

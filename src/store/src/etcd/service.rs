@@ -95,7 +95,7 @@ pub(crate) enum Ask {
     PutReadable(Index, Readable),
     /// Returns whether the checkpoint is whole here.
     Finish(Index),
-    /// Returns a `Keeps`; after a second at most if it `waits`. Release 0.2.0 refuses this and what follows.
+    /// Returns a `Keeps`; only if it `waits`, for a second at most, can that be `Coming`. Release 0.2.0 refuses this and what follows.
     Keeps {
         of: Named,
         waits: bool,

@@ -72,8 +72,8 @@ impl Shelf {
 
     pub(super) async fn keeps(&self, named: Named, waits: bool) -> Result<Keeps, LogError> {
         let has = async || Ok::<_, LogError>(self.file.newest(WHOLE, named.0).await? == Some(named));
-        let is_coming = self.is_in_copy(named) || self.file.copy().is_in_use();
-        if waits && is_coming && !has().await? {
+        let is_coming = waits && (self.is_in_copy(named) || self.file.copy().is_in_use());
+        if is_coming && !has().await? {
             drop(
                 timeout(
                     WAIT_MAX,

@@ -127,6 +127,10 @@ fn third_host_goes_on(settings: &'static str) {
         assert!(rows(&lab, 2, view) > 0, "{view}");
     }
     assert_eq!(rows(&lab, 2, "machine_memory") > 0, settings == IN_ARCHIVES);
+    let has_data = "SELECT min(length(data)) > 0 AS a, x'0aff' AS b, char(10, 27) AS c FROM machine_memory";
+    assert_eq!(lab.prints(2, &["sql", has_data]), "a\tb\tc\n1\t0aff\t\\n\\u{1b}\n");
+    lab.fails(2, &["sql", "DELETE FROM log"], 64, "would change the store");
+    lab.fails(2, &["sql", "SELECT * FROM none"], 64, "no such table");
 
     lab.fails(
         2,

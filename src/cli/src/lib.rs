@@ -36,6 +36,7 @@ mod resize;
 mod run;
 mod screen;
 mod snapshot;
+mod sql;
 mod status;
 mod strict;
 mod tap;
@@ -130,6 +131,8 @@ enum Command {
     /// Inspect the log
     #[command(subcommand)]
     Log(log::LogCommand),
+    /// Run a query on the SQL views of the built-in store or of an SQLite store, and print the rows with tabs between the columns
+    Sql(sql::SqlArgs),
     /// Check and maintain the database
     #[command(subcommand)]
     Db(log::DbCommand),
@@ -307,6 +310,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Log(command) => log::log(&command, config),
         Command::Db(log::DbCommand::Move(_)) if let Some(witness) = witness()? => Err(moving::on_witness(&witness)),
         Command::Db(command) => log::db(&command, file(), config),
+        Command::Sql(arguments) => sql::sql(&arguments, &config()?),
         Command::Key(command) => key(command),
         Command::Import(arguments) => import::import(&arguments),
         Command::Boot(arguments) => boot::boot(&arguments),
@@ -380,7 +384,12 @@ fn settings(config: Option<&Path>, machine: Option<&str>) -> Result<PathBuf, Fai
 /// Writes to standard output. A reader that went away (`quorate status | head`) is no failure.
 fn print(bytes: &[u8]) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
-    match stdout.write_all(bytes).and_then(|()| stdout.flush()) {
+    written(stdout.write_all(bytes).and_then(|()| stdout.flush()))
+}
+
+/// It is no failure if nobody reads the standard output any more.
+fn written(result: io::Result<()>) -> Result<(), Failure> {
+    match result {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(Failure::io(
             &error,
             format!("standard output: {error}"),

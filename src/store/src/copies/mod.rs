@@ -197,6 +197,10 @@ pub(crate) fn key_after((space, number): (i64, i64)) -> u64 {
 }
 
 impl Reader {
+    pub(crate) fn all(&self) -> io::Result<index::Records> {
+        self.runs.from(0)
+    }
+
     /// At most `limit` from this key on.
     pub(crate) fn records(&self, from: u64, limit: usize) -> io::Result<Vec<Record>> {
         self.runs.from(from)?.take(limit).collect()
@@ -230,7 +234,7 @@ impl Reader {
 
     /// Takes what it finds out of `hashes`. This reads the whole index.
     pub(crate) fn contents_of(&self, hashes: &mut BTreeSet<[u8; 32]>) -> io::Result<Vec<Content>> {
-        let (mut records, mut found) = (self.runs.from(0)?, Vec::new());
+        let (mut records, mut found) = (self.all()?, Vec::new());
         while let Some(record) = records.next().filter(|_| !hashes.is_empty()).transpose()? {
             let content = hashes
                 .contains(&record.place.hash)

@@ -39,12 +39,12 @@ const DESCRIBE: &str = "UPDATE checkpoint SET description = ?3 WHERE machine = ?
 /// Blocks in one transaction.
 const FILLED_AT_ONCE: u32 = 2048;
 
-fn lacks(index: Index) -> LogError {
+pub(super) fn lacks(index: Index) -> LogError {
     let what = "this host's copy of the machine lacks its checkpoint".to_owned();
     LogError::Damaged { index, what }
 }
 
-fn unreadable(error: io::Error) -> Failure {
+pub(super) fn unreadable(error: io::Error) -> Failure {
     LogError::Unavailable(format!("this host's copy of the machine: {error}")).into()
 }
 

@@ -15,6 +15,8 @@ mod checkpoint;
 mod heartbeat;
 mod hollow;
 mod machines;
+#[doc(hidden)]
+pub mod query;
 mod removal;
 mod restore;
 

@@ -441,8 +441,11 @@ impl Overlay {
             let Some(block) = block_mut(&mut self.groups, number) else {
                 continue;
             };
-            if block.is_in_memory() {
-                block.hash(); // while the bytes are at hand
+            // The hash is computed while the bytes are at hand.
+            if block.is_in_memory()
+                && let Some(slot) = self.disk.slots.take_offered(block.hash())
+            {
+                block.held = Some(Held::Scratch(slot));
             }
             match block.held.take() {
                 Some(Held::Memory(bytes)) => {

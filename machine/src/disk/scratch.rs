@@ -8,9 +8,10 @@
 //! saved machine, or to the guest.
 
 use super::BLOCK_BYTES;
+use crate::Digest;
 use std::borrow::Cow;
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -67,6 +68,9 @@ struct Room {
     holds_made: u32,
     /// Those that may still exist, ascending.
     holds: Vec<Held>,
+    /// See [`Slots::offer`]. Those that are free again are removed when there are twice as many as after the last time.
+    offered: BTreeMap<Digest, Weak<Use>>,
+    offered_max: usize,
 }
 
 /// What the room knows of a [`Hold`].
@@ -126,6 +130,23 @@ impl Slots {
             slots: Arc::clone(self),
             used: Some(Arc::new(Use { number, first_hold })),
         })
+    }
+
+    /// While such a slot is in use, the next block of a disk with that hash shares it, and is not written.
+    #[doc(hidden)]
+    pub fn offer<'a>(&self, slots: impl Iterator<Item = (Digest, &'a Slot)>) {
+        let mut room = self.room();
+        room.offered
+            .extend(slots.filter_map(|(hash, slot)| Some((hash, Arc::downgrade(slot.0.used.as_ref()?)))));
+        if room.offered.len() > room.offered_max {
+            room.offered.retain(|_, used| used.strong_count() > 0);
+            room.offered_max = 2 * room.offered.len();
+        }
+    }
+
+    pub(super) fn take_offered(self: &Arc<Slots>, hash: &Digest) -> Option<Slot> {
+        let (used, slots) = (Some(self.room().offered.remove(hash)?.upgrade()?), Arc::clone(self));
+        Some(Slot(Lent { slots, used }))
     }
 
     /// Keeps what all slots hold now.

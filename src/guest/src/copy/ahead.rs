@@ -125,6 +125,7 @@ impl Ahead {
         let contents: Vec<&[u8]> = pages.iter().map(|(_, _, bytes)| *bytes).collect();
         match copy.store(&contents) {
             Ok(slots) => {
+                copy.offer(pages.iter().map(|(_, hash, _)| *hash).zip(&slots));
                 let written = |((number, hash, _), slot): (&Page<'_>, Slot)| (*number, (*hash, Arc::new(slot)));
                 self.written.extend(pages.iter().zip(slots).map(written));
             }

@@ -211,7 +211,10 @@ impl LocalCopy {
             }
         }
         let blocks: Vec<&[u8]> = copied.iter().map(|(_, bytes)| &**bytes).collect();
-        for ((place, _), slot) in copied.iter().zip(self.store(&blocks)?) {
+        let slots = self.store(&blocks)?;
+        let pages = copied.iter().zip(&slots).filter(|((place, _), _)| place.space < 0);
+        self.offer(pages.map(|((place, _), slot)| (place.hash, slot)));
+        for ((place, _), slot) in copied.iter().zip(slots) {
             records.push(self.record(*place, slot.number()));
             own.insert(index::key(place), Arc::new(slot));
         }
@@ -281,6 +284,13 @@ impl LocalCopy {
         let numbers = self.slots.reserve(blocks.len());
         let slots = numbers.iter().map(|number| self.slots.adopt(*number)).collect();
         self.write(&numbers, blocks).map(|()| slots)
+    }
+
+    /// These `pages` of memory were just stored. The guest's page cache has what a disk gets soon.
+    fn offer<'a>(&self, pages: impl Iterator<Item = ([u8; 32], &'a Slot)>) {
+        if self.is_listed() {
+            self.slots.offer(pages);
+        }
     }
 
     /// Together where the slots follow each other.

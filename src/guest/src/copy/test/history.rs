@@ -79,7 +79,12 @@ async fn earlier_checkpoints_outlast_writes_and_restarts_and_then_give_their_spa
 }
 
 #[tokio::test]
-async fn a_page_shares_the_slot_of_a_block_until_both_are_gone() {
+async fn a_page_and_a_block_share_a_slot_until_both_are_gone() {
+    share(false).await;
+    share(true).await;
+}
+
+async fn share(is_page_first: bool) {
     let (mut site, mut node) = listed().await;
     site.run(&mut node, Vec::new());
     node.guest.current_digest();
@@ -88,6 +93,9 @@ async fn a_page_shares_the_slot_of_a_block_until_both_are_gone() {
         .changed_since(None)
         .find_map(|block| Some(*block.contents?.bytes()))
         .unwrap();
+    if is_page_first {
+        site.checkpoint(&mut node).await;
+    }
     node.guest.machine_mut().disk_mut(0).unwrap().write(0, &page).unwrap();
     site.checkpoint(&mut node).await;
     let owners = |site: &Site| {

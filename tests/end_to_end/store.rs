@@ -165,7 +165,7 @@ fn blocks_of_newest(url: &str) -> usize {
         let blocks = store.blocks(newest, None, 10_000).await.unwrap();
         blocks
             .iter()
-            .map(|block| store::checkpoints::contents(block).unwrap())
+            .filter_map(|block| store::checkpoints::contents(block).unwrap())
             .count()
     })
 }

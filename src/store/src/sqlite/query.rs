@@ -114,7 +114,7 @@ pub fn query(
     };
     let (to, wrong) = (open()?, |error: rusqlite::Error| QueryError::Query(error.to_string()));
     let mut statement = to.prepare(sql).map_err(wrong)?;
-    let names = Vec::from_iter(statement.column_names().into_iter().map(str::to_owned));
+    let names = Vec::from_iter(statement.column_names().map(str::to_owned));
     if names.is_empty() || !statement.readonly() {
         return Err(QueryError::Query(
             "it is no query, or it would change the store".to_owned(),

@@ -51,6 +51,18 @@ pub(super) struct CheckArgs {
     pub(super) json: bool,
 }
 
+/// Fails if the built-in store knows that this host has no node any more.
+pub(super) fn refuse_if_gone(config: &Config, time_limit: Duration) -> Result<(), Failure> {
+    members::fate(config, time_limit).map_or(Ok(()), |fate| {
+        let fix = format!("clear this host:\n{}", clear_host(&config.cluster.machine));
+        Err(Failure::unchanged(
+            Exit::Config,
+            format!("node {} {fate}", config.node),
+            fix,
+        ))
+    })
+}
+
 pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<(), Failure> {
     let status = admin::client::status(&config.admin.socket);
     let removed = config.cluster.node(config.me).removed.then_some(members::REMOVED);

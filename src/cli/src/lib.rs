@@ -316,11 +316,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Boot(arguments) => boot::boot(&arguments),
         Command::Strict(arguments) => strict::strict(&arguments, config),
         Command::CheckConfig => check_config::check_config(&config()?),
-        Command::Completions { shell } => {
-            let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Cli::command(), "quorate", &mut script);
-            print(&script)
-        }
+        Command::Completions { shell } => completions(shell),
         Command::Man { folder } => clap_mangen::generate_to(Cli::command(), &folder).map_err(|error| {
             let what = format!("{}: {error}", folder.display());
             Failure::io(&error, what, "name a writable directory")
@@ -333,6 +329,12 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
             )
         }),
     }
+}
+
+fn completions(shell: clap_complete::Shell) -> Result<(), Failure> {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "quorate", &mut script);
+    print(&script)
 }
 
 fn guest(command: GuestCommand, file: impl Fn() -> Result<PathBuf, Failure>) -> Result<(), Failure> {

@@ -113,6 +113,9 @@ pub(super) fn recover(arguments: &RecoverArgs, config: &Config) -> Result<(), Fa
         genesis,
         reached,
     };
+    if !own.serves && arguments.store.is_none() {
+        super::check::refuse_if_gone(config, FORMER_TIMEOUT.min(arguments.time_limit))?;
+    }
     let recovered = runtime()?.block_on(own.recover())?;
     match (&recovered, arguments.json) {
         (_, true) => print_json(&recovered),

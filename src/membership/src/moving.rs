@@ -11,8 +11,8 @@
 //! 3. The source opens again only through the process that has closed it, and only if that has not tried to open the target.
 //! 4. A process clears the target only under a claim after which it has seen the source open. A process opens the target only if it has
 //!    seen its own claim after it has closed the source. So no process opens what another one clears.
-//! 5. `quorate db recover` is the exception to 3. It closes the source itself, and then [`revoke`]s the claims on the targets that it knows.
-//!    It refuses if the barrier names another one. A process that has fenced the source only later sees that it has lost its term there.
+//! 5. `quorate db recover` is the exception to 3. It closes the source itself, and then [`revoke`]s the claims on the targets that it
+//!    knows. It refuses if the barrier names another one. A process that fences the source only later sees that its term there is over.
 
 /// One of the two stores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

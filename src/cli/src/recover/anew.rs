@@ -66,6 +66,7 @@ impl Own<'_> {
         let why = "another `quorate db recover` or `db move` runs on this host";
         let _lock =
             lock(self.config)?.ok_or_else(|| Failure::unchanged(Exit::Temporary, why, "wait until it has ended"))?;
+        self.check_others_are_heard()?;
         let url = format!("sqlite:{}", archive_file(state_dir, machine).display());
         let archive = self.usable(&url).await;
         self.judge(archive.as_ref().map(|(log, standing)| (log, standing)))

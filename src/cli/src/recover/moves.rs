@@ -1,5 +1,8 @@
 //! Ends the moves that this node has heard of, before `quorate db recover` opens a store. Their commands may only be suspended.
 
+use std::net::TcpStream;
+use std::time::Duration;
+
 use quorate_guest::config::{Moves, Store};
 use quorate_guest::moving::{leads_elsewhere, revoke};
 use quorate_guest::recovery::{self, Found, Standing};
@@ -9,7 +12,29 @@ use quorate_store::AnyLog;
 use super::{FORMER_TIMEOUT, Own};
 use crate::{Exit, Failure};
 
+const ANSWERS_WITHIN: Duration = Duration::from_millis(500);
+
 impl Own<'_> {
+    /// One that listens at its address.
+    fn other_node(&self) -> Option<&str> {
+        let mut others = self.config.cluster.members().filter(|(id, _)| *id != self.config.me);
+        let found = others.find(|(_, node)| TcpStream::connect_timeout(&node.peer, ANSWERS_WITHIN).is_ok());
+        found.map(|(_, node)| node.name.as_str())
+    }
+
+    /// Fails if another node runs, and this one does not. Only a node can hear that the store is gone because the machine has moved.
+    pub(super) fn check_others_are_heard(&self) -> Result<(), Failure> {
+        let Some(other) = self.peers.is_empty().then(|| self.other_node()).flatten() else {
+            return Ok(());
+        };
+        let why = format!("node {other} runs, perhaps from another store, and this node is stopped");
+        let fix = format!(
+            "run `systemctl start --no-block quorate@{}`, and then this command again",
+            self.config.cluster.machine
+        );
+        Err(Failure::unchanged(Exit::Temporary, why, fix))
+    }
+
     /// Fails if a move has closed `former` for a store that this node does not know. The other nodes may serve from there.
     pub(super) async fn check_move_is_known(&self, former: &AnyLog) -> Result<(), Failure> {
         let Ok((lease, head)) = former.watch().await else {
@@ -23,7 +48,10 @@ impl Own<'_> {
         let known = announced
             .chain(Store::try_from(self.url.clone()))
             .map(|store| store.id());
-        if lease.incarnation != Lease::RECOVERING || self.arguments.replace || !leads_elsewhere(head, known) {
+        if lease.incarnation != Lease::RECOVERING || !leads_elsewhere(head, known) {
+            return Ok(());
+        }
+        if self.arguments.replace && self.other_node().is_none() {
             return Ok(());
         }
         let why = "`quorate db move` has taken the machine to a store that this node has not heard of";

@@ -37,7 +37,7 @@ const CHECKPOINT: &str = "checkpoint.";
 const MAGIC: &[u8] = b"QCPY\x01";
 const ZSTD_LEVEL: i32 = 1;
 
-/// [`MAGIC`], `value` as postcard, and the BLAKE3 of all that.
+/// `MAGIC`, `value` as postcard, and the BLAKE3 of all that.
 pub fn seal(value: &impl Serialize) -> Vec<u8> {
     let signed = [MAGIC, &encode(value)].concat();
     [&signed[..], blake3::hash(&signed).as_bytes()].concat()

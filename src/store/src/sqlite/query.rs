@@ -1,4 +1,4 @@
-//! Runs a person's query on an SQLite store or an archive. The views of blocks also show a [hollow](super::hollow) checkpoint.
+//! Runs a person's query on an SQLite store or an archive. The views of blocks also show a hollow checkpoint.
 
 use std::ops::ControlFlow;
 use std::panic::AssertUnwindSafe;

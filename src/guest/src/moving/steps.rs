@@ -96,7 +96,7 @@ impl<F: Fn(u64)> Stores for Steps<'_, F> {
     async fn watch(&mut self, side: Side) -> Result<Seen, MoveError> {
         let (log, blame) = self.store(side);
         let (lease, head) = log.watch().await.map_err(blame)?;
-        if side == Side::Source {
+        if side == Side::Source && lease.incarnation != Lease::RECOVERING {
             self.holder = lease.holder;
         }
         Ok(seen((lease, head)))

@@ -55,27 +55,28 @@ async fn earlier_checkpoints_outlast_writes_and_restarts_and_then_give_their_spa
         node.copy.prepare(&taken).unwrap();
         // The power fails before or after the node learns of the confirmation.
         if round % 4 != 1 {
-            node.copy.keep(taken).unwrap();
+            node.copy.keep(taken.clone()).unwrap();
         }
+        drop(taken);
         if round % 4 == 1 || round == 7 {
             site.write(&mut node, 0..DISK_BLOCKS);
             node.guest.machine_mut().spill_to(&node.copy.slots);
             drop(node);
             node = site.start(&site.store).await.unwrap();
             assert_eq!(all_of(&mut node), state);
+            node.guest.apply(&site.story.last);
         }
         keep_last(&site, &node, 3).await;
         assert_eq!(checked(&site).len(), (round as usize + 1).min(3));
     }
-    assert!(blocks_on_disk(&site) > 3000);
+    let before = blocks_on_disk(&site);
+    assert_eq!(site.files(".blocks").len(), 1, "each start has used the copy");
     site.checkpoint(&mut node).await;
     keep_last(&site, &node, 1).await;
     let needed = checked(&site)[0].iter().filter(|it| it.is_filled()).count();
-    assert!(
-        blocks_on_disk(&site) < needed + 100,
-        "{} for {needed}",
-        blocks_on_disk(&site)
-    );
+    // The newest checkpoint's holds also cover the pages that it has replaced.
+    let (after, bound) = (blocks_on_disk(&site), needed + 12_288 + 100);
+    assert!(after < bound && bound < before, "{before}, then {after} for {needed}");
 }
 
 #[tokio::test]
@@ -112,6 +113,7 @@ async fn share(is_page_first: bool) {
     drop(node);
     let mut node = site.start(&site.store).await.unwrap();
     assert_eq!(all_of(&mut node), state);
+    node.guest.apply(&site.story.last);
     for _ in 0..2 {
         site.write(&mut node, 0..DISK_BLOCKS);
         site.checkpoint(&mut node).await;

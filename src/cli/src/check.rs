@@ -93,6 +93,7 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
     findings.extend(config.cluster.guest.cpu.map(processor));
     findings.extend(database(config, arguments.time_limit));
     findings.extend(members::set_aside(config));
+    findings.extend(members::second_copy(config));
     findings.extend(peers(config, status.ok()));
     status
         .iter()

@@ -29,6 +29,9 @@ pub(super) fn check_config(config: &Config) -> Result<(), Failure> {
     if guest.board == "pc-x86-64" && guest.hardware.is_none() {
         text += "# this PC has hardware version 1; most systems besides Linux need hardware = 2 in [guest]: see guests.md\n";
     }
+    if config.keeps_blocks_on_nodes() {
+        text += "# the blocks of checkpoints stay on the nodes\n";
+    }
     // Not in the digest: it changes with an upgrade.
     let _ = writeln!(text, "# engine: {}", machine::ENGINE_ID);
     // Nodes may differ in it.

@@ -49,7 +49,7 @@ pub(super) fn diff(arguments: &DiffArgs, config: impl FnOnce() -> Result<Config,
     })?;
     let files = GuestFiles::open(cluster)?;
     let url = cluster.store.url();
-    let mut source = Source::open(&url, &cluster.machine, arguments.time_limit)?;
+    let mut source = Source::of(&config, &url, arguments.time_limit)?;
     let Some(index) = source.eviction(id)? else {
         let what = format!("the retained part of the log has no eviction of node {node}");
         return Err(Failure::new(

@@ -92,11 +92,7 @@ pub(super) fn export(arguments: &ExportArgs, config: &Config) -> Result<(), Fail
         .create(directory)
         .map_err(at(directory))?;
     let files = GuestFiles::open(cluster)?;
-    let mut source = Source::open(
-        &super::member::readable_url(config)?,
-        &cluster.machine,
-        arguments.time_limit,
-    )?;
+    let mut source = Source::of(config, &super::member::readable_url(config)?, arguments.time_limit)?;
     let index = arguments.to.unwrap_or_default().resolve(&source)?;
     let mut rebuilt = begin(&source, cluster, &files, index, Wanted::State)?;
     super::replay::advance(&mut rebuilt, &mut source, index, &mut History::default())?;

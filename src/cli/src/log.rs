@@ -7,9 +7,11 @@ use clap::{Args, Subcommand};
 use comfy_table::{ContentArrangement, Table};
 use indicatif::ProgressBar;
 use quorate_guest::config::{Cluster, Config};
+use quorate_guest::copy::holders;
 use quorate_guest::explain::{describe, explain, rfc3339};
 use quorate_protocol::log::signing::PublicKeys;
 use quorate_protocol::log::{AgreedTime, CodecError, Entry, Index, Log, LogError, Row};
+use quorate_store::copies::Holders;
 use quorate_store::{self as store, AnyLog, CheckReport, Finding, Missing, Verdict};
 use serde::Serialize;
 
@@ -112,6 +114,7 @@ pub(super) struct Target {
     nodes: Vec<String>,
     /// Their public keys, where they are known.
     keys: Option<PublicKeys>,
+    holders: Option<Holders>,
     time_limit: Duration,
 }
 
@@ -128,6 +131,7 @@ impl StoreArgs {
         let config = config()?;
         Ok(Target {
             url: super::member::readable_url(&config)?,
+            holders: holders(&config),
             ..self.target_of(Some(&config.cluster))?
         })
     }
@@ -154,6 +158,7 @@ impl StoreArgs {
             nodes,
             // Without the right to read the cluster's key, everything else can still be checked.
             keys: cluster.and_then(|cluster| cluster.public_keys().ok()),
+            holders: None,
             time_limit: self.time_limit,
         })
     }
@@ -161,7 +166,8 @@ impl StoreArgs {
 
 impl Target {
     pub(super) async fn open(&self) -> Result<AnyLog, LogError> {
-        store::open(&self.url, &self.machine, self.time_limit, Missing::Refuse).await
+        let log = store::open(&self.url, &self.machine, self.time_limit, Missing::Refuse).await?;
+        Ok(log.with_holders(self.holders.clone()))
     }
 }
 
@@ -218,7 +224,10 @@ pub(super) fn db(
         DbCommand::Recover(arguments) => super::recover::recover(arguments, &config()?),
         DbCommand::Check { store, json } => {
             let config = (!store.is_named()).then(config).transpose()?;
-            let target = store.target_of(config.as_ref().map(|config| &config.cluster))?;
+            let target = Target {
+                holders: config.as_ref().and_then(holders),
+                ..store.target_of(config.as_ref().map(|config| &config.cluster))?
+            };
             check(&target, config.as_ref(), *json)
         }
     }

@@ -100,7 +100,8 @@ impl<'a> Present<'a> {
                 arguments.time_limit,
                 Missing::Refuse,
             )
-            .await?;
+            .await?
+            .with_holders(quorate_guest::copy::holders(config));
             let first = log.tail(Index(0), 1).await?.pop();
             let first = first.ok_or_else(|| LogError::Machine("the machine's log is empty".to_owned()))?;
             Ok((Entry::decode(&first).map_err(|error| error.at(Index(0)))?, log))

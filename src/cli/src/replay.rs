@@ -85,11 +85,7 @@ pub(super) fn replay(arguments: &ReplayArgs, config: impl FnOnce() -> Result<Con
         return Err(Failure::new(Exit::Usage, what, "disks are numbered from 0"));
     }
     let files = GuestFiles::open(cluster)?;
-    let mut source = Source::open(
-        &super::member::readable_url(&config)?,
-        &cluster.machine,
-        arguments.time_limit,
-    )?;
+    let mut source = Source::of(&config, &super::member::readable_url(&config)?, arguments.time_limit)?;
     let index = arguments.to.unwrap_or_default().resolve(&source)?;
     let wanted = match arguments.console || arguments.capture.is_some() {
         true => Wanted::History,

@@ -197,7 +197,7 @@ fn past(config: &Config, ram_bytes: u64, disk_bytes: u64) -> Result<(), Failure>
     yields.map_err(|error| Failure::io(&error, format!("time travel cannot lower its priority: {error}"), ""))?;
     let cluster = &config.cluster;
     let files = GuestFiles::open_with(cluster, &config.state_dir)?;
-    let source = Source::open(&cluster.store.url(), &cluster.machine, TIMEOUT)?;
+    let source = Source::of(config, &cluster.store.url(), TIMEOUT)?;
     let ram_bytes = ram_bytes.max(files.definition(cluster, &source.first()?).ram_bytes);
     let disk = statvfs(&config.state_dir).map_or(0, |disk| disk.blocks_available() * disk.fragment_size());
     check_room("memory", ram_bytes, free_bytes().unwrap_or(u64::MAX))?;

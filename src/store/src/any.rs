@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_protocol::log::{Appended, Head, Index, Lease, Log, LogError, NewRow, NodeId, Row, Term};
 
+use crate::copies::Holders;
 use crate::heartbeats::{Heartbeat, Heartbeats, Seen};
 use crate::postgres::url::{is_postgresql, shown};
 use crate::schema::{self, Migrated};
@@ -136,6 +137,36 @@ impl AnyLog {
         }
     }
 
+    /// Lets a database read the checkpoints whose blocks only the `holders` have.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_holders(mut self, holders: Option<Holders>) -> AnyLog {
+        if let (AnyLog::Postgres(log), Some(holders)) = (&mut self, holders) {
+            log.set_holders(holders);
+        }
+        self
+    }
+
+    /// Lists a checkpoint that each node keeps in its own copy, and makes it whole when enough hosts have it on disk. `stored`: the newest
+    /// one that the log counts. Returns false if another one has replaced it.
+    ///
+    /// # Errors
+    /// Too few hosts have it after this handle's time limit.
+    #[doc(hidden)]
+    pub async fn confirm_copies(
+        &self,
+        (header, readable): (&Header, &ReadableState),
+        stored: Option<Index>,
+    ) -> Result<bool, LogError> {
+        match self {
+            AnyLog::Etcd(log) => log.confirm_copies(header, stored).await,
+            AnyLog::Postgres(log) => log.confirm_copies((header, readable), stored).await,
+            _ => Err(LogError::Url(
+                "this store needs the blocks of every checkpoint".to_owned(),
+            )),
+        }
+    }
+
     /// Whether a statement about a checkpoint makes appends wait.
     #[must_use]
     pub fn has_one_writer(&self) -> bool {
@@ -160,6 +191,10 @@ pub(super) use each;
 impl Store for AnyLog {
     async fn begin(&self, header: &Header, base: Option<Index>) -> Result<bool, LogError> {
         each!(self, log => log.begin(header, base))
+    }
+
+    async fn lacks_blocks(&self, index: Index) -> Result<bool, LogError> {
+        each!(self, log => log.lacks_blocks(index))
     }
 
     async fn put_contents(&self, index: Index, contents: Vec<Content>) -> Result<bool, LogError> {

@@ -24,7 +24,13 @@ impl ChangedBlocks {
 
     /// The block at `place` has changed.
     pub fn add(&mut self, place: &Place) {
-        *self.0.entry((place.space, place.number >> 6)).or_default() |= 1 << (place.number & 63);
+        self.insert(place);
+    }
+
+    /// The same. Returns whether that is its first change.
+    pub(crate) fn insert(&mut self, place: &Place) -> bool {
+        let bits = self.0.entry((place.space, place.number >> 6)).or_default();
+        std::mem::replace(bits, *bits | 1 << (place.number & 63)) != *bits
     }
 
     /// How many different ones have.

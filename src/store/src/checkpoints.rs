@@ -97,6 +97,11 @@ pub trait Store: Send + Sync + 'static {
     /// The log counts a checkpoint as stored only while no later snapshot is in it. So what a later one removes never
     /// counts, and an earlier one, from a node that was stopped for a while, must not remove a later one that may.
     fn begin(&self, header: &Header, base: Option<Index>) -> impl Future<Output = Result<bool, LogError>> + Send;
+    /// Whether only the nodes have the blocks of the checkpoint at `index`, so that the next one with blocks must bring all of them.
+    #[doc(hidden)]
+    fn lacks_blocks(&self, _index: Index) -> impl Future<Output = Result<bool, LogError>> + Send {
+        async { Ok(false) }
+    }
     /// Store contents. False: the checkpoint at `index` was given up by somebody else.
     fn put_contents(&self, index: Index, contents: Vec<Content>)
     -> impl Future<Output = Result<bool, LogError>> + Send;

@@ -3,10 +3,8 @@
 
 use quorate_protocol::log::{Index, LogError};
 
-use crate::checkpoints::{Store, contents, description, space_of};
-
-/// Blocks read at once: some 4 MiB.
-const BLOCKS_AT_ONCE: u32 = 1024;
+use crate::checkpoints::{Place, Store, description, space_of};
+use crate::transfer::{Page, Pages, Stopped, Whole, transfer};
 
 /// Looks for damage in the agreed checkpoint at `index`: in its description, or the first block whose contents are missing
 /// or wrong. Only `load::at` can tell whether it is the state that the nodes had.
@@ -20,19 +18,19 @@ pub async fn damage(store: &impl Store, index: Index) -> Result<Option<String>, 
     if let Err(what) = description(&header) {
         return Ok(Some(what));
     }
-    let mut after = None;
-    loop {
-        let blocks = store.blocks(index, after, BLOCKS_AT_ONCE).await?;
-        let Some(last) = blocks.last() else { return Ok(None) };
-        after = Some((last.place.space, last.place.number));
-        for block in &blocks {
-            let place = block.place;
-            let known = space_of(place.space)
-                .map(|_| ())
-                .ok_or_else(|| "there is no such memory or disk".to_owned());
-            if let Err(what) = known.and_then(|()| contents(block).map(drop)) {
-                return Ok(Some(format!("block {} of space {}: {what}", place.number, place.space)));
-            }
-        }
+    let unknown = |place: &Place| {
+        format!(
+            "block {} of space {}: there is no such memory or disk",
+            place.number, place.space
+        )
+    };
+    let check = |page: Page| match page.iter().find(|(place, _)| space_of(place.space).is_none()) {
+        Some((place, _)) => Err(unknown(place)),
+        None => Ok(()),
+    };
+    match transfer(Whole::new(store, index), &mut Pages::new(check)).await {
+        Err(Stopped::Source(error)) => Err(error),
+        Err(Stopped::Damaged(what) | Stopped::Target(what)) => Ok(Some(what)),
+        Ok(()) | Err(Stopped::Contended) => Ok(None),
     }
 }

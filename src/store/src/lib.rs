@@ -26,6 +26,8 @@ mod retention;
 pub mod schema;
 pub mod sqlite;
 mod survey;
+#[doc(hidden)]
+pub mod transfer;
 
 #[doc(hidden)]
 pub use any::migrate_tables;

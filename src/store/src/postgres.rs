@@ -22,6 +22,7 @@ mod dialect;
 mod environment;
 mod fault;
 mod heartbeat;
+mod hollow;
 mod hosts;
 #[doc(hidden)]
 pub mod lane;
@@ -150,6 +151,8 @@ pub struct Postgres {
     checkpoint: Lane,
     /// Heartbeats.
     heartbeat: Lane,
+    /// Who has the blocks of hollow checkpoints.
+    copies: Option<crate::copies::Reach>,
 }
 
 impl Postgres {
@@ -173,6 +176,7 @@ impl Postgres {
             read: lane("read").hedged(),
             checkpoint: lane("checkpoint"),
             heartbeat: lane("heartbeat").hedged(),
+            copies: None,
         })
     }
 

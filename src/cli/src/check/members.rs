@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_guest::config::{Config, Store};
 use quorate_node::admin::Status;
 use quorate_store::etcd::{standing, status};
-use quorate_store::{Etcd, Finding, Missing, member};
+use quorate_store::{Etcd, Finding, Missing, Verdict, member};
 
 use crate::runtime;
 
@@ -60,4 +60,12 @@ pub(super) fn set_aside(config: &Config) -> Option<Finding> {
         path.display()
     );
     Some(Finding::good("former stores", found))
+}
+
+/// Whoever names the setting has chosen.
+pub(super) fn second_copy(config: &Config) -> Option<Finding> {
+    let found = "it keeps a second copy of the guest's data, so this host needs twice the space and writes several times as much";
+    let remedy = "when all hosts run this version, set sql_blocks = false in [checkpoint] with `quorate config edit`; see docs/store.md";
+    let is_unchosen = matches!(config.cluster.store, Store::Etcd(_)) && config.store_has_blocks().is_none();
+    is_unchosen.then(|| Finding::new("archive", found, Verdict::Look, remedy))
 }

@@ -110,6 +110,9 @@ impl MachineSpec {
         for Operator { name, key } in &self.operators {
             let _ = write!(text, "\n[[operator]]\nname = {}\nkey = \"{key}\"\n", quoted(name));
         }
+        if self.store.starts_with(quorate_store::etcd::url::SCHEME) {
+            text += "\n[checkpoint]\nsql_blocks = false\n";
+        }
         let _ = writeln!(text, "\n[network]\n{}", self.network_keys(network));
         let guest = Table::from_iter([("guest".to_owned(), Value::Table(guest))]);
         text += &guest.to_string();

@@ -12,11 +12,13 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
+use quorate_store::Place;
+use quorate_store::transfer::GROUP_BLOCKS;
 
 use super::{BackupError, at, create_private, damaged};
 use crate::checkpoint::ZSTD_LEVEL;
 
-pub(super) const CHUNK_BLOCKS: u8 = 64;
+pub(super) const CHUNK_BLOCKS: u8 = GROUP_BLOCKS;
 pub(super) const CHUNK_BYTES: u64 = CHUNK_BLOCKS as u64 * BLOCK_BYTES as u64;
 const LISTED_BYTES: usize = 33;
 const UNPACKED_BYTES_MAX: usize = 1 + CHUNK_BLOCKS as usize * (LISTED_BYTES + BLOCK_BYTES);
@@ -65,6 +67,16 @@ impl Chunk {
         let filled = self.blocks.iter().filter(|(_, hash)| *hash != ZERO_BLOCK);
         let both = filled.zip(self.contents.chunks(BLOCK_BYTES));
         both.map(|((position, hash), bytes)| (*position, *hash, bytes))
+    }
+
+    /// All blocks with their contents, if this is the chunk at `position` of `space`.
+    pub(super) fn placed(&self, space: i64, position: i64) -> impl Iterator<Item = (Place, Vec<u8>)> {
+        let mut contents = self.contents.chunks(BLOCK_BYTES);
+        self.blocks.iter().map(move |&(at, hash)| {
+            let number = position * i64::from(CHUNK_BLOCKS) + i64::from(at);
+            let bytes = (hash != ZERO_BLOCK).then(|| contents.next()).flatten();
+            (Place { space, number, hash }, bytes.unwrap_or_default().to_vec())
+        })
     }
 
     fn parse(bytes: &[u8], id: &Hash) -> Option<Chunk> {

@@ -12,6 +12,7 @@
 //! 2. A manifest appears by a rename, after all its chunks.
 //! 3. A chunk is removed only when no manifest names it. One process at a time has the directory.
 
+mod chunked;
 mod chunks;
 mod manifest;
 mod restore;

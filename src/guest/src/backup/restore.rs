@@ -1,8 +1,6 @@
 //! Reads a backup: its files, and its machine into a store.
 
-use std::borrow::Cow;
 use std::fs::File;
-use std::future::ready;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -11,18 +9,15 @@ use quorate_protocol::log::signing::PublicKeys;
 use quorate_protocol::log::{Entry, Index, Lease, Log, NodeId, Row};
 use quorate_store::checkpoints::unpack;
 use quorate_store::heartbeats::Heartbeats;
-use quorate_store::{AGREED, AnyLog, Header, Place, Restore, STORING, Store, WHOLE};
+use quorate_store::transfer::{Local, store_whole};
+use quorate_store::{AnyLog, Header, Restore, STORING};
 
-use super::chunks::{CHUNK_BLOCKS, CHUNK_BYTES};
+use super::chunks::CHUNK_BYTES;
 use super::manifest::Checkpoint;
 use super::{BackupError, Backups, Item, Manifest, at, damaged};
-use crate::checkpoint::Upload;
 use crate::copy::Reached;
 use crate::recovery::{accept_loss, mend, take_in, take_lease};
 use crate::state::Guest;
-
-/// So many chunks are in memory, and their blocks are written in the order of their hashes.
-const CHUNKS_SORTED: usize = 384;
 
 impl Backups {
     /// The pieces of `item`, in order, also those that are zero.
@@ -127,24 +122,21 @@ impl Backups {
         let claim = claim.ok_or(BackupError::Occupied)?;
         store.clear_in(claim).await?;
         if let Some(checkpoint) = &manifest.checkpoint {
-            done(
-                self.restore_checkpoint(manifest, (checkpoint, &first), store, wrote)
-                    .await?,
-            )?;
+            self.restore_checkpoint(manifest, (checkpoint, &first), store, wrote)
+                .await?;
             store.put_row(first.to_row_again()).await?;
         }
         done(mend(store, &first, &reached, self.entries(manifest)).await? == last.index)?;
         done(take_in(store, claim, NodeId(0), 0).await?.is_some())
     }
 
-    /// False: somebody else writes to `store`.
     async fn restore_checkpoint(
         &self,
         manifest: &Manifest,
         (checkpoint, entry): (&Checkpoint, &Entry),
         store: &AnyLog,
         wrote: impl Fn(u64),
-    ) -> Result<bool, BackupError> {
+    ) -> Result<(), BackupError> {
         let (index, digest): (Index, _) = (entry.index, checkpoint.digest);
         let header = Header {
             index,
@@ -163,37 +155,15 @@ impl Backups {
                 .raise_incarnation(node, cluster_state.marks().incarnation(node))
                 .await?;
         }
-        let rest = |_| ready(());
-        let (upload, mut is_ours) = (
-            Upload {
-                store,
-                index,
-                digest,
-                rest,
-            },
-            store.begin(&header, None).await?,
-        );
-        for some in checkpoint.chunks.chunks(CHUNKS_SORTED) {
-            let chunks = some
-                .iter()
-                .map(|(.., id)| self.chunks.get(id))
-                .collect::<Result<Vec<_>, _>>()?;
-            let filled = chunks
-                .iter()
-                .flat_map(|chunk| chunk.filled())
-                .map(|(_, hash, bytes)| (hash, bytes));
-            let places = some.iter().zip(&chunks).flat_map(|(&(space, position, _), chunk)| {
-                let number = move |at: u8| position * i64::from(CHUNK_BLOCKS) + i64::from(at);
-                chunk.blocks.iter().map(move |&(at, hash)| Place {
-                    space,
-                    number: number(at),
-                    hash,
-                })
+        let blocks = checkpoint
+            .chunks
+            .iter()
+            .flat_map(|&(space, position, id)| match self.chunks.get(&id) {
+                Ok(chunk) => Vec::from_iter(chunk.placed(space, position).map(Ok)),
+                Err(error) => vec![Err(error)],
             });
-            let read = |bytes| Ok::<_, BackupError>(Cow::Borrowed(bytes));
-            is_ours = is_ours && upload.contents(filled, read, drop).await? && upload.places(places).await?;
-            wrote(some.len() as u64 * CHUNK_BYTES);
-        }
-        Ok(is_ours && store.raise(index, WHOLE).await? && store.raise(index, AGREED).await?)
+        let wrote = |blocks| wrote(blocks * BLOCK_BYTES as u64);
+        let stored = store_whole(store, (&header, None), Local::with_contents(blocks), wrote).await;
+        stored.map_err(|why| why.into_error(|what| damaged(&self.path, what), BackupError::Occupied))
     }
 }

@@ -3,18 +3,17 @@
 //! The node may confirm newer checkpoints meanwhile, and then reuses the space of blocks that have changed. Their hashes show that. The
 //! backup then begins again with the newest checkpoint, and writes only the chunks that it lacks.
 
-use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use diskimage::{Contents, OnDisk};
-use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
 use quorate_protocol::log::signing::PublicKeys;
 use quorate_protocol::log::{Entry, Row};
-use quorate_store::Place;
+use quorate_store::transfer::{Stopped, at_once, transfer};
 
-use super::chunks::{CHUNK_BLOCKS, CHUNK_BYTES, Chunk, Chunks};
+use super::chunked::Chunked;
+use super::chunks::{CHUNK_BYTES, Chunk, Chunks};
 use super::manifest::Checkpoint;
 use super::{BackupError, Backups, Item, Manifest, at};
 use crate::copy::{Directory, Kept, Reached, journal};
@@ -234,37 +233,17 @@ impl Backups {
 
     /// `None`: some blocks are not there any more. The others are written all the same.
     fn take_checkpoint(&self, kept: &Kept, read: &impl Fn(u64)) -> Result<Option<Checkpoint>, BackupError> {
-        let mut checkpoint = Checkpoint {
+        let checkpoint = Checkpoint {
             digest: kept.digest,
             description: ItemWriter::new(&self.chunks, "description").finish(&kept.description)?,
             blocks: 0,
             chunks: Vec::new(),
         };
-        let chunk_of = |place: &Place| (place.space, place.number / i64::from(CHUNK_BLOCKS));
-        let (mut all, mut is_whole) = (kept.blocks().map_err(unusable)?.peekable(), true);
-        while let Some(first) = all.next() {
-            let mut blocks = vec![first.map_err(unusable)?];
-            let (space, position) = chunk_of(&blocks[0].0);
-            let belongs =
-                |next: &io::Result<(Place, u32)>| next.as_ref().is_ok_and(|it| chunk_of(&it.0) == (space, position));
-            blocks.extend(std::iter::from_fn(|| all.next_if(belongs)?.ok()));
-            let listed = |(place, _): &(Place, u32)| ((place.number % i64::from(CHUNK_BLOCKS)) as u8, place.hash);
-            let mut chunk = Chunk {
-                blocks: blocks.iter().map(listed).collect(),
-                contents: Vec::new(),
-            };
-            let id = chunk.id();
-            if !self.chunks.has(&id) {
-                let mut filled = blocks.iter().filter(|(place, _)| place.hash != ZERO_BLOCK);
-                match filled.try_for_each(|(place, slot)| chunk.contents.write_all(&kept.read(*place, *slot)?).ok()) {
-                    Some(()) => drop(self.chunks.put(&chunk)?),
-                    None => is_whole = false,
-                }
-            }
-            checkpoint.blocks += blocks.len() as u64;
-            checkpoint.chunks.push((space, position, id));
-            read((blocks.len() * BLOCK_BYTES) as u64);
+        let mut target = Chunked::new(&self.chunks, checkpoint, read);
+        match at_once(transfer(kept.source().map_err(unusable)?, &mut target)) {
+            Err(Stopped::Source(error)) => Err(unusable(error)),
+            Err(Stopped::Target(error)) => Err(error),
+            _ => Ok(target.finish()),
         }
-        Ok(is_whole.then_some(checkpoint))
     }
 }

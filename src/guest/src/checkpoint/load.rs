@@ -7,14 +7,13 @@ use machine::Definition;
 use quorate_protocol::log::{CodecError, Entry, Index, Log, LogError, Version};
 use quorate_protocol::replica::Start;
 use quorate_protocol::replica::cluster_state::ClusterState;
-use quorate_store::checkpoints::{Header, Store, StoredBlock, contents, description, space_of};
+use quorate_store::checkpoints::{Header, Place, Store, description, space_of};
+use quorate_store::transfer::{Page, Pages, Source, Stopped, Whole, transfer};
 use tracing::{info, warn};
 
 use super::vouch::{Trust, is_vouched};
 use crate::state::{Guest, GuestAssembly, GuestError, NetworkConfig};
 
-/// Blocks read at once: some 4 MiB.
-const BLOCKS_AT_ONCE: u32 = 1024;
 /// Blocks between two words about the progress.
 const SAY_EVERY: u64 = 16 * 1024;
 
@@ -277,19 +276,17 @@ async fn assemble(
 ) -> Result<(Guest, Header, u64), LoadError> {
     let (header, description) = described(store, index).await?;
     let mut assembly = begin(&description).map_err(|error| LoadError::Guest { index, error })?;
-    let (mut after, mut count) = (None, 0_u64);
-    loop {
-        let blocks = store.blocks(index, after, BLOCKS_AT_ONCE).await?;
-        let Some(last) = blocks.last() else { break };
-        after = Some((last.place.space, last.place.number));
-        for block in &blocks {
-            put(&mut assembly, block, index)?;
+    let mut count = 0_u64;
+    let take = |page: Page| {
+        page.into_iter().try_for_each(|(place, contents)| {
             count += 1;
             if count.is_multiple_of(SAY_EVERY) {
                 info!(entry = index.0, blocks = count, "loading the checkpoint");
             }
-        }
-    }
+            put(&mut assembly, (place, contents), index)
+        })
+    };
+    take_all(Whole::new(store, index), index, take).await?;
     let guest = assembly.finish();
     Ok((guest.map_err(|error| LoadError::Guest { index, error })?, header, count))
 }
@@ -299,17 +296,29 @@ async fn entry(log: &impl Log, index: Index) -> Result<Result<Option<Entry>, Cod
     Ok(rows.first().map(Entry::decode).transpose())
 }
 
-/// Check a block and put it where it belongs.
-fn put(assembly: &mut GuestAssembly, block: &StoredBlock, index: Index) -> Result<(), LoadError> {
-    let place = block.place;
+/// Gives the blocks of `source`, which are those of the checkpoint at `index`, to `take`.
+pub(crate) async fn take_all(
+    source: impl Source<Error = LogError>,
+    index: Index,
+    take: impl FnMut(Page) -> Result<(), LoadError>,
+) -> Result<(), LoadError> {
+    match transfer(source, &mut Pages::new(take)).await {
+        Err(Stopped::Source(error)) => Err(error.into()),
+        Err(Stopped::Damaged(what)) => Err(LoadError::Damaged { index, what }),
+        Err(Stopped::Target(error)) => Err(error),
+        Ok(()) | Err(Stopped::Contended) => Ok(()),
+    }
+}
+
+/// Puts a block where it belongs.
+fn put(assembly: &mut GuestAssembly, (place, bytes): (Place, Option<Vec<u8>>), index: Index) -> Result<(), LoadError> {
     let damaged = |what: &str| LoadError::Damaged {
         index,
         what: format!("block {} of space {}: {what}", place.number, place.space),
     };
     let space = space_of(place.space).ok_or_else(|| damaged("there is no such memory or disk"))?;
     let number = u64::try_from(place.number).map_err(|_| damaged("there is no such block"))?;
-    let contents = contents(block).map_err(|what| damaged(&what))?;
     assembly
-        .put(space, number, contents.as_ref())
+        .put(space, number, bytes.as_ref().and_then(|it| it.first_chunk()))
         .map_err(|error| LoadError::Guest { index, error })
 }

@@ -20,15 +20,14 @@
 pub mod evidence;
 pub mod load;
 mod snapshot;
-mod upload;
 mod vouch;
 mod write;
 
 pub use load::{LoadError, Loaded};
 pub(crate) use quorate_store::copies::index::has_contents;
+pub(crate) use quorate_store::transfer::ZSTD_LEVEL;
 pub use snapshot::{Filled, Record, Snapshot};
-pub(crate) use upload::{SORTED_CONTENTS, Upload, ZSTD_LEVEL};
 pub use vouch::Trust;
 #[doc(hidden)]
-pub use write::confirm_copies;
+pub use write::{cannot_follow, confirm_copies};
 pub use write::{is_base_lost, is_lost, retire, store_at_pace, store_snapshot};

@@ -4,16 +4,17 @@
 //! that one stopped, whichever node it comes from.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::future::Future;
 use std::time::{Duration, Instant};
 
 use machine::state::parts::{Space, ZERO_BLOCK};
 use quorate_protocol::log::{Index, LogError, NodeId};
 use quorate_store::checkpoints::{Header, Place, Store, WHOLE, space_of};
-use quorate_store::{Etcd, Removal, Retention};
+use quorate_store::transfer::{Local, Stopped, Upload, ZSTD_LEVEL, transfer};
+use quorate_store::{AnyLog, Removal, Retention};
 
 use super::snapshot::{Filled, Snapshot};
-use super::upload::{Upload, ZSTD_LEVEL, uncompressed};
 
 /// Blocks read at once, with their contents.
 const BLOCKS_READ: u32 = 512;
@@ -41,53 +42,60 @@ pub async fn store_at_pace<R: Future<Output = ()>>(
     rest: impl Fn(Duration) -> R,
 ) -> Result<bool, LogError> {
     let (base, cleared) = match snapshot.base {
+        Some(base) if store.lacks_blocks(base).await? => return Ok(false),
         Some(base) => (Some(base), Vec::new()),
         None => newest_before(store, snapshot, &rest).await?,
     };
-    let header = Header {
-        description: zstd::bulk::compress(&snapshot.description, ZSTD_LEVEL).map_err(uncompressed)?,
-        ..header(me, snapshot, cleared.len())
-    };
+    let header = header(me, snapshot, cleared.len())?;
     if !store.begin(&header, base).await? {
         let there = store.header(snapshot.index).await?;
         return Ok(there.is_some_and(|there| there.state >= WHOLE && there.digest == snapshot.digest));
     }
-    let upload = Upload {
+    let mut upload = Upload {
         store,
         index: snapshot.index,
         digest: snapshot.digest,
         rest,
+        done: drop::<u64>,
     };
-    let blocks = snapshot.blocks().map(|(place, filled)| (place.hash, filled));
-    let read = |filled| Ok::<_, LogError>(Filled::bytes(filled));
-    let places = snapshot.places().copied().chain(cleared);
-    if !(upload.contents(blocks, read, drop).await? && upload.places(places).await?) {
-        return Ok(false);
+    let zeroes = snapshot.places.iter().filter(|place| place.hash == ZERO_BLOCK);
+    let zeroes = zeroes.chain(&cleared).map(|place| (place, Filled::Copied(&[])));
+    let blocks = snapshot
+        .blocks()
+        .chain(zeroes)
+        .map(|(place, it)| Ok::<_, Infallible>((*place, it)));
+    let source = Local::new(blocks, |_, filled| Some(filled.bytes().into_owned()));
+    match transfer(source, &mut upload).await {
+        Err(Stopped::Target(error)) => return Err(error),
+        Err(_) => return Ok(false),
+        Ok(()) => {}
     }
     store.put_readable(snapshot.index, snapshot.readable.clone()).await?;
     store.raise(snapshot.index, WHOLE).await
 }
 
-/// Without its description. The snapshot brings so many `further` blocks.
-fn header(uploader: NodeId, snapshot: &Snapshot, further: usize) -> Header {
-    Header {
+/// The snapshot brings so many `further` blocks.
+fn header(uploader: NodeId, snapshot: &Snapshot, further: usize) -> Result<Header, LogError> {
+    let description = zstd::bulk::compress(&snapshot.description, ZSTD_LEVEL);
+    Ok(Header {
         index: snapshot.index,
         state: quorate_store::STORING,
         uploader,
         at_ns: snapshot.at_ns,
         digest: snapshot.digest,
-        description: Vec::new(),
+        description: description.map_err(|error| LogError::Unavailable(format!("compression failed: {error}")))?,
         blocks: (snapshot.places.len() + snapshot.lent.len() + further) as u64,
         bytes: snapshot.bytes() + snapshot.log_bytes,
-    }
+    })
 }
 
 /// Like [`store_snapshot`] where each node keeps the blocks in its own copy.
 ///
 /// # Errors
 /// Too few hosts have it.
-pub async fn confirm_copies(store: &Etcd, me: NodeId, snapshot: &Snapshot) -> Result<bool, LogError> {
-    store.confirm_copies(&header(me, snapshot, 0), snapshot.base).await
+pub async fn confirm_copies(store: &AnyLog, me: NodeId, snapshot: &Snapshot) -> Result<bool, LogError> {
+    let header = header(me, snapshot, 0)?;
+    store.confirm_copies((&header, &snapshot.readable), snapshot.base).await
 }
 
 /// The newest agreed checkpoint before `snapshot`, which contains everything; and the places that hold something there but
@@ -102,6 +110,9 @@ async fn newest_before<R: Future<Output = ()>>(
     let Some(base) = before.map(|header| header.index) else {
         return Ok((None, Vec::new()));
     };
+    if store.lacks_blocks(base).await? {
+        return Ok((Some(base), Vec::new()));
+    }
     // A block that was written to a disk stays among the written ones.
     let in_memory = |place: &Place| space_of(place.space) == Some(Space::Memory);
     let brought = snapshot.places().filter(|place| in_memory(place));
@@ -132,7 +143,16 @@ async fn newest_before<R: Future<Output = ()>>(
 /// # Errors
 /// The database.
 pub async fn is_base_lost(store: &impl Store, snapshot: &Snapshot) -> Result<bool, LogError> {
-    is_lost(store, snapshot.base).await
+    cannot_follow(store, snapshot.base, false).await
+}
+
+/// Whether the next checkpoint cannot build on `base`. It needs the blocks of that in the store, unless its own stay `on_nodes`.
+#[doc(hidden)]
+pub async fn cannot_follow(store: &impl Store, base: Option<Index>, on_nodes: bool) -> Result<bool, LogError> {
+    match base {
+        Some(base) if !on_nodes && store.lacks_blocks(base).await? => Ok(true),
+        _ => is_lost(store, base).await,
+    }
 }
 
 /// The same of the newest checkpoint that the log counts as stored.

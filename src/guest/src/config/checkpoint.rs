@@ -1,4 +1,4 @@
-//! The table `[checkpoint]` as written. It has one key more than [`Checkpoints`], which others can build.
+//! The table `[checkpoint]` as written. It has two keys more than [`Checkpoints`], which others can build.
 
 use serde::Deserialize;
 
@@ -14,6 +14,8 @@ pub(super) struct CheckpointTable {
     log_max_mb: Option<Bounded<0, 100_000_000>>,
     #[serde(rename = "sql_blocks")]
     _sql_blocks: Option<bool>,
+    #[serde(rename = "database_blocks")]
+    _database_blocks: Option<bool>,
 }
 
 impl CheckpointTable {
@@ -34,11 +36,18 @@ impl Config {
     #[doc(hidden)]
     #[must_use]
     pub fn keeps_blocks_on_nodes(&self) -> bool {
-        let written = self
-            .shared
-            .0
-            .get("checkpoint")
-            .and_then(|table| table.get("sql_blocks"));
-        matches!(self.cluster.store, Store::Etcd(_)) && written.and_then(toml::Value::as_bool) == Some(false)
+        self.store_has_blocks() == Some(false)
+    }
+
+    /// What the key for this kind of store says, if the settings name it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn store_has_blocks(&self) -> Option<bool> {
+        let key = match self.cluster.store {
+            Store::Sqlite(_) => return None,
+            Store::Postgresql(_) => "database_blocks",
+            Store::Etcd(_) => "sql_blocks",
+        };
+        self.shared.0.get("checkpoint")?.get(key)?.as_bool()
     }
 }

@@ -10,16 +10,17 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use quorate_protocol::log::{Entry, Index, LogError};
-use quorate_store::checkpoints::contents;
-use quorate_store::{self as store, AnyLog, Missing, Place, Store};
+use quorate_store::copies::Holders;
+use quorate_store::transfer::{At, Page, Picked};
+use quorate_store::{self as store, AnyLog, Missing, Store};
 use tokio::runtime::Runtime;
 use tracing::{debug, error, warn};
 
-use super::fetching::with_contents;
 use super::index::Record;
 use super::journal::Journal;
 use super::{LocalCopy, Taken};
 use crate::checkpoint::LoadError;
+use crate::checkpoint::load::take_all;
 
 /// The journal is synchronized this often.
 const TICK: Duration = Duration::from_secs(1);
@@ -65,7 +66,6 @@ enum Job {
 /// The thread's handle. Dropping it waits for a checkpoint that is being kept.
 pub struct Copier {
     keeping: Keeping,
-    copy: Arc<LocalCopy>,
     condition: Arc<Mutex<Condition>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -76,8 +76,7 @@ pub struct Keeping {
     journal: Arc<Journal>,
     /// At most one job waits for each checkpoint, and the thread skips all but the newest.
     jobs: Sender<Job>,
-    /// The built-in store lists this copy's checkpoints, and has no blocks itself.
-    is_listed: bool,
+    copy: Arc<LocalCopy>,
 }
 
 impl Keeping {
@@ -89,7 +88,7 @@ impl Keeping {
     /// The nodes may confirm this snapshot, which needs it on most disks.
     #[doc(hidden)]
     pub fn prepare(&self, taken: &Taken) {
-        if self.is_listed {
+        if self.copy.is_listed() {
             let _ = self.jobs.send(Job::Prepare(Box::new(taken.clone()))); // the node is ending
         }
     }
@@ -111,10 +110,10 @@ impl Copier {
         source: Source,
         begin: fn(),
     ) -> io::Result<Copier> {
-        Copier::start_as(copy, (start, incarnation), (source, false), begin)
+        Copier::start_as(copy, (start, incarnation), (source, None, false), begin)
     }
 
-    /// The same for a copy that `is_listed`: the built-in store lists its checkpoints, and has no blocks itself.
+    /// The same for a copy that `is_listed`: the store lists its checkpoints, and has no blocks itself.
     ///
     /// # Errors
     /// See [`Copier::start`].
@@ -122,7 +121,7 @@ impl Copier {
     pub fn start_as(
         copy: Arc<LocalCopy>,
         (start, incarnation): (&Entry, u64),
-        (source, is_listed): (Source, bool),
+        (source, holders, is_listed): (Source, Option<Holders>, bool),
         begin: fn(),
     ) -> io::Result<Copier> {
         copy.is_listed.store(is_listed, Ordering::Relaxed);
@@ -137,6 +136,7 @@ impl Copier {
             copy: Arc::clone(&copy),
             journal: Arc::clone(&journal),
             source,
+            holders,
             store: None,
             scrub: (Instant::now() + SCRUB_FIRST, 0),
             failure: None,
@@ -149,12 +149,7 @@ impl Copier {
             work.run(&queue);
         })?;
         Ok(Copier {
-            keeping: Keeping {
-                journal,
-                jobs,
-                is_listed,
-            },
-            copy,
+            keeping: Keeping { journal, jobs, copy },
             condition,
             thread: Some(thread),
         })
@@ -169,7 +164,7 @@ impl Copier {
     /// What it keeps.
     #[must_use]
     pub fn copy(&self) -> &LocalCopy {
-        &self.copy
+        &self.keeping.copy
     }
 
     /// As of a second ago.
@@ -206,6 +201,7 @@ struct Work {
     copy: Arc<LocalCopy>,
     journal: Arc<Journal>,
     source: Source,
+    holders: Option<Holders>,
     /// Once it was needed.
     store: Option<(AnyLog, Runtime)>,
     /// When more blocks are read for damage, and from which key on.
@@ -284,7 +280,8 @@ impl Work {
             closed => {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
                 let open = store::open(&self.source.url, &self.source.machine, TIMEOUT, Missing::Refuse);
-                closed.insert((runtime.block_on(open).map_err(io::Error::other)?, runtime))
+                let store = runtime.block_on(open).map_err(io::Error::other)?;
+                closed.insert((store.with_holders(self.holders.clone()), runtime))
             }
         };
         let answer = runtime.block_on(question(store)).map_err(io::Error::other);
@@ -295,7 +292,7 @@ impl Work {
     /// Removes the earlier checkpoints that the store does not list any more.
     fn retire(&mut self) -> io::Result<()> {
         let (copy, mut agreed) = (Arc::clone(&self.copy), None);
-        if self.source.url.starts_with(store::etcd::url::SCHEME) && !copy.directory.checkpoints().indexes().is_empty() {
+        if !copy.directory.checkpoints().indexes().is_empty() {
             let listed = async |store: &AnyLog| {
                 let late = || LogError::Unavailable("no answer".to_owned());
                 Ok(tokio::time::timeout(TICK, store.agreed()).await.map_err(|_| late())??)
@@ -370,17 +367,14 @@ impl Work {
         if damaged.is_empty() {
             return Ok(());
         }
-        let places: Vec<Place> = damaged.iter().map(|record| record.place).collect();
-        let (index, lacks) = (self.copy.checkpoint().unwrap_or_default(), |what: String| {
-            io::Error::other(format!("a damaged block cannot be fetched again: {what}"))
-        });
-        let blocks = self.ask(async |store| with_contents(store, index, &places).await);
-        let blocks = blocks.map_err(|error| lacks(error.to_string()))?;
-        for (record, block) in damaged.iter().zip(&blocks) {
-            if let Some(contents) = contents(block).map_err(lacks)? {
-                self.copy.file.store(record.slot, &contents)?;
-            }
-        }
+        let (copy, mut slots) = (Arc::clone(&self.copy), damaged.iter().map(|record| record.slot));
+        let store_again = |page: Page| {
+            let mut blocks = page.into_iter().filter_map(|(_, bytes)| bytes).zip(slots.by_ref());
+            blocks.try_for_each(|(bytes, slot)| copy.file.store(slot, &bytes).map_err(LoadError::Copy))
+        };
+        let (index, places) = (copy.checkpoint().unwrap_or_default(), damaged.iter().map(|it| it.place));
+        let mended = self.ask(async |store| take_all(Picked(At(store, index), places), index, store_again).await);
+        mended.map_err(|error| io::Error::other(format!("a damaged block cannot be fetched again: {error}")))?;
         let blocks = damaged.len();
         warn!(
             blocks,

@@ -12,6 +12,7 @@ use machine::disk::BLOCK_BYTES;
 use quorate_protocol::log::{Entry, Index, Row, Term};
 use quorate_store::Place;
 use quorate_store::copies::{BLOCKS, Checkpoints, FROZEN, Listing, seal, unseal};
+use quorate_store::transfer::{Local, Source};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -117,6 +118,13 @@ impl Kept {
             (record.place, record.slot)
         };
         Ok(self.runs.from(0)?.map(move |record| record.map(block)))
+    }
+
+    /// The same with their contents.
+    pub(crate) fn source(&self) -> io::Result<impl Source<Error = io::Error>> {
+        Ok(Local::new(self.blocks()?, |place, slot| {
+            self.read(place, slot).map(Vec::from)
+        }))
     }
 
     /// The contents of a block that is not zero; `None`: they are damaged.

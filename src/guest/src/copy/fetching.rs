@@ -1,19 +1,19 @@
 //! Writes blocks from a store into a copy.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use machine::state::parts::ZERO_BLOCK;
-use quorate_protocol::log::Index;
-use quorate_store::checkpoints::contents;
+use quorate_protocol::log::{Index, LogError};
+use quorate_store::Place;
 use quorate_store::copies::Listing;
-use quorate_store::{Changes, Place, StoredBlock};
+use quorate_store::transfer::{Page, Source};
 use tracing::info;
 
 use super::LocalCopy;
 use super::directory::Partial;
 use super::index::{self, Record, Runs};
+use crate::checkpoint::load::take_all;
 use crate::checkpoint::{LoadError, has_contents};
 
 /// Blocks between two words about the progress, and in one run of the index. An interruption costs at most so many: 64 MiB.
@@ -51,22 +51,6 @@ pub(super) struct Fetched {
     pub replaced: BTreeSet<u32>,
 }
 
-/// `places` of the checkpoint at `index`, with what the store has of their contents.
-pub(super) async fn with_contents(
-    store: &impl Changes,
-    index: Index,
-    places: &[Place],
-) -> Result<Vec<StoredBlock>, LoadError> {
-    let filled = places.iter().filter(|place| place.hash != ZERO_BLOCK);
-    let found = store.contents_at(index, filled.copied().collect()).await?.into_iter();
-    let found: BTreeMap<_, _> = found.map(|content| (content.hash, content.data)).collect();
-    let block = |place: &Place| StoredBlock {
-        place: *place,
-        data: found.get(&place.hash).cloned(),
-    };
-    Ok(places.iter().map(block).collect())
-}
-
 pub(super) struct Fetching<'a> {
     pub wanted: &'a Wanted,
     so_far: Fetched,
@@ -90,23 +74,34 @@ impl<'a> Fetching<'a> {
         }
     }
 
-    /// Checks `blocks`, which follow those before.
-    pub fn put(&mut self, blocks: &[StoredBlock]) -> Result<(), LoadError> {
-        if self.is_due() {
-            self.write_run().map_err(LoadError::Copy)?;
-        }
-        let (copy, mut filled) = (&self.so_far.copy, Vec::new());
-        for block in blocks {
-            let Place { space, number, .. } = block.place;
-            self.wanted.key(&block.place)?;
-            let damaged = |what| self.wanted.damaged(format!("block {number} of space {space}: {what}"));
-            filled.extend(contents(block).map_err(damaged)?.filter(|_| has_contents(&block.place)));
-        }
+    /// Takes all blocks of `source`. If it `is_resumable`, the directory names what it has so far.
+    pub async fn take(&mut self, source: impl Source<Error = LogError>, is_resumable: bool) -> Result<(), LoadError> {
+        take_all(source, self.wanted.index, |page| {
+            self.put(&page)?;
+            match page.last() {
+                Some((last, _)) if is_resumable && self.is_due() => self.save((last.space, last.number)),
+                _ if self.is_due() => self.write_run(),
+                _ => Ok(()),
+            }
+            .map_err(LoadError::Copy)
+        })
+        .await
+    }
+
+    /// `blocks` follow those before.
+    fn put(&mut self, blocks: &Page) -> Result<(), LoadError> {
+        blocks
+            .iter()
+            .try_for_each(|(place, _)| self.wanted.key(place).map(drop))?;
+        let (copy, filled) = (
+            &self.so_far.copy,
+            blocks.iter().filter(|(place, _)| has_contents(place)),
+        );
+        let filled = Vec::from_iter(filled.filter_map(|(_, bytes)| bytes.as_deref()));
         let slots = copy.slots.reserve(filled.len());
-        let filled: Vec<&[u8]> = filled.iter().map(|contents| contents.as_slice()).collect();
         copy.write(&slots, &filled).map_err(LoadError::Copy)?;
         let mut slots = slots.into_iter();
-        for StoredBlock { place, .. } in blocks {
+        for (place, _) in blocks {
             let slot = has_contents(place).then(|| slots.next()).flatten();
             self.records
                 .push(slot.map_or(Record::of_zeroes(*place), |slot| copy.record(*place, slot)));
@@ -123,7 +118,7 @@ impl<'a> Fetching<'a> {
     }
 
     /// Whether it is time to [`save`](Fetching::save).
-    pub fn is_due(&self) -> bool {
+    fn is_due(&self) -> bool {
         self.records.len() >= STAGE_BLOCKS
     }
 
@@ -136,7 +131,7 @@ impl<'a> Fetching<'a> {
     }
 
     /// Lets a later fetch go on after the block `last`.
-    pub fn save(&mut self, last: (i64, i64)) -> io::Result<()> {
+    fn save(&mut self, last: (i64, i64)) -> io::Result<()> {
         self.write_run()?;
         let (Fetched { copy, runs, .. }, &Wanted { index, digest, .. }) = (&self.so_far, self.wanted);
         let (id, runs) = (copy.id.clone(), runs.names());

@@ -15,11 +15,12 @@ use machine::state::parts::{REMOVED_BLOCK, REMOVED_CONTENTS, Space, ZERO_BLOCK};
 use quorate_protocol::log::{Index, Log};
 use quorate_store::checkpoints::unpack;
 use quorate_store::copies::Listing;
+use quorate_store::transfer::{At, Picked, Whole};
 use quorate_store::{Changes, Place, space_of};
 use tracing::{info, warn};
 
 use super::directory::{Head, Partial};
-use super::fetching::{Fetched, Fetching, Wanted, with_contents};
+use super::fetching::{Fetched, Fetching, Wanted};
 use super::history::History;
 use super::index::Runs;
 use super::{Directory, LocalCopy};
@@ -27,8 +28,6 @@ use crate::checkpoint::load::{described, in_log, newest_by, newest_vouched};
 use crate::checkpoint::{LoadError, Loaded, Trust};
 use crate::state::{Guest, GuestAssembly, GuestError, NetworkConfig};
 
-/// Blocks fetched at once: some 4 MiB; and changes, which have no contents.
-const BLOCKS_AT_ONCE: usize = 1024;
 const CHANGES_AT_ONCE: u32 = 8192;
 
 /// Where a guest comes from.
@@ -190,20 +189,12 @@ impl<S: Changes + Log> Loader<'_, S> {
     async fn fetch_rest(
         &self,
         mut to: Fetching<'_>,
-        mut after: Option<(i64, i64)>,
+        after: Option<(i64, i64)>,
         is_resumable: bool,
     ) -> Result<Fetched, LoadError> {
-        loop {
-            let blocks = self.store.blocks(to.wanted.index, after, BLOCKS_AT_ONCE as u32).await?;
-            let Some(last) = blocks.last().map(|last| (last.place.space, last.place.number)) else {
-                return to.finish();
-            };
-            after = Some(last);
-            to.put(&blocks)?;
-            if to.is_due() && is_resumable {
-                to.save(last).map_err(LoadError::Copy)?;
-            }
-        }
+        let (store, index) = (self.store, to.wanted.index);
+        to.take(Whole { store, index, after }, is_resumable).await?;
+        to.finish()
     }
 
     /// The blocks up to the key `end` that have changed since the checkpoint of `listing`; and, if it `reads_all`, those that are damaged.
@@ -226,14 +217,9 @@ impl<S: Changes + Log> Loader<'_, S> {
                 replaced.extend(record.is_filled().then_some(record.slot));
             }
         }
-        let (mut to, mut lacking) = (
-            Fetching::new(copy, wanted, runs, replaced),
-            lacking.into_values().peekable(),
-        );
-        while lacking.peek().is_some() {
-            let places: Vec<Place> = lacking.by_ref().take(BLOCKS_AT_ONCE).collect();
-            to.put(&with_contents(self.store, wanted.index, &places).await?)?;
-        }
+        let mut to = Fetching::new(copy, wanted, runs, replaced);
+        to.take(Picked(At(self.store, wanted.index), lacking.into_values()), false)
+            .await?;
         Ok(to)
     }
 

@@ -4,7 +4,7 @@
 //!   STATE_DIR/MACHINE.copy/
 //!     genesis           the log's first entry
 //!     checkpoint        names the files below, and has the description and the digest (`directory`)
-//!     checkpoint.N      each checkpoint that the built-in store lists, if its blocks stay on the nodes (`history`)
+//!     checkpoint.N      each checkpoint that the store lists, if its blocks stay on the nodes (`history`)
 //!     fetching          names the part of a checkpoint that was fetched so far (`load`)
 //!     ID.blocks         contents of 4 KiB, of memory and disks. The running guest's disks use the same file
 //!     ID.*.index        which block of the guest is where in that file, with its hash ([`quorate_store::copies`])
@@ -24,6 +24,7 @@ mod copier;
 mod directory;
 mod fetching;
 mod history;
+mod holders;
 pub mod journal;
 pub mod load;
 mod reached;
@@ -49,6 +50,8 @@ use history::History;
 pub use ahead::Ahead;
 pub use copier::{Condition, Copier, Keeping, Source};
 pub use directory::{Directory, Kept};
+#[doc(hidden)]
+pub use holders::holders;
 pub use reached::Reached;
 
 /// Blocks of each disk that a node has in memory: 16 MiB. They are written at every snapshot, while the guest stands still.
@@ -68,7 +71,7 @@ pub struct LocalCopy {
     slots: Arc<Slots>,
     /// The checkpoint that `state` describes. Apart from it, because the executor must not wait for the disk.
     index: AtomicU64,
-    /// The built-in store lists its checkpoints, and has no blocks itself.
+    /// The store lists its checkpoints, and has no blocks itself.
     is_listed: AtomicBool,
     state: Mutex<State>,
 }
@@ -172,7 +175,7 @@ impl LocalCopy {
         Ok(())
     }
 
-    /// Puts the blocks of a snapshot on the disk, unless they are there. If this copy is listed, its host's member finds them from now on.
+    /// Puts the blocks of a snapshot on the disk, unless they are there. If this copy is listed, other hosts find them from now on.
     fn prepare(&self, taken: &Taken) -> io::Result<()> {
         let (snapshot, mut state) = (&*taken.snapshot, self.state());
         if state

@@ -11,17 +11,12 @@ use std::path::{Path, PathBuf};
 use diskimage::{Contents, OnDisk};
 use machine::state::parts::BLOCK_BYTES;
 use quorate_protocol::log::{Index, LogError, NodeId};
-use quorate_store::checkpoints::contents;
-use quorate_store::{AGREED, AnyLog, Content, Header, Place, STORING, Store, WHOLE};
+use quorate_store::transfer::{Local, Page, Pages, Stopped, Whole, ZSTD_LEVEL, store_whole, transfer};
+use quorate_store::{AGREED, AnyLog, Header, Place, STORING, Store, WHOLE};
 use serde::{Deserialize, Serialize};
 
 use super::progress;
 
-/// Blocks in a statement: 1 MiB before compression.
-const BLOCKS_AT_ONCE: usize = 256;
-/// Blocks read at once: some 4 MiB.
-const BLOCKS_READ: u32 = 1024;
-const ZSTD_LEVEL: i32 = 1;
 /// All files are one checkpoint, at this index.
 const INDEX: Index = Index(0);
 /// In version 2 of the description, the digest of a longer file leaves out its empty space.
@@ -134,20 +129,19 @@ impl Blocks {
         }
         Ok(None)
     }
+}
 
-    /// The next blocks that are not all zeroes, compressed; none: it has ended.
-    fn pack(&mut self, space: i64) -> io::Result<Vec<(Place, Content)>> {
-        let mut blocks = Vec::new();
-        while blocks.len() < BLOCKS_AT_ONCE
-            && let Some((number, block)) = self.next()?
-        {
-            let (hash, data) = (
-                *blake3::hash(&block).as_bytes(),
-                zstd::bulk::compress(&block, ZSTD_LEVEL)?,
-            );
-            blocks.push((Place { space, number, hash }, Content { hash, data }));
-        }
-        Ok(blocks)
+impl GuestFile {
+    /// Its blocks that are not all zeroes, as those of `space`.
+    fn placed(&self, space: i64) -> impl Iterator<Item = Result<(Place, Vec<u8>), StoredError>> {
+        let (mut open, failure) =
+            Blocks::of(&self.path).map_or_else(|error| (None, Some(Err(error))), |it| (Some(it), None));
+        let blocks = std::iter::from_fn(move || open.as_mut()?.next().transpose());
+        failure.into_iter().chain(blocks).map(move |block| {
+            let (number, bytes) = block.map_err(|error| at(&self.path)(error))?;
+            let hash = *blake3::hash(&bytes).as_bytes();
+            Ok((Place { space, number, hash }, bytes.to_vec()))
+        })
     }
 }
 
@@ -169,44 +163,22 @@ pub async fn send(store: &AnyLog, files: &[GuestFile], mut progress: impl FnMut(
         blocks: files.iter().map(|file| file.blocks).sum(),
         bytes: files.iter().map(|file| file.blocks * BLOCK_BYTES as u64).sum(),
     };
-    if !store.begin(&header, None).await? {
-        return match store.header(INDEX).await? {
+    let blocks = Local::with_contents((0..).zip(files).flat_map(|(space, file)| file.placed(space)));
+    let sent = store_whole(store, (&header, None), blocks, |blocks| {
+        progress(blocks * BLOCK_BYTES as u64)
+    });
+    match sent.await {
+        Err(Stopped::Contended) => match store.header(INDEX).await? {
             // It was interrupted, perhaps before its last step.
-            Some(there) if there.state >= WHOLE && there.digest == digest => {
-                store.raise(INDEX, AGREED).await.map(drop).map_err(Into::into)
-            }
-            _ => Err(StoredError::Files(
+            Some(there) if there.state >= WHOLE && there.digest == digest => Ok(store.raise(INDEX, AGREED).await.map(drop)?),
+            Some(there) if there.state >= WHOLE => Err(StoredError::Files(
                 "the database has other files for a machine of this name: choose another name; or, if an earlier `quorate init` \
                  was interrupted, remove its files with `quorate db remove NAME/files --yes --store URL`"
                     .into(),
             )),
-        };
-    }
-    for (space, file) in (0..).zip(files) {
-        let mut blocks = Blocks::of(&file.path).map_err(at(&file.path))?;
-        loop {
-            let some = blocks.pack(space).map_err(at(&file.path))?;
-            if some.is_empty() {
-                break;
-            }
-            put(store, digest, &some).await?;
-            progress((some.len() * BLOCK_BYTES) as u64);
-        }
-    }
-    if store.raise(INDEX, WHOLE).await? && store.raise(INDEX, AGREED).await? {
-        return Ok(());
-    }
-    Err(taken())
-}
-
-async fn put(store: &AnyLog, digest: [u8; 32], blocks: &[(Place, Content)]) -> Result<(), StoredError> {
-    let mut contents: Vec<Content> = blocks.iter().map(|(_, content)| content.clone()).collect();
-    contents.sort_unstable_by_key(|content| content.hash);
-    contents.dedup_by_key(|content| content.hash);
-    let places = blocks.iter().map(|(place, _)| *place).collect();
-    match store.put_contents(INDEX, contents).await? && store.put_places(INDEX, digest, places).await? {
-        true => Ok(()),
-        false => Err(taken()),
+            _ => Err(taken()),
+        },
+        sent => sent.map_err(|why| why.into_error(StoredError::Files, taken())),
     }
 }
 
@@ -234,28 +206,21 @@ pub async fn fetch(store: &AnyLog, folder: &Path, mut progress: impl FnMut(u64))
         let open = File::create(&path).and_then(|open| open.set_len(file.bytes).map(|()| open));
         written.push((open.map_err(at(&path))?, path));
     }
-    let mut after = None;
-    loop {
-        let blocks = store.blocks(header.index, after, BLOCKS_READ).await?;
-        let Some(last) = blocks.last() else { break };
-        after = Some((last.place.space, last.place.number));
-        for block in &blocks {
-            let Some(bytes) = contents(block).map_err(damaged)? else {
-                continue;
-            };
-            let space = usize::try_from(block.place.space).ok();
-            let number = u64::try_from(block.place.number).ok();
-            let (Some((file, path)), Some(number)) = (space.and_then(|space| written.get(space)), number) else {
+    let take = |page: Page| {
+        progress((page.len() * BLOCK_BYTES) as u64);
+        for (place, bytes) in page.into_iter().filter_map(|(place, bytes)| Some((place, bytes?))) {
+            let space = usize::try_from(place.space).ok().filter(|space| *space < files.len());
+            let Some((space, number)) = space.zip(u64::try_from(place.number).ok()) else {
                 return Err(damaged("a block belongs to no file".into()));
             };
-            let (start, size) = (number * BLOCK_BYTES as u64, files[space.unwrap_or_default()].bytes);
-            let length = usize::try_from(size.saturating_sub(start))
-                .unwrap_or(usize::MAX)
-                .min(BLOCK_BYTES);
-            file.write_all_at(&bytes[..length], start).map_err(at(path))?;
+            let (start, (file, path)) = (number.saturating_mul(BLOCK_BYTES as u64), &written[space]);
+            let length = files[space].bytes.saturating_sub(start).min(BLOCK_BYTES as u64);
+            file.write_all_at(&bytes[..length as usize], start).map_err(at(path))?;
         }
-        progress((blocks.len() * BLOCK_BYTES) as u64);
-    }
+        Ok(())
+    };
+    let fetched = transfer(Whole::new(store, header.index), &mut Pages::new(take)).await;
+    fetched.map_err(|why| why.into_error(damaged, taken()))?;
     for (expected, (_, path)) in files.iter().zip(&written) {
         if GuestFile::read_as(path, version).map_err(at(path))?.digest != expected.digest {
             return Err(damaged(format!(

@@ -3,17 +3,16 @@
 //! The result is the same log as before, without its older part. So the nodes go on with the states that they have, and the guest keeps
 //! its connections. While it is written, the lease says so ([`Lease::RECOVERING`]); after an interruption it is simply written again.
 
-use std::borrow::Cow;
 use std::io;
 
-use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
+use machine::state::parts::BLOCK_BYTES;
 use quorate_protocol::log::{Entry, Lease, Log, LogError, NodeId, Payload, Term};
 use quorate_protocol::replica::cluster_state::ClusterState;
 use quorate_store::checkpoints::unpack;
-use quorate_store::{AGREED, Header, Place, Restore, STORING, Store, WHOLE};
+use quorate_store::transfer::{Pages, Stopped, at_once, store_whole, transfer};
+use quorate_store::{Header, Restore, STORING, Store};
 
 use super::{accept_loss, following, mend, take_in, take_lease};
-use crate::checkpoint::{SORTED_CONTENTS, Upload};
 use crate::copy::{Directory, Kept, Reached, journal};
 use crate::state::Guest;
 
@@ -103,13 +102,11 @@ impl Plan {
             return Ok(0);
         };
         let mut count = 0;
-        for block in kept.blocks()? {
-            let (place, slot) = block?;
-            if place.hash != ZERO_BLOCK {
-                read(kept, place, slot)?;
-            }
-            count += 1;
-        }
+        let mut counted = Pages::new(|page| {
+            count += page.len() as u64;
+            Ok::<_, RestoreError>(())
+        });
+        at_once(transfer(kept.source()?, &mut counted)).map_err(stopped)?;
         Ok(count)
     }
 }
@@ -229,31 +226,15 @@ impl Writer<'_> {
             blocks,
             bytes: blocks * BLOCK_BYTES as u64,
         };
-        let done = |is_done: bool| is_done.then_some(()).ok_or(RestoreError::Contended);
-        done(store.begin(&header, None).await?)?;
-        let upload = Upload {
-            store,
-            index,
-            digest,
-            rest: |_| std::future::ready(()),
-        };
-        let mut all = kept.blocks()?.peekable();
-        while all.peek().is_some() {
-            let window = all.by_ref().take(SORTED_CONTENTS).collect::<io::Result<Vec<_>>>()?;
-            let filled = window.iter().filter(|(place, _)| place.hash != ZERO_BLOCK);
-            wrote((window.len() - filled.clone().count()) as u64);
-            let filled = filled.map(|block| (block.0.hash, block));
-            let contents =
-                |block: &(Place, u32)| Ok::<_, RestoreError>(Cow::Owned(read(kept, block.0, block.1)?.to_vec()));
-            done(upload.contents(filled, contents, &wrote).await?)?;
-            done(upload.places(window.iter().map(|(place, _)| *place)).await?)?;
-        }
-        done(store.raise(index, WHOLE).await? && store.raise(index, AGREED).await?)
+        store_whole(store, (&header, None), kept.source()?, wrote)
+            .await
+            .map_err(stopped)
     }
 }
 
-fn read(kept: &Kept, place: Place, slot: u32) -> io::Result<[u8; BLOCK_BYTES]> {
-    let Place { space, number, .. } = place;
-    let damaged = || io::Error::other(format!("block {number} of space {space} does not match its hash"));
-    kept.read(place, slot).ok_or_else(damaged)
+fn stopped<T>(why: Stopped<io::Error, T>) -> RestoreError
+where
+    RestoreError: From<T>,
+{
+    why.into_error(|what| io::Error::other(what).into(), RestoreError::Contended)
 }

@@ -11,6 +11,8 @@ use tokio::runtime::Runtime;
 
 use super::ReplayError;
 use crate::checkpoint::{Loaded, Trust, load};
+use crate::config::Config;
+use crate::copy::holders;
 use crate::state::{Guest, NetworkConfig};
 
 /// Rows read at once: what one call brings is applied in about the time the next one takes.
@@ -36,6 +38,14 @@ impl Source {
             log,
             page: VecDeque::new(),
         })
+    }
+
+    /// The same for the machine of `config`, whose nodes may have the blocks of its checkpoints.
+    #[doc(hidden)]
+    pub fn of(config: &Config, url: &str, time_limit: Duration) -> Result<Source, ReplayError> {
+        let source = Source::open(url, &config.cluster.machine, time_limit)?;
+        let log = source.log.with_holders(holders(config));
+        Ok(Source { log, ..source })
     }
 
     /// An open log.

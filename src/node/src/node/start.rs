@@ -168,7 +168,7 @@ async fn prepare(
         makings.config.cluster.use_store(store);
     }
     let mut begun = patiently(async || begin(makings).await).await?;
-    let mut built = match loading::resume(warm.map(|left| left.warm), &begun, line).await? {
+    let mut built = match loading::resume((&makings.config, warm.map(|left| left.warm)), &begun, line).await? {
         Some(built) => built,
         None => makings.load(&begun, line).await?,
     };

@@ -11,10 +11,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use quorate_guest::checkpoint::{Snapshot, confirm_copies, is_base_lost, retire, store_at_pace};
+use quorate_guest::checkpoint::{Snapshot, cannot_follow, confirm_copies, retire, store_at_pace};
 use quorate_protocol::log::{Index, LogError, NodeId};
 use quorate_protocol::replica::CHECKPOINT_BYTES;
 use quorate_store::checkpoints::{AGREED, Store};
+use quorate_store::copies::Holders;
 use quorate_store::{self as store, AnyLog, Missing, Removal, Retention};
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot};
@@ -134,6 +135,7 @@ struct Shared {
     hurries: AtomicBool,
     /// Each node has the blocks in its copy, and the store needs none.
     is_on_nodes: bool,
+    holders: Option<Holders>,
 }
 
 impl Shared {
@@ -157,17 +159,18 @@ impl Uploader {
     /// # Errors
     /// The host cannot make a thread.
     pub fn start(target: Target, report: impl Fn(Uploaded) + Send + 'static) -> std::io::Result<Uploader> {
-        Uploader::start_as(target, false, report)
+        Uploader::start_as((target, None), false, report)
     }
 
     pub(super) fn start_as(
-        target: Target,
+        (target, holders): (Target, Option<Holders>),
         is_on_nodes: bool,
         report: impl Fn(Uploaded) + Send + 'static,
     ) -> std::io::Result<Uploader> {
         let (jobs, queue) = mpsc::channel(2);
         let shared = Arc::new(Shared {
             is_on_nodes,
+            holders,
             ..Shared::default()
         });
         let seen = Arc::clone(&shared);
@@ -246,7 +249,7 @@ async fn work(target: &Target, mut queue: mpsc::Receiver<Job>, shared: &Shared, 
             Err(TryRecvError::Disconnected) => return,
         };
         let snapshot = matches!(job, Some(Job::Store)).then(|| shared.next().take()).flatten();
-        let store = match opened(target, &mut store).await {
+        let store = match opened((target, shared), &mut store).await {
             Ok(store) => store,
             Err(error) => {
                 warn!(%error, "no checkpoint: the database cannot be opened");
@@ -268,7 +271,7 @@ async fn work(target: &Target, mut queue: mpsc::Receiver<Job>, shared: &Shared, 
             }
             Some(Job::Agree(index, evicted)) => match store.raise(index, AGREED).await {
                 Ok(_) => {
-                    // One small transaction does it there, and the nodes' disks wait for it.
+                    // The nodes' disks wait for it.
                     if shared.is_on_nodes {
                         clearing.next = Instant::now();
                     }
@@ -281,9 +284,13 @@ async fn work(target: &Target, mut queue: mpsc::Receiver<Job>, shared: &Shared, 
     }
 }
 
-async fn opened<'a>(target: &Target, store: &'a mut Option<AnyLog>) -> Result<&'a AnyLog, LogError> {
+async fn opened<'a>(
+    (target, shared): (&Target, &Shared),
+    store: &'a mut Option<AnyLog>,
+) -> Result<&'a AnyLog, LogError> {
     if store.is_none() {
-        *store = Some(store::open(&target.url, &target.machine, TIMEOUT, Missing::Refuse).await?);
+        let open = store::open(&target.url, &target.machine, TIMEOUT, Missing::Refuse).await?;
+        *store = Some(open.with_holders(shared.holders.clone()));
     }
     Ok(store.as_ref().expect("opened above"))
 }
@@ -312,7 +319,7 @@ async fn store_logged(
             }
         }
     };
-    // The built-in store's last call lasts until the other archives have fetched all. It fails by itself if they make no progress.
+    // These calls last until the other hosts have it all. They fail by themselves if those make no progress.
     let spreads = async {
         loop {
             tokio::time::sleep(SAY_EVERY).await;
@@ -320,14 +327,14 @@ async fn store_logged(
         }
     };
     let stores = async {
-        match store {
-            AnyLog::Etcd(store) if shared.is_on_nodes => confirm_copies(store, me, snapshot).await,
-            _ => store_at_pace(store, me, snapshot, rest).await,
+        match shared.is_on_nodes {
+            true => confirm_copies(store, me, snapshot).await,
+            false => store_at_pace(store, me, snapshot, rest).await,
         }
     };
     let stored = tokio::select! {
         stored = stores => stored,
-        never = spreads, if matches!(store, AnyLog::Etcd(_)) => never,
+        never = spreads, if shared.is_on_nodes || matches!(store, AnyLog::Etcd(_)) => never,
     };
     match stored {
         Ok(true) => {
@@ -339,7 +346,9 @@ async fn store_logged(
                 ms: u64::try_from(ms()).unwrap_or(u64::MAX),
             }
         }
-        Ok(false) if is_base_lost(store, snapshot).await == Ok(true) => Uploaded::BaseLost(index),
+        Ok(false) if cannot_follow(store, snapshot.base, shared.is_on_nodes).await == Ok(true) => {
+            Uploaded::BaseLost(index)
+        }
         Ok(false) => {
             info!(
                 entry = index.0,

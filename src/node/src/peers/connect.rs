@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use quorate_protocol::log::NodeId;
+use quorate_store::copies::Service;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
@@ -213,7 +214,7 @@ impl Peer {
 /// Runs listener, dialers and links until `shutdown` or until nobody reads the events.
 pub(super) async fn run(
     shared: Arc<Shared>,
-    (listener, udp): (TcpListener, Option<Arc<UdpSocket>>),
+    (listener, udp, copy): (TcpListener, Option<Arc<UdpSocket>>, Option<Service>),
     events: mpsc::Sender<PeerEvent>,
     shutdown: impl Future<Output = ()>,
 ) {
@@ -232,7 +233,7 @@ pub(super) async fn run(
     tokio::select! {
         () = shutdown => {}
         () = events.closed() => {}
-        () = listen(&shared, &listener, &events) => {}
+        () = listen(&shared, (&listener, Arc::new(copy)), &events) => {}
     }
     shared.flush();
     // The dialers first, or they would dial again what is closed next. Tasks of accepted links went with `listen`.
@@ -270,7 +271,11 @@ async fn receive_datagrams(shared: Arc<Shared>, udp: Arc<UdpSocket>) {
     }
 }
 
-async fn listen(shared: &Arc<Shared>, listener: &TcpListener, events: &mpsc::Sender<PeerEvent>) {
+async fn listen(
+    shared: &Arc<Shared>,
+    (listener, copy): (&TcpListener, Arc<Option<Service>>),
+    events: &mpsc::Sender<PeerEvent>,
+) {
     let nodes: Vec<IpAddr> = shared.peers.values().map(|peer| peer.address.ip()).collect();
     let pending_nodes = Arc::new(Semaphore::new(PENDING_NODES_MAX));
     let pending_strangers = Arc::new(Semaphore::new(PENDING_STRANGERS_MAX));
@@ -295,14 +300,14 @@ async fn listen(shared: &Arc<Shared>, listener: &TcpListener, events: &mpsc::Sen
             count(&shared.counters.connections_refused);
             continue;
         };
-        let (shared, events) = (Arc::clone(shared), events.clone());
-        tasks.spawn(async move { admit(&shared, stream, address, permit, &events).await });
+        let (shared, copy, events) = (Arc::clone(shared), Arc::clone(&copy), events.clone());
+        tasks.spawn(async move { admit((&shared, (*copy).as_ref()), stream, address, permit, &events).await });
     }
 }
 
 /// An accepted connection, from its first byte to its end.
 async fn admit(
-    shared: &Shared,
+    (shared, copy): (&Shared, Option<&Service>),
     stream: TcpStream,
     address: SocketAddr,
     permit: OwnedSemaphorePermit,
@@ -310,20 +315,28 @@ async fn admit(
 ) {
     let handshake = async {
         tune(&stream)?;
-        if stream.peek(&mut [0]).await? == 0 {
+        let mut first = [0];
+        if stream.peek(&mut first).await? == 0 {
             return Err(HandshakeError::Probe);
         }
-        handshake::respond(stream, &shared.config, |hello| shared.judge(hello, None)).await
+        if let Some(copy) = copy.filter(|_| first == [Service::FIRST_BYTE]) {
+            copy.take(stream.into_std()?);
+            return Ok(None);
+        }
+        handshake::respond(stream, &shared.config, |hello| shared.judge(hello, None))
+            .await
+            .map(Some)
     };
     let outcome = timeout(HANDSHAKE_MAX, handshake)
         .await
         .unwrap_or(Err(HandshakeError::TimedOut));
     drop(permit);
     match outcome {
-        Ok((channel, hello)) if hello.purpose == Purpose::Link => {
+        Ok(None) => {}
+        Ok(Some((channel, hello))) if hello.purpose == Purpose::Link => {
             serve(shared, channel, &hello, events).await;
         }
-        Ok((_, hello)) => {
+        Ok(Some((_, hello))) => {
             let peer = shared.peers.get(&hello.node).expect("only known nodes are let in");
             let stale = peer
                 .slot()

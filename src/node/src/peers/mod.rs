@@ -32,6 +32,7 @@ use std::sync::Arc;
 
 use quorate_protocol::log::NodeId;
 use quorate_protocol::replica::PeerMessage;
+use quorate_store::copies::Service;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
@@ -71,20 +72,26 @@ impl Peers {
         config: PeersConfig,
         shutdown: impl Future<Output = ()> + Send + 'static,
     ) -> io::Result<(PeersHandle, mpsc::Receiver<PeerEvent>)> {
-        Peers::start_named(config, Vec::new(), shutdown).await
+        Peers::start_named(config, (Vec::new(), None), shutdown).await
     }
 
-    /// Like [`Peers::start`]. Messages call the nodes by `names`, which are in the order of the nodes' numbers.
+    /// Like [`Peers::start`]. Messages call the nodes by `names`, which are in the order of the nodes' numbers. The service of the
+    /// node's `copy` shares the port.
     pub(crate) async fn start_named(
         config: PeersConfig,
-        names: Vec<String>,
+        (names, copy): (Vec<String>, Option<Service>),
         shutdown: impl Future<Output = ()> + Send + 'static,
     ) -> io::Result<(PeersHandle, mpsc::Receiver<PeerEvent>)> {
         let listener = TcpListener::bind(config.listen).await?;
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
         let udp = connect::bind_udp(config.listen);
         let shared = Arc::new(Shared::new(config, names, udp.as_ref()));
-        tokio::spawn(connect::run(Arc::clone(&shared), (listener, udp), events, shutdown));
+        tokio::spawn(connect::run(
+            Arc::clone(&shared),
+            (listener, udp, copy),
+            events,
+            shutdown,
+        ));
         Ok((PeersHandle { shared }, receiver))
     }
 }

@@ -1,4 +1,5 @@
-//! Reads the checkpoints that a node keeps in its copy of the machine. Its member serves them, also while the node is stopped.
+//! Reads the checkpoints that a node keeps in its copy of the machine. Its member serves them, also while the node is stopped; beside a
+//! database, the node's own [`Service`] does.
 //!
 //! ```text
 //!   STATE_DIR/MACHINE.copy/
@@ -12,15 +13,17 @@
 
 #![allow(missing_docs, clippy::missing_errors_doc, clippy::must_use_candidate)] // only our own crates use it
 
+mod confirm;
+mod holders;
 pub mod index;
+mod reader;
+mod service;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use machine::state::parts::{BLOCK_BYTES, REMOVED_BLOCK, REMOVED_CONTENTS, ZERO_BLOCK};
 use quorate_protocol::log::Index;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -28,14 +31,22 @@ use serde::{Deserialize, Serialize};
 use crate::etcd::keys::encode;
 use crate::etcd::service::Readable;
 use crate::{Content, Place, ReadableState};
-use index::{Record, Runs};
+use index::Runs;
+
+pub(crate) use confirm::lacking_hosts;
+pub(crate) use holders::Reach;
+pub use holders::{Holder, Holders};
+pub(crate) use reader::Reader;
+pub use service::Service;
 
 pub const BLOCKS: &str = ".blocks";
 pub const FROZEN: &str = ".frozen";
 const CHECKPOINT: &str = "checkpoint.";
 /// Ends with the version.
 const MAGIC: &[u8] = b"QCPY\x01";
-const ZSTD_LEVEL: i32 = 1;
+/// Begins what a store has as the description of a **hollow** checkpoint, whose blocks are only in the copies. It ends with its version.
+/// No frame of zstd begins like this.
+pub(crate) const STUB: &[u8] = b"\xffQCOPY\x01";
 
 /// `MAGIC`, `value` as postcard, and the BLAKE3 of all that.
 pub fn seal(value: &impl Serialize) -> Vec<u8> {
@@ -136,9 +147,19 @@ impl Checkpoints {
             .listing(index)
             .filter(|it| digest.is_none_or(|digest| digest == it.digest))?;
         Some(Reader {
+            copy: self.clone(),
+            index,
             runs: self.runs(&listing.runs).ok()?,
             file: File::open(self.0.join(listing.id + BLOCKS)).ok()?,
         })
+    }
+
+    /// What it has of `places`, which are those of the checkpoint at `index`. A later one has most of them, too.
+    pub(crate) fn contents_at(&self, index: Index, places: &[Place]) -> io::Result<Vec<Content>> {
+        let reader = self
+            .open(index, None)
+            .or_else(|| self.open(*self.indexes().last()?, None));
+        reader.map_or(Ok(Vec::new()), |it| it.contents_at(places))
     }
 
     /// Whether a node runs with this copy. It has its file of blocks locked.
@@ -179,100 +200,5 @@ impl Checkpoints {
         [&self.0, to]
             .iter()
             .try_for_each(|directory| File::open(directory)?.sync_all())
-    }
-}
-
-/// The blocks of one checkpoint.
-pub(crate) struct Reader {
-    runs: Runs,
-    file: File,
-}
-
-/// The key of the first block `after` this space and number.
-pub(crate) fn key_after((space, number): (i64, i64)) -> u64 {
-    let start = |space: i64| i128::from(space + 1) << index::NUMBER_BITS;
-    let space = space.clamp(-2, 256);
-    let key = (start(space) + i128::from(number.max(-1)) + 1).min(start(space + 1));
-    u64::try_from(key).unwrap_or_default()
-}
-
-impl Reader {
-    pub(crate) fn all(&self) -> io::Result<index::Records> {
-        self.runs.from(0)
-    }
-
-    /// At most `limit` from this key on.
-    pub(crate) fn records(&self, from: u64, limit: usize) -> io::Result<Vec<Record>> {
-        self.runs.from(from)?.take(limit).collect()
-    }
-
-    /// Compressed. `None`: it is zero, or damaged.
-    pub(crate) fn content(&self, record: &Record) -> Option<Content> {
-        let (hash, mut bytes) = (record.place.hash, REMOVED_CONTENTS);
-        if hash != REMOVED_BLOCK {
-            let at = record
-                .is_filled()
-                .then_some(u64::from(record.slot) * BLOCK_BYTES as u64)?;
-            self.file
-                .read_exact_at(&mut bytes, at)
-                .ok()
-                .filter(|()| blake3::hash(&bytes) == hash)?;
-        }
-        let data = zstd::bulk::compress(&bytes, ZSTD_LEVEL).ok()?;
-        Some(Content { hash, data })
-    }
-
-    /// The contents of those `places` that are the same in this checkpoint.
-    pub(crate) fn contents_at(&self, places: &[Place]) -> io::Result<Vec<Content>> {
-        let wanted: BTreeSet<&Place> = places.iter().filter(|place| index::is_possible(place)).collect();
-        let found = self
-            .runs
-            .find(&Vec::from_iter(wanted.iter().map(|place| index::key(place))))?;
-        let same = found.iter().flatten().filter(|record| wanted.contains(&record.place));
-        Ok(same.filter_map(|record| self.content(record)).collect())
-    }
-
-    /// Takes what it finds out of `hashes`. This reads the whole index.
-    pub(crate) fn contents_of(&self, hashes: &mut BTreeSet<[u8; 32]>) -> io::Result<Vec<Content>> {
-        let (mut records, mut found) = (self.all()?, Vec::new());
-        while let Some(record) = records.next().filter(|_| !hashes.is_empty()).transpose()? {
-            let content = hashes
-                .contains(&record.place.hash)
-                .then(|| self.content(&record))
-                .flatten();
-            found.extend(content.filter(|it| hashes.remove(&it.hash)));
-        }
-        Ok(found)
-    }
-
-    /// At most `limit` blocks from this key on that differ from those of `since`, or are zero only here. Without `since`, all count.
-    pub(crate) fn changes(&self, since: Option<&Reader>, from: u64, limit: usize) -> io::Result<Vec<Place>> {
-        let (new, old, shares_runs) = self
-            .runs
-            .apart_from(&since.map_or(Runs::default(), |it| it.runs.clone()));
-        let (mut new, mut old, mut changes) = (new.from(from)?, old.from(from)?, Vec::new());
-        let (mut now, mut before) = (new.next().transpose()?, old.next().transpose()?);
-        while let Some(key) = [now, before]
-            .iter()
-            .flatten()
-            .map(Record::key)
-            .min()
-            .filter(|_| changes.len() < limit)
-        {
-            let place = |record: Option<Record>| record.filter(|it| it.key() == key).map(|it| it.place);
-            let (is, was) = (place(now), place(before));
-            // A page of memory that has always been zero, as far as a node knows, has no record.
-            let cleared = was
-                .filter(|it| !shares_runs && it.space < 0)
-                .map(|it| Place { hash: ZERO_BLOCK, ..it });
-            changes.extend(is.or(cleared).filter(|place| Some(*place) != was));
-            if is.is_some() {
-                now = new.next().transpose()?;
-            }
-            if was.is_some() {
-                before = old.next().transpose()?;
-            }
-        }
-        Ok(changes)
     }
 }

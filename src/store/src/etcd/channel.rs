@@ -32,6 +32,8 @@ pub(crate) struct CallError {
     pub what: String,
     /// The same request would fail again.
     pub is_final: bool,
+    /// The host answers, and nothing listens on the port.
+    pub is_closed: bool,
 }
 
 impl CallError {
@@ -39,6 +41,7 @@ impl CallError {
         CallError {
             what: error.to_string(),
             is_final: false,
+            is_closed: false,
         }
     }
 
@@ -48,6 +51,7 @@ impl CallError {
         CallError {
             what: percent_decode(message).decode_utf8_lossy().into_owned(),
             is_final: value("grpc-status").is_some_and(|code| FINAL_CODES.contains(&code)),
+            is_closed: false,
         }
     }
 }
@@ -113,7 +117,10 @@ impl Channel {
     }
 
     async fn connect(&self) -> Result<SendRequest<Bytes>, CallError> {
-        let stream = TcpStream::connect(self.address).await.map_err(CallError::passing)?;
+        let stream = TcpStream::connect(self.address).await.map_err(|error| CallError {
+            is_closed: error.kind() == std::io::ErrorKind::ConnectionRefused,
+            ..CallError::passing(error)
+        })?;
         tune(&stream).map_err(CallError::passing)?;
         let connector = tokio_rustls::TlsConnector::from(Arc::clone(&self.tls));
         let encrypted = connector.connect(self.address.ip().into(), stream).await;

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! 1. At most one checkpoint is **pending**, that is not agreed. Its uploader writes it into one archive, which has its base; or
-//!    each node has it in its own copy ([`Etcd::confirm_copies`]).
+//!    each node has it in its own copy (`copies.rs`).
 //! 2. The pending checkpoint becomes whole only when enough archives have it on disk (`is_enough`).
 
 use std::collections::BTreeSet;

@@ -23,6 +23,7 @@ pub(crate) mod proto;
 pub(crate) mod quorum;
 pub(crate) mod reading;
 pub(crate) mod service;
+pub(crate) mod serving;
 #[doc(hidden)]
 pub mod standing;
 pub mod status;

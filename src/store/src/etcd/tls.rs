@@ -68,19 +68,25 @@ pub(crate) struct Identity {
 impl Identity {
     /// A new certificate of a client, or of the server at `address`, in the store whose key is in `key_file`.
     pub(crate) fn new(key_file: &Path, address: Option<IpAddr>) -> Result<Identity, String> {
-        if !processor_fits() {
-            return Err(format!(
-                "the built-in store needs TLS, and this host's processor lacks instructions for that ({INSTRUCTIONS})"
-            ));
-        }
         let wrong = |what: String| format!("the store's key {}: {what}", key_file.display());
         let text = quorate_host::text::read(key_file).map_err(|error| wrong(error.to_string()))?;
-        let (mut store_key, mut secret) = ([0; 32], [0; 32]);
+        let mut store_key = [0; 32];
         hex::decode_to_slice(text.trim(), &mut store_key)
             .map_err(|_| wrong("it is not 64 hexadecimal digits".into()))?;
+        Identity::of_key(&store_key, address).map_err(|why| format!("the built-in store needs TLS, and {why}"))
+    }
+
+    /// The same for all who share `store_key`.
+    pub(crate) fn of_key(store_key: &[u8; 32], address: Option<IpAddr>) -> Result<Identity, String> {
+        if !processor_fits() {
+            return Err(format!(
+                "this host's processor lacks instructions for that ({INSTRUCTIONS})"
+            ));
+        }
+        let mut secret = [0; 32];
         getrandom::fill(&mut secret).map_err(|error| format!("the host has no random bytes: {error}"))?;
 
-        let signer = Key::new(&blake3::derive_key("quorate store 1 certificate authority", &store_key));
+        let signer = Key::new(&blake3::derive_key("quorate store 1 certificate authority", store_key));
         let mut of_authority = signer.params("quorate store");
         of_authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         of_authority.key_usages = vec![KeyUsagePurpose::KeyCertSign];

@@ -7,8 +7,10 @@ use quorate_protocol::log::{Index, LogError};
 use tokio::time::{sleep, timeout};
 use tracing::info;
 
+use super::fetch::interrupted;
 use super::shelf::{Shelf, WAIT_MAX};
 use crate::etcd::service::Named;
+use crate::transfer::{Upload, Whole, transfer};
 use crate::{Header, WHOLE};
 
 /// How often the copy is looked at while a checkpoint is expected there.
@@ -66,8 +68,18 @@ impl Shelf {
             return Ok(());
         };
         info!(entry = index.0, "copying a checkpoint's blocks into the archive");
-        let wrote = |blocks| self.holding.send_modify(|it| it.steps += blocks as u64);
-        self.file.fill((index, digest), wrote).await
+        let (store, rest, done) = (&*self.file, |_: Duration| self.note_step(), drop::<u64>);
+        let mut upload = Upload {
+            store,
+            index,
+            digest,
+            rest,
+            done,
+        };
+        let damaged = |what| LogError::Damaged { index, what };
+        let filled = transfer(Whole::new(store, index), &mut upload).await;
+        filled.map_err(|why| why.into_error(damaged, interrupted("the checkpoint was removed")))?;
+        store.end_hollow((index, digest)).await
     }
 
     pub(super) async fn keeps(&self, named: Named, waits: bool) -> Result<Keeps, LogError> {

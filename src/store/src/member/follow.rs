@@ -3,34 +3,27 @@
 //! An archive that is new, or was away for longer than checkpoints are kept, begins at the newest checkpoint. Otherwise it fetches all
 //! that it has missed. Contents stay when a fetch is interrupted, so the next one goes on from there.
 
-use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
 use quorate_membership::keeping::Keeps;
 use quorate_protocol::log::{Index, Log, LogError};
-use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
-use tracing::{info, warn};
+use tracing::warn;
 
 use super::LOOK_EVERY;
-use super::shelf::{END, Shelf, is_sound};
+use super::fetch::{Fetch, interrupted};
+use super::shelf::Shelf;
 use crate::etcd::archives;
 use crate::etcd::reading::Extent;
-use crate::etcd::service::{Ask, Holding, Named, Readable, is_too_old};
+use crate::etcd::service::{Holding, Named, is_too_old};
 use crate::heartbeats::Heartbeats;
-use crate::{AGREED, ChangeKey, ChangedBlocks, Changes, Content, Header, Place, Removal, Store, WHOLE};
+use crate::{AGREED, Removal};
 
 /// While entries keep coming, they are archived this often: one commit then serves many.
 const ARCHIVE_EVERY: Duration = Duration::from_millis(200);
 const HEARTBEATS_EVERY: Duration = Duration::from_secs(1);
-const SAY_EVERY: Duration = Duration::from_secs(5);
-const CHANGES_AT_ONCE: u32 = 8192;
-const CONTENTS_AT_ONCE: usize = 512;
-/// So many contents are fetched in the order of their hashes, so that each commit changes few pages of the indexes.
-const SORTED_CONTENTS: usize = 1 << 18;
 /// Pages of old data that are removed between two looks at the checkpoints.
 const PAGES_AT_ONCE: usize = 8;
 
@@ -79,10 +72,6 @@ pub(super) async fn checkpoints(shelf: Arc<Shelf>) {
             }
         }
     }
-}
-
-fn interrupted(why: &str) -> LogError {
-    LogError::Unavailable(why.to_owned())
 }
 
 impl Shelf {
@@ -242,14 +231,7 @@ impl Shelf {
             is_hollow |= keeps == Ok(Keeps::InCopy);
             if keeps == Ok(Keeps::InTables) || is_too_old(&keeps) {
                 self.fill(base).await?;
-                let fetched = Fetch {
-                    shelf,
-                    source,
-                    named,
-                    base,
-                }
-                .run()
-                .await;
+                let fetched = Fetch { shelf, source, named }.run(base).await;
                 self.holding.send_modify(|holding| holding.fetching = None);
                 match fetched {
                     Ok(()) => return Ok(true),
@@ -276,125 +258,5 @@ impl Shelf {
         }
         let is_done = removal.run(&*self.file, oldest, PAGES_AT_ONCE, |_| ready(())).await?;
         Ok(is_done && self.file.drop_leftovers().await?)
-    }
-}
-
-/// One checkpoint on its way from the archive of `source`, as the changes since `base`.
-struct Fetch<'a> {
-    shelf: &'a Shelf,
-    source: usize,
-    named: Named,
-    base: Option<Index>,
-}
-
-impl Fetch<'_> {
-    async fn ask<T: DeserializeOwned>(&self, ask: Ask) -> Result<T, LogError> {
-        let Shelf {
-            store, marker, holding, ..
-        } = self.shelf;
-        let answer = store.ask(self.source, *marker, ask).await;
-        let name = store.client().name(self.source);
-        let answer = answer.map_err(|refusal| interrupted(&format!("the archive of {name}: {refusal}")))?;
-        holding
-            .send_modify(|holding| (holding.steps, holding.faults[Holding::CHECKPOINTS]) = (holding.steps + 1, None));
-        Ok(answer)
-    }
-
-    /// The source's next changes after `after`, which this moves on; the last one of each block counts.
-    async fn changes(&self, after: &mut ChangeKey) -> Result<Vec<Place>, LogError> {
-        let (of, limit) = (self.named, CHANGES_AT_ONCE);
-        let page: Vec<(Index, Place)> = self
-            .ask(Ask::Changes {
-                of,
-                after: *after,
-                limit,
-            })
-            .await?;
-        *after = page
-            .last()
-            .map_or(*after, |(index, last)| (*index, last.space, last.number));
-        let newest: BTreeMap<_, _> = page.into_iter().map(|(_, it)| ((it.space, it.number), it)).collect();
-        Ok(newest.into_values().collect())
-    }
-
-    async fn run(&self) -> Result<(), LogError> {
-        let ((index, digest), file) = (self.named, &*self.shelf.file);
-        let start = ChangedBlocks::after(self.base);
-        let done = |is_done: bool| {
-            is_done
-                .then_some(())
-                .ok_or_else(|| interrupted("the checkpoint was replaced"))
-        };
-        let header: Header = self.ask(Ask::Header(self.named)).await?;
-        self.shelf
-            .holding
-            .send_modify(|it| it.fetching = Some((index, 0, header.bytes)));
-        let (mut after, mut changed) = (start, ChangedBlocks::default());
-        while let page @ [_, ..] = &self.changes(&mut after).await?[..] {
-            page.iter().for_each(|place| changed.add(place));
-        }
-        let blocks = changed.count();
-        done(self.shelf.restart(&Header { blocks, ..header }, self.base).await?)?;
-        after = start;
-        while let page @ [_, ..] = &self.changes(&mut after).await?[..] {
-            done(file.put_places(index, digest, page.to_vec()).await?)?;
-        }
-        done(self.contents(blocks).await?)?;
-        let (of, since) = (self.named, self.base.unwrap_or_default());
-        let readable: Readable = self.ask(Ask::Readable { of, since }).await?;
-        file.put_readable(index, readable.into()).await?;
-        done(self.shelf.finish(index).await? && file.newest(WHOLE, END).await? == Some(self.named))
-    }
-
-    /// Fetches the contents that the archive lacks of the checkpoint's `blocks`, whose places it has.
-    async fn contents(&self, blocks: u64) -> Result<bool, LogError> {
-        let (index, file, of_bytes) = (self.named.0, &*self.shelf.file, blocks * BLOCK_BYTES as u64);
-        let (mut after, mut has_bytes, mut said_at) = ((index, i64::MIN, 0), 0, Instant::now());
-        loop {
-            let mut hashes = Vec::new();
-            while hashes.len() < SORTED_CONTENTS
-                && let page @ [.., (_, last)] = &file.changes(after, index, CHANGES_AT_ONCE).await?[..]
-            {
-                after = (index, last.space, last.number);
-                hashes.extend(page.iter().map(|(_, place)| place.hash));
-            }
-            if hashes.is_empty() {
-                return Ok(true);
-            }
-            hashes.sort_unstable();
-            for some in hashes.chunks(CONTENTS_AT_ONCE) {
-                let mut lacking = some.to_vec();
-                lacking.dedup();
-                let there = file.reuse(index, lacking.clone()).await?;
-                lacking.retain(|hash| *hash != ZERO_BLOCK && !there.contains(hash));
-                if !lacking.is_empty() && !file.put_contents(index, self.verified(lacking).await?).await? {
-                    return Ok(false);
-                }
-                has_bytes += (some.len() * BLOCK_BYTES) as u64;
-                self.shelf
-                    .holding
-                    .send_modify(|it| (it.fetching, it.steps) = (Some((index, has_bytes, of_bytes)), it.steps + 1));
-                if said_at.elapsed() >= SAY_EVERY {
-                    said_at = Instant::now();
-                    info!(
-                        entry = index.0,
-                        mib = has_bytes >> 20,
-                        of = of_bytes >> 20,
-                        "fetching a checkpoint"
-                    );
-                }
-            }
-        }
-    }
-
-    async fn verified(&self, hashes: Vec<[u8; 32]>) -> Result<Vec<Content>, LogError> {
-        let contents: Vec<Content> = self.ask(Ask::Contents(hashes.clone())).await?;
-        let are_these = contents.iter().map(|content| content.hash).eq(hashes);
-        match are_these && contents.iter().all(|it| is_sound(it.hash, Some(&it.data))) {
-            true => Ok(contents),
-            false => Err(interrupted(
-                "the other archive lacks blocks of the checkpoint, or they are damaged",
-            )),
-        }
     }
 }

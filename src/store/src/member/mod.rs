@@ -20,6 +20,7 @@ mod archive;
 mod confirm;
 mod directory;
 mod disk;
+mod fetch;
 mod follow;
 mod look;
 mod payloads;

@@ -2,37 +2,27 @@
 //!
 //! Appends wait for payloads, so the service has a thread of its own. The archive has another one, with a lower priority.
 
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use h2::RecvStream;
-use h2::server::SendResponse;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::sync::Semaphore;
+use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
 
 use super::archive::Archive;
 use super::payloads::{Payloads, Sweeper};
 use super::{Board, MemberError, Settings, archive_file};
-use crate::etcd::channel::{CONNECTION_WINDOW, Messages, STREAM_WINDOW, framed, tune};
 use crate::etcd::client::Client;
 use crate::etcd::files;
-use crate::etcd::keys::encode;
-use crate::etcd::service::{METHOD, OTHER_VERSION, Refusal, Request};
+use crate::etcd::service::{METHOD, Refusal, Request};
+use crate::etcd::serving::{HANDSHAKES_MAX, Worker, answer, serve};
 use crate::etcd::status::Reported;
 use crate::etcd::tls::Identity;
 
-/// Connections whose handshake is under way, and how long that may take. Strangers get no further.
-const HANDSHAKES_MAX: usize = 256;
-const HANDSHAKE_WITHIN: Duration = Duration::from_secs(3);
-const STREAMS_MAX: u32 = 256;
-/// HTTP/2 would cut a payload into frames of 16 KiB, each with a system call.
-const FRAME_BYTES_MAX: u32 = 1 << 20;
 /// After a failure to accept, which usually means that no more files can be opened.
 const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
@@ -45,30 +35,6 @@ struct Service {
     background: Handle,
 }
 
-/// A runtime on a thread, which ends when this is dropped.
-struct Worker {
-    runtime: Handle,
-    stop: oneshot::Sender<()>,
-    thread: std::thread::JoinHandle<()>,
-}
-
-impl Worker {
-    /// `begin` runs on the thread first.
-    fn start(name: &str, begin: fn()) -> io::Result<Worker> {
-        let ((stop, stopped), (started, runtime)) = (oneshot::channel(), std::sync::mpsc::channel());
-        // Built there, because a runtime that is dropped within another one panics.
-        let thread = std::thread::Builder::new().name(name.into()).spawn(move || {
-            begin();
-            match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-                Ok(runtime) if started.send(Ok(runtime.handle().clone())).is_ok() => drop(runtime.block_on(stopped)),
-                failed => drop(started.send(failed.map(|runtime| runtime.handle().clone()))),
-            }
-        })?;
-        let runtime = runtime.recv().map_err(io::Error::other)??;
-        Ok(Worker { runtime, stop, thread })
-    }
-}
-
 pub(super) struct Server {
     workers: [Worker; 2],
     pub payloads: Arc<Payloads>,
@@ -77,9 +43,8 @@ pub(super) struct Server {
 impl Server {
     /// Returns when its port is free, and no file is being written.
     pub(super) async fn close(self) {
-        for Worker { stop, thread, .. } in self.workers {
-            drop(stop);
-            let _ = tokio::task::spawn_blocking(|| thread.join()).await; // the panic hook has reported a panic
+        for worker in self.workers {
+            worker.close().await;
         }
     }
 }
@@ -140,56 +105,21 @@ pub(super) fn start(
 
 async fn accept(listener: TcpListener, acceptor: TlsAcceptor, service: Arc<Service>) {
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
-    while let Ok(permit) = Arc::clone(&handshakes).acquire_owned().await {
-        let Ok((stream, _)) = listener.accept().await else {
-            sleep(ACCEPT_AGAIN_AFTER).await;
-            continue;
-        };
-        let (acceptor, service) = (acceptor.clone(), Arc::clone(&service));
-        tokio::spawn(async move {
-            tune(&stream).ok()?;
-            let encrypted = timeout(HANDSHAKE_WITHIN, acceptor.accept(stream)).await.ok()?.ok()?;
-            drop(permit);
-            serve(encrypted, service).await
-        });
-    }
-}
-
-/// `None`: the connection has failed, which its client reports.
-async fn serve(stream: tokio_rustls::server::TlsStream<TcpStream>, service: Arc<Service>) -> Option<()> {
-    let mut settings = h2::server::Builder::new();
-    settings
-        .initial_window_size(STREAM_WINDOW)
-        .max_concurrent_streams(STREAMS_MAX);
-    settings.initial_connection_window_size(CONNECTION_WINDOW);
-    settings.max_frame_size(FRAME_BYTES_MAX);
-    let mut connection = settings.handshake::<_, Bytes>(stream).await.ok()?;
-    while let Some(accepted) = connection.accept().await {
-        let (request, respond) = accepted.ok()?;
-        tokio::spawn(respond_to(request, respond, Arc::clone(&service)));
-    }
-    Some(())
-}
-
-async fn respond_to(
-    request: http::Request<RecvStream>,
-    mut respond: SendResponse<Bytes>,
-    service: Arc<Service>,
-) -> Option<()> {
-    let is_known = request.uri().path().strip_prefix('/') == Some(METHOD);
-    let message = Messages::new(request.into_body()).next().await.ok()?;
-    let answer = match postcard::take_from_bytes(&message) {
-        Ok((request, rest)) if is_known => service.answer(request, message.slice_ref(rest)).await,
-        _ => Err(Refusal::Failed(OTHER_VERSION.to_owned())),
+    let answer = move |request, rest| {
+        let service = Arc::clone(&service);
+        async move { service.answer(request, rest).await }
     };
-    let answer = answer.unwrap_or_else(|refusal| encode(&Err::<(), _>(refusal)));
-    let mut body = respond.send_response(http::Response::new(()), false).ok()?;
-    body.send_data(framed(&answer), true).ok()
-}
-
-/// `value` as the answer to a request.
-pub(super) fn answer(value: impl serde::Serialize) -> Vec<u8> {
-    encode(&Ok::<_, Refusal>(value))
+    while let Ok(permit) = Arc::clone(&handshakes).acquire_owned().await {
+        match listener.accept().await {
+            Ok((stream, _)) => drop(tokio::spawn(serve(
+                (stream, permit),
+                acceptor.clone(),
+                METHOD,
+                answer.clone(),
+            ))),
+            Err(_) => sleep(ACCEPT_AGAIN_AFTER).await,
+        }
+    }
 }
 
 impl Service {

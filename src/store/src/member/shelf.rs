@@ -9,11 +9,11 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use super::payloads::Payloads;
-use super::server::answer;
 use crate::checkpoints::contents;
 use crate::etcd::Etcd;
 use crate::etcd::keys::Marker;
 use crate::etcd::service::{Ask, Holding, Named, Refusal, StoredRow};
+use crate::etcd::serving::answer;
 use crate::payloads::Name;
 use crate::{AGREED, Changes, Content, Header, Place, Sqlite, Store, StoredBlock, WHOLE};
 
@@ -36,7 +36,7 @@ pub(super) struct Shelf {
 }
 
 /// Whether `data` is what `hash` stands for.
-pub(super) fn is_sound(hash: [u8; 32], data: Option<&Vec<u8>>) -> bool {
+fn is_sound(hash: [u8; 32], data: Option<&Vec<u8>>) -> bool {
     let (space, number, data) = (0, 0, data.cloned());
     let place = Place { space, number, hash };
     contents(&StoredBlock { place, data }).is_ok()
@@ -199,6 +199,11 @@ impl Shelf {
     pub(super) async fn finish(&self, index: Index) -> Result<bool, LogError> {
         let is_whole = self.file.raise(index, WHOLE).await?;
         self.note_newest().await.map(|()| is_whole)
+    }
+
+    /// Shows those who wait for this archive that it gets on.
+    pub(super) async fn note_step(&self) {
+        self.holding.send_modify(|it| it.steps += 1);
     }
 
     pub(super) async fn note_newest(&self) -> Result<(), LogError> {

@@ -1,12 +1,14 @@
 //! Changes between checkpoints, and contents by their hashes, in PostgreSQL or CockroachDB.
 
+use std::collections::BTreeSet;
+
 use quorate_protocol::log::{Index, LogError};
 
 use super::paging::Forms;
 use super::{Params, Postgres, column, value};
 use crate::{ChangeKey, Changes, Content, Place};
 
-const CHANGES: &str = "SELECT pos, space, number, hash FROM block
+pub(super) const CHANGES: &str = "SELECT pos, space, number, hash FROM block
     WHERE machine = $1::INT8 AND (pos, space, number) > ($2::INT8, $3::INT8, $4::INT8) AND pos <= $5::INT8
     ORDER BY pos, space, number LIMIT $6::INT8";
 const CONTENTS: Forms = Forms {
@@ -52,6 +54,9 @@ impl Postgres {
 
 impl Changes for Postgres {
     async fn changes(&self, after: ChangeKey, until: Index, limit: u32) -> Result<Vec<(Index, Place)>, LogError> {
+        if let Some(named) = self.hollow(until).await? {
+            return self.copies()?.changes(named, after, limit).await;
+        }
         let (since, until) = (column::put("position", after.0.0)?, column::put("position", until.0)?);
         let params: Params<'_> = &[&self.machine, &since, &after.1, &after.2, &until, &i64::from(limit)];
         let change = |row: &tokio_postgres::Row| {
@@ -73,6 +78,14 @@ impl Changes for Postgres {
             contents.extend(value::<Option<Vec<u8>>>(&row, 1)?.map(|data| Content { hash, data }));
         }
         Ok(contents)
+    }
+
+    async fn contents_at(&self, index: Index, places: Vec<Place>) -> Result<Vec<Content>, LogError> {
+        if self.hollow(index).await?.is_some() {
+            return self.copies()?.contents_at(index, places).await;
+        }
+        let hashes = BTreeSet::from_iter(places.iter().map(|place| place.hash));
+        self.contents(Vec::from_iter(hashes)).await
     }
 }
 

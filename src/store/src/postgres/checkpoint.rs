@@ -17,6 +17,7 @@ use quorate_protocol::log::{Index, LogError};
 
 use super::paging::{Forms, Pace, delete_page};
 use super::{Params, Postgres, column, number, value};
+use crate::copies::STUB;
 use crate::schema::pieces::{self, CLAIMED_BLOCKS, PIECES_AT_ONCE, batches};
 use crate::{Content, Frame, Header, Page, Place, ReadableState, STORING, Serial, Store, StoredBlock};
 
@@ -32,7 +33,8 @@ const NEWEST: &str = "SELECT coalesce((SELECT pos FROM checkpoint WHERE machine 
 const HINDERED: &str = "SELECT count(*)::INT8 FROM checkpoint
     WHERE machine = $1::INT8 AND (pos > $2::INT8 OR pos = $2::INT8 AND state > 0)";
 /// The base may be whole only: the log agreed on it, whoever should have written that here died.
-const CONFIRM_BASE: &str = "UPDATE checkpoint SET state = 2 WHERE machine = $1::INT8 AND pos = $2::INT8 AND state = 1";
+pub(super) const CONFIRM_BASE: &str =
+    "UPDATE checkpoint SET state = 2 WHERE machine = $1::INT8 AND pos = $2::INT8 AND state = 1";
 const CLAIM: &str = "INSERT INTO checkpoint (machine, pos, state, uploader, at_ns, digest, description, blocks, bytes)
     VALUES ($1::INT8, $2::INT8, 0, $3::INT8, $4::INT8, $5::BYTEA, ''::BYTEA, $6::INT8, 0)
     ON CONFLICT (machine, pos) DO UPDATE SET uploader = excluded.uploader, at_ns = excluded.at_ns, digest = excluded.digest,
@@ -144,9 +146,54 @@ impl Postgres {
         Ok(self.checkpoint.run(self.until(), statement, params).await?.done()?.rows)
     }
 
-    async fn newest(&self) -> Result<i64, LogError> {
+    pub(super) async fn newest(&self) -> Result<i64, LogError> {
         let rows = self.ask(NEWEST, &[&self.machine]).await?;
         value(rows.first().expect("it has no FROM"), 0)
+    }
+
+    /// See [`Store::begin`].
+    pub(super) async fn begin_as(&self, new: &Header, base: Option<Index>, is_hollow: bool) -> Result<bool, LogError> {
+        let base = base.map_or(Ok(-1), |base| column::put("position", base.0))?;
+        let index = column::put("position", new.index.0)?;
+        let (at, blocks) = (column::put("time", new.at_ns)?, column::put("blocks", new.blocks)?);
+        let bytes = column::put("bytes", new.bytes)?;
+        self.change(CONFIRM_BASE, &[&self.machine, &base]).await?;
+        let newest = self.newest().await?;
+        let rows = self.ask(HINDERED, &[&self.machine, &index]).await?;
+        let hindering: i64 = value(rows.first().expect("an aggregate has one row"), 0)?;
+        if newest != base || index <= base || hindering > 0 {
+            return Ok(false);
+        }
+        let claim = pieces::claim()?;
+        let (claim, uploader) = (claim.as_slice(), i64::from(new.uploader.0));
+        if self
+            .change(CLAIM, &[&self.machine, &index, &uploader, &at, &claim, &CLAIMED_BLOCKS])
+            .await?
+            == 0
+        {
+            return Ok(false);
+        }
+        // Who stores an earlier one now either sees this header and writes no more, or has its own removed here, after
+        // what it is just writing is there; then that is removed, too.
+        self.change(CLEAR_EARLIER, &[&self.machine, &index]).await?;
+        // One of them may have been agreed on in the meantime, and must keep its blocks.
+        if self.newest().await? != base {
+            return Ok(false);
+        }
+        self.clear(base, index, claim).await?;
+        if !is_hollow && base >= 0 {
+            self.drop_before(column::index(base)?).await?;
+        }
+        let (description, pieces) = pieces::split(&new.description);
+        if !self.put_contents(new.index, pieces).await? {
+            return Ok(false);
+        }
+        let (digest, description) = (
+            new.digest.as_slice(),
+            [if is_hollow { STUB } else { &[] }, &description].concat(),
+        );
+        let params: Params<'_> = &[&self.machine, &index, &claim, &digest, &description, &blocks, &bytes];
+        Ok(self.change(HEADER_SET, params).await? > 0)
     }
 
     /// Removes the rows of abandoned checkpoints after `base`, up to `index`, whose header has this `claim`. Their contents stay.
@@ -238,41 +285,11 @@ impl Postgres {
 
 impl Store for Postgres {
     async fn begin(&self, new: &Header, base: Option<Index>) -> Result<bool, LogError> {
-        let base = base.map_or(Ok(-1), |base| column::put("position", base.0))?;
-        let index = column::put("position", new.index.0)?;
-        let (at, blocks) = (column::put("time", new.at_ns)?, column::put("blocks", new.blocks)?);
-        let bytes = column::put("bytes", new.bytes)?;
-        self.change(CONFIRM_BASE, &[&self.machine, &base]).await?;
-        let newest = self.newest().await?;
-        let rows = self.ask(HINDERED, &[&self.machine, &index]).await?;
-        let hindering: i64 = value(rows.first().expect("an aggregate has one row"), 0)?;
-        if newest != base || index <= base || hindering > 0 {
-            return Ok(false);
-        }
-        let claim = pieces::claim()?;
-        let (claim, uploader) = (claim.as_slice(), i64::from(new.uploader.0));
-        if self
-            .change(CLAIM, &[&self.machine, &index, &uploader, &at, &claim, &CLAIMED_BLOCKS])
-            .await?
-            == 0
-        {
-            return Ok(false);
-        }
-        // Who stores an earlier one now either sees this header and writes no more, or has its own removed here, after
-        // what it is just writing is there; then that is removed, too.
-        self.change(CLEAR_EARLIER, &[&self.machine, &index]).await?;
-        // One of them may have been agreed on in the meantime, and must keep its blocks.
-        if self.newest().await? != base {
-            return Ok(false);
-        }
-        self.clear(base, index, claim).await?;
-        let (description, pieces) = pieces::split(&new.description);
-        if !self.put_contents(new.index, pieces).await? {
-            return Ok(false);
-        }
-        let (digest, description) = (new.digest.as_slice(), &*description);
-        let params: Params<'_> = &[&self.machine, &index, &claim, &digest, &description, &blocks, &bytes];
-        Ok(self.change(HEADER_SET, params).await? > 0)
+        self.begin_as(new, base, false).await
+    }
+
+    async fn lacks_blocks(&self, index: Index) -> Result<bool, LogError> {
+        Ok(self.hollow(index).await?.is_some())
     }
 
     async fn put_contents(&self, index: Index, contents: Vec<Content>) -> Result<bool, LogError> {
@@ -339,6 +356,9 @@ impl Store for Postgres {
         let Some(mut found) = rows.first().map(header).transpose()? else {
             return Ok(None);
         };
+        if found.blocks == 0 && found.description.starts_with(STUB) {
+            found.description.drain(..STUB.len());
+        }
         if let Some(hashes) = pieces::listed(&found.description) {
             match self.joined(hashes).await? {
                 Some(description) => found.description = description,
@@ -350,8 +370,11 @@ impl Store for Postgres {
     }
 
     async fn blocks(&self, index: Index, after: Option<(i64, i64)>, limit: u32) -> Result<Vec<StoredBlock>, LogError> {
-        let (index, limit) = (column::put("position", index.0)?, limit as usize);
         let mut after = after.unwrap_or((i64::MIN, i64::MIN));
+        if let Some(named) = self.hollow(index).await? {
+            return self.copies()?.blocks(named, after, limit).await;
+        }
+        let (index, limit) = (column::put("position", index.0)?, limit as usize);
         let (mut blocks, mut passed) = (Vec::new(), 0);
         while blocks.len() < limit {
             // Where many places are of later checkpoints only, they are passed in growing steps.

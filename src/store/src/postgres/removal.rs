@@ -85,6 +85,10 @@ impl Postgres {
                 let from = column::index(last)?.next();
                 Ok(Some(Page::Entries { from }))
             }
+            Page::Changes { after } if self.hollow(oldest).await?.is_some() => Ok(self
+                .drop_blocks(after, before, rows)
+                .await?
+                .map(|after| Page::Changes { after })),
             Page::Changes { after } => {
                 let after = (column::put("position", after.0.0)?, after.1, after.2);
                 let params: Params<'_> = &[&self.machine, &after.0, &after.1, &after.2, &before, &limit];
@@ -114,7 +118,12 @@ impl Postgres {
 
     /// Remove those of the contents whose hashes are column `at` of `rows` that no block has, and no checkpoint from `oldest` on
     /// brought.
-    async fn remove_contents(&self, rows: &[tokio_postgres::Row], at: usize, oldest: i64) -> Result<(), LogError> {
+    pub(super) async fn remove_contents(
+        &self,
+        rows: &[tokio_postgres::Row],
+        at: usize,
+        oldest: i64,
+    ) -> Result<(), LogError> {
         let hashes = rows.iter().map(|row| value::<&[u8]>(row, at));
         let hashes = hashes.collect::<Result<Vec<_>, _>>()?;
         if !hashes.is_empty() {

@@ -57,7 +57,7 @@ impl Sqlite {
 
 impl Changes for Sqlite {
     async fn changes(&self, after: ChangeKey, until: Index, limit: u32) -> Result<Vec<(Index, Place)>, LogError> {
-        if let Some(changes) = self.hollow_changes(after, until, limit).await? {
+        if let Some(changes) = self.in_copy(until, move |it| it.changes(after, limit)).await? {
             return Ok(changes);
         }
         let (machine, (since, space, number)) = (self.machine, after);

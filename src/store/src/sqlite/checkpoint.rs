@@ -11,8 +11,9 @@ use quorate_protocol::log::{Index, LogError};
 use rusqlite::{Connection, OptionalExtension, Transaction, TransactionBehavior, params};
 
 use super::{Failure, Sqlite, call, column, number, removal};
+use crate::copies::STUB;
 use crate::schema::pieces::{self, CLAIMED_BLOCKS, batches};
-use crate::{Content, Frame, Header, Page, Place, ReadableState, STORING, Serial, Store, StoredBlock};
+use crate::{Content, Frame, Header, Page, Place, ReadableState, Serial, Store, StoredBlock};
 
 const NEWEST: &str = "SELECT coalesce(max(pos), -1) FROM checkpoint WHERE machine = ?1 AND state = 2";
 /// A later one was begun, or this one is whole.
@@ -35,7 +36,9 @@ const CLAIM: &str = "INSERT INTO checkpoint (machine, pos, state, uploader, at_n
     stored = max(CURRENT_TIMESTAMP, datetime(stored, '+1 second'))";
 const HEADER_SET: &str = "UPDATE checkpoint SET digest = ?4, description = ?5, blocks = ?6, bytes = ?7
     WHERE machine = ?1 AND pos = ?2 AND digest = ?3";
-const STATE: &str = "SELECT state FROM checkpoint WHERE machine = ?1 AND pos = ?2";
+/// An agreed checkpoint gets blocks, too, if it is hollow.
+const TAKES_BLOCKS: &str =
+    "SELECT 1 FROM checkpoint WHERE machine = ?1 AND pos = ?2 AND (state = 0 OR state = 2 AND description = ?3)";
 const SAME: &str = "SELECT digest = ?3 FROM checkpoint WHERE machine = ?1 AND pos = ?2";
 const CONTENT_ADD: &str = "INSERT INTO content (machine, hash, pos, data) VALUES (?1, ?2, ?3, ?4)
     ON CONFLICT (machine, hash) DO NOTHING";
@@ -174,7 +177,7 @@ impl Store for Sqlite {
         let (machine, index) = (self.machine, column::put("position", index.0)?);
         let bytes = |content: &Content| content.data.len();
         self.put(contents, bytes, move |to, contents, _| {
-            if !is_storing(to, machine, index)? {
+            if !takes_blocks(to, machine, index)? {
                 return Ok(false);
             }
             let (mut add, mut used) = (to.prepare_cached(CONTENT_ADD)?, to.prepare_cached(USE_ADD)?);
@@ -193,7 +196,7 @@ impl Store for Sqlite {
             let same: Option<bool> = to
                 .query_row(SAME, params![machine, index, digest], |row| row.get(0))
                 .optional()?;
-            if same != Some(true) || !is_storing(to, machine, index)? {
+            if same != Some(true) || !takes_blocks(to, machine, index)? {
                 return Ok(false);
             }
             let mut statement = to.prepare_cached(PLACE_ADD)?;
@@ -283,7 +286,7 @@ impl Store for Sqlite {
 
     async fn blocks(&self, index: Index, after: Option<(i64, i64)>, limit: u32) -> Result<Vec<StoredBlock>, LogError> {
         let (space, at) = after.unwrap_or((i64::MIN, i64::MIN));
-        if let Some(blocks) = self.hollow_blocks(index, (space, at), limit).await? {
+        if let Some(blocks) = self.in_copy(index, move |it| it.blocks((space, at), limit)).await? {
             return Ok(blocks);
         }
         let (machine, index) = (self.machine, column::put("position", index.0)?);
@@ -331,12 +334,8 @@ fn joined(to: &Connection, machine: i64, hashes: &[[u8; 32]]) -> Result<Option<V
 }
 
 /// Whether the checkpoint at `index` is being stored still.
-fn is_storing(to: &Connection, machine: i64, index: i64) -> Result<bool, Failure> {
-    let mut statement = to.prepare_cached(STATE)?;
-    let state: Option<i64> = statement
-        .query_row(params![machine, index], |row| row.get(0))
-        .optional()?;
-    Ok(state == Some(STORING))
+fn takes_blocks(to: &Connection, machine: i64, index: i64) -> Result<bool, Failure> {
+    Ok(to.prepare_cached(TAKES_BLOCKS)?.exists(params![machine, index, STUB])?)
 }
 
 fn header(row: &rusqlite::Row<'_>) -> Result<Header, Failure> {

@@ -8,13 +8,11 @@ use quorate_protocol::log::{Index, LogError};
 use rusqlite::{Connection, OptionalExtension, params};
 
 use super::{Failure, Sqlite, call, column};
-use crate::copies::{Checkpoints, Reader, index, key_after};
+use crate::copies::{Checkpoints, Reader, STUB};
 use crate::etcd::service::Named;
 use crate::schema::pieces;
-use crate::{ChangeKey, Content, Header, Place, Store, StoredBlock};
+use crate::{Content, Header, Place, Store};
 
-/// Takes the place of the description, and ends with its version. No frame of zstd begins like this.
-pub(super) const STUB: &[u8] = b"\xffQCOPY\x01";
 const DIGEST: &str = "SELECT digest FROM checkpoint WHERE machine = ?1 AND pos = ?2 AND description = ?3";
 const NEWEST: &str = "SELECT max(pos) FROM checkpoint WHERE machine = ?1 AND description = ?2";
 const FINISH: &str = "UPDATE checkpoint SET state = 1 WHERE machine = ?1 AND pos = ?2 AND state = 0 AND digest = ?3";
@@ -32,12 +30,7 @@ const LEFTOVERS: [&str; 3] = [
 /// Pages of the tables that the copy does not know are zero.
 const CLEAR_MEMORY: &str = "INSERT OR IGNORE INTO block (machine, space, number, pos, hash)
     SELECT DISTINCT machine, space, number, ?2, zeroblob(32) FROM block WHERE machine = ?1 AND space = -1";
-const PLACE_ADD: &str = "INSERT OR REPLACE INTO block (machine, space, number, pos, hash) VALUES (?1, ?2, ?3, ?4, ?5)";
-const CONTENT_ADD: &str = "INSERT OR IGNORE INTO content (machine, hash, pos, data) VALUES (?1, ?2, ?3, ?4)";
-const USE_ADD: &str = "INSERT OR REPLACE INTO content_use (machine, hash, pos) VALUES (?1, ?2, ?3)";
 const DESCRIBE: &str = "UPDATE checkpoint SET description = ?3 WHERE machine = ?1 AND pos = ?2";
-/// Blocks in one transaction.
-const FILLED_AT_ONCE: u32 = 2048;
 
 pub(super) fn lacks(index: Index) -> LogError {
     let what = "this host's copy of the machine lacks its checkpoint".to_owned();
@@ -46,15 +39,6 @@ pub(super) fn lacks(index: Index) -> LogError {
 
 pub(super) fn unreadable(error: io::Error) -> Failure {
     LogError::Unavailable(format!("this host's copy of the machine: {error}")).into()
-}
-
-fn add_contents(to: &Connection, (machine, at): (i64, i64), contents: &[Content]) -> Result<(), Failure> {
-    for Content { hash, data } in contents {
-        to.prepare_cached(CONTENT_ADD)?
-            .execute(params![machine, hash, at, data])?;
-        to.prepare_cached(USE_ADD)?.execute(params![machine, hash, at])?;
-    }
-    Ok(())
 }
 
 impl Sqlite {
@@ -81,17 +65,17 @@ impl Sqlite {
     }
 
     /// Reads the checkpoint at `index` if it is hollow.
-    async fn in_copy<T: Send + 'static>(
+    pub(super) async fn in_copy<T: Send + 'static>(
         &self,
         index: Index,
-        read: impl Fn(&Reader, &Checkpoints) -> io::Result<T> + Send + 'static,
+        read: impl Fn(&Reader) -> io::Result<T> + Send + 'static,
     ) -> Result<Option<T>, LogError> {
         let (Some(digest), copy) = (self.hollow(index).await?, self.copy()) else {
             return Ok(None);
         };
         let read = move |_: &Connection| {
             let reader = copy.open(index, Some(digest)).ok_or_else(|| lacks(index))?;
-            read(&reader, &copy).map(Some).map_err(unreadable)
+            read(&reader).map(Some).map_err(unreadable)
         };
         call(&self.read, self.time_limit, read).await
     }
@@ -105,57 +89,10 @@ impl Sqlite {
         Ok(())
     }
 
-    pub(super) async fn hollow_blocks(
-        &self,
-        index: Index,
-        after: (i64, i64),
-        limit: u32,
-    ) -> Result<Option<Vec<StoredBlock>>, LogError> {
-        self.in_copy(index, move |reader, _| {
-            let block = |record: &index::Record| StoredBlock {
-                place: record.place,
-                data: reader.content(record).map(|content| content.data),
-            };
-            Ok(reader
-                .records(key_after(after), limit as usize)?
-                .iter()
-                .map(block)
-                .collect())
-        })
-        .await
-    }
-
-    /// A copy does not know which checkpoint has brought a change. It names the entry after the base, which the next page needs.
-    pub(super) async fn hollow_changes(
-        &self,
-        after: ChangeKey,
-        until: Index,
-        limit: u32,
-    ) -> Result<Option<Vec<(Index, Place)>>, LogError> {
-        let (at, from) = match after {
-            (base, i64::MAX, _) => (base.next(), 0),
-            (at, space, number) => (at, key_after((space, number))),
-        };
-        self.in_copy(until, move |reader, copy| {
-            let since = at.0.checked_sub(1).and_then(|base| copy.open(Index(base), None));
-            let limit = if at > until { 0 } else { limit as usize };
-            let changes = reader.changes(since.as_ref(), from, limit)?;
-            Ok(changes.into_iter().map(|place| (at, place)).collect())
-        })
-        .await
-    }
-
     /// What the copy has of `places`, which are those of the checkpoint at `index`.
     pub(super) async fn hollow_contents_at(&self, index: Index, places: Vec<Place>) -> Result<Vec<Content>, LogError> {
         let copy = self.copy();
-        let read = move |_: &Connection| {
-            let reader = copy
-                .open(index, None)
-                .or_else(|| copy.open(*copy.indexes().last()?, None));
-            reader
-                .map_or(Ok(Vec::new()), |it| it.contents_at(&places))
-                .map_err(unreadable)
-        };
+        let read = move |_: &Connection| copy.contents_at(index, &places).map_err(unreadable);
         call(&self.read, self.time_limit, read).await
     }
 
@@ -200,35 +137,16 @@ impl Sqlite {
             .map(drop)
     }
 
-    /// Writes all blocks of a hollow checkpoint into the tables, so that the next one can build on it there. `wrote` counts them.
-    pub(crate) async fn fill(&self, (index, digest): Named, wrote: impl Fn(usize)) -> Result<(), LogError> {
-        let (machine, at, mut after) = (self.machine, column::put("position", index.0)?, (i64::MIN, 0));
-        loop {
-            let blocks = self
-                .hollow_blocks(index, after, FILLED_AT_ONCE)
-                .await?
-                .ok_or_else(|| lacks(index))?;
-            let Some(last) = blocks.last() else { break };
-            after = (last.place.space, last.place.number);
-            wrote(blocks.len());
-            self.change(move |to| {
-                for StoredBlock { place, data } in &blocks {
-                    let (hash, data) = (place.hash, data.clone());
-                    if hash != ZERO_BLOCK {
-                        let data = data.ok_or_else(|| lacks(index))?;
-                        add_contents(to, (machine, at), &[Content { hash, data }])?;
-                    }
-                    to.prepare_cached(PLACE_ADD)?
-                        .execute(params![machine, place.space, place.number, at, hash])?;
-                }
-                Ok(())
-            })
-            .await?;
-        }
+    /// The tables have all blocks of this hollow checkpoint now, so the next one can build on it there.
+    pub(crate) async fn end_hollow(&self, (index, digest): Named) -> Result<(), LogError> {
+        let (machine, at) = (self.machine, column::put("position", index.0)?);
         let details = self.copy().details(index, digest).ok_or_else(|| lacks(index))?;
+        let (description, pieces) = pieces::split(&details.description);
+        let description = description.into_owned();
+        if !self.put_contents(index, pieces).await? {
+            return Err(lacks(index));
+        }
         self.change(move |to| {
-            let (description, pieces) = pieces::split(&details.description);
-            add_contents(to, (machine, at), &pieces)?;
             to.execute(CLEAR_MEMORY, [machine, at])?;
             Ok(to.execute(DESCRIBE, params![machine, at, description]).map(drop)?)
         })

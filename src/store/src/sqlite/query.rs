@@ -9,10 +9,11 @@ use rusqlite::functions::FunctionFlags;
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OpenFlags, OptionalExtension, params};
 
-use super::hollow::{STUB, lacks, unreadable};
+use super::hollow::{lacks, unreadable};
 use super::{BUSY, Failure, column, meaning};
 use crate::Place;
 use crate::copies::Checkpoints;
+use crate::copies::STUB;
 use crate::copies::index::Record;
 
 const NEWEST_HOLLOW: &str = "SELECT pos, digest FROM checkpoint WHERE description = ?2 AND (machine, pos) IN

@@ -41,7 +41,7 @@ impl Makings {
         let missing = if may_begin { Missing::Create } else { Missing::Refuse };
         let log = match store::open(&config.cluster.store.url(), machine, TIMEOUT, missing).await {
             Err(LogError::Machine(what)) if !may_begin => return Err(other(what)),
-            opened => opened?,
+            opened => opened?.with_holders(quorate_guest::copy::holders(config)),
         };
         let first = match may_begin {
             true => {

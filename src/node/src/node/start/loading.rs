@@ -1,6 +1,7 @@
 //! Gets the guest with which a node starts.
 
-use quorate_guest::checkpoint::{LoadError, Loaded, is_lost, load};
+use quorate_guest::checkpoint::{LoadError, Loaded, cannot_follow, load};
+use quorate_guest::config::Config;
 use quorate_guest::copy::LocalCopy;
 use quorate_guest::copy::load::Loader;
 use quorate_guest::files::images::networks;
@@ -18,7 +19,7 @@ use crate::node::upgrade::former::{self, Runner, Verdict};
 
 /// The guest that this process had when its main loop ended, if the log has the entry that it ran last.
 pub(super) async fn resume(
-    warm: Option<RunningGuest>,
+    (config, warm): (&Config, Option<RunningGuest>),
     begun: &Begun,
     line: &Line,
 ) -> Result<Option<(RunningGuest, Start)>, NodeError> {
@@ -31,7 +32,8 @@ pub(super) async fn resume(
     };
     let cluster_state = warm.guest.cluster_state().clone();
     line.run_as(cluster_state.version())?;
-    warm.base_lost = patiently(async || Ok(is_lost(&begun.log, cluster_state.stored()).await?)).await?;
+    let (stored, on_nodes) = (cluster_state.stored(), config.keeps_blocks_on_nodes());
+    warm.base_lost = patiently(async || Ok(cannot_follow(&begun.log, stored, on_nodes).await?)).await?;
     Ok(Some((
         warm,
         Start {
@@ -76,7 +78,7 @@ async fn newest(makings: &Makings, begun: &Begun, line: &Line) -> Result<(Runnin
     if let Some((Loaded { guest, start }, copy)) = loader.newest().await? {
         line.run_as(start.roll.version())?;
         let mut warm = RunningGuest::with_copy(guest, copy);
-        warm.base_lost = is_lost(log, Some(start.end.index)).await?;
+        warm.base_lost = cannot_follow(log, Some(start.end.index), makings.config.keeps_blocks_on_nodes()).await?;
         return Ok((warm, start));
     }
     if log.head().await?.index > genesis.index && log.tail(genesis.index.next(), 1).await?.is_empty() {

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_guest::config::Config;
-use quorate_guest::copy::{Copier, Source};
+use quorate_guest::copy::{Copier, Source, holders};
 use quorate_protocol::log::{Entry, Keys};
+use quorate_store::copies::Service;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
@@ -41,7 +42,7 @@ pub(super) fn uploader(
     let report = move |uploaded| {
         let _ = to.send(uploaded); // the node is ending: nobody waits for it
     };
-    let uploader = Uploader::start_as(target, config.keeps_blocks_on_nodes(), report);
+    let uploader = Uploader::start_as((target, holders(config)), config.keeps_blocks_on_nodes(), report);
     let uploader = uploader.map_err(io_error("start the checkpoints' thread".into()))?;
     if let Some(snapshot) = warm.unfinished() {
         uploader.store(snapshot);
@@ -65,7 +66,7 @@ pub(super) fn copier(
     let copier = Copier::start_as(
         copy,
         (start, incarnation),
-        (source, config.keeps_blocks_on_nodes()),
+        (source, holders(config), config.keeps_blocks_on_nodes()),
         yield_to_others,
     );
     let copier = copier.map_err(io_error(format!("write in {}", config.state_dir.display())))?;
@@ -100,7 +101,15 @@ pub(super) async fn peers(
     settings.addresses = refused::told().collect();
     let listen = settings.listen;
     let names = config.cluster.nodes.iter().map(|node| node.name.clone()).collect();
-    let started = Peers::start_named(settings, names, async move { drop(stopped.changed().await) }).await;
+    // Checkpoints of before a change of the setting are still in the copy.
+    let serves = holders(config).filter(|it| config.keeps_blocks_on_nodes() || !it.own.indexes().is_empty());
+    let copy = serves
+        .map(|holders| Service::start(&holders, yield_to_others))
+        .transpose();
+    let copy = copy.map_err(io_error(
+        "serve this node's copy, which database_blocks = false needs".into(),
+    ))?;
+    let started = Peers::start_named(settings, (names, copy), async move { drop(stopped.changed().await) }).await;
     started.map_err(io_error(format!(
         "listen for peers on {listen} (another node may be running, or this host may not have the address)"
     )))

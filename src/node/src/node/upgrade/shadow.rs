@@ -61,6 +61,7 @@ impl Origin<'_> {
         let cluster = &self.config.cluster;
         let attempt = async || {
             let store = store::open(&cluster.store.url(), &cluster.machine, TIMEOUT, Missing::Refuse).await?;
+            let store = store.with_holders(quorate_guest::copy::holders(self.config));
             let loader = Loader {
                 directory: self.directory,
                 store: &store,

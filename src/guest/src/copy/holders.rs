@@ -1,0 +1,32 @@
+//! Says where the copies of a machine are.
+
+use quorate_store::copies::{Holder, Holders};
+
+use super::Directory;
+use crate::config::{ClusterNode, Config, Store};
+
+/// `None`: the machine has no database. The built-in store finds the copies by itself.
+#[must_use]
+pub fn holders(config: &Config) -> Option<Holders> {
+    let cluster = &config.cluster;
+    let others = cluster
+        .members()
+        .filter(|(id, _)| *id != config.me)
+        .map(|(_, node)| node);
+    let holder = |node: &ClusterNode| Holder {
+        name: node.name.clone(),
+        address: node.peer,
+    };
+    matches!(cluster.store, Store::Postgresql(_)).then(|| Holders {
+        own: Directory::of(&config.state_dir, &cluster.machine).checkpoints(),
+        nodes: [cluster.node(config.me)]
+            .into_iter()
+            .chain(others)
+            .map(holder)
+            .collect(),
+        key: cluster
+            .key()
+            .map(|key| key.derived("quorate copies 1"))
+            .map_err(|error| error.to_string()),
+    })
+}

@@ -23,6 +23,7 @@ impl Replica {
     fn depth_for_distance(&self) -> u8 {
         let appends_ns = match &self.role_state {
             RoleState::Follower => return 1,
+            RoleState::Sequencer(own) if own.sequencer.pipeline.distance().was_close() => Some(0),
             RoleState::Sequencer(own) => own.sequencer.pipeline.distance().lately_ns(),
             _ => None,
         };

@@ -12,6 +12,8 @@ const LATELY_NS: u64 = 1_000_000_000;
 const FAR_NS: u64 = 20_000_000;
 /// A database in the same room: a short append takes less than the bytes of a long one.
 pub const CLOSE_NS: u64 = 3_000_000;
+/// A database that was close within so many nanoseconds still is, unless it seems far: busy hosts make every append slow.
+const STAYS_CLOSE_NS: u64 = 60_000_000_000;
 
 /// The shortest time of this second and of the one before it.
 #[derive(Debug, Default)]
@@ -19,6 +21,8 @@ pub struct Distance {
     since: Mono,
     shortest_ns: Option<u64>,
     before_ns: Option<u64>,
+    /// When something took less than [`CLOSE_NS`] last.
+    close_at: Option<Mono>,
 }
 
 impl Distance {
@@ -29,6 +33,13 @@ impl Distance {
             self.before_ns = self.shortest_ns.take();
         }
         self.shortest_ns = Some(self.shortest_ns.map_or(took_ns, |shortest_ns| shortest_ns.min(took_ns)));
+        self.close_at = (took_ns < CLOSE_NS).then_some(now).or(self.close_at);
+    }
+
+    /// Whether the database is close, or only slow because the hosts are busy. More appends at once would make that worse.
+    #[must_use]
+    pub fn was_close(&self) -> bool {
+        !self.is_far() && self.close_at.is_some_and(|at| self.since.since(at) < STAYS_CLOSE_NS)
     }
 
     /// Whether the database is so far that its distance matters more than the length of an entry.
@@ -71,5 +82,17 @@ mod tests {
         assert!(distance.is_far());
         distance.note(MS, Mono(9_000 * MS));
         assert!(!distance.is_far());
+    }
+
+    #[test]
+    fn a_close_database_stays_so_for_a_minute_unless_it_becomes_far() {
+        let after = |took_ms: u64, seconds: u64| {
+            let mut distance = Distance::default();
+            distance.note(MS, Mono(0));
+            (1..=10 * seconds).for_each(|tenth| distance.note(took_ms * MS, Mono(tenth * 100 * MS)));
+            (distance.is_close(), distance.was_close())
+        };
+        assert_eq!([after(8, 1), after(8, 55)], [(true, true), (false, true)]);
+        assert_eq!([after(8, 65), after(30, 5)], [(false, false); 2]);
     }
 }

@@ -31,6 +31,8 @@ const FAR_BUSY_NS_MAX: u64 = 75_000_000;
 /// Grants of a busy guest that nothing came in for in [`QUIET_NS`] are at least this long, in nanoseconds: the first
 /// packet after that may wait for one and a half of them.
 pub const QUIET_BUSY_NS_MIN: u64 = 5_000_000;
+/// Where an append takes long, it also costs the hosts much. Such grants then last for so many appends, up to so many nanoseconds.
+const QUIET_APPENDS: (u64, u64) = (8, 20_000_000);
 /// Unless that is more than so many instructions. A fast guest can turn to the slowest ones, of which a host does 100 million a second.
 const QUIET_TICKS_MAX: u64 = 8_000_000;
 /// No grant has more instructions for one core of a host: the slowest ones then take [`TAKES_NS_MAX`]. All processors of a guest may
@@ -97,12 +99,24 @@ pub struct Between {
 #[must_use]
 pub fn busy_ns(rate: u64, between: Between, quiet: bool) -> u64 {
     let (shortest, longest) = BUSY_NS_LIMITS;
-    let quiet_ns = duration_ns(rate, QUIET_TICKS_MAX).clamp(shortest, QUIET_BUSY_NS_MIN);
-    let shortest = if quiet { quiet_ns } else { shortest };
+    let (appends, quiet_ns_max) = QUIET_APPENDS;
+    let quiet_ns = between
+        .usual_ns
+        .saturating_mul(appends)
+        .clamp(QUIET_BUSY_NS_MIN, quiet_ns_max);
+    let quiet_ns = if quiet {
+        quiet_ns.min(duration_ns(rate, QUIET_TICKS_MAX))
+    } else {
+        0
+    };
     let longest = (between.shortest_ns / 2)
         .saturating_mul(3)
         .clamp(longest, FAR_BUSY_NS_MAX);
-    between.usual_ns.saturating_mul(2).clamp(shortest, longest)
+    between
+        .usual_ns
+        .saturating_mul(2)
+        .clamp(shortest, longest)
+        .max(quiet_ns)
 }
 
 /// Instructions that take `duration_ns` at `rate` a second.
@@ -269,7 +283,8 @@ mod tests {
             (1_500, false, 3_000),
             (80_000, false, 10_000),
             (200, true, 5_000),
-            (4_000, true, 8_000),
+            (1_000, true, 8_000),
+            (4_000, true, 20_000),
         ] {
             assert_eq!(
                 busy_ns(RATE_START, close(append_us * 1000), quiet),
@@ -277,7 +292,7 @@ mod tests {
                 "{append_us}"
             );
         }
-        assert_eq!(busy_ns(RATE_START, close(u64::MAX), true), 10 * MS);
+        assert_eq!(busy_ns(RATE_START, close(u64::MAX), true), 20 * MS);
         for fast in [2_000_000_000, RATE_LIMITS.1] {
             assert_eq!(ticks(fast, busy_ns(fast, close(0), true)), QUIET_TICKS_MAX);
         }

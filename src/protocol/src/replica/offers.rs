@@ -11,7 +11,7 @@
 //! harmless.
 
 use super::Mono;
-use super::distance::Distance;
+use super::distance::{CLOSE_NS, Distance};
 use super::fair::{Fair, SMALL_BYTES_MAX, flow_of, packet_in};
 use super::sparse::{Sparse, is_bare_ack};
 use std::collections::{BTreeMap, VecDeque};
@@ -314,12 +314,16 @@ impl Offers {
     }
 
     fn window_bytes(&self, now_mono: Mono) -> usize {
-        if !self.distance.is_close() || !self.sparse.has_bulk(now_mono) {
+        // The way to the sequencer and back adds to an append.
+        let is_short = self.distance.was_close() || self.distance.lately_ns().is_some_and(|ns| ns < 2 * CLOSE_NS);
+        if self.distance.is_far() || !self.sparse.has_bulk(now_mono) {
             FRAMES_WINDOW_BYTES[usize::from(self.distance.is_far())]
-        } else if self.sparse.is_active(now_mono) {
+        } else if !self.sparse.is_active(now_mono) {
+            WIDE_WINDOW_BYTES
+        } else if is_short {
             NARROW_WINDOW_BYTES
         } else {
-            WIDE_WINDOW_BYTES
+            FRAMES_WINDOW_BYTES[0]
         }
     }
 

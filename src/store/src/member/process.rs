@@ -39,7 +39,7 @@ pub(super) const QUOTA_BYTES: u64 = 2 << 30;
 /// An etcd whose file has reached its quota cannot even be trimmed. So the quota is at least this far above the file's size at the start.
 const HEADROOM_BYTES: u64 = 1 << 30;
 
-const FIXED: [(&str, &str); 16] = [
+const FIXED: [(&str, &str); 17] = [
     ("ETCD_CLIENT_CERT_AUTH", "true"),
     ("ETCD_PEER_CLIENT_CERT_AUTH", "true"),
     ("ETCD_ENABLE_GRPC_GATEWAY", "false"),
@@ -51,6 +51,8 @@ const FIXED: [(&str, &str); 16] = [
     // etcd keeps this many requests in memory, and 5,000 more.
     ("ETCD_SNAPSHOT_COUNT", "1000"),
     ("ETCD_MAX_WALS", "2"),
+    // Its write-ahead log makes a request durable. Each commit of its database writes some pages more, also while the guest is idle.
+    ("ETCD_BACKEND_BATCH_INTERVAL", "500ms"),
     // The longest entry has 120 pieces, and a recovery writes it at once.
     ("ETCD_MAX_TXN_OPS", "512"),
     ("ETCD_MAX_REQUEST_BYTES", "8388608"),

@@ -23,6 +23,17 @@ const PER_GB_MB: f64 = 30.0;
 const GOALS: &[(&str, Bound)] = &[
     ("default_gap_powered_off_p50_ms", AtMost(700.0)),
     ("default_ldap_over_qemu", AtMost(1.8)),
+    ("bytes_received_writes", AtMost(2.5)),
+    ("bytes_written_writes", AtMost(1.5)),
+    ("kept_per_byte", AtMost(1.3)),
+    ("bytes_received_cpu_over_executor", AtMost(1.5)),
+    ("bytes_written_cpu_over_executor", AtMost(0.6)),
+    ("bytes_written_over_alone", AtLeast(0.6)),
+    ("bytes_received_over_alone", AtLeast(0.35)),
+    ("bytes_echo_beside_over_alone", AtMost(5.0)),
+    ("release_echo_ms_ratio", AtMost(1.1)),
+    ("release_gap_ms_ratio", AtMost(1.1)),
+    ("release_idle_mb_per_hour_ratio", AtMost(0.5)),
     ("qemu_ratio_boot", AtMost(0.9)),
     ("one_node_in_over_qemu", AtLeast(0.8)),
     ("long_last_over_first", AtLeast(0.9)),
@@ -88,6 +99,9 @@ const GUARDS: &[(&str, Bound)] = &[
     ("default_out_over_postgres", AtLeast(0.3)),
     ("default_disk_over_postgres", AtLeast(0.3)),
     ("default_gap_powered_off_p50_ms", AtMost(1500.0)),
+    // The manual's table of what a host needs.
+    ("kept_disk_over_sizing", AtMost(1.0)),
+    ("kept_memory_over_sizing", AtMost(1.0)),
     // They follow from the built-in store's election timeout, and from the size of its pieces.
     ("built_in_gap_powered_off_p50_ms", AtMost(700.0)),
     ("built_in_gap_shut_down_p50_ms", AtMost(250.0)),

@@ -29,20 +29,18 @@ const TRANSFERS: u16 = 2;
 const WRITTEN_MIB: u64 = 512;
 
 /// The guest, booted once and saved. Its second disk is empty.
-struct Booted {
+pub struct Booted {
     settings: &'static str,
     _files: TempDir,
 }
 
 impl Booted {
-    fn new() -> Booted {
+    /// The disk has so many MiB.
+    pub fn new(disk_mib: u64) -> Booted {
         python(); // a cluster's namespace reaches no packages
         let (debian, files) = (debian_on(BOARD), tempfile::tempdir().unwrap());
         let [disk, saved] = ["empty.img", "booted.quorate"].map(|name| files.path().join(name));
-        std::fs::File::create(&disk)
-            .unwrap()
-            .set_len(WRITTEN_MIB << 20)
-            .unwrap();
+        std::fs::File::create(&disk).unwrap().set_len(disk_mib << 20).unwrap();
         let mut machine = debian.solo(&disk, CPUS).expect("the guest boots");
         std::fs::write(&saved, machine.guest().save_machine().0).unwrap();
         let guest = debian.settings(Boot::Services, Some(&saved));
@@ -54,35 +52,58 @@ impl Booted {
         }
     }
 
-    /// A cluster that has stored its first checkpoint, which has all of the guest's memory.
-    fn start(&self, store: StoreKind) -> Lab {
+    pub fn setup(&self, store: StoreKind) -> Setup {
         let installed = Setup::default_installation();
-        let setup = Setup {
+        Setup {
             store,
             guest: GuestKind::Custom,
             guest_extra: self.settings,
             network_extra: (installed.network_extra.to_owned() + &Debian::network_settings()).leak(),
             ..installed
-        };
-        let lab = Lab::start(&setup).expect("the benchmarks need root, etcd and PostgreSQL");
-        lab.wait_for_checkpoint();
-        lab
+        }
     }
 }
 
+/// A cluster that has stored its first checkpoint, which has all of the guest's memory.
+pub fn start(setup: &Setup) -> Lab {
+    let lab = Lab::start(setup).expect("the benchmarks need root, etcd and PostgreSQL");
+    lab.wait_for_checkpoint();
+    lab
+}
+
+/// A member that ends in order waits for its etcd, whose time then is ours and not noise.
+pub fn finish(lab: &Lab) {
+    lab.assert_digests_equal();
+    (0..3)
+        .filter_map(|host| lab.cluster.member_pid(host))
+        .for_each(|pid| end(lab, pid));
+}
+
+pub fn start_echo() {
+    in_default_guest(
+        "busybox nc -ll -p 7 -e /bin/cat >/dev/null 2>&1 </dev/null & until busybox nc 127.0.0.1 7 </dev/null; do sleep 0.1; done",
+    );
+}
+
+/// The host with all roles loses its power, and comes back.
+pub fn power_gap(lab: &mut Lab) -> Duration {
+    let host = lab.gather_roles();
+    let gap = gap(lab, |lab| lab.power_off(host));
+    lab.power_on(host);
+    lab.cluster.wait_members().unwrap();
+    lab.wait_answering();
+    gap
+}
+
 pub fn measure(figures: &mut Figures) {
-    let booted = Booted::new();
+    let booted = Booted::new(WRITTEN_MIB);
     figures.medians("default", ROUNDS, |round| {
         for (side, store) in STORES {
             apart(|| {
-                let lab = booted.start(store);
+                let lab = start(&booted.setup(store));
                 measure_network(round, side, FLOATING);
                 round.add(&format!("{side}_disk_mb_s"), written_mb_s(&lab));
-                lab.assert_digests_equal();
-                // A member that ends in order waits for its etcd, whose time then is ours and not noise.
-                (0..3)
-                    .filter_map(|host| lab.cluster.member_pid(host))
-                    .for_each(|pid| end(&lab, pid));
+                finish(&lab);
             });
         }
         let parts = debian_on(BOARD).parts(Boot::Services);
@@ -127,23 +148,13 @@ fn written_mb_s(lab: &Lab) -> f64 {
 
 /// The host that loses its power has the sequencer, the guest's address and etcd's leader. PostgreSQL is on none of the hosts.
 pub fn measure_failover(figures: &mut Figures) {
-    let booted = Booted::new();
+    let booted = Booted::new(WRITTEN_MIB);
     figures.add("rounds_default_failover", FAULTS as f64);
     for (side, store) in STORES {
         let gaps: Vec<Duration> = apart(|| {
-            let mut lab = booted.start(store);
-            in_default_guest(
-                "busybox nc -ll -p 7 -e /bin/cat >/dev/null 2>&1 </dev/null & until busybox nc 127.0.0.1 7 </dev/null; do sleep 0.1; done",
-            );
-            let round = |_| {
-                let host = lab.gather_roles();
-                let gap = gap(&mut lab, |lab| lab.power_off(host));
-                lab.power_on(host);
-                lab.cluster.wait_members().unwrap();
-                lab.wait_answering();
-                gap
-            };
-            let gaps = (0..FAULTS).map(round).collect();
+            let mut lab = start(&booted.setup(store));
+            start_echo();
+            let gaps = (0..FAULTS).map(|_| power_gap(&mut lab)).collect();
             lab.assert_digests_equal();
             gaps
         });

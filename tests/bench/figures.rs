@@ -8,7 +8,7 @@
 //! | `QUORATE_BASELINE=PATH` | names the build that `baseline` and `baseline_pc` compare with |
 //! | `QUORATE_BENCH_RAN_S=600` | lets the guest run for ten minutes before a node has to come back (`rejoin_s`) |
 //! | `QUORATE_BENCH_BUSY_S=3600` | lets `busy` watch for an hour |
-//! | `QUORATE_BENCH_GB=3` | lets the guests of `backups` and `sizes` write 3 GiB instead of 10, which need 40 GB of disk space |
+//! | `QUORATE_BENCH_GB=3` | lets the guests of `kept`, `backups` and `sizes` write 3 GiB instead of 10, which need 40 GB of disk space |
 #![allow(clippy::unwrap_used)] // in the helpers it shares with the tests
 
 mod answers;
@@ -17,6 +17,7 @@ mod baseline;
 mod bounds;
 mod built_in;
 mod busy;
+mod bytes;
 mod checkpoints;
 mod cities;
 mod clock;
@@ -38,6 +39,7 @@ mod page;
 mod pc;
 mod processor;
 mod qemu;
+mod release;
 mod results;
 mod screen;
 mod services;
@@ -46,6 +48,7 @@ mod shell;
 mod sizes;
 mod smp;
 mod snapshots;
+mod spent;
 mod strict;
 mod switch;
 mod throughput;
@@ -72,10 +75,12 @@ const README: &str = "README.md";
 /// Measures and records.
 type Group = fn(&mut Figures);
 
-/// `backups` and `sizes` are last, because each takes as long as all others together.
+/// Those whose guests write 10 GiB are last.
 const GROUPS: &[(&str, Group)] = &[
     ("default", default_installation::measure),
     ("default_failover", default_installation::measure_failover),
+    ("bytes", bytes::measure),
+    ("release", release::measure),
     ("naive", naive::measure),
     ("strict", strict::measure),
     ("clock", clock::measure),
@@ -115,6 +120,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("database", database::measure),
     ("upgrade", upgrade::measure),
     ("busy", busy::measure),
+    ("kept", bytes::measure_kept),
     ("backups", backups::measure),
     ("sizes", sizes::measure),
 ];

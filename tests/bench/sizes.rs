@@ -17,7 +17,9 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 /// Each block differs from all others, and none can be compressed.
 const WRITE: &str = "import os, sys
 disk, block = os.open('/dev/vdb', os.O_WRONLY), bytearray(os.urandom(1 << 20))
-for n in range(int(sys.argv[1])):
+end, first = map(int, (sys.argv + [0])[1:3])
+os.lseek(disk, first << 20, 0)
+for n in range(first, end):
     for at in range(0, 1 << 20, 4096): block[at:at + 8] = (n << 20 | at).to_bytes(8, 'big')
     os.write(disk, block)
 os.fsync(disk)";
@@ -57,7 +59,7 @@ pub fn measure(figures: &mut Figures) {
     figures.add("written_restart_ratio", ratio);
 }
 
-/// Lets Debian write so many MiB to its second disk.
+/// Lets Debian write so many MiB to its second disk. A further argument makes it leave out so many at the beginning.
 pub fn write_command(mib: u64) -> String {
     format!("python3 -c \"{WRITE}\" {mib}")
 }

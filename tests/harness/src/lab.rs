@@ -101,7 +101,10 @@ impl Lab {
                 (Some(postgres), _) => postgres.url(),
                 (None, Some(quorum)) => quorum.url(),
                 (None, None) if setup.store == StoreKind::BuiltIn => BUILT_IN.to_owned(),
-                (None, None) => format!("sqlite:{}", directory.path().join("log.sqlite").display()),
+                (None, None) => format!(
+                    "sqlite:{}/log.sqlite",
+                    setup.store_directory.as_deref().unwrap_or(directory.path()).display()
+                ),
             },
             stores,
             guest: format!("{}{guest}", setup.guest_extra),

@@ -34,6 +34,8 @@ pub struct Setup {
     pub network_extra: &'static str,
     /// Where the log is.
     pub store: StoreKind,
+    /// Where SQLite's file is, if not beside the nodes' directories.
+    pub store_directory: Option<PathBuf>,
     /// How many nodes.
     pub nodes: usize,
     /// `nat` or `l2`.
@@ -70,6 +72,7 @@ impl Setup {
             guest_extra: "",
             network_extra: "",
             store,
+            store_directory: None,
             nodes: 3,
             mode: "nat",
             egress: "ingress-owner",
@@ -102,6 +105,7 @@ impl Setup {
         Setup {
             guest: GuestKind::Pc(""),
             guest_extra: "cpus = 2\n",
+            cluster_extra: "[checkpoint]\nsql_blocks = false\n",
             ..Setup::floating(StoreKind::BuiltIn)
         }
     }

@@ -1,0 +1,107 @@
+//! What the hosts of a cluster have spent: nodes, members and etcd.
+
+use std::fs;
+use std::ops::Sub;
+use std::path::PathBuf;
+
+use harness::lab::Lab;
+
+use crate::noise::process_times;
+use crate::sizes::peak_mb_of;
+
+/// The threads that run the guest's vCPUs.
+const EXECUTORS: [&str; 2] = ["executor\n", "processor\n"];
+
+/// The mean of the hosts.
+#[derive(Debug, Default, Clone, Copy)]
+pub struct Spent {
+    pub executor_s: f64,
+    pub all_s: f64,
+    pub written_bytes: f64,
+}
+
+fn threads(pid: u32) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(format!("/proc/{pid}/task"))
+        .unwrap()
+        .flatten()
+        .map(|it| it.path())
+}
+
+fn with_children(pid: u32) -> Vec<u32> {
+    let lists: String = threads(pid)
+        .filter_map(|it| fs::read_to_string(it.join("children")).ok())
+        .collect();
+    let children = lists
+        .split_whitespace()
+        .flat_map(|child| with_children(child.parse().unwrap()));
+    children.chain([pid]).collect()
+}
+
+fn processes(lab: &Lab, host: usize) -> impl Iterator<Item = u32> {
+    [lab.cluster.pid(host), lab.cluster.member_pid(host)]
+        .into_iter()
+        .flatten()
+        .flat_map(with_children)
+}
+
+impl Spent {
+    pub fn by(lab: &Lab) -> Spent {
+        let (mut spent, hosts) = (Spent::default(), lab.cluster.running());
+        let seconds = |id: &str| process_times(id)[..2].iter().sum::<f64>() / hosts.len() as f64;
+        for pid in hosts.iter().flat_map(|host| processes(lab, *host)) {
+            spent.all_s += seconds(&pid.to_string());
+            let runs_guest =
+                |it: &PathBuf| fs::read_to_string(it.join("comm")).is_ok_and(|name| EXECUTORS.contains(&&*name));
+            for thread in threads(pid).filter(runs_guest) {
+                spent.executor_s += seconds(thread.strip_prefix("/proc").unwrap().to_str().unwrap());
+            }
+            let io = fs::read_to_string(format!("/proc/{pid}/io")).unwrap();
+            let written = io.lines().find_map(|line| line.strip_prefix("write_bytes: ")).unwrap();
+            spent.written_bytes += written.parse::<f64>().unwrap() / hosts.len() as f64;
+        }
+        spent
+    }
+
+    pub fn outside_over_executor(&self) -> f64 {
+        (self.all_s - self.executor_s) / self.executor_s
+    }
+}
+
+impl Sub for Spent {
+    type Output = Spent;
+
+    fn sub(self, before: Spent) -> Spent {
+        Spent {
+            executor_s: self.executor_s - before.executor_s,
+            all_s: self.all_s - before.all_s,
+            written_bytes: self.written_bytes - before.written_bytes,
+        }
+    }
+}
+
+/// The space of the fullest host's `state_dir`.
+pub fn kept_bytes(lab: &Lab) -> f64 {
+    let of = |host: usize| {
+        // It fails if a file goes meanwhile, and still has the sum.
+        let mut du = std::process::Command::new("du");
+        let said = du
+            .arg("-sB1")
+            .arg(lab.cluster.node_directory(host))
+            .output()
+            .unwrap()
+            .stdout;
+        String::from_utf8_lossy(&said)
+            .split_whitespace()
+            .next()
+            .unwrap()
+            .parse::<f64>()
+            .unwrap()
+    };
+    lab.cluster.running().into_iter().map(of).fold(0.0, f64::max)
+}
+
+/// The most memory that the processes of one host have had.
+pub fn peak_mb(lab: &Lab) -> f64 {
+    let of = |host: usize| processes(lab, host).filter_map(peak_mb_of).sum();
+    lab.cluster.running().into_iter().map(of).fold(0.0, f64::max)
+}

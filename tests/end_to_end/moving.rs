@@ -44,7 +44,7 @@ fn restart(lab: &mut Lab, index: usize) {
 #[test]
 fn one_connection_lives_in_every_kind_of_store() {
     let Some(mut lab) = Lab::start(&Setup {
-        cluster_extra: "[checkpoint]\nevery_s = 1\n",
+        cluster_extra: "[checkpoint]\nevery_s = 1\nsql_blocks = false\ndatabase_blocks = false\n",
         ..Setup::floating(StoreKind::Sqlite)
     }) else {
         return;

@@ -94,7 +94,7 @@ fn two_nodes_and_a_witness_beside_debians_own_etcd() {
     // The file of b still has the former address.
     lab.on(
         "b",
-        "quorate config show >/root/new.toml; printf '[checkpoint]\\nevery_s = 9\\n' >>/root/new.toml",
+        "quorate config show | sed '/^sql_blocks = false/a every_s = 9' >/root/new.toml",
     );
     lab.on("b", "quorate config apply /root/new.toml");
     let file = |host| lab.root(host).join("etc/quorate/door/cluster.toml");

@@ -4,6 +4,7 @@
 //! otherwise there are `QUORATE_ROUNDS` of them.
 
 use std::cell::OnceCell;
+use std::io::{Read, Write};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,7 +13,7 @@ use harness::disk::Disk;
 use harness::hosts::Lab;
 use harness::network::{FLOATING, HOSTS, Layout, set_silent};
 use harness::shell::sh;
-use quorate::demo::client::get;
+use quorate::demo::client::{connect, get};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
@@ -20,6 +21,7 @@ use rand::{RngExt, SeedableRng};
 use crate::hosts::{join, wait_for_verdict};
 
 const STEPS: usize = 8;
+const UPLOAD_BYTES: usize = 60_000;
 /// A member compares its data with the others' every ten seconds.
 const DAMAGE_SHOWS_WITHIN: Duration = Duration::from_secs(15);
 const STATE: &str = "/var/lib/quorate/door";
@@ -38,9 +40,11 @@ enum Fault {
     OldImage,
     /// In etcd's database.
     FlippedBit,
+    /// Half of them are removed, and the others damaged.
+    LostPayloads,
 }
 
-use Fault::{Cable, EmptyDisk, FlippedBit, FullDisk, Hangs, HungDisk, MemberStopped, OldImage, Power};
+use Fault::{Cable, EmptyDisk, FlippedBit, FullDisk, Hangs, HungDisk, LostPayloads, MemberStopped, OldImage, Power};
 
 /// Each may fail, as long as the guest does not.
 const COMMANDS: [&str; 4] = [
@@ -61,6 +65,18 @@ struct Site {
 fn ask() -> Option<u64> {
     let (_, body) = get(SocketAddr::new(FLOATING[0].parse().unwrap(), 80), "/status.json").ok()?;
     serde_json::from_slice::<serde_json::Value>(&body).ok()?["http_requests"].as_u64()
+}
+
+/// Makes entries that are long enough for payloads.
+fn upload() -> std::io::Result<()> {
+    let (mut stream, body) = (
+        connect(SocketAddr::new(FLOATING[0].parse().unwrap(), 80))?,
+        [7; UPLOAD_BYTES],
+    );
+    let head =
+        format!("POST /sink HTTP/1.1\r\nHost: guest\r\nContent-Length: {UPLOAD_BYTES}\r\nConnection: close\r\n\r\n");
+    stream.write_all(&[head.as_bytes(), &body].concat())?;
+    stream.read_to_end(&mut Vec::new()).map(drop)
 }
 
 fn new_disk(lab: &Lab, host: &str) -> Disk {
@@ -87,7 +103,7 @@ impl Site {
         });
         HOSTS.iter().for_each(|host| wait_for_boot(&lab, host));
         lab.install();
-        lab.on("a", "(quorate config show; printf '[checkpoint]\\nevery_s = 3\\n') >/root/new.toml; quorate config apply /root/new.toml");
+        lab.on("a", "quorate config show | sed '/^sql_blocks = false/a every_s = 3' >/root/new.toml; quorate config apply /root/new.toml");
         for host in HOSTS {
             let copy = format!("cp -a --sparse=always {STATE}/door.store /root/image");
             lab.on(
@@ -102,6 +118,7 @@ impl Site {
             while let Some(counts) = shared.upgrade() {
                 drop(counts.lock().unwrap());
                 let answer = ask();
+                let _ = upload(); // it fails while the guest is paused
                 counts.lock().unwrap().extend(answer);
                 std::thread::sleep(Duration::from_millis(100));
             }
@@ -138,7 +155,9 @@ impl Site {
             Hangs => drop(self.lab.on(host, "kill -s STOP -- -1")),
             FullDisk => self.disks[at].fill(true),
             HungDisk => self.disks[at].freeze(true),
-            MemberStopped | OldImage | FlippedBit => drop(self.lab.on(host, "systemctl stop quorate-store@door")),
+            MemberStopped | OldImage | FlippedBit | LostPayloads => {
+                drop(self.lab.on(host, "systemctl stop quorate-store@door"))
+            }
         }
     }
 
@@ -170,6 +189,13 @@ impl Site {
                 // etcd may vote before it comes upon the damage. No verdict can know of it until then.
                 wait_for_verdict(&self.lab, "any one host may fail");
                 std::thread::sleep(DAMAGE_SHOWS_WITHIN);
+            }
+            LostPayloads => {
+                let harm = "while read -r one; do rm $one; read -r other && echo damage 1<>$other; done";
+                self.lab.on(
+                    host,
+                    &format!("find {STATE}/door.store/payloads -type f | {harm}; {start}"),
+                );
             }
             OldImage => drop(self.lab.on(
                 host,
@@ -258,6 +284,7 @@ impl Site {
             EmptyDisk,
             OldImage,
             FlippedBit,
+            LostPayloads,
         ]
         .choose(&mut self.random)
         .unwrap();

@@ -20,6 +20,7 @@
 pub mod evidence;
 pub mod load;
 mod snapshot;
+mod source;
 mod vouch;
 mod write;
 

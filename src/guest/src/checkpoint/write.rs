@@ -4,17 +4,17 @@
 //! that one stopped, whichever node it comes from.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::future::Future;
 use std::time::{Duration, Instant};
 
 use machine::state::parts::{Space, ZERO_BLOCK};
 use quorate_protocol::log::{Index, LogError, NodeId};
 use quorate_store::checkpoints::{Header, Place, Store, WHOLE, space_of};
-use quorate_store::transfer::{Local, Stopped, Upload, ZSTD_LEVEL, transfer};
+use quorate_store::transfer::{Stopped, Upload, ZSTD_LEVEL, transfer};
 use quorate_store::{AnyLog, Removal, Retention};
 
-use super::snapshot::{Filled, Snapshot};
+use super::snapshot::Snapshot;
+use super::source::Blocks;
 
 /// Blocks read at once, with their contents.
 const BLOCKS_READ: u32 = 512;
@@ -58,14 +58,7 @@ pub async fn store_at_pace<R: Future<Output = ()>>(
         rest,
         done: drop::<u64>,
     };
-    let zeroes = snapshot.places.iter().filter(|place| place.hash == ZERO_BLOCK);
-    let zeroes = zeroes.chain(&cleared).map(|place| (place, Filled::Copied(&[])));
-    let blocks = snapshot
-        .blocks()
-        .chain(zeroes)
-        .map(|(place, it)| Ok::<_, Infallible>((*place, it)));
-    let source = Local::new(blocks, |_, filled| Some(filled.bytes().into_owned()));
-    match transfer(source, &mut upload).await {
+    match transfer(Blocks::of(snapshot, cleared), &mut upload).await {
         Err(Stopped::Target(error)) => return Err(error),
         Err(_) => return Ok(false),
         Ok(()) => {}

@@ -12,7 +12,7 @@ use machine::disk::BLOCK_BYTES;
 use quorate_protocol::log::{Entry, Index, Row, Term};
 use quorate_store::Place;
 use quorate_store::copies::{BLOCKS, Checkpoints, FROZEN, Listing, seal, unseal};
-use quorate_store::transfer::{Local, Source};
+use quorate_store::transfer::Local;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -121,7 +121,9 @@ impl Kept {
     }
 
     /// The same with their contents.
-    pub(crate) fn source(&self) -> io::Result<impl Source<Error = io::Error>> {
+    pub(crate) fn source(
+        &self,
+    ) -> io::Result<Local<impl Iterator<Item = io::Result<(Place, u32)>>, impl Fn(Place, u32) -> Option<Vec<u8>>>> {
         Ok(Local::new(self.blocks()?, |place, slot| {
             self.read(place, slot).map(Vec::from)
         }))

@@ -131,7 +131,7 @@ impl<'a> Fetching<'a> {
     }
 
     /// Lets a later fetch go on after the block `last`.
-    fn save(&mut self, last: (i64, i64)) -> io::Result<()> {
+    pub fn save(&mut self, last: (i64, i64)) -> io::Result<()> {
         self.write_run()?;
         let (Fetched { copy, runs, .. }, &Wanted { index, digest, .. }) = (&self.so_far, self.wanted);
         let (id, runs) = (copy.id.clone(), runs.names());

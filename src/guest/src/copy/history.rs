@@ -1,4 +1,4 @@
-//! The checkpoints that a copy keeps for a store without blocks, each as a file `checkpoint.N`. They share their blocks with the running disks.
+//! The checkpoints that a copy keeps for a store without blocks, each as a file `checkpoint.N`. They share slots with the running disks.
 //!
 //! A checkpoint is added before it is confirmed, and is removed when the store lists later ones, but not this one.
 

@@ -98,6 +98,7 @@ impl GuestFile {
 }
 
 type Block = [u8; BLOCK_BYTES];
+type Placed = Result<(Place, Vec<u8>), StoredError>;
 const ZEROES: Block = [0; BLOCK_BYTES];
 
 /// The blocks of a file that are not all zeroes. Its holes are not read.
@@ -133,7 +134,7 @@ impl Blocks {
 
 impl GuestFile {
     /// Its blocks that are not all zeroes, as those of `space`.
-    fn placed(&self, space: i64) -> impl Iterator<Item = Result<(Place, Vec<u8>), StoredError>> {
+    fn placed(&self, space: i64) -> impl Iterator<Item = Placed> {
         let (mut open, failure) =
             Blocks::of(&self.path).map_or_else(|error| (None, Some(Err(error))), |it| (Some(it), None));
         let blocks = std::iter::from_fn(move || open.as_mut()?.next().transpose());
@@ -143,6 +144,11 @@ impl GuestFile {
             Ok((Place { space, number, hash }, bytes.to_vec()))
         })
     }
+}
+
+/// Each file is a space. It is boxed, because a future that holds the closure would not be `Send`.
+fn blocks_of(files: &[GuestFile]) -> Box<dyn Iterator<Item = Placed> + Send + Sync + '_> {
+    Box::new((0..).zip(files).flat_map(|(space, file)| file.placed(space)))
 }
 
 /// Put the files into the database, unless they are there.
@@ -163,7 +169,7 @@ pub async fn send(store: &AnyLog, files: &[GuestFile], mut progress: impl FnMut(
         blocks: files.iter().map(|file| file.blocks).sum(),
         bytes: files.iter().map(|file| file.blocks * BLOCK_BYTES as u64).sum(),
     };
-    let blocks = Local::with_contents((0..).zip(files).flat_map(|(space, file)| file.placed(space)));
+    let blocks = Local::with_contents(blocks_of(files));
     let sent = store_whole(store, (&header, None), blocks, |blocks| {
         progress(blocks * BLOCK_BYTES as u64)
     });

@@ -1,4 +1,4 @@
-//! A database's **hollow** checkpoints: it has their headers, descriptions and the tables for people, and the nodes' copies have the blocks.
+//! A database's **hollow** checkpoints: it has all of them but their blocks, which are in the nodes' copies.
 //!
 //! [`STUB`] precedes their descriptions. The next checkpoint with blocks brings all of them, so no row of `block` at or before a hollow
 //! one is of use to a later one.

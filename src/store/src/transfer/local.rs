@@ -71,9 +71,8 @@ impl<H, E, I: Iterator<Item = Result<(Place, H), E>>, F: Fn(Place, H) -> Option<
 
     async fn read(&self, blocks: Vec<(Place, H)>) -> Result<Vec<Read>, E> {
         let read = |(place, handle)| {
-            let (bytes, packed) = ((self.read)(place, handle), None);
-            let bytes = bytes.ok_or("it does not match its hash")?;
-            Ok(Block { place, bytes, packed })
+            let bytes = (self.read)(place, handle).ok_or("it does not match its hash")?;
+            Ok(Block::new(place, bytes))
         };
         Ok(blocks.into_iter().map(read).collect())
     }

@@ -43,6 +43,11 @@ pub struct Block {
 pub type Read = Result<Block, String>;
 
 impl Block {
+    pub fn new(place: Place, bytes: Vec<u8>) -> Block {
+        let packed = None;
+        Block { place, bytes, packed }
+    }
+
     fn unpack(place: Place, data: Option<Vec<u8>>) -> Read {
         let stored = StoredBlock { place, data };
         let bytes = contents(&stored)?.unwrap_or([0; BLOCK_BYTES]).to_vec();

@@ -2,6 +2,8 @@
 
 use std::os::unix::fs::MetadataExt;
 
+use quorate_store::transfer::{At, Picked};
+
 use super::*;
 
 async fn listed() -> (Site, Node) {
@@ -138,7 +140,8 @@ async fn a_fetch_goes_on_where_it_has_stopped_also_for_a_later_checkpoint() {
     let mut blocks = site.store.blocks(index, None, u32::MAX).await.unwrap();
     blocks.retain(|it| (it.place.space, it.place.number) <= (0, 999));
     let mut to = fetching::Fetching::new(copy, &wanted, Runs::default(), Default::default());
-    to.put(&blocks).unwrap();
+    let places = blocks.iter().map(|it| it.place);
+    to.take(Picked(At(&site.store, index), places), true).await.unwrap();
     to.save((0, 999)).unwrap();
     drop(to);
     let mut node = site.start(&site.store).await.unwrap();

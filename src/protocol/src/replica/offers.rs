@@ -38,6 +38,8 @@ const CONTROL_BYTES_MAX: usize = 4 << 20;
 /// While something of this node is on offer, it offers more only this often: each offer needs a signature, which every node
 /// checks, and the sequencer has an append under way, which takes longer. In nanoseconds.
 const OFFER_EVERY_NS: u64 = 200_000;
+/// Frames of a bulk transfer wait for further ones for half of the way to the log and back, but no longer than this.
+const BULK_OFFER_EVERY_NS_MAX: u64 = 3_000_000;
 /// Nothing moved for this long: offer again. Doubles up to the other one, so that a database that is away for a minute
 /// does not fill the links.
 const AGAIN_NS: (u64, u64) = (200_000_000, 1_600_000_000);
@@ -452,10 +454,17 @@ impl Offers {
     pub fn next_at(&self, now_mono: Mono) -> Mono {
         let waits = self.offered == self.numbered.len() && self.len() > self.numbered.len();
         if self.offered > 0 && waits {
-            now_mono.max(self.newest_at + OFFER_EVERY_NS)
+            now_mono.max(self.newest_at + self.offer_every_ns())
         } else {
             now_mono
         }
+    }
+
+    fn offer_every_ns(&self) -> u64 {
+        let is_bulk = self.frames.window_bytes == WIDE_WINDOW_BYTES && self.control_waiting.is_empty();
+        let is_short = self.frames.bytes - self.frames.numbered_bytes < self.bulk_bytes_max;
+        let half_ns = self.distance.lately_ns().filter(|_| is_bulk && is_short).unwrap_or(0) / 2;
+        half_ns.clamp(OFFER_EVERY_NS, BULK_OFFER_EVERY_NS_MAX)
     }
 }
 

@@ -6,9 +6,8 @@ use harness::lab::{Lab, Setup, StoreKind};
 use quorate::demo::client::{Conversation, Pace};
 
 fn set(lab: &Lab, value: bool) {
-    let shown = lab
-        .prints(0, &["config", "show"])
-        .replace("database_blocks = false\n", "");
+    let shown = lab.prints(0, &["config", "show"]);
+    let shown = shown.replace(&format!("database_blocks = {}\n", !value), "");
     let file = lab.cluster.node_directory(0).join("new.toml");
     let changed = shown.replace("[checkpoint]\n", &format!("[checkpoint]\ndatabase_blocks = {value}\n"));
     fs::write(&file, changed).unwrap();

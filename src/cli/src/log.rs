@@ -407,16 +407,12 @@ struct Report<'a> {
 
 fn verify(target: &Target, json: bool, database: Option<&[Finding]>) -> Result<(), Failure> {
     let progress = ProgressBar::new_spinner();
-    let report = runtime()?.block_on(store::check(
-        &target.url,
-        &target.machine,
-        target.time_limit,
-        target.keys.as_ref(),
-        |report| {
-            progress.set_message(format!("{} entries are sound", report.entries));
-            progress.tick();
-        },
-    ));
+    let show = |report: &CheckReport| {
+        progress.set_message(format!("{} entries are sound", report.entries));
+        progress.tick();
+    };
+    let checked = async { store::check_log(&target.open().await?, target.keys.as_ref(), show).await };
+    let report = runtime()?.block_on(checked);
     progress.finish_and_clear();
     let report = report?;
     let text = if json {

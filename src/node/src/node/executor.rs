@@ -358,7 +358,7 @@ impl Work {
                     let _ = reply.send(Box::new(snapshot)); // the node gave up waiting
                 }
                 Command::Flows { after, reply } => drop(reply.send(Listed::of(&self.warm.guest, after))),
-                Command::SnapshotAll => self.warm.base_lost = true,
+                Command::SnapshotAll => self.warm.lose_base(),
                 Command::Pictures => {}
                 Command::Digest { at, reply } => self.digest(at, reply),
             }

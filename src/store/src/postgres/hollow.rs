@@ -37,9 +37,7 @@ impl Postgres {
     pub(super) fn copies(&self) -> Result<&Reach, LogError> {
         let why = "only the nodes have the blocks of this checkpoint (database_blocks = false): run the command on a node's host, with \
                    its settings";
-        self.copies
-            .as_ref()
-            .ok_or_else(|| LogError::Unavailable(why.to_owned()))
+        self.copies.as_ref().ok_or_else(|| LogError::Refused(why.to_owned()))
     }
 
     /// The checkpoint at `index`, if it is hollow.

@@ -36,9 +36,9 @@ pub struct RunningGuest {
     /// It is for this node to store.
     uploads: bool,
     /// The checkpoint that the next snapshot should build on is not in the database.
-    pub(in crate::node) base_lost: bool,
-    /// The entry of the state that it began with.
-    start: Index,
+    base_lost: bool,
+    /// That checkpoint, or the entry of the state that it began with.
+    lost_at: Index,
     /// Agreed time of the newest checkpoint that counts, or of that state.
     stored_at: AgreedTime,
 }
@@ -51,7 +51,7 @@ impl RunningGuest {
         let start = guest.current_digest().index;
         RunningGuest {
             marks: BTreeMap::from([(start, guest.mark())]),
-            start,
+            lost_at: start,
             stored_at: guest.time(),
             helpers: helpers::start(guest.machine(), confine_this_thread),
             guest,
@@ -98,11 +98,19 @@ impl RunningGuest {
         }
     }
 
+    /// The next snapshot cannot build on the newest checkpoint, and has to bring everything.
+    pub(in crate::node) fn lose_base(&mut self) {
+        self.base_lost = true;
+        self.lost_at = self
+            .lost_at
+            .max(self.guest.cluster_state().stored().unwrap_or_default());
+    }
+
     /// The checkpoint at `stored` counts.
     pub fn forget_before(&mut self, stored: Index) {
         let oldest = self.kept().map_or(stored, |kept| kept.min(stored));
         self.marks.retain(|index, _| *index >= oldest);
-        self.base_lost &= stored <= self.start;
+        self.base_lost &= stored <= self.lost_at;
         let requested = self
             .guest
             .cluster_state()

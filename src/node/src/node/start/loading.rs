@@ -33,7 +33,9 @@ pub(super) async fn resume(
     let cluster_state = warm.guest.cluster_state().clone();
     line.run_as(cluster_state.version())?;
     let (stored, on_nodes) = (cluster_state.stored(), config.keeps_blocks_on_nodes());
-    warm.base_lost = patiently(async || Ok(cannot_follow(&begun.log, stored, on_nodes).await?)).await?;
+    if patiently(async || Ok(cannot_follow(&begun.log, stored, on_nodes).await?)).await? {
+        warm.lose_base();
+    }
     Ok(Some((
         warm,
         Start {
@@ -78,7 +80,9 @@ async fn newest(makings: &Makings, begun: &Begun, line: &Line) -> Result<(Runnin
     if let Some((Loaded { guest, start }, copy)) = loader.newest().await? {
         line.run_as(start.roll.version())?;
         let mut warm = RunningGuest::with_copy(guest, copy);
-        warm.base_lost = cannot_follow(log, Some(start.end.index), makings.config.keeps_blocks_on_nodes()).await?;
+        if cannot_follow(log, Some(start.end.index), makings.config.keeps_blocks_on_nodes()).await? {
+            warm.lose_base();
+        }
         return Ok((warm, start));
     }
     if log.head().await?.index > genesis.index && log.tail(genesis.index.next(), 1).await?.is_empty() {

@@ -136,10 +136,17 @@ pub(super) async fn switch(
     let uploader = node.uploader.take().map(|uploader| uploader.give_up());
     tokio::task::spawn_blocking(|| drop(uploader));
     node.copier.take().into_iter().for_each(Copier::close);
+    let (is_database, was_on_nodes) = (
+        matches!(*node.log, AnyLog::Postgres(_)),
+        makings.config.keeps_blocks_on_nodes(),
+    );
     close(node, stop, &mut leaving).await;
     makings
         .revise((&mut leaving.warm, genesis), line, tried.as_ref())
         .await?;
+    if is_database && was_on_nodes && !makings.config.keeps_blocks_on_nodes() {
+        leaving.warm.lose_base();
+    }
     if makings.is_removed() {
         return Ok(None);
     }

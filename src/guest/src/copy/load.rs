@@ -47,6 +47,9 @@ pub struct Loader<'a, S> {
 /// A guest, and the copy that its disks are in.
 pub type WithCopy = (Loaded, Arc<LocalCopy>);
 
+/// What was fetched of a checkpoint that the store has removed meanwhile. The next one has most of it, so a slow host still catches up.
+type Begun = Option<Fetched>;
+
 /// How the guest is begun.
 type Begin = fn(&Definition, &[NetworkConfig], &[u8]) -> Result<GuestAssembly, GuestError>;
 
@@ -56,23 +59,26 @@ impl<S: Changes + Log> Loader<'_, S> {
     /// # Errors
     /// See [`LoadError`].
     pub async fn newest(&self) -> Result<Option<WithCopy>, LoadError> {
-        let head = self.directory.head();
+        let (head, mut begun) = (self.directory.head(), None);
         if let Some(head) = &head
             && is_newest(self.store, self.trust, head).await?
         {
             let (index, digest, packed) = (head.index(), head.digest, head.description.clone());
-            if let Some(loaded) = self.by_copy(head, &Wanted { index, digest, packed }).await? {
+            if let Some(loaded) = self
+                .by_copy(head, &Wanted { index, digest, packed }, &mut begun)
+                .await?
+            {
                 return Ok(Some(loaded));
             }
         }
         let load = async |index| {
             let wanted = self.wanted(index).await?;
             if let Some(head) = head.as_ref().filter(|head| head.index() < index)
-                && let Some(loaded) = self.by_copy(head, &wanted).await?
+                && let Some(loaded) = self.by_copy(head, &wanted, &mut begun).await?
             {
                 return Ok(loaded);
             }
-            if let Some(loaded) = self.by_partial(&wanted).await? {
+            if let Some(loaded) = self.by_partial(&wanted, &mut begun).await? {
                 return Ok(loaded);
             }
             self.checked(self.fetch_all(&wanted, true).await?, &wanted).await
@@ -99,22 +105,28 @@ impl<S: Changes + Log> Loader<'_, S> {
         Ok(Some(((in_log(self.store, guest, index).await?, fetched.copy), is_same)))
     }
 
-    async fn wanted(&self, index: Index) -> Result<Wanted, LoadError> {
+    pub(super) async fn wanted(&self, index: Index) -> Result<Wanted, LoadError> {
         let (header, _) = described(self.store, index).await?;
         let (digest, packed) = (header.digest, header.description);
         Ok(Wanted { index, digest, packed })
     }
 
     /// `None`: the copy is of no use.
-    async fn by_copy(&self, head: &Head, wanted: &Wanted) -> Result<Option<WithCopy>, LoadError> {
+    pub(super) async fn by_copy(
+        &self,
+        head: &Head,
+        wanted: &Wanted,
+        begun: &mut Begun,
+    ) -> Result<Option<WithCopy>, LoadError> {
         for reads_all in [false, true] {
             let loaded = async {
                 let to = self
-                    .fetch_changes((&head.listing(), head.index(), u64::MAX), wanted, reads_all)
+                    .fetch_changes((&head.listing(), head.index(), u64::MAX), (wanted, reads_all), begun)
                     .await?;
                 self.checked(to.finish()?, wanted).await
             };
             match loaded.await {
+                Err(error) if head.index() < wanted.index && !self.is_listed(wanted).await? => return Err(error),
                 Err(error @ LoadError::Damaged { .. }) if !reads_all => {
                     warn!(%error, "verifying the node's whole copy")
                 }
@@ -134,7 +146,7 @@ impl<S: Changes + Log> Loader<'_, S> {
     }
 
     /// Goes on where an earlier fetch has stopped. `None`: there is none, or it is of no use.
-    async fn by_partial(&self, wanted: &Wanted) -> Result<Option<WithCopy>, LoadError> {
+    async fn by_partial(&self, wanted: &Wanted, begun: &mut Begun) -> Result<Option<WithCopy>, LoadError> {
         let Some(Partial { listing, index, last }) = self.directory.partial().filter(|it| it.index <= wanted.index)
         else {
             return Ok(None);
@@ -142,7 +154,9 @@ impl<S: Changes + Log> Loader<'_, S> {
         let loaded = async {
             let (space, number, hash) = (last.0, last.1, ZERO_BLOCK);
             let end = wanted.key(&Place { space, number, hash })?;
-            let to = self.fetch_changes((&listing, index, end), wanted, false).await?;
+            let to = self
+                .fetch_changes((&listing, index, end), (wanted, false), begun)
+                .await?;
             self.checked(self.fetch_rest(to, Some(last), true).await?, wanted).await
         };
         match loaded.await {
@@ -201,12 +215,20 @@ impl<S: Changes + Log> Loader<'_, S> {
     async fn fetch_changes<'w>(
         &self,
         (listing, since, end): (&Listing, Index, u64),
-        wanted: &'w Wanted,
-        reads_all: bool,
+        (wanted, reads_all): (&'w Wanted, bool),
+        begun: &mut Begun,
     ) -> Result<Fetching<'w>, LoadError> {
         let unreadable = |error: io::Error| wanted.damaged(format!("the node's copy: {error}"));
-        let (copy, runs) = reopen(self.directory, listing, reads_all).map_err(unreadable)?;
-        let (mut lacking, mut replaced) = (self.changes((&runs, since, end), wanted).await?, BTreeSet::new());
+        let Fetched {
+            copy,
+            runs,
+            mut replaced,
+            ..
+        } = match begun.take().filter(|it| it.copy.id == listing.id) {
+            Some(begun) => begun,
+            None => reopen(self.directory, listing, reads_all).map_err(unreadable)?,
+        };
+        let mut lacking = self.changes((&runs, since, end), wanted).await?;
         let mut records = runs.from(0).map_err(unreadable)?;
         while let Some(record) = records.next().filter(|_| reads_all || !lacking.is_empty()) {
             let record = record.map_err(unreadable)?;
@@ -218,8 +240,14 @@ impl<S: Changes + Log> Loader<'_, S> {
             }
         }
         let mut to = Fetching::new(copy, wanted, runs, replaced);
-        to.take(Picked(At(self.store, wanted.index), lacking.into_values()), false)
-            .await?;
+        let taken = to
+            .take(Picked(At(self.store, wanted.index), lacking.into_values()), false)
+            .await;
+        if since < wanted.index && !self.is_listed(wanted).await? {
+            *begun = Some(to.finish()?);
+            return Err(wanted.damaged("it was removed while it was being loaded"));
+        }
+        taken?;
         Ok(to)
     }
 
@@ -336,7 +364,7 @@ pub async fn newest_description(
 }
 
 /// Opens the files of `listing`. `may_be_short`: the file of blocks need not have all of them.
-fn reopen(directory: &Directory, listing: &Listing, may_be_short: bool) -> io::Result<(Arc<LocalCopy>, Runs)> {
+fn reopen(directory: &Directory, listing: &Listing, may_be_short: bool) -> io::Result<Fetched> {
     let ((file, blocks), runs) = (
         directory.open_blocks(&listing.id)?,
         directory.checkpoints().runs(&listing.runs)?,
@@ -365,5 +393,10 @@ fn reopen(directory: &Directory, listing: &Listing, may_be_short: bool) -> io::R
     used.resize(used.len().max(blocks as usize), false); // so that the space of the last ones is given back
     let copy = LocalCopy::over(directory, listing.id.clone(), file, &used);
     copy.state().history = history;
-    Ok((copy, runs))
+    Ok(Fetched {
+        copy,
+        runs,
+        count: 0,
+        replaced: BTreeSet::new(),
+    })
 }

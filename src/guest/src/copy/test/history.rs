@@ -148,3 +148,47 @@ async fn a_fetch_goes_on_where_it_has_stopped_also_for_a_later_checkpoint() {
     assert_eq!((all_of(&mut node), &node.copy.id), (state, &id));
     assert!(site.directory.partial().is_none());
 }
+
+#[tokio::test]
+async fn changes_of_a_checkpoint_that_is_removed_meanwhile_are_not_fetched_again() {
+    let (mut site, mut node) = Site::new().await;
+    site.checkpoint(&mut node).await;
+    site.write(&mut node, 0..DISK_BLOCKS);
+    let first = site.snapshot(&mut node).await.1.index;
+    site.write(&mut node, 10..20);
+    let last = site.snapshot(&mut node).await.1;
+    drop(node);
+    let loader = Loader {
+        directory: &site.directory,
+        store: &site.store,
+        definition: &restless(),
+        networks: NETWORKS,
+        trust: Trust {
+            keys: &site.keys,
+            inviter: None,
+        },
+    };
+    let (head, wanted, mut begun) = (
+        site.directory.head().unwrap(),
+        loader.wanted(first).await.unwrap(),
+        None,
+    );
+    site.store
+        .remove(quorate_store::Page::Checkpoints, last.index, 10)
+        .await
+        .unwrap();
+    assert!(loader.by_copy(&head, &wanted, &mut begun).await.is_err());
+    let slot_of_first = |runs: &Runs| {
+        runs.from(0)
+            .unwrap()
+            .flatten()
+            .find(|it| it.place.space == 0)
+            .unwrap()
+            .slot
+    };
+    let fetched = slot_of_first(&begun.as_ref().unwrap().runs);
+    let wanted = loader.wanted(last.index).await.unwrap();
+    let (mut loaded, copy) = loader.by_copy(&head, &wanted, &mut begun).await.unwrap().unwrap();
+    assert_eq!(loaded.guest.current_digest(), last);
+    assert_eq!(slot_of_first(&copy.state().runs), fetched);
+}

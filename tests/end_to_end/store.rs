@@ -227,6 +227,42 @@ fn blocks_leave_the_archives_and_come_back_under_a_connection() {
 }
 
 #[test]
+fn a_new_file_of_the_guest_lies_on_each_host_once() {
+    let Some(mut lab) = start(ON_NODES) else { return };
+    let (file, settings) = ["new.elf", "new.toml"]
+        .map(|name| lab.cluster.node_directory(0).with_file_name(name))
+        .into();
+    let firmware = [fs::read(harness::lab::guests::firmware()).unwrap(), vec![1]].concat();
+    fs::write(&file, &firmware).unwrap();
+    let mut shown: toml::Table = lab.prints(0, &["config", "show"]).parse().unwrap();
+    shown["guest"]["firmware"] = file.to_str().unwrap().into();
+    fs::write(&settings, shown.to_string()).unwrap();
+    lab.prints(0, &["guest", "stop", "--force"]);
+    lab.power_off(2);
+    lab.wait("the change", || {
+        let mut apply = lab.quorate(0, &["config", "apply", settings.to_str().unwrap()]);
+        quorate::demo::topology::output(&quorate::demo::topology::node(0), &mut apply)
+            .unwrap()
+            .status
+            .success()
+    });
+    fs::remove_file(file).unwrap();
+    lab.power_on(2);
+    lab.cluster.wait_ready(harness::lab::TIMEOUT).unwrap();
+    lab.prints(0, &["guest", "start"]);
+    settle(&lab);
+    lab.assert_digests_equal();
+    for at in 0..3 {
+        let path = lab
+            .cluster
+            .node_directory(at)
+            .join("test.files")
+            .join(blake3::hash(&firmware).to_string());
+        assert!(fs::read(path).unwrap() == firmware && rows(&lab, at, "content") == 0);
+    }
+}
+
+#[test]
 #[ignore = "an hour: make soak"]
 fn etcds_size_and_memory_level_off_under_mixed_traffic() {
     const THIRD: Duration = Duration::from_secs(20 * 60);

@@ -153,7 +153,11 @@ impl<'a> Change<'a> {
             return Ok(changed);
         }
         planned.refusal.clone().map_or(Ok(()), Err)?;
-        self.host.iter().try_for_each(|host| host.send(&planned))?;
+        let _offered = self
+            .host
+            .as_ref()
+            .map(|host| host.send(&planned, &status))
+            .transpose()?;
         if changed.changes.is_empty() {
             return Ok(changed);
         }

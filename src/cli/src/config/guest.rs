@@ -1,6 +1,7 @@
 //! What other settings mean for the guest: which files must reach the hosts, and whether its machine is made anew.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use quorate_guest::config::{Cluster, Config, Hardware, Revised, SharedSettings, by_hash, hash_in};
@@ -236,10 +237,21 @@ fn refusal(
 }
 
 impl Host {
-    /// Puts the files of `planned` into the database: the new ones, and those that it has lost by a move or a recovery.
-    pub(super) fn send(&self, planned: &Planned) -> Result<(), Failure> {
-        let (runtime, directory) = (runtime()?, self.config.revisions().fetched());
+    /// Lets the nodes get the files of `planned`: the new ones, and those that the store has lost by a move or a recovery. The files stay
+    /// while the returned locks are held. Nodes of release 0.2.0, which the `status` shows, look only in the store.
+    pub(super) fn send(&self, planned: &Planned, status: &Status) -> Result<Vec<File>, Failure> {
+        let (runtime, directory, mut locks) = (runtime()?, self.config.revisions().fetched(), Vec::new());
         for hash in planned.settings.hashes() {
+            if !status.version.starts_with("0.2.") {
+                let new = planned.files.get(&hash);
+                let progress = progress("copying a file of the guest", new.map_or(0, |file| file.bytes));
+                let offered = runtime.block_on(fetched::offer(&self.config, (&hash, new), |bytes| progress.inc(bytes)));
+                progress.finish_and_clear();
+                if let Some(lock) = offered.map_err(InstallError::from)? {
+                    locks.push(lock);
+                    continue;
+                }
+            }
             if runtime.block_on(fetched::is_sent(&self.config, &hash))? {
                 continue;
             }
@@ -253,7 +265,7 @@ impl Host {
             progress.finish_and_clear();
             sent.map_err(InstallError::from)?;
         }
-        Ok(())
+        Ok(locks)
     }
 
     /// Removes the files from the database that only the settings `before` name.

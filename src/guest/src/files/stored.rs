@@ -133,6 +133,20 @@ impl Blocks {
 }
 
 impl GuestFile {
+    /// Writes it to `path`, with holes. `progress` is told of each further so many bytes.
+    pub(super) fn copy_to(&self, path: &Path, mut progress: impl FnMut(u64)) -> Result<(), StoredError> {
+        let (mut blocks, file) = (
+            Blocks::of(&self.path).map_err(at(&self.path))?,
+            File::create_new(path).map_err(at(path))?,
+        );
+        while let Some((number, bytes)) = blocks.next().map_err(at(&self.path))? {
+            file.write_all_at(&bytes, number.cast_unsigned() * BLOCK_BYTES as u64)
+                .map_err(at(path))?;
+            progress(BLOCK_BYTES as u64);
+        }
+        file.set_len(self.bytes).map_err(at(path))
+    }
+
     /// Its blocks that are not all zeroes, as those of `space`.
     fn placed(&self, space: i64) -> impl Iterator<Item = Placed> {
         let (mut open, failure) =

@@ -1,4 +1,4 @@
-//! Fetches the guest's files from the other members' hosts, for `quorate join`.
+//! Fetches the guest's files from the other members' hosts: for `quorate join`, and for nodes whose settings name a new one.
 //!
 //! The client says which hash each piece has here, and gets only pieces that differ. So a fetch resumes where it was interrupted, and holes
 //! stay holes.
@@ -6,7 +6,7 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use machine::state::parts::BLOCK_BYTES;
@@ -60,13 +60,13 @@ fn hole_end(file: &File, offset: u64) -> u64 {
     }
 }
 
-/// The member's side: a piece of the file `name` in `directory`.
-pub(crate) fn serve(directory: &Path, name: &str, number: u64, has: [u8; 32]) -> Result<Piece, Refusal> {
-    if Path::new(name).file_name() != Some(name.as_ref()) {
-        return Err(Refusal::Lacks);
-    }
+/// The member's side: a piece of the file `name` in one of these `directories`.
+pub(crate) fn serve(directories: &[PathBuf], name: &str, number: u64, has: [u8; 32]) -> Result<Piece, Refusal> {
+    let is_plain = Path::new(name).file_name() == Some(name.as_ref());
+    let mut paths = directories.iter().map(|directory| directory.join(name));
+    let path = paths.find(|path| is_plain && path.exists()).ok_or(Refusal::Lacks)?;
     let piece = || {
-        let file = File::open(directory.join(name))?;
+        let file = File::open(&path)?;
         let bytes = read(&file, number)?;
         let hash = *blake3::hash(&bytes).as_bytes();
         let data = (hash != has)
@@ -82,6 +82,19 @@ pub(crate) fn serve(directory: &Path, name: &str, number: u64, has: [u8; 32]) ->
         })
     };
     piece().map_err(|error: io::Error| Refusal::Failed(format!("{name}: {error}")))
+}
+
+/// Whether some member sends the file `name`.
+#[doc(hidden)]
+pub async fn is_served(url: &str, name: &str, time_limit: Duration) -> Result<bool, LogError> {
+    let (client, name, number, has) = (Client::of(url)?, name.to_owned(), 0, [0; 32]);
+    let asked = Request::File { name, number, has };
+    for member in client.nearest() {
+        if request::<Piece>(&client, *member, &asked, time_limit).await.is_ok() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Makes the file at `path` equal to the guest's file of the same name. `progress` is told of each further so many bytes.

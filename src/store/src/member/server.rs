@@ -29,8 +29,8 @@ const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(100);
 struct Service {
     board: Board,
     payloads: Arc<Payloads>,
-    /// `None`: it is a witness.
-    kept: Option<(Arc<Archive>, PathBuf)>,
+    /// The archive, and the directories of the guest's first files and of later ones. `None`: it is a witness.
+    kept: Option<(Arc<Archive>, [PathBuf; 2])>,
     /// Of the archive's thread.
     background: Handle,
 }
@@ -78,7 +78,7 @@ pub(super) fn start(
     let archive = |files| {
         (
             Archive::new(client.clone(), me, file, board.clone(), Arc::clone(&payloads)),
-            files,
+            [files, settings.state_dir.join(format!("{}.files", settings.machine))],
         )
     };
     let kept = settings.guest_files.clone().map(archive);
@@ -146,11 +146,11 @@ impl Service {
             (Request::PutPayload { name, .. }, _) => self.payloads.put(name, rest).await.map(answer),
             (Request::GetPayload(name), _) => Ok([answer(()), self.payloads.get(name).await?].concat()),
             (_, None) => Err(Refusal::Lacks),
-            (Request::File { name, number, has }, Some((_, directory))) => {
-                let directory = directory.clone();
+            (Request::File { name, number, has }, Some((_, directories))) => {
+                let directories = directories.clone();
                 let piece = self
                     .background
-                    .spawn_blocking(move || files::serve(&directory, &name, number, has));
+                    .spawn_blocking(move || files::serve(&directories, &name, number, has));
                 piece.await.map_err(failed)?.map(answer)
             }
             (Request::Archive { machine, marker, ask }, Some((archive, _))) => {

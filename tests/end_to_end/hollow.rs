@@ -68,7 +68,11 @@ fn blocks_leave_the_database_and_come_back_under_a_connection() {
     lab.wait("its log to be gone", || {
         number(&lab, "SELECT min(pos) FROM log WHERE pos > 0") > known
     });
+    // While the others are stopped, it says what it waits for.
+    (0..2).for_each(|index| _ = lab.cluster.kill(index));
     lab.power_on(2);
+    lab.fails(2, &["db", "recover"], 65, "none sends them");
+    (0..2).for_each(|index| lab.cluster.start_node(index).unwrap());
     lab.wait_answering();
     assert_eq!(number(&lab, rows), 0);
 

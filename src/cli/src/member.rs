@@ -1,6 +1,7 @@
 //! This host's member of the built-in store: `quorate store`, and the commands that work on a witness.
 
 use std::path::Path;
+use std::time::Duration;
 
 use clap::Args;
 use comfy_table::Table;
@@ -8,6 +9,7 @@ use quorate_guest::config::{Config, LogSettings, Moves, Store, Witness};
 use quorate_host::lifetime::end_with;
 use quorate_membership::tolerance::{Tolerance, tolerance};
 use quorate_node::node::scheduling::yield_to_others;
+use quorate_protocol::log::LogError;
 use quorate_store::etcd::standing::{has_moved, standings};
 use quorate_store::etcd::status::{self, MemberStatus};
 use quorate_store::etcd::url::Url;
@@ -185,14 +187,19 @@ pub(super) fn show(members: &[MemberStatus], tolerance: &Tolerance) -> String {
     format!("\n{}\n {}\n", table.trim_fmt(), tolerance.summary)
 }
 
+const QUORUM_ANSWERS_WITHIN: Duration = Duration::from_secs(3);
+
 /// The URL from which this host can read the machine's past: that of its own archive while the built-in store has no quorum.
 pub(super) fn readable_url(config: &Config) -> Result<String, Failure> {
     let (url, machine) = (config.cluster.store.url(), &config.cluster.machine);
     let archive = archive_file(&config.state_dir, machine);
-    if !matches!(config.cluster.store, Store::Etcd(_))
-        || !archive.exists()
-        || status::spare(&runtime()?.block_on(status::members(&url, machine))?) >= 0
-    {
+    // A member goes on saying that it leads for some seconds after the others are gone.
+    let has_quorum = async || {
+        let reach = || quorate_store::open(&url, machine, QUORUM_ANSWERS_WITHIN, quorate_store::Missing::Refuse);
+        let spare = status::spare(&status::members(&url, machine).await?);
+        Ok::<_, LogError>(spare > 0 || spare == 0 && !matches!(reach().await, Err(LogError::Unavailable(_))))
+    };
+    if !matches!(config.cluster.store, Store::Etcd(_)) || !archive.exists() || runtime()?.block_on(has_quorum())? {
         return Ok(url);
     }
     eprintln!("the store has no quorum: reading this host's archive, which may lack the newest entries");

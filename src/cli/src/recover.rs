@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use machine::state::parts::BLOCK_BYTES;
 use quorate_guest::config::Config;
-use quorate_guest::copy::{Directory, Reached, journal};
+use quorate_guest::copy::{Directory, Reached, holders, journal};
 use quorate_guest::explain::rfc3339;
 use quorate_guest::recovery::restore::{Plan, RestoreError, Writer};
 use quorate_guest::recovery::{self, Found, Standing};
@@ -30,6 +30,8 @@ use crate::install::{self, files, files::GuestFile};
 
 /// What to do about a database that lacks entries.
 pub(super) const ADVICE: &str = "`quorate db recover` writes them into the database; docs/recovery.md explains it";
+/// What to do if no node sends the blocks of the newest checkpoint.
+pub(super) const NO_BLOCKS: &str = "start the other nodes; if they are lost, stop all nodes, and run `quorate db recover --replace` on a host that has a copy";
 /// A node whose heartbeat is younger still runs.
 const RUNS_MS: u64 = 10_000;
 /// How long the database of the settings is tried when another one is named: it is probably gone.
@@ -131,7 +133,7 @@ impl Own<'_> {
         let (machine, arguments) = (&self.config.cluster.machine, self.arguments);
         let at = (self.url.as_str(), machine.as_str(), arguments.time_limit);
         let found = match recovery::look(at, &self.directory, (&self.genesis, &self.reached)).await {
-            Ok(Found::Log(log, standing)) => Some((log, standing)),
+            Ok(Found::Log(log, standing)) => Some((Box::new(log.with_holders(holders(self.config))), standing)),
             Ok(Found::Nothing(_)) => None,
             Ok(Found::OtherLog) => {
                 let what = format!("the database has a different machine named {machine}");
@@ -151,7 +153,10 @@ impl Own<'_> {
             return self.anew(command).await.map(Some);
         }
         match &found {
-            Some((_, Standing::Whole | Standing::GivenUp)) if !arguments.replace => {
+            Some((log, Standing::Whole | Standing::GivenUp)) if !arguments.replace => {
+                if let Some(why) = recovery::blocks_are_missing(log, Some(&self.directory)).await? {
+                    return Err(Failure::unchanged(Exit::Data, why, NO_BLOCKS));
+                }
                 let mut waiting = self
                     .peers
                     .iter()
@@ -175,6 +180,10 @@ impl Own<'_> {
     }
 
     async fn go_back(&self, log: &AnyLog, standing: &Standing) -> Result<Recovered, Failure> {
+        if let Some(why) = recovery::blocks_are_missing(log, None).await? {
+            let fix = "only a dump whose checkpoint the nodes still keep can be used; omit --from-database to keep the nodes' state";
+            return Err(Failure::unchanged(Exit::Data, why, fix));
+        }
         let lost_ns = standing.lost_ns(&self.reached);
         let lost = format!(
             "rolling back to the database loses {} of the guest's work",
@@ -456,6 +465,8 @@ pub(super) async fn create(url: &str, machine: &str, time_limit: Duration) -> Re
             store::migrate(url, time_limit).await?;
             open().await
         }
+        // Without the option, that command would take the store of the settings.
+        Err(LogError::Schema(what)) => Err(LogError::Schema(what.replace("db migrate`", "db migrate --store URL`"))),
         opened => opened,
     }
 }

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use quorate_guest::config::Config;
-use quorate_guest::copy::{Directory, Reached};
+use quorate_guest::copy::{Directory, Reached, holders};
 use quorate_guest::recovery::{self, Found};
 use quorate_node::admin::Status;
 use quorate_store::{Finding, Verdict};
 
-use crate::recover::ADVICE;
+use crate::recover::{ADVICE, NO_BLOCKS};
 use crate::runtime;
 use crate::status::show_checkpoints;
 
@@ -32,8 +32,16 @@ pub(crate) fn standing(config: &Config, time_limit: Duration) -> Option<Finding>
     let (genesis, reached) = (directory.genesis()?, Reached::read(&directory)?);
     let (url, machine) = (config.cluster.store.url(), &config.cluster.machine);
     let look = recovery::look((&url, machine, time_limit), &directory, (&genesis, &reached));
-    let lacks = match runtime().ok()?.block_on(look).ok()? {
-        Found::Log(_, standing) => standing.describe(&reached),
+    let runtime = runtime().ok()?;
+    let lacks = match runtime.block_on(look).ok()? {
+        Found::Log(log, standing) => {
+            let (log, lacks) = (log.with_holders(holders(config)), standing.describe(&reached));
+            let missing = runtime.block_on(recovery::blocks_are_missing(&log, Some(&directory)));
+            if let (None, Ok(Some(why))) = (&lacks, missing) {
+                return Some(Finding::new("blocks", why, Verdict::Wrong, NO_BLOCKS));
+            }
+            lacks
+        }
         Found::Nothing(why) => Some(recovery::describe_nothing(&why, &reached)),
         Found::OtherLog => return None,
     };

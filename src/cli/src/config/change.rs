@@ -149,6 +149,9 @@ impl<'a> Change<'a> {
         };
         let proposal = self.proposal(&planned.settings, &planned.cluster, planned.outline.clone())?;
         self.say(&(show(&changed.changes) + &planned.notes))?;
+        if let Some(host) = &self.host {
+            self.say(super::blocks::check(&host.config, &planned.settings, &changed.changes)?)?;
+        }
         if self.arguments.dry_run {
             return Ok(changed);
         }

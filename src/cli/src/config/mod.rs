@@ -1,5 +1,6 @@
 //! `quorate config` and `quorate guest cdrom`: the cluster's settings, changed in one place.
 
+mod blocks;
 pub(super) mod change;
 mod facts;
 pub(super) mod guest;

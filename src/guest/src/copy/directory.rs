@@ -105,6 +105,10 @@ pub struct Kept {
     file: ScratchFile,
 }
 
+/// A block with its slot, and what reading it gives.
+type Listed = io::Result<(Place, u32)>;
+type Contents = Option<Vec<u8>>;
+
 impl Kept {
     /// Its blocks in ascending order, each with the slot for [`Kept::read`].
     ///
@@ -121,9 +125,7 @@ impl Kept {
     }
 
     /// The same with their contents.
-    pub(crate) fn source(
-        &self,
-    ) -> io::Result<Local<impl Iterator<Item = io::Result<(Place, u32)>>, impl Fn(Place, u32) -> Option<Vec<u8>>>> {
+    pub(crate) fn source(&self) -> io::Result<Local<impl Iterator<Item = Listed>, impl Fn(Place, u32) -> Contents>> {
         Ok(Local::new(self.blocks()?, |place, slot| {
             self.read(place, slot).map(Vec::from)
         }))

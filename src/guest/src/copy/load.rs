@@ -194,6 +194,7 @@ impl<S: Changes + Log> Loader<'_, S> {
 
     /// All blocks, into new files. If it `is_resumable`, the directory names what it has so far.
     async fn fetch_all(&self, wanted: &Wanted, is_resumable: bool) -> Result<Fetched, LoadError> {
+        self.store.blocks(wanted.index, None, 1).await?; // or each attempt of a node that waits would leave a file
         let copy = LocalCopy::empty(self.directory).map_err(LoadError::Copy)?;
         let to = Fetching::new(copy, wanted, Runs::default(), BTreeSet::new());
         self.fetch_rest(to, None, is_resumable).await

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_protocol::log::{AgreedTime, Appended, Entry, Index, Lease, Log, LogError, NodeId, Term};
-use quorate_store::{self as store, AnyLog, ERA_TERMS, Missing, Restore};
+use quorate_store::{self as store, AnyLog, ERA_TERMS, Missing, Restore, Store};
 
 use crate::copy::{Directory, Reached, journal};
 
@@ -106,6 +106,23 @@ pub async fn look(
     match found.await {
         Err(error) if error.is_missing() => Ok(Found::Nothing(error)),
         found => found,
+    }
+}
+
+/// Why a node cannot load the newest checkpoint of `log`, if only the nodes have its blocks. One whose `copy` is as new needs none.
+///
+/// # Errors
+/// The database cannot be read.
+#[doc(hidden)]
+pub async fn blocks_are_missing(log: &AnyLog, copy: Option<&Directory>) -> Result<Option<String>, LogError> {
+    let own = copy.and_then(Directory::kept).map(|kept| kept.entry.index);
+    let newest = log.agreed().await?.pop().map(|newest| newest.index);
+    match newest.filter(|newest| Some(*newest) > own) {
+        Some(index) if log.lacks_blocks(index).await? => match log.blocks(index, None, 1).await {
+            Err(LogError::Unavailable(why)) => Ok(Some(why)),
+            found => found.map(|_| None),
+        },
+        _ => Ok(None),
     }
 }
 

@@ -119,8 +119,7 @@ impl Reach {
             }
         }
         Err(LogError::Unavailable(format!(
-            "only the nodes have the blocks of the checkpoint at entry {}, and none sends them ({}): start the other nodes; if they \
-             are lost, see docs/recovery.md",
+            "only the nodes have the blocks of the checkpoint at entry {}, and none sends them ({}); see docs/recovery.md",
             index.0,
             refusals.join("; ")
         )))

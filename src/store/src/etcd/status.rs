@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Etcd;
 use super::client::Client;
-use super::service::{OTHER_VERSION, Refusal, Request, request};
+use super::service::{OTHER_VERSION, Refusal, Request, is_too_old, request};
 use super::standing::{BEHIND_ENTRIES, MOVED, finding, has_moved, standings, voters};
 use crate::{Finding, Verdict};
 
@@ -148,6 +148,20 @@ pub(crate) async fn reports(client: &Client, machine: &str, from: Option<(Socket
 #[doc(hidden)]
 pub async fn survey(url: &str, machine: &str) -> Result<Vec<Report>, LogError> {
     Ok(reports(&Client::of(url)?, machine, None).await)
+}
+
+/// The names of the members that run release 0.2.0.
+///
+/// # Errors
+/// The URL or the key is of no use.
+#[doc(hidden)]
+pub async fn outdated(url: &str, machine: &str) -> Result<Vec<String>, LogError> {
+    let (client, machine, from) = (Client::of(url)?, machine.to_owned(), None);
+    let asked = Request::Report { machine, from };
+    let is_outdated = async |member| is_too_old(&request::<Reported>(&client, member, &asked, ANSWER_WITHIN).await);
+    let answers = join_all((0..client.url().members.len()).map(is_outdated)).await;
+    let members = (0..answers.len()).filter(|member| answers[*member]);
+    Ok(members.map(|member| client.name(member).to_owned()).collect())
 }
 
 async fn ask_all(client: &Client, machine: &str) -> Vec<MemberStatus> {

@@ -26,6 +26,8 @@ const SINK: &str = "import socket, zlib
 stream, total = socket.create_server(('', 9000)).accept()[0], 0
 while some := stream.recv(1 << 20): total = zlib.crc32(some, total)
 stream.sendall(b'%d' % total)";
+/// Checkpoints. A host that returns has that long to load one.
+const KEPT: usize = 9;
 /// Of a program in the guest, which shares its vCPUs with two others.
 const ROUND_WITHIN: Duration = Duration::from_secs(300);
 
@@ -34,7 +36,7 @@ fn start() -> Option<(Lab, [Disk; 3])> {
     let disks = [servers.join("disk.img"), fio].map(|image| format!("[[guest.disk]]\nimage = {image:?}\n"));
     let setup = Setup {
         guest: GuestKind::Pc(disks.concat().leak()),
-        cluster_extra: "[checkpoint]\nsql_blocks = false\nkeep = 2\nkeep_s = 0\n",
+        cluster_extra: format!("[checkpoint]\nsql_blocks = false\nkeep = {KEPT}\nkeep_s = 0\n").leak(),
         ..Setup::default_installation()
     };
     setup.guest.settings();
@@ -182,7 +184,7 @@ fn space_comes_back(lab: &Lab) {
     lab.wait_for_checkpoint();
     lab.prints(0, &["snapshot", "create", "large"]);
     in_default_guest("rm /srv/fio/large; sync; fstrim /srv/fio");
-    (0..4).for_each(|_| lab.wait_for_checkpoint());
+    (0..=KEPT).for_each(|_| lab.wait_for_checkpoint());
     let with_snapshot = all();
     lab.prints(0, &["snapshot", "delete", "large"]);
     let is_back = || all().iter().zip(with_snapshot).all(|(now, before)| now + 300 <= before);
@@ -194,7 +196,7 @@ fn space_comes_back(lab: &Lab) {
 }
 
 #[test]
-#[ignore = "ten minutes: make soak"]
+#[ignore = "twenty minutes: make soak"]
 fn fio_and_pgbench_find_nothing_wrong_after_faults_and_deleted_data_frees_its_space() {
     let Some((mut lab, disks)) = start() else { return };
     begin_work();

@@ -1,7 +1,7 @@
 //! The files that settings name by their hash. Every node has them in `STATE_DIR/NAME.files`.
 //!
-//! A database has each as a machine `NAME/files/HASH`, and nodes fetch it from there. The members of the built-in store send their hosts' own
-//! files instead, so that no archive has a second copy.
+//! A database has each as a machine `NAME/files/HASH`, and nodes fetch it from there. The members of the built-in store send their
+//! hosts' own files instead, so that no archive has a second copy.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use quorate_guest::config::{Config, Moves, Store};
+use quorate_guest::copy::open_store;
 use quorate_guest::moving::{MoveError, Mover, Stage};
 use quorate_node::admin::{self, Client, NodeState};
 use quorate_protocol::log::moving::MoveNotice;
@@ -92,16 +93,8 @@ pub(super) fn run(arguments: &MoveArgs, file: &Path, config: &Config) -> Result<
 
 impl<'a> Present<'a> {
     async fn open(config: &'a Config, arguments: &'a MoveArgs) -> Result<Present<'a>, Failure> {
-        let cluster = &config.cluster;
         let opened = async {
-            let log = store::open(
-                &cluster.store.url(),
-                &cluster.machine,
-                arguments.time_limit,
-                Missing::Refuse,
-            )
-            .await?
-            .with_holders(quorate_guest::copy::holders(config));
+            let log = open_store(config, arguments.time_limit, Missing::Refuse).await?;
             let first = log.tail(Index(0), 1).await?.pop();
             let first = first.ok_or_else(|| LogError::Machine("the machine's log is empty".to_owned()))?;
             Ok((Entry::decode(&first).map_err(|error| error.at(Index(0)))?, log))

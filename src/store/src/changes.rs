@@ -1,11 +1,12 @@
 //! Reads only a part of a checkpoint: for a node that has an older one on its own disk.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::future::Future;
 
 use quorate_protocol::log::{Index, LogError};
 
 use super::any::each;
+use super::gathering::hashes;
 use super::{AnyLog, Content, Place, Store};
 
 /// A position among all changes of blocks: the checkpoint, the space, and the block's number.
@@ -59,9 +60,7 @@ pub trait Changes: Store {
         _index: Index,
         places: Vec<Place>,
     ) -> impl Future<Output = Result<Vec<Content>, LogError>> + Send {
-        self.contents(Vec::from_iter(BTreeSet::from_iter(
-            places.iter().map(|place| place.hash),
-        )))
+        self.contents(Vec::from_iter(hashes(&places)))
     }
 }
 

@@ -13,6 +13,7 @@ mod column;
 pub mod copies;
 mod damage;
 pub mod etcd;
+mod gathering;
 pub mod heartbeats;
 pub mod member;
 pub mod memory;

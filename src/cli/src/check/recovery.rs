@@ -36,8 +36,9 @@ pub(crate) fn standing(config: &Config, time_limit: Duration) -> Option<Finding>
     let lacks = match runtime.block_on(look).ok()? {
         Found::Log(log, standing) => {
             let (log, lacks) = (log.with_holders(holders(config)), standing.describe(&reached));
-            let missing = runtime.block_on(recovery::blocks_are_missing(&log, Some(&directory)));
-            if let (None, Ok(Some(why))) = (&lacks, missing) {
+            if lacks.is_none()
+                && let Ok(Some(why)) = runtime.block_on(recovery::blocks_are_missing(&log, Some(&directory)))
+            {
                 return Some(Finding::new("blocks", why, Verdict::Wrong, NO_BLOCKS));
             }
             lacks

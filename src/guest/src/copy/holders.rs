@@ -1,6 +1,10 @@
 //! Says where the copies of a machine are.
 
+use std::time::Duration;
+
+use quorate_protocol::log::LogError;
 use quorate_store::copies::{Holder, Holders};
+use quorate_store::{AnyLog, Missing};
 
 use super::Directory;
 use crate::config::{ClusterNode, Config, Store};
@@ -29,4 +33,14 @@ pub fn holders(config: &Config) -> Option<Holders> {
             .map(|key| key.derived("quorate copies 1"))
             .map_err(|error| error.to_string()),
     })
+}
+
+/// Opens the machine's store, so that it can read checkpoints whose blocks are in the copies.
+///
+/// # Errors
+/// See [`quorate_store::open`].
+pub async fn open_store(config: &Config, time_limit: Duration, missing: Missing) -> Result<AnyLog, LogError> {
+    let cluster = &config.cluster;
+    let store = quorate_store::open(&cluster.store.url(), &cluster.machine, time_limit, missing).await?;
+    Ok(store.with_holders(holders(config)))
 }

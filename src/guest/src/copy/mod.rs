@@ -51,7 +51,7 @@ pub use ahead::Ahead;
 pub use copier::{Condition, Copier, Keeping, Source};
 pub use directory::{Directory, Kept};
 #[doc(hidden)]
-pub use holders::holders;
+pub use holders::{holders, open_store};
 pub use reached::Reached;
 
 /// Blocks of each disk that a node has in memory: 16 MiB. They are written at every snapshot, while the guest stands still.

@@ -49,9 +49,11 @@ pub enum StoredError {
     Files(String),
 }
 
-pub(super) fn at(path: &Path) -> impl FnOnce(io::Error) -> StoredError + use<> {
-    let path = path.to_owned();
-    move |error| StoredError::File { path, error }
+pub(super) fn at(path: &Path) -> impl FnOnce(io::Error) -> StoredError {
+    |error| StoredError::File {
+        path: path.to_owned(),
+        error,
+    }
 }
 
 /// A file of the guest.

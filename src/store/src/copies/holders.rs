@@ -1,6 +1,5 @@
 //! Reads a database's hollow checkpoints: from this host's copy, or else from another node's [`Service`](super::Service).
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::OnceLock;
@@ -19,6 +18,7 @@ use crate::etcd::channel::{CallError, Channel, framed};
 use crate::etcd::keys::encode;
 use crate::etcd::service::{Named, Refusal};
 use crate::etcd::tls::Identity;
+use crate::gathering::{Gathering, hashes, mend};
 use crate::{ChangeKey, Content, Place, StoredBlock};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
@@ -128,13 +128,10 @@ impl Reach {
     /// A block that is damaged on one host comes from another.
     pub(crate) async fn blocks(&self, of: Named, after: (i64, i64), limit: u32) -> Result<Vec<StoredBlock>, LogError> {
         let mut blocks: Vec<StoredBlock> = self.ask_any(of.0, Question::Blocks(of, after, limit)).await?;
-        let is_damaged = |block: &StoredBlock| block.data.is_none() && block.place.hash != ZERO_BLOCK;
-        let damaged = Vec::from_iter(blocks.iter().filter(|it| is_damaged(it)).map(|it| it.place));
-        let sound = self.contents_at(of.0, damaged).await?;
-        let sound = BTreeMap::from_iter(sound.into_iter().map(|it| (it.hash, it.data)));
-        for block in blocks.iter_mut().filter(|it| is_damaged(it)) {
-            block.data = sound.get(&block.place.hash).cloned();
-        }
+        let is_damaged = |block: &&mut StoredBlock| block.data.is_none() && block.place.hash != ZERO_BLOCK;
+        let damaged = Vec::from_iter(blocks.iter_mut().filter(is_damaged));
+        let places = Vec::from_iter(damaged.iter().map(|it| it.place));
+        mend(damaged, &self.contents_at(of.0, places).await?);
         Ok(blocks)
     }
 
@@ -147,26 +144,19 @@ impl Reach {
         self.ask_any(of.0, Question::Changes(of, after, limit)).await
     }
 
-    /// Fails if some are missing, and a host has not answered.
-    pub(crate) async fn contents_at(&self, index: Index, mut places: Vec<Place>) -> Result<Vec<Content>, LogError> {
-        let (mut found, mut failure) = (BTreeMap::new(), None);
+    pub(crate) async fn contents_at(&self, index: Index, places: Vec<Place>) -> Result<Vec<Content>, LogError> {
+        let mut gathering = Gathering::of(hashes(&places));
         for at in self.order() {
-            if places.is_empty() {
+            if gathering.lacking.is_empty() {
                 break;
             }
-            match self
-                .ask::<Vec<Content>>(at, &Question::ContentsAt(index, places.clone()))
-                .await
-            {
-                Ok(some) => found.extend(some.into_iter().map(|content| (content.hash, content))),
-                Err(error) => failure = Some(format!("the copy of {}: {}", self.holders.nodes[at].name, error.what)),
-            }
-            places.retain(|place| !found.contains_key(&place.hash));
+            let answer = self
+                .ask(at, &Question::ContentsAt(index, gathering.among(&places)))
+                .await;
+            gathering
+                .take(answer.map_err(|error| format!("the copy of {}: {}", self.holders.nodes[at].name, error.what)));
         }
-        match failure {
-            Some(why) if !places.is_empty() => Err(LogError::Unavailable(why)),
-            _ => Ok(found.into_values().collect()),
-        }
+        gathering.finish()
     }
 
     /// The names of the nodes that lack the checkpoint; `None`: enough have it. The caller has `waited` so long already.

@@ -16,8 +16,9 @@ use tokio::time::{Instant, sleep};
 
 use super::keys::{self, Keys, Marker, decode, encode};
 use super::proto::Txn;
-use super::service::{Ask, Holding, Named, OTHER_VERSION, RETRY_AFTER, Refusal, is_too_old};
+use super::service::{Ask, Holding, Named, RETRY_AFTER, Refusal, is_too_old};
 use super::{Etcd, archives, is_enough};
+use crate::gathering::{Gathering, hashes};
 use crate::{
     AGREED, ChangeKey, Changes, Content, Header, Page, Place, ReadableState, STORING, Store, StoredBlock, WHOLE,
 };
@@ -324,8 +325,7 @@ impl Changes for Etcd {
     }
 
     async fn contents_at(&self, index: Index, places: Vec<Place>) -> Result<Vec<Content>, LogError> {
-        self.gather(places.iter().map(|place| place.hash).collect(), Some((index, places)))
-            .await
+        self.gather(hashes(&places), Some((index, places))).await
     }
 }
 
@@ -333,34 +333,30 @@ impl Etcd {
     /// Asks one archive after the other for the contents that are still `lacking`. `at`: where a checkpoint has them.
     async fn gather(
         &self,
-        mut lacking: BTreeSet<[u8; 32]>,
+        lacking: BTreeSet<[u8; 32]>,
         at: Option<(Index, Vec<Place>)>,
     ) -> Result<Vec<Content>, LogError> {
-        let (marker, mut found, mut failure) = (self.read(|txn| txn).await?.0, Vec::new(), None);
+        let (marker, mut gathering) = (self.read(|txn| txn).await?.0, Gathering::of(lacking));
         for member in archives(&self.client, self.time_limit).await? {
-            if lacking.is_empty() {
+            if gathering.lacking.is_empty() {
                 break;
             }
-            let mut answer = Err(Refusal::Failed(OTHER_VERSION.to_owned()));
-            if let Some((index, places)) = &at {
-                let places = places.iter().filter(|place| lacking.contains(&place.hash)).copied();
-                answer = self
-                    .ask::<Vec<Content>>(member, marker, Ask::ContentsAt(*index, places.collect()))
-                    .await;
-            }
-            if is_too_old(&answer) {
-                answer = self
-                    .ask(member, marker, Ask::Contents(lacking.iter().copied().collect()))
-                    .await;
-            }
-            match answer {
-                Ok(some) => found.extend(some.into_iter().filter(|content| lacking.remove(&content.hash))),
-                Err(refusal) => failure = Some(format!("the archive of {}: {refusal}", self.client.name(member))),
-            }
+            let by_place = match &at {
+                Some((index, places)) => Some(
+                    self.ask(member, marker, Ask::ContentsAt(*index, gathering.among(places)))
+                        .await,
+                ),
+                None => None,
+            };
+            let answer = match by_place.filter(|answer| !is_too_old(answer)) {
+                Some(answer) => answer,
+                None => {
+                    self.ask(member, marker, Ask::Contents(Vec::from_iter(gathering.lacking.clone())))
+                        .await
+                }
+            };
+            gathering.take(answer.map_err(|refusal| format!("the archive of {}: {refusal}", self.client.name(member))));
         }
-        match failure {
-            Some(why) if !lacking.is_empty() => Err(LogError::Unavailable(why)),
-            _ => Ok(found),
-        }
+        gathering.finish()
     }
 }

@@ -14,8 +14,9 @@ use crate::etcd::Etcd;
 use crate::etcd::keys::Marker;
 use crate::etcd::service::{Ask, Holding, Named, Refusal, StoredRow};
 use crate::etcd::serving::answer;
+use crate::gathering::mend;
 use crate::payloads::Name;
-use crate::{AGREED, Changes, Content, Header, Place, Sqlite, Store, StoredBlock, WHOLE};
+use crate::{AGREED, Changes, Header, Place, Sqlite, Store, StoredBlock, WHOLE};
 
 /// How long a request waits for a checkpoint, or for the end of a fetch.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(1);
@@ -154,17 +155,14 @@ impl Shelf {
 
     /// `blocks` of the checkpoint at `index`. Contents that are damaged here are fetched from other archives, and replaced.
     async fn mended(&self, index: Index, mut blocks: Vec<StoredBlock>) -> Result<Vec<StoredBlock>, LogError> {
-        let mut damaged: Vec<_> = blocks.iter_mut().filter(|block| contents(block).is_err()).collect();
+        let damaged: Vec<_> = blocks.iter_mut().filter(|block| contents(block).is_err()).collect();
         if !damaged.is_empty() {
             let sound = self
                 .store
                 .contents_at(index, damaged.iter().map(|it| it.place).collect())
                 .await?;
-            for block in &mut damaged {
-                let own = |it: &&Content| it.hash == block.place.hash;
-                block.data = sound.iter().find(own).map(|content| content.data.clone());
-            }
             let (blocks, mended) = (damaged.len(), sound.len());
+            mend(damaged, &sound);
             warn!(blocks, mended, "the archive has damaged blocks; check this host's disk");
             // The node mends its copy itself.
             if !self.is_hollow(Some(index)).await? {

@@ -1,11 +1,10 @@
 //! Changes between checkpoints, and contents by their hashes, in PostgreSQL or CockroachDB.
 
-use std::collections::BTreeSet;
-
 use quorate_protocol::log::{Index, LogError};
 
 use super::paging::Forms;
 use super::{Params, Postgres, column, value};
+use crate::gathering::hashes;
 use crate::{ChangeKey, Changes, Content, Place};
 
 pub(super) const CHANGES: &str = "SELECT pos, space, number, hash FROM block
@@ -84,8 +83,7 @@ impl Changes for Postgres {
         if self.hollow(index).await?.is_some() {
             return self.copies()?.contents_at(index, places).await;
         }
-        let hashes = BTreeSet::from_iter(places.iter().map(|place| place.hash));
-        self.contents(Vec::from_iter(hashes)).await
+        self.contents(Vec::from_iter(hashes(&places))).await
     }
 }
 

@@ -3,7 +3,8 @@
 //! | | source | target |
 //! |---|---|---|
 //! | a store, or another member's archive | [`Whole`], [`Changed`], [`Picked`] | [`Upload`] |
-//! | a node's copy, a snapshot, the guest's files | [`Local`] | [`Pages`] |
+//! | a node's copy, the guest's files | [`Local`] | [`Pages`] |
+//! | a snapshot | its own, which knows memory and disks | |
 //! | a backup | [`Local`] | its own, which knows chunks |
 //!
 //! The places go first, and the target says which contents it lacks. So a transfer that is repeated moves nothing twice.

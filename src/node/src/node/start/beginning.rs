@@ -2,10 +2,11 @@
 
 use machine::StateError;
 use quorate_guest::config::ConfigError;
+use quorate_guest::copy::open_store;
 use quorate_guest::state::{DeviceConfig, Guest, GuestError};
 use quorate_host::clock;
 use quorate_protocol::log::{AgreedTime, Entry, Index, Input, Keys, Log, LogError};
-use quorate_store::{self as store, AnyLog, Missing};
+use quorate_store::{AnyLog, Missing};
 use tracing::warn;
 
 use super::{TIMEOUT, io_error, random_id};
@@ -39,9 +40,9 @@ impl Makings {
         let may_begin =
             known.is_none() && !self.is_saved_other && config.cluster.revision.is_none() && objection().is_none();
         let missing = if may_begin { Missing::Create } else { Missing::Refuse };
-        let log = match store::open(&config.cluster.store.url(), machine, TIMEOUT, missing).await {
+        let log = match open_store(config, TIMEOUT, missing).await {
             Err(LogError::Machine(what)) if !may_begin => return Err(other(what)),
-            opened => opened?.with_holders(quorate_guest::copy::holders(config)),
+            opened => opened?,
         };
         let first = match may_begin {
             true => {

@@ -12,12 +12,12 @@ use machine::state::parts::BLOCK_BYTES;
 use quorate_guest::checkpoint::{LoadError, Loaded, Trust};
 use quorate_guest::config::{Config, Tap};
 use quorate_guest::copy::load::{Loader, WithCopy};
-use quorate_guest::copy::{Directory, LocalCopy};
+use quorate_guest::copy::{Directory, LocalCopy, open_store};
 use quorate_guest::state::{Guest, GuestAssembly, GuestError, NetworkConfig};
 use quorate_protocol::log::{Entry, Finding, Index, Log, LogError, NodeId, Payload, Row, Term};
 use quorate_protocol::replica::Start;
 use quorate_store::checkpoints::space_of;
-use quorate_store::{self as store, AnyLog, Missing};
+use quorate_store::{AnyLog, Missing};
 use tokio::sync::oneshot;
 use tracing::info;
 
@@ -58,10 +58,8 @@ pub(in crate::node) struct Origin<'a> {
 impl Origin<'_> {
     /// The newest checkpoint; see [`Loader::of_any_version`]. For a thread without a runtime.
     fn load(&self) -> Result<Option<(WithCopy, bool)>, NodeError> {
-        let cluster = &self.config.cluster;
         let attempt = async || {
-            let store = store::open(&cluster.store.url(), &cluster.machine, TIMEOUT, Missing::Refuse).await?;
-            let store = store.with_holders(quorate_guest::copy::holders(self.config));
+            let store = open_store(self.config, TIMEOUT, Missing::Refuse).await?;
             let loader = Loader {
                 directory: self.directory,
                 store: &store,

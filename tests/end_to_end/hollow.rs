@@ -6,12 +6,8 @@ use harness::lab::{Lab, Setup, StoreKind};
 use quorate::demo::client::{Conversation, Pace};
 
 fn set(lab: &Lab, value: bool) {
-    let shown = lab.prints(0, &["config", "show"]);
-    let shown = shown.replace(&format!("database_blocks = {}\n", !value), "");
-    let file = lab.cluster.node_directory(0).join("new.toml");
-    let changed = shown.replace("[checkpoint]\n", &format!("[checkpoint]\ndatabase_blocks = {value}\n"));
-    fs::write(&file, changed).unwrap();
-    lab.prints(0, &["config", "apply", file.to_str().unwrap()]);
+    let file = lab.with_checkpoint_key("database_blocks", value);
+    lab.prints(0, &["config", "apply", &file]);
 }
 
 fn number(lab: &Lab, query: &str) -> u64 {
@@ -39,6 +35,9 @@ fn blocks_leave_the_database_and_come_back_under_a_connection() {
     let conversation = Conversation::start(lab.guest(7), 256, Pace::WhenBack).unwrap();
     let rows = "SELECT (SELECT count(*) FROM block) + (SELECT count(*) FROM content)";
     lab.wait_for_checkpoint();
+    let other_key = lab.with_checkpoint_key("sql_blocks", false);
+    let said = lab.prints(0, &["config", "apply", "--dry-run", &other_key]);
+    assert!(said.contains("its key is database_blocks"), "{said}");
 
     // The blocks of the first checkpoints are still there when the next one with blocks comes.
     set(&lab, false);
@@ -72,6 +71,7 @@ fn blocks_leave_the_database_and_come_back_under_a_connection() {
     (0..2).for_each(|index| _ = lab.cluster.kill(index));
     lab.power_on(2);
     lab.fails(2, &["db", "recover"], 65, "none sends them");
+    lab.fails(2, &["check"], 78, "none sends them");
     (0..2).for_each(|index| lab.cluster.start_node(index).unwrap());
     lab.wait_answering();
     assert_eq!(number(&lab, rows), 0);

@@ -43,8 +43,17 @@ fn restart(lab: &mut Lab, index: usize) {
 
 #[test]
 fn one_connection_lives_in_every_kind_of_store() {
+    moves_through_all_stores("[checkpoint]\nevery_s = 1\n");
+}
+
+#[test]
+fn one_connection_lives_in_every_kind_of_store_with_the_blocks_on_the_nodes() {
+    moves_through_all_stores("[checkpoint]\nevery_s = 1\nsql_blocks = false\ndatabase_blocks = false\n");
+}
+
+fn moves_through_all_stores(cluster_extra: &'static str) {
     let Some(mut lab) = Lab::start(&Setup {
-        cluster_extra: "[checkpoint]\nevery_s = 1\nsql_blocks = false\ndatabase_blocks = false\n",
+        cluster_extra,
         ..Setup::floating(StoreKind::Sqlite)
     }) else {
         return;

@@ -176,6 +176,33 @@ fn the_database_is_lost_then_replaced_by_a_dump() {
 }
 
 #[test]
+fn a_dump_is_refused_when_the_nodes_have_given_up_its_blocks() {
+    let on_nodes = "[checkpoint]\nevery_s = 1\nkeep = 2\nkeep_s = 0\ndatabase_blocks = false\n";
+    let Some(lab) = start(StoreKind::Postgres, on_nodes) else {
+        return;
+    };
+    let conversation = lab.converse();
+    wait_for_checkpoints(&lab, 2);
+    let dump = lab.cluster.node_directory(0).join("dump").display().to_string();
+    on_store(&lab, "pg_dump", &["--format=custom", "--file", &dump]);
+    let dumped = lab.cluster.status(0).unwrap().committed;
+    let is_later = |file: &PathBuf| {
+        let number = file.extension().unwrap().to_str().unwrap().parse::<u64>();
+        number.is_ok_and(|number| number > dumped)
+    };
+    lab.wait("its checkpoints to expire", || {
+        (0..3).all(|index| files(&lab, index, "checkpoint.").iter().all(is_later))
+    });
+    lab.sql(DESTROY);
+    all_wait(&lab);
+    on_store(&lab, "pg_restore", &["--single-transaction", &dump]);
+    let back = ["db", "recover", "--from-database", "--accept-data-loss"];
+    lab.fails(0, &back, 65, "whose checkpoint the nodes still keep");
+    recover(&lab);
+    lost_nothing(&lab, conversation);
+}
+
+#[test]
 fn a_failover_that_drops_entries_is_mended_by_the_nodes() {
     let Some(lab) = start(StoreKind::Postgres, OFTEN) else {
         return;

@@ -55,12 +55,16 @@ fn all_run(lab: &Lab, version: &str) {
     lab.cluster.wait_ready(TIMEOUT).unwrap();
 }
 
-/// The store's members stay of the release until their hosts restart, so both versions work together meanwhile.
+/// The store's members stay of the release until their hosts restart, so both versions work together meanwhile. Last, the blocks leave the archives.
 #[test]
 #[ignore = "builds the release: make soak"]
 fn the_default_installation_of_the_latest_release_is_upgraded_under_a_connection() {
     python();
-    let Some((mut lab, _versions)) = start_release(LATEST, Setup::default_installation()) else {
+    let setup = Setup {
+        cluster_extra: "",
+        ..Setup::default_installation()
+    };
+    let Some((mut lab, _versions)) = start_release(LATEST, setup) else {
         return;
     };
     all_run(&lab, LATEST.1);
@@ -71,6 +75,8 @@ fn the_default_installation_of_the_latest_release_is_upgraded_under_a_connection
     assert_eq!(tried.matches("equal digests").count(), 3, "{tried}");
     lab.prints(0, &["upgrade", "--wait", "600"]);
     all_run(&lab, NEW);
+    let on_nodes = ["config", "apply", &lab.with_checkpoint_key("sql_blocks", false)];
+    lab.fails(0, &on_nodes, 75, "needs newer members");
     for host in 0..3 {
         goes_on(&lab, &client, 20);
         lab.power_off(host);
@@ -79,10 +85,17 @@ fn the_default_installation_of_the_latest_release_is_upgraded_under_a_connection
         lab.cluster.wait_members().unwrap();
         all_run(&lab, NEW);
     }
+    lab.prints(0, &on_nodes);
     lab.wait_for_checkpoint();
+    lab.power_off(1);
+    fs::remove_dir_all(lab.cluster.node_directory(1).join("test.copy")).unwrap();
+    lab.power_on(1);
+    all_run(&lab, NEW);
+    goes_on(&lab, &client, 20);
     let (acknowledged, found) = ended_well(&client.finish());
     assert_eq!(found, Some(acknowledged), "every acknowledged write is there");
     lab.assert_digests_equal();
+    lab.prints(2, &["log", "verify"]);
 }
 
 /// Three nodes of commit d552e9f. The guest has an echo server, and a word in its memory.

@@ -176,16 +176,7 @@ fn blocks_leave_the_archives_and_come_back_under_a_connection() {
         return;
     };
     let conversation = Conversation::start(lab.guest(7), 256, Pace::WhenBack).unwrap();
-    let set = |lab: &Lab, value: &str| {
-        let shown = lab.prints(0, &["config", "show"]).replace("sql_blocks = false\n", "");
-        let file = lab.cluster.node_directory(0).join("new.toml");
-        fs::write(
-            &file,
-            shown.replace("[checkpoint]\n", &format!("[checkpoint]\nsql_blocks = {value}\n")),
-        )
-        .unwrap();
-        lab.prints(0, &["config", "apply", file.to_str().unwrap()]);
-    };
+    let set = |lab: &Lab, value| lab.prints(0, &["config", "apply", &lab.with_checkpoint_key("sql_blocks", value)]);
     let kept = |lab: &Lab, index| {
         let files = fs::read_dir(lab.cluster.node_directory(index).join("test.copy")).unwrap();
         let number = |name: String| name.strip_prefix("checkpoint.")?.parse::<u64>().ok();
@@ -194,7 +185,7 @@ fn blocks_leave_the_archives_and_come_back_under_a_connection() {
             .min()
     };
     wait_until_archived(&lab);
-    set(&lab, "false");
+    set(&lab, false);
     lab.wait("empty tables", || {
         (0..3).all(|at| rows(&lab, at, "content") + rows(&lab, at, "block") == 0)
     });
@@ -211,7 +202,7 @@ fn blocks_leave_the_archives_and_come_back_under_a_connection() {
     settle(&lab);
     wait_until_archived(&lab);
 
-    set(&lab, "true");
+    set(&lab, true);
     lab.wait("the copies to have only the newest", || {
         (0..3).all(|at| kept(&lab, at).is_none())
     });

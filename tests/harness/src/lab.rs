@@ -247,6 +247,24 @@ impl Lab {
         std::fs::write(&file, change(std::fs::read_to_string(&file).unwrap())).unwrap();
     }
 
+    /// The path of a file for `quorate config apply`, which changes only this key of `[checkpoint]`.
+    pub fn with_checkpoint_key(&self, key: &str, value: bool) -> String {
+        let (shown, file) = (
+            self.prints(0, &["config", "show"]),
+            self.cluster.node_directory(0).join("new.toml"),
+        );
+        let mut text = shown.replace(&format!("{key} = {}\n", !value), "");
+        if !text.contains("[checkpoint]\n") {
+            text += "[checkpoint]\n";
+        }
+        std::fs::write(
+            &file,
+            text.replace("[checkpoint]\n", &format!("[checkpoint]\n{key} = {value}\n")),
+        )
+        .unwrap();
+        file.display().to_string()
+    }
+
     /// What `quorate guest apply` prints, when all nodes have switched.
     pub fn apply(&self) -> String {
         let first = self.cluster.running()[0];

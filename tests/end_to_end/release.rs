@@ -81,6 +81,9 @@ fn the_default_installation_of_the_latest_release_is_upgraded_under_a_connection
         goes_on(&lab, &client, 20);
         lab.power_off(host);
         goes_on(&lab, &client, 20);
+        if host == 2 {
+            lab.fails(0, &on_nodes, 75, "none answers on node2");
+        }
         lab.power_on(host);
         lab.cluster.wait_members().unwrap();
         all_run(&lab, NEW);

@@ -179,7 +179,7 @@ impl From<LogError> for Failure {
             ),
             LogError::Schema(_) => (
                 Exit::Config,
-                "run `quorate db migrate` with the program's newest version",
+                "run `quorate db migrate` with the program's newest version; add `--store URL` for another store than that of the settings",
             ),
             LogError::Url(_) => (
                 Exit::Config,
@@ -211,7 +211,8 @@ impl From<AdminError> for Failure {
             AdminError::NotRunning(_) => Failure::new(
                 Exit::Temporary,
                 what,
-                "start it with `systemctl start quorate@MACHINE` (without the package: `quorate run`), or name its socket with --socket",
+                "start it with `systemctl start quorate@MACHINE` (without the package: `quorate run`), or name its socket with --socket; \
+                 if it has been started, its log says what it waits for",
             ),
             AdminError::Io { error, .. } => Failure::io(
                 error,

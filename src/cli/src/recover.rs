@@ -465,8 +465,6 @@ pub(super) async fn create(url: &str, machine: &str, time_limit: Duration) -> Re
             store::migrate(url, time_limit).await?;
             open().await
         }
-        // Without the option, that command would take the store of the settings.
-        Err(LogError::Schema(what)) => Err(LogError::Schema(what.replace("db migrate`", "db migrate --store URL`"))),
         opened => opened,
     }
 }

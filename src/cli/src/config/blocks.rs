@@ -5,31 +5,36 @@ use quorate_store::etcd::status;
 
 use crate::{Exit, Failure, runtime};
 
-/// Refuses to leave the blocks on the nodes while a member cannot do that. Returns a note if a key changes that this store ignores.
+/// Refuses to leave the blocks on the nodes while a member may not know that. Returns a note if a key is set that this store ignores.
 pub(super) fn check(config: &Config, wanted: &SharedSettings, changes: &[Difference]) -> Result<&'static str, Failure> {
-    let (cluster, changes) = (&config.cluster, |key: &str| changes.iter().any(|it| it.key == key));
+    let sets = |key: &str| changes.iter().any(|it| it.key == key && it.after.is_some());
+    let cluster = &config.cluster;
     let mut planned = config.clone();
     planned.shared = wanted.clone();
     match cluster.store {
         Store::Etcd(_) if planned.keeps_blocks_on_nodes() && !config.keeps_blocks_on_nodes() => {
-            let outdated = runtime()?.block_on(status::outdated(&cluster.store.url(), &cluster.machine))?;
-            if outdated.is_empty() {
-                return Ok("");
-            }
-            let what = format!(
-                "sql_blocks = false needs newer members than those on {}",
-                outdated.join(", ")
-            );
-            let fix = format!(
-                "run `systemctl restart quorate-store@{}` on one of these hosts after the other",
-                cluster.machine
-            );
+            let [outdated, silent] = runtime()?.block_on(status::outdated(&cluster.store.url(), &cluster.machine))?;
+            let (what, fix) = match (outdated.join(", "), silent.join(", ")) {
+                (outdated, _) if !outdated.is_empty() => (
+                    format!("sql_blocks = false needs newer members than those on {outdated}"),
+                    format!(
+                        "run `systemctl restart quorate-store@{}` on one of these hosts after the other",
+                        cluster.machine
+                    ),
+                ),
+                (_, silent) if !silent.is_empty() => (
+                    format!("sql_blocks = false needs this version of all members, and none answers on {silent}"),
+                    "try again when these hosts have joined or are back, or remove them with `quorate node remove`"
+                        .to_owned(),
+                ),
+                _ => return Ok(""),
+            };
             Err(Failure::unchanged(Exit::Temporary, what, fix))
         }
-        Store::Etcd(_) if changes("checkpoint.database_blocks") => {
+        Store::Etcd(_) if sets("checkpoint.database_blocks") => {
             Ok("the built-in store ignores database_blocks: its key is sql_blocks\n")
         }
-        Store::Postgresql(_) if changes("checkpoint.sql_blocks") => {
+        Store::Postgresql(_) if sets("checkpoint.sql_blocks") => {
             Ok("a database ignores sql_blocks: its key is database_blocks\n")
         }
         _ => Ok(""),

@@ -150,18 +150,21 @@ pub async fn survey(url: &str, machine: &str) -> Result<Vec<Report>, LogError> {
     Ok(reports(&Client::of(url)?, machine, None).await)
 }
 
-/// The names of the members that run release 0.2.0.
+/// The names of the members that run release 0.2.0, and of those that do not answer.
 ///
 /// # Errors
 /// The URL or the key is of no use.
 #[doc(hidden)]
-pub async fn outdated(url: &str, machine: &str) -> Result<Vec<String>, LogError> {
+pub async fn outdated(url: &str, machine: &str) -> Result<[Vec<String>; 2], LogError> {
     let (client, machine, from) = (Client::of(url)?, machine.to_owned(), None);
     let asked = Request::Report { machine, from };
-    let is_outdated = async |member| is_too_old(&request::<Reported>(&client, member, &asked, ANSWER_WITHIN).await);
-    let answers = join_all((0..client.url().members.len()).map(is_outdated)).await;
-    let members = (0..answers.len()).filter(|member| answers[*member]);
-    Ok(members.map(|member| client.name(member).to_owned()).collect())
+    let members = 0..client.url().members.len();
+    let answers = join_all(members.map(|member| request::<Reported>(&client, member, &asked, ANSWER_WITHIN))).await;
+    let mut names = [Vec::new(), Vec::new()];
+    for (member, answer) in answers.iter().enumerate().filter(|(_, answer)| answer.is_err()) {
+        names[usize::from(!is_too_old(answer))].push(client.name(member).to_owned());
+    }
+    Ok(names)
 }
 
 async fn ask_all(client: &Client, machine: &str) -> Vec<MemberStatus> {

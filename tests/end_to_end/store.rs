@@ -218,6 +218,27 @@ fn blocks_leave_the_archives_and_come_back_under_a_connection() {
 }
 
 #[test]
+fn a_checkpoint_that_one_host_has_missed_and_two_have_lost_is_given_up() {
+    let Some(mut lab) = start(ON_NODES) else { return };
+    wait_until_archived(&lab);
+    lab.power_off(2);
+    wait_until_archived(&lab);
+    let missed = lab.cluster.status(0).unwrap().checkpoint.unwrap().index;
+    wait_until_archived(&lab);
+    lab.power_on(2);
+    for at in 0..2 {
+        settle(&lab);
+        wait_until_archived(&lab);
+        lab.cluster.kill(at);
+        fs::remove_dir_all(lab.cluster.node_directory(at).join("test.copy")).unwrap();
+        lab.cluster.start_node(at).unwrap();
+    }
+    settle(&lab);
+    lab.prints(0, &["log", "verify"]);
+    lab.prints(1, &["replay", "--to", &(missed + 1).to_string()]);
+}
+
+#[test]
 fn a_new_file_of_the_guest_lies_on_each_host_once() {
     let Some(mut lab) = start(ON_NODES) else { return };
     let (file, settings) = ["new.elf", "new.toml"]

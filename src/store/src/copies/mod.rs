@@ -132,6 +132,12 @@ impl Checkpoints {
         Some(self.begin(index)?.0)
     }
 
+    /// False only if its file, or that of its blocks, is certainly gone.
+    pub(crate) fn has_blocks_of(&self, index: Index) -> bool {
+        let name = self.listing(index).map_or(file_name(index), |it| it.id + BLOCKS);
+        self.0.join(name).try_exists().unwrap_or(true)
+    }
+
     pub(crate) fn details(&self, index: Index, digest: [u8; 32]) -> Option<Details> {
         let ((listing, mut file), mut bytes) = (self.begin(index)?, Vec::new());
         file.read_to_end(&mut bytes).ok()?;

@@ -142,9 +142,18 @@ impl Etcd {
     ) -> Result<T, LogError> {
         match self.find(index).await? {
             (marker, _, Some(header)) if header.state >= WHOLE => {
-                self.ask_any(marker, ask((index, header.digest))).await
+                let answer = self.ask_any(marker, ask((index, header.digest))).await;
+                Ok(self.unless_removed(index, answer).await?.unwrap_or_default())
             }
             _ => Ok(T::default()),
+        }
+    }
+
+    /// `None`: the archives have failed to answer because the checkpoint at `index` was removed meanwhile.
+    async fn unless_removed<T>(&self, index: Index, answer: Result<T, LogError>) -> Result<Option<T>, LogError> {
+        match answer {
+            Err(_) if matches!(self.find(index).await, Ok((.., None))) => Ok(None),
+            answer => answer.map(Some),
         }
     }
 
@@ -193,6 +202,32 @@ impl Etcd {
         let txn = self.unless_cleared(marker).if_below(&key, &value).put(&key, value);
         let txn = txn.delete(&self.keys.agreed(Index(0)), &self.keys.agreed(oldest));
         self.run(&txn).await.map(drop)
+    }
+
+    /// Gives up the agreed checkpoints before `newest` that none of the `archives` has, if all answer. A host misses those of the time
+    /// when it is away, so the loss of another host can take one from the middle. Returns their number.
+    pub(crate) async fn forget_missing(
+        &self,
+        marker: Marker,
+        archives: &[usize],
+        newest: Index,
+    ) -> Result<usize, LogError> {
+        let listed = self.agreed().await?.into_iter().map(|header| header.index);
+        let mut missing = BTreeSet::from_iter(listed.filter(|index| *index < newest));
+        for member in archives {
+            if missing.is_empty() {
+                return Ok(0);
+            }
+            let Ok(has) = self.ask::<BTreeSet<Index>>(*member, marker, Ask::Checkpoints).await else {
+                return Ok(0);
+            };
+            missing.retain(|index| !has.contains(index));
+        }
+        for index in &missing {
+            self.run(&self.unless_cleared(marker).delete(&self.keys.agreed(*index), ""))
+                .await?;
+        }
+        Ok(missing.len())
     }
 
     /// Gives up the agreed checkpoints after `held` if the newest is still `newest`: no archive has them.
@@ -296,8 +331,9 @@ impl Store for Etcd {
     async fn header(&self, index: Index) -> Result<Option<Header>, LogError> {
         match self.find(index).await? {
             (marker, _, Some(header)) if header.state >= WHOLE => {
-                let Header { description, .. } = self.ask_any(marker, Ask::Header((index, header.digest))).await?;
-                Ok(Some(Header { description, ..header }))
+                let answer = self.ask_any(marker, Ask::Header((index, header.digest))).await;
+                let whole = |Header { description, .. }| Header { description, ..header };
+                Ok(self.unless_removed(index, answer).await?.map(whole))
             }
             (.., header) => Ok(header),
         }

@@ -102,6 +102,8 @@ pub(crate) enum Ask {
     },
     /// Returns only contents that match their hashes.
     ContentsAt(Index, Vec<Place>),
+    /// Returns the indexes of the checkpoints that it can send.
+    Checkpoints,
 }
 
 /// Why a member does not answer a request.

@@ -111,6 +111,7 @@ impl Shelf {
                 found.retain(|content| is_sound(content.hash, Some(&content.data)));
                 answer(found)
             }
+            Ask::Checkpoints => answer(file.at_hand().await?),
             Ask::Keeps { of, waits } => answer(self.keeps(of, waits).await?),
             Ask::Begin { header, base, claim } => answer(self.begin(&header, base, claim).await?),
             Ask::PutContents(index, contents) => answer(file.put_contents(index, contents).await?),

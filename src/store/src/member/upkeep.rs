@@ -137,12 +137,19 @@ async fn forget_lost(store: &Etcd, archives: &[usize]) -> Result<(), LogError> {
         return store.forget_after(held, newest).await;
     }
     let first = holdings.iter().map(|it| it.first).min().unwrap_or_default();
-    match store.agreed_from(Index(0)).await? {
-        Some(oldest) if oldest.index < first && first > Index(1) => {
-            store.forget_before(marker, first.min(newest)).await
-        }
-        _ => Ok(()),
+    if store
+        .agreed_from(Index(0))
+        .await?
+        .is_some_and(|oldest| oldest.index < first)
+        && first > Index(1)
+    {
+        store.forget_before(marker, first.min(newest)).await?;
     }
+    let count = store.forget_missing(marker, archives, newest).await?;
+    if count > 0 {
+        warn!(count, "no host has some older checkpoints any more: they are given up");
+    }
+    Ok(())
 }
 
 /// Defragments one member that needs it, if all are there. The leader hands over instead, and is the next one's turn.

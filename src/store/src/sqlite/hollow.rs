@@ -15,6 +15,7 @@ use crate::{Content, Header, Place, Store};
 
 const DIGEST: &str = "SELECT digest FROM checkpoint WHERE machine = ?1 AND pos = ?2 AND description = ?3";
 const NEWEST: &str = "SELECT max(pos) FROM checkpoint WHERE machine = ?1 AND description = ?2";
+const WHOLE: &str = "SELECT pos, length(description) = length(?2) AND description = ?2 FROM checkpoint WHERE machine = ?1 AND state >= 1";
 const FINISH: &str = "UPDATE checkpoint SET state = 1 WHERE machine = ?1 AND pos = ?2 AND state = 0 AND digest = ?3";
 const DROP: &str = "DELETE FROM checkpoint WHERE machine = ?1 AND pos = ?2 AND description = ?3";
 /// All checkpoints are hollow, and the tables still have blocks.
@@ -62,6 +63,21 @@ impl Sqlite {
         let newest = self.with(|to, machine| Ok(to.query_row(NEWEST, params![machine, STUB], |row| row.get(0))?));
         let newest: Option<i64> = newest.await?;
         newest.map(column::index).transpose()
+    }
+
+    /// The whole checkpoints, without the hollow ones that the copy has lost.
+    pub(crate) async fn at_hand(&self) -> Result<Vec<Index>, LogError> {
+        let (machine, copy) = (self.machine, self.copy());
+        let read = move |to: &Connection| {
+            let (mut whole, mut found) = (to.prepare_cached(WHOLE)?, Vec::new());
+            let mut rows = whole.query(params![machine, STUB])?;
+            while let Some(row) = rows.next()? {
+                let (index, is_hollow): (_, bool) = (column::index(row.get(0)?)?, row.get(1)?);
+                found.extend((!is_hollow || copy.has_blocks_of(index)).then_some(index));
+            }
+            Ok(found)
+        };
+        call(&self.read, self.time_limit, read).await
     }
 
     /// Reads the checkpoint at `index` if it is hollow.

@@ -216,4 +216,5 @@ fn fio_and_pgbench_find_nothing_wrong_after_faults_and_deleted_data_frees_its_sp
     space_comes_back(&lab);
     lab.assert_digests_equal();
     lab.prints(0, &["log", "verify"]);
+    disks.iter().for_each(Disk::unmount);
 }

@@ -50,9 +50,14 @@ impl Disk {
         self.mount();
     }
 
+    /// A directory can be removed only after that.
+    pub fn unmount(&self) {
+        sh(&format!("umount -l {}", self.at.display()));
+    }
+
     /// Loses everything.
     pub fn replace(&self) {
-        sh(&format!("umount -l {}", self.at.display()));
+        self.unmount();
         self.format();
     }
 

@@ -95,9 +95,9 @@ const GUARDS: &[(&str, Bound)] = &[
     ("written_restart_ratio", AtMost(2.0)),
     // The default installation. Two cores are overloaded with it, so single rounds differ by half.
     ("default_ldap_over_postgres", AtMost(3.5)),
-    ("default_in_over_postgres", AtLeast(0.12)),
+    ("default_in_over_postgres", AtLeast(0.3)),
     ("default_out_over_postgres", AtLeast(0.3)),
-    ("default_disk_over_postgres", AtLeast(0.3)),
+    ("default_disk_over_postgres", AtLeast(1.0)),
     ("default_gap_powered_off_p50_ms", AtMost(1500.0)),
     // The manual's table of what a host needs.
     ("kept_disk_over_sizing", AtMost(1.0)),

@@ -55,7 +55,8 @@ fn all_run(lab: &Lab, version: &str) {
     lab.cluster.wait_ready(TIMEOUT).unwrap();
 }
 
-/// The store's members stay of the release until their hosts restart, so both versions work together meanwhile. Last, the blocks leave the archives.
+/// The store's members stay of the release until their hosts restart, so both versions work together meanwhile.
+/// Last, the blocks leave the archives.
 #[test]
 #[ignore = "builds the release: make soak"]
 fn the_default_installation_of_the_latest_release_is_upgraded_under_a_connection() {

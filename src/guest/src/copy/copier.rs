@@ -79,6 +79,10 @@ pub struct Keeping {
     copy: Arc<LocalCopy>,
 }
 
+// Release 0.2.0 offered both.
+impl std::panic::UnwindSafe for Keeping {}
+impl std::panic::RefUnwindSafe for Keeping {}
+
 impl Keeping {
     /// See [`Journal::append`].
     pub fn runs(&self, entry: &Entry) {

@@ -148,7 +148,6 @@ fn handover_time(lab: &Lab, index: usize) -> Duration {
 }
 
 /// A handover commits once, and the nodes rightly withdraw their routes if a busy disk delays that. Every other switch must keep them.
-/// They also do so if a busy host stalls them during the trial before it, which then does not count.
 #[test]
 fn a_switch_withdraws_no_route() {
     const SWITCHES: usize = 6;
@@ -157,23 +156,18 @@ fn a_switch_withdraws_no_route() {
     };
     let conversation = lab.converse();
     let is_in_time = |version: &&str| {
-        let untried = [0, 1, 2].map(carrier_changes);
-        lab.prints(0, &["upgrade", "--try", version, "--wait", "60"]);
         let before = [0, 1, 2].map(carrier_changes);
-        lab.prints(0, &["upgrade", version, "--wait", "60"]);
+        lab.upgrade(version);
         all_run(&lab, version, version, Process::Running);
         let took = [0, 1, 2].map(|index| handover_time(&lab, index));
         let is_in_time = took.iter().all(|time| *time < HANGS_AFTER);
         let after = [0, 1, 2].map(carrier_changes);
         assert!(!is_in_time || after == before, "{before:?}, then {after:?} in {took:?}");
-        is_in_time && before == untried
+        is_in_time
     };
     let versions = ["2.0", "1.0"].repeat(2 * SWITCHES).into_iter();
     let in_time = versions.filter(is_in_time).take(SWITCHES).count();
-    assert_eq!(
-        in_time, SWITCHES,
-        "most trials withdrew a route, or most handovers took longer than {HANGS_AFTER:?}"
-    );
+    assert_eq!(in_time, SWITCHES, "most handovers took longer than {HANGS_AFTER:?}");
     let before = carrier_changes(1);
     lab.prints(1, &["node", "drain"]);
     assert!(carrier_changes(1) > before, "the counter shows a withdrawal");

@@ -163,6 +163,7 @@ async fn a_member_that_was_away_or_emptied_catches_up() {
     let own = archive(&members, 0).await;
     assert_eq!(own.tail(Index(0), 1000).await.unwrap().len(), 701);
     assert_eq!(read(&own, 300, 9).await, newest[..2]);
+    drop(own);
 
     // One after the other, until no disk of the beginning is left.
     for at in 0..3 {

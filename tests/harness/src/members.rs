@@ -87,7 +87,23 @@ impl Members {
         self.running[at] = Some((stop, thread));
     }
 
+    /// Returns when the member's files rest, as after the end of a process: SQLite's threads close theirs a moment after the member
+    /// has ended. The test must not have one of them open.
     pub fn stop(&mut self, at: usize) {
+        self.end(at);
+        let (begun, directory) = (Instant::now(), self.state_dir(at));
+        let open_file = || {
+            let descriptors = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
+            let mut files = descriptors.filter_map(|it| std::fs::read_link(it.path()).ok());
+            files.find(|file| file.starts_with(&directory) && *file != directory)
+        };
+        while let Some(file) = open_file() {
+            assert!(begun.elapsed() < TIMEOUT, "{} stays open", file.display());
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+
+    fn end(&mut self, at: usize) {
         if let Some((stop, thread)) = self.running[at].take() {
             drop(stop);
             let ended = thread.join();
@@ -116,6 +132,6 @@ impl Members {
 
 impl Drop for Members {
     fn drop(&mut self) {
-        (0..3).for_each(|at| self.stop(at));
+        (0..3).for_each(|at| self.end(at));
     }
 }

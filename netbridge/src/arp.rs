@@ -82,7 +82,12 @@ pub fn announcement(address: Ipv4Addr, mac: Mac) -> Vec<u8> {
 
 /// Asks whether anybody has `address` (RFC 5227 2.1.1). It changes nobody's neighbour table.
 pub fn probe(address: Ipv4Addr, mac: Mac) -> Vec<u8> {
-    let sender = (Ipv4Addr::UNSPECIFIED, mac);
+    request(address, (Ipv4Addr::UNSPECIFIED, mac))
+}
+
+/// `sender` asks who has `address`.
+pub(crate) fn request(address: Ipv4Addr, sender: (Ipv4Addr, Mac)) -> Vec<u8> {
+    let mac = sender.1;
     frame(
         Mac::BROADCAST,
         mac,

@@ -22,6 +22,7 @@ use crate::duplicate_ack::{Ack, DuplicateAcks};
 use crate::limits::{Allowance, Gate, Limits, Standing};
 use crate::mac::Mac;
 use crate::neighbours::Neighbours;
+use crate::probe::Correspondents;
 use crate::speaker::Segment;
 use crate::{tso, vlan};
 
@@ -112,6 +113,7 @@ pub struct Ingress {
     /// IP multicast has a limit of its own, so that a stream cannot shut out ARP.
     multicasts: Option<Allowance>,
     segment: Segment,
+    correspondents: Correspondents,
     counters: Counters,
 }
 
@@ -161,6 +163,7 @@ impl Ingress {
             gate,
             ipv6_address: None,
             segment: Segment::default(),
+            correspondents: Correspondents::default(),
             neighbours,
             duplicate_acks,
             counters: Counters::default(),
@@ -197,6 +200,22 @@ impl Ingress {
         {
             self.segment.note_in_use(ip.source_addr());
         }
+    }
+
+    /// The guest sends this packet or frame, through whichever node.
+    #[doc(hidden)]
+    pub fn note_output(&mut self, output: &[u8]) {
+        self.note_source(output);
+        match self.mode {
+            Mode::Routed { .. } => self.correspondents.note_packet(output),
+            Mode::L2 { .. } => self.correspondents.note_frame(output),
+        }
+    }
+
+    /// The IPv4 addresses to which the guest has sent last.
+    #[doc(hidden)]
+    pub fn correspondents(&self) -> impl Iterator<Item = Ipv4Addr> {
+        self.correspondents.addresses()
     }
 
     /// Decides about one frame received at `now_ns`.

@@ -14,6 +14,7 @@
 //! | [`discovery`] | answers for the IPv6 prefix |
 //! | [`speaker`] | which node answers on a segment that several share |
 //! | [`lan`] | answers on the host's own interface, for floating addresses |
+//! | `probe` | the frames with which hosts try each other's path to the node |
 //! | [`waiting`] | keeps frames until the node has executed the question that they may answer |
 //! | [`neighbours`] | frames packets for the world: which station is the next hop |
 //! | [`vlan`] | frames of several networks on one segment |
@@ -24,7 +25,7 @@
 //! | [`counters`] | what was offered, answered and dropped, and why |
 //! | [`namespace`] | runs a closure inside another network namespace (tests, demo) |
 //!
-//! Everything but `tap`, `guard`, `link`, `lan` and `namespace` is plain computation: time is an argument, in nanoseconds of any clock
+//! Everything but `tap`, `guard`, `link`, `lan`, `probe` and `namespace` is plain computation: time is an argument, in nanoseconds of any clock
 //! that does not go backwards. The crate knows neither `nat` nor `machine`: what the rules forward is asked of a
 //! closure which the node passes to [`Ingress::frame`].
 //!
@@ -51,6 +52,8 @@ pub mod namespace;
 pub mod neighbours;
 pub mod pcapng;
 pub mod port;
+#[doc(hidden)]
+pub mod probe;
 mod sources;
 pub mod speaker;
 pub mod tap;

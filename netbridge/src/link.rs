@@ -13,6 +13,8 @@ const INDEX_AT: usize = 20;
 const LINK_FLAGS_AT: usize = 24;
 /// An answer has some 1,500 bytes. The attributes that matter come first.
 const ANSWER_BYTES_MAX: usize = 4096;
+/// linux/if_link.h.
+const IFLA_BR_STP_STATE: u16 = 5;
 
 /// Asks the kernel about interfaces of the network namespace in which it was made.
 #[derive(Debug)]
@@ -61,6 +63,12 @@ impl LinkWatch {
         Ok(self.describe(bridge)?.is_up.then_some(bridge))
     }
 
+    /// Whether the bridge with this index runs the spanning tree protocol. It then blocks a port that gets a carrier, for half a minute.
+    #[doc(hidden)]
+    pub fn has_stp(&self, bridge: u32) -> bool {
+        self.describe(bridge).is_ok_and(|bridge| bridge.has_stp)
+    }
+
     /// Whether the host has an IPv4 address on the interface.
     pub fn has_address(&self, name: &str) -> bool {
         self.0.has_address(name)
@@ -98,21 +106,32 @@ impl LinkWatch {
 struct Described {
     is_up: bool,
     master: Option<u32>,
+    has_stp: bool,
 }
 
 impl Described {
     /// `None`: the kernel answers with an error.
     fn read(answer: &[u8]) -> Option<Described> {
-        let half = |at: usize| answer.get(at..)?.first_chunk().copied().map(u16::from_ne_bytes);
-        let word = |at: usize| answer.get(at..)?.first_chunk().copied().map(u32::from_ne_bytes);
-        (half(TYPE_AT)? == libc::RTM_NEWLINK).then_some(())?;
-        // Each attribute has its length, its type, and a value that is padded to four bytes.
-        let next = |at: &usize| Some(at + usize::from(half(*at)?).max(4).next_multiple_of(4));
-        let mut attributes = std::iter::successors(Some(HEADERS_BYTES), next);
-        let master = attributes.find(|at| half(at + 2) == Some(libc::IFLA_MASTER));
+        let word = |bytes: &[u8]| bytes.first_chunk().copied().map(u32::from_ne_bytes);
+        let (headers, attributes) = answer.split_at_checked(HEADERS_BYTES)?;
+        (headers[TYPE_AT..][..2] == libc::RTM_NEWLINK.to_ne_bytes()).then_some(())?;
+        let stp = [libc::IFLA_LINKINFO, libc::IFLA_INFO_DATA, IFLA_BR_STP_STATE];
         Some(Described {
-            is_up: word(LINK_FLAGS_AT)? & libc::IFF_UP as u32 != 0,
-            master: master.and_then(|at| word(at + 4)),
+            is_up: word(&headers[LINK_FLAGS_AT..])? & libc::IFF_UP as u32 != 0,
+            master: attribute(attributes, libc::IFLA_MASTER).and_then(word),
+            has_stp: stp.into_iter().try_fold(attributes, attribute).and_then(word) > Some(0),
         })
+    }
+}
+
+/// The value of the one of this `kind`. Each attribute has its length, its type, and a value that is padded to four bytes.
+fn attribute(mut attributes: &[u8], kind: u16) -> Option<&[u8]> {
+    loop {
+        let [a, b, c, d] = *attributes.first_chunk()?;
+        let length = usize::from(u16::from_ne_bytes([a, b])).max(4);
+        if u16::from_ne_bytes([c, d]) & libc::NLA_TYPE_MASK as u16 == kind {
+            return attributes.get(4..length);
+        }
+        attributes = attributes.get(length.next_multiple_of(4)..)?;
     }
 }

@@ -27,7 +27,9 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use thiserror::Error;
 
 use sys::DRIVER;
-pub(crate) use sys::{Control, arp_socket, discovery_socket, enter_network_namespace, route_socket, set_carrier};
+pub(crate) use sys::{
+    Control, arp_socket, discovery_socket, enter_network_namespace, matching_socket, route_socket, set_carrier,
+};
 
 use crate::mac::Mac;
 use crate::port::Port;

@@ -293,42 +293,55 @@ pub fn arp_socket(index: u32) -> io::Result<File> {
 
 /// The same for neighbour solicitations and advertisements, whichever group they go to.
 pub fn discovery_socket(index: u32) -> io::Result<File> {
-    let socket = socket(libc::AF_PACKET, libc::SOCK_RAW | libc::SOCK_NONBLOCK, 0)?;
-    let step = |code: u32, k, jt, jf| libc::sock_filter {
-        code: code as u16,
-        jt,
-        jf,
-        k,
-    };
-    let (byte, equals) = (
-        libc::BPF_LD | libc::BPF_B | libc::BPF_ABS,
-        libc::BPF_JMP | libc::BPF_JEQ,
-    );
-    let mut steps = [
-        step(byte, 14 + 6, 0, 0), // the next header
-        step(equals, 58, 0, 4),
-        step(byte, 14 + 40, 0, 0), // the type of the ICMPv6 message
-        step(equals, 135, 1, 0),
-        step(equals, 136, 0, 1),
+    let socket = filtered_socket(&mut [
+        step(LOAD_BYTE, 14 + 6, 0, 0), // the next header
+        step(EQUALS, 58, 0, 4),
+        step(LOAD_BYTE, 14 + 40, 0, 0), // the type of the ICMPv6 message
+        step(EQUALS, 135, 1, 0),
+        step(EQUALS, 136, 0, 1),
         step(libc::BPF_RET, u32::MAX, 0, 0),
         step(libc::BPF_RET, 0, 0, 0),
-    ];
-    let filter = libc::sock_fprog {
-        len: steps.len() as u16,
-        filter: steps.as_mut_ptr(),
-    };
+    ])?;
     let groups = libc::packet_mreq {
         mr_ifindex: index.cast_signed(),
         mr_type: libc::PACKET_MR_ALLMULTI as u16,
         mr_alen: 0,
         mr_address: [0; 8],
     };
-    // SAFETY: each option gets its own struct; `steps`, to which the filter points, lives through the call.
-    unsafe {
-        set_option(socket.as_fd(), (libc::SOL_SOCKET, libc::SO_ATTACH_FILTER), &filter)?;
-        set_option(socket.as_fd(), (libc::SOL_PACKET, libc::PACKET_ADD_MEMBERSHIP), &groups)?;
-    }
+    // SAFETY: the option gets its own struct.
+    unsafe { set_option(socket.as_fd(), (libc::SOL_PACKET, libc::PACKET_ADD_MEMBERSHIP), &groups)? };
     bind_packets(socket, index, libc::ETH_P_IPV6)
+}
+
+/// The same for the frames of this type that have these few `bytes`, each at its offset.
+pub fn matching_socket(index: u32, ethertype: u16, bytes: &[(u32, u8)]) -> io::Result<File> {
+    let mut steps = Vec::new();
+    for (offset, byte) in bytes {
+        let (load, compare) = (step(LOAD_BYTE, *offset, 0, 0), step(EQUALS, u32::from(*byte), 1, 0));
+        steps.extend([load, compare, step(libc::BPF_RET, 0, 0, 0)]);
+    }
+    steps.push(step(libc::BPF_RET, u32::MAX, 0, 0));
+    bind_packets(filtered_socket(&mut steps)?, index, ethertype.into())
+}
+
+const LOAD_BYTE: u32 = libc::BPF_LD | libc::BPF_B | libc::BPF_ABS;
+const EQUALS: u32 = libc::BPF_JMP | libc::BPF_JEQ;
+
+/// An instruction of a socket filter. A comparison skips `jt` instructions if it is true, and otherwise `jf`.
+fn step(code: u32, k: u32, jt: u8, jf: u8) -> libc::sock_filter {
+    let code = code as u16;
+    libc::sock_filter { code, jt, jf, k }
+}
+
+fn filtered_socket(steps: &mut [libc::sock_filter]) -> io::Result<OwnedFd> {
+    let socket = socket(libc::AF_PACKET, libc::SOCK_RAW | libc::SOCK_NONBLOCK, 0)?;
+    let filter = libc::sock_fprog {
+        len: steps.len() as u16,
+        filter: steps.as_mut_ptr(),
+    };
+    // SAFETY: the option gets its own struct; `steps`, to which it points, lives through the call.
+    unsafe { set_option(socket.as_fd(), (libc::SOL_SOCKET, libc::SO_ATTACH_FILTER), &filter)? };
+    Ok(socket)
 }
 
 /// # Safety

@@ -5,4 +5,6 @@
 #![forbid(unsafe_code)]
 
 pub mod log;
+#[doc(hidden)]
+pub mod reach;
 pub mod replica;

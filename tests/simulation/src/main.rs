@@ -34,6 +34,7 @@ mod pace;
 mod partial;
 mod partly_there;
 mod progress;
+mod reach;
 mod service;
 mod shorten;
 mod takeover;

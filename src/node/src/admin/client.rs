@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use quorate_protocol::log::moving::MoveNotice;
 use quorate_protocol::log::{Button, EncodedDeviceConfig, Order, Size, SnapshotCommand, Step};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
+use super::probes::PathStatus;
 use super::{AdminError, Authority, DigestAt, MoveChecks, Readmitted, Reply, Request, Status};
 
 /// A status of the largest cluster has some KB.
@@ -68,6 +70,18 @@ impl Client {
     /// As all requests: the connection broke, the node refused, or its answer is not understood.
     pub fn status(mut self) -> Result<Status, AdminError> {
         self.ask(&Request::Status {})
+    }
+
+    /// The same, and which nodes the probes reach.
+    ///
+    /// # Errors
+    /// See [`Client::status`].
+    #[doc(hidden)]
+    pub fn status_with_paths(mut self) -> Result<(Status, Vec<PathStatus>), AdminError> {
+        let answer: serde_json::Value = self.ask(&Request::Status {})?;
+        let paths = answer.get("paths").map_or(Ok(Vec::new()), Vec::deserialize);
+        let both = Status::deserialize(&answer).and_then(|status| Ok((status, paths?)));
+        both.map_err(|error| AdminError::Malformed(error.to_string()))
     }
 
     /// The machine's digest.

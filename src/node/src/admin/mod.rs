@@ -13,6 +13,8 @@ mod feed;
 mod memory;
 mod network;
 mod nodes;
+#[doc(hidden)]
+pub mod probes;
 mod protocol;
 mod server;
 mod settings;
@@ -80,6 +82,11 @@ pub trait AdminBackend: Send + Sync + 'static {
     }
     /// Whether the node is the speaker, now and later.
     fn speaking(&self) -> Option<tokio::sync::watch::Receiver<Speaking>> {
+        None
+    }
+    /// What its responder is to probe, and has found.
+    #[doc(hidden)]
+    fn probes(&self) -> Option<&probes::Probes> {
         None
     }
     /// Offer something to the log: console input, a button, or an order. A trial order is only checked.

@@ -16,6 +16,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::probes::{Instructions, StatusWithPaths};
 use super::{AdminBackend, AdminError, CONSOLE_PORT, Feed, Received, Refusal, Reply, Request, UNKNOWN_REQUEST};
 use crate::screen::{self, Access};
 
@@ -29,6 +30,8 @@ const CLIENTS_MAX: usize = 32;
 const TYPED_BYTES_MAX: usize = 1024;
 /// An order as JSON, with as many bytes.
 const ORDER_BYTES_MAX: u64 = 8192;
+/// A line of a responder, for eight NICs and 64 nodes.
+const FINDINGS_BYTES_MAX: u64 = 8192;
 /// A responder is told so often that the node is alive.
 const SPEAKING_EVERY: Duration = Duration::from_millis(250);
 /// Pause after a failed `accept` (out of file descriptors).
@@ -146,7 +149,7 @@ async fn answer<B: AdminBackend>(stream: UnixStream, backend: &B) -> io::Result<
         }
     };
     match request {
-        Request::Status {} => reply(stream.get_mut(), backend.status().await).await,
+        Request::Status {} => reply(stream.get_mut(), status(backend).await).await,
         Request::Digest { at } => reply(stream.get_mut(), backend.digest(at.map(Index)).await).await,
         Request::Press { button, order } => {
             let payload = order.map_or(Payload::Button(button), Payload::Order);
@@ -170,7 +173,7 @@ async fn answer<B: AdminBackend>(stream: UnixStream, backend: &B) -> io::Result<
         Request::Operators {} => reply(stream.get_mut(), backend.operators().await).await,
         Request::Outline {} => reply(stream.get_mut(), Ok(backend.outline())).await,
         Request::Flows { after } => reply(stream.get_mut(), backend.flows(after).await).await,
-        Request::Speaking {} => tell_speaking(stream.into_inner(), backend).await,
+        Request::Speaking {} => instruct_responder(stream, backend).await,
         Request::Drain { for_s, force } => {
             let drained = backend.drain(for_s.map(Duration::from_secs), force).await;
             reply(stream.get_mut(), drained).await
@@ -202,19 +205,52 @@ async fn reply<T: Serialize>(stream: &mut UnixStream, result: Result<T, Refusal>
     stream.write_all(&line).await
 }
 
+async fn status<B: AdminBackend>(backend: &B) -> Result<StatusWithPaths, Refusal> {
+    let status = backend.status().await?;
+    let paths = backend.probes().map(|probes| probes.get().paths.clone());
+    let paths = paths.unwrap_or_default();
+    Ok(StatusWithPaths { status, paths })
+}
+
 /// The lines come from the node's main thread, so they stop when that hangs.
-async fn tell_speaking<B: AdminBackend>(mut stream: UnixStream, backend: &B) -> io::Result<()> {
+async fn instruct_responder<B: AdminBackend>(mut stream: BufReader<UnixStream>, backend: &B) -> io::Result<()> {
     let Some(mut speaking) = backend.speaking() else {
-        return reply::<()>(&mut stream, Err(Refusal("this node has no network".into()))).await;
+        return reply::<()>(stream.get_mut(), Err(Refusal("this node has no network".into()))).await;
     };
-    reply(&mut stream, Ok(())).await?;
-    loop {
-        let mut line = serde_json::to_vec(&*speaking.borrow_and_update())?;
-        line.push(b'\n');
-        stream.write_all(&line).await?;
-        if let Ok(Err(_)) = timeout(SPEAKING_EVERY, speaking.changed()).await {
-            return Ok(());
+    reply(stream.get_mut(), Ok(())).await?;
+    let (input, mut output) = tokio::io::split(stream);
+    let instruct = async {
+        loop {
+            let mut line = serde_json::to_vec(&Instructions {
+                speaking: speaking.borrow_and_update().clone(),
+                plan: backend.probes().map(|probes| probes.get().plan.clone()),
+            })?;
+            line.push(b'\n');
+            output.write_all(&line).await?;
+            if let Ok(Err(_)) = timeout(SPEAKING_EVERY, speaking.changed()).await {
+                return Ok(());
+            }
         }
+    };
+    let listen = async {
+        let (mut input, mut line) = (BufReader::new(input), Vec::new());
+        while (&mut input)
+            .take(FINDINGS_BYTES_MAX)
+            .read_until(b'\n', &mut line)
+            .await?
+            > 0
+        {
+            // What a newer responder says differently counts as no finding.
+            if let (Some(probes), Ok(findings)) = (backend.probes(), serde_json::from_slice(&line)) {
+                probes.get().findings = Some((findings, std::time::Instant::now()));
+            }
+            line.clear();
+        }
+        std::future::pending().await // a client may close its half, and go on reading
+    };
+    tokio::select! {
+        ended = instruct => ended,
+        ended = listen => ended,
     }
 }
 

@@ -38,6 +38,13 @@ impl Interface {
 /// All that have an address, in the kernel's order.
 #[must_use]
 pub fn interfaces() -> Vec<Interface> {
+    let mut all = ethernet_interfaces();
+    all.retain(|interface| !interface.networks.is_empty());
+    all
+}
+
+/// Also those without one.
+pub(super) fn ethernet_interfaces() -> Vec<Interface> {
     let all: Vec<InterfaceAddress> = getifaddrs().into_iter().flatten().collect();
     let interface = |own: &InterfaceAddress| {
         let link = own.address.as_ref()?.as_link_addr()?;
@@ -47,7 +54,7 @@ pub fn interfaces() -> Vec<Interface> {
         // An address may have a label, as in eth0:1.
         let is_its = |other: &&InterfaceAddress| other.interface_name.split(':').next() == Some(&own.interface_name);
         let networks: Vec<IpNetwork> = all.iter().filter(is_its).filter_map(network).collect();
-        (has_arp && link.hatype() == libc::ARPHRD_ETHER && !networks.is_empty()).then_some(Interface {
+        (has_arp && link.hatype() == libc::ARPHRD_ETHER).then_some(Interface {
             name: own.interface_name.clone(),
             index: u32::try_from(link.ifindex()).ok()?,
             mac: Mac(link.addr()?),

@@ -5,7 +5,9 @@
 //! that runs as root. It answers only for addresses that both the log and the settings name, or have named while it ran. So an edit
 //! does nothing until it is applied, and a node that was taken over cannot claim other addresses.
 
+mod groups;
 mod interfaces;
+mod probing;
 mod responder;
 
 use std::net::IpAddr;
@@ -17,6 +19,7 @@ use nix::net::if_::{if_indextoname, if_nameindex, if_nametoindex};
 
 pub(crate) use interfaces::ip;
 pub use interfaces::{Interface, interfaces};
+pub(crate) use probing::probe_tag;
 pub use responder::{Beside, Responder};
 
 use quorate_guest::config::{Config, all_external, routed_prefix};

@@ -1,6 +1,6 @@
-//! Answers ARP and neighbour solicitations on the host's interfaces while the node says that it is the speaker.
+//! Answers ARP and neighbour solicitations on the host's interfaces while the node says that it is the speaker. It also runs the probes.
 
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::net::IpAddr;
 use std::os::fd::AsFd;
 use std::path::PathBuf;
@@ -12,9 +12,13 @@ use netbridge::lan::{Announcements, Claim, Heard, Lan};
 use nix::poll::{PollFd, PollFlags, poll};
 use quorate_guest::config::Config;
 use quorate_host::clock::mono_ns;
+use quorate_protocol::replica::Mono;
 use tracing::{info, warn};
 
+use super::groups::Groups;
+use super::probing::Probing;
 use super::{Floating, floating};
+use crate::admin::probes::{Findings, Instructions, Plan};
 use crate::admin::{Client, Speaking, Stream};
 
 /// How often the interfaces and the settings are looked at.
@@ -26,6 +30,8 @@ const RETRY_NS: u64 = 100_000_000;
 /// A rival is answered by announcements at most so often, and reported so often, in nanoseconds.
 const DEFEND_EVERY_NS: u64 = 1_000_000_000;
 const REPORT_EVERY_NS: u64 = 60_000_000_000;
+/// The node is told so often what the probes have found, also if that is the same, in nanoseconds.
+const TELL_EVERY_NS: u64 = 1_000_000_000;
 /// The node's lines are far shorter.
 const LINE_BYTES_MAX: usize = 64 << 10;
 
@@ -37,7 +43,13 @@ pub struct Responder {
     /// What the node has sent of its next line.
     line: Vec<u8>,
     said: Speaking,
-    /// It follows the node from the first floating address on: the node takes its absence for a failure.
+    /// `None`: the node wants no probes.
+    plan: Option<Plan>,
+    probing: Probing,
+    /// What the node knows of them, and since when.
+    told: Option<(Findings, u64)>,
+    groups: Groups,
+    /// It follows the node from the first floating address or bridge on: the node takes its absence for a failure.
     is_needed: bool,
     /// When the node said that, or could not be reached.
     heard_ns: u64,
@@ -73,12 +85,18 @@ impl Responder {
     /// For the node with these settings, which need not run yet.
     #[must_use]
     pub fn new(config: &Config) -> Responder {
+        let mut probing = Probing::new();
+        probing.follow(config);
         Responder {
             socket: config.admin.socket.clone(),
             lans: Vec::new(),
             node: None,
             line: Vec::new(),
             said: Speaking::default(),
+            plan: None,
+            probing,
+            told: None,
+            groups: Groups::default(),
             is_needed: false,
             heard_ns: 0,
             announcements: Announcements::begin(),
@@ -88,13 +106,29 @@ impl Responder {
         }
     }
 
+    /// The settings have been edited, and may have more NICs.
+    #[doc(hidden)]
+    pub fn follow(&mut self, config: &Config) {
+        self.probing.follow(config);
+    }
+
     /// Answers for `floating` during one second.
     ///
     /// # Errors
     /// This process may not open packet sockets.
     pub fn serve(&mut self, floating: Vec<Floating>) -> io::Result<()> {
+        self.is_needed |= self.probing.open(&floating, &self.said.external)?;
         self.open(floating)?;
         self.is_needed |= !self.lans.is_empty();
+        let ipv6 = |(floating, _): &(Floating, Lan)| {
+            let (claimed, index) = (self.claimed(floating), floating.interface.index);
+            claimed.into_iter().filter_map(move |address| match address {
+                IpAddr::V4(_) => None,
+                IpAddr::V6(address) => Some((address, index)),
+            })
+        };
+        let addresses: Vec<_> = self.lans.iter().flat_map(ipv6).collect();
+        self.groups.join(addresses.into_iter());
         if !self.is_needed {
             std::thread::sleep(LOOK_EVERY);
             return Ok(());
@@ -105,6 +139,7 @@ impl Responder {
             self.follow_node(has_news);
             self.answer();
             self.announce();
+            self.probe();
         }
         Ok(())
     }
@@ -120,6 +155,14 @@ impl Responder {
         let mut claim = floating.claim.clone();
         claim.addresses.retain(|address| self.agreed().contains(address));
         claim
+    }
+
+    /// Its single addresses, and those that the guest uses in its prefix.
+    fn claimed(&self, floating: &Floating) -> Vec<IpAddr> {
+        let Claim { mut addresses, prefix } = self.claim(floating);
+        let is_claimed = |address: &&_| prefix.is_some_and(|prefix| prefix.contains(**address));
+        addresses.extend(self.said.in_use.iter().filter(is_claimed).copied().map(IpAddr::V6));
+        addresses
     }
 
     fn open(&mut self, floating: Vec<Floating>) -> io::Result<()> {
@@ -158,8 +201,11 @@ impl Responder {
         if self.speaks() {
             wait_ns = wait_ns.min(self.announcements.due_ns().saturating_sub(mono_ns()));
         }
+        let probe_ns = self.probing.deadline().map(|due| due.since(Mono(mono_ns())));
+        wait_ns = wait_ns.min(probe_ns.unwrap_or(u64::MAX));
         let lans = self.lans.iter().flat_map(|(_, lan)| lan.descriptors());
         let descriptors = self.node.iter().map(Stream::as_fd).chain(lans);
+        let descriptors = descriptors.chain(self.probing.descriptors());
         let mut descriptors: Vec<PollFd<'_>> = descriptors.map(|one| PollFd::new(one, PollFlags::POLLIN)).collect();
         let wait_ms = u16::try_from(wait_ns.div_ceil(1_000_000)).expect("a second at most");
         let _ = poll(&mut descriptors, wait_ms); // a signal only makes this turn shorter
@@ -182,10 +228,12 @@ impl Responder {
         self.line.extend_from_slice(&bytes[..length]);
         if length == 0 || self.line.len() > LINE_BYTES_MAX {
             (self.node, self.line, self.said.speaks) = (None, Vec::new(), false);
+            (self.plan, self.told) = (None, None);
         }
         while let Some(end) = self.line.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = self.line.drain(..=end).collect();
-            let said: Speaking = serde_json::from_slice(&line).unwrap_or_default();
+            let Instructions { speaking: said, plan } = serde_json::from_slice(&line).unwrap_or_default();
+            self.plan = plan;
             if said.speaks && !self.speaks() {
                 self.announcements = match said.relieves {
                     true => Announcements::after(mono_ns()),
@@ -230,11 +278,26 @@ impl Responder {
             return;
         }
         for (floating, lan) in &self.lans {
-            let claim = self.claim(floating);
-            let is_claimed = |address: &&_| claim.prefix.is_some_and(|prefix| prefix.contains(**address));
-            let in_use = self.said.in_use.iter().filter(is_claimed).copied().map(IpAddr::V6);
-            let addresses = claim.addresses.iter().copied().chain(in_use);
+            let addresses = self.claimed(floating).into_iter();
             addresses.for_each(|address| lan.announce(address));
+        }
+    }
+
+    fn probe(&mut self) {
+        let (now_ns, none) = (mono_ns(), Plan::default());
+        let findings = self.probing.turn(self.plan.as_ref().unwrap_or(&none), Mono(now_ns));
+        let is_known = |(told, at_ns): &(Findings, u64)| *told == findings && now_ns - at_ns < TELL_EVERY_NS;
+        // A node that hangs reads nothing, and a full socket would hold up this thread.
+        let is_read = self.plan.is_some() && now_ns - self.heard_ns < SILENT_NS_MAX;
+        if let Some(node) = self
+            .node
+            .as_ref()
+            .filter(|_| is_read && !self.told.as_ref().is_some_and(is_known))
+        {
+            let mut line = serde_json::to_vec(&findings).expect("numbers and lists");
+            line.push(b'\n');
+            let _ = node.input().and_then(|mut input| input.write_all(&line)); // the next read shows that the node has ended
+            self.told = Some((findings, now_ns));
         }
     }
 }

@@ -24,6 +24,7 @@ use tracing::{error, info, warn};
 use super::crash::CrashWatch;
 use super::overview::status;
 use super::{Node, NodeError, Stop, flows, web};
+use crate::admin::probes::Probes;
 use crate::admin::{
     AdminBackend, AdminServer, Authority, CONSOLE_PORT, DigestAt, Feed, FlowStatus, MoveChecks, Readmitted, Refusal,
     SettingsStatus, Speaking, Status,
@@ -101,6 +102,7 @@ pub(super) struct Backend {
     /// The guest's. It stays the same as long as one process is the node.
     outline: Option<EncodedDeviceConfig>,
     speaking: watch::Sender<Speaking>,
+    probes: Arc<Probes>,
 }
 
 impl Backend {
@@ -157,6 +159,10 @@ impl AdminBackend for Backend {
 
     fn speaking(&self) -> Option<watch::Receiver<Speaking>> {
         Some(self.speaking.subscribe())
+    }
+
+    fn probes(&self) -> Option<&Probes> {
+        Some(&self.probes)
     }
 
     async fn operators(&self) -> Result<Authority, Refusal> {
@@ -239,6 +245,7 @@ pub(super) struct Admin {
     pub(super) web: Option<Server>,
     /// What the responders are told.
     pub(super) speaking: watch::Sender<Speaking>,
+    pub(super) probes: Arc<Probes>,
     pub(super) responder: super::network::Presence,
 }
 
@@ -260,6 +267,7 @@ impl Admin {
             external: external.collect(),
             ..Speaking::default()
         });
+        let probes = Arc::<Probes>::default();
         let backend = Arc::new(Backend {
             calls: to,
             console: Arc::clone(&console),
@@ -267,6 +275,7 @@ impl Admin {
             seats,
             outline,
             speaking: speaking.clone(),
+            probes: Arc::clone(&probes),
         });
         let web = web::start(config, &backend)?;
         if let Some((listener, durations)) = metrics {
@@ -289,6 +298,7 @@ impl Admin {
             ignored_at: None,
             web,
             speaking,
+            probes,
             responder: super::network::Presence::default(),
         })
     }
@@ -298,9 +308,9 @@ impl Admin {
         self.calls.recv().await
     }
 
-    /// Whether a responder follows this node: then some of its addresses float.
+    /// Whether a responder follows this node, and may answer for floating addresses.
     pub(super) fn has_responder(&self) -> bool {
-        self.speaking.receiver_count() > 0
+        self.speaking.receiver_count() > 0 && self.config.cluster.translated().next().is_some()
     }
 
     /// This node's settings.
@@ -373,7 +383,10 @@ impl Admin {
 /// Carry out a call; the event it becomes, if it changes anything.
 pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call) -> Result<Option<Event>, Stop> {
     match call {
-        Call::Status(reply) => drop(reply.send(status(node))), // the client hung up: nobody to tell
+        Call::Status(reply) => {
+            node.post_paths();
+            drop(reply.send(status(node))); // the client hung up: nobody to tell
+        }
         Call::Digest(at, reply) => node.executor.command(Command::Digest { at, reply })?,
         Call::Flows(after, reply) => flows::list(node, after, reply)?,
         Call::Snapshots(reply) => {

@@ -3,17 +3,19 @@
 //! [`Edge`] belongs to the main loop (receiving, carrier, link watch). [`Wire`] is the sending half, which the executor's
 //! thread shares.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::Ipv6Addr;
 use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use nat::Cookies;
 use netbridge::ingress::{Decision, Ingress, LATER};
 use netbridge::limits::Standing;
 use netbridge::pcapng::Direction;
+use netbridge::probe::{Probe, Tag};
 use netbridge::tso::FRAME_BYTES_MAX;
 use netbridge::waiting::{Turn, Waiting};
 use netbridge::{Port, Tap, TapError};
@@ -22,6 +24,8 @@ use tokio::io::unix::AsyncFd;
 pub use super::uplinks::Uplinks;
 pub use super::wire::Wire;
 use quorate_host::clock;
+use quorate_protocol::log::NodeId;
+use quorate_protocol::reach::Stamp;
 
 use crate::node::admission::{Admission, Verdict};
 use crate::node::capture::Capture;
@@ -32,6 +36,8 @@ const _: () = assert!(FRAME_BYTES_MAX == quorate_protocol::log::INPUT_BYTES_MAX)
 
 /// After so many frames that waited, one of the TAP has its turn.
 const WAITED_IN_A_ROW_MAX: u32 = 32;
+/// Anybody can send probes in the name of any node.
+const PROBERS_MAX: usize = 256;
 
 /// The TAP's descriptor, for tokio. It stays open and the same as long as the [`Wire`] lives, which this holds.
 struct Descriptor(Arc<Wire>);
@@ -65,6 +71,12 @@ pub struct Edge {
     /// Its carrier announces the route, if the first TAP's does not.
     announcing: Option<Tap>,
     links: Arc<LinkState>,
+    /// The node is not ready, but the TAP has kept its carrier.
+    is_closed: AtomicBool,
+    /// The tag of this NIC's probes, and the number of this node.
+    probed_as: Option<(Tag, u16)>,
+    /// The last probe of each other node.
+    answered: BTreeMap<NodeId, Stamp>,
     buffer: Vec<u8>,
 }
 
@@ -101,8 +113,28 @@ impl Edge {
             is_speaker: true,
             announcing,
             links: uplinks.watch()?,
+            is_closed: AtomicBool::new(false),
+            probed_as: None,
+            answered: BTreeMap::new(),
             buffer,
         })
+    }
+
+    /// The same, but it answers the probes with this `tag` for `node`.
+    pub(super) fn probed_as(self, tag: Tag, node: u16) -> Edge {
+        let probed_as = Some((tag, node));
+        Edge { probed_as, ..self }
+    }
+
+    /// The last probe that it has answered of each other node.
+    pub(super) fn answered(&self) -> &BTreeMap<NodeId, Stamp> {
+        &self.answered
+    }
+
+    /// Whether frames may wait in the TAP.
+    pub(super) fn has_unread(&self) -> bool {
+        let mut context = Context::from_waker(Waker::noop());
+        self.descriptor.poll_read_ready(&mut context).is_ready()
     }
 
     /// The guest's TAP, and the announcing one if there is one.
@@ -159,6 +191,15 @@ impl Edge {
                             return None; // any other error shows again, or the carrier watch finds the TAP gone
                         }
                     };
+                    // A bridge floods the probes for other nodes, too.
+                    if let Some(probe) = Probe::parse(frame) {
+                        self.answer(probe);
+                        continue;
+                    }
+                    if self.is_closed.load(Ordering::Relaxed) {
+                        self.wire.ingress().frame(frame, now, |_| Err("not-ready"));
+                        continue;
+                    }
                     let taken = take(&self.wire, admission, frame, now, Turn::Changed);
                     if let Taken::Waits(part) = taken {
                         self.waiting.push(frame, source_of(frame), part, now);
@@ -170,6 +211,17 @@ impl Edge {
                 return Some(received);
             }
         }
+    }
+
+    fn answer(&mut self, probe: Probe) {
+        if probe.is_answer || self.probed_as != Some((probe.tag, probe.node)) {
+            return;
+        }
+        self.answered.insert(NodeId(probe.sent.0), probe.sent.1);
+        if self.answered.len() > PROBERS_MAX {
+            self.answered.pop_last();
+        }
+        let _ = self.wire.tap.send(&probe.answer().emit()); // the prober sees the loss
     }
 
     /// Tell tokio that the descriptor was read empty, so that [`poll_readable`](Edge::poll_readable) waits for the kernel again.
@@ -258,7 +310,12 @@ impl Edge {
     }
 
     fn set_own_carrier(&self, up: bool) -> Result<(), TapError> {
-        self.wire.tap.set_carrier(up)?;
+        // Such a bridge would block the port for half a minute when the carrier returns.
+        let keeps_carrier = !up && self.links.has_stp.load(Ordering::Relaxed);
+        self.is_closed.store(keeps_carrier, Ordering::Relaxed);
+        if !keeps_carrier {
+            self.wire.tap.set_carrier(up)?;
+        }
         if up {
             let announcements = self.wire.ingress().announcements();
             announcements.iter().for_each(|frame| self.wire.say(frame));

@@ -1,5 +1,6 @@
 //! All TAPs of a node: one for each network card of the guest. The node serves all of them, or none.
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
@@ -8,7 +9,8 @@ use std::task::Poll;
 use netbridge::counters::Counters;
 use netbridge::pcapng::Direction;
 use netbridge::{Tap, TapError};
-use quorate_protocol::log::Payload;
+use quorate_protocol::log::{NodeId, Payload};
+use quorate_protocol::reach::Stamp;
 
 use crate::node::edge::{Edge, Received, Wire};
 
@@ -84,6 +86,18 @@ impl Edges {
     /// See [`Edge::is_on_segment`].
     pub(super) fn are_on_segment(&self) -> bool {
         self.edges.iter().any(Edge::is_on_segment)
+    }
+
+    /// See [`Edge::answered`].
+    pub(super) fn answered(&self) -> BTreeMap<(u8, NodeId), Stamp> {
+        let edges = (0..).zip(&self.edges);
+        let all = edges.flat_map(|(nic, edge)| edge.answered().iter().map(move |(node, stamp)| ((nic, *node), *stamp)));
+        all.collect()
+    }
+
+    /// See [`Edge::has_unread`].
+    pub(super) fn have_unread(&self) -> bool {
+        self.edges.iter().any(Edge::has_unread)
     }
 
     /// See [`Edge::in_use`].

@@ -34,6 +34,8 @@ mod members;
 mod moving;
 mod network;
 mod overview;
+mod reach;
+mod readiness;
 mod refused;
 mod revision;
 mod room;
@@ -66,16 +68,15 @@ use quorate_host::clock;
 use quorate_protocol::log::{Index, Log, LogError, NodeId, Row, StateDigest};
 use quorate_protocol::replica::cluster_state::Ignored;
 use quorate_protocol::replica::{
-    Action, Event, LogReply, LogRequest, Mono, Now, PeerMessage, Readiness, ReloadCause, Replica, Role, Votes,
+    Action, Event, LogReply, LogRequest, Mono, Now, PeerMessage, ReloadCause, Replica, Role, Votes,
 };
 use quorate_store::Store;
 use quorate_store::heartbeats::Heartbeats;
 use tokio::sync::mpsc;
 use tokio::task::yield_now;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
+use tokio::time::{Instant, interval, sleep_until};
 use tracing::{debug, error, info, warn};
 
-use crate::admin::NodeState;
 use crate::node::egress::{Gate, Sent};
 use crate::node::executor::{Command, Executor, ExecutorGone, Report};
 use crate::node::uplinks::{LOOK_EVERY, QUIET_LOOK_EVERY};
@@ -95,6 +96,8 @@ pub use scheduling as courtesy;
 
 /// After so long without an input for the guest, the loop looks around less often.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
+/// A loop that is later than this was held up, in nanoseconds. Shorter delays are usual, and count for a sequencer's silence.
+const DELAY_NS_MIN: u64 = 20_000_000;
 /// Longer entries are sent to the other nodes only after the next append has begun.
 const COMMIT_NOTICE_BYTES_MAX: usize = 32 << 10;
 /// Frames taken from the TAP before anything else is looked at again.
@@ -128,6 +131,7 @@ struct Node<L> {
     peer_events: mpsc::Receiver<PeerEvent>,
     edges: edges::Edges,
     edge_fit: bool,
+    reach: reach::Reach,
     gate: Arc<Gate>,
     sent: Arc<Sent>,
     admin: backend::Admin,
@@ -157,6 +161,8 @@ struct Node<L> {
     history: history::History,
     /// When the log last had an input for the guest.
     guest_input_at: std::time::Instant,
+    /// When the loop is to look around next.
+    look_due: Mono,
 }
 
 /// Read the log's tail; an end that is none, because the rest was removed, is an error.
@@ -202,7 +208,6 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     /// Run until `shutdown`, or until an invariant breaks.
     async fn run(&mut self, shutdown: &mut mpsc::Receiver<Shutdown>) -> Result<(), Stop> {
         let mut looks = interval(LOOK_EVERY);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         self.handle(Event::Drain(!self.drain.announces()))?;
         loop {
             if !self.commit_notices.is_empty() {
@@ -226,14 +231,15 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 Some(uploaded) = self.uploads.recv() => self.uploaded(uploaded)?,
                 happened = self.health.next() => self.health(happened)?,
                 _ = looks.tick() => {
-                    if self.look_around()? {
+                    let is_quiet = self.guest_input_at.elapsed() >= QUIET_AFTER;
+                    self.note_delay(Mono(clock::mono_ns()));
+                    if self.look_around(is_quiet)? {
                         return Ok(());
                     }
-                    let is_quiet = self.guest_input_at.elapsed() >= QUIET_AFTER;
                     self.edges.set_quiet(is_quiet);
-                    if is_quiet {
-                        looks.reset_after(QUIET_LOOK_EVERY);
-                    }
+                    let pause = if is_quiet { QUIET_LOOK_EVERY } else { LOOK_EVERY };
+                    self.look_due = Mono(clock::mono_ns()) + pause.as_nanos() as u64;
+                    looks.reset_after(pause);
                 }
                 () = sleep_until(Instant::now() + wake) => self.handle(Event::Tick)?,
                 input = self.viewers.next(self.replica.pending_control()) => {
@@ -274,6 +280,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             mono: Mono(clock::mono_ns()),
             wall: clock::wall_ns(),
         };
+        self.note_delay(now.mono);
         self.replica.handle(event, now, &mut actions);
         for action in actions.drain(..) {
             self.act(action)?;
@@ -281,6 +288,12 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         self.actions = actions;
         self.look_at_speaker();
         Ok(())
+    }
+
+    fn note_delay(&mut self, now: Mono) {
+        if now > self.look_due + DELAY_NS_MIN {
+            self.replica.note_delay(std::mem::replace(&mut self.look_due, now), now);
+        }
     }
 
     fn act(&mut self, action: Action) -> Result<(), Stop> {
@@ -415,6 +428,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         let event = match event {
             PeerEvent::Up(node) => {
                 self.known.hear(self.peers.addresses());
+                self.tell_report();
                 if let Some(moved) = self.moving.greeting() {
                     self.peers.send(node, &moved);
                 }
@@ -463,7 +477,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     }
 
     /// True: it was told to end, and can.
-    fn look_around(&mut self) -> Result<bool, Stop> {
+    fn look_around(&mut self, is_quiet: bool) -> Result<bool, Stop> {
         if self.watched.beat(self.edges.announcing()) {
             self.handle(Event::Tick)?; // after a pause, it may not be ready any more
             self.set_carrier(self.is_ready());
@@ -484,8 +498,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         if std::mem::replace(&mut self.sessions, sessions) != sessions {
             self.handle(Event::Sessions(sessions))?;
         }
-        let fit = self.can_be_found();
-        self.set_edge_fit(fit)?;
+        self.look_at_edges(is_quiet)?;
         self.look_at_drain()
     }
 
@@ -509,53 +522,6 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     fn look_at_executor(&mut self) {
         let leads = matches!(self.replica.role(), Role::Sequencer(_));
         self.executor.look(self.sent.emitted.load(Ordering::Relaxed), leads);
-    }
-
-    fn set_edge_fit(&mut self, fit: bool) -> Result<(), Stop> {
-        if fit == self.edge_fit {
-            return Ok(());
-        }
-        self.edge_fit = fit;
-        match fit {
-            true => info!("the uplink and the TAPs are up"),
-            false => info!("an uplink or a TAP is down"),
-        }
-        self.handle(Event::Edge { fit })
-    }
-
-    /// The carrier is the node's readiness as routing daemons see it.
-    fn readiness(&mut self, readiness: Readiness) {
-        let (own, readiness) = (readiness, self.upgrade.excuse(readiness));
-        if !readiness.may_emit() {
-            self.gate.set_ready(false); // first the gate: nothing leaves after this line
-        }
-        self.set_carrier(readiness == Readiness::Ready);
-        if readiness.may_emit() {
-            self.gate.set_ready(true);
-        }
-        transitions::log_readiness(own);
-        let state = NodeState::from(readiness);
-        self.watched.tell(readiness == Readiness::Ready, &state.to_string());
-        match readiness {
-            Readiness::Split => self.split(),
-            Readiness::DatabaseBehind => {
-                error!("another node has executed entries that the database lacks: this node stops serving")
-            }
-            _ => {}
-        }
-    }
-
-    fn is_ready(&self) -> bool {
-        self.upgrade.excuse(self.replica.readiness()) == Readiness::Ready
-    }
-
-    /// Raise or drop the carriers of a node that is ready, or not.
-    fn set_carrier(&mut self, ready: bool) {
-        let takes_in = ready || self.drain.still_serves();
-        match self.edges.set_carrier(takes_in, ready && self.drain.announces()) {
-            Ok(()) => self.health.carrier = ready,
-            Err(error) => warn!(%error, "the TAP's carrier cannot be set"),
-        }
     }
 
     /// Nobody knows whose state is right.

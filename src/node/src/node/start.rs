@@ -526,6 +526,7 @@ async fn open(
         peer_events,
         edges,
         edge_fit: false, // as the replica assumes until the first look at the links
+        reach: super::reach::Reach::new(config),
         gate,
         sent,
         admin,
@@ -548,6 +549,7 @@ async fn open(
         revisions,
         history: Default::default(),
         guest_input_at: std::time::Instant::now(),
+        look_due: Default::default(),
     })
 }
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use netbridge::LinkWatch;
 use quorate_guest::config::NeedLinks;
@@ -13,12 +13,16 @@ use tracing::{info, warn};
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// The same while the guest gets no input: waking up is most of what an idle node costs.
 pub(super) const QUIET_LOOK_EVERY: Duration = Duration::from_millis(50);
+/// A bridge seldom changes its settings.
+const STP_EVERY: Duration = Duration::from_secs(5);
 
 /// What the thread shares with the main loop. The thread ends when nobody else has this.
 #[derive(Debug)]
 pub(super) struct LinkState {
     pub is_up: AtomicBool,
     pub is_quiet: AtomicBool,
+    /// The TAP is a port of a bridge with the spanning tree protocol.
+    pub has_stp: AtomicBool,
 }
 
 /// The interfaces through which the world is reached.
@@ -43,13 +47,19 @@ impl Uplinks {
         let state = Arc::new(LinkState {
             is_up: AtomicBool::new(self.is_joined(&watch, &mut was_joined) && self.are_up(&watch)),
             is_quiet: AtomicBool::new(false),
+            has_stp: AtomicBool::new(false),
         });
         if self.names.is_empty() && self.tap.is_none() {
             return Ok(state);
         }
         let told = Arc::downgrade(&state);
         std::thread::Builder::new().name("uplinks".into()).spawn(move || {
+            let mut stp_due = Instant::now();
             while let Some(state) = told.upgrade() {
+                if Instant::now() >= stp_due {
+                    stp_due = Instant::now() + STP_EVERY;
+                    state.has_stp.store(self.has_stp(&watch), Ordering::Relaxed);
+                }
                 let is_up = self.is_joined(&watch, &mut was_joined) && self.are_up(&watch);
                 state.is_up.store(is_up, Ordering::Relaxed);
                 let is_quiet = state.is_quiet.load(Ordering::Relaxed);
@@ -77,6 +87,11 @@ impl Uplinks {
             _ => {}
         }
         fault.is_none()
+    }
+
+    fn has_stp(&self, watch: &LinkWatch) -> bool {
+        let bridge = self.tap.as_ref().and_then(|tap| watch.bridge_of(tap).ok()?);
+        bridge.is_some_and(|bridge| watch.has_stp(bridge))
     }
 
     /// Whether as many have a carrier as are needed. One that is gone has none.

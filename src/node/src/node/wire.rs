@@ -109,9 +109,7 @@ impl Outlet for Wire {
     }
 
     fn computed(&self, output: &[u8]) {
-        if output.first().is_some_and(|first| first >> 4 == 6) {
-            self.ingress().note_source(output);
-        }
+        self.ingress().note_output(output);
     }
 
     fn dropped(&self, dropped: &Dropped) {

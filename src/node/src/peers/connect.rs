@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use quorate_protocol::log::NodeId;
+use quorate_protocol::reach::Report;
 use quorate_store::copies::Service;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
@@ -123,6 +124,10 @@ impl Shared {
     pub(super) fn flush(&self) {
         let links = self.peers.values().filter_map(|peer| peer.slot().link.clone());
         links.for_each(|link| link.seal_all());
+    }
+
+    pub(super) fn report(&self, node: NodeId) -> Option<Arc<Report>> {
+        self.peers.get(&node)?.slot().link.as_ref()?.report().clone()
     }
 
     pub(super) fn traffic(&self, node: NodeId) -> Traffic {

@@ -16,6 +16,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use quorate_host::clock;
 use quorate_protocol::log::NodeId;
+use quorate_protocol::reach::Report;
 use quorate_protocol::replica::Mono;
 use socket2::SockRef;
 use tokio::net::TcpStream;
@@ -27,7 +28,7 @@ use super::PeerEvent;
 use super::counters::{Meter, Traffic};
 use super::datagram::{Datagram, Datagrams, Merge, Piece};
 use super::handshake::Channel;
-use super::wire::{FRAME_BYTES_MAX, Frame, Opener, Sealer, WireError};
+use super::wire::{Frame, Opener, Received, Sealer, WireError};
 
 /// Most bytes that wait for a peer that does not read: some of the largest messages, or 100 ms at 1 Gbit/s. A peer so
 /// far behind is better off reading the log itself.
@@ -67,6 +68,8 @@ pub(super) struct Link {
     unsealed: Notify,
     ends: Ends,
     copies: mpsc::Sender<Piece>,
+    /// The peer's newest one.
+    report: Mutex<Option<Arc<Report>>>,
 }
 
 /// What all links to one peer have in common.
@@ -123,6 +126,7 @@ impl Link {
             unsealed: Notify::new(),
             ends,
             copies: to,
+            report: Mutex::default(),
         };
         let merge = Merge::new(opener.sealed.len());
         (link, Inbox { opener, merge, copies })
@@ -130,6 +134,10 @@ impl Link {
 
     fn outbox(&self) -> MutexGuard<'_, Outbox> {
         self.outbox.lock().expect("no panic while it is held")
+    }
+
+    pub(super) fn report(&self) -> MutexGuard<'_, Option<Arc<Report>>> {
+        self.report.lock().expect("no panic while it is held")
     }
 
     /// Sends or queues a frame; never waits. On a link that has ended it does nothing.
@@ -295,8 +303,12 @@ impl Link {
         let mut received_at = Instant::now();
         loop {
             loop {
-                match opener.next(FRAME_BYTES_MAX) {
-                    Ok(Some(message)) => {
+                match opener.next_received() {
+                    Ok(Some(Received::Report(report))) => {
+                        count();
+                        *self.report() = Some(Arc::new(report));
+                    }
+                    Ok(Some(Received::Message(message))) => {
                         count();
                         if events.send(PeerEvent::Message(peer, message)).await.is_err() {
                             return Ended::Shutdown;

@@ -31,6 +31,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use quorate_protocol::log::NodeId;
+use quorate_protocol::reach::Report;
 use quorate_protocol::replica::PeerMessage;
 use quorate_store::copies::Service;
 use tokio::net::TcpListener;
@@ -113,10 +114,22 @@ impl PeersHandle {
 
     /// Sends to every peer with a link, like [`PeersHandle::send`]; the message is encoded once.
     pub fn broadcast(&self, message: &PeerMessage) {
-        if let Some(frame) = self.encode(message) {
-            for (node, _) in &self.shared.config.nodes {
-                self.shared.send(*node, &frame);
-            }
+        self.encode(message).iter().for_each(|frame| self.send_to_all(frame));
+    }
+
+    /// The same for this node's `report`. A link keeps only the newest one.
+    pub(crate) fn broadcast_report(&self, report: &Report) {
+        self.send_to_all(&Frame::of_report(report).expect("a report is short, plain data"));
+    }
+
+    /// What `node` has reported last on its present link.
+    pub(crate) fn report(&self, node: NodeId) -> Option<Arc<Report>> {
+        self.shared.report(node)
+    }
+
+    fn send_to_all(&self, frame: &Frame) {
+        for (node, _) in &self.shared.config.nodes {
+            self.shared.send(*node, frame);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Bytes on an established link: messages <-> frames <-> Noise records. No sockets here.
 //!
 //! ```text
-//! message   postcard of replica::PeerMessage
+//! message   postcard of replica::PeerMessage, or | 0x7f | postcard of reach::Report |
 //! frame     | u32 BE length | message |                          at most FRAME_BYTES_MAX
 //! record    | u16 BE length | ciphertext of a piece of the frame stream, 16-byte tag included |
 //! ```
@@ -11,6 +11,8 @@
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
+use quorate_protocol::reach::Report;
+use quorate_protocol::replica::PeerMessage;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -24,6 +26,16 @@ const PIECE_BYTES_MAX: usize = RECORD_BYTES_MAX - TAG_BYTES;
 pub(super) const FRAME_BYTES_MAX: usize = 6 << 20;
 /// Length field in front of a message.
 const PREFIX_BYTES: usize = 4;
+/// No [`PeerMessage`] begins with this byte.
+const REPORT: u8 = 0x7f;
+/// A report of eight NICs and 64 nodes has a quarter of this.
+const REPORT_BYTES_MAX: usize = 4096;
+
+/// What an established link carries.
+pub(super) enum Received {
+    Message(PeerMessage),
+    Report(Report),
+}
 
 /// Why bytes from (or for) a peer are not a message. From an authenticated peer this is a bug or another version.
 #[derive(Debug, thiserror::Error)]
@@ -71,6 +83,11 @@ impl Frame {
         Ok(Frame(postcard::to_io(message, bytes)?.into()))
     }
 
+    /// Encodes `report`.
+    pub(super) fn of_report(report: &Report) -> Result<Frame, WireError> {
+        Frame::new(&(REPORT, report))
+    }
+
     /// Length with its prefix.
     pub(super) fn len(&self) -> usize {
         self.0.len()
@@ -79,6 +96,13 @@ impl Frame {
     /// Takes what the first record holds.
     pub(super) fn take_record(&mut self) -> Frame {
         Frame(self.0.split_to(self.len().min(PIECE_BYTES_MAX)))
+    }
+}
+
+fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, WireError> {
+    match postcard::take_from_bytes(body)? {
+        (message, []) => Ok(message),
+        (_, rest) => Err(WireError::Trailing(rest.len())),
     }
 }
 
@@ -134,6 +158,22 @@ impl Opener {
     /// The next complete message of at most `limit` bytes, or `None` until more bytes are read. Holds at most `limit`
     /// plus two records: a claimed length reserves nothing.
     pub(super) fn next<T: DeserializeOwned>(&mut self, limit: usize) -> Result<Option<T>, WireError> {
+        self.next_by(limit, decode)
+    }
+
+    /// The same on an established link.
+    pub(super) fn next_received(&mut self) -> Result<Option<Received>, WireError> {
+        self.next_by(FRAME_BYTES_MAX, |body| match body {
+            [REPORT, report @ ..] if report.len() <= REPORT_BYTES_MAX => decode(report).map(Received::Report),
+            _ => decode(body).map(Received::Message),
+        })
+    }
+
+    fn next_by<T>(
+        &mut self,
+        limit: usize,
+        decode: impl Fn(&[u8]) -> Result<T, WireError>,
+    ) -> Result<Option<T>, WireError> {
         loop {
             if let Some(prefix) = self.plain.first_chunk::<PREFIX_BYTES>() {
                 let length = usize::try_from(u32::from_be_bytes(*prefix)).expect("usize holds 32 bits");
@@ -141,10 +181,7 @@ impl Opener {
                     return Err(WireError::TooLong { length, limit });
                 }
                 if let Some(body) = self.plain.get(PREFIX_BYTES..PREFIX_BYTES + length) {
-                    let (message, rest) = postcard::take_from_bytes(body)?;
-                    if !rest.is_empty() {
-                        return Err(WireError::Trailing(rest.len()));
-                    }
+                    let message = decode(body)?;
                     self.plain.advance(PREFIX_BYTES + length);
                     return Ok(Some(message));
                 }

@@ -124,6 +124,11 @@ impl Holder {
         }
     }
 
+    /// This node did not run for `ns`, so that time says nothing of the holder.
+    pub fn discount(&mut self, ns: u64) {
+        self.heard_at = self.heard_at.map(|at| at + ns);
+    }
+
     /// The link to `node` is back.
     pub fn found(&mut self, node: NodeId) {
         if self.newest.is_some_and(|(_, holder)| holder == node) {
@@ -289,6 +294,17 @@ mod tests {
         assert!(!holder.appends(Term(u64::MAX), NodeId(2), Mono(9 * MS)));
         holder.read(lease(4, 0, 2, 1), Mono(10 * MS), Mono(11 * MS));
         assert!(holder.appends(Term(4), NodeId(2), Mono(12 * MS)));
+    }
+
+    #[test]
+    fn a_pause_that_this_node_knows_of_is_no_silence() {
+        let mut holder = Holder::default();
+        let silent_at = |holder: &Holder, now| holder.lost_holder(Mono(now), 1000 * MS).unwrap().1.0 / MS;
+        holder.appends(Term(1), NodeId(0), Mono(0));
+        holder.discount(200 * MS);
+        assert_eq!(silent_at(&holder, 230 * MS), 350);
+        holder.appends(Term(1), NodeId(0), Mono(230 * MS));
+        assert_eq!(silent_at(&holder, 230 * MS), 380);
     }
 
     /// This node's own host was suspended for an hour.

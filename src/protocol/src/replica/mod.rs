@@ -173,6 +173,12 @@ impl Replica {
         self
     }
 
+    /// The caller should have run at `due`, and has not run before `now`. It tells this before the next event.
+    #[doc(hidden)]
+    pub fn note_delay(&mut self, due: Mono, now: Mono) {
+        self.holder.discount(now.since(due.max(self.now.mono)));
+    }
+
     /// Processes an event at `now`, and adds the resulting actions to `actions`.
     pub fn handle(&mut self, event: Event, now: Now, actions: &mut Vec<Action>) {
         if self.schedule.is_halted() {

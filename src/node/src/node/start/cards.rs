@@ -113,7 +113,8 @@ fn open_edge(
         (capture, refused),
         cookies,
     );
-    edge.map_err(io_error("watch the TAP".into()))
+    let edge = edge.map_err(io_error("watch the TAP".into()))?;
+    Ok(edge.probed_as(crate::lan::probe_tag(config, nic), config.me.0))
 }
 
 /// What frames from the host may cost the log.

@@ -1,0 +1,201 @@
+//! The responder's other job: it probes the other nodes as a client on the hosts' network would.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::os::fd::BorrowedFd;
+
+use netbridge::Mac;
+use netbridge::probe::{Answer, NO_ADDRESS, Sockets, Tag};
+use quorate_guest::config::{self, Config};
+use quorate_protocol::log::NodeId;
+use quorate_protocol::reach::Prober;
+use quorate_protocol::replica::Mono;
+
+use super::interfaces::{Interface, ethernet_interfaces};
+use super::{Floating, bridge_of};
+use crate::admin::probes::{Findings, Plan};
+
+/// Each question is a broadcast.
+const NEIGHBOURS_MAX: usize = 16;
+
+/// Where the host meets the network of one NIC.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Place {
+    interface: Interface,
+    /// The floating address. `None`: the interface is the TAP's bridge.
+    floating: Option<Ipv4Addr>,
+}
+
+/// What is probed at one NIC.
+struct Card {
+    me: NodeId,
+    tap: String,
+    tag: Tag,
+    /// The MAC address at which the node answers in a bridge.
+    bridged_mac: [u8; 6],
+    /// The host has been on its network.
+    was_placed: bool,
+    post: Option<Post>,
+}
+
+struct Post {
+    place: Place,
+    sockets: Sockets,
+    prober: Prober,
+    /// The neighbours that were asked last.
+    asked: BTreeSet<Ipv4Addr>,
+}
+
+/// The probers of all NICs.
+pub(super) struct Probing(Vec<Card>);
+
+/// What tells the probes of this NIC from all others.
+pub(crate) fn probe_tag(config: &Config, nic: usize) -> Tag {
+    config::Mac::derived_for(nic, "probe", &config.cluster.machine, "").0
+}
+
+impl Probing {
+    /// It probes nothing before [`Probing::open`].
+    pub(super) fn new() -> Probing {
+        Probing(Vec::new())
+    }
+
+    /// Takes up the NICs that it does not know yet.
+    pub(super) fn follow(&mut self, config: &Config) {
+        let new = config.taps.iter().enumerate().skip(self.0.len());
+        self.0.extend(new.map(|(nic, tap)| Card {
+            me: config.me,
+            tap: tap.name.clone(),
+            tag: probe_tag(config, nic),
+            bridged_mac: config::Mac::derived_for(nic, "probe", &config.cluster.machine, &config.node).0,
+            was_placed: false,
+            post: None,
+        }));
+    }
+
+    /// Opens the interfaces with a `floating` IPv4 address, and the TAPs' bridges. Returns whether there is any.
+    pub(super) fn open(&mut self, floating: &[Floating], agreed: &[IpAddr]) -> io::Result<bool> {
+        for (nic, card) in self.0.iter_mut().enumerate() {
+            let place = floating_place(nic, floating, agreed).or_else(|| bridged_place(&card.tap));
+            if card.post.as_ref().map(|post| &post.place) == place.as_ref() {
+                continue;
+            }
+            card.post = match place.map(|place| Post::open(place, card.tag)).transpose() {
+                Err(error) if error.raw_os_error() == Some(libc::ENODEV) => None, // it was removed just now
+                post => post?,
+            };
+            card.was_placed |= card.post.is_some();
+        }
+        Ok(self.posts().next().is_some())
+    }
+
+    fn posts(&self) -> impl Iterator<Item = &Post> {
+        self.0.iter().filter_map(|card| card.post.as_ref())
+    }
+
+    /// What to wait for.
+    pub(super) fn descriptors(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+        self.posts().flat_map(|post| post.sockets.descriptors())
+    }
+
+    /// When the next probe is due.
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        self.posts().filter_map(|post| post.prober.deadline()).min()
+    }
+
+    /// Reads the answers, and sends what is due by the `plan`.
+    pub(super) fn turn(&mut self, plan: &Plan, now: Mono) -> Findings {
+        let mut findings = Findings::new();
+        for (nic, card) in (0..).zip(&mut self.0).filter(|(_, card)| card.was_placed) {
+            let seen = card.post.as_mut().map(|post| {
+                post.turn((card.me, nic), plan, now);
+                let Place { interface, floating } = &post.place;
+                post.prober.seen(floating.map_or(card.bridged_mac, |_| interface.mac.0))
+            });
+            findings.insert(nic, seen.unwrap_or_default());
+        }
+        findings
+    }
+}
+
+impl Post {
+    fn open(place: Place, tag: Tag) -> io::Result<Post> {
+        let Place { interface, floating } = &place;
+        let is_near = |network: &&ipnetwork::IpNetwork| floating.is_none_or(|it| network.contains(it.into()));
+        let own = interface.networks.iter().filter(is_near).find_map(|it| ipv4(it.ip()));
+        let own = (own.unwrap_or(Ipv4Addr::UNSPECIFIED), interface.mac);
+        Ok(Post {
+            sockets: Sockets::open(interface.index, own, tag)?,
+            place,
+            prober: Prober::default(),
+            asked: BTreeSet::new(),
+        })
+    }
+
+    fn turn(&mut self, (me, nic): (NodeId, u8), plan: &Plan, now: Mono) {
+        let targets = plan.targets.iter().filter(|(of, ..)| *of == nic);
+        let targets: BTreeMap<NodeId, Mac> = targets.map(|(_, node, mac)| (*node, Mac(*mac))).collect();
+        self.prober.aim(&Vec::from_iter(targets.keys().copied()), plan.is_busy);
+        for answer in self.sockets.answers() {
+            match answer {
+                Answer::Node(node) => self.prober.answered(NodeId(node), now),
+                Answer::Neighbour(it) if self.asked.contains(&it) => self.prober.neighbour_answered(it.octets()),
+                Answer::Neighbour(_) => {}
+            }
+        }
+        let (due, address) = (self.prober.take_due(now), self.place.floating.unwrap_or(NO_ADDRESS));
+        for (node, stamp) in due.probes {
+            self.sockets.probe(node.0, (address, targets[&node]), (me.0, stamp));
+        }
+        if due.asks_neighbours {
+            let Place { interface, floating } = &self.place;
+            let named = plan.neighbours.iter().filter(|(of, _)| *of == nic).map(|(_, it)| *it);
+            let is_near = |it: &Ipv4Addr| floating.is_none() || interface.is_near((*it).into());
+            let all = gateways(&interface.name).into_iter().chain(named.filter(is_near));
+            let others = all.filter(|it| !interface.has((*it).into()) && *it != address);
+            self.asked = others.take(NEIGHBOURS_MAX).collect();
+            self.asked.iter().for_each(|address| self.sockets.ask(*address));
+        }
+    }
+}
+
+/// An address that is only in the settings yet has no route on the other hosts, so one that the log names goes first.
+fn floating_place(nic: usize, floating: &[Floating], agreed: &[IpAddr]) -> Option<Place> {
+    let of_nic = floating.iter().filter(|it| it.nic == nic);
+    let all = of_nic.flat_map(|it| it.claim.addresses.iter().map(move |address| (it, *address)));
+    let all = all.filter(|(_, address)| address.is_ipv4());
+    let (floating, address) = all.min_by_key(|(_, address)| !agreed.contains(address))?;
+    Some(Place {
+        interface: floating.interface.clone(),
+        floating: ipv4(address),
+    })
+}
+
+fn bridged_place(tap: &str) -> Option<Place> {
+    let bridge = bridge_of(tap)?;
+    let interface = ethernet_interfaces().into_iter().find(|it| it.name == bridge)?;
+    let floating = None;
+    Some(Place { interface, floating })
+}
+
+fn ipv4(address: IpAddr) -> Option<Ipv4Addr> {
+    match address {
+        IpAddr::V4(address) => Some(address),
+        IpAddr::V6(_) => None,
+    }
+}
+
+/// The routers that the first routes of the main table name on this interface (proc_net(5)).
+fn gateways(interface: &str) -> BTreeSet<Ipv4Addr> {
+    use io::BufRead;
+    const ROUTES_MAX: usize = 64;
+    let gateway = |line: String| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [name, _, gateway, ..] if name == interface => u32::from_str_radix(gateway, 16).ok().filter(|it| *it != 0),
+        _ => None,
+    };
+    let file = std::fs::File::open("/proc/thread-self/net/route").map(io::BufReader::new);
+    let lines = file.into_iter().flat_map(BufRead::lines).map_while(Result::ok);
+    let gateways = lines.take(ROUTES_MAX).filter_map(gateway);
+    gateways.map(|it| Ipv4Addr::from(it.to_ne_bytes())).collect()
+}

@@ -28,6 +28,7 @@ mod leaving;
 mod moving;
 mod networks;
 mod operator;
+mod paths;
 mod patroni;
 mod processors;
 mod programs;

@@ -15,10 +15,10 @@ use quorate::replica::Readiness;
 use crate::networks::{FALLBACK, udp_echo, udp_echo_of};
 use crate::sniffer::{Mac, Sniffer, mac};
 
-const ADDRESSES: [IpAddr; 2] = [IpAddr::V4(FLOATING), IpAddr::V6(FLOATING_IPV6)];
+pub const ADDRESSES: [IpAddr; 2] = [IpAddr::V4(FLOATING), IpAddr::V6(FLOATING_IPV6)];
 
 /// A guest that answers at both floating addresses.
-fn floating(setup: &Setup) -> Option<Lab> {
+pub fn floating(setup: &Setup) -> Option<Lab> {
     if !has_ipv6() {
         skip("this kernel has no IPv6");
         return None;
@@ -177,7 +177,7 @@ fn speakers_lose_their_power_in_a_row_and_come_back() {
 }
 
 /// Mode `l2`; `quorate tap` puts the TAPs into the bridges. The client is in the network that a guest without DHCP chooses.
-fn bridged(guest: GuestKind) -> Option<Lab> {
+pub fn bridged(guest: GuestKind) -> Option<Lab> {
     if !has_ipv6() {
         skip("this kernel has no IPv6");
         return None;

@@ -6,6 +6,7 @@
 mod backups;
 mod built_in;
 mod every_fault;
+mod firewalls;
 mod hosts;
 mod nemesis;
 mod one_switch;

@@ -5,7 +5,7 @@ use harness::network::{BRIDGED, FLOATING, HOSTS, Layout};
 use harness::shell::sh;
 
 /// `quorate check` finds nothing wrong on any host, and each of them reaches the guest at `addresses`.
-fn assert_hosts_well(lab: &Lab, addresses: &[&str]) {
+pub fn assert_hosts_well(lab: &Lab, addresses: &[&str]) {
     for host in HOSTS {
         let checked = lab.on(host, "quorate check");
         assert!(!checked.contains("WRONG"), "{host}: {checked}");

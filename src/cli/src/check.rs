@@ -2,6 +2,7 @@
 //! to do.
 
 mod members;
+mod paths;
 pub(super) mod recovery;
 mod segment;
 mod service;
@@ -64,7 +65,11 @@ pub(super) fn refuse_if_gone(config: &Config, time_limit: Duration) -> Result<()
 }
 
 pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<(), Failure> {
-    let status = admin::client::status(&config.admin.socket);
+    let (status, paths) = match admin::Client::connect(&config.admin.socket).and_then(admin::Client::status_with_paths)
+    {
+        Ok((status, paths)) => (Ok(status), paths),
+        Err(error) => (Err(error), Vec::new()),
+    };
     let removed = config.cluster.node(config.me).removed.then_some(members::REMOVED);
     let serves = status.as_ref().is_ok_and(|status| status.readiness.votes());
     if let Some(found) = removed.or_else(|| (!serves).then(|| members::fate(config, arguments.time_limit))?) {
@@ -89,6 +94,8 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
     findings.extend(super::moving::unfinished(file));
     findings.extend(interfaces(config));
     findings.extend(ways_to_guest(config, status.ok()));
+    findings.extend(paths::probes(config, &paths));
+    findings.extend(status.iter().flat_map(|_| paths::firewall(config)));
     findings.extend(room(config, status.is_ok()));
     findings.extend(config.cluster.guest.cpu.map(processor));
     findings.extend(database(config, arguments.time_limit));

@@ -10,6 +10,7 @@ use comfy_table::Table;
 use quorate_guest::config::Config;
 use quorate_guest::explain::rfc3339;
 use quorate_membership::tolerance::Tolerance;
+use quorate_node::admin::probes::PathStatus;
 use quorate_node::admin::{
     CheckpointStatus, EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Process, Status, StoppedMachine,
 };
@@ -47,7 +48,7 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
     if arguments.from_database || arguments.store.is_named() {
         return database::from_database(arguments, config);
     }
-    let mut status = arguments.socket.connect(config)?.status()?;
+    let (mut status, paths) = arguments.socket.connect(config)?.status_with_paths()?;
     if arguments.json {
         // The first release's name of this counter. Metrics have only one name, so that their sum is right.
         let dropped = &mut status.edge.dropped;
@@ -55,11 +56,23 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
             dropped.insert("not_ipv4".to_owned(), count);
         }
         let tolerance = status.tolerance();
-        return print_json(&Judged { status, tolerance });
+        return print_json(&Judged {
+            status,
+            tolerance,
+            paths,
+        });
     }
     let show_members = |tolerance| super::member::show(&status.store_members, &tolerance);
     let members = status.tolerance().map(show_members).unwrap_or_default();
-    print(format!("{}\n{}{members}", show(&status), show_nodes(&status.nodes)).as_bytes())
+    print(
+        format!(
+            "{}\n{}{}{members}",
+            show(&status),
+            show_nodes(&status.nodes),
+            show_paths(&paths)
+        )
+        .as_bytes(),
+    )
 }
 
 #[derive(Serialize)]
@@ -68,6 +81,30 @@ struct Judged {
     status: Status,
     #[serde(skip_serializing_if = "Option::is_none")]
     tolerance: Option<Tolerance>,
+    paths: Vec<PathStatus>,
+}
+
+/// A line for each node that the probes do not reach.
+fn show_paths(paths: &[PathStatus]) -> String {
+    let has_several = paths.iter().any(|path| path.nic > 0);
+    let line = |PathStatus {
+                    node,
+                    nic,
+                    reached,
+                    hop,
+                }: &PathStatus| {
+        let at = if has_several {
+            format!(" at NIC {nic}")
+        } else {
+            String::new()
+        };
+        match (hop, reached) {
+            (Some(hop), _) => format!("Clients cannot reach node {node}{at}: {hop}.\n"),
+            (None, Some(false)) => format!("No probe reaches node {node}{at}: run `quorate check` there.\n"),
+            (None, _) => String::new(),
+        }
+    };
+    paths.iter().map(line).collect()
 }
 
 pub(super) fn print_json(value: &impl Serialize) -> Result<(), Failure> {
@@ -294,7 +331,7 @@ fn show_readiness(readiness: Readiness) -> &'static str {
         Readiness::Ready => "ready",
         Readiness::Unconfirmed => "not ready: the log was not confirmed in time",
         Readiness::CatchingUp => "not ready: catching up",
-        Readiness::EdgeUnfit => "not ready: an uplink or the TAP is down",
+        Readiness::EdgeUnfit => "not ready: an uplink or the TAP is down, or no probe gets through",
         Readiness::Draining => "drained; `quorate node undrain` puts it back into service",
         Readiness::Unlisted => "not ready: the sequencer does not see this node",
         Readiness::Split => "not ready: the nodes' states differ and none has a majority; the guest is paused",

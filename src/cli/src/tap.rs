@@ -4,9 +4,14 @@
 //! The way has routing tables of its own, which rules lead to. So it does not matter what routing daemons do with the main one: they may
 //! have a route over the announcing TAP there, which carries no packets.
 
+pub(super) mod bridged;
+pub(super) mod bypass;
+mod changes;
+mod keeper;
 mod service;
 
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -26,6 +31,8 @@ pub(super) use service::lan;
 const PROVIDERS: &str = "pref 7100";
 /// How often the providers' routes are looked at: the kernel forgets them when a link goes down, or loses its address for a moment.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// From what the guest sends to what the kernel allows.
+const TAP_MTU_BYTES: RangeInclusive<u32> = 1500..=65_521;
 const FORWARDS_IPV4: &str = "/proc/sys/net/ipv4/ip_forward";
 const FORWARDS_IPV6: &str = "/proc/sys/net/ipv6/conf/all/forwarding";
 
@@ -54,7 +61,12 @@ pub(super) fn tap(config: &Config, remove: bool) -> Result<(), Failure> {
             .chain(prefix);
         all.try_for_each(|to| lead_to_guest(&config.taps[nic].name, to, remove))?;
     }
-    if !remove {
+    if remove {
+        for Tap { name, .. } in &config.taps {
+            let _ = bypass::apply(&bypass::removal(name)); // a host without nft has no such table
+            bridged::forget(name);
+        }
+    } else {
         // The bridge may come later than the network: `quorate lan` tries again.
         config
             .taps
@@ -80,6 +92,11 @@ fn join_bridge(tap: &Tap) -> Result<(), Failure> {
     };
     if LinkWatch::new().and_then(|watch| watch.bridge_of(name)).ok() == Some(Some(index)) {
         return Ok(());
+    }
+    // A bridge takes the lowest MTU of its ports.
+    if let Ok(mtu_bytes) = LinkWatch::new().and_then(|watch| watch.mtu_bytes(bridge)) {
+        let mtu_bytes = mtu_bytes.clamp(*TAP_MTU_BYTES.start(), *TAP_MTU_BYTES.end());
+        ip(&format!("link set dev {name} mtu {mtu_bytes}"))?;
     }
     // A bridge without an address of its own takes the lowest one of its ports: the host must not get the TAP's.
     let [_, a, b, c, d, e] = tap.mac.0;

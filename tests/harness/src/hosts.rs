@@ -65,12 +65,17 @@ impl Lab {
 
     /// Hosts that have /root/quorate.deb, and on `a` /root/guest.toml; nothing is installed.
     pub fn boot_all(layout: Layout) -> Option<Lab> {
+        Lab::boot_with(layout, "")
+    }
+
+    /// The same with further Debian `packages`, which are separated by commas.
+    pub fn boot_with(layout: Layout, packages: &str) -> Option<Lab> {
         if !nix::unistd::Uid::effective().is_root() {
             skip("containers need root");
             return None;
         }
         // While there is a way to Debian's packages.
-        let image = output(&mut Command::new(crate::source("tests/lab/image"))).unwrap();
+        let image = output(Command::new(crate::source("tests/lab/image")).arg(packages)).unwrap();
         isolate().unwrap();
         let folder = tempfile::Builder::new()
             .prefix("quorate-lab-")

@@ -18,6 +18,7 @@ use crate::postgres::{Options, Postgres};
 use crate::skip;
 
 pub mod guests;
+pub mod lan;
 mod setup;
 pub use guests::{GuestKind, built, debian, debian_on, python};
 pub use setup::{Setup, StoreKind};

@@ -17,5 +17,10 @@ pub fn output(command: &mut Command) -> Result<String, String> {
 
 /// Lines for a shell; each must succeed.
 pub fn sh(lines: &str) {
-    output(Command::new("bash").args(["-ec", lines])).unwrap_or_else(|why| panic!("{lines}\n{why}"));
+    printed(lines);
+}
+
+/// The same; returns what they print.
+pub fn printed(lines: &str) -> String {
+    output(Command::new("bash").args(["-ec", lines])).unwrap_or_else(|why| panic!("{lines}\n{why}"))
 }

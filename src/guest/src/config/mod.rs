@@ -23,6 +23,7 @@ mod moved;
 mod network;
 pub mod node;
 mod peers;
+mod port;
 mod revision;
 pub mod screen;
 mod several;

@@ -150,6 +150,8 @@ pub(super) struct NetworkTable {
     flows_max: Option<Spanned<Bounded<16, 1_000_000>>>,
     mtu: Option<Spanned<Bounded<576, 1500>>>,
     bridge: Option<Spanned<String>>,
+    #[serde(rename = "bypass_firewall")]
+    _bypass_firewall: Option<bool>,
 }
 
 /// The nodes' own addresses are of the first translated network.

@@ -1,0 +1,57 @@
+//! Lets the frames of a bridged guest through a host whose bridges pass IP packets to iptables, as Docker sets them up (br_netfilter).
+//!
+//! Nothing can take one port out of that, so the chain FORWARD gets a first rule for each direction. These concern only frames that stay
+//! in the TAP's bridge.
+
+use std::process::Command;
+
+const PROGRAMS: [&str; 2] = ["iptables", "ip6tables"];
+const DIRECTIONS: [&str; 2] = ["--physdev-in", "--physdev-out"];
+
+/// The programs whose rules the frames in this `bridge` meet.
+pub(crate) fn filters(bridge: &str) -> Vec<&'static str> {
+    let is_on = |file: String| std::fs::read(file).is_ok_and(|value| value.starts_with(b"1"));
+    let is_loaded = std::path::Path::new("/proc/sys/net/bridge").exists();
+    let is_called = |name: &&str| {
+        is_on(format!("/proc/sys/net/bridge/bridge-nf-call-{name}"))
+            || is_loaded && is_on(format!("/sys/class/net/{bridge}/bridge/nf_call_{name}"))
+    };
+    PROGRAMS.into_iter().filter(is_called).collect()
+}
+
+/// Adds the rules that are missing. A host without the program has no rules of it either.
+pub(super) fn allow(tap: &str, bridge: &str) {
+    for program in filters(bridge) {
+        for direction in DIRECTIONS {
+            if run(program, "--check", direction, tap) == Some(false) {
+                eprintln!("adding a rule for the TAP {tap} to the chain FORWARD of {program}");
+                run(program, "--insert", direction, tap);
+            }
+        }
+    }
+}
+
+/// Removes them.
+pub(super) fn forget(tap: &str) {
+    for program in PROGRAMS {
+        for direction in DIRECTIONS {
+            while run(program, "--delete", direction, tap) == Some(true) {}
+        }
+    }
+}
+
+/// Whether it succeeds. `None`: it is missing.
+fn run(program: &str, verb: &str, direction: &str, tap: &str) -> Option<bool> {
+    let mut command = Command::new(program);
+    command.args([
+        "--wait",
+        "2",
+        verb,
+        "FORWARD",
+        "--match",
+        "physdev",
+        "--physdev-is-bridged",
+    ]);
+    let output = command.args([direction, tap, "--jump", "ACCEPT"]).output();
+    output.ok().map(|output| output.status.success())
+}

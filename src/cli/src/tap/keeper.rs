@@ -1,0 +1,128 @@
+//! Keeps the host's path to the guest as it must be: a restart of its network or of its firewall removes parts of it.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use netbridge::LinkWatch;
+use quorate_guest::config::Config;
+use quorate_node::lan::{Floating, bridge_of};
+
+use super::changes::Changes;
+use super::{FORWARDS_IPV4, FORWARDS_IPV6, bridged, bypass, join_bridge, lead_to_guest, step_aside, table, warn};
+
+/// The kernel does not report all changes: not those of legacy iptables, for one.
+const LOOK_EVERY: Duration = Duration::from_secs(30);
+
+/// What the host's path is made from.
+#[derive(PartialEq, Eq)]
+pub(super) struct Wanted {
+    pub config: Config,
+    pub floating: Vec<Floating>,
+    /// The external addresses that the log names; none until the node has said so.
+    pub agreed: Vec<IpAddr>,
+}
+
+/// See the module's documentation.
+pub(super) struct Keeper {
+    changes: Changes,
+    /// What it has last looked at the host for, and when.
+    kept: Option<(Wanted, Instant)>,
+    has_joined: bool,
+    /// By TAP: the script that has made its bypass, and how nft then listed it.
+    bypasses: BTreeMap<String, (String, Vec<u8>)>,
+}
+
+impl Keeper {
+    pub(super) fn new() -> Keeper {
+        Keeper {
+            changes: Changes::new(),
+            kept: None,
+            has_joined: true,
+            bypasses: BTreeMap::new(),
+        }
+    }
+
+    /// Mends what is missing, if anything has changed.
+    pub(super) fn keep(&mut self, wanted: Wanted) {
+        let is_kept = |(kept, at): &(Wanted, Instant)| *kept == wanted && at.elapsed() < LOOK_EVERY;
+        if !self.changes.take() && self.kept.as_ref().is_some_and(is_kept) {
+            return;
+        }
+        let before = self.kept.take().map(|(kept, _)| kept);
+        let Wanted {
+            config,
+            floating,
+            agreed,
+        } = &wanted;
+        let joined = config.taps.iter().try_for_each(join_bridge);
+        if let (Err(failure), true) = (&joined, std::mem::replace(&mut self.has_joined, joined.is_ok())) {
+            warn(failure);
+        }
+        if before.as_ref().is_none_or(|before| before.floating != *floating) {
+            floating.iter().for_each(|floating| step_aside(config, floating));
+        }
+        if !agreed.is_empty() {
+            let before = before.as_ref().map_or(&[][..], |before| &before.agreed);
+            mend_ways(config, floating, (before, agreed));
+        }
+        for (nic, tap) in config.taps.iter().enumerate() {
+            self.mend_bypass(&tap.name, bypass::script(config, nic, floating));
+            let had_bypass = |before: &Wanted| before.config.bypasses_firewall(nic);
+            match bridge_of(&tap.name) {
+                Some(bridge) if config.bypasses_firewall(nic) => bridged::allow(&tap.name, &bridge),
+                Some(_) if before.as_ref().is_none_or(had_bypass) => bridged::forget(&tap.name),
+                _ => {}
+            }
+        }
+        self.kept = Some((wanted, Instant::now()));
+    }
+
+    fn mend_bypass(&mut self, tap: &str, script: String) {
+        let listing = bypass::listing(tap);
+        let is_wanted = script != bypass::removal(tap);
+        let made = self.bypasses.get(tap).filter(|(made_by, _)| *made_by == script);
+        if !is_wanted && listing.is_empty() || made.is_some_and(|(_, made)| *made == listing && !made.is_empty()) {
+            return;
+        }
+        if let (Err(error), None) = (bypass::apply(&script), made) {
+            eprintln!("the host's firewall sees the packets of the TAP {tap}, because nft has failed: {error}");
+        }
+        self.bypasses.insert(tap.to_owned(), (script, bypass::listing(tap)));
+    }
+}
+
+/// Makes the ways to the floating addresses that the log names `now`, where they are new or somebody has removed them. Removes those
+/// that it named only `before`: a neighbour may get such an address next.
+fn mend_ways(config: &Config, floating: &[Floating], (before, now): (&[IpAddr], &[IpAddr])) {
+    for Floating { nic, claim, .. } in floating {
+        let tap = &config.taps[*nic].name;
+        for address in &claim.addresses {
+            let remove = !now.contains(address);
+            let is_needed = match remove {
+                true => before.contains(address),
+                false => LinkWatch::new().is_ok_and(|watch| watch.is_enabled(tap)) && !leads_to_guest(tap, *address),
+            };
+            if is_needed {
+                eprintln!("{} the route to {address}", if remove { "removing" } else { "adding" });
+                lead_to_guest(tap, (*address).into(), remove).unwrap_or_else(|failure| warn(&failure));
+            }
+        }
+    }
+}
+
+/// Whether all is there that [`lead_to_guest`] makes.
+fn leads_to_guest(tap: &str, to: IpAddr) -> bool {
+    let (family, switch) = if to.is_ipv4() {
+        ("-4", FORWARDS_IPV4)
+    } else {
+        ("-6", FORWARDS_IPV6)
+    };
+    let lists = |what: &str| {
+        let words = format!("{family} {what} show to {to} table {}", table(tap));
+        let listed = Command::new("ip").args(words.split(' ')).output();
+        listed.is_ok_and(|listed| !listed.stdout.is_empty())
+    };
+    std::fs::read(switch).is_ok_and(|value| value.starts_with(b"1")) && lists("rule") && lists("route")
+}

@@ -1,0 +1,166 @@
+//! The path from clients on one switch to a node: hosts that lose it, their firewalls and bridges, and switches that snoop.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use harness::lab::lan::nft;
+use harness::lab::{GuestKind, Lab, Setup, StoreKind};
+use harness::shell::{printed, sh};
+use quorate::demo::client::{Conversation, Pace};
+use quorate::demo::topology::switch::{BRIDGE, FLOATING, FLOATING_IPV6};
+use quorate::demo::topology::{PEERS, TAP, UPLINK, node, output};
+use quorate::replica::Readiness;
+
+use crate::networks::{FALLBACK, udp_echo, udp_echo_of};
+use crate::switch::{ADDRESSES, bridged, floating};
+
+const DROPS_FORWARDED: &str = "table inet host { chain forward { type filter hook forward priority 0; policy drop; \
+    ct state invalid drop; }; }";
+
+fn stream(to: SocketAddr) -> Conversation {
+    Conversation::start(to, 256, Pace::Every(Duration::from_millis(5))).unwrap()
+}
+
+fn assert_whole(conversation: Conversation) {
+    let transcript = conversation.finish();
+    eprintln!("longest gap {:.0?}", transcript.longest_gap(None));
+    assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
+}
+
+/// After `strike` the speaker gives up, all name the `hop`, and `conversation` goes on. Returns that node.
+fn speaker_gives_up(lab: &Lab, conversation: &Conversation, hop: &str, strike: impl FnOnce(usize)) -> usize {
+    lab.wait_reached();
+    lab.goes_on(conversation);
+    let speaker = lab.speaker();
+    strike(speaker);
+    lab.wait_readiness(speaker, Readiness::EdgeUnfit);
+    lab.goes_on(conversation);
+    for index in lab.cluster.running() {
+        let is_named = |path: &serde_json::Value| path["node"] == node(speaker) && path["hop"] == hop;
+        lab.wait(hop, || {
+            lab.json(index, "status")["paths"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .any(is_named)
+        });
+        let line = format!("Clients cannot reach node {}: ", node(speaker));
+        assert!(lab.prints(index, &["status"]).contains(&line));
+    }
+    let checked = output(&node(speaker), &mut lab.quorate(speaker, &["check"])).unwrap();
+    let said = String::from_utf8_lossy(&checked.stdout);
+    assert!(
+        !checked.status.success() && said.contains("clients cannot reach"),
+        "{said}"
+    );
+    speaker
+}
+
+#[test]
+fn a_speaker_that_clients_cannot_reach_gives_up_and_the_hop_is_named() {
+    let Some(lab) = floating(&Setup::floating(StoreKind::Sqlite)) else {
+        return;
+    };
+    let conversation = stream((FLOATING, 7).into());
+    speaker_gives_up(&lab, &conversation, "network", |speaker| lab.cut_off(&[speaker]));
+    lab.cut_off(&[]);
+    for (hop, rule) in [("host-to-node", "oifname"), ("node-to-host", "iifname")] {
+        let chain = format!("chain forward {{ type filter hook forward priority 0; {rule} \"{TAP}\" drop; }};");
+        let strike = |speaker| drop(nft(&node(speaker), &format!("table inet host {{ {chain} }}")));
+        let speaker = speaker_gives_up(&lab, &conversation, hop, strike);
+        nft(&node(speaker), "delete table inet host");
+    }
+    lab.wait_reached();
+    assert_whole(conversation);
+    lab.assert_digests_equal();
+}
+
+#[test]
+fn of_two_nodes_the_one_with_the_neighbours_serves_and_without_any_both_do() {
+    let setup = Setup {
+        nodes: 2,
+        ..Setup::floating(StoreKind::Sqlite)
+    };
+    let Some(lab) = floating(&setup) else { return };
+    let conversation = stream((FLOATING, 7).into());
+    speaker_gives_up(&lab, &conversation, "network", |speaker| lab.cut_off(&[speaker]));
+    lab.cut_off(&[0, 1]);
+    lab.wait("both to serve without a probe", || {
+        let paths = lab.paths(0);
+        paths.len() == 2 && paths.iter().all(|it| it.reached == Some(false) && it.hop.is_none())
+    });
+    (0..2).for_each(|index| lab.wait_readiness(index, Readiness::Ready));
+    lab.cut_off(&[]);
+    lab.goes_on(&conversation);
+    assert_whole(conversation);
+    lab.assert_digests_equal();
+}
+
+#[test]
+fn a_bridged_speaker_without_the_network_gives_up_and_its_bridge_keeps_its_mtu() {
+    let Some(lab) = bridged(GuestKind::Freertos) else {
+        return;
+    };
+    lab.wait_answering_at((FALLBACK, 80).into());
+    let conversation = stream((FALLBACK, 7).into());
+    let speaker = speaker_gives_up(&lab, &conversation, "network", |speaker| lab.cut_off(&[speaker]));
+    lab.cut_off(&[]);
+
+    let ip = |words: &str| printed(&format!("ip -n {} link {words}", node(speaker)));
+    ip(&format!("set dev {TAP} nomaster"));
+    ip(&format!("set dev {UPLINK} mtu 9000"));
+    lab.cluster.prepare_host(speaker).unwrap();
+    assert!(ip(&format!("show master {BRIDGE}")).contains(TAP));
+    assert!(ip(&format!("show dev {BRIDGE}")).contains("mtu 9000"));
+    lab.wait_reached();
+    assert_whole(conversation);
+    lab.assert_digests_equal();
+}
+
+#[test]
+fn floating_addresses_pass_firewalls_that_forward_nothing_and_a_switch_that_snoops() {
+    let Some(lab) = floating(&Setup::floating(StoreKind::Sqlite)) else {
+        return;
+    };
+    let _services = lab.start_lan_services();
+    let wait_bypassed = |host: &str| lab.wait("the bypass", || nft(host, "list tables").contains("netdev quorate_"));
+    for host in (0..3).map(node) {
+        wait_bypassed(&host);
+        // As a restart of nftables.service does.
+        nft(&host, &format!("flush ruleset; {DROPS_FORWARDED}"));
+        sh(&format!(
+            "ip netns exec {host} sysctl -qw net.ipv4.conf.all.rp_filter=1"
+        ));
+        wait_bypassed(&host);
+    }
+    lab.wait_reached();
+    let conversations = ADDRESSES.map(|address| stream((address, 7).into()));
+    // The address leaves a host, and returns to it.
+    let first = lab.speaker();
+    let others = || (0..3).filter(move |index| *index != first);
+    for drained in [vec![first], others().collect()] {
+        drained
+            .iter()
+            .for_each(|index| drop(lab.prints(*index, &["node", "drain"])));
+        lab.wait("another speaker", || !drained.contains(&lab.speaker()));
+        conversations.iter().for_each(|conversation| lab.goes_on(conversation));
+        ADDRESSES.iter().for_each(|it| udp_echo_of((*it, 7).into(), &[1, 4000]));
+        drained
+            .iter()
+            .for_each(|index| drop(lab.prints(*index, &["node", "undrain"])));
+        lab.wait_reached();
+    }
+    conversations.into_iter().for_each(assert_whole);
+
+    let snoops = "mcast_query_response_interval 10 mcast_startup_query_interval 50 mcast_querier 1";
+    sh(&format!("ip -n {PEERS} link set br0 type bridge {snoops}"));
+    let members = || {
+        printed(&format!("bridge -n {PEERS} mdb show"))
+            .matches("ff02::1:ff00:150")
+            .count()
+    };
+    lab.wait("all hosts to be in the solicited-node group", || members() == 3);
+    sh("ip -n client neigh flush all");
+    udp_echo((FLOATING_IPV6, 7).into());
+    lab.assert_digests_equal();
+}

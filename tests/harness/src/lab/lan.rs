@@ -1,0 +1,84 @@
+//! Hosts on one switch: their service `quorate lan`, and faults that spare the links between the nodes.
+
+use std::fs::File;
+use std::process::{Child, Stdio};
+
+use quorate::admin::Client;
+use quorate::admin::probes::PathStatus;
+use quorate::demo::topology::switch::BRIDGE;
+use quorate::demo::topology::{PEERS, UPLINK, node, peer_address, spawn};
+
+use super::Lab;
+use crate::shell::{printed, sh};
+
+/// `quorate lan` on each host. It ends when this is dropped.
+pub struct Services(Vec<Child>);
+
+impl Drop for Services {
+    fn drop(&mut self) {
+        for child in &mut self.0 {
+            let _ = child.kill(); // it has ended
+            let _ = child.wait();
+        }
+    }
+}
+
+/// Runs nft(8) in the namespace `host`.
+pub fn nft(host: &str, commands: &str) -> String {
+    printed(&format!("ip netns exec {host} nft '{commands}'"))
+}
+
+impl Lab {
+    /// Their messages go into the nodes' logs.
+    pub fn start_lan_services(&self) -> Services {
+        let start = |index| {
+            let log = File::options()
+                .append(true)
+                .open(self.cluster.node_directory(index).join("log"));
+            let mut command = self.quorate(index, &["lan"]);
+            spawn(&node(index), command.stdin(Stdio::null()).stderr(log.unwrap())).unwrap()
+        };
+        Services(self.cluster.running().into_iter().map(start).collect())
+    }
+
+    /// What node `index` knows of the probes.
+    pub fn paths(&self, index: usize) -> Vec<PathStatus> {
+        let answer = Client::connect(&self.cluster.admin_socket(index)).and_then(Client::status_with_paths);
+        answer.map(|(_, paths)| paths).unwrap_or_default()
+    }
+
+    /// Waits until all nodes serve, and probes reach them.
+    pub fn wait_reached(&self) {
+        let running = self.cluster.running();
+        let is_well = |path: &&PathStatus| path.reached == Some(true) && path.hop.is_none();
+        let knows_all = |index: &usize| self.paths(*index).iter().filter(is_well).count() == running.len();
+        self.wait("probes to reach all nodes", || running.iter().all(knows_all));
+        self.cluster.wait_ready(super::TIMEOUT).unwrap();
+    }
+
+    /// The switch passes nothing of these hosts but the links between the nodes, as if those had a network of their own. No carrier
+    /// changes. All other hosts have the whole network.
+    pub fn cut_off(&self, hosts: &[usize]) {
+        let running = self.cluster.running();
+        for (host, other) in running
+            .iter()
+            .flat_map(|host| running.iter().map(move |other| (*host, *other)))
+        {
+            let [host, of_other] = [host, other].map(node);
+            let has_bridge = printed(&format!("ip -n {host} link")).contains(BRIDGE);
+            let (device, address) = (if has_bridge { BRIDGE } else { UPLINK }, peer_address(other));
+            let mac = format!("$(ip netns exec {of_other} cat /sys/class/net/{device}/address)");
+            sh(&format!(
+                "ip -n {host} neigh replace {address} dev {device} lladdr {mac} nud permanent"
+            ));
+        }
+        let drop = |host: &usize| format!("iifname \"p{host}\" drop; oifname \"p{host}\" drop; ");
+        let drops: String = hosts.iter().map(drop).collect();
+        let links = "meta l4proto { tcp, udp } th dport 7700 accept; meta l4proto { tcp, udp } th sport 7700 accept;";
+        let chain = format!("chain cut {{ type filter hook forward priority 0; {links} {drops} }};");
+        nft(
+            PEERS,
+            &format!("table bridge cut; delete table bridge cut; table bridge cut {{ {chain} }}"),
+        );
+    }
+}

@@ -1,0 +1,100 @@
+//! Hosts as people have them: with Debian's ufw, firewalld and NetworkManager, and with the rules that Docker makes.
+
+use std::time::Duration;
+
+use harness::hosts::Lab;
+use harness::network::{BRIDGED, FLOATING, HOSTS, Layout, number};
+use harness::shell::sh;
+use quorate::demo::client::{Conversation, Pace};
+
+use crate::one_switch::assert_hosts_well;
+
+const PACKAGES: &str = "ufw,firewalld,network-manager,iptables";
+/// Each opens the ports that docs/install.md names, and no others.
+const UFW: &str = "for port in 7100 7200/tcp 7300/tcp 7400/tcp; do ufw allow $port; done; ufw --force enable";
+const FIREWALLD: &str = "systemctl start firewalld && \
+    firewall-cmd --permanent --add-port={7100/udp,7100/tcp,7200/tcp,7300/tcp,7400/tcp} && firewall-cmd --reload";
+const DOCKER: &str = "sysctl -w net.bridge.bridge-nf-call-iptables=1 net.bridge.bridge-nf-call-ip6tables=1 && \
+    iptables -P FORWARD DROP && iptables -N DOCKER-USER && iptables -I FORWARD -j DOCKER-USER";
+
+/// Waits until each host's node says that probes reach all three.
+fn wait_reached(lab: &Lab) {
+    for host in HOSTS {
+        lab.wait("probes to reach all nodes", |lab| {
+            let status = lab.try_on(host, "quorate status --json").unwrap_or_default();
+            status.matches("\"reached\": true").count() == 3 && status.matches("\"hop\": null").count() == 3
+        });
+    }
+    lab.settle();
+}
+
+/// One connection to each address carries data while each host in turn serves alone, twice round.
+fn assert_connections_go_round(lab: &Lab, addresses: &[&str]) {
+    let start = |address: &&str| {
+        lab.wait_answering(address);
+        let echo = std::net::SocketAddr::new(address.parse().unwrap(), 7);
+        Conversation::start(echo, 1024, Pace::Every(Duration::from_millis(5))).unwrap()
+    };
+    let conversations: Vec<Conversation> = addresses.iter().map(start).collect();
+    for host in HOSTS.into_iter().chain(HOSTS) {
+        wait_reached(lab);
+        let others = || HOSTS.into_iter().filter(|other| *other != host);
+        others().for_each(|other| drop(lab.on(other, "quorate node drain")));
+        for conversation in &conversations {
+            let heard = conversation.echoes();
+            lab.wait(&format!("{host} to serve"), |_| conversation.echoes() > heard + 300);
+        }
+        others().for_each(|other| drop(lab.on(other, "quorate node undrain")));
+    }
+    for conversation in conversations {
+        let transcript = conversation.finish();
+        eprintln!("longest gap {:.0?}", transcript.longest_gap(None));
+        assert_eq!((transcript.bytes_lost(), transcript.broken), (0, None));
+    }
+    wait_reached(lab);
+}
+
+#[test]
+#[ignore = "make soak"]
+fn a_floating_address_goes_round_hosts_with_firewalls() {
+    let Some(mut lab) = Lab::boot_with(Layout::Floating, PACKAGES) else {
+        return;
+    };
+    for (host, firewall) in HOSTS.into_iter().zip([UFW, FIREWALLD, DOCKER]) {
+        lab.on(
+            host,
+            &format!("sysctl -w net.ipv4.conf.all.rp_filter=1; bash -c '{firewall}'"),
+        );
+    }
+    lab.install();
+    lab.on("a", "ufw reload");
+    lab.on("b", "firewall-cmd --complete-reload");
+    assert_connections_go_round(&lab, &FLOATING);
+    assert_hosts_well(&lab, &FLOATING[..1]);
+}
+
+#[test]
+#[ignore = "make soak"]
+fn a_bridged_guest_goes_round_hosts_with_stp_and_br_netfilter() {
+    let Some(mut lab) = Lab::boot_with(Layout::Bridged, PACKAGES) else {
+        return;
+    };
+    lab.on("a", &format!("{UFW} && sysctl -w net.bridge.bridge-nf-call-iptables=1"));
+    lab.on("c", DOCKER);
+    // NetworkManager's bridges run STP unless they are told otherwise.
+    sh("ip -n b link del br0");
+    let bridge = format!("ipv4.method manual ipv4.addresses 10.9.0.{}/24", number("b"));
+    let commands = [
+        "printf '[device]\\nmatch-device=interface-name:m0,interface-name:br0\\nmanaged=1\\n' >/etc/NetworkManager/conf.d/lab.conf",
+        "systemctl start NetworkManager",
+        &format!("nmcli connection add type bridge ifname br0 con-name br0 {bridge} ipv6.method link-local"),
+        "nmcli connection add type ethernet ifname m0 con-name m0 master br0",
+        "nmcli --wait 60 connection up m0",
+        "until ping -c 1 10.9.0.254; do sleep 1; done",
+        "grep 1 /sys/class/net/br0/bridge/stp_state",
+    ];
+    lab.on("b", &commands.join(" && "));
+    lab.install();
+    assert_connections_go_round(&lab, &[BRIDGED]);
+    assert_hosts_well(&lab, &[]);
+}

@@ -6,6 +6,7 @@
 pub use crate::access::{Access, Operation};
 use crate::board::{Board, Kind, Occupant, PortTarget, Ports, Wire, functions, vga_aliases};
 use crate::cpu::{Alias, GuestMemory};
+use crate::devices::nic::{Loss, Losses, Offered};
 use crate::devices::virtio::input::Shape;
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, Emitted, pci, vga};
 use crate::disk::Overlay;
@@ -35,6 +36,8 @@ struct Slot {
     device: Box<dyn Device>,
     /// Its number among the network cards, if it is one.
     nic: Option<u8>,
+    /// Frames for it that came while it might not access memory. It is no state.
+    unheard: u64,
     /// The running machine got the device.
     is_added: bool,
     /// Lines this device drives high: follows from the device.
@@ -163,17 +166,43 @@ impl Bus {
 
     /// A frame for network card `nic`; false if there is none.
     pub fn receive(&mut self, nic: u8, frame: &[u8], at: AgreedTime, memory: &mut dyn GuestMemory) -> bool {
-        let Some(index) = self.slots.iter().position(|slot| slot.nic == Some(nic)) else {
+        let Some(index) = self.slot_of(nic) else {
             return false;
         };
-        // Firmware and kexec may stop a NIC in this way alone, and then use its buffers for something else.
-        if let (Some(bridge), Ok(number)) = (self.pci, self.on_pci.binary_search(&index))
-            && !self.slots[bridge].device.is_master(number)
-        {
+        if !self.is_master(index) {
+            self.slots[index].unheard += 1;
             return true;
         }
         let card = self.slots[index].kind;
         self.accept(|kind| kind == card, DeviceInput::Frame(frame), at, memory)
+    }
+
+    /// See [`Device::room_for`].
+    pub(crate) fn room_for(&self, nic: u8, frames: Offered<'_, '_>) -> usize {
+        match self.slot_of(nic).filter(|index| self.is_master(*index)) {
+            Some(index) => self.slots[index].device.room_for(frames),
+            None => frames.count(),
+        }
+    }
+
+    /// See [`Device::losses`].
+    pub(crate) fn losses(&self, nic: u8) -> Losses {
+        let Some(slot) = self.slot_of(nic).map(|index| &self.slots[index]) else {
+            return Losses::default();
+        };
+        let mut losses = slot.device.losses();
+        losses[Loss::Down as usize] = losses[Loss::Down as usize].saturating_add(slot.unheard);
+        losses
+    }
+
+    fn slot_of(&self, nic: u8) -> Option<usize> {
+        self.slots.iter().position(|slot| slot.nic == Some(nic))
+    }
+
+    /// Whether this device may access memory. Firmware and kexec may stop a NIC in this way alone, and then reuse its buffers.
+    fn is_master(&self, index: usize) -> bool {
+        let behind = self.pci.zip(self.on_pci.binary_search(&index).ok());
+        behind.is_none_or(|(bridge, number)| self.slots[bridge].device.is_master(number))
     }
 
     /// An input for the first virtio device that takes it; false if none does.
@@ -424,6 +453,7 @@ impl Slot {
             wires,
             device: kind.build(definition),
             nic: kind.nic(definition),
+            unheard: 0,
             is_added: kind.is_added(definition),
             lines: 0,
             next_event: None,

@@ -269,6 +269,18 @@ impl Machine {
         self.counters
     }
 
+    /// How many of these frames NIC `nic` would not lose for lack of room.
+    #[doc(hidden)]
+    pub fn room_for<'a>(&self, nic: u8, mut frames: impl Iterator<Item = &'a [u8]>) -> usize {
+        self.system.bus.room_for(nic, &mut frames)
+    }
+
+    /// The frames that NIC `nic` has lost.
+    #[doc(hidden)]
+    pub fn losses(&self, nic: u8) -> crate::devices::nic::Losses {
+        self.system.bus.losses(nic)
+    }
+
     /// HardFaults taken since the machine was switched on.
     pub fn hard_faults(&self) -> u64 {
         self.system.core.hard_faults()

@@ -26,6 +26,8 @@ pub mod fw_cfg;
 pub mod i6300esb;
 pub mod i8042;
 pub mod lan9118;
+#[doc(hidden)]
+pub mod nic;
 pub mod ns16550;
 mod pace;
 pub mod pci;
@@ -135,6 +137,18 @@ pub trait Device: Send {
     /// takes the kind but has no room counts the drop itself and returns true.
     fn accept(&mut self, _input: DeviceInput<'_>, _cx: &mut Context<'_>) -> bool {
         false
+    }
+
+    /// Of a NIC: how many of these frames it would not lose for lack of room.
+    #[doc(hidden)]
+    fn room_for(&self, frames: nic::Offered<'_, '_>) -> usize {
+        frames.count()
+    }
+
+    /// Of a NIC: the frames that it has lost.
+    #[doc(hidden)]
+    fn losses(&self) -> nic::Losses {
+        nic::Losses::default()
     }
 
     /// Agreed time leaps by `ns`, because the machine continues elsewhere. A clock that guests compare with the CPU's own does not

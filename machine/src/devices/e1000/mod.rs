@@ -11,6 +11,7 @@ mod registers;
 mod test;
 mod transmit;
 
+use super::nic::{Loss, Losses, Offered};
 use super::pci::header::{Bar, Header, bar};
 use super::{Context, Device, DeviceInput, DeviceStateError, decode_state, encode_state, name_state};
 use crate::AgreedTime;
@@ -51,6 +52,8 @@ const VERSION: u8 = 1;
 pub struct E1000 {
     mac: [u8; 6],
     state: State,
+    /// They are no state.
+    losses: Losses,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -75,7 +78,8 @@ impl E1000 {
             receiver: receive::Receiver::default(),
             transmitter: transmit::Transmitter::default(),
         };
-        E1000 { mac, state }
+        let losses = Losses::default();
+        E1000 { mac, state, losses }
     }
 
     /// Resets the MAC or the PHY, as this value of CTRL says.
@@ -172,12 +176,23 @@ impl Device for E1000 {
 
     fn accept(&mut self, input: DeviceInput<'_>, cx: &mut Context<'_>) -> bool {
         let DeviceInput::Frame(frame) = input else { return false };
-        self.state.receiver.queue(frame, &mut self.state.registers);
+        if let Some(loss) = self.state.receiver.queue(frame, &mut self.state.registers) {
+            self.losses[loss as usize] += 1;
+        }
         self.state.receiver.run(&mut self.state.registers, cx);
         true
     }
 
+    fn room_for(&self, frames: Offered<'_, '_>) -> usize {
+        self.state.receiver.room_for(frames, &self.state.registers)
+    }
+
+    fn losses(&self) -> Losses {
+        self.losses
+    }
+
     fn reset(&mut self) {
+        self.losses[Loss::Down as usize] += self.state.receiver.waiting();
         self.state = State {
             transmitter: self.state.transmitter.after_reset(),
             ..E1000::new(self.mac).state

@@ -3,6 +3,7 @@
 use super::registers::*;
 use crate::FRAME_BYTES;
 use crate::devices::Context;
+use crate::devices::nic::{Loss, Offered, Queue};
 use crate::devices::tso::{self, LargeSegment};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -43,10 +44,30 @@ impl Receiver {
         self.waiting.len() <= WAITING_MAX && self.waiting.iter().all(|frame| FRAME_BYTES.contains(&frame.len()))
     }
 
-    /// A frame or a large segment arrives.
-    pub fn queue(&mut self, frame: &[u8], registers: &mut Registers) {
-        if !registers.has(RCTL, ENABLED) || !is_wanted(frame, registers) {
-            return;
+    pub fn waiting(&self) -> u64 {
+        self.waiting.len() as u64
+    }
+
+    /// See [`Device::room_for`](crate::devices::Device::room_for).
+    pub fn room_for(&self, frames: Offered<'_, '_>, registers: &Registers) -> usize {
+        let queue = Queue {
+            waiting: &self.waiting,
+            frames_max: WAITING_MAX,
+            bytes_max: usize::MAX,
+        };
+        match registers.has(RCTL, ENABLED) {
+            true => queue.room_for(frames, |_| true),
+            false => frames.count(),
+        }
+    }
+
+    /// A frame or a large segment arrives. Returns why it is lost, if it is.
+    pub fn queue(&mut self, frame: &[u8], registers: &mut Registers) -> Option<Loss> {
+        if !registers.has(RCTL, ENABLED) {
+            return Some(Loss::Down);
+        }
+        if !is_wanted(frame, registers) {
+            return Some(Loss::Filtered);
         }
         let mut push = |frame| {
             (self.waiting.len() < WAITING_MAX)
@@ -61,6 +82,7 @@ impl Receiver {
             registers.add(MISSED, 1);
             registers.interrupt(OVERRUN);
         }
+        (!has_room).then_some(Loss::Full)
     }
 
     /// Gives the guest the frames for which it has buffers.

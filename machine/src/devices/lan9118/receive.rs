@@ -37,6 +37,19 @@ pub(super) struct Receiver {
     /// RX_DROP.
     dropped: u32,
     pub(super) counters: Counters,
+    /// Frames that waited at a reset.
+    #[serde(skip)]
+    pub(super) cleared: Unsaved,
+}
+
+/// A count that is no state, and so makes no difference between two receivers.
+#[derive(Debug, Clone, Copy, Default, Eq)]
+pub(super) struct Unsaved(pub(super) u64);
+
+impl PartialEq for Unsaved {
+    fn eq(&self, _: &Unsaved) -> bool {
+        true
+    }
 }
 
 /// A packet the guest is reading.
@@ -67,6 +80,7 @@ impl Receiver {
     pub(super) fn reset(&mut self) {
         *self = Receiver {
             counters: self.counters.clone(),
+            cleared: Unsaved(self.cleared.0 + (self.wire.len() + self.packets.len()) as u64),
             ..Receiver::default()
         };
     }

@@ -1,8 +1,10 @@
 //! The chip as a device on the bus.
 
 use super::controller::{Controller, Sent};
+use super::receive::QUEUE_FRAMES_MAX;
 use super::state;
 use crate::AgreedTime;
+use crate::devices::nic::{Losses, Offered};
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, name_state};
 
 /// A LAN9118: a region of 0x100 bytes and one interrupt output, the chip's IRQ pin.
@@ -77,6 +79,22 @@ impl Device for Lan9118 {
             }
             _ => false,
         }
+    }
+
+    fn room_for(&self, frames: Offered<'_, '_>) -> usize {
+        let room = QUEUE_FRAMES_MAX.saturating_sub(self.controller.receiver.wire.len());
+        frames.take(room).count()
+    }
+
+    fn losses(&self) -> Losses {
+        let [unfit, off, filtered, full] = self.frames_lost();
+        [
+            off.saturating_add(self.controller.receiver.cleared.0),
+            full,
+            filtered,
+            unfit,
+            0,
+        ]
     }
 
     fn reset(&mut self) {

@@ -41,6 +41,7 @@ pub use mmio::Mmio;
 pub use pci::Pci;
 
 use super::{Context, DeviceInput, DeviceStateError};
+use crate::devices::nic::{Losses, Offered};
 use crate::disk::{Disk, Overlay};
 use crate::{AgreedTime, RamSize, Scanout};
 use chain::Chain;
@@ -114,6 +115,18 @@ pub trait VirtioDevice: Send {
     /// queue on which it may go on to the driver, or `None` if the device takes no such input.
     fn accept(&mut self, _input: DeviceInput<'_>, _features: Option<u64>) -> Option<usize> {
         None
+    }
+
+    /// As in [`crate::devices::Device::room_for`], for a driver that has accepted these `features`.
+    #[doc(hidden)]
+    fn room_for(&self, frames: Offered<'_, '_>, _features: u64) -> usize {
+        frames.count()
+    }
+
+    /// As in [`crate::devices::Device::losses`].
+    #[doc(hidden)]
+    fn losses(&self) -> Losses {
+        Losses::default()
     }
 
     /// The driver or the board resets the device. Counters that only people read may stay.

@@ -11,6 +11,7 @@ mod test;
 use super::VirtioDevice;
 use super::mmio::Mmio;
 use super::mmio::registers::{self, *};
+use crate::devices::nic::{Losses, Offered};
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, decode_state, encode_state, name_state};
 use crate::disk::{Disk, Overlay};
 use crate::{AgreedTime, RamSize, Scanout};
@@ -168,6 +169,14 @@ impl<D: VirtioDevice> Device for Legacy<D> {
     fn reset(&mut self) {
         self.layout = Layout::new(D::QUEUES.len());
         self.mmio.reset();
+    }
+
+    fn room_for(&self, frames: Offered<'_, '_>) -> usize {
+        self.mmio.room_for(frames)
+    }
+
+    fn losses(&self) -> Losses {
+        self.mmio.losses()
     }
 
     fn scanout(&self) -> Option<Scanout<'_>> {

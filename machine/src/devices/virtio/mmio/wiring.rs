@@ -2,6 +2,7 @@
 
 use super::registers::{CONFIG, CONFIG_GENERATION, Effect, Identity, Registers, interrupt};
 use super::state;
+use crate::devices::nic::{Losses, Offered};
 use crate::devices::pace::REQUEST_BYTES_MAX;
 use crate::devices::virtio::chain::Chain;
 use crate::devices::virtio::error::QueueError;
@@ -216,6 +217,17 @@ impl<D: VirtioDevice> Device for Mmio<D> {
             }
             None => false,
         }
+    }
+
+    fn room_for(&self, frames: Offered<'_, '_>) -> usize {
+        match self.registers.is_running() {
+            true => self.device.room_for(frames, self.registers.driver_features),
+            false => frames.count(),
+        }
+    }
+
+    fn losses(&self) -> Losses {
+        self.device.losses()
     }
 
     fn reset(&mut self) {

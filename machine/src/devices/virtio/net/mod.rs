@@ -10,8 +10,7 @@
 //!
 //! A Linux guest cannot use native XDP programs on it, because it has no control queue to switch the offloads off.
 //!
-//! There are no address filters: the card has no control queue to set them, and hardly any frames for other stations reach
-//! the guest.
+//! There are no address filters: the card has no control queue to set them, and the edge lets in only what is for the guest.
 
 mod header;
 mod state;
@@ -23,6 +22,7 @@ use super::chain::Chain;
 use super::error::QueueError;
 use super::{Served, VirtioDevice};
 use crate::FRAME_BYTES;
+use crate::devices::nic::{Losses, Offered, Queue};
 use crate::devices::tso::{self, LargeSegment};
 use crate::devices::{Context, DeviceInput, DeviceStateError, name_state};
 use header::{HEADER_BYTES, Wish};
@@ -70,6 +70,8 @@ const WAITING_BYTES_MAX: usize = 4 << 20;
 pub struct Net {
     config: [u8; CONFIG_BYTES],
     card: Card,
+    /// Frames that waited at a reset. It is no state.
+    cleared: u64,
 }
 
 /// What changes. Every field is state.
@@ -171,6 +173,7 @@ impl Net {
         Net {
             config,
             card: Card::default(),
+            cleared: 0,
         }
     }
 
@@ -300,7 +303,24 @@ impl VirtioDevice for Net {
         Some(RECEIVE)
     }
 
+    fn room_for(&self, frames: Offered<'_, '_>, features: u64) -> usize {
+        let queue = Queue {
+            waiting: &self.card.waiting,
+            frames_max: WAITING_FRAMES_MAX,
+            bytes_max: WAITING_BYTES_MAX,
+        };
+        queue.room_for(frames, |segment| !takes(segment, features))
+    }
+
+    fn losses(&self) -> Losses {
+        let counted = self.card.counters;
+        let down = counted.rx_down.saturating_add(self.cleared);
+        let unsendable = counted.tx_length.saturating_add(counted.tx_offload);
+        [down, counted.rx_full, 0, counted.rx_buffer, unsendable]
+    }
+
     fn reset(&mut self) {
+        self.cleared += self.card.waiting.len() as u64;
         self.card.waiting.clear();
     }
 

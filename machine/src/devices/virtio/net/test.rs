@@ -302,3 +302,36 @@ fn looking_for_room_costs_time() {
     });
     assert!(looks.count() < 100_000, "the card would look for ever");
 }
+
+proptest::proptest! {
+    #![proptest_config(proptest::test_runner::Config::with_cases(32))]
+
+    /// Each step offers frames, of which only those with room arrive, posts buffers, and perhaps resets the NIC.
+    #[test]
+    fn every_frame_is_delivered_or_counted_and_none_with_room_finds_the_queue_full(
+        steps in proptest::collection::vec((0..400_usize, 0..20_usize, proptest::bool::weighted(0.1)), 1..10),
+    ) {
+        let (mut driver, frame) = (driver(), [7; 60]);
+        let (mut arrived, mut delivered, mut is_up) = (0, 0, true);
+        for (offered, buffers, resets) in steps {
+            for _ in 0..driver.device.room_for(&mut std::iter::repeat_n(&frame[..], offered)) {
+                driver.arrives(&frame);
+                arrived += 1;
+            }
+            // A buffer is posted only for a frame that waits, so the ring never fills.
+            let waiting = WAITING_FRAMES_MAX - driver.device.room_for(&mut std::iter::repeat_n(&frame[..], WAITING_FRAMES_MAX));
+            for _ in 0..buffers.min(waiting) {
+                post(&mut driver, 1530);
+                driver.notify(RECEIVE);
+                delivered += u64::from(driver.take(RECEIVE).is_some());
+            }
+            if resets {
+                driver.device.reset();
+                is_up = false;
+            }
+        }
+        driver.device.reset();
+        let [down, others @ ..] = driver.device.losses();
+        proptest::prop_assert_eq!((delivered + down, others), (arrived, [0; 4]), "it was up at the end: {}", is_up);
+    }
+}

@@ -14,6 +14,7 @@ mod test;
 
 use super::VirtioDevice;
 use super::mmio::{Mmio, registers};
+use crate::devices::nic::{Losses, Offered};
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, decode_state, encode_state};
 use crate::disk::{Disk, Overlay};
 use crate::{AgreedTime, RamSize, Scanout};
@@ -166,6 +167,14 @@ impl<D: VirtioDevice> Device for Pci<D> {
     fn reset(&mut self) {
         self.mmio.reset();
         self.vectors.fill(NO_VECTOR);
+    }
+
+    fn room_for(&self, frames: Offered<'_, '_>) -> usize {
+        self.mmio.room_for(frames)
+    }
+
+    fn losses(&self) -> Losses {
+        self.mmio.losses()
     }
 
     fn scanout(&self) -> Option<Scanout<'_>> {

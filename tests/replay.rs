@@ -10,10 +10,10 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use harness::conversation::{EXTERNAL, firmware, record};
+use harness::conversation::{EXTERNAL, emitted, firmware, record};
 use machine::Definition;
-use quorate::guest::{Effect, Guest, NetworkConfig};
-use quorate::log::{AgreedTime, Entry, StateDigest};
+use quorate::guest::{DeviceConfig, Effect, Guest, NetworkConfig};
+use quorate::log::{AgreedTime, Entry, Grant, Input, InputId, Payload, StateDigest};
 
 const MAC: [u8; 6] = [2, 0, 0, 0, 0, 1];
 
@@ -149,4 +149,61 @@ fn one_log_has_one_history() {
         recorded.digest(),
         "a guest restored at every other entry"
     );
+}
+
+/// The entry after `last`, with so many pings and 10 ms.
+fn pings(last: &Entry, count: u16) -> Entry {
+    let ping = |number: u16| {
+        let ip = etherparse::PacketBuilder::ipv4([198, 51, 100, 9], EXTERNAL.octets(), 64);
+        let mut packet = Vec::new();
+        ip.icmpv4_echo_request(1, number).write(&mut packet, &[]).unwrap();
+        let id = InputId {
+            incarnation: 1000,
+            sequence: u64::from(number) + 1,
+            ..InputId::default()
+        };
+        let payload = Payload::frame(packet);
+        Input { id, payload }
+    };
+    let (ticks, until) = (250_000, AgreedTime(last.grant.until.0 + 10_000_000));
+    let inputs = (0..count).map(ping).collect();
+    Entry::after(last, last.term, last.id + 1, inputs, Grant { ticks, until })
+}
+
+/// The NIC holds 64 frames.
+#[test]
+fn a_burst_waits_in_the_port_and_a_machine_without_one_counts_what_it_loses() {
+    const PINGS: u16 = 900;
+    let Some(definition) = definition() else { return };
+    let network = network();
+    let without = DeviceConfig::new([0; 32], (&[], &[]), &[MAC], &network);
+    for devices in [without.clone().with_ports(), without] {
+        let genesis = Entry::genesis([7; 32], AgreedTime(1_000_000_000));
+        let genesis = genesis.outlining("1".parse().unwrap(), devices.encode());
+        let mut whole = Guest::new(&definition, &network, None, &genesis).unwrap();
+        let mut last = genesis;
+        for _ in 0..300 {
+            last = pings(&last, 0); // it boots
+            whole.apply(&last);
+        }
+        let lost = |guest: &Guest| guest.machine().losses(0).iter().sum::<u64>();
+        let (mut cut, lost_before, mut answered) = (whole.save(), lost(&whole), 0);
+        for count in [PINGS].into_iter().chain([0; 60]) {
+            last = pings(&last, count);
+            let effects = whole.apply(&last).effects;
+            let mut restored = Guest::restore(&definition, &network, &cut).unwrap();
+            assert_eq!(
+                (&restored.apply(&last).effects, restored.digest()),
+                (&effects, whole.digest())
+            );
+            cut = restored.save();
+            answered += emitted(&effects).filter(|packet| packet[9] == 1).count() as u64;
+        }
+        let lost = lost(&whole) - lost_before;
+        assert_eq!(
+            (answered + lost, lost == 0),
+            (PINGS.into(), devices.has_ports()),
+            "{lost} were lost"
+        );
+    }
 }

@@ -19,7 +19,9 @@ use crate::arp;
 use crate::counters::{Counters, Reason};
 use crate::discovery::{self, Owned, Prefix};
 use crate::duplicate_ack::{Ack, DuplicateAcks};
-use crate::limits::{Allowance, Gate, Limits, Standing};
+use crate::groups::{GroupRates, Groups};
+use crate::inside::{Inside, Known};
+use crate::limits::{Gate, Limits, Standing};
 use crate::mac::Mac;
 use crate::neighbours::Neighbours;
 use crate::probe::Correspondents;
@@ -110,8 +112,9 @@ pub struct Ingress {
     duplicate_acks: Option<DuplicateAcks>,
     /// Routed mode only: the guest's external IPv6 address.
     ipv6_address: Option<Ipv6Addr>,
-    /// IP multicast has a limit of its own, so that a stream cannot shut out ARP.
-    multicasts: Option<Allowance>,
+    /// Transparent mode only, like the next one.
+    groups: Option<Groups>,
+    known: Known,
     segment: Segment,
     correspondents: Correspondents,
     counters: Counters,
@@ -156,11 +159,11 @@ impl Ingress {
             ),
             Mode::L2 { .. } => (None, None),
         };
-        let gate = Gate::new(limits);
         Ingress {
             mode,
-            multicasts: gate.like_broadcasts(),
-            gate,
+            groups: limits.broadcast.map(|rate| Groups::with([rate; 3])),
+            known: Known::default(),
+            gate: Gate::new(limits),
             ipv6_address: None,
             segment: Segment::default(),
             correspondents: Correspondents::default(),
@@ -181,6 +184,26 @@ impl Ingress {
     #[must_use]
     pub fn with_ipv6_address(self, ipv6_address: Option<Ipv6Addr>) -> Ingress {
         Ingress { ipv6_address, ..self }
+    }
+
+    /// The same with these limits for groups. A guest that `has_any_mac` may use other MAC addresses than its NIC's.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn as_port(mut self, rates: GroupRates, has_any_mac: bool) -> Ingress {
+        (self.groups, self.known.has_any_mac) = (Some(Groups::new(rates)), has_any_mac);
+        self
+    }
+
+    /// The guest has these addresses and groups now.
+    #[doc(hidden)]
+    pub fn set_inside(&mut self, inside: Inside) {
+        self.known.inside = inside;
+    }
+
+    /// How much room the NIC's port has, in thousandths: see [`Ingress::set_queue_left`].
+    #[doc(hidden)]
+    pub fn set_port_left(&mut self, permille: u32) {
+        self.gate.set_port_left(permille);
     }
 
     /// What it knows of other nodes on its segment.
@@ -208,7 +231,12 @@ impl Ingress {
         self.note_source(output);
         match self.mode {
             Mode::Routed { .. } => self.correspondents.note_packet(output),
-            Mode::L2 { .. } => self.correspondents.note_frame(output),
+            Mode::L2 { guest, .. } => {
+                self.correspondents.note_frame(output);
+                if let Some(frame) = Ethernet::parse(output).ok().filter(|frame| frame.from != guest) {
+                    self.known.note_sent(output, (frame.from, frame.to));
+                }
+            }
         }
     }
 
@@ -251,16 +279,27 @@ impl Ingress {
     }
 
     /// The frame that carries an output to the host: with an Ethernet header to the next hop (routed; None if it is not
-    /// an IP packet), or as it is (transparent; None if it comes from another station than the guest's, or is for the
-    /// bridges themselves: a guest must not take over others' addresses or change the segment's paths).
+    /// an IP packet), or as it is (transparent; None if it comes from a MAC address that the guest may not use, or is for the
+    /// bridges themselves: a guest must not change the segment's paths).
     pub fn frame_for(&self, output: &[u8]) -> Option<Vec<u8>> {
         match (&self.mode, &self.neighbours) {
             (_, Some(neighbours)) => neighbours.frame_for(output),
             (Mode::L2 { guest, .. }, None) => {
                 let frame = Ethernet::parse(output).ok()?;
-                (frame.from == *guest && !frame.to.is_bridge_local()).then(|| output.to_vec())
+                let may_send = frame.from == *guest || self.known.has_any_mac;
+                (may_send && !frame.to.is_bridge_local()).then(|| output.to_vec())
             }
             (Mode::Routed { .. }, None) => unreachable!("new() gave it neighbours"),
+        }
+    }
+
+    /// Why [`Ingress::frame_for`] has no frame for this `output`.
+    #[doc(hidden)]
+    pub fn refusal_of(&self, output: &[u8]) -> &'static str {
+        match (&self.mode, Ethernet::parse(output)) {
+            (Mode::L2 { .. }, Ok(frame)) if frame.to.is_bridge_local() => "bridge-local",
+            (Mode::L2 { .. }, Ok(_)) => "wrong-mac",
+            _ => "malformed",
         }
     }
 
@@ -354,7 +393,7 @@ impl Ingress {
         }
         let source = Source::of(packet.source, ethernet.from);
         self.gate
-            .pass((source, source.network()), (standing, false), frame.len(), now_ns)?;
+            .pass((source, source.network()), standing, frame.len(), now_ns)?;
         if let Some(neighbours) = &mut self.neighbours {
             neighbours.learn(packet.source, ethernet.from);
         }
@@ -408,11 +447,14 @@ impl Ingress {
         if ethernet.to.is_ipv6_group() && !ethernet.to.is_discovery_group() && !ipv6_multicast {
             return Err(Reason::Ipv6Multicast);
         }
-        if !ethernet.to.is_group() && ethernet.to != guest && !promiscuous {
+        if !ethernet.to.is_group() && ethernet.to != guest && !promiscuous && !self.known.has(ethernet.to) {
             return Err(Reason::ForeignUnicast);
         }
         if ethernet.to.is_group() && self.segment.holds_back() {
             return Err(Reason::NotSpeaker);
+        }
+        if ethernet.to.is_group() && self.known.is_own(frame, ethernet.from) {
+            return Err(Reason::OwnFrame);
         }
         let standing = admit(frame).map_err(Reason::NotAdmitted)?;
         // Behind a router all have its station address.
@@ -429,18 +471,14 @@ impl Ingress {
         let source = address.map_or(Source::Station(ethernet.from), |address| {
             Source::of(address, ethernet.from)
         });
-        let is_multicast = ethernet.to.is_ip_group() && !ethernet.to.is_discovery_group();
-        if is_multicast
-            && self
-                .multicasts
-                .as_mut()
-                .is_some_and(|allowance| !allowance.take(now_ns))
-        {
-            return Err(Reason::BroadcastLimit);
+        if let Some(groups) = self.groups.as_mut().filter(|_| ethernet.to.is_group()) {
+            let sent = (ethernet.to, ethertype, payload);
+            if !groups.pass(sent, &self.known.inside, self.gate.room_left(), now_ns) {
+                return Err(Reason::BroadcastLimit);
+            }
         }
-        let is_group = ethernet.to.is_group() && !is_multicast;
         self.gate
-            .pass((source, source.network()), (standing, is_group), frame.len(), now_ns)?;
+            .pass((source, source.network()), standing, frame.len(), now_ns)?;
         Ok(Decision::Offer(frame))
     }
 }

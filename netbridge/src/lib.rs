@@ -19,6 +19,8 @@
 //! | [`neighbours`] | frames packets for the world: which station is the next hop |
 //! | [`vlan`] | frames of several networks on one segment |
 //! | [`limits`] | what the world may cost the log: rates, and who gives way first |
+//! | `groups` | the same for a bridged guest's broadcasts and multicasts |
+//! | `inside` | a bridged guest's addresses and groups |
 //! | `sources` | what each source sent lately |
 //! | [`egress`] | which node puts an output on its wire, and what a survivor repeats |
 //! | [`pcapng`] | captures |
@@ -42,8 +44,12 @@ pub mod devices;
 pub mod discovery;
 pub mod duplicate_ack;
 pub mod egress;
+#[doc(hidden)]
+pub mod groups;
 pub mod guard;
 pub mod ingress;
+#[doc(hidden)]
+pub mod inside;
 pub mod lan;
 pub mod limits;
 pub mod link;

@@ -1,9 +1,9 @@
 //! Limits how many log entries the outside world can cause.
 //!
-//! A frame passes the limits in this order: broadcast, its source, the sum of all sources, its share. It takes tokens only
+//! A frame passes the limits in this order: its source, the sum of all sources, its share. It takes tokens only
 //! if no limit refuses it, so a frame that is refused by one limit uses nothing of the others.
 //!
-//! **Shares.** When all sources together come near the limit, or the log's queue behind the edge fills up, the source with
+//! **Shares.** When all sources together come near the limit, or the log's queue or the NIC's port fills up, the source with
 //! the most traffic is limited first: a source that makes up the part p of the recently admitted traffic may use tokens and
 //! queue down to p/2. So a single flooding source leaves half of them to others, and ten equal ones leave a twentieth.
 //! Sources that send less are admitted until nothing is left. This is the dynamic threshold of shared-memory switches
@@ -148,14 +148,14 @@ impl Bucket {
 
 /// Frames and bytes under one [`Rate`].
 #[derive(Debug, Clone)]
-struct Meter {
+pub(crate) struct Meter {
     frames: Bucket,
     bytes: Bucket,
     filled_ns: u64,
 }
 
 impl Meter {
-    fn new(rate: Rate, now_ns: u64) -> Self {
+    pub(crate) fn new(rate: Rate, now_ns: u64) -> Self {
         Meter {
             frames: Bucket::full(rate.frames_per_s, rate.burst_frames),
             bytes: Bucket::full(rate.bytes_per_s, rate.burst_bytes),
@@ -163,7 +163,7 @@ impl Meter {
         }
     }
 
-    fn has(&mut self, bytes: u64, now_ns: u64) -> bool {
+    pub(crate) fn has(&mut self, bytes: u64, now_ns: u64) -> bool {
         let elapsed_ns = now_ns.saturating_sub(self.filled_ns);
         self.filled_ns = self.filled_ns.max(now_ns);
         self.frames.fill(elapsed_ns);
@@ -171,7 +171,12 @@ impl Meter {
         self.frames.has(1) && self.bytes.has(bytes)
     }
 
-    fn take(&mut self, bytes: u64) {
+    /// How many of its tokens for frames are left, from 0 to 1.
+    pub(crate) fn frames_left(&self) -> f64 {
+        self.frames.left()
+    }
+
+    pub(crate) fn take(&mut self, bytes: u64) {
         self.frames.take(1);
         self.bytes.take(bytes);
     }
@@ -201,11 +206,15 @@ impl Allowance {
     }
 }
 
+/// The reason for a drop while frames wait for the guest, and this source has had more than its share.
+const GUEST_BUSY: &str = "guest-busy";
+
 /// The state of all limits of an edge.
 #[derive(Debug)]
 pub(crate) struct Gate {
     limits: Limits,
-    broadcast: Option<Meter>,
+    /// How much room the port of this edge's NIC has, from 0 to 1.
+    port_left: f64,
     together: Arc<Mutex<Together>>,
 }
 
@@ -228,7 +237,7 @@ impl Gate {
             queue_left: 1.0,
         };
         Gate {
-            broadcast: limits.broadcast.map(|rate| Meter::new(rate, 0)),
+            port_left: 1.0,
             together: Arc::new(Mutex::new(together)),
             limits,
         }
@@ -243,11 +252,6 @@ impl Gate {
         self.together.lock().expect("nobody panics with the lock")
     }
 
-    /// An allowance as large as that for broadcasts, if these are limited.
-    pub(crate) fn like_broadcasts(&self) -> Option<Allowance> {
-        self.limits.broadcast.map(|rate| Allowance(Meter::new(rate, 0)))
-    }
-
     pub(crate) fn frame_bytes_max(&self) -> usize {
         self.limits.frame_bytes_max
     }
@@ -256,11 +260,20 @@ impl Gate {
         self.together().queue_left = f64::from(permille) / 1000.0;
     }
 
+    pub(crate) fn set_port_left(&mut self, permille: u32) {
+        self.port_left = f64::from(permille) / 1000.0;
+    }
+
+    /// How much room is left between here and the guest, from 0 to 1.
+    pub(crate) fn room_left(&self) -> f64 {
+        self.together().queue_left.min(self.port_left)
+    }
+
     /// Takes the tokens for one frame, or says which limit refuses it.
     pub(crate) fn pass(
         &mut self,
         (source, network): (impl Hash, impl Hash),
-        (standing, group): (Standing, bool),
+        standing: Standing,
         bytes: usize,
         now_ns: u64,
     ) -> Result<(), Reason> {
@@ -272,12 +285,6 @@ impl Gate {
             networks,
             queue_left,
         } = &mut *together;
-        let mut broadcast = self.broadcast.as_mut().filter(|_| group);
-        if let Some(meter) = &mut broadcast
-            && !meter.has(bytes, now_ns)
-        {
-            return Err(Reason::BroadcastLimit);
-        }
         let seen = sources.look_up(source, now_ns);
         if !self.limits.per_source.allows(&seen.recent) {
             return Err(Reason::SourceLimit);
@@ -287,6 +294,10 @@ impl Gate {
         }
         let all = sources.all(now_ns);
         let weight = sources.weight(&seen, now_ns);
+        let is_too_much = |own: f64, all: f64| self.port_left * 2.0 * all < own;
+        if self.port_left == 0.0 || is_too_much(weight.frames, all.frames) || is_too_much(weight.bytes, all.bytes) {
+            return Err(Reason::NotAdmitted(GUEST_BUSY));
+        }
         let fits = |own: f64, all: f64, left: f64| left.min(*queue_left) * 2.0 * all >= own;
         let is_fair = |frames: f64, bytes: f64| {
             fits(frames, all.frames, total.frames.left()) && fits(bytes, all.bytes, total.bytes.left())
@@ -315,9 +326,6 @@ impl Gate {
         sources.add(&seen, bytes as f64);
         networks.add(&near, bytes as f64);
         total.take(bytes);
-        if let Some(meter) = broadcast {
-            meter.take(bytes);
-        }
         Ok(())
     }
 }

@@ -13,8 +13,9 @@ const INDEX_AT: usize = 20;
 const LINK_FLAGS_AT: usize = 24;
 /// An answer has some 1,500 bytes. The attributes that matter come first.
 const ANSWER_BYTES_MAX: usize = 4096;
-/// linux/if_link.h.
+/// linux/if_link.h: an attribute, and `tx_dropped` in `struct rtnl_link_stats64`.
 const IFLA_BR_STP_STATE: u16 = 5;
+const UNSENT_AT: usize = 56;
 
 /// Asks the kernel about interfaces of the network namespace in which it was made.
 #[derive(Debug)]
@@ -69,6 +70,12 @@ impl LinkWatch {
         self.describe(bridge).is_ok_and(|bridge| bridge.has_stp)
     }
 
+    /// How many frames the kernel has not sent on this interface. On a TAP, these are frames for its reader. `None`: it has no carrier.
+    #[doc(hidden)]
+    pub fn unsent_frames(&self, name: &str) -> Option<u64> {
+        self.describe(self.0.index(name).ok()?).ok()?.unsent_frames
+    }
+
     /// Whether the host has an IPv4 address on the interface.
     pub fn has_address(&self, name: &str) -> bool {
         self.0.has_address(name)
@@ -107,6 +114,7 @@ struct Described {
     is_up: bool,
     master: Option<u32>,
     has_stp: bool,
+    unsent_frames: Option<u64>,
 }
 
 impl Described {
@@ -116,8 +124,14 @@ impl Described {
         let (headers, attributes) = answer.split_at_checked(HEADERS_BYTES)?;
         (headers[TYPE_AT..][..2] == libc::RTM_NEWLINK.to_ne_bytes()).then_some(())?;
         let stp = [libc::IFLA_LINKINFO, libc::IFLA_INFO_DATA, IFLA_BR_STP_STATE];
+        let flags = word(&headers[LINK_FLAGS_AT..])?;
+        let unsent = attribute(attributes, libc::IFLA_STATS64).and_then(|all| all.get(UNSENT_AT..)?.first_chunk());
         Some(Described {
-            is_up: word(&headers[LINK_FLAGS_AT..])? & libc::IFF_UP as u32 != 0,
+            is_up: flags & libc::IFF_UP as u32 != 0,
+            unsent_frames: unsent
+                .filter(|_| flags & libc::IFF_LOWER_UP as u32 != 0)
+                .copied()
+                .map(u64::from_ne_bytes),
             master: attribute(attributes, libc::IFLA_MASTER).and_then(word),
             has_stp: stp.into_iter().try_fold(attributes, attribute).and_then(word) > Some(0),
         })

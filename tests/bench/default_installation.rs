@@ -162,3 +162,24 @@ pub fn measure_failover(figures: &mut Figures) {
         figures.add_gaps(&format!("{side}_gap_powered_off"), &gaps);
     }
 }
+
+/// The speaker's host loses the clients' network, but keeps its carrier and its links to the other hosts.
+pub fn measure_lost_network(figures: &mut Figures) {
+    figures.add("rounds_lost_network", FAULTS as f64);
+    let booted = Booted::new(WRITTEN_MIB);
+    let gaps: Vec<Duration> = apart(|| {
+        let mut lab = start(&booted.setup(StoreKind::BuiltIn));
+        start_echo();
+        let fault = |_| {
+            lab.cut_off(&[]);
+            lab.wait_reached();
+            let speaker = lab.speaker();
+            gap(&mut lab, |lab| lab.cut_off(&[speaker]))
+        };
+        let gaps = (0..FAULTS).map(fault).collect();
+        finish(&lab);
+        gaps
+    });
+    println!("  {gaps:.0?}");
+    figures.add_gaps("default_gap_lost_network", &gaps);
+}

@@ -80,6 +80,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("default", default_installation::measure),
     ("default_failover", default_installation::measure_failover),
     ("bytes", bytes::measure),
+    ("lost_network", default_installation::measure_lost_network),
     ("release", release::measure),
     ("naive", naive::measure),
     ("strict", strict::measure),

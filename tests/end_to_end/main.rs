@@ -30,6 +30,7 @@ mod networks;
 mod operator;
 mod paths;
 mod patroni;
+mod ports;
 mod processors;
 mod programs;
 mod recipes;

@@ -18,51 +18,46 @@ fn limits(total: u64, per_source: u64) -> Limits {
 #[test]
 fn one_source_does_not_use_up_the_total() {
     let mut gate = Gate::new(limits(1000, 100));
-    let passed = (0..1000)
-        .filter(|_| gate.pass((1, 1), (Known, false), 100, 0).is_ok())
-        .count();
+    let passed = (0..1000).filter(|_| gate.pass((1, 1), Known, 100, 0).is_ok()).count();
     assert_eq!(passed, 10);
-    assert_eq!(gate.pass((1, 1), (Known, false), 100, 0), Err(Reason::SourceLimit));
+    assert_eq!(gate.pass((1, 1), Known, 100, 0), Err(Reason::SourceLimit));
     let others = (0..1000u32)
-        .filter(|n| gate.pass((100 + n, 100 + n), (Known, false), 100, 0).is_ok())
+        .filter(|n| gate.pass((100 + n, 100 + n), Known, 100, 0).is_ok())
         .count();
     assert_eq!(others, 82, "of a burst of 100; a tenth is not for strangers");
-    assert_eq!(gate.pass((7, 7), (Known, false), 100, 0), Err(Reason::ShareLimit));
+    assert_eq!(gate.pass((7, 7), Known, 100, 0), Err(Reason::ShareLimit));
 }
 
 #[test]
 fn edges_of_one_node_count_together() {
     let (mut one, mut other) = (Gate::new(limits(1000, 100)), Gate::new(limits(1000, 100)));
     other.join(&one);
-    let passed = (0..1000)
-        .filter(|_| one.pass((1, 1), (Known, false), 100, 0).is_ok())
-        .count();
+    let passed = (0..1000).filter(|_| one.pass((1, 1), Known, 100, 0).is_ok()).count();
     assert_eq!(passed, 10);
-    assert_eq!(other.pass((1, 1), (Known, false), 100, 0), Err(Reason::SourceLimit));
+    assert_eq!(other.pass((1, 1), Known, 100, 0), Err(Reason::SourceLimit));
     // The queue behind both is nearly full: who floods one of them is cut, not who is quiet at the other.
     one.set_queue_left(200);
-    assert_eq!(other.pass((2, 2), (Known, false), 100, 0), Ok(()));
+    assert_eq!(other.pass((2, 2), Known, 100, 0), Ok(()));
 }
 
 #[test]
-fn broadcasts_have_their_own_limit() {
-    let mut gate = Gate::new(Limits {
-        broadcast: Some(Rate::frames(10)),
-        ..Limits::default()
-    });
-    assert!(gate.pass((1, 1), (Known, true), 60, 0).is_ok());
-    assert_eq!(gate.pass((1, 1), (Known, true), 60, 0), Err(Reason::BroadcastLimit));
-    assert!(gate.pass((1, 1), (Known, false), 60, 0).is_ok());
-    assert!(gate.pass((1, 1), (Known, true), 60, SECOND_NS / 10).is_ok());
+fn a_port_that_fills_cuts_the_greediest_source_first() {
+    let mut gate = Gate::new(Limits::default());
+    (0..100).for_each(|_| gate.pass((1, 1), Known, 60, 0).unwrap());
+    gate.set_port_left(400);
+    assert_eq!(gate.pass((1, 1), Known, 60, 0), Err(Reason::NotAdmitted("guest-busy")));
+    assert_eq!(gate.pass((2, 2), Known, 60, 0), Ok(()));
+    gate.set_port_left(0);
+    assert_eq!(gate.pass((3, 3), Known, 60, 0), Err(Reason::NotAdmitted("guest-busy")));
 }
 
 #[test]
 fn a_clock_that_jumps_gives_no_tokens_twice() {
     let mut gate = Gate::new(limits(10, 1000));
-    assert!(gate.pass((1, 1), (Known, false), 60, 5 * SECOND_NS).is_ok());
-    assert!(gate.pass((1, 1), (Known, false), 60, 0).is_err());
-    assert!(gate.pass((1, 1), (Known, false), 60, 5 * SECOND_NS).is_err());
-    assert!(gate.pass((1, 1), (Known, false), 60, u64::MAX).is_ok());
+    assert!(gate.pass((1, 1), Known, 60, 5 * SECOND_NS).is_ok());
+    assert!(gate.pass((1, 1), Known, 60, 0).is_err());
+    assert!(gate.pass((1, 1), Known, 60, 5 * SECOND_NS).is_err());
+    assert!(gate.pass((1, 1), Known, 60, u64::MAX).is_ok());
 }
 
 proptest! {
@@ -76,7 +71,7 @@ proptest! {
         let (mut now_ns, mut frames, mut bytes) = (0, 0, 0);
         for (step_ns, length) in steps {
             now_ns += step_ns;
-            if gate.pass((1, 1), (Known, false), length, now_ns).is_ok() {
+            if gate.pass((1, 1), Known, length, now_ns).is_ok() {
                 frames += 1;
                 bytes += length as u64;
             }
@@ -95,7 +90,7 @@ fn passed<const N: usize>(gate: &mut Gate, sources: [(u64, usize); N]) -> [u64; 
     for us in 0..2_000_000 {
         for (source, (frames_per_s, bytes)) in sources.into_iter().enumerate() {
             let is_due = us * frames_per_s / 1_000_000 != (us + 1) * frames_per_s / 1_000_000;
-            let passes = is_due && gate.pass((source, source), (Known, false), bytes, us * 1000).is_ok();
+            let passes = is_due && gate.pass((source, source), Known, bytes, us * 1000).is_ok();
             passed[source] += u64::from(passes && us >= 1_000_000);
         }
     }
@@ -131,13 +126,13 @@ fn a_source_alone_may_have_everything_but_what_its_limit_says() {
 #[test]
 fn a_queue_that_fills_is_kept_for_others_than_the_greediest() {
     let mut gate = Gate::new(limits(100_000, 100_000));
-    (0..1000).for_each(|_| gate.pass((1, 1), (Known, false), 100, 0).expect("room"));
-    gate.pass((2, 2), (Known, false), 100, 0).expect("room");
+    (0..1000).for_each(|_| gate.pass((1, 1), Known, 100, 0).expect("room"));
+    gate.pass((2, 2), Known, 100, 0).expect("room");
     gate.set_queue_left(400);
-    assert_eq!(gate.pass((1, 1), (Known, false), 100, 0), Err(Reason::ShareLimit));
-    assert_eq!(gate.pass((2, 2), (Known, false), 100, 0), Ok(()));
+    assert_eq!(gate.pass((1, 1), Known, 100, 0), Err(Reason::ShareLimit));
+    assert_eq!(gate.pass((2, 2), Known, 100, 0), Ok(()));
     gate.set_queue_left(600);
-    assert_eq!(gate.pass((1, 1), (Known, false), 100, 0), Ok(()));
+    assert_eq!(gate.pass((1, 1), Known, 100, 0), Ok(()));
 }
 
 /// Frames of a client that pass in a second beside a flood of 60 bytes from addresses that come once, both at random times; the
@@ -153,12 +148,12 @@ fn passed_beside_invented(client_per_s: u64, flood_per_s: u64) -> u64 {
     };
     for us in 0..3_000_000 {
         if chance(client_per_s) {
-            let passes = gate.pass((1u64, 1u64), (Known, false), 100, us * 1000).is_ok();
+            let passes = gate.pass((1u64, 1u64), Known, 100, us * 1000).is_ok();
             passed += u64::from(passes && us >= 2_000_000);
         }
         if chance(flood_per_s) {
             invented += 1;
-            let _ = gate.pass((invented, invented), (Known, false), 60, us * 1000);
+            let _ = gate.pass((invented, invented), Known, 60, us * 1000);
         }
     }
     passed
@@ -171,20 +166,20 @@ fn a_flood_of_strangers_takes_nothing_from_known_clients() {
     let (mut known, mut strangers) = (0, 0);
     for us in 0..2_000_000_u64 {
         if us % 10 == 0 {
-            strangers += u64::from(gate.pass((us, us), (Stranger, false), 60, us * 1000).is_ok());
+            strangers += u64::from(gate.pass((us, us), Stranger, 60, us * 1000).is_ok());
         }
         if us % 100 == 0 {
-            known += u64::from(gate.pass((1, 1), (Known, false), 100, us * 1000).is_ok());
+            known += u64::from(gate.pass((1, 1), Known, 100, us * 1000).is_ok());
         }
     }
     assert_eq!(known, 20_000, "10,000 a second");
     assert!((29_000..=33_000).contains(&strangers), "{strangers} of what is left");
     gate.set_queue_left(200);
     assert_eq!(
-        gate.pass((2, 2), (Stranger, false), 60, 3 * SECOND_NS),
+        gate.pass((2, 2), Stranger, 60, 3 * SECOND_NS),
         Err(Reason::StrangerLimit)
     );
-    assert_eq!(gate.pass((2, 2), (Known, false), 60, 3 * SECOND_NS), Ok(()));
+    assert_eq!(gate.pass((2, 2), Known, 60, 3 * SECOND_NS), Ok(()));
 }
 
 #[test]
@@ -193,10 +188,10 @@ fn known_clients_do_not_shut_out_strangers() {
     let mut strangers = 0;
     for us in 0..2_000_000_u64 {
         if us % 33 == 0 {
-            let _ = gate.pass((us / 33 % 2, us / 33 % 2), (Known, false), 60, us * 1000);
+            let _ = gate.pass((us / 33 % 2, us / 33 % 2), Known, 60, us * 1000);
         }
         if us % 10_000 == 0 {
-            strangers += u64::from(gate.pass((us, us), (Stranger, false), 60, us * 1000).is_ok());
+            strangers += u64::from(gate.pass((us, us), Stranger, 60, us * 1000).is_ok());
         }
     }
     assert_eq!(strangers, 200);
@@ -225,10 +220,10 @@ fn neighbours_of_who_floods_are_served() {
     let mut quiet = 0;
     for us in 0..2_000_000_u64 {
         if us % 10 == 0 {
-            let _ = gate.pass((us / 10 % 2, "near"), (Known, false), 100, us * 1000);
+            let _ = gate.pass((us / 10 % 2, "near"), Known, 100, us * 1000);
         }
         if us % 25_000 == 0 {
-            quiet += u64::from(gate.pass((1_000, "near"), (Known, false), 100, us * 1000).is_ok());
+            quiet += u64::from(gate.pass((1_000, "near"), Known, 100, us * 1000).is_ok());
         }
     }
     assert_eq!(quiet, 80);
@@ -241,13 +236,10 @@ fn a_network_that_floods_leaves_a_quarter_to_others() {
     let (mut flood, mut elsewhere) = (0, 0);
     for us in 0..2_000_000_u64 {
         if us % 10 == 0 {
-            flood += u64::from(
-                gate.pass((us / 10 % 256, "near"), (Known, false), 100, us * 1000)
-                    .is_ok(),
-            );
+            flood += u64::from(gate.pass((us / 10 % 256, "near"), Known, 100, us * 1000).is_ok());
         }
         if us % 250 == 0 {
-            elsewhere += u64::from(gate.pass((1_000, "far"), (Known, false), 100, us * 1000).is_ok());
+            elsewhere += u64::from(gate.pass((1_000, "far"), Known, 100, us * 1000).is_ok());
         }
     }
     assert_eq!(elsewhere, 8_000, "4,000 a second beside {flood}");
@@ -261,10 +253,10 @@ fn neighbours_of_a_flood_are_served() {
     let mut neighbour = 0;
     for us in 0..2_000_000_u64 {
         if us % 5 == 0 {
-            let _ = gate.pass((1, "near"), (Known, false), 100, us * 1000);
+            let _ = gate.pass((1, "near"), Known, 100, us * 1000);
         }
         if us % 1_000 == 0 {
-            neighbour += u64::from(gate.pass((2, "near"), (Known, false), 100, us * 1000).is_ok());
+            neighbour += u64::from(gate.pass((2, "near"), Known, 100, us * 1000).is_ok());
         }
     }
     assert_eq!(neighbour, 2_000);

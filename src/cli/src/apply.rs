@@ -55,7 +55,9 @@ pub(super) fn apply(arguments: &ApplyArgs, file: PathBuf) -> Result<(), Failure>
         socket: Default::default(),
         operator: arguments.operator.clone(),
     };
-    apply_own(&mut Change::begin(&arguments, || Ok(file))?)
+    let mut change = Change::begin(&arguments, || Ok(file))?;
+    change.opens_ports = true;
+    apply_own(&mut change)
 }
 
 fn apply_by_shadows(arguments: &ApplyArgs, config: &Config) -> Result<(), Failure> {
@@ -74,6 +76,9 @@ fn apply_by_shadows(arguments: &ApplyArgs, config: &Config) -> Result<(), Failur
     if status.speaker.is_none() && is_first(&present) && !is_first(&wanted) {
         wanted = wanted.in_first_revision();
         print(b"the running version has only revision 1 of the translation: run this command again after `quorate upgrade`\n")?;
+    }
+    if Client::connect(socket)?.knows_ports()? {
+        wanted = wanted.with_ports();
     }
     let changes = present.changes_to(&wanted)?;
     check_new_addresses(config, &present)?;

@@ -500,6 +500,7 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>) -> Finding {
         return Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix());
     }
     let present = super::apply::device_config(config).ok().flatten();
+    let lacks_ports = present.as_ref().is_some_and(|it| !it.has_ports());
     match present.map(|present| present.changes_to(&files.device_config(&config.cluster, Some(&present)))) {
         Some(Err(error)) => Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix()),
         Some(Ok(changes)) if !changes.is_empty() => {
@@ -507,6 +508,12 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>) -> Finding {
             let remedy = "run `quorate guest apply`, or restore the settings";
             Finding::new("guest", found, Verdict::Look, remedy)
         }
+        Some(Ok(_)) if lacks_ports => Finding::new(
+            "guest",
+            "its files and settings match the log, but its NICs have no ports, and lose frames in a burst",
+            Verdict::Look,
+            "run `quorate guest apply` when you need no way back to the version before",
+        ),
         Some(Ok(_)) => Finding::good("guest", "its files and settings match the log"),
         None => Finding::good(
             "guest",

@@ -67,6 +67,8 @@ pub(crate) struct Change<'a> {
     revision: u64,
     /// Writable disks may be removed or replaced.
     pub discards: bool,
+    /// NICs without a port get one.
+    pub opens_ports: bool,
 }
 
 /// What the node that serves `socket` runs with.
@@ -95,6 +97,7 @@ impl<'a> Change<'a> {
             present,
             revision,
             discards,
+            opens_ports: false,
         })
     }
 
@@ -136,7 +139,7 @@ impl<'a> Change<'a> {
             ..self.present.revised().unwrap_or_default()
         };
         let status = self.status()?;
-        let planned = guest::plan(
+        let mut planned = guest::plan(
             self,
             (&self.socket, &status),
             wanted.with_revised(Some(revised)),
@@ -147,6 +150,9 @@ impl<'a> Change<'a> {
             rebuilt: planned.is_rebuild,
             ..Changed::default()
         };
+        if self.opens_ports && Client::connect(&self.socket)?.knows_ports()? {
+            changed.changes.extend(planned.open_ports()?);
+        }
         let proposal = self.proposal(&planned.settings, &planned.cluster, planned.outline.clone())?;
         self.say(&(show(&changed.changes) + &planned.notes))?;
         if let Some(host) = &self.host {

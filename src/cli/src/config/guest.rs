@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use quorate_guest::config::{Cluster, Config, Hardware, Revised, SharedSettings, by_hash, hash_in};
+use quorate_guest::config::{Cluster, Config, Difference, Hardware, Revised, SharedSettings, by_hash, hash_in};
 use quorate_guest::files::fetched;
 use quorate_guest::files::images::GuestFiles;
 use quorate_guest::files::stored::GuestFile;
@@ -119,6 +119,20 @@ fn disk_name(settings: &Cluster, present: &DeviceConfig, number: usize) -> Strin
 }
 
 impl Planned {
+    /// The guest's NICs get ports. Returns that change, unless they have them.
+    pub(super) fn open_ports(&mut self) -> Result<Option<Difference>, Failure> {
+        let outline = self.outline.as_ref().map(DeviceConfig::decode).transpose()?;
+        let Some(outline) = outline.filter(|it| !it.has_ports()).map(DeviceConfig::with_ports) else {
+            return Ok(None);
+        };
+        self.outline = Some(outline.encode());
+        Ok(Some(Difference {
+            key: "the ports of the NICs".to_owned(),
+            before: None,
+            after: Some("true".to_owned()),
+        }))
+    }
+
     /// The machine is made anew. Returns the writable disks that it loses.
     fn rebuild(&mut self, host: &Host, present: &DeviceConfig, mut files: GuestFiles) -> Result<Vec<usize>, Failure> {
         let (guest, random) = (&self.cluster.guest, getrandom::u32());

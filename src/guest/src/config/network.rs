@@ -152,6 +152,10 @@ pub(super) struct NetworkTable {
     bridge: Option<Spanned<String>>,
     #[serde(rename = "bypass_firewall")]
     _bypass_firewall: Option<bool>,
+    mac_filter: Option<Spanned<bool>>,
+    broadcast_per_s: Option<Spanned<Bounded<1, 1_000_000>>>,
+    broadcast_burst: Option<Spanned<Bounded<1, 65_536>>>,
+    multicast_per_s: Option<Spanned<Bounded<1, 1_000_000>>>,
 }
 
 /// The nodes' own addresses are of the first translated network.
@@ -227,10 +231,7 @@ fn resolve_network(
             bridge: network.bridge.as_ref().map(|bridge| bridge.get_ref().clone()),
         });
     }
-    if let Some(bridge) = &network.bridge {
-        let fix = "remove it, or use mode = \"l2\"";
-        return Err(source.wrong(bridge, "network.bridge", "has no meaning in mode \"nat\"", fix));
-    }
+    check_translated(source, network)?;
     let (segment, gateway) = addresses(source, table)?;
     let external = external(source, network, nodes, segment)?;
     if external.is_empty() {
@@ -445,6 +446,20 @@ fn prefix(
         return Err(source.wrong(prefix, "network.prefix", what, fix));
     }
     Ok(Some(network))
+}
+
+/// Behind the NAT there is no segment.
+fn check_translated(source: &Source, network: &NetworkTable) -> Result<(), ConfigError> {
+    macro_rules! refuse {
+        ($($field:ident)*) => {$(
+            if let Some(value) = &network.$field {
+                let (key, fix) = (concat!("network.", stringify!($field)), "remove it, or use mode = \"l2\"");
+                return Err(source.wrong(value, key, "has no meaning in mode \"nat\"", fix));
+            }
+        )*};
+    }
+    refuse!(bridge mac_filter broadcast_per_s broadcast_burst multicast_per_s);
+    Ok(())
 }
 
 /// In mode l2 there is nothing to translate: a key that says how is a misunderstanding.

@@ -199,7 +199,7 @@ impl GuestFiles {
         fixed.extend(self.cloud_init.first().map(|disk| ("cloud-init", disk.digest)));
         let (disks, added) = self.disks(cluster, known);
         let fixed = cluster.fixed_digest(&fixed);
-        DeviceConfig::new(fixed, (&disks, &added), &macs(cluster), &networks(cluster))
+        DeviceConfig::new(fixed, (&disks, &added), &macs(cluster), &networks(cluster)).with_ports_of(known)
     }
 
     #[doc(hidden)]

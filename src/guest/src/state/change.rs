@@ -55,6 +55,11 @@ impl DeviceConfigs {
         self.present.has_first_format() && self.due.as_ref().is_none_or(DeviceConfig::has_first_format)
     }
 
+    /// Whether the guest has ports, or gets them with the next entry.
+    pub(super) fn have_ports(&self) -> bool {
+        self.due.iter().chain([&self.present]).any(DeviceConfig::has_ports)
+    }
+
     fn is_rebuild(&self, next: &DeviceConfig) -> bool {
         self.present.changes_to(next).is_err() && self.present.kept_in(next).is_ok()
     }
@@ -119,6 +124,18 @@ impl Fitted {
         fitted.networks = present.networks().cloned().collect();
         fitted.changes = Some(Changes { device_configs, supply });
         Ok(fitted)
+    }
+
+    /// These `networks`, with ports if the guest has them.
+    pub(super) fn with_ports(&self, mut networks: Networks) -> Networks {
+        if self
+            .changes
+            .as_ref()
+            .is_some_and(|it| it.device_configs.present.has_ports())
+        {
+            networks.open_ports();
+        }
+        networks
     }
 }
 
@@ -211,6 +228,13 @@ impl Guest {
 
     /// Carries out the change that is due, if there is one.
     pub(super) fn change(&mut self) {
+        self.change_devices();
+        if self.present_device_config().is_some_and(DeviceConfig::has_ports) {
+            self.networks.open_ports();
+        }
+    }
+
+    fn change_devices(&mut self) {
         self.check_supply().expect("who goes on after a switch has checked it");
         let Some(Changes { device_configs, supply }) = &mut self.changes else {
             return;

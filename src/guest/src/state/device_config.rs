@@ -14,12 +14,16 @@ use quorate_protocol::log::{EncodedDeviceConfig, Entry};
 use serde::{Deserialize, Serialize};
 
 use super::NetworkConfig;
-use crate::config::{all_external, shown_rules};
+use super::card::{Card, PortSince};
 
 /// The first byte of an encoded outline; postcard follows. Only the second format has [`NetworkConfig::Translated`]. The first one
 /// is written where that is enough, so that the program of the first release still reads it.
 const FORMAT: u8 = 2;
 const FORMAT_FIRST: u8 = 1;
+/// That of NICs with ports.
+const FORMAT_PORTS: u8 = 3;
+
+const PORT_CHANGE: &str = "it gets a port, in which frames wait until the guest has room";
 
 /// A guest's disks and cards, in the machine's order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,12 +43,6 @@ pub(crate) struct DiskConfig {
     read_only: bool,
     pub(crate) bytes: u64,
     pub(crate) written_bytes_max: u64,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Card {
-    mac: [u8; 6],
-    pub(crate) network: NetworkConfig,
 }
 
 /// A part of a guest, numbered as the guest does.
@@ -141,7 +139,13 @@ impl DeviceConfig {
         DeviceConfig {
             fixed,
             disks: disks.iter().map(disk).collect(),
-            cards: cards.map(|(mac, network)| Card { mac, network }).collect(),
+            cards: cards
+                .map(|(mac, network)| Card {
+                    mac,
+                    network,
+                    port: None,
+                })
+                .collect(),
             added: added.to_vec(),
         }
     }
@@ -164,7 +168,11 @@ impl DeviceConfig {
     /// It has more cards, addresses or rules than a guest can have.
     #[must_use]
     pub fn encode(&self) -> EncodedDeviceConfig {
-        let format = if self.has_first_format() { FORMAT_FIRST } else { FORMAT };
+        let format = match self.has_ports() {
+            true => FORMAT_PORTS,
+            false if self.has_first_format() => FORMAT_FIRST,
+            false => FORMAT,
+        };
         let bytes = postcard::to_extend(self, vec![format]).expect("plain data: postcard cannot refuse it");
         bytes.try_into().expect("the limit has room for the largest guest")
     }
@@ -177,15 +185,51 @@ impl DeviceConfig {
         let (format, rest) = encoded.as_bytes().split_first().ok_or(DeviceConfigError::Format)?;
         match (*format, postcard::take_from_bytes::<DeviceConfig>(rest)) {
             (FORMAT_FIRST, Ok((outline, []))) if outline.has_first_format() => Ok(outline),
-            (FORMAT, Ok((outline, []))) => Ok(outline),
+            (FORMAT, Ok((outline, []))) if !outline.has_ports() => Ok(outline),
+            (FORMAT_PORTS, Ok((outline, []))) if outline.has_ports() => Ok(outline),
             _ => Err(DeviceConfigError::Format),
         }
     }
 
     pub(crate) fn has_first_format(&self) -> bool {
-        !self
-            .networks()
-            .any(|network| matches!(network, NetworkConfig::Translated(..)))
+        let is_later = |network: &NetworkConfig| matches!(network, NetworkConfig::Translated(..));
+        !self.has_ports() && !self.networks().any(is_later)
+    }
+
+    /// Whether its NICs have [ports](super::Port).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_ports(&self) -> bool {
+        self.port().is_some()
+    }
+
+    /// Whether the machine has had a filter for one MAC address, which it keeps by default.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_had_mac_filter(&self) -> bool {
+        self.port() != Some(PortSince::FirstEntry)
+    }
+
+    /// The same with ports.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_ports(self) -> DeviceConfig {
+        let port = self.port().or(Some(PortSince::Change));
+        self.with_port(port)
+    }
+
+    /// The same with the ports of the guest that is `known`, or of a new one.
+    pub(crate) fn with_ports_of(self, known: Option<&DeviceConfig>) -> DeviceConfig {
+        self.with_port(known.map_or(Some(PortSince::FirstEntry), DeviceConfig::port))
+    }
+
+    fn port(&self) -> Option<PortSince> {
+        self.cards.iter().find_map(|card| card.port)
+    }
+
+    fn with_port(mut self, port: Option<PortSince>) -> DeviceConfig {
+        self.cards.iter_mut().for_each(|card| card.port = port);
+        self
     }
 
     /// What a program with only the first revision of the translation makes of the same settings.
@@ -194,7 +238,7 @@ impl DeviceConfig {
         for card in &mut self.cards {
             card.network = card.network.in_first_revision();
         }
-        self
+        self.with_port(None)
     }
 
     /// Whether the settings that say this are those that `old` was made from, also by a program with an older translation.
@@ -227,10 +271,11 @@ impl DeviceConfig {
         self.cards.iter().map(|card| card.mac).collect()
     }
 
-    /// Whether both describe the same guest, in whichever order it got its devices.
+    /// Whether both describe the same guest, in whichever order it got its devices, and with or without ports.
     #[must_use]
     pub fn says_the_same(&self, other: &DeviceConfig) -> bool {
-        (self.fixed, &self.disks, &self.cards) == (other.fixed, &other.disks, &other.cards)
+        (self.fixed, &self.disks, self.macs()) == (other.fixed, &other.disks, other.macs())
+            && self.networks().eq(other.networks())
     }
 
     /// Checks that a host with `settings` has what this guest needs: its images, and a TAP of the right kind for each card.
@@ -298,6 +343,9 @@ impl DeviceConfig {
                 lines.push(format!("{part}: new, {}", crate::config::Mac(new.mac)));
                 continue;
             };
+            if old.port.is_none() && new.port.is_some() {
+                lines.push(format!("{part}: {PORT_CHANGE}"));
+            }
             let changed = old.keys().into_iter().zip(new.keys()).filter(|(old, new)| old != new);
             lines.extend(changed.map(|((key, old), (_, new))| format!("{part}: {key} from {old} to {new}")));
         }
@@ -398,31 +446,6 @@ impl DiskConfig {
         lower.map_or(Ok(()), |((key, old), _)| {
             Err(DeviceConfigError::Lower(part, key, mib(old)))
         })
-    }
-}
-
-impl Card {
-    /// What the guest knows of its link. It would not learn of a change.
-    fn link(&self) -> Option<impl PartialEq> {
-        let (nat, _) = self.network.translation()?;
-        Some((nat.guest, nat.guest_mac, nat.gateway, nat.gateway_mac))
-    }
-
-    /// The other keys of its `[network]`, with their values.
-    fn keys(&self) -> Vec<(&'static str, String)> {
-        let Some((nat, options)) = self.network.translation() else {
-            return Vec::new();
-        };
-        let forward = shown_rules(nat, options);
-        vec![
-            ("translation", format!("revision {}", options.revision as u8 + 1)),
-            ("external", format!("{:?}", all_external(nat, options))),
-            ("prefix", nat.prefix.map_or("none".into(), |prefix| prefix.to_string())),
-            ("forward", format!("[{}]", forward.join(", "))),
-            ("dns", format!("{:?}", nat.dns)),
-            ("flows_max", nat.flows_max.to_string()),
-            ("mtu", options.mtu_bytes.to_string()),
-        ]
     }
 }
 

@@ -10,6 +10,7 @@
 //!
 //! Invariant: `applied` and `chain` belong to the last applied entry.
 
+mod card;
 mod change;
 mod device_config;
 mod error;
@@ -17,6 +18,7 @@ mod inputs;
 mod network;
 mod network_config;
 mod people;
+mod port;
 mod saved;
 mod stopped;
 
@@ -42,6 +44,8 @@ pub use device_config::{DeviceConfig, DeviceConfigError};
 pub use error::GuestError;
 pub use network::{Dropped, Translation};
 pub use network_config::NetworkConfig;
+#[doc(hidden)]
+pub use port::Port;
 pub use saved::{GuestAssembly, Saved};
 pub use stopped::Stopped;
 
@@ -215,7 +219,7 @@ impl Guest {
         };
         Ok(Guest {
             machine,
-            networks: Networks::new(&fitted.networks)?,
+            networks: fitted.with_ports(Networks::new(&fitted.networks)?),
             people: People::default(),
             outputs: [0; 32],
             cluster_state: ClusterState::at(genesis),
@@ -305,6 +309,7 @@ impl Guest {
                 self.take_in(&input.payload, input.id.origin, begin, &mut inputs, &mut outcome);
             }
         }
+        self.networks.pass_ports(&mut inputs, &self.machine);
         if self.machine.options().aware {
             inputs.push(told(entry, self.machine.time(), &self.cluster_state));
         }
@@ -402,10 +407,16 @@ impl Guest {
         AgreedTime(self.machine.time().0)
     }
 
-    /// Whether a gateway has answers that wait for the next entry.
+    /// Whether a gateway has answers, or a port has frames, that wait only for the next entry.
     #[must_use]
     pub fn gateway_pending(&self) -> bool {
-        self.networks.is_any_waiting()
+        self.networks.is_any_waiting(&self.machine)
+    }
+
+    /// The port of each NIC, if the machine has ports.
+    #[doc(hidden)]
+    pub fn ports(&self) -> impl Iterator<Item = (u8, &Port)> {
+        self.networks.ports()
     }
 
     /// The new ingress filter of each network card whose generation differs from `seen` (by card). Transparent cards have

@@ -6,17 +6,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use machine::caught;
+use machine::{Machine, caught};
 use nat::flow::Side;
 use nat::{AgreedTime, Discard, DropReason, Nat, Translated, l2};
 use quorate_protocol::log::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::port::Port;
 use super::{Effect, GuestError, NetworkConfig, Outcome};
 use crate::state::Output;
 
 /// So much of a dropped packet is kept for captures: its headers.
 const DROPPED_BYTES_MAX: usize = 128;
+
+/// The saved state of a NIC with a port is this, the postcard of the port, and that of its network.
+const PORT_MAGIC: [u8; 4] = *b"QPRT";
 
 /// A NIC's number and its translation.
 pub type Translation<'a> = (u8, &'a Nat);
@@ -43,6 +47,8 @@ struct Attached {
     network: Network,
     /// Of the gateway; they enter with the next entry.
     answers: Vec<Answer>,
+    /// `None`: the machine is from before there were ports, and its NIC loses what it has no room for.
+    port: Option<Port>,
 }
 
 /// What lies between the log's frames and one network card.
@@ -77,8 +83,8 @@ impl Networks {
                 Some((config, options)) => Network::Nat(Box::new(Nat::with(config.clone(), options.clone())?)),
                 None => Network::L2(Box::default()),
             };
-            let answers = Vec::new();
-            Ok(Attached { network, answers })
+            let (answers, port) = (Vec::new(), None);
+            Ok(Attached { network, answers, port })
         });
         attached.collect::<Result<_, _>>().map(Networks)
     }
@@ -103,12 +109,14 @@ impl Networks {
     }
 
     pub(super) fn save(&self) -> Vec<SavedNetwork> {
-        let save = |Attached { network, answers }: &Attached| SavedNetwork {
-            state: match network {
+        let save = |Attached { network, answers, port }: &Attached| {
+            let mut state = match network {
                 Network::Nat(nat) => nat.save(),
                 Network::L2(owners) => owners.save(),
-            },
-            answers: answers.clone(),
+            };
+            state.splice(..0, port.iter().flat_map(saved_port));
+            let answers = answers.clone();
+            SavedNetwork { state, answers }
         };
         self.0.iter().map(save).collect()
     }
@@ -125,13 +133,20 @@ impl Networks {
             .iter()
             .zip(saved)
             .map(|(config, SavedNetwork { state, answers })| {
+                let (port, state) = match state.strip_prefix(&PORT_MAGIC) {
+                    Some(rest) => postcard::take_from_bytes::<Port>(rest).map(|(port, rest)| (Some(port), rest))?,
+                    None => (None, &state[..]),
+                };
+                if !port.as_ref().is_none_or(Port::is_sound) {
+                    return Err(GuestError::Format);
+                }
                 let network = match config.translation() {
                     Some((config, options)) => {
-                        Network::Nat(Box::new(Nat::restore_with(config.clone(), options.clone(), &state)?))
+                        Network::Nat(Box::new(Nat::restore_with(config.clone(), options.clone(), state)?))
                     }
-                    None => Network::L2(Box::new(l2::Owners::restore(&state)?)),
+                    None => Network::L2(Box::new(l2::Owners::restore(state)?)),
                 };
-                Ok(Attached { network, answers })
+                Ok(Attached { network, answers, port })
             });
         attached.collect::<Result<_, _>>().map(Networks)
     }
@@ -143,6 +158,7 @@ impl Networks {
                 Network::Nat(nat) => hash.update(&nat.digest()),
                 Network::L2(owners) => hash.update(&owners.digest()),
             };
+            hash.update(&attached.port.as_ref().map(saved_port).unwrap_or_default());
         }
     }
 
@@ -169,9 +185,37 @@ impl Networks {
         self.0.iter().map(|attached| &attached.answers).collect()
     }
 
-    /// Whether a gateway has answers that wait for the next entry.
-    pub(super) fn is_any_waiting(&self) -> bool {
-        self.0.iter().any(|attached| !attached.answers.is_empty())
+    /// Whether a gateway has answers, or a port has frames, that the `machine` would get in the next entry.
+    pub(super) fn is_any_waiting(&self, machine: &Machine) -> bool {
+        let has_answers = self.0.iter().any(|attached| !attached.answers.is_empty());
+        has_answers || self.ports().any(|(nic, port)| port.can_pass(&(machine, nic)))
+    }
+
+    /// Each NIC has a port from now on.
+    pub(super) fn open_ports(&mut self) {
+        for attached in &mut self.0 {
+            attached.port.get_or_insert_default();
+        }
+    }
+
+    pub(super) fn ports(&self) -> impl Iterator<Item = (u8, &Port)> {
+        let all = (0..).zip(&self.0);
+        all.filter_map(|(nic, attached)| Some((nic, attached.port.as_ref()?)))
+    }
+
+    /// The frames among the `inputs` of an entry pass the ports. Those that the `machine` gets come after the other inputs.
+    pub(super) fn pass_ports(&mut self, inputs: &mut Vec<machine::Input>, machine: &Machine) {
+        for (nic, attached) in (0..).zip(&mut self.0) {
+            let Some(port) = &mut attached.port else { continue };
+            let is_its =
+                |input: &mut machine::Input| matches!(input, machine::Input::Frame { nic: of, .. } if *of == nic);
+            let frames = inputs.extract_if(.., is_its).filter_map(|input| match input {
+                machine::Input::Frame { bytes, .. } => Some(bytes),
+                _ => None,
+            });
+            let passed = port.pass(frames.collect(), &(machine, nic));
+            inputs.extend(passed.into_iter().map(|bytes| frame_in(nic, bytes)));
+        }
     }
 
     /// What ingress must let in at each card, where that is another generation than `seen`. Transparent ones let everything in.
@@ -197,7 +241,7 @@ impl Networks {
     /// [`Payload::RealTime`](quorate_protocol::log::Payload::RealTime).
     pub(super) fn advance(&mut self, at: AgreedTime, ahead_ns: i64, outcome: &mut Outcome) -> Vec<machine::Input> {
         let mut inputs = Vec::new();
-        for (nic, Attached { network, answers }) in (0..).zip(&mut self.0) {
+        for (nic, Attached { network, answers, .. }) in (0..).zip(&mut self.0) {
             let Network::Nat(nat) = network else { continue };
             let before = dropped_fragments(nat);
             let advertisement = guarded(nat, outcome, |nat| nat.advance(at));
@@ -246,8 +290,10 @@ impl Networks {
             }
             Some(Attached {
                 network: Network::L2(owners),
+                port,
                 ..
             }) => {
+                port.iter_mut().for_each(|port| port.stations.heard(bytes));
                 owners.learn(bytes, node);
                 inputs.push(frame_in(nic, bytes.to_vec()));
             }
@@ -262,6 +308,7 @@ impl Networks {
             Some(Attached {
                 network: Network::Nat(nat),
                 answers,
+                ..
             }) => {
                 let done = guarded(nat, outcome, |nat| nat.outbound(&frame.bytes, at));
                 let time = done.time.map(Answer::Time);
@@ -273,8 +320,10 @@ impl Networks {
             }
             Some(Attached {
                 network: Network::L2(owners),
+                port,
                 ..
             }) => {
+                port.iter_mut().for_each(|port| port.stations.sent(&frame.bytes, at));
                 owners.sent(&frame.bytes);
                 let owner = owners.owner(&frame.bytes).map(|node| NodeId(node.0));
                 let output = Output {
@@ -321,6 +370,10 @@ fn dropped_fragments(nat: &Nat) -> [(Side, u64); 2] {
         (Side::Guest, &counters.dropped_outbound),
     ];
     sides.map(|(side, drops)| (side, drops.of(DropReason::Fragment)))
+}
+
+fn saved_port(port: &Port) -> Vec<u8> {
+    postcard::to_extend(port, PORT_MAGIC.to_vec()).expect("plain data: postcard cannot refuse it")
 }
 
 fn frame_in(nic: u8, bytes: Vec<u8>) -> machine::Input {

@@ -6,7 +6,7 @@
 //!  4  1  format
 //!  5  1  length of the name of the version that executes the next entry; 0: the log names none
 //!  6  .  that name
-//!     .  in formats 2, 3 and 5: postcard of `DeviceConfigs`
+//!     .  in formats 2, 3, 5 and 6: postcard of `DeviceConfigs`
 //!     .  postcard of `Description`, and of `Stopped` if the machine failed
 //! ```
 //! All formats begin like this up to the name, so that every version can tell which one has to read the rest.
@@ -34,7 +34,9 @@ const FORMAT_PLAIN: u8 = 1;
 /// Those of a guest whose log has settings: without outlines, and with them.
 const FORMAT_PLAIN_SETTINGS: u8 = 4;
 const FORMAT_SETTINGS: u8 = 5;
-pub(super) const FORMATS: RangeInclusive<u8> = FORMAT_PLAIN..=FORMAT_SETTINGS;
+/// That of a guest whose NICs have ports.
+const FORMAT_PORTS: u8 = 6;
+pub(super) const FORMATS: RangeInclusive<u8> = FORMAT_PLAIN..=FORMAT_PORTS;
 
 /// A saved guest: the data to restore it, given the same definition and settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -125,7 +127,7 @@ impl Guest {
     ) -> Result<Guest, GuestError> {
         Ok(Guest {
             machine,
-            networks: Networks::restore(&fitted.networks, rest.networks)?,
+            networks: fitted.with_ports(Networks::restore(&fitted.networks, rest.networks)?),
             outputs: rest.outputs,
             cluster_state: rest.cluster_state,
             people: rest.people,
@@ -188,7 +190,9 @@ impl Guest {
         let has_settings = self.cluster_state.revision().is_some() || self.cluster_state.proposal().is_some();
         let head = match &self.changes {
             Some(Changes { device_configs, .. }) => {
-                let format = if has_settings {
+                let format = if device_configs.have_ports() {
+                    FORMAT_PORTS
+                } else if has_settings {
                     FORMAT_SETTINGS
                 } else if device_configs.have_first_format() {
                     FORMAT_FIRST_DEVICE_CONFIGS

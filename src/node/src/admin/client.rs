@@ -84,6 +84,18 @@ impl Client {
         both.map_err(|error| AdminError::Malformed(error.to_string()))
     }
 
+    /// Whether the node's version can give NICs ports. They came with the probes.
+    ///
+    /// # Errors
+    /// See [`Client::status`].
+    #[doc(hidden)]
+    pub fn knows_ports(mut self) -> Result<bool, AdminError> {
+        Ok(self
+            .ask::<serde_json::Value>(&Request::Status {})?
+            .get("paths")
+            .is_some())
+    }
+
     /// The machine's digest.
     ///
     /// # Errors

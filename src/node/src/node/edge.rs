@@ -334,6 +334,12 @@ impl Edge {
         self.links.is_quiet.store(is_quiet, Ordering::Relaxed);
     }
 
+    /// The drops that [`Edge::counters`] lacks: in the TAP, behind the log, and on the way out.
+    pub(super) fn losses(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let overflowed = self.links.overflowed.load(Ordering::Relaxed);
+        self.wire.losses().clone().into_iter().chain([("tap-full", overflowed)])
+    }
+
     /// Frames seen, offered, answered and dropped, with the reasons that occurred.
     #[must_use]
     pub fn counters(&self) -> netbridge::counters::Counters {

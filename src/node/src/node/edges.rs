@@ -156,6 +156,11 @@ impl Edges {
         self.edges.iter().for_each(|edge| edge.set_quiet(is_quiet));
     }
 
+    /// See [`Edge::losses`].
+    pub(super) fn losses(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        self.edges.iter().flat_map(Edge::losses)
+    }
+
     /// Of all together.
     pub(super) fn counters(&self) -> Counters {
         let mut sum = Counters::default();

@@ -32,6 +32,9 @@ use crate::node::edge::Wire;
 /// VLANs in which the guest's station is announced, at most. The guest's next frame does it in others.
 const VLANS_MAX: usize = 64;
 
+/// So many announcements are those of a takeover. The later ones would take back MAC addresses that have left the guest unnoticed.
+const TAKEOVER_ANNOUNCEMENTS: u32 = 4;
+
 /// Permission to emit, shared between the main loop (which sets it) and the executor (which obeys).
 #[derive(Debug)]
 pub struct Gate {
@@ -74,7 +77,7 @@ pub trait Outlet {
     /// Put one output on the wire.
     ///
     /// # Errors
-    /// It did not leave.
+    /// It did not leave. [`io::ErrorKind::InvalidData`]: the guest may not send it, which the outlet has counted.
     fn send(&self, output: &[u8]) -> io::Result<()>;
 
     /// Whether the guest may not begin to talk to where this output goes.
@@ -128,6 +131,8 @@ pub struct Egress<W = Wire> {
     /// The leader before, of which the log has shown nothing since.
     silent: Option<u16>,
     announcements: Announcements,
+    /// How many there were since the last membership, and whether one has yet to be [taken](Egress::take_announcement).
+    announced: (u32, bool),
     /// When this node learned of the present entry.
     received: u64,
 }
@@ -168,6 +173,7 @@ impl<W: Outlet> Egress<W> {
             leader: None,
             silent: None,
             announcements: Announcements::begin(),
+            announced: (0, false),
             received: 0,
         }
     }
@@ -243,7 +249,21 @@ impl<W: Outlet> Egress<W> {
     fn announce(&mut self, now: u64) {
         if self.speaker() == Some(self.me.0) && self.may_emit(now) && self.announcements.take(now) {
             self.ways.iter().for_each(|way| way.wire.announce_mac(&way.vlans));
+            self.announced = (
+                self.announced.0.saturating_add(1),
+                self.announced.0 < TAKEOVER_ANNOUNCEMENTS,
+            );
         }
+    }
+
+    /// Whether this node has announced a takeover since the last call.
+    pub(super) fn take_announcement(&mut self) -> bool {
+        std::mem::take(&mut self.announced.1)
+    }
+
+    /// Of each network card, in their order.
+    pub(super) fn outlets(&self) -> impl Iterator<Item = &W> {
+        self.ways.iter().map(|way| &*way.wire)
     }
 
     /// Whether this node may let the present entry's outputs out: it is ready, and the entry is news.
@@ -266,7 +286,7 @@ impl<W: Outlet> Egress<W> {
         let replaced = led.filter(|_| led != self.leader);
         self.silent = replaced.or(self.silent);
         // Also for a node that has come back: it has announced itself, and must learn that it shares the segment.
-        self.announcements = Announcements::begin();
+        (self.announcements, self.announced.0) = (Announcements::begin(), 0);
         self.announce(now);
         let may_emit = self.may_emit(now);
         for way in &mut self.ways {
@@ -306,11 +326,13 @@ impl<W: Outlet> Way<W> {
     }
 
     fn put(&self, bytes: &[u8], sent: &Sent, count: &AtomicU64) {
-        let count = if self.wire.send(bytes).is_ok() {
-            sent.bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-            count
-        } else {
-            &sent.failed
+        let count = match self.wire.send(bytes) {
+            Ok(()) => {
+                sent.bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+                count
+            }
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => return,
+            Err(_) => &sent.failed,
         };
         count.fetch_add(1, Ordering::Relaxed);
     }

@@ -4,6 +4,7 @@
 //! applied to the guest; its effects go to the [`Egress`] at once, on this thread, and a [`Report`] goes back to the
 //! node. Digests are also computed here, between two entries, because only here is the state at rest.
 
+mod ports;
 mod warm;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -183,6 +184,7 @@ impl Executor {
             egress,
             frame_capture,
             views: BTreeMap::new(),
+            ports: ports::Told::default(),
             waiting: Vec::new(),
             record: Record::default(),
             held: (release == Release::Vote).then(Held::default),
@@ -333,6 +335,7 @@ struct Work {
     frame_capture: FrameCapture,
     /// Generations of the views the node has, by network card.
     views: BTreeMap<u8, u64>,
+    ports: ports::Told,
     waiting: Vec<(Index, DigestReply)>,
     /// Output that waits for the next checkpoint.
     record: Record,
@@ -345,10 +348,12 @@ struct Work {
 
 impl Work {
     fn run(&mut self, queue: &Receiver<Command>, yields: &Yields, report: &impl Fn(Report)) {
+        self.ports.follow(&self.warm.guest, &mut self.egress);
         while let Some(command) = self.next(queue) {
             match command {
                 Command::Apply { entry, received } => {
                     report(self.apply(&entry, received, yields));
+                    self.ports.follow(&self.warm.guest, &mut self.egress);
                     self.answer_digests();
                     self.frame_capture.ran(entry.seats_used());
                 }

@@ -91,15 +91,18 @@ impl<L: Log> Node<L> {
     pub(super) fn edge_status(&self) -> EdgeStatus {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let counters = self.edges.counters();
-        let later = [
+        let mut later = BTreeMap::from([
             ("queue-full", self.statistics.refused),
             ("tap-refused", read(&self.sent.failed)),
             ("to-a-host", read(&self.sent.refused)),
-        ];
+        ]);
+        for (reason, count) in self.edges.losses() {
+            *later.entry(reason).or_default() += count;
+        }
         let owned = |(reason, count): (&str, u64)| (count > 0).then(|| (reason.to_owned(), count));
         let coarse = counters
             .drops()
-            .chain(later)
+            .chain(later.clone())
             .chain([("translation", self.statistics.dropped)]);
         let translation = self.statistics.drops.iter().map(|(reason, count)| (*reason, *count));
         let mut drops = BTreeMap::new();

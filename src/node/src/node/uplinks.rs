@@ -2,7 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use netbridge::LinkWatch;
@@ -13,8 +13,8 @@ use tracing::{info, warn};
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// The same while the guest gets no input: waking up is most of what an idle node costs.
 pub(super) const QUIET_LOOK_EVERY: Duration = Duration::from_millis(50);
-/// A bridge seldom changes its settings.
-const STP_EVERY: Duration = Duration::from_secs(5);
+/// How often the TAP's counters and its bridge's settings are read.
+const TAP_EVERY: Duration = Duration::from_secs(1);
 
 /// What the thread shares with the main loop. The thread ends when nobody else has this.
 #[derive(Debug)]
@@ -23,6 +23,8 @@ pub(super) struct LinkState {
     pub is_quiet: AtomicBool,
     /// The TAP is a port of a bridge with the spanning tree protocol.
     pub has_stp: AtomicBool,
+    /// Frames that the kernel has dropped because the node did not read its TAP in time.
+    pub overflowed: AtomicU64,
 }
 
 /// The interfaces through which the world is reached.
@@ -48,16 +50,23 @@ impl Uplinks {
             is_up: AtomicBool::new(self.is_joined(&watch, &mut was_joined) && self.are_up(&watch)),
             is_quiet: AtomicBool::new(false),
             has_stp: AtomicBool::new(false),
+            overflowed: AtomicU64::new(0),
         });
         if self.names.is_empty() && self.tap.is_none() {
             return Ok(state);
         }
         let told = Arc::downgrade(&state);
         std::thread::Builder::new().name("uplinks".into()).spawn(move || {
-            let mut stp_due = Instant::now();
+            let (mut tap_due, mut unsent) = (Instant::now(), None);
             while let Some(state) = told.upgrade() {
-                if Instant::now() >= stp_due {
-                    stp_due = Instant::now() + STP_EVERY;
+                if Instant::now() >= tap_due {
+                    tap_due = Instant::now() + TAP_EVERY;
+                    let now = self.tap.as_ref().and_then(|tap| watch.unsent_frames(tap));
+                    let more = now.zip(std::mem::replace(&mut unsent, now));
+                    state.overflowed.fetch_add(
+                        more.map_or(0, |(now, before)| now.saturating_sub(before)),
+                        Ordering::Relaxed,
+                    );
                     state.has_stp.store(self.has_stp(&watch), Ordering::Relaxed);
                 }
                 let is_up = self.is_joined(&watch, &mut was_joined) && self.are_up(&watch);

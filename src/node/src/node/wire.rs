@@ -1,7 +1,7 @@
 //! The half of an [`Edge`](super::edge::Edge) that the executor's thread shares: it frames and sends outputs. One lock protects the
 //! ingress logic, which both threads use and which knows the neighbours' MAC addresses.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::{Mutex, MutexGuard};
 
@@ -28,6 +28,8 @@ pub struct Wire {
     refused: Option<Refused>,
     /// Errors about outputs that were refused. Only this node knows of them, so they reach the guest through the log.
     refusals: Mutex<VecDeque<Vec<u8>>>,
+    /// Frames that were lost behind the log, by reason.
+    losses: Mutex<BTreeMap<&'static str, u64>>,
 }
 
 impl Wire {
@@ -38,6 +40,7 @@ impl Wire {
             capture,
             refused,
             refusals: Mutex::default(),
+            losses: Mutex::default(),
         }
     }
 
@@ -53,6 +56,24 @@ impl Wire {
 
     pub(super) fn refusals(&self) -> MutexGuard<'_, VecDeque<Vec<u8>>> {
         self.refusals.lock().expect("nobody panics with the lock")
+    }
+
+    pub(super) fn losses(&self) -> MutexGuard<'_, BTreeMap<&'static str, u64>> {
+        self.losses.lock().expect("nobody panics with the lock")
+    }
+
+    /// So many more frames were lost for this `reason`.
+    pub(super) fn count_lost(&self, reason: &'static str, more: u64) {
+        let mut losses = self.losses();
+        let count = losses.entry(reason).or_default();
+        *count = count.saturating_add(more);
+    }
+
+    /// Sends a frame in the guest's name, if the guest might send it itself.
+    pub(super) fn say_as_guest(&self, frame: &[u8]) {
+        if self.ingress().frame_for(frame).is_some() {
+            self.say(frame);
+        }
     }
 
     /// Sends a frame of the edge's own. One that is lost is asked for again, or repeated.
@@ -78,14 +99,13 @@ impl Outlet for Wire {
     /// The TAP refuses (its queue is full, it is down), or the packet is not IP.
     fn send(&self, output: &[u8]) -> io::Result<()> {
         let frame = self.ingress().frame_for(output);
-        let sent = match &frame {
-            Some(frame) => self.tap.send(frame),
-            None => Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "not a packet or frame that the guest may send",
-            )),
+        let Some(frame) = &frame else {
+            let reason = self.ingress().refusal_of(output);
+            self.count_lost(reason, 1);
+            self.capture.dropped(Direction::Outbound, output, reason);
+            return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         };
-        let frame = frame.as_deref().unwrap_or(output);
+        let sent = self.tap.send(frame);
         match sent {
             Ok(()) => self.capture.frame(Direction::Outbound, frame),
             Err(_) => self.capture.dropped(Direction::Outbound, frame, "tap-refused"),

@@ -56,7 +56,7 @@ impl Lab {
         self.cluster.wait_ready(super::TIMEOUT).unwrap();
     }
 
-    /// The switch passes nothing of these hosts but the links between the nodes, as if those had a network of their own. No carrier
+    /// The switch passes nothing of these hosts but TCP and UDP between hosts, as if those had a network of their own. No carrier
     /// changes. All other hosts have the whole network.
     pub fn cut_off(&self, hosts: &[usize]) {
         let running = self.cluster.running();
@@ -74,7 +74,7 @@ impl Lab {
         }
         let drop = |host: &usize| format!("iifname \"p{host}\" drop; oifname \"p{host}\" drop; ");
         let drops: String = hosts.iter().map(drop).collect();
-        let links = "meta l4proto { tcp, udp } th dport 7700 accept; meta l4proto { tcp, udp } th sport 7700 accept;";
+        let links = "ip saddr 10.9.0.0/25 ip daddr 10.9.0.0/25 meta l4proto { tcp, udp } accept;";
         let chain = format!("chain cut {{ type filter hook forward priority 0; {links} {drops} }};");
         nft(
             PEERS,

@@ -335,6 +335,35 @@ fn the_order_does_not_say_which_devices_are_added() {
     assert_eq!(guest.device_config(), Some(&wanted));
 }
 
+/// Commit 3d90b67 began machines without ports.
+#[test]
+fn a_machine_gets_ports_only_by_a_switch_and_keeps_its_filter() {
+    let host = Host::new(FIRST);
+    let new = host.files.device_config(&host.cluster, None);
+    let mut old = new.clone();
+    old.cards[0].port = None;
+    let genesis = Entry::begin(host.begin().last.config.unwrap(), AgreedTime(0), 1).outlining(version(), old.encode());
+    let (mut whole, mut cut) = (host.guest(&genesis), host.guest(&genesis));
+    assert_eq!((host.wants(&whole), whole.other_settings()), (old.clone(), None));
+    let (last, wanted) = (genesis.clone(), old.clone().with_ports());
+    assert_eq!(old.changes_to(&wanted).unwrap().len(), 1);
+    assert!(wanted.has_had_mac_filter() && !new.has_had_mac_filter());
+
+    let mut story = Story { last, offered: 0 };
+    let mut log = vec![story.entry(vec![datagram(7)])];
+    log.extend(switch(&mut story, wanted.encode(), None));
+    log.push(story.entry(vec![datagram(7)]));
+    let mut seen = Vec::new();
+    for entry in &log {
+        whole.apply(entry);
+        cut.apply(entry);
+        cut = host.load(&genesis, &mut cut).unwrap();
+        assert_eq!(cut.current_digest(), whole.current_digest());
+        seen.push((cut.ports().count(), whole.describe()[4]));
+    }
+    assert_eq!(seen, [(0, 3), (0, 3), (0, 3), (0, 6), (1, 6)]);
+}
+
 #[test]
 fn the_largest_outline_fits_into_the_log() {
     let host = Host::new(FIRST);

@@ -19,8 +19,6 @@ use crate::node::edge::{Edge, Uplinks};
 use crate::node::edges::Edges;
 use crate::node::refused::{Hosts, Known, Refused};
 
-/// In mode `l2`: questions of a segment's stations for each other. A router asks for every address of a network that is scanned.
-const GROUP_FRAMES_PER_S: u64 = 500;
 /// Makes the secret behind SYN cookies from the cluster's key.
 const COOKIES: &str = "quorate 1 secret of SYN cookies";
 /// A frame of a VLAN is so much longer.
@@ -42,6 +40,9 @@ pub(super) fn open_edges(
         let mode = ingress_mode(config, nic, taps.guest.kernel_mac()?);
         let ingress = Ingress::new(mode, ingress_limits(&config.limits, transparent));
         let mut ingress = ingress.with_ipv6_address(config.cluster.networks[nic].options.external_ipv6);
+        if transparent {
+            ingress = ingress.as_port(config.group_rates(nic), has_any_mac(config, nic, guest));
+        }
         describe_segment(ingress.segment(), config, nic);
         ingresses.push(match ingresses.first() {
             Some(first) => ingress.beside(first),
@@ -62,6 +63,24 @@ pub(super) fn open_edges(
         edges.set_view(nic, view);
     }
     Ok((capture, edges))
+}
+
+/// Whether the guest may use further MAC addresses at this NIC. Without a port, the next speaker would not know them.
+fn has_any_mac(config: &Config, nic: usize, guest: &Guest) -> bool {
+    match (
+        guest.device_config().filter(|it| it.has_ports()),
+        config.mac_filter(nic),
+    ) {
+        (Some(devices), setting) => !setting.unwrap_or(devices.has_had_mac_filter()),
+        (None, Some(false)) => {
+            tracing::warn!(
+                nic,
+                "mac_filter = false has no effect until `quorate guest apply` gives the NIC a port"
+            );
+            false
+        }
+        (None, _) => false,
+    }
 }
 
 /// What the settings say of the segment of network card `nic`.
@@ -133,8 +152,7 @@ fn ingress_limits(settings: &quorate_guest::config::Limits, transparent: bool) -
             frames_per_s: settings.source_per_s.get(),
             bytes_per_s: settings.source_bytes_per_s.get(),
         },
-        // An address of a translated guest is asked for here, not in the log.
-        broadcast: transparent.then_some(Rate::frames(GROUP_FRAMES_PER_S)),
+        broadcast: None,
         frame_bytes_max,
     }
 }

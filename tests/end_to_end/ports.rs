@@ -36,9 +36,7 @@ fn three_hundred_broadcasts_arrive_and_the_next_speaker_repeats_the_guests_membe
     socket.set_broadcast(true).unwrap();
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     std::thread::scope(|scope| {
-        scope.spawn(|| {
-            (0..300).for_each(|at| drop(socket.recv(&mut [0]).unwrap_or_else(|_| panic!("only {at} answers"))))
-        });
+        scope.spawn(|| (0..300).for_each(|at| assert!(socket.recv(&mut [0]).is_ok(), "only {at} answers")));
         for _ in 0..300 {
             socket.send_to(&[1], "10.77.0.255:7").unwrap();
             std::thread::sleep(Duration::from_micros(500));

@@ -28,7 +28,7 @@ const KEEP_MB: f64 = 10_000.0;
 fn sizing(written_mb: f64) -> [f64; 2] {
     [
         written_mb + 2.0 * RAM_MB + 1000.0 + KEEP_MB + 3000.0,
-        RAM_MB + 600.0 + 25.0 * written_mb / 1000.0 + 700.0,
+        RAM_MB + 600.0 + 35.0 * written_mb / 1000.0 + 700.0,
     ]
 }
 

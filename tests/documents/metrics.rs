@@ -102,8 +102,12 @@ fn the_page_has_the_drop_reasons_of_the_program() {
         "Discard::Plain(reason)=>reason.name()",
         "}",
     ));
-    reasons.extend(literals("src/node/src/node/network.rs", "letlater=[", "];"));
-    for (file, call) in [("admission.rs", "Verdict::Drop(\""), ("edge.rs", "=>Err(\"")] {
+    reasons.extend(literals("src/node/src/node/network.rs", "letmutlater=", "]);"));
+    reasons.extend(machine::devices::nic::Loss::ALL.map(|loss| loss.name().to_owned()));
+    reasons.extend(quorate::guest::Port::LOSSES.map(str::to_owned));
+    reasons.extend(literals("netbridge/src/limits.rs", "constGUEST_BUSY", ";"));
+    reasons.extend(literals("src/node/src/node/edge.rs", "fnlosses(", "}"));
+    for (file, call) in [("admission.rs", "Verdict::Drop(\""), ("edge.rs", "=>Err(\""), ("edge.rs", "|Err(\"")] {
         let source = source(&format!("src/node/src/node/{file}"));
         let calls = source.split(call).skip(1);
         reasons.extend(calls.map(|rest| rest.split('"').next().unwrap().to_owned()));

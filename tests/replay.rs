@@ -158,7 +158,7 @@ fn pings(last: &Entry, count: u16) -> Entry {
         let mut packet = Vec::new();
         ip.icmpv4_echo_request(1, number).write(&mut packet, &[]).unwrap();
         let id = InputId {
-            incarnation: 1000,
+            incarnation: last.index.0 + 1,
             sequence: u64::from(number) + 1,
             ..InputId::default()
         };
@@ -182,8 +182,9 @@ fn a_burst_waits_in_the_port_and_a_machine_without_one_counts_what_it_loses() {
         let genesis = genesis.outlining("1".parse().unwrap(), devices.encode());
         let mut whole = Guest::new(&definition, &network, None, &genesis).unwrap();
         let mut last = genesis;
-        for _ in 0..300 {
-            last = pings(&last, 0); // it boots
+        // It boots, and learns the gateway's MAC address.
+        for step in 0..300 {
+            last = pings(&last, u16::from(step == 290));
             whole.apply(&last);
         }
         let lost = |guest: &Guest| guest.machine().losses(0).iter().sum::<u64>();

@@ -80,16 +80,15 @@ impl Groups {
             _ => Class::Unasked,
         };
         let (meter, topics) = &mut self.0[class as usize];
-        if !meter.has(0, now_ns) || class != Class::Asked && queue_left < QUEUE_LEFT_MIN {
-            return false;
-        }
+        let has_room = meter.has(0, now_ns) && (class == Class::Asked || queue_left >= QUEUE_LEFT_MIN);
         let topic = topics.look_up((to, ethertype.0, udp_port(payload)), now_ns);
         let is_fair = meter.frames_left() * 2.0 * topics.all(now_ns).frames >= topics.weight(&topic, now_ns).frames;
-        if is_fair {
+        // Also if it is refused: of what passes, a flood has no more than a short burst.
+        topics.add(&topic, 1.0);
+        if has_room && is_fair {
             meter.take(0);
-            topics.add(&topic, 1.0);
         }
-        is_fair
+        has_room && is_fair
     }
 }
 
@@ -141,7 +140,7 @@ mod tests {
         for (flood, to, joined, flood_max) in [
             (STREAM, Mac::BROADCAST, &[][..], 2000),
             (STREAM, MDNS, &[], 2000),
-            (Mac::BROADCAST, Mac::BROADCAST, &[], 2100),
+            (Mac::BROADCAST, Mac::BROADCAST, &[], 2000),
             (Mac::BROADCAST, MDNS, &[MDNS], 2000),
             (STREAM, MDNS, &[MDNS, STREAM], 11_100),
         ] {

@@ -27,8 +27,8 @@
 //! | [`counters`] | what was offered, answered and dropped, and why |
 //! | [`namespace`] | runs a closure inside another network namespace (tests, demo) |
 //!
-//! Everything but `tap`, `guard`, `link`, `lan`, `probe` and `namespace` is plain computation: time is an argument, in nanoseconds of any clock
-//! that does not go backwards. The crate knows neither `nat` nor `machine`: what the rules forward is asked of a
+//! Everything but `tap`, `guard`, `link`, `lan`, `probe` and `namespace` is plain computation: time is an argument, in nanoseconds
+//! of any clock that does not go backwards. The crate knows neither `nat` nor `machine`: what the rules forward is asked of a
 //! closure which the node passes to [`Ingress::frame`].
 //!
 //! ```text

@@ -199,7 +199,11 @@ impl Correspondents {
     pub(crate) fn note_frame(&mut self, frame: &[u8]) {
         match frame.get(12..) {
             Some([0x08, 0x00, packet @ ..]) => self.note_packet(packet),
-            Some([0x08, 0x06, arp @ ..]) => self.note(address_at(arp, 24)),
+            Some([0x08, 0x06, arp @ ..]) => {
+                // The guest also asks for its own addresses (RFC 5227), and would answer for them wherever it runs.
+                let sender = address_at(arp, 14).filter(|sender| !sender.is_unspecified());
+                self.note(address_at(arp, 24).filter(|target| sender.is_some_and(|sender| sender != *target)));
+            }
             _ => {}
         }
     }
@@ -248,6 +252,9 @@ mod tests {
         }
         correspondents.note_frame(&arp::request(Ipv4Addr::new(192, 0, 2, 99), PROBE.from));
         correspondents.note_frame(&arp::request(Ipv4Addr::BROADCAST, PROBE.from));
+        for own in [arp::probe, arp::announcement] {
+            correspondents.note_frame(&own(PROBE.from.0, PROBE.from.1));
+        }
         let hosts: Vec<u8> = correspondents.addresses().map(|it| it.octets()[3]).collect();
         assert_eq!(hosts, [99, 15, 20, 19, 18, 17, 16, 14]);
     }

@@ -23,6 +23,7 @@ const PER_GB_MB: f64 = 30.0;
 const GOALS: &[(&str, Bound)] = &[
     ("default_gap_powered_off_p50_ms", AtMost(700.0)),
     ("default_gap_lost_network_p50_ms", AtMost(500.0)),
+    ("probes_idle_cpu_ratio", AtMost(1.1)),
     ("default_ldap_over_qemu", AtMost(1.8)),
     ("bytes_received_writes", AtMost(2.5)),
     ("bytes_written_writes", AtMost(1.5)),

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use harness::lab::guests::in_default_guest;
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, debian_on, python};
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, debian_on, python};
 use quorate::demo::debian::{Boot, Debian};
 use quorate::demo::topology::switch::FLOATING;
 use tempfile::TempDir;
@@ -14,6 +14,7 @@ use crate::built_in::{end, gap};
 use crate::qemu::PC_V3;
 use crate::services::{GUEST, beside_qemu_with, search, serve};
 use crate::sizes::write_command;
+use crate::spent::nodes_s;
 use crate::throughput::{BYTES, CUBIC, SINKS, SOURCES, at, listen, pull, push};
 use crate::{Figures, apart};
 
@@ -27,6 +28,8 @@ const FAULTS: usize = 5;
 const TRANSFERS: u16 = 2;
 /// Twice what a guest may write before its disks are slowed.
 const WRITTEN_MIB: u64 = 512;
+/// Two intervals between checkpoints.
+const IDLE: Duration = Duration::from_secs(20);
 
 /// The guest, booted once and saved. Its second disk is empty.
 pub struct Booted {
@@ -182,4 +185,33 @@ pub fn measure_lost_network(figures: &mut Figures) {
     });
     println!("  {gaps:.0?}");
     figures.add_gaps("default_gap_lost_network", &gaps);
+}
+
+/// The same idle cluster with a floating address, and with one outside the hosts' network, which has neither probes nor a responder.
+pub fn measure_probes(figures: &mut Figures) {
+    let booted = Booted::new(1);
+    let probed = booted.setup(StoreKind::BuiltIn);
+    let elsewhere = probed
+        .network_extra
+        .replace("'10.9.0.150', '2001:db8:a::150'", "'203.0.113.10'");
+    let unprobed = Setup {
+        network_extra: elsewhere.leak(),
+        ..probed.clone()
+    };
+    let idle_percent = |setup: &Setup| {
+        let lab = Lab::start_nodes(setup).expect("the benchmarks need root and etcd");
+        lab.cluster.wait_ready(TIMEOUT).unwrap();
+        lab.wait_for_checkpoint();
+        lab.wait_for_checkpoint();
+        let (before, begun) = (nodes_s(&lab), Instant::now());
+        std::thread::sleep(IDLE);
+        let percent = (nodes_s(&lab) - before) / begun.elapsed().as_secs_f64() * 100.0;
+        finish(&lab);
+        percent
+    };
+    figures.medians("probes", ROUNDS, |round| {
+        let [with, without] = [&probed, &unprobed].map(|setup| apart(|| idle_percent(setup)));
+        round.add("probes_idle_cpu_percent", with);
+        round.add("probes_idle_cpu_ratio", with / without);
+    });
 }

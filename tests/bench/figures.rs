@@ -81,6 +81,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("default_failover", default_installation::measure_failover),
     ("bytes", bytes::measure),
     ("lost_network", default_installation::measure_lost_network),
+    ("probes", default_installation::measure_probes),
     ("release", release::measure),
     ("naive", naive::measure),
     ("strict", strict::measure),

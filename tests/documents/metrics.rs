@@ -107,7 +107,11 @@ fn the_page_has_the_drop_reasons_of_the_program() {
     reasons.extend(quorate::guest::Port::LOSSES.map(str::to_owned));
     reasons.extend(literals("netbridge/src/limits.rs", "constGUEST_BUSY", ";"));
     reasons.extend(literals("src/node/src/node/edge.rs", "fnlosses(", "}"));
-    for (file, call) in [("admission.rs", "Verdict::Drop(\""), ("edge.rs", "=>Err(\""), ("edge.rs", "|Err(\"")] {
+    for (file, call) in [
+        ("admission.rs", "Verdict::Drop(\""),
+        ("edge.rs", "=>Err(\""),
+        ("edge.rs", "|Err(\""),
+    ] {
         let source = source(&format!("src/node/src/node/{file}"));
         let calls = source.split(call).skip(1);
         reasons.extend(calls.map(|rest| rest.split('"').next().unwrap().to_owned()));

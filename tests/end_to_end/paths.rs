@@ -12,7 +12,7 @@ use quorate::demo::topology::{PEERS, TAP, UPLINK, node, output};
 use quorate::replica::Readiness;
 
 use crate::networks::{FALLBACK, udp_echo, udp_echo_of};
-use crate::switch::{ADDRESSES, bridged, floating};
+use crate::switch::{ADDRESSES, bridged_on, floating};
 
 const DROPS_FORWARDED: &str = "table inet host { chain forward { type filter hook forward priority 0; policy drop; \
     ct state invalid drop; }; }";
@@ -98,7 +98,7 @@ fn of_two_nodes_the_one_with_the_neighbours_serves_and_without_any_both_do() {
 
 #[test]
 fn a_bridged_speaker_without_the_network_gives_up_and_its_bridge_keeps_its_mtu() {
-    let Some(lab) = bridged(GuestKind::Freertos) else {
+    let Some(lab) = bridged_on(2, GuestKind::Freertos) else {
         return;
     };
     lab.wait_answering_at((FALLBACK, 80).into());

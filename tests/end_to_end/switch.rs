@@ -178,12 +178,18 @@ fn speakers_lose_their_power_in_a_row_and_come_back() {
 
 /// Mode `l2`; `quorate tap` puts the TAPs into the bridges. The client is in the network that a guest without DHCP chooses.
 pub fn bridged(guest: GuestKind) -> Option<Lab> {
+    bridged_on(3, guest)
+}
+
+/// The same with so many `nodes`.
+pub fn bridged_on(nodes: usize, guest: GuestKind) -> Option<Lab> {
     if !has_ipv6() {
         skip("this kernel has no IPv6");
         return None;
     }
     let lab = Lab::start_nodes(&Setup {
         guest,
+        nodes,
         switch: Some(Attachment::Bridge),
         mode: "l2",
         egress: "leader",

@@ -7,6 +7,8 @@ use std::process::Command;
 
 const PROGRAMS: [&str; 2] = ["iptables", "ip6tables"];
 const DIRECTIONS: [&str; 2] = ["--physdev-in", "--physdev-out"];
+/// An exit code of iptables(8).
+const NO_SUCH_RULE: i32 = 1;
 
 /// The programs whose rules the frames in this `bridge` meet.
 pub(crate) fn filters(bridge: &str) -> Vec<&'static str> {
@@ -23,7 +25,7 @@ pub(crate) fn filters(bridge: &str) -> Vec<&'static str> {
 pub(super) fn allow(tap: &str, bridge: &str) {
     for program in filters(bridge) {
         for direction in DIRECTIONS {
-            if run(program, "--check", direction, tap) == Some(false) {
+            if run(program, "--check", direction, tap) == Some(NO_SUCH_RULE) {
                 eprintln!("adding a rule for the TAP {tap} to the chain FORWARD of {program}");
                 run(program, "--insert", direction, tap);
             }
@@ -35,13 +37,13 @@ pub(super) fn allow(tap: &str, bridge: &str) {
 pub(super) fn forget(tap: &str) {
     for program in PROGRAMS {
         for direction in DIRECTIONS {
-            while run(program, "--delete", direction, tap) == Some(true) {}
+            while run(program, "--delete", direction, tap) == Some(0) {}
         }
     }
 }
 
-/// Whether it succeeds. `None`: it is missing.
-fn run(program: &str, verb: &str, direction: &str, tap: &str) -> Option<bool> {
+/// Its exit code. `None`: it is missing.
+fn run(program: &str, verb: &str, direction: &str, tap: &str) -> Option<i32> {
     let mut command = Command::new(program);
     command.args([
         "--wait",
@@ -53,5 +55,5 @@ fn run(program: &str, verb: &str, direction: &str, tap: &str) -> Option<bool> {
         "--physdev-is-bridged",
     ]);
     let output = command.args([direction, tap, "--jump", "ACCEPT"]).output();
-    output.ok().map(|output| output.status.success())
+    output.ok()?.status.code()
 }

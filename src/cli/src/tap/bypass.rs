@@ -215,8 +215,10 @@ fn rule(Route { to, next_hop }: &Route, device: &str) -> String {
         NextHop::Gateway(gateway) => format!("fwd {ip} to {gateway} device \"{device}\""),
         NextHop::Unknown => "accept".to_owned(),
     };
-    // The kernel finds no interface for the host's own addresses and for broadcasts.
-    format!("{ip} daddr {to} {ip} {ttl} > 1 fib daddr oifname \"{device}\" {verdict}\n")
+    // The kernel finds no interface for the host's own addresses, but it does for a network's broadcast address.
+    let has_broadcast = to.is_ipv4() && to.prefix() < 31 && *next_hop == NextHop::Destination;
+    let unicast = if has_broadcast { "fib daddr type unicast " } else { "" };
+    format!("{ip} daddr {to} {ip} {ttl} > 1 {unicast}fib daddr oifname \"{device}\" {verdict}\n")
 }
 
 /// Runs a `script` as one transaction.

@@ -31,8 +31,14 @@ pub(crate) struct Instructions {
     pub plan: Option<Plan>,
 }
 
-/// What a responder has seen, by the number of the NIC.
-pub type Findings = BTreeMap<u8, Seen>;
+/// One line from a responder to its node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Findings {
+    /// It answers for floating addresses, or has done so. Otherwise it only probes in bridges.
+    pub floats: bool,
+    /// By the number of the NIC.
+    pub seen: BTreeMap<u8, Seen>,
+}
 
 /// Whether probes reach one node at one NIC.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,12 +9,12 @@ use netbridge::Mac;
 use netbridge::probe::{Answer, NO_ADDRESS, Sockets, Tag};
 use quorate_guest::config::{self, Config};
 use quorate_protocol::log::NodeId;
-use quorate_protocol::reach::Prober;
+use quorate_protocol::reach::{Prober, Seen};
 use quorate_protocol::replica::Mono;
 
 use super::interfaces::{Interface, ethernet_interfaces};
 use super::{Floating, bridge_of};
-use crate::admin::probes::{Findings, Plan};
+use crate::admin::probes::Plan;
 
 /// Each question is a broadcast.
 const NEIGHBOURS_MAX: usize = 16;
@@ -105,8 +105,8 @@ impl Probing {
     }
 
     /// Reads the answers, and sends what is due by the `plan`.
-    pub(super) fn turn(&mut self, plan: &Plan, now: Mono) -> Findings {
-        let mut findings = Findings::new();
+    pub(super) fn turn(&mut self, plan: &Plan, now: Mono) -> BTreeMap<u8, Seen> {
+        let mut findings = BTreeMap::new();
         for (nic, card) in (0..).zip(&mut self.0).filter(|(_, card)| card.was_placed) {
             let seen = card.post.as_mut().map(|post| {
                 post.turn((card.me, nic), plan, now);

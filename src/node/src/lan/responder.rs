@@ -51,6 +51,8 @@ pub struct Responder {
     groups: Groups,
     /// It follows the node from the first floating address or bridge on: the node takes its absence for a failure.
     is_needed: bool,
+    /// It has had a floating address.
+    floats: bool,
     /// When the node said that, or could not be reached.
     heard_ns: u64,
     announcements: Announcements,
@@ -98,6 +100,7 @@ impl Responder {
             told: None,
             groups: Groups::default(),
             is_needed: false,
+            floats: false,
             heard_ns: 0,
             announcements: Announcements::begin(),
             rival: None,
@@ -119,7 +122,8 @@ impl Responder {
     pub fn serve(&mut self, floating: Vec<Floating>) -> io::Result<()> {
         self.is_needed |= self.probing.open(&floating, &self.said.external)?;
         self.open(floating)?;
-        self.is_needed |= !self.lans.is_empty();
+        self.floats |= !self.lans.is_empty();
+        self.is_needed |= self.floats;
         let ipv6 = |(floating, _): &(Floating, Lan)| {
             let (claimed, index) = (self.claimed(floating), floating.interface.index);
             claimed.into_iter().filter_map(move |address| match address {
@@ -285,7 +289,11 @@ impl Responder {
 
     fn probe(&mut self) {
         let (now_ns, none) = (mono_ns(), Plan::default());
-        let findings = self.probing.turn(self.plan.as_ref().unwrap_or(&none), Mono(now_ns));
+        let seen = self.probing.turn(self.plan.as_ref().unwrap_or(&none), Mono(now_ns));
+        let findings = Findings {
+            floats: self.floats,
+            seen,
+        };
         let is_known = |(told, at_ns): &(Findings, u64)| *told == findings && now_ns - at_ns < TELL_EVERY_NS;
         // A node that hangs reads nothing, and a full socket would hold up this thread.
         let is_read = self.plan.is_some() && now_ns - self.heard_ns < SILENT_NS_MAX;

@@ -308,9 +308,11 @@ impl Admin {
         self.calls.recv().await
     }
 
-    /// Whether a responder follows this node, and may answer for floating addresses.
+    /// Whether a responder follows this node because some of its addresses float.
     pub(super) fn has_responder(&self) -> bool {
-        self.speaking.receiver_count() > 0 && self.config.cluster.translated().next().is_some()
+        let floats = || self.probes.get().findings.as_ref().map(|(findings, _)| findings.floats);
+        let is_translated = || self.config.cluster.translated().next().is_some();
+        self.speaking.receiver_count() > 0 && floats().unwrap_or_else(is_translated)
     }
 
     /// This node's settings.

@@ -71,7 +71,7 @@ impl<L: Log> Node<L> {
         let seen = findings.filter(|(_, at)| at.elapsed() < FINDINGS_COUNT);
         let mut report = Report {
             is_willing: self.health.carrier && self.drain.announces() || self.waits_for_probes(),
-            seen: seen.map(|(seen, _)| seen).unwrap_or_default(),
+            seen: seen.map(|(findings, _)| findings.seen).unwrap_or_default(),
             fault: self.reach.judge.fault(),
         };
         let others = self.reports_of_others();

@@ -503,10 +503,7 @@ async fn open(
     let statistics = Statistics::default();
     let metrics = listen_for_metrics(config, &statistics).await?;
     let admin = backend::Admin::start(config, capture, viewers.seats(), outline, metrics, stopped)?;
-    let mut replica = Replica::new(config.replica(incarnation, random_seed()?, begun.keys), &start);
-    if let Some(reached) = begun.reached {
-        replica = replica.having_run(reached.index, reached.chain);
-    }
+    let replica = replica(config, (incarnation, begun.keys), &start, begun.reached)?;
     let responder = Beside::start(config.clone()).map_err(io_error("start the responder's thread".into()))?;
     let watched = Watched::new(edges.announcing());
     let log = Arc::new(begun.log);
@@ -550,6 +547,19 @@ async fn open(
         history: Default::default(),
         guest_input_at: std::time::Instant::now(),
         look_due: Default::default(),
+    })
+}
+
+fn replica(
+    config: &Config,
+    (incarnation, keys): (u64, Keys),
+    start: &Start,
+    reached: Option<Reached>,
+) -> Result<Replica, NodeError> {
+    let replica = Replica::new(config.replica(incarnation, random_seed()?, keys), start);
+    Ok(match reached {
+        Some(reached) => replica.having_run(reached.index, reached.chain),
+        None => replica,
     })
 }
 

@@ -1,6 +1,6 @@
 //! Limits the broadcasts and multicasts that a bridged guest gets. Each costs the log an input, and most are for others.
 //!
-//! Each [`Class`] has a limit of its own, so none displaces another. Within a class, a **topic** (a group, a type of frame and a UDP
+//! Each class has a limit of its own, so none displaces another. Within a class, a **topic** (a group, a type of frame and a UDP
 //! port) that makes up the part p of the traffic may use the tokens down to p/2, as a source may in [`limits`](crate::limits).
 
 use etherparse::{EtherType, IpSlice};

@@ -1,7 +1,7 @@
 //! The frames with which a host tries the path to another host's node.
 //!
 //! A probe is an ICMP echo request, which a host forwards and filters like any packet of a client. The edge answers it, so it costs no
-//! entry of the log. Its data is [`MAGIC`], the machine's tag, the numbers of the node that is to answer and of the sender's, and a stamp.
+//! entry of the log. Its data is `quorate?`, the machine's tag, the numbers of the node that is to answer and of the sender's, and a stamp.
 
 use std::collections::VecDeque;
 use std::fs::File;

@@ -131,7 +131,7 @@ pub struct Egress<W = Wire> {
     /// The leader before, of which the log has shown nothing since.
     silent: Option<u16>,
     announcements: Announcements,
-    /// How many there were since the last membership, and whether one has yet to be [taken](Egress::take_announcement).
+    /// How many there were since the last membership, and whether one has yet to be taken.
     announced: (u32, bool),
     /// When this node learned of the present entry.
     received: u64,

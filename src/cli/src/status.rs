@@ -81,6 +81,7 @@ struct Judged {
     status: Status,
     #[serde(skip_serializing_if = "Option::is_none")]
     tolerance: Option<Tolerance>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     paths: Vec<PathStatus>,
 }
 

@@ -10,8 +10,9 @@ use std::time::Duration;
 use harness::lab::guests::{built_with, directory_client};
 use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, python};
 use harness::terminal::Terminal;
-use quorate::admin::{DigestVerdict, NodeStatus};
+use quorate::admin::{Client, DigestVerdict, NodeStatus};
 use quorate::demo::client::{Conversation, Pace, connect};
+use quorate::guest::DeviceConfig;
 
 use crate::debian::{ended_well, goes_on};
 
@@ -100,6 +101,40 @@ fn the_default_installation_of_the_latest_release_is_upgraded_under_a_connection
     assert_eq!(found, Some(acknowledged), "every acknowledged write is there");
     lab.assert_digests_equal();
     lab.prints(2, &["log", "verify"]);
+}
+
+#[test]
+#[ignore = "builds the release: make soak"]
+fn a_machine_of_the_latest_release_gets_ports_only_when_the_operator_says_so() {
+    for has_settings_in_log in [false, true] {
+        let of_release = move || {
+            let Some((lab, _versions)) = start_release(LATEST, Setup::floating(StoreKind::Sqlite)) else {
+                return;
+            };
+            let has_ports = || {
+                let node = Client::connect(&lab.cluster.admin_socket(0));
+                let encoded = node.and_then(Client::device_config).ok().flatten();
+                encoded.map(|it| DeviceConfig::decode(&it).unwrap().has_ports())
+            };
+            let conversation = lab.converse();
+            assert!(!lab.prints(0, &["guest", "apply", "--dry-run"]).contains("port"));
+            lab.prints(0, &["upgrade", "--try", "--wait", "120"]);
+            lab.prints(0, &["upgrade", "--wait", "120"]);
+            all_run(&lab, NEW);
+            if has_settings_in_log {
+                lab.prints(0, &["config", "apply", &lab.with_checkpoint_key("sql_blocks", true)]);
+            }
+            lab.wait("the machine to be as it was", || has_ports() == Some(false));
+            assert!(lab.apply().contains("port"));
+            lab.wait("the ports", || has_ports() == Some(true));
+            lab.goes_on(&conversation);
+            lab.wait_for_checkpoint();
+            let transcript = conversation.finish();
+            assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
+            lab.assert_digests_equal();
+        };
+        std::thread::spawn(of_release).join().unwrap(); // each cluster has the namespaces of its thread
+    }
 }
 
 /// Three nodes of commit d552e9f. The guest has an echo server, and a word in its memory.

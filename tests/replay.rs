@@ -208,3 +208,26 @@ fn a_burst_waits_in_the_port_and_a_machine_without_one_counts_what_it_loses() {
         );
     }
 }
+
+#[test]
+fn what_a_port_learns_of_a_bridged_guest_is_the_same_twice_and_after_every_cut() {
+    let Some(definition) = definition() else { return };
+    let network = [NetworkConfig::L2];
+    let devices = DeviceConfig::new([0; 32], (&[], &[]), &[MAC], &network).with_ports();
+    let genesis = Entry::genesis([7; 32], AgreedTime(1_000_000_000));
+    let mut last = genesis.outlining("1".parse().unwrap(), devices.encode());
+    let [mut whole, mut cut] = [(); 2].map(|()| Guest::new(&definition, &network, None, &last).unwrap());
+    for _ in 0..300 {
+        last = pings(&last, 0);
+        assert_eq!(cut.apply(&last).effects, whole.apply(&last).effects);
+        cut = Guest::restore(&definition, &network, &cut.save()).unwrap();
+        assert_eq!(cut.digest(), whole.digest());
+    }
+    let (_, port) = cut.ports().next().unwrap();
+    assert_eq!(port.stations().macs().unwrap().collect::<Vec<_>>(), [MAC]);
+    assert!(
+        port.stations()
+            .groups()
+            .any(|group| group == [0x33, 0x33, 0xff, 0, 0, 1])
+    );
+}

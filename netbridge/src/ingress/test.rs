@@ -499,3 +499,25 @@ proptest! {
         check(&mut edge, &frame);
     }
 }
+
+#[test]
+fn broadcasts_have_their_own_limit() {
+    let mode = Mode::L2 {
+        guest: EDGE,
+        ipv6_multicast: true,
+        promiscuous: false,
+    };
+    let limits = Limits {
+        broadcast: Some(Rate::frames(10)),
+        ..Limits::default()
+    };
+    let mut cable = Ingress::new(mode, limits);
+    let [broadcast, unicast] = [Mac::BROADCAST, EDGE].map(|to| udp(KERNEL, to, CLIENT, [10, 0, 2, 15], b""));
+    assert_eq!(cable.frame(&broadcast, 0, any_rule), Decision::Offer(&broadcast));
+    assert_eq!(dropped(&mut cable, &broadcast), Reason::BroadcastLimit);
+    assert_eq!(cable.frame(&unicast, 0, any_rule), Decision::Offer(&unicast));
+    assert_eq!(
+        cable.frame(&broadcast, 100_000_000, any_rule),
+        Decision::Offer(&broadcast)
+    );
+}

@@ -29,7 +29,7 @@ MAIN_JOB := demo::it_prints_one_json_object faults::sequencer_killed_on_sqlite s
 SLOW := images::debian_boots snapshots::debian change::linux checkpoints::all_nodes checkpoints::a_node_that_lost \
 	recovery::damage_in_a_copy debian::mail_ debian::a_clock_is_set debian::the_clock_is_right debian::it_reboots debian::a_panic \
 	evict::a_sequencer_with evict::one_node_down growing::linux_grows processors::linux_gets screen::people_use web::two_people_share \
-	hosts::hosts_are_ what_happens_to_hosts one_switch::a_floating demo::installed::a_bare_copy \
+	drill::elsewhere hosts::hosts_are_ what_happens_to_hosts one_switch::a_floating demo::installed::a_bare_copy \
 	faults::kills_in_a_row faults::everybody_loses faults::follower_killed_and_restarted_on_postgres faults::the_ingress_node \
 	hostile::a_node_with_another_cluster_key database::a_client_does_not every_service_of_freertos costs::a_restored_machine \
 	arm64::access_flags arm64::programs_cut_and_restored arm64::programs_end_in_the_same arm64::a_host_without arm64::where_the_engine \

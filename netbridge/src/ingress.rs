@@ -200,6 +200,12 @@ impl Ingress {
         self.known.inside = inside;
     }
 
+    /// The IPv4 addresses of a bridged guest.
+    #[doc(hidden)]
+    pub fn addresses(&self) -> Vec<Ipv4Addr> {
+        Vec::from_iter(self.known.inside.addresses.iter().copied().map(Ipv4Addr::from))
+    }
+
     /// How much room the NIC's port has, in thousandths: see [`Ingress::set_queue_left`].
     #[doc(hidden)]
     pub fn set_port_left(&mut self, permille: u32) {

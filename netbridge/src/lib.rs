@@ -57,6 +57,8 @@ pub mod mac;
 pub mod namespace;
 pub mod neighbours;
 pub mod pcapng;
+#[doc(hidden)]
+pub mod ping;
 pub mod port;
 #[doc(hidden)]
 pub mod probe;

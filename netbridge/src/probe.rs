@@ -14,7 +14,8 @@ use etherparse::{EtherType, Icmpv4Type, LinkSlice, NetSlice, PacketBuilder, Slic
 use crate::mac::Mac;
 use crate::{arp, tap};
 
-const MAGIC: [u8; 8] = *b"quorate?";
+/// How the data of a probe begins. The tag follows.
+pub const MAGIC: [u8; 8] = *b"quorate?";
 const MAGIC_AT: usize = 14 + 20 + 8;
 /// A bridged node has no IP address, so its probes go to the dummy address of RFC 7600.
 pub const NO_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
@@ -108,8 +109,10 @@ impl Probe {
 pub enum Answer {
     /// This node has answered a probe.
     Node(u16),
-    /// The computer with this address has answered ARP.
-    Neighbour(Ipv4Addr),
+    /// The computer with these addresses has answered ARP.
+    Neighbour(Ipv4Addr, Mac),
+    /// A router has returned a probe that the host has sent to itself.
+    Returned,
 }
 
 /// The packet sockets with which a host probes on one interface. They never wait. Opening them needs CAP_NET_RAW.
@@ -127,12 +130,24 @@ impl Sockets {
     /// # Errors
     /// EPERM without CAP_NET_RAW, ENODEV if the interface is gone.
     pub fn open(index: u32, own: (Ipv4Addr, Mac), tag: Tag) -> io::Result<Sockets> {
+        Sockets::open_for(EtherType::IPV4.0, index, own, tag)
+    }
+
+    /// The same for probes that the host sends to itself through a router. Their answers are seen as they leave the interface.
+    ///
+    /// # Errors
+    /// See [`Sockets::open`].
+    pub fn open_both_ways(index: u32, own: (Ipv4Addr, Mac), tag: Tag) -> io::Result<Sockets> {
+        Sockets::open_for(libc::ETH_P_ALL as u16, index, own, tag)
+    }
+
+    fn open_for(ethertype: u16, index: u32, own: (Ipv4Addr, Mac), tag: Tag) -> io::Result<Sockets> {
         let data: Vec<(u32, u8)> = (MAGIC_AT as u32..).zip(MAGIC.into_iter().chain(tag)).collect();
         let is_reply = [(14 + 7, 2)];
         Ok(Sockets {
             own,
             tag,
-            icmp: tap::matching_socket(index, EtherType::IPV4.0, &data)?,
+            icmp: tap::matching_socket(index, ethertype, &data)?,
             arp: tap::matching_socket(index, EtherType::ARP.0, &is_reply)?,
         })
     }
@@ -174,10 +189,15 @@ impl Sockets {
 
     fn answer_in(&self, frame: &[u8]) -> Option<Answer> {
         if let Some(probe) = Probe::parse(frame) {
-            return (probe.is_answer && probe.to == self.own).then_some(Answer::Node(probe.node));
+            let (is_to_host, is_looped) = (probe.to == self.own, probe.node == probe.sent.0);
+            return match probe.is_answer {
+                true => (is_to_host || is_looped && probe.from.1 == self.own.1).then_some(Answer::Node(probe.node)),
+                false => (is_to_host && is_looped).then_some(Answer::Returned),
+            };
         }
         let is_arp = frame.starts_with(&self.own.1.0) && frame.get(12..14)? == EtherType::ARP.0.to_be_bytes();
-        address_at(frame, 14 + 14).filter(|_| is_arp).map(Answer::Neighbour)
+        let mac = Mac(*frame.get(14 + 8..)?.first_chunk()?);
+        is_arp.then_some(Answer::Neighbour(address_at(frame, 14 + 14)?, mac))
     }
 }
 

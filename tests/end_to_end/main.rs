@@ -14,6 +14,7 @@ mod debian;
 mod default_installation;
 mod demo;
 mod drain;
+mod drill;
 mod durability;
 mod evict;
 mod faults;

@@ -1,4 +1,4 @@
-//! The path from clients on one switch to a node: hosts that lose it, their firewalls and bridges, and switches that snoop.
+//! The path from clients to a node: hosts that lose it, their firewalls and bridges, and switches that snoop.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use harness::lab::{GuestKind, Lab, Setup, StoreKind};
 use harness::shell::{printed, sh};
 use quorate::demo::client::{Conversation, Pace};
 use quorate::demo::topology::switch::{BRIDGE, FLOATING, FLOATING_IPV6};
-use quorate::demo::topology::{PEERS, TAP, UPLINK, node, output};
+use quorate::demo::topology::{EXTERNAL, PEERS, TAP, UPLINK, node, output};
 use quorate::replica::Readiness;
 
 use crate::networks::{FALLBACK, udp_echo, udp_echo_of};
@@ -17,11 +17,11 @@ use crate::switch::{ADDRESSES, bridged_on, floating};
 const DROPS_FORWARDED: &str = "table inet host { chain forward { type filter hook forward priority 0; policy drop; \
     ct state invalid drop; }; }";
 
-fn stream(to: SocketAddr) -> Conversation {
+pub fn stream(to: SocketAddr) -> Conversation {
     Conversation::start(to, 256, Pace::Every(Duration::from_millis(5))).unwrap()
 }
 
-fn assert_whole(conversation: Conversation) {
+pub fn assert_whole(conversation: Conversation) {
     let transcript = conversation.finish();
     eprintln!("longest gap {:.0?}", transcript.longest_gap(None));
     assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
@@ -162,5 +162,40 @@ fn floating_addresses_pass_firewalls_that_forward_nothing_and_a_switch_that_snoo
     lab.wait("all hosts to be in the solicited-node group", || members() == 3);
     sh("ip -n client neigh flush all");
     udp_echo((FLOATING_IPV6, 7).into());
+    lab.assert_digests_equal();
+}
+
+#[test]
+fn with_anycast_the_firewall_is_passed_by_and_a_host_that_passes_nothing_on_loses_its_route() {
+    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+        return;
+    };
+    let _services = lab.start_lan_services();
+    lab.wait_reached();
+    (0..3).for_each(|index| drop(nft(&node(index), DROPS_FORWARDED)));
+    let conversation = stream(lab.guest(7));
+    let drops = |device: &str, what: &str| {
+        format!(
+            "table netdev host {{ chain ingress {{ type filter hook ingress device {device} priority 0; {what} drop; }}; }}"
+        )
+    };
+    for (hop, host, rules) in [
+        ("node-to-host", node(0), drops(TAP, "ip protocol { icmp, tcp }")),
+        ("network", "router".to_owned(), drops("r0", "")),
+    ] {
+        lab.prefer(0);
+        lab.goes_on(&conversation);
+        nft(&host, &rules);
+        lab.wait("another route", || lab.cluster.router.route().node == Some(1));
+        lab.goes_on(&conversation);
+        lab.wait(hop, || lab.json(1, "status")["paths"][0]["hop"] == hop);
+        nft(&host, "delete table netdev host");
+        lab.wait_reached();
+    }
+    lab.prefer(0);
+    sh(&format!("ip -n node0 route del {EXTERNAL}"));
+    lab.wait("the hop", || lab.json(1, "status")["paths"][0]["hop"] == "host-to-node");
+    lab.goes_on(&conversation);
+    assert_whole(conversation);
     lab.assert_digests_equal();
 }

@@ -14,6 +14,7 @@ mod config;
 mod console;
 pub mod demo;
 mod diff;
+mod drill;
 mod exit;
 mod export;
 mod flows;
@@ -87,6 +88,8 @@ enum Command {
     List(list::ListArgs),
     /// Check everything that a node needs: host, database, other nodes
     Check(check::CheckArgs),
+    /// Test the failover: stop each host in turn for a few seconds, and print the gaps that a client sees
+    Drill(drill::DrillArgs),
     /// Run this node until it is stopped
     Run(run::RunArgs),
     /// Run a demonstration on this host: several nodes run one guest, and one node is killed
@@ -280,6 +283,8 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Config(command) => config::config(&command, file),
         Command::Check(arguments) if let Some(witness) = witness()? => member::report(&witness, arguments.json, true),
         Command::Check(arguments) => check::check(&arguments, &file()?, &config()?),
+        Command::Drill(_) if witness()?.is_some() => Err(drill::on_witness()),
+        Command::Drill(arguments) => drill::drill(&arguments, &config()?),
         Command::Uplinks => tap::uplinks(&of_service()?),
         Command::Lan => tap::lan(config),
         Command::Tap { remove } => tap::tap(&of_service()?, remove),

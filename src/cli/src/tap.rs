@@ -8,7 +8,9 @@ pub(super) mod bridged;
 pub(super) mod bypass;
 mod changes;
 mod keeper;
+pub(super) mod routes;
 mod service;
+mod ways;
 
 use std::io;
 use std::ops::RangeInclusive;

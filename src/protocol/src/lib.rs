@@ -4,6 +4,8 @@
 
 #![forbid(unsafe_code)]
 
+#[doc(hidden)]
+pub mod drill;
 pub mod log;
 #[doc(hidden)]
 pub mod reach;

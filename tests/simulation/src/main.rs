@@ -14,6 +14,7 @@ mod clock;
 mod dice;
 mod disasters;
 mod doubt;
+mod drill;
 mod facts;
 mod failover;
 mod fake_log;

@@ -27,6 +27,7 @@ struct Host {
     held_until: [u64; 2],
     broken: Option<Hop>,
     is_on: bool,
+    returned_at: Option<Mono>,
 }
 
 impl Host {
@@ -44,6 +45,7 @@ impl Host {
             held_until: [0; 2],
             broken: None,
             is_on: true,
+            returned_at: None,
         }
     }
 
@@ -62,17 +64,24 @@ struct Network {
     now: u64,
     is_busy: bool,
     has_neighbour: bool,
+    /// With anycast: whether each host's router returns probes.
+    routers: Option<Vec<bool>>,
 }
 
 impl Network {
     /// It has run for some seconds.
     fn new(seed: u64, hosts: usize, is_busy: bool) -> Network {
+        Network::with_routers(seed, hosts, is_busy, None)
+    }
+
+    fn with_routers(seed: u64, hosts: usize, is_busy: bool, routers: Option<Vec<bool>>) -> Network {
         let mut network = Network {
             hosts: (0..hosts).map(Host::new).collect(),
             dice: Dice::new(seed),
             now: 0,
             is_busy,
             has_neighbour: true,
+            routers,
         };
         let ms = network.dice.between(2000, 3000);
         network.run(ms, |it| assert_eq!(it.faults(), []));
@@ -112,7 +121,10 @@ impl Network {
         let has_mac = |report: &Report| report.seen.get(&0).is_some_and(|seen| seen.mac.is_some());
         let targets = host.heard.iter().filter(|(_, report)| has_mac(report));
         let targets: Vec<NodeId> = targets.map(|(node, _)| *node).collect();
-        host.prober.aim(&targets, self.is_busy);
+        match self.routers {
+            Some(_) => host.prober.aim(&[id(at)], false),
+            None => host.prober.aim(&targets, self.is_busy),
+        }
         host.answers
             .drain(..)
             .for_each(|from| host.prober.answered(id(from), now));
@@ -120,7 +132,14 @@ impl Network {
         if due.asks_neighbours && has_network && self.has_neighbour {
             host.prober.neighbour_answered([192, 0, 2, 9]);
         }
-        host.seen = host.prober.seen([2; 6]);
+        let has_network = has_network && self.routers.as_ref().is_none_or(|returns| returns[at]);
+        if has_network && !due.probes.is_empty() {
+            host.returned_at = Some(now);
+        }
+        host.seen = match self.routers {
+            Some(_) => host.prober.seen_through_router([2; 6], host.returned_at, now),
+            None => host.prober.seen([2; 6]),
+        };
         for (target, stamp) in due.probes.into_iter().filter(|_| has_network) {
             let target = &mut self.hosts[usize::from(target.0)];
             if matches!(target.broken, None | Some(Hop::NodeToHost)) {
@@ -183,6 +202,24 @@ fn only_the_node_behind_a_broken_hop_gives_up_and_it_returns() {
             network.run(2000, only_the_first);
             assert_eq!(network.faults(), [], "{case}");
         }
+    }
+}
+
+#[test]
+fn the_same_holds_with_anycast_and_a_router_that_returns_no_probes_changes_nothing() {
+    for seed in 0..SEEDS {
+        let (routers, hop) = (Some(vec![true, true, false]), HOPS[seed as usize % 4]);
+        let mut network = Network::with_routers(seed, 3, seed % 8 < 4, routers);
+        let only_the_first = |it: &mut Network| assert!(it.faults().iter().all(|it| it.0 == 0), "seed {seed}");
+        network.hosts[0].broken = Some(hop);
+        network.run(3000, only_the_first);
+        network.run(3000, |it| assert_eq!(it.faults(), [(0, hop)], "seed {seed}"));
+        network.hosts[0].broken = None;
+        network.run(2000, only_the_first);
+        network.hosts[..2]
+            .iter_mut()
+            .for_each(|host| host.broken = Some(Hop::HostToNode));
+        network.run(5000, |it| assert_eq!(it.faults(), [], "seed {seed}"));
     }
 }
 

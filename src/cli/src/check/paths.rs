@@ -19,7 +19,7 @@ pub(super) fn probes(config: &Config, paths: &[PathStatus]) -> Vec<Finding> {
                 let found = format!("clients cannot reach this node: {hop}");
                 Finding::new(&about, found, Verdict::Wrong, remedy(hop, tap))
             }
-            (None, true) => Finding::good(&about, "the probes of the other hosts get through"),
+            (None, true) => Finding::good(&about, "probes get through"),
             (None, false) => Finding::new(
                 &about,
                 "no probe gets through, and no other node is better off, so this one serves",
@@ -36,7 +36,9 @@ fn remedy(hop: Hop, tap: &str) -> &'static str {
     let bridge = LinkWatch::new().and_then(|watch| Ok(watch.bridge_of(tap)?.map(|bridge| watch.has_stp(bridge))));
     let is_filtered = bridge_of(tap).is_some_and(|bridge| !bridged::filters(&bridge).is_empty());
     match (hop, bridge.ok().flatten()) {
-        (Hop::Interface, _) => "restore the host's network settings, or renew its DHCP lease",
+        (Hop::Interface, _) => {
+            "restore the host's network settings, renew its DHCP lease, or see to its routing daemon"
+        }
         (Hop::Network, _) => "check the cable, the VLAN of the switch port, and the host's addresses and routes",
         (_, Some(true)) => "the bridge runs STP, which blocks a new port for 30 s; if this lasts, see `bridge link`",
         (_, Some(false)) if is_filtered => {
@@ -49,22 +51,25 @@ fn remedy(hop: Hop, tap: &str) -> &'static str {
     }
 }
 
-/// Whether the packets of floating addresses pass the firewall by.
+/// Whether the guest's packets pass the firewall by. With anycast that depends on the host's routes, and is no fault if they do not.
 pub(super) fn firewall(config: &Config) -> Vec<Finding> {
     let floating = floating(config);
     let taps = config.taps.iter().enumerate();
-    let taps = taps.filter(|(nic, _)| config.bypasses_firewall(*nic) && floating.iter().any(|it| it.nic == *nic));
-    let finding = |(_, tap): (usize, &quorate_guest::config::Tap)| {
+    let finding = |(nic, tap): (usize, &quorate_guest::config::Tap)| {
         let about = format!("firewall and {}", tap.name);
-        match bypass::listing(&tap.name).is_empty() {
-            false => Finding::good(&about, format!("the table {} bypasses it", bypass::name(&tap.name))),
-            true => Finding::new(
+        if bypass::is_in_force(&tap.name) {
+            let found = format!("the table {} bypasses it", bypass::name(&tap.name));
+            return Some(Finding::good(&about, found));
+        }
+        floating.iter().any(|it| it.nic == nic).then(|| {
+            Finding::new(
                 &about,
                 "the guest's packets pass the host's forwarding rules and its connection tracking",
                 Verdict::Look,
                 "if the host has a firewall, install nftables, and read `journalctl -u quorate-lan@MACHINE`",
-            ),
-        }
+            )
+        })
     };
-    taps.map(finding).collect()
+    let wanted = taps.filter(|(nic, _)| config.bypasses_firewall(*nic));
+    wanted.filter_map(finding).collect()
 }

@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 
 use netbridge::LinkWatch;
 use quorate_guest::config::Config;
-use quorate_node::lan::{Floating, bridge_of};
+use quorate_node::lan::{Floating, Router, bridge_of};
 
 use super::changes::Changes;
+use super::ways::Ways;
 use super::{FORWARDS_IPV4, FORWARDS_IPV6, bridged, bypass, join_bridge, lead_to_guest, step_aside, table, warn};
 
 /// The kernel does not report all changes: not those of legacy iptables, for one.
@@ -32,6 +33,8 @@ pub(super) struct Keeper {
     has_joined: bool,
     /// By TAP: the script that has made its bypass, and how nft then listed it.
     bypasses: BTreeMap<String, (String, Vec<u8>)>,
+    /// Those whose probes the tables lead to a TAP.
+    pub routers: Vec<Router>,
 }
 
 impl Keeper {
@@ -41,6 +44,7 @@ impl Keeper {
             kept: None,
             has_joined: true,
             bypasses: BTreeMap::new(),
+            routers: Vec::new(),
         }
     }
 
@@ -67,8 +71,13 @@ impl Keeper {
             let before = before.as_ref().map_or(&[][..], |before| &before.agreed);
             mend_ways(config, floating, (before, agreed));
         }
+        self.routers.clear();
         for (nic, tap) in config.taps.iter().enumerate() {
-            self.mend_bypass(&tap.name, bypass::script(config, nic, floating));
+            let ways = Ways::of(&wanted, nic);
+            self.mend_bypass(&tap.name, bypass::script(&tap.name, &ways));
+            if self.bypasses.get(&tap.name).is_some_and(|(_, made)| !made.is_empty()) {
+                self.routers.extend(ways.routers);
+            }
             let had_bypass = |before: &Wanted| before.config.bypasses_firewall(nic);
             match bridge_of(&tap.name) {
                 Some(bridge) if config.bypasses_firewall(nic) => bridged::allow(&tap.name, &bridge),

@@ -7,6 +7,7 @@ use std::sync::mpsc;
 
 use quorate_guest::config::Config;
 use quorate_node::lan::{self, Responder};
+use tokio::sync::watch;
 
 use super::Failure;
 use super::keeper::{Keeper, Wanted};
@@ -16,9 +17,13 @@ pub(crate) fn lan(settings: impl Fn() -> Result<Config, Failure>) -> Result<(), 
     let mut config = settings()?;
     let (mut responder, mut named) = (Responder::new(&config), BTreeMap::<IpAddr, usize>::new());
     let (to_keeper, turns) = mpsc::sync_channel::<Wanted>(1);
+    let (to_responder, routers) = watch::channel(Vec::new());
     let keep = move || {
         let mut keeper = Keeper::new();
-        turns.into_iter().for_each(|wanted| keeper.keep(wanted));
+        for wanted in turns {
+            keeper.keep(wanted);
+            to_responder.send_replace(keeper.routers.clone());
+        }
     };
     let keeper = std::thread::Builder::new().name("keeper".into()).spawn(keep);
     keeper.map_err(|error| Failure::io(&error, format!("a thread cannot be started: {error}"), ""))?;
@@ -41,7 +46,7 @@ pub(crate) fn lan(settings: impl Fn() -> Result<Config, Failure>) -> Result<(), 
         });
         let fix = "run it as root: it needs CAP_NET_RAW";
         let failed = |error: io::Error| Failure::io(&error, format!("a packet socket cannot be opened: {error}"), fix);
-        responder.follow(&config);
+        responder.follow(&config, routers.borrow().clone());
         responder.serve(floating).map_err(failed)?;
         config = settings().unwrap_or(config); // somebody is editing them
     }

@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use quorate_protocol::log::moving::MoveNotice;
 use quorate_protocol::log::{Button, EncodedDeviceConfig, Order, Size, SnapshotCommand, Step};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
+use super::drill::{Consent, DrillRequest};
 use super::probes::PathStatus;
 use super::{AdminError, Authority, DigestAt, MoveChecks, Readmitted, Reply, Request, Status};
 
@@ -281,7 +282,16 @@ impl Client {
         self.stream(&Request::Speaking {})
     }
 
-    fn ask<T: DeserializeOwned>(&mut self, request: &Request) -> Result<T, AdminError> {
+    /// Asks all nodes for a round of a drill.
+    ///
+    /// # Errors
+    /// See [`Client::status`].
+    #[doc(hidden)]
+    pub fn drill(mut self, request: &DrillRequest) -> Result<Consent, AdminError> {
+        self.ask(request)
+    }
+
+    fn ask<T: DeserializeOwned>(&mut self, request: &impl Serialize) -> Result<T, AdminError> {
         let mut line = serde_json::to_vec(request).expect("requests have string keys and no custom code");
         line.push(b'\n');
         match self.stream.get_ref().write_all(&line) {

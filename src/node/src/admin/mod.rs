@@ -9,6 +9,8 @@
 //! ([`AdminBackend`]), and `cli` prints them.
 
 pub mod client;
+#[doc(hidden)]
+pub mod drill;
 mod feed;
 mod memory;
 mod network;
@@ -88,6 +90,11 @@ pub trait AdminBackend: Send + Sync + 'static {
     #[doc(hidden)]
     fn probes(&self) -> Option<&probes::Probes> {
         None
+    }
+    /// Ask all nodes for a round of a drill.
+    #[doc(hidden)]
+    fn drill(&self, _request: drill::DrillRequest) -> impl Future<Output = Result<drill::Consent, Refusal>> + Send {
+        async { Err(Refusal("it is waiting for the database".into())) }
     }
     /// Offer something to the log: console input, a button, or an order. A trial order is only checked.
     fn offer(&self, payload: Payload) -> impl Future<Output = Result<(), Refusal>> + Send;

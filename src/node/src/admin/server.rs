@@ -144,6 +144,9 @@ async fn answer<B: AdminBackend>(stream: UnixStream, backend: &B) -> io::Result<
     timeout(REQUEST_MAX, bounded.read_until(b'\n', &mut line)).await??;
     let request = match serde_json::from_slice(&line) {
         Ok(request) => request,
+        Err(_) if let Ok(request) = serde_json::from_slice(&line) => {
+            return reply(stream.get_mut(), backend.drill(request).await).await;
+        }
         Err(error) => {
             return reply::<()>(stream.get_mut(), Err(Refusal(format!("{UNKNOWN_REQUEST}: {error}")))).await;
         }

@@ -9,6 +9,7 @@ mod groups;
 mod interfaces;
 mod probing;
 mod responder;
+mod routers;
 
 use std::net::IpAddr;
 
@@ -19,8 +20,11 @@ use nix::net::if_::{if_indextoname, if_nameindex, if_nametoindex};
 
 pub(crate) use interfaces::ip;
 pub use interfaces::{Interface, interfaces};
-pub(crate) use probing::probe_tag;
+#[doc(hidden)]
+pub use probing::probe_tag;
 pub use responder::{Beside, Responder};
+#[doc(hidden)]
+pub use routers::Router;
 
 use quorate_guest::config::{Config, all_external, routed_prefix};
 

@@ -13,6 +13,7 @@ use quorate_protocol::reach::{Prober, Seen};
 use quorate_protocol::replica::Mono;
 
 use super::interfaces::{Interface, ethernet_interfaces};
+use super::routers::{Router, Routers};
 use super::{Floating, bridge_of};
 use crate::admin::probes::Plan;
 
@@ -34,9 +35,11 @@ struct Card {
     tag: Tag,
     /// The MAC address at which the node answers in a bridge.
     bridged_mac: [u8; 6],
-    /// The host has been on its network.
+    /// The host has been on its network, and has had a router for it.
     was_placed: bool,
+    was_routed: bool,
     post: Option<Post>,
+    routers: Routers,
 }
 
 struct Post {
@@ -51,7 +54,8 @@ struct Post {
 pub(super) struct Probing(Vec<Card>);
 
 /// What tells the probes of this NIC from all others.
-pub(crate) fn probe_tag(config: &Config, nic: usize) -> Tag {
+#[must_use]
+pub fn probe_tag(config: &Config, nic: usize) -> Tag {
     config::Mac::derived_for(nic, "probe", &config.cluster.machine, "").0
 }
 
@@ -70,14 +74,21 @@ impl Probing {
             tag: probe_tag(config, nic),
             bridged_mac: config::Mac::derived_for(nic, "probe", &config.cluster.machine, &config.node).0,
             was_placed: false,
+            was_routed: false,
             post: None,
+            routers: Routers::default(),
         }));
     }
 
-    /// Opens the interfaces with a `floating` IPv4 address, and the TAPs' bridges. Returns whether there is any.
-    pub(super) fn open(&mut self, floating: &[Floating], agreed: &[IpAddr]) -> io::Result<bool> {
+    /// Opens the interfaces with a `floating` IPv4 address, the TAPs' bridges, or those of `routers`. Returns whether there is any.
+    pub(super) fn open(&mut self, floating: &[Floating], routers: &[Router], agreed: &[IpAddr]) -> io::Result<bool> {
         for (nic, card) in self.0.iter_mut().enumerate() {
             let place = floating_place(nic, floating, agreed).or_else(|| bridged_place(&card.tap));
+            // A floating address looks like one of anycast to a host that has lost its own.
+            let is_routed = place.is_none() && !card.was_placed;
+            let routers: Vec<&Router> = routers.iter().filter(|it| is_routed && it.nic == nic).collect();
+            card.routers.open(&routers, card.tag)?;
+            card.was_routed |= !card.routers.is_empty();
             if card.post.as_ref().map(|post| &post.place) == place.as_ref() {
                 continue;
             }
@@ -87,7 +98,7 @@ impl Probing {
             };
             card.was_placed |= card.post.is_some();
         }
-        Ok(self.posts().next().is_some())
+        Ok(self.0.iter().any(|card| card.post.is_some() || card.was_routed))
     }
 
     fn posts(&self) -> impl Iterator<Item = &Post> {
@@ -96,24 +107,35 @@ impl Probing {
 
     /// What to wait for.
     pub(super) fn descriptors(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
-        self.posts().flat_map(|post| post.sockets.descriptors())
+        let routed = self.0.iter().flat_map(|card| card.routers.descriptors());
+        self.posts().flat_map(|post| post.sockets.descriptors()).chain(routed)
     }
 
     /// When the next probe is due.
     pub(super) fn deadline(&self) -> Option<Mono> {
-        self.posts().filter_map(|post| post.prober.deadline()).min()
+        let routed = self.0.iter().filter_map(|card| card.routers.deadline());
+        self.posts()
+            .filter_map(|post| post.prober.deadline())
+            .chain(routed)
+            .min()
     }
 
     /// Reads the answers, and sends what is due by the `plan`.
     pub(super) fn turn(&mut self, plan: &Plan, now: Mono) -> BTreeMap<u8, Seen> {
         let mut findings = BTreeMap::new();
-        for (nic, card) in (0..).zip(&mut self.0).filter(|(_, card)| card.was_placed) {
+        for (nic, card) in (0..)
+            .zip(&mut self.0)
+            .filter(|(_, card)| card.was_placed || card.was_routed)
+        {
             let seen = card.post.as_mut().map(|post| {
                 post.turn((card.me, nic), plan, now);
                 let Place { interface, floating } = &post.place;
                 post.prober.seen(floating.map_or(card.bridged_mac, |_| interface.mac.0))
             });
-            findings.insert(nic, seen.unwrap_or_default());
+            findings.insert(
+                nic,
+                seen.or_else(|| card.routers.turn(card.me, now)).unwrap_or_default(),
+            );
         }
         findings
     }
@@ -140,8 +162,8 @@ impl Post {
         for answer in self.sockets.answers() {
             match answer {
                 Answer::Node(node) => self.prober.answered(NodeId(node), now),
-                Answer::Neighbour(it) if self.asked.contains(&it) => self.prober.neighbour_answered(it.octets()),
-                Answer::Neighbour(_) => {}
+                Answer::Neighbour(it, _) if self.asked.contains(&it) => self.prober.neighbour_answered(it.octets()),
+                Answer::Neighbour(..) | Answer::Returned => {}
             }
         }
         let (due, address) = (self.prober.take_due(now), self.place.floating.unwrap_or(NO_ADDRESS));

@@ -17,7 +17,7 @@ use tracing::{info, warn};
 
 use super::groups::Groups;
 use super::probing::Probing;
-use super::{Floating, floating};
+use super::{Floating, Router, floating};
 use crate::admin::probes::{Findings, Instructions, Plan};
 use crate::admin::{Client, Speaking, Stream};
 
@@ -46,10 +46,11 @@ pub struct Responder {
     /// `None`: the node wants no probes.
     plan: Option<Plan>,
     probing: Probing,
+    routers: Vec<Router>,
     /// What the node knows of them, and since when.
     told: Option<(Findings, u64)>,
     groups: Groups,
-    /// It follows the node from the first floating address or bridge on: the node takes its absence for a failure.
+    /// It follows the node from the first floating address, bridge or router on: the node takes its absence for a failure.
     is_needed: bool,
     /// It has had a floating address.
     floats: bool,
@@ -97,6 +98,7 @@ impl Responder {
             said: Speaking::default(),
             plan: None,
             probing,
+            routers: Vec::new(),
             told: None,
             groups: Groups::default(),
             is_needed: false,
@@ -109,9 +111,10 @@ impl Responder {
         }
     }
 
-    /// The settings have been edited, and may have more NICs.
+    /// The settings have been edited, and may have more NICs. Those with anycast are probed through these `routers`.
     #[doc(hidden)]
-    pub fn follow(&mut self, config: &Config) {
+    pub fn follow(&mut self, config: &Config, routers: Vec<Router>) {
+        self.routers = routers;
         self.probing.follow(config);
     }
 
@@ -120,7 +123,7 @@ impl Responder {
     /// # Errors
     /// This process may not open packet sockets.
     pub fn serve(&mut self, floating: Vec<Floating>) -> io::Result<()> {
-        self.is_needed |= self.probing.open(&floating, &self.said.external)?;
+        self.is_needed |= self.probing.open(&floating, &self.routers, &self.said.external)?;
         self.open(floating)?;
         self.floats |= !self.lans.is_empty();
         self.is_needed |= self.floats;

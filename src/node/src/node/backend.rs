@@ -24,6 +24,7 @@ use tracing::{error, info, warn};
 use super::crash::CrashWatch;
 use super::overview::status;
 use super::{Node, NodeError, Stop, flows, web};
+use crate::admin::drill::{Consent, DrillRequest};
 use crate::admin::probes::Probes;
 use crate::admin::{
     AdminBackend, AdminServer, Authority, CONSOLE_PORT, DigestAt, Feed, FlowStatus, MoveChecks, Readmitted, Refusal,
@@ -62,6 +63,7 @@ pub(super) enum Call {
     Offer(Payload, oneshot::Sender<Result<(), Refusal>>),
     Drain(Option<Duration>, bool, oneshot::Sender<Result<(), Refusal>>),
     Undrain,
+    Drill(DrillRequest, oneshot::Sender<Result<Consent, Refusal>>),
     Move(Box<MoveNotice>, oneshot::Sender<Result<MoveChecks, Refusal>>),
     Readmit(String, Option<Box<Order>>, ReadmitReply),
 }
@@ -88,6 +90,7 @@ impl fmt::Debug for Call {
             Call::Drain(back_after, ..) => write!(to, "drain, back after {back_after:?}"),
             Call::Move(notice, _) => write!(to, "{notice:?}"),
             Call::Undrain => to.write_str("undrain"),
+            Call::Drill(request, _) => write!(to, "{request:?}"),
             Call::Readmit(node, ..) => write!(to, "readmit {node}"),
         }
     }
@@ -192,6 +195,12 @@ impl AdminBackend for Backend {
 
     async fn undrain(&self) -> Result<(), Refusal> {
         self.call(Call::Undrain).await
+    }
+
+    async fn drill(&self, request: DrillRequest) -> Result<Consent, Refusal> {
+        let (reply, answer) = oneshot::channel();
+        self.call(Call::Drill(request, reply)).await?;
+        answer.await.map_err(|_| stopping())?
     }
 
     async fn announce_move(&self, notice: MoveNotice) -> Result<MoveChecks, Refusal> {
@@ -424,6 +433,7 @@ pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call
             }
         }
         Call::Undrain => node.undrain()?,
+        Call::Drill(request, reply) => node.ask_for_round(request, reply),
         Call::Move(notice, reply) => {
             let linked = status(node).peers.into_iter().filter(|peer| peer.link_up);
             let linked: Vec<_> = linked

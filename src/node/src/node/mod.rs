@@ -19,6 +19,7 @@ pub mod capture;
 mod checkpoints;
 mod crash;
 mod drain;
+mod drill;
 pub mod edge;
 mod edges;
 pub mod egress;
@@ -148,6 +149,7 @@ struct Node<L> {
     copier: Option<Copier>,
     votes: Votes,
     drain: drain::Drain,
+    drill: drill::Drill,
     watched: watched::Watched,
     actions: Vec<Action>,
     /// Large entries for other nodes: the next append begins first.
@@ -429,6 +431,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             PeerEvent::Up(node) => {
                 self.known.hear(self.peers.addresses());
                 self.tell_report();
+                self.peers.broadcast_stance(self.drill.told);
                 if let Some(moved) = self.moving.greeting() {
                     self.peers.send(node, &moved);
                 }
@@ -499,6 +502,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             self.handle(Event::Sessions(sessions))?;
         }
         self.look_at_edges(is_quiet)?;
+        self.look_at_drill();
         self.look_at_drain()
     }
 

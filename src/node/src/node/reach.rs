@@ -111,7 +111,8 @@ impl<L: Log> Node<L> {
     fn plan_probes(&mut self, others: &[(NodeId, Arc<Report>)], is_busy: bool) {
         let mut targets = Vec::new();
         for (node, report) in others.iter().filter(|(_, report)| report.is_willing) {
-            let macs = report.seen.iter().filter_map(|(nic, seen)| Some((*nic, seen.mac?)));
+            let on_switch = report.seen.iter().filter(|(_, seen)| seen.returned.is_none());
+            let macs = on_switch.filter_map(|(nic, seen)| Some((*nic, seen.mac?)));
             targets.extend(macs.map(|(nic, mac)| (nic, *node, mac)));
         }
         let plan = &mut self.admin.probes.get().plan;

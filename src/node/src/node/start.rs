@@ -536,6 +536,7 @@ async fn open(
         copier,
         votes: Votes::default(),
         drain: drain::Drain::new(),
+        drill: super::drill::Drill::new(config.me),
         watched,
         actions: Vec::new(),
         commit_notices: Vec::new(),

@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use quorate_protocol::log::NodeId;
-use quorate_protocol::reach::Report;
 use quorate_store::copies::Service;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
@@ -126,8 +125,8 @@ impl Shared {
         links.for_each(|link| link.seal_all());
     }
 
-    pub(super) fn report(&self, node: NodeId) -> Option<Arc<Report>> {
-        self.peers.get(&node)?.slot().link.as_ref()?.report().clone()
+    pub(super) fn newest(&self, node: NodeId) -> Option<super::link::Newest> {
+        Some(self.peers.get(&node)?.slot().link.as_ref()?.newest().clone())
     }
 
     pub(super) fn traffic(&self, node: NodeId) -> Traffic {

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use quorate_host::clock;
+use quorate_protocol::drill::Stance;
 use quorate_protocol::log::NodeId;
 use quorate_protocol::reach::Report;
 use quorate_protocol::replica::Mono;
@@ -68,8 +69,14 @@ pub(super) struct Link {
     unsealed: Notify,
     ends: Ends,
     copies: mpsc::Sender<Piece>,
-    /// The peer's newest one.
-    report: Mutex<Option<Arc<Report>>>,
+    newest: Mutex<Newest>,
+}
+
+/// What the peer has said last. Its earlier words of these kinds do not matter.
+#[derive(Default, Clone)]
+pub(crate) struct Newest {
+    pub report: Option<Arc<Report>>,
+    pub stance: Stance,
 }
 
 /// What all links to one peer have in common.
@@ -126,7 +133,7 @@ impl Link {
             unsealed: Notify::new(),
             ends,
             copies: to,
-            report: Mutex::default(),
+            newest: Mutex::default(),
         };
         let merge = Merge::new(opener.sealed.len());
         (link, Inbox { opener, merge, copies })
@@ -136,8 +143,8 @@ impl Link {
         self.outbox.lock().expect("no panic while it is held")
     }
 
-    pub(super) fn report(&self) -> MutexGuard<'_, Option<Arc<Report>>> {
-        self.report.lock().expect("no panic while it is held")
+    pub(super) fn newest(&self) -> MutexGuard<'_, Newest> {
+        self.newest.lock().expect("no panic while it is held")
     }
 
     /// Sends or queues a frame; never waits. On a link that has ended it does nothing.
@@ -306,7 +313,11 @@ impl Link {
                 match opener.next_received() {
                     Ok(Some(Received::Report(report))) => {
                         count();
-                        *self.report() = Some(Arc::new(report));
+                        self.newest().report = Some(Arc::new(report));
+                    }
+                    Ok(Some(Received::Stance(stance))) => {
+                        count();
+                        self.newest().stance = stance;
                     }
                     Ok(Some(Received::Message(message))) => {
                         count();

@@ -30,6 +30,7 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use quorate_protocol::drill::Stance;
 use quorate_protocol::log::NodeId;
 use quorate_protocol::reach::Report;
 use quorate_protocol::replica::PeerMessage;
@@ -124,7 +125,17 @@ impl PeersHandle {
 
     /// What `node` has reported last on its present link.
     pub(crate) fn report(&self, node: NodeId) -> Option<Arc<Report>> {
-        self.shared.report(node)
+        self.shared.newest(node)?.report
+    }
+
+    /// Like [`PeersHandle::broadcast_report`].
+    pub(crate) fn broadcast_stance(&self, stance: Stance) {
+        self.send_to_all(&Frame::of_stance(stance).expect("a stance is short, plain data"));
+    }
+
+    /// Like [`PeersHandle::report`].
+    pub(crate) fn stance(&self, node: NodeId) -> Stance {
+        self.shared.newest(node).unwrap_or_default().stance
     }
 
     fn send_to_all(&self, frame: &Frame) {

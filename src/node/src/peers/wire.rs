@@ -1,7 +1,7 @@
 //! Bytes on an established link: messages <-> frames <-> Noise records. No sockets here.
 //!
 //! ```text
-//! message   postcard of replica::PeerMessage, or | 0x7f | postcard of reach::Report |
+//! message   postcard of replica::PeerMessage, | 0x7f | postcard of reach::Report |, or | 0x7e | postcard of drill::Stance |
 //! frame     | u32 BE length | message |                          at most FRAME_BYTES_MAX
 //! record    | u16 BE length | ciphertext of a piece of the frame stream, 16-byte tag included |
 //! ```
@@ -11,6 +11,7 @@
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
+use quorate_protocol::drill::Stance;
 use quorate_protocol::reach::Report;
 use quorate_protocol::replica::PeerMessage;
 use serde::Serialize;
@@ -26,8 +27,9 @@ const PIECE_BYTES_MAX: usize = RECORD_BYTES_MAX - TAG_BYTES;
 pub(super) const FRAME_BYTES_MAX: usize = 6 << 20;
 /// Length field in front of a message.
 const PREFIX_BYTES: usize = 4;
-/// No [`PeerMessage`] begins with this byte.
+/// No [`PeerMessage`] begins with these bytes.
 const REPORT: u8 = 0x7f;
+const STANCE: u8 = 0x7e;
 /// A report of eight NICs and 64 nodes has a quarter of this.
 const REPORT_BYTES_MAX: usize = 4096;
 
@@ -35,6 +37,7 @@ const REPORT_BYTES_MAX: usize = 4096;
 pub(super) enum Received {
     Message(PeerMessage),
     Report(Report),
+    Stance(Stance),
 }
 
 /// Why bytes from (or for) a peer are not a message. From an authenticated peer this is a bug or another version.
@@ -86,6 +89,11 @@ impl Frame {
     /// Encodes `report`.
     pub(super) fn of_report(report: &Report) -> Result<Frame, WireError> {
         Frame::new(&(REPORT, report))
+    }
+
+    /// Encodes `stance`.
+    pub(super) fn of_stance(stance: Stance) -> Result<Frame, WireError> {
+        Frame::new(&(STANCE, stance))
     }
 
     /// Length with its prefix.
@@ -165,6 +173,7 @@ impl Opener {
     pub(super) fn next_received(&mut self) -> Result<Option<Received>, WireError> {
         self.next_by(FRAME_BYTES_MAX, |body| match body {
             [REPORT, report @ ..] if report.len() <= REPORT_BYTES_MAX => decode(report).map(Received::Report),
+            [STANCE, stance @ ..] => decode(stance).map(Received::Stance),
             _ => decode(body).map(Received::Message),
         })
     }

@@ -114,13 +114,22 @@ impl Judge {
     fn wait_ns(&self, nic: u8, look: Look<'_>) -> u64 {
         let is_deaf = !self.has_answered(nic, look);
         let is_fresh = look.now.since(self.reached_at) < FRESH_NS && self.reached_at.since(self.quiet_at) >= BUSY_NS;
-        if is_deaf && is_fresh { DEAF_NS } else { DOUBT_NS }
+        // A route that is withdrawn by mistake costs more than a move of the speaker.
+        let is_routed = look
+            .reports
+            .seen(self.me, nic)
+            .is_some_and(|own| own.returned.is_some());
+        if is_deaf && is_fresh && !is_routed {
+            DEAF_NS
+        } else {
+            DOUBT_NS
+        }
     }
 
     fn locate(&self, nic: u8, look: Look<'_>) -> Fault {
         let hop = match look.reports.seen(self.me, nic).filter(|own| own.mac.is_some()) {
             None => Hop::Interface,
-            Some(own) if own.answering.is_empty() => Hop::Network,
+            Some(own) if own.answering.is_empty() && own.returned != Some(true) => Hop::Network,
             Some(_) if self.has_answered(nic, look) => Hop::NodeToHost,
             Some(_) => Hop::HostToNode,
         };

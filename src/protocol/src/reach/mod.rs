@@ -2,7 +2,8 @@
 //!
 //! On each host a [`Prober`] acts as a client of the other nodes: its probes take the guest's path through their hosts, and their edges
 //! answer. The nodes send each other what their probers have [`Seen`], and each node's [`Judge`] decides from all [`Report`]s whether it
-//! leaves the clients to the others. None of this enters the log. A wrong verdict moves the speaker, and changes no state.
+//! leaves the clients to the others. With anycast, only the routers choose a host, so each prober sends its probes to its router, which
+//! returns them to the prober's own node. None of this enters the log. A wrong verdict moves the clients, and changes no state.
 
 mod judge;
 mod prober;
@@ -31,6 +32,8 @@ pub struct Seen {
     pub silent: BTreeMap<NodeId, Stamp>,
     /// How many other computers answer ARP. They are asked only while no node answers.
     pub neighbours: Option<u8>,
+    /// With anycast: whether a router has lately returned a probe. No other host probes this node then.
+    pub returned: Option<bool>,
 }
 
 /// What a node tells the others, whenever it changes.
@@ -57,7 +60,7 @@ pub struct Fault {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Hop {
-    /// The host's address in the guest's network, or its bridge.
+    /// The host's address in the guest's network, its bridge, or with anycast its default route.
     Interface,
     /// Between the host and the other computers.
     Network,
@@ -70,7 +73,7 @@ pub enum Hop {
 impl fmt::Display for Hop {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         to.write_str(match self {
-            Hop::Interface => "its host has lost its address or its bridge on the guest's network",
+            Hop::Interface => "its host has lost its address, its bridge or its default route",
             Hop::Network => "nothing passes between its host and the guest's network",
             Hop::HostToNode => "its host is on the network, but passes nothing to the TAP",
             Hop::NodeToHost => "probes reach it, but its host does not pass its answers to the network",

@@ -139,6 +139,19 @@ impl Prober {
             answering: answering.map(|(node, _)| *node).collect(),
             silent: silent.map(|(node, target)| (*node, target.stamp)).collect(),
             neighbours: asked.map(|asking| u8::try_from(asking.answered.len()).unwrap_or(u8::MAX)),
+            returned: None,
+        }
+    }
+
+    /// The same where it probes its own node through a router, which has last returned a probe at `returned_at`. Some routers never do.
+    #[must_use]
+    pub fn seen_through_router(&self, mac: [u8; 6], returned_at: Option<Mono>, now: Mono) -> Seen {
+        let seen = returned_at.map(|_| self.seen(mac)).unwrap_or_default();
+        Seen {
+            mac: Some(mac),
+            neighbours: None,
+            returned: Some(returned_at.is_some_and(|at| now.since(at) < QUIET_EVERY_NS + SLOWER_EVERY_NS)),
+            ..seen
         }
     }
 }

@@ -13,6 +13,8 @@ pub(crate) mod channel;
 pub(crate) mod checkpoints;
 pub(crate) mod client;
 mod copies;
+#[doc(hidden)]
+pub mod drill;
 pub mod files;
 pub(crate) mod keys;
 pub(crate) mod lease;

@@ -52,6 +52,8 @@ pub(crate) enum Request {
     PutPayload { generation: u64, name: Name },
     /// Its bytes follow the answer. Release 0.2.0 refuses both with [`OTHER_VERSION`].
     GetPayload(Name),
+    /// The member and its etcd stand still for the [`OUTAGE`](quorate_protocol::drill::OUTAGE) of a drill. Release 0.2.0 refuses it.
+    Pause,
 }
 
 /// Unless said otherwise, each returns what the method of [`Store`](crate::Store) with its name does.

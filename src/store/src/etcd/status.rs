@@ -167,7 +167,7 @@ pub async fn outdated(url: &str, machine: &str) -> Result<[Vec<String>; 2], LogE
     Ok(names)
 }
 
-async fn ask_all(client: &Client, machine: &str) -> Vec<MemberStatus> {
+pub(super) async fn ask_all(client: &Client, machine: &str) -> Vec<MemberStatus> {
     let hosts = client.url().hosts();
     let answers = join_all((0..hosts.len()).map(|member| ask(client, member, machine, None))).await;
     let working = answers.iter().flatten().filter(|it| it.status.state.is_up());

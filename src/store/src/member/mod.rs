@@ -35,11 +35,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_membership::{Controller, Host, Rank, Reason, Roster, Step};
 use quorate_protocol::log::LogError;
-use tokio::time::sleep;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
 use crate::etcd::client::Client;
@@ -120,6 +121,8 @@ struct Posted {
     generation: u64,
     /// See [`Look::caller`](quorate_membership::Look::caller).
     caller: Option<(SocketAddr, Rank)>,
+    /// Until when a drill wants the member to stand still.
+    pause: watch::Sender<Option<Instant>>,
 }
 
 impl Board {
@@ -230,6 +233,7 @@ impl Member {
     /// Returns only when the member's files are gone, its port is taken, or it was removed.
     async fn keep_running(&mut self) -> Result<(), MemberError> {
         let (mut upkeep, mut last) = (upkeep::Upkeep::default(), None);
+        let mut drill = self.board.get().pause.subscribe();
         loop {
             self.directory.check()?;
             if !self.serve()? {
@@ -258,7 +262,12 @@ impl Member {
             }
             self.follow_roster().await?;
             last = Some(step);
-            sleep(pause).await;
+            if timeout(pause, drill.changed()).await.is_ok()
+                && let (Some(process), Some(until)) = (&self.process, { *drill.borrow() })
+            {
+                warn!("`quorate drill` stops this member for a moment");
+                process.stand_still(until.saturating_duration_since(Instant::now()));
+            }
         }
     }
 

@@ -244,10 +244,21 @@ impl Process {
         read().unwrap_or_default() << 10
     }
 
-    pub(super) async fn stop(mut self) {
+    /// Stops etcd and the calling thread for this `time`. If the member is killed meanwhile, so is etcd.
+    pub(super) fn stand_still(&self, time: Duration) {
+        self.signal(Signal::SIGSTOP);
+        std::thread::sleep(time);
+        self.signal(Signal::SIGCONT);
+    }
+
+    fn signal(&self, signal: Signal) {
         if let Some(pid) = self.child.id() {
-            let _ = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGTERM); // it has ended
+            let _ = kill(Pid::from_raw(pid.cast_signed()), signal); // it has ended
         }
+    }
+
+    pub(super) async fn stop(mut self) {
+        self.signal(Signal::SIGTERM);
         if timeout(STOP_WITHIN, self.child.wait()).await.is_err() {
             let _ = self.child.kill().await; // the same
         }

@@ -4,9 +4,10 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use quorate_protocol::drill::OUTAGE;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -25,6 +26,8 @@ use crate::etcd::tls::Identity;
 
 /// After a failure to accept, which usually means that no more files can be opened.
 const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(100);
+/// An answer has left by then.
+const ANSWERED_WITHIN: Duration = Duration::from_millis(10);
 
 struct Service {
     board: Board,
@@ -145,6 +148,15 @@ impl Service {
             }
             (Request::PutPayload { name, .. }, _) => self.payloads.put(name, rest).await.map(answer),
             (Request::GetPayload(name), _) => Ok([answer(()), self.payloads.get(name).await?].concat()),
+            (Request::Pause, _) => {
+                let until = Instant::now() + OUTAGE;
+                self.board.get().pause.send_replace(Some(until));
+                tokio::spawn(async move {
+                    sleep(ANSWERED_WITHIN).await;
+                    std::thread::sleep(until.saturating_duration_since(Instant::now()));
+                });
+                Ok(answer(()))
+            }
             (_, None) => Err(Refusal::Lacks),
             (Request::File { name, number, has }, Some((_, directories))) => {
                 let directories = directories.clone();

@@ -185,6 +185,10 @@ pub fn measure_lost_network(figures: &mut Figures) {
     });
     println!("  {gaps:.0?}");
     figures.add_gaps("default_gap_lost_network", &gaps);
+    figures.add_gaps(
+        "keepalived_gap_lost_network",
+        &apart(|| crate::keepalived::gaps(FAULTS)),
+    );
 }
 
 /// The same idle cluster with a floating address, and with one outside the hosts' network, which has neither probes nor a responder.

@@ -21,6 +21,7 @@ mod bytes;
 mod checkpoints;
 mod cities;
 mod clock;
+mod crowd;
 mod database;
 mod default_installation;
 mod echo;
@@ -30,6 +31,7 @@ mod gaps;
 mod hardware;
 mod idle;
 mod installed;
+mod keepalived;
 mod measured;
 mod naive;
 mod native;
@@ -82,6 +84,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("bytes", bytes::measure),
     ("lost_network", default_installation::measure_lost_network),
     ("probes", default_installation::measure_probes),
+    ("crowd", crowd::measure),
     ("release", release::measure),
     ("naive", naive::measure),
     ("strict", strict::measure),

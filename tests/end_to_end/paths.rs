@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use harness::lab::lan::nft;
+use harness::lab::lan::{DROPS_FORWARDED, nft};
 use harness::lab::{GuestKind, Lab, Setup, StoreKind};
 use harness::shell::{printed, sh};
 use quorate::demo::client::{Conversation, Pace};
@@ -13,9 +13,6 @@ use quorate::replica::Readiness;
 
 use crate::networks::{FALLBACK, udp_echo, udp_echo_of};
 use crate::switch::{ADDRESSES, bridged_on, floating};
-
-const DROPS_FORWARDED: &str = "table inet host { chain forward { type filter hook forward priority 0; policy drop; \
-    ct state invalid drop; }; }";
 
 pub fn stream(to: SocketAddr) -> Conversation {
     Conversation::start(to, 256, Pace::Every(Duration::from_millis(5))).unwrap()

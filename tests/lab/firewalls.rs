@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use harness::hosts::Lab;
-use harness::network::{BRIDGED, FLOATING, HOSTS, Layout, number};
+use harness::lab::lan::DROPS_FORWARDED;
+use harness::network::{ANYCAST, BRIDGED, FLOATING, HOSTS, Layout, OF_PROVIDER, number};
 use harness::shell::sh;
 use quorate::demo::client::{Conversation, Pace};
 
@@ -80,7 +81,7 @@ fn a_bridged_guest_goes_round_hosts_with_stp_and_br_netfilter() {
         return;
     };
     lab.on("a", &format!("{UFW} && sysctl -w net.bridge.bridge-nf-call-iptables=1"));
-    lab.on("c", DOCKER);
+    lab.on("c", &format!("bash -c '{FIREWALLD}' && {DOCKER}"));
     // NetworkManager's bridges run STP unless they are told otherwise.
     sh("ip -n b link del br0");
     let bridge = format!("ipv4.method manual ipv4.addresses 10.9.0.{}/24", number("b"));
@@ -97,4 +98,14 @@ fn a_bridged_guest_goes_round_hosts_with_stp_and_br_netfilter() {
     lab.install();
     assert_connections_go_round(&lab, &[BRIDGED]);
     assert_hosts_well(&lab, &[]);
+}
+
+#[test]
+#[ignore = "make soak"]
+fn anycast_goes_round_hosts_that_forward_nothing() {
+    let Some(lab) = Lab::start(Layout::Anycast) else { return };
+    for host in HOSTS {
+        lab.on(host, &format!("nft '{DROPS_FORWARDED}'"));
+    }
+    assert_connections_go_round(&lab, &[ANYCAST, OF_PROVIDER[0], OF_PROVIDER[1], crate::IPV6]);
 }

@@ -65,7 +65,7 @@ pub(super) fn tap(config: &Config, remove: bool) -> Result<(), Failure> {
     }
     if remove {
         for Tap { name, .. } in &config.taps {
-            let _ = bypass::apply(&bypass::removal(name)); // a host without nft has no such table
+            let _ = bypass::apply(name, ""); // a host without nft has no such table
             bridged::forget(name);
         }
     } else {

@@ -1,9 +1,13 @@
 //! Lets the frames of a bridged guest through a host whose bridges pass IP packets to iptables, as Docker sets them up (br_netfilter).
 //!
 //! Nothing can take one port out of that, so the chain FORWARD gets a first rule for each direction. These concern only frames that stay
-//! in the TAP's bridge.
+//! in the TAP's bridge. Firewalls of nftables, such as firewalld, let those pass unless connection tracking finds them invalid, so a table
+//! of the family `bridge` keeps them from being tracked.
 
 use std::process::Command;
+
+use super::bypass;
+use super::ways::is_quotable;
 
 const PROGRAMS: [&str; 2] = ["iptables", "ip6tables"];
 const DIRECTIONS: [&str; 2] = ["--physdev-in", "--physdev-out"];
@@ -21,9 +25,10 @@ pub(crate) fn filters(bridge: &str) -> Vec<&'static str> {
     PROGRAMS.into_iter().filter(is_called).collect()
 }
 
-/// Adds the rules that are missing. A host without the program has no rules of it either.
-pub(super) fn allow(tap: &str, bridge: &str) {
-    for program in filters(bridge) {
+/// Adds the rules that are missing. A host without the program has no rules of it either. Returns the script for that table.
+pub(super) fn allow(tap: &str, bridge: &str) -> String {
+    let programs = filters(bridge);
+    for program in &programs {
         for direction in DIRECTIONS {
             if run(program, "--check", direction, tap) == Some(NO_SUCH_RULE) {
                 eprintln!("adding a rule for the TAP {tap} to the chain FORWARD of {program}");
@@ -31,6 +36,17 @@ pub(super) fn allow(tap: &str, bridge: &str) {
             }
         }
     }
+    if programs.is_empty() || !is_quotable(tap) {
+        return String::new();
+    }
+    // The bridge chooses a port only later, so the table learns the guest's MAC addresses as the bridge does.
+    format!(
+        "table bridge {} {{\nset guest {{ type ether_addr; size 2048; flags dynamic, timeout; timeout 5m; }}\n\
+         chain untracked {{\ntype filter hook prerouting priority -100\n\
+         iifname \"{tap}\" update @guest {{ ether saddr }}\nmeta pkttype != other accept\n\
+         iifname \"{tap}\" notrack\nether daddr @guest notrack\n}}\n}}\n",
+        bypass::name(tap)
+    )
 }
 
 /// Removes them.

@@ -23,20 +23,14 @@ use super::ways::Ways;
 const MTU_BYTES: u32 = 1500;
 /// Connection tracking reassembles fragments at -400.
 const BEFORE_REASSEMBLY: i32 = -450;
+const FAMILIES: [&str; 3] = ["netdev", "inet", "bridge"];
 
 /// The name of the tables of `tap`.
 pub(crate) fn name(tap: &str) -> String {
     format!("quorate_{:x}", table(tap))
 }
 
-/// The script that removes the tables of `tap`, if there are any.
-pub(super) fn removal(tap: &str) -> String {
-    let name = name(tap);
-    let of_family = |family| format!("table {family} {name}\ndelete table {family} {name}\n");
-    ["netdev", "inet"].map(of_family).concat()
-}
-
-/// The commands for nft(8) that make the tables of `tap`, or remove them.
+/// The commands for nft(8) that make the tables of `tap`. It is empty if it needs none.
 pub(super) fn script(tap: &str, ways: &Ways) -> String {
     let mut inbound = BTreeMap::<&str, String>::new();
     let (mut outbound, mut untracked) = (String::new(), String::new());
@@ -71,10 +65,10 @@ pub(super) fn script(tap: &str, ways: &Ways) -> String {
         }
         outbound.extend(routes.iter().map(rule));
     }
-    let (name, removal) = (name(tap), removal(tap));
     if inbound.is_empty() {
-        return removal;
+        return String::new();
     }
+    let name = name(tap);
     // Filters of the host's own on the same hook go first.
     let chain = |name: &str, device: &str, rules: &str| {
         format!(
@@ -88,7 +82,7 @@ pub(super) fn script(tap: &str, ways: &Ways) -> String {
     let chains =
         inbound.into_iter().enumerate().map(to_guest).collect::<String>() + &chain("from_guest", tap, &outbound);
     format!(
-        "{removal}table netdev {name} {{\n{chains}}}\ntable inet {name} {{\nchain untracked {{\n\
+        "table netdev {name} {{\n{chains}}}\ntable inet {name} {{\nchain untracked {{\n\
          type filter hook prerouting priority {BEFORE_REASSEMBLY}\n{untracked}}}\n}}\n"
     )
 }
@@ -117,8 +111,12 @@ fn rule(route: &Route) -> String {
     format!("{from}{ip} daddr {to} {ip} {ttl} > 1 {unicast}fib daddr oifname \"{device}\" {verdict}\n")
 }
 
-/// Runs a `script` as one transaction.
-pub(super) fn apply(script: &str) -> io::Result<()> {
+/// Replaces the tables of `tap` by those of a `script`, in one transaction.
+pub(super) fn apply(tap: &str, script: &str) -> io::Result<()> {
+    // A kernel may lack a family.
+    let present = FAMILIES.into_iter().filter(|family| !list(family, tap).is_empty());
+    let removal = present.map(|family| format!("delete table {family} {}\n", name(tap)));
+    let script = removal.collect::<String>() + script;
     let mut nft = Command::new("nft");
     nft.args(["-f", "-"]).stdin(Stdio::piped()).stderr(Stdio::piped());
     let mut nft = nft.spawn()?;
@@ -133,11 +131,14 @@ pub(super) fn apply(script: &str) -> io::Result<()> {
 
 /// The tables of `tap` as they are. It is empty if there are none.
 pub(super) fn listing(tap: &str) -> Vec<u8> {
-    let of_family = |family: &str| {
-        let listed = Command::new("nft").args(["list", "table", family, &name(tap)]).output();
-        listed.map(|listed| listed.stdout).unwrap_or_default()
-    };
-    ["netdev", "inet"].map(of_family).concat()
+    FAMILIES.map(|family| list(family, tap)).concat()
+}
+
+/// Without the elements of sets, which come and go.
+fn list(family: &str, tap: &str) -> Vec<u8> {
+    let words = ["--terse", "list", "table", family, &name(tap)];
+    let listed = Command::new("nft").args(words).output();
+    listed.map(|listed| listed.stdout).unwrap_or_default()
 }
 
 /// Whether they take any of the guest's packets.

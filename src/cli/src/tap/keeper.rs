@@ -73,16 +73,17 @@ impl Keeper {
         }
         self.routers.clear();
         for (nic, tap) in config.taps.iter().enumerate() {
-            let ways = Ways::of(&wanted, nic);
-            self.mend_bypass(&tap.name, bypass::script(&tap.name, &ways));
-            if self.bypasses.get(&tap.name).is_some_and(|(_, made)| !made.is_empty()) {
-                self.routers.extend(ways.routers);
-            }
+            let (ways, bridge) = (Ways::of(&wanted, nic), bridge_of(&tap.name));
             let had_bypass = |before: &Wanted| before.config.bypasses_firewall(nic);
-            match bridge_of(&tap.name) {
-                Some(bridge) if config.bypasses_firewall(nic) => bridged::allow(&tap.name, &bridge),
+            let mut script = bypass::script(&tap.name, &ways);
+            match bridge {
+                Some(bridge) if config.bypasses_firewall(nic) => script += &bridged::allow(&tap.name, &bridge),
                 Some(_) if before.as_ref().is_none_or(had_bypass) => bridged::forget(&tap.name),
                 _ => {}
+            }
+            self.mend_bypass(&tap.name, script);
+            if self.bypasses.get(&tap.name).is_some_and(|(_, made)| !made.is_empty()) {
+                self.routers.extend(ways.routers);
             }
         }
         self.kept = Some((wanted, Instant::now()));
@@ -90,12 +91,11 @@ impl Keeper {
 
     fn mend_bypass(&mut self, tap: &str, script: String) {
         let listing = bypass::listing(tap);
-        let is_wanted = script != bypass::removal(tap);
         let made = self.bypasses.get(tap).filter(|(made_by, _)| *made_by == script);
-        if !is_wanted && listing.is_empty() || made.is_some_and(|(_, made)| *made == listing && !made.is_empty()) {
+        if script.is_empty() && listing.is_empty() || made.is_some_and(|(_, made)| *made == listing && !made.is_empty()) {
             return;
         }
-        if let (Err(error), None) = (bypass::apply(&script), made) {
+        if let (Err(error), None) = (bypass::apply(tap, &script), made) {
             eprintln!("the host's firewall sees the packets of the TAP {tap}, because nft has failed: {error}");
         }
         self.bypasses.insert(tap.to_owned(), (script, bypass::listing(tap)));

@@ -83,7 +83,7 @@ impl Ways {
 }
 
 /// nft has no way to quote other names.
-fn is_quotable(name: &str) -> bool {
+pub(super) fn is_quotable(name: &str) -> bool {
     !name.contains(['"', '\\', '*'])
 }
 

@@ -235,6 +235,11 @@ impl<W: Outlet> Egress<W> {
         }
     }
 
+    /// An output has waited in vain for the nodes' votes.
+    pub(super) fn count_withheld(&self) {
+        self.sent.withheld.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// The translation has dropped a packet in the present entry.
     pub fn dropped(&self, dropped: &Dropped) {
         if let Some(way) = self.ways.get(usize::from(dropped.nic)) {

@@ -282,12 +282,10 @@ struct Held {
 }
 
 impl Held {
-    /// Too many wait only while there is no majority: what is older than the newest of them is stale by then.
-    fn push(&mut self, index: Index, received: u64, output: &Output) {
-        if self.outputs.len() >= HELD_MAX {
-            self.outputs.pop_front();
-        }
+    /// Too many wait only while there is no majority: what is older than the newest of them is stale by then. True: one was dropped.
+    fn push(&mut self, index: Index, received: u64, output: &Output) -> bool {
         self.outputs.push_back((index, received, output.clone()));
+        self.outputs.len() > HELD_MAX && self.outputs.pop_front().is_some()
     }
 
     fn newest(&self) -> Option<Index> {
@@ -389,7 +387,11 @@ impl Work {
         egress.begin(received);
         egress.follow(entry, mono_ns());
         let outcome = warm.guest.apply_with(entry, &mut |effect| match (effect, &mut *held) {
-            (Effect::Emit(output), Some(held)) => held.push(entry.index, received, output),
+            (Effect::Emit(output), Some(held)) => {
+if held.push(entry.index, received, output) {
+egress.count_withheld();
+}
+}
             (Effect::Emit(output), None) => egress.emit(output, mono_ns()),
             (Effect::Moved { nic, flow, node }, _) => egress.inherit(*nic, *flow, *node, mono_ns()),
             (Effect::Acknowledged { nic, flow, number }, _) => egress.acknowledged(*nic, *flow, *number),

@@ -11,6 +11,10 @@ use quorate::demo::topology::{PEERS, UPLINK, node, peer_address, spawn};
 use super::Lab;
 use crate::shell::{printed, sh};
 
+/// A host's firewall, for nft(8).
+pub const DROPS_FORWARDED: &str = "table inet host { chain forward { type filter hook forward priority 0; policy drop; \
+    ct state invalid drop; }; }";
+
 /// `quorate lan` on each host. It ends when this is dropped.
 pub struct Services(Vec<Child>);
 

@@ -14,7 +14,11 @@ const REASONS: usize = Loss::ALL.len() + Port::LOSSES.len();
 
 /// What the edge of each NIC has been told.
 #[derive(Default)]
-pub(super) struct Told(Vec<OfNic>);
+pub(super) struct Told {
+    nics: Vec<OfNic>,
+    /// Of the whole machine; the first NIC counts them.
+    outputs_dropped: Option<u64>,
+}
 
 #[derive(Default)]
 struct OfNic {
@@ -28,8 +32,13 @@ impl Told {
     /// Tells them what is new.
     pub(super) fn follow(&mut self, guest: &Guest, egress: &mut Egress) {
         let takes_over = egress.take_announcement();
-        self.0.resize_with(egress.outlets().count(), OfNic::default);
-        for ((nic, wire), told) in (0..).zip(egress.outlets()).zip(&mut self.0) {
+        let dropped = guest.machine().counters().outputs_dropped;
+        let more = dropped.saturating_sub(self.outputs_dropped.replace(dropped).unwrap_or(dropped));
+        if let (Some(wire), 1..) = (egress.outlets().next(), more) {
+            wire.count_lost("output-limit", more);
+        }
+        self.nics.resize_with(egress.outlets().count(), OfNic::default);
+        for ((nic, wire), told) in (0..).zip(egress.outlets()).zip(&mut self.nics) {
             let port = guest.ports().find_map(|(of, port)| (of == nic).then_some(port));
             let mut lost = [0; REASONS];
             let (by_nic, by_port) = lost.split_at_mut(Loss::ALL.len());

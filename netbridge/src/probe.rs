@@ -201,6 +201,36 @@ impl Sockets {
     }
 }
 
+/// A packet socket that hears the ARP requests at one interface. It never waits.
+#[derive(Debug)]
+pub struct Requests(File);
+
+impl Requests {
+    /// # Errors
+    /// See [`Sockets::open`].
+    pub fn open(index: u32) -> io::Result<Requests> {
+        let is_request = [(14 + 7, 1)];
+        tap::matching_socket(index, EtherType::ARP.0, &is_request).map(Requests)
+    }
+
+    /// The computers that have asked for one of these `addresses` since the last call.
+    pub fn askers(&self, addresses: &[Ipv4Addr]) -> Vec<Ipv4Addr> {
+        let mut buffer = [0; FRAME_BYTES_MAX];
+        let next = || {
+            let length = (&self.0).read(&mut buffer).ok()?;
+            Some([14 + 14, 14 + 24].map(|offset| address_at(&buffer[..length], offset)))
+        };
+        let asker = |[sender, target]: [Option<Ipv4Addr>; 2]| {
+            let is_client = arp::is_host(sender?) && !addresses.contains(&sender?) && addresses.contains(&target?);
+            sender.filter(|_| is_client)
+        };
+        std::iter::from_fn(next)
+            .take(FRAMES_AT_ONCE)
+            .filter_map(asker)
+            .collect()
+    }
+}
+
 fn address_at(bytes: &[u8], offset: usize) -> Option<Ipv4Addr> {
     bytes.get(offset..)?.first_chunk::<4>().copied().map(Ipv4Addr::from)
 }

@@ -11,6 +11,7 @@ use crate::networks::FALLBACK;
 use crate::paths::{assert_whole, stream};
 use crate::switch::{bridged_on, floating};
 
+const USAGE: i32 = 64;
 const TEMPORARY: i32 = 75;
 const STOPS_NODE: &str = "`quorate drill` stops this node";
 
@@ -54,11 +55,16 @@ fn each_host_is_taken_out_once_and_nothing_else_may_be_out_meanwhile() {
 }
 
 #[test]
-fn elsewhere_a_guest_that_answers_no_ping_gets_syns_through_a_router() {
+fn elsewhere_a_guest_with_anycast_gets_syns_and_no_other_computer_does() {
     let Some(lab) = Lab::start(&Setup::on(StoreKind::Postgres)) else {
         return;
     };
-    lab.fails(0, &["drill", "--address", "10.1.0.77"], TEMPORARY, "does not answer");
+    lab.fails(
+        0,
+        &["drill", "--address", "10.1.0.2"],
+        USAGE,
+        "not an address of the guest",
+    );
     let outcome = serde_json::from_str(&lab.prints(0, &["drill", "--port", "7", "--json"]));
     assert_passed(&lab, &outcome.unwrap());
 }

@@ -8,7 +8,7 @@ use harness::lab::{GuestKind, Lab, Setup, StoreKind};
 use harness::shell::{printed, sh};
 use quorate::demo::client::{Conversation, Pace};
 use quorate::demo::topology::switch::{BRIDGE, FLOATING, FLOATING_IPV6};
-use quorate::demo::topology::{EXTERNAL, PEERS, TAP, UPLINK, node, output};
+use quorate::demo::topology::{EXTERNAL, PEERS, PREFIX, TAP, UPLINK, node, output};
 use quorate::replica::Readiness;
 
 use crate::networks::{FALLBACK, udp_echo, udp_echo_of};
@@ -94,6 +94,22 @@ fn of_two_nodes_the_one_with_the_neighbours_serves_and_without_any_both_do() {
 }
 
 #[test]
+fn of_two_nodes_that_know_no_neighbour_the_one_serves_that_hears_a_client_ask() {
+    let setup = Setup {
+        nodes: 2,
+        ..Setup::floating(StoreKind::Sqlite)
+    };
+    let Some(lab) = Lab::start_nodes(&setup) else { return };
+    lab.wait_reached();
+    let speaker = lab.speaker();
+    lab.cut_off(&[speaker]);
+    let answers = || quorate::demo::client::get(lab.guest(80), "/status.json").is_ok();
+    lab.wait("the guest to answer", answers);
+    assert_ne!(lab.speaker(), speaker);
+    assert!(!lab.prints(0, &["status"]).contains("No probe reaches"));
+}
+
+#[test]
 fn a_bridged_speaker_without_the_network_gives_up_and_its_bridge_keeps_its_mtu() {
     let Some(lab) = bridged_on(2, GuestKind::Freertos) else {
         return;
@@ -167,7 +183,7 @@ fn with_anycast_the_firewall_is_passed_by_and_a_host_that_passes_nothing_on_lose
     let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
         return;
     };
-    let _services = lab.start_lan_services();
+    let services = lab.start_lan_services();
     lab.wait_reached();
     (0..3).for_each(|index| drop(nft(&node(index), DROPS_FORWARDED)));
     let conversation = stream(lab.guest(7));
@@ -178,6 +194,7 @@ fn with_anycast_the_firewall_is_passed_by_and_a_host_that_passes_nothing_on_lose
     };
     for (hop, host, rules) in [
         ("node-to-host", node(0), drops(TAP, "ip protocol { icmp, tcp }")),
+        ("host-to-node", node(0), drops(UPLINK, &format!("ip daddr {EXTERNAL}"))),
         ("network", "router".to_owned(), drops("r0", "")),
     ] {
         lab.prefer(0);
@@ -189,9 +206,23 @@ fn with_anycast_the_firewall_is_passed_by_and_a_host_that_passes_nothing_on_lose
         nft(&host, "delete table netdev host");
         lab.wait_reached();
     }
-    lab.prefer(0);
-    sh(&format!("ip -n node0 route del {EXTERNAL}"));
-    lab.wait("the hop", || lab.json(1, "status")["paths"][0]["hop"] == "host-to-node");
+    // Probes try only the first address.
+    lab.cluster.prepare_host(0).unwrap();
+    let has_rule = || printed("ip -n node0 -6 rule").contains(&PREFIX.to_string());
+    lab.wait("the service to restore a rule", || {
+        sh(&format!("ip -n node0 -6 rule del to {PREFIX}/64"));
+        let is_back = lab
+            .cluster
+            .wait_for("the rule", Duration::from_secs(3), has_rule)
+            .is_ok();
+        lab.cluster.prepare_host(0).unwrap();
+        is_back
+    });
+    drop(services);
+    lab.wait("`check` to miss the service", || {
+        let checked = output(&node(0), &mut lab.quorate(0, &["check", "--json"])).unwrap();
+        String::from_utf8_lossy(&checked.stdout).contains("sends no probes")
+    });
     lab.goes_on(&conversation);
     assert_whole(conversation);
     lab.assert_digests_equal();

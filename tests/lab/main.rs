@@ -154,6 +154,10 @@ fn start_all(lab: &Lab) {
 #[test]
 fn an_upgrade_restarts_nothing() {
     let Some(lab) = Lab::start(Layout::Anycast) else { return };
+    // As `make lab` runs commands.
+    let mut on_a = Command::new("bash");
+    on_a.args(["-c", &lab.script_for("a"), "a", "quorate", "list"]);
+    assert!(harness::shell::output(&mut on_a).unwrap().contains("door"));
     let process = || lab.on("a", "systemctl show -p MainPID --value quorate@door");
     let before = process();
     lab.copy("a", &lab.next_package(), "next.deb");
@@ -257,12 +261,7 @@ fn play() {
     std::fs::create_dir(&bin).unwrap();
     for host in harness::network::HOSTS {
         let file = bin.join(host);
-        let script = format!(
-            "#!/bin/sh\n# A command on host {host}, or a shell.\n\
-             outer=$(pgrep -f 'systemd-nspawn.*--machine={host} ' | head -n 1)\n\
-             exec nsenter -t \"$(pgrep -P \"$outer\")\" -m -u -i -n -p -r -w -- \"${{@:-bash}}\"\n"
-        );
-        std::fs::write(&file, script.replace("#!/bin/sh", "#!/bin/bash")).unwrap();
+        std::fs::write(&file, lab.script_for(host)).unwrap();
         sh(&format!("chmod +x {}", file.display()));
     }
     println!(

@@ -93,8 +93,11 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
     findings.extend(standing);
     findings.extend(super::moving::unfinished(file));
     findings.extend(interfaces(config));
-    findings.extend(ways_to_guest(config, status.ok()));
-    findings.extend(paths::probes(config, &paths));
+    if !paths::is_cut_off(config, &paths) {
+        findings.extend(ways_to_guest(config, status.ok()));
+    }
+    let is_ready = status.is_ok_and(|status| admin::NodeState::from(status.readiness) == admin::NodeState::Ready);
+    findings.extend(paths::probes(config, &paths, is_ready));
     findings.extend(status.iter().flat_map(|_| paths::firewall(config)));
     findings.extend(room(config, status.is_ok()));
     findings.extend(config.cluster.guest.cpu.map(processor));
@@ -149,7 +152,7 @@ fn node(status: Result<&Status, &admin::AdminError>) -> Finding {
                 "node",
                 state.to_string(),
                 verdict,
-                "`quorate status` shows details; the node may have just started",
+                "the other lines and `quorate status` say why, unless the node has just started",
             )
         }
         Err(error) => Finding::new(
@@ -331,8 +334,8 @@ fn announcement(address: Ipv4Addr) -> Finding {
     let about = format!("announcement of {address}");
     let told = told_by_bird(address).map(|told| ("BIRD", told));
     let Some((daemon, told)) = told.or_else(|| Some(("FRR", told_by_frr(address)?))) else {
-        let found = "it is in no network of this host, and neither BIRD nor FRR runs here";
-        let remedy = "your routers must route it to the hosts; or choose a free address of the hosts' own network";
+        let found = "it is in no network of this host, and neither BIRD nor FRR answers here";
+        let remedy = "start your routing daemon, or route it to the hosts otherwise; or choose a free address of the hosts' own network";
         return Finding::new(&about, found, Verdict::Look, remedy);
     };
     match told.as_slice() {

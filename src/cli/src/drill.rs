@@ -22,12 +22,14 @@ use tokio::runtime::Runtime;
 
 use super::status::print_json;
 use super::{Exit, Failure, print, runtime};
-use target::{Target, describe};
+use target::{Target, describe, refuse_stranger};
 
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// A node that has missed much of a busy guest may have to load a checkpoint.
 const BACK_WITHIN: Duration = Duration::from_secs(300);
+/// After so long it says what it waits for.
+const TELL_AFTER: Duration = Duration::from_secs(3);
 /// Answers that were under way hide so much of an outage in which nobody has taken over.
 const UNDER_WAY: Duration = Duration::from_millis(250);
 const FIX_FIRST: &str = "`quorate status` and `quorate check` say more";
@@ -75,7 +77,11 @@ struct Drill<'a> {
     rounds: u32,
 }
 
-pub(super) fn drill(arguments: &DrillArgs, config: &Config) -> Result<(), Failure> {
+pub(super) fn drill(arguments: &DrillArgs, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
+    if !nix::unistd::geteuid().is_root() {
+        return Err(Failure::new(Exit::Permission, "a drill needs root", "run it with sudo"));
+    }
+    let config = &config()?;
     let say = |line: String| {
         if arguments.json {
             Ok(())
@@ -89,13 +95,14 @@ pub(super) fn drill(arguments: &DrillArgs, config: &Config) -> Result<(), Failur
     let (_, bridged) = drill.ask(None)?;
     let mut status = drill.status()?.map_err(refused)?;
     let target = Target::find(arguments, (config, &status), &bridged)?;
+    refuse_stranger(target.ping.to, config, &drill.ask(None)?.1)?; // a bridged guest has just used it
     let (ping, seconds) = (target.ping, OUTAGE.as_secs());
     let what = match drill.members {
         Some(_) => "Each host's node and member of the store stop",
         None => "Each node, but not the database, stops",
     };
     say(format!(
-        "{what} for {seconds} s in turn, while this host sends {}.",
+        "{what} for {seconds} s in turn, while this host sends {}.\nEach outage ends by itself, also if you interrupt this command.",
         describe(ping.to, ping.port)
     ))?;
 
@@ -174,11 +181,9 @@ impl Drill<'_> {
                 Ok(Consent::Given { addresses }) => return Ok((asked_at, addresses)),
                 Ok(Consent::Withheld(_)) if asked_at < until => std::thread::sleep(CHECK_EVERY),
                 Ok(Consent::Withheld(nodes)) => {
-                    let what = format!(
-                        "another drill is running, or these nodes do not see all nodes serve: {}",
-                        nodes.join(", ")
-                    );
-                    let fix = "wait for its end, or see `quorate status` on their hosts";
+                    let what = format!("not all nodes agree to an outage: {} refused", nodes.join(", "));
+                    let fix =
+                        "if somebody else runs a drill, wait for its end; otherwise see `quorate status` on each host";
                     return Err(Failure::unchanged(Exit::Temporary, what, fix));
                 }
                 Err(error) if error.is_unknown_request() => {
@@ -221,6 +226,10 @@ impl Drill<'_> {
         }
         let served = target.pinger.longest_gap_after(asked_at) + UNDER_WAY < OUTAGE;
         let back = self.wait_well(target, ends_at);
+        if target.pinger.was_held_up() {
+            let what = "this command was suspended, so it has measured nothing";
+            return Err(Failure::new(Exit::Temporary, what, "run it again"));
+        }
         let turn = Turn {
             host,
             roles,
@@ -233,7 +242,7 @@ impl Drill<'_> {
 
     /// Waits until all has been well for a second: the host's return may disturb the others. Also returns when that began, after `since`.
     fn wait_well(&self, target: &Target, since: Instant) -> Result<(Status, Duration), String> {
-        let mut well_since = None;
+        let (mut well_since, mut told) = (None, String::new());
         loop {
             let before = Instant::now();
             while before.elapsed() < CHECK_EVERY {
@@ -252,7 +261,12 @@ impl Drill<'_> {
                     }
                 }
                 Err(why) if since.elapsed() >= BACK_WITHIN => return Err(why),
-                Err(_) => well_since = None,
+                Err(why) => {
+                    if since.elapsed() >= TELL_AFTER && std::mem::replace(&mut told, why) != told {
+                        eprintln!("  waiting: {told}");
+                    }
+                    well_since = None;
+                }
             }
         }
     }
@@ -298,7 +312,7 @@ impl Turn {
             true => String::new(),
             false => format!(" ({})", self.roles.join(", ")),
         };
-        let back = |ms: u128| format!("; it was back after {:.1} s", ms as f64 / 1000.0);
+        let back = |ms: u128| format!("; all was well {:.1} s after the outage", ms as f64 / 1000.0);
         let back = self.back_ms.map(back).unwrap_or_default();
         format!("  without {}{roles}: a gap of {} ms{back}", self.host, self.gap_ms)
     }

@@ -284,7 +284,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Check(arguments) if let Some(witness) = witness()? => member::report(&witness, arguments.json, true),
         Command::Check(arguments) => check::check(&arguments, &file()?, &config()?),
         Command::Drill(_) if witness()?.is_some() => Err(drill::on_witness()),
-        Command::Drill(arguments) => drill::drill(&arguments, &config()?),
+        Command::Drill(arguments) => drill::drill(&arguments, config),
         Command::Uplinks => tap::uplinks(&of_service()?),
         Command::Lan => tap::lan(config),
         Command::Tap { remove } => tap::tap(&of_service()?, remove),

@@ -284,6 +284,17 @@ impl Lab {
         (0..3).try_fold(outer.to_string(), |process, _| child(process))
     }
 
+    /// A script that runs its arguments on `host`, or a shell. It finds the host as `leader` does, also after a reboot.
+    pub fn script_for(&self, host: &str) -> String {
+        let outer = self.hosts[host].as_ref().expect("the host is on").id();
+        format!(
+            "#!/bin/bash\nleader={outer}\n\
+             for _ in 1 2 3; do leader=$(pgrep -P \"$leader\") || {{ echo 'host {host} is off' >&2; exit 1; }}; done\n\
+             [ \"$(cat \"/proc/$leader/comm\")\" = systemd ] || {{ echo 'host {host} is starting' >&2; exit 1; }}\n\
+             exec nsenter -t \"$leader\" -m -u -i -n -p -r -w -- \"${{@:-bash}}\"\n"
+        )
+    }
+
     /// Reboot a host, and wait until it has another PID 1. No command runs on it meanwhile: systemd-shutdown would wait in vain to be told
     /// of the end of a process that is not its child.
     pub fn reboot(&self, host: &str) {

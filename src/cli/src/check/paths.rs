@@ -1,7 +1,7 @@
 //! What the probes have found of the path from clients to this node, and whether the host's firewall is in that path.
 
 use netbridge::LinkWatch;
-use quorate_guest::config::Config;
+use quorate_guest::config::{Config, Tap};
 use quorate_node::admin::probes::PathStatus;
 use quorate_node::lan::{bridge_of, floating};
 use quorate_protocol::reach::Hop;
@@ -9,45 +9,79 @@ use quorate_store::{Finding, Verdict};
 
 use crate::tap::{bridged, bypass};
 
-/// One finding for each NIC at which this node has been probed. `paths`: of all nodes.
-pub(super) fn probes(config: &Config, paths: &[PathStatus]) -> Vec<Finding> {
-    let finding = |own: &PathStatus| {
-        let tap = &config.taps.get(usize::from(own.nic))?.name;
-        let about = format!("path to {tap}");
-        Some(match (own.hop, own.reached?) {
-            (Some(hop), _) => {
-                let found = format!("clients cannot reach this node: {hop}");
-                Finding::new(&about, found, Verdict::Wrong, remedy(hop, tap))
+const BR_NETFILTER: &str =
+    "br_netfilter passes the bridge's packets to the firewall: let the chain `forward` accept them";
+
+/// One finding for each NIC at which this node is probed. `paths`: of all nodes.
+pub(super) fn probes(config: &Config, paths: &[PathStatus], is_ready: bool) -> Vec<Finding> {
+    let finding = |(nic, Tap { name: tap, .. }): (u8, &Tap)| {
+        let (about, is_routed) = (format!("path to {tap}"), bypass::leads_probes(tap));
+        let finding = |found: &str, verdict, remedy| Some(Finding::new(&about, found, verdict, remedy));
+        let own = paths.iter().find(|path| path.node == config.node && path.nic == nic);
+        let routers = "check the links to the routers, and that these return packets from this host to its own address";
+        match own.map(|own| (own.hop, own.reached)) {
+            Some((Some(hop), _)) => {
+                let is_routers = is_routed && hop == Hop::Network;
+                let remedy = if is_routers { routers } else { remedy(hop, tap) };
+                finding(
+                    &format!("clients cannot reach this node: {hop}"),
+                    Verdict::Wrong,
+                    remedy,
+                )
             }
-            (None, true) => Finding::good(&about, "probes get through"),
-            (None, false) => Finding::new(
-                &about,
+            Some((None, Some(true))) => Some(Finding::good(&about, "probes get through")),
+            Some((None, Some(false))) => finding(
                 "no probe gets through, and no other node is better off, so this one serves",
                 Verdict::Look,
-                "check that the hosts reach each other on the guest's network, and that their firewalls forward ICMP to the TAP",
+                match is_routed {
+                    true => {
+                        "check that the routers return the probes, and that this host passes ICMP to and from the TAP"
+                    }
+                    false if is_filtered(tap) => BR_NETFILTER,
+                    false => {
+                        "check that the hosts reach each other on the guest's network, and that they pass ICMP to the TAP"
+                    }
+                },
             ),
-        })
+            Some((None, None)) if is_routed => finding("no router has returned a probe", Verdict::Unknown, routers),
+            None if is_routed && is_ready => finding(
+                "this host sends no probes any more, so a broken path would go unnoticed",
+                Verdict::Look,
+                "`systemctl start quorate-lan@MACHINE`",
+            ),
+            _ => None,
+        }
     };
-    let own = paths.iter().filter(|path| path.node == config.node);
-    own.filter_map(finding).collect()
+    (0..).zip(&config.taps).filter_map(finding).collect()
+}
+
+fn is_filtered(tap: &str) -> bool {
+    bridge_of(tap).is_some_and(|bridge| !bridged::filters(&bridge).is_empty())
+}
+
+/// Whether the probes have found this host without the guest's network. What it hears of the other hosts there means nothing then.
+pub(super) fn is_cut_off(config: &Config, paths: &[PathStatus]) -> bool {
+    paths
+        .iter()
+        .any(|path| path.node == config.node && path.hop == Some(Hop::Network))
 }
 
 fn remedy(hop: Hop, tap: &str) -> &'static str {
     let bridge = LinkWatch::new().and_then(|watch| Ok(watch.bridge_of(tap)?.map(|bridge| watch.has_stp(bridge))));
-    let is_filtered = bridge_of(tap).is_some_and(|bridge| !bridged::filters(&bridge).is_empty());
     match (hop, bridge.ok().flatten()) {
         (Hop::Interface, _) => {
             "restore the host's network settings, renew its DHCP lease, or see to its routing daemon"
         }
         (Hop::Network, _) => "check the cable, the VLAN of the switch port, and the host's addresses and routes",
         (_, Some(true)) => "the bridge runs STP, which blocks a new port for 30 s; if this lasts, see `bridge link`",
-        (_, Some(false)) if is_filtered => {
-            "br_netfilter passes the bridge's packets to the firewall: let the chain `forward` accept them"
-        }
+        (_, Some(false)) if is_filtered(tap) => BR_NETFILTER,
         (_, Some(false)) => {
             "look for a filter or a VLAN at the TAP: `bridge -d link`, `bridge vlan`, `nft list ruleset`"
         }
-        (_, None) => "let the host's firewall forward packets to and from the TAP, or see the line `firewall`",
+        (_, None) if bypass::is_in_force(tap) => {
+            "see the lines about routes, and look for a filter at the NIC or the TAP: `nft list ruleset netdev`, `tc filter`"
+        }
+        (_, None) => "let the host's firewall forward packets to and from the TAP",
     }
 }
 
@@ -55,7 +89,7 @@ fn remedy(hop: Hop, tap: &str) -> &'static str {
 pub(super) fn firewall(config: &Config) -> Vec<Finding> {
     let floating = floating(config);
     let taps = config.taps.iter().enumerate();
-    let finding = |(nic, tap): (usize, &quorate_guest::config::Tap)| {
+    let finding = |(nic, tap): (usize, &Tap)| {
         let about = format!("firewall and {}", tap.name);
         if bypass::is_in_force(&tap.name) {
             let found = format!("the table {} bypasses it", bypass::name(&tap.name));

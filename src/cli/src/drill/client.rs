@@ -18,6 +18,8 @@ use nix::sys::socket::{
 };
 
 pub(super) const PING_EVERY: Duration = Duration::from_millis(10);
+/// A thread that is later than this was suspended.
+const LATE_MAX: Duration = Duration::from_secs(2);
 /// An hour's worth.
 const ANSWERS_MAX: usize = 360_000;
 
@@ -27,6 +29,7 @@ pub(super) struct Pinger(Arc<Shared>);
 #[derive(Default)]
 struct Shared {
     is_outside: AtomicBool,
+    was_held_up: AtomicBool,
     answered_at: Mutex<Vec<Instant>>,
 }
 
@@ -53,6 +56,11 @@ impl Pinger {
     /// Whether the pings leave through the NIC from now on.
     pub(super) fn go_outside(&self, is_outside: bool) {
         self.0.is_outside.store(is_outside, Ordering::Relaxed);
+    }
+
+    /// Whether this process has stood still, so that a gap may be its own.
+    pub(super) fn was_held_up(&self) -> bool {
+        self.0.was_held_up.load(Ordering::Relaxed)
     }
 
     pub(super) fn has_answer_after(&self, time: Instant) -> bool {
@@ -96,13 +104,17 @@ impl Way {
 
 fn run(ping: Ping, ways: &[Way; 2], mut answers: &File, shared: &Weak<Shared>) {
     let (to, mut number) = (SockaddrIn::from(SocketAddrV4::new(ping.to, 0)), 0_u16);
+    let mut next = Instant::now();
     while let Some(shared) = shared.upgrade() {
+        shared
+            .was_held_up
+            .fetch_or(next.elapsed() > LATE_MAX, Ordering::Relaxed);
         let way = &ways[usize::from(shared.is_outside.load(Ordering::Relaxed))];
         number = number.wrapping_add(1);
         for packet in ping.packets(way.from, number) {
             let _ = sendto(way.socket.as_raw_fd(), &packet, &to, MsgFlags::empty()); // it shows as a gap
         }
-        let next = Instant::now() + PING_EVERY;
+        next = Instant::now() + PING_EVERY;
         while let Some(left) = next.checked_duration_since(Instant::now()) {
             let left_ms = u16::try_from(left.as_micros().div_ceil(1000)).expect("it is short");
             let _ = poll(&mut [PollFd::new(answers.as_fd(), PollFlags::POLLIN)], left_ms); // the read shows what has come

@@ -9,6 +9,7 @@ use netbridge::ping::Ping;
 use quorate_guest::config::Config;
 use quorate_node::admin::Status;
 use quorate_node::lan::floating;
+use quorate_protocol::replica::Readiness;
 
 use super::DrillArgs;
 use super::client::{PING_EVERY, Pinger};
@@ -35,30 +36,29 @@ impl Target {
         (config, status): (&Config, &Status),
         bridged: &[Ipv4Addr],
     ) -> Result<Target, Failure> {
-        let candidates = candidates(arguments, config, bridged);
-        for (to, port) in &candidates {
-            let failed = |error: io::Error| {
-                let fix = "run it as root, on a host that has a route to the guest; --address names another address";
-                Failure::io(&error, format!("this host cannot ping {to}: {error}"), fix)
+        let mut tried = Vec::new();
+        for (to, port) in candidates(arguments, config, bridged) {
+            let (begun, target) = (Instant::now(), Target::start(to, port, config, status));
+            let why = match target {
+                Ok(target) if target.answers(begun) => return Ok(target),
+                Ok(_) => "no answer".to_owned(),
+                Err(error) => error.to_string(),
             };
-            let (begun, target) = (
-                Instant::now(),
-                Target::start(*to, *port, config, status).map_err(failed)?,
-            );
-            while begun.elapsed() < ANSWER_WITHIN {
-                if target.pinger.has_answer_after(begun) {
-                    return Ok(target);
-                }
-                std::thread::sleep(PING_EVERY);
-            }
+            tried.push(format!("{}: {why}", describe(to, port)));
         }
-        let tried: Vec<String> = candidates.iter().map(|(to, port)| describe(*to, *port)).collect();
         let what = match tried.is_empty() {
             true => "no IPv4 address of the guest is known".to_owned(),
-            false => format!("the guest does not answer this host's {}", tried.join(", ")),
+            false => format!("this host does not reach the guest ({})", tried.join("; ")),
         };
         let fix = "start the guest, or name an IPv4 address and an open TCP port of it with --address and --port";
         Err(Failure::unchanged(Exit::Temporary, what, fix))
+    }
+
+    fn answers(&self, begun: Instant) -> bool {
+        while !self.pinger.has_answer_after(begun) && begun.elapsed() < ANSWER_WITHIN {
+            std::thread::sleep(PING_EVERY);
+        }
+        self.pinger.has_answer_after(begun)
     }
 
     fn start(to: Ipv4Addr, port: Option<u16>, config: &Config, status: &Status) -> io::Result<Target> {
@@ -67,26 +67,48 @@ impl Target {
         let on_switch = floating.next().map(|it| it.interface.name);
         let is_routed = config.cluster.translated().any(|(_, nat)| nat.external.contains(&to));
         let floats = on_switch.is_some();
-        let interface = on_switch.or_else(|| routes::default_interface().filter(|_| is_routed));
+        let interface = match on_switch {
+            None if is_routed => {
+                Some(routes::default_interface().ok_or_else(|| io::Error::other("this host has no default route"))?)
+            }
+            interface => interface,
+        };
         let reserved = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let id = reserved.local_addr()?.port();
         let ping = Ping { to, port, id };
         Ok(Target {
             ping,
-            pinger: Pinger::start(ping, interface.as_deref(), floats && !speaks(status))?,
+            pinger: Pinger::start(ping, interface.as_deref(), !takes_pings(status, floats))?,
             floats,
             _port: reserved,
         })
     }
 
-    /// Follows the speaker, as this host's node names it.
+    /// Follows the `status` of this host's node.
     pub(super) fn follow(&self, status: &Status) {
-        self.pinger.go_outside(self.floats && !speaks(status));
+        self.pinger.go_outside(!takes_pings(status, self.floats));
     }
 }
 
-fn speaks(status: &Status) -> bool {
-    status.speaker.as_ref() == Some(&status.node)
+/// Whether this host's own node does.
+fn takes_pings(status: &Status, floats: bool) -> bool {
+    status.readiness == Readiness::Ready && (!floats || status.speaker.as_ref() == Some(&status.node))
+}
+
+/// Any other computer would answer during each outage. A machine without ports does not learn a `bridged` guest's addresses.
+pub(super) fn refuse_stranger(address: Ipv4Addr, config: &Config, bridged: &[Ipv4Addr]) -> Result<(), Failure> {
+    let external = config.cluster.translated().flat_map(|(_, nat)| &nat.external);
+    let own: Vec<String> = external.chain(bridged).map(Ipv4Addr::to_string).collect();
+    let is_unknown = bridged.is_empty() && config.cluster.translated().count() < config.taps.len();
+    if is_unknown || own.contains(&address.to_string()) {
+        return Ok(());
+    }
+    let what = format!("{address} is not an address of the guest");
+    Err(Failure::unchanged(
+        Exit::Usage,
+        what,
+        format!("use one of {}", own.join(", ")),
+    ))
 }
 
 pub(super) fn describe(to: Ipv4Addr, port: Option<u16>) -> String {

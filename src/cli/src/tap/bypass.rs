@@ -23,6 +23,8 @@ use super::ways::Ways;
 const MTU_BYTES: u32 = 1500;
 /// Connection tracking reassembles fragments at -400.
 const BEFORE_REASSEMBLY: i32 = -450;
+/// How the names of the chains for probes begin.
+const PROBES: &str = "probes";
 const FAMILIES: [&str; 3] = ["netdev", "inet", "bridge"];
 
 /// The name of the tables of `tap`.
@@ -32,7 +34,7 @@ pub(crate) fn name(tap: &str) -> String {
 
 /// The commands for nft(8) that make the tables of `tap`. It is empty if it needs none.
 pub(super) fn script(tap: &str, ways: &Ways) -> String {
-    let mut inbound = BTreeMap::<&str, String>::new();
+    let [mut probes, mut inbound] = [(); 2].map(|()| BTreeMap::<&str, String>::new());
     let (mut outbound, mut untracked) = (String::new(), String::new());
     if let Some((guest, tag)) = ways.probed {
         let [magic, tag] = [&MAGIC[..], &tag].map(hex::encode);
@@ -44,7 +46,7 @@ pub(super) fn script(tap: &str, ways: &Ways) -> String {
         } in &ways.routers
         {
             let _ = writeln!(
-                inbound.entry(&interface.name).or_default(),
+                probes.entry(&interface.name).or_default(),
                 "ip saddr {own} ip daddr {own} ip protocol icmp @th,64,64 0x{magic} @th,128,48 0x{tag} \
                  ip saddr set {address} ip daddr set {guest}"
             );
@@ -65,22 +67,23 @@ pub(super) fn script(tap: &str, ways: &Ways) -> String {
         }
         outbound.extend(routes.iter().map(rule));
     }
-    if inbound.is_empty() {
+    if inbound.is_empty() && probes.is_empty() {
         return String::new();
     }
     let name = name(tap);
-    // Filters of the host's own on the same hook go first.
-    let chain = |name: &str, device: &str, rules: &str| {
-        format!(
-            "chain {name} {{\ntype filter hook ingress device \"{device}\" priority 1000\n\
+    // Filters of the host's own on the same hook come in between: they see a probe as a client's packet, and go before the bypass.
+    let probes = probes.into_iter().map(|it| (PROBES, -1000, it));
+    let inbound = inbound.into_iter().map(|it| ("to_guest", 1000, it));
+    let mut chains = String::new();
+    let all = probes.chain(inbound).chain([("from_guest", 1000, (tap, outbound))]);
+    for (number, (job, priority, (device, rules))) in all.enumerate() {
+        let _ = write!(
+            chains,
+            "chain {job}_{number} {{\ntype filter hook ingress device \"{device}\" priority {priority}\n\
              meta pkttype != host accept\nvlan id != 0 accept\n\
              meta length > {MTU_BYTES} meta l4proto != tcp accept\n{rules}}}\n"
-        )
-    };
-    let to_guest =
-        |(number, (device, rules)): (usize, (&str, String))| chain(&format!("to_guest_{number}"), device, &rules);
-    let chains =
-        inbound.into_iter().enumerate().map(to_guest).collect::<String>() + &chain("from_guest", tap, &outbound);
+        );
+    }
     format!(
         "table netdev {name} {{\n{chains}}}\ntable inet {name} {{\nchain untracked {{\n\
          type filter hook prerouting priority {BEFORE_REASSEMBLY}\n{untracked}}}\n}}\n"
@@ -144,4 +147,9 @@ fn list(family: &str, tap: &str) -> Vec<u8> {
 /// Whether they take any of the guest's packets.
 pub(crate) fn is_in_force(tap: &str) -> bool {
     String::from_utf8_lossy(&listing(tap)).contains(" fwd ")
+}
+
+/// Whether they lead the probes of anycast to the TAP.
+pub(crate) fn leads_probes(tap: &str) -> bool {
+    String::from_utf8_lossy(&list("netdev", tap)).contains(&format!("chain {PROBES}"))
 }

@@ -1,10 +1,11 @@
 //! Keeps the host's path to the guest as it must be: a restart of its network or of its firewall removes parts of it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use ipnetwork::IpNetwork;
 use netbridge::LinkWatch;
 use quorate_guest::config::Config;
 use quorate_node::lan::{Floating, Router, bridge_of};
@@ -33,6 +34,8 @@ pub(super) struct Keeper {
     has_joined: bool,
     /// By TAP: the script that has made its bypass, and how nft then listed it.
     bypasses: BTreeMap<String, (String, Vec<u8>)>,
+    /// The guest's addresses to which the host has had a route.
+    routed: BTreeSet<IpNetwork>,
     /// Those whose probes the tables lead to a TAP.
     pub routers: Vec<Router>,
 }
@@ -44,6 +47,7 @@ impl Keeper {
             kept: None,
             has_joined: true,
             bypasses: BTreeMap::new(),
+            routed: BTreeSet::new(),
             routers: Vec::new(),
         }
     }
@@ -74,6 +78,11 @@ impl Keeper {
         self.routers.clear();
         for (nic, tap) in config.taps.iter().enumerate() {
             let (ways, bridge) = (Ways::of(&wanted, nic), bridge_of(&tap.name));
+            // `mend_ways` has seen to floating addresses.
+            let floats = |to: &&IpNetwork| floating.iter().any(|it| it.claim.addresses.contains(&to.ip()));
+            for to in ways.guest.iter().filter(|to| !floats(to)) {
+                self.restore_route(&tap.name, *to);
+            }
             let had_bypass = |before: &Wanted| before.config.bypasses_firewall(nic);
             let mut script = bypass::script(&tap.name, &ways);
             match bridge {
@@ -89,10 +98,21 @@ impl Keeper {
         self.kept = Some((wanted, Instant::now()));
     }
 
+    /// Probes try only one address, so the others must not be left without a route.
+    fn restore_route(&mut self, tap: &str, to: IpNetwork) {
+        if leads_to_guest(tap, to) {
+            self.routed.insert(to);
+        } else if self.routed.contains(&to) && LinkWatch::new().is_ok_and(|watch| watch.is_enabled(tap)) {
+            eprintln!("adding the route to {to}");
+            lead_to_guest(tap, to, false).unwrap_or_else(|failure| warn(&failure));
+        }
+    }
+
     fn mend_bypass(&mut self, tap: &str, script: String) {
         let listing = bypass::listing(tap);
         let made = self.bypasses.get(tap).filter(|(made_by, _)| *made_by == script);
-        if script.is_empty() && listing.is_empty() || made.is_some_and(|(_, made)| *made == listing && !made.is_empty()) {
+        if script.is_empty() && listing.is_empty() || made.is_some_and(|(_, made)| *made == listing && !made.is_empty())
+        {
             return;
         }
         if let (Err(error), None) = (bypass::apply(tap, &script), made) {
@@ -111,7 +131,9 @@ fn mend_ways(config: &Config, floating: &[Floating], (before, now): (&[IpAddr], 
             let remove = !now.contains(address);
             let is_needed = match remove {
                 true => before.contains(address),
-                false => LinkWatch::new().is_ok_and(|watch| watch.is_enabled(tap)) && !leads_to_guest(tap, *address),
+                false => {
+                    LinkWatch::new().is_ok_and(|watch| watch.is_enabled(tap)) && !leads_to_guest(tap, (*address).into())
+                }
             };
             if is_needed {
                 eprintln!("{} the route to {address}", if remove { "removing" } else { "adding" });
@@ -122,7 +144,7 @@ fn mend_ways(config: &Config, floating: &[Floating], (before, now): (&[IpAddr], 
 }
 
 /// Whether all is there that [`lead_to_guest`] makes.
-fn leads_to_guest(tap: &str, to: IpAddr) -> bool {
+fn leads_to_guest(tap: &str, to: IpNetwork) -> bool {
     let (family, switch) = if to.is_ipv4() {
         ("-4", FORWARDS_IPV4)
     } else {

@@ -20,6 +20,8 @@ pub struct Plan {
     pub targets: Vec<(u8, NodeId, [u8; 6])>,
     /// The number of a NIC, and an address that may be on its network.
     pub neighbours: Vec<(u8, Ipv4Addr)>,
+    /// The same for the addresses of a bridged guest.
+    pub bridged: Vec<(u8, Ipv4Addr)>,
 }
 
 /// One line from a node to its responder, which answers a `plan` with lines of [`Findings`].

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::BorrowedFd;
 
 use netbridge::Mac;
-use netbridge::probe::{Answer, NO_ADDRESS, Sockets, Tag};
+use netbridge::probe::{Answer, NO_ADDRESS, Requests, Sockets, Tag};
 use quorate_guest::config::{self, Config};
 use quorate_protocol::log::NodeId;
 use quorate_protocol::reach::{Prober, Seen};
@@ -19,6 +19,7 @@ use crate::admin::probes::Plan;
 
 /// Each question is a broadcast.
 const NEIGHBOURS_MAX: usize = 16;
+const ASKERS_MAX: usize = 4;
 
 /// Where the host meets the network of one NIC.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,6 +49,10 @@ struct Post {
     prober: Prober,
     /// The neighbours that were asked last.
     asked: BTreeSet<Ipv4Addr>,
+    /// Only while no node answers: a client that asks for the guest then is a neighbour, too.
+    requests: Option<Requests>,
+    /// The last of these first.
+    askers: Vec<Ipv4Addr>,
 }
 
 /// The probers of all NICs.
@@ -152,6 +157,8 @@ impl Post {
             place,
             prober: Prober::default(),
             asked: BTreeSet::new(),
+            requests: None,
+            askers: Vec::new(),
         })
     }
 
@@ -170,9 +177,10 @@ impl Post {
         for (node, stamp) in due.probes {
             self.sockets.probe(node.0, (address, targets[&node]), (me.0, stamp));
         }
+        self.hear_askers(nic, plan);
         if due.asks_neighbours {
             let Place { interface, floating } = &self.place;
-            let named = plan.neighbours.iter().filter(|(of, _)| *of == nic).map(|(_, it)| *it);
+            let named = self.askers.iter().copied().chain(of_nic(&plan.neighbours, nic));
             let is_near = |it: &Ipv4Addr| floating.is_none() || interface.is_near((*it).into());
             let all = gateways(&interface.name).into_iter().chain(named.filter(is_near));
             let others = all.filter(|it| !interface.has((*it).into()) && *it != address);
@@ -180,6 +188,26 @@ impl Post {
             self.asked.iter().for_each(|address| self.sockets.ask(*address));
         }
     }
+
+    fn hear_askers(&mut self, nic: u8, plan: &Plan) {
+        let open = || Requests::open(self.place.interface.index).ok();
+        self.requests = self
+            .prober
+            .is_alone()
+            .then(|| self.requests.take().or_else(open))
+            .flatten();
+        let Some(requests) = &self.requests else { return };
+        let guest: Vec<Ipv4Addr> = of_nic(&plan.bridged, nic).chain(self.place.floating).collect();
+        for asker in requests.askers(&guest) {
+            self.askers.retain(|other| *other != asker);
+            self.askers.insert(0, asker);
+            self.askers.truncate(ASKERS_MAX);
+        }
+    }
+}
+
+fn of_nic(addresses: &[(u8, Ipv4Addr)], nic: u8) -> impl Iterator<Item = Ipv4Addr> {
+    addresses.iter().filter(move |(of, _)| *of == nic).map(|(_, it)| *it)
 }
 
 /// An address that is only in the settings yet has no route on the other hosts, so one that the log names goes first.

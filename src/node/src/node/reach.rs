@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use quorate_guest::config::Config;
 use quorate_host::clock;
 use quorate_protocol::log::{Log, NodeId};
-use quorate_protocol::reach::{Fault, Judge, Look, Report, Reports};
+use quorate_protocol::reach::{Fault, Hop, Judge, Look, Report, Reports};
 use quorate_protocol::replica::{Mono, Readiness};
 use tracing::{info, warn};
 
@@ -18,6 +18,8 @@ use crate::admin::probes::PathStatus;
 const FINDINGS_COUNT: Duration = Duration::from_secs(3);
 /// How often the responder's list of neighbours is renewed.
 const NEIGHBOURS_EVERY: Duration = Duration::from_millis(250);
+/// So many of a bridged guest's addresses are on that list.
+const BRIDGED_MAX: usize = 16;
 
 /// The main loop's part.
 pub(super) struct Reach {
@@ -119,11 +121,18 @@ impl<L: Log> Node<L> {
         let is_new = (&plan.targets, plan.is_busy) != (&targets, is_busy);
         if is_new || is_busy && self.reach.neighbours_at.elapsed() >= NEIGHBOURS_EVERY {
             self.reach.neighbours_at = Instant::now();
-            plan.neighbours.clear();
+            (plan.neighbours, plan.bridged) = Default::default();
             for (nic, wire) in (0..).zip(self.edges.wires()) {
                 let ingress = wire.ingress();
                 let all = ingress.correspondents().chain(self.reach.hosts.iter().copied());
                 plan.neighbours.extend(all.map(|address| (nic, address)));
+                plan.bridged.extend(
+                    ingress
+                        .addresses()
+                        .into_iter()
+                        .take(BRIDGED_MAX)
+                        .map(|address| (nic, address)),
+                );
             }
         }
         if is_new {
@@ -139,10 +148,13 @@ impl<L: Log> Node<L> {
         all.sort_by_key(|(node, _)| *node);
         let mut paths = Vec::new();
         for (node, report) in all.iter().filter(|(_, report)| report.is_willing) {
+            // A host that is cut off reaches nobody, which says nothing of the others.
+            let mut credible = all.clone();
+            credible.retain(|(other, it)| other == node || it.fault.is_none_or(|fault| fault.hop != Hop::Network));
             paths.extend(report.seen.keys().map(|nic| PathStatus {
                 node: self.admin.node_name(*node).into_owned(),
                 nic: *nic,
-                reached: Reports(&all).reach(*node, *nic),
+                reached: Reports(&credible).reach(*node, *nic),
                 hop: report.fault.filter(|fault| fault.nic == *nic).map(|fault| fault.hop),
             }));
         }

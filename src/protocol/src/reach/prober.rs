@@ -127,13 +127,19 @@ impl Prober {
         probes.chain(self.asking.as_ref().map(|asking| asking.due)).min()
     }
 
+    /// Whether no node answers any more, so that only the neighbours can tell which host is cut off.
+    #[must_use]
+    pub fn is_alone(&self) -> bool {
+        self.asking.as_ref().is_some_and(|asking| asking.questions >= QUESTIONS)
+    }
+
     /// What it has found, on a host whose node is probed at `mac`.
     #[must_use]
     pub fn seen(&self, mac: [u8; 6]) -> Seen {
         let those = |fits: fn(&Target) -> bool| self.targets.iter().filter(move |(_, target)| fits(target));
         let answering = those(|target| target.has_answered && target.timeouts() == 0);
         let silent = those(|target| target.timeouts() >= SILENT_AFTER);
-        let asked = self.asking.as_ref().filter(|asking| asking.questions >= QUESTIONS);
+        let asked = self.asking.as_ref().filter(|_| self.is_alone());
         Seen {
             mac: Some(mac),
             answering: answering.map(|(node, _)| *node).collect(),

@@ -81,7 +81,11 @@ fn a_bridged_guest_goes_round_hosts_with_stp_and_br_netfilter() {
         return;
     };
     lab.on("a", &format!("{UFW} && sysctl -w net.bridge.bridge-nf-call-iptables=1"));
-    lab.on("c", &format!("bash -c '{FIREWALLD}' && {DOCKER}"));
+    // NetworkManager would put the bridge into a zone.
+    lab.on(
+        "c",
+        &format!("bash -c '{FIREWALLD}' && firewall-cmd --add-interface=br0 && {DOCKER}"),
+    );
     // NetworkManager's bridges run STP unless they are told otherwise.
     sh("ip -n b link del br0");
     let bridge = format!("ipv4.method manual ipv4.addresses 10.9.0.{}/24", number("b"));
@@ -105,7 +109,9 @@ fn a_bridged_guest_goes_round_hosts_with_stp_and_br_netfilter() {
 fn anycast_goes_round_hosts_that_forward_nothing() {
     let Some(lab) = Lab::start(Layout::Anycast) else { return };
     for host in HOSTS {
-        lab.on(host, &format!("nft '{DROPS_FORWARDED}'"));
+        // The service restores the rule.
+        let rule = format!("from {}", OF_PROVIDER[1]);
+        lab.on(host, &format!("nft '{DROPS_FORWARDED}' && ip rule del {rule}"));
     }
     assert_connections_go_round(&lab, &[ANYCAST, OF_PROVIDER[0], OF_PROVIDER[1], crate::IPV6]);
 }

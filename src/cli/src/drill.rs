@@ -37,7 +37,7 @@ const FIX_FIRST: &str = "`quorate status` and `quorate check` say more";
 /// Arguments of `drill`.
 #[derive(Debug, Args)]
 pub(super) struct DrillArgs {
-    /// The guest's IPv4 address [default: its first one that answers]
+    /// The IPv4 address at which clients reach the guest [default: its first one that answers]
     #[arg(long)]
     address: Option<Ipv4Addr>,
     /// Send SYNs to this TCP port instead of pings [default: a forwarded port, if the guest answers no ping]
@@ -89,6 +89,9 @@ pub(super) fn drill(arguments: &DrillArgs, config: impl FnOnce() -> Result<Confi
             print((line + "\n").as_bytes())
         }
     };
+    arguments
+        .address
+        .map_or(Ok(()), |address| refuse_stranger(address, config, &[]))?;
     let mut drill = Drill::new(config)?;
     let refused = |why| Failure::unchanged(Exit::Temporary, format!("a drill is not safe now: {why}"), FIX_FIRST);
     drill.status()?.map_err(refused)?;

@@ -169,18 +169,19 @@ pub(super) fn uplinks(config: &Config) -> Result<(), Failure> {
         all.into_iter()
             .try_for_each(|from| lead("-4", &from, None, PROVIDERS))?;
     }
-    for uplink in &config.uplinks {
-        let mut rules = uplink.external.iter().map(|address| format!("from {address}/32"));
-        rules.try_for_each(|from| lead("-4", &from, Some(table_of(uplink)), PROVIDERS))?;
-    }
     let mut well = vec![true; config.uplinks.len()];
     while !config.uplinks.is_empty() {
         for (uplink, well) in config.uplinks.iter().zip(&mut well) {
             let Uplink { link, gateway, .. } = uplink;
             let table = table_of(uplink);
-            let done = ip(&format!(
+            let mut rules = uplink.external.iter().map(|address| format!("from {address}/32"));
+            let led = rules.try_for_each(|from| match lists(&format!("-4 rule show {from} table {table}")) {
+                true => Ok(()),
+                false => lead("-4", &from, Some(table), PROVIDERS),
+            });
+            let done = led.and(ip(&format!(
                 "route replace default via {gateway} dev {link} table {table} proto kernel"
-            ));
+            )));
             if let Err(failure) = &done
                 && *well
             {
@@ -249,6 +250,12 @@ fn make_room_for_neighbours() {
 fn write(file: &str, value: &str) -> Result<(), Failure> {
     let fix = "run it as root: the host must forward packets to the guest";
     std::fs::write(file, value).map_err(|error| Failure::io(&error, format!("{file}: {error}"), fix))
+}
+
+/// Whether ip(8) prints anything for these words.
+fn lists(words: &str) -> bool {
+    let listed = Command::new("ip").args(words.split(' ')).output();
+    listed.is_ok_and(|listed| !listed.stdout.is_empty())
 }
 
 /// Runs ip(8) with these words.

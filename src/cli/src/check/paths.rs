@@ -9,8 +9,8 @@ use quorate_store::{Finding, Verdict};
 
 use crate::tap::{bridged, bypass};
 
-const BR_NETFILTER: &str =
-    "br_netfilter passes the bridge's packets to the firewall: let the chain `forward` accept them";
+const BR_NETFILTER: &str = "br_netfilter passes the bridge's packets to the firewall: let the chain `forward` accept them, \
+    or with firewalld put the bridge into a zone";
 
 /// One finding for each NIC at which this node is probed. `paths`: of all nodes.
 pub(super) fn probes(config: &Config, paths: &[PathStatus], is_ready: bool) -> Vec<Finding> {

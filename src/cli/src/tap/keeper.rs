@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use ipnetwork::IpNetwork;
@@ -150,10 +149,6 @@ fn leads_to_guest(tap: &str, to: IpNetwork) -> bool {
     } else {
         ("-6", FORWARDS_IPV6)
     };
-    let lists = |what: &str| {
-        let words = format!("{family} {what} show to {to} table {}", table(tap));
-        let listed = Command::new("ip").args(words.split(' ')).output();
-        listed.is_ok_and(|listed| !listed.stdout.is_empty())
-    };
-    std::fs::read(switch).is_ok_and(|value| value.starts_with(b"1")) && lists("rule") && lists("route")
+    let has = |what: &str| super::lists(&format!("{family} {what} show to {to} table {}", table(tap)));
+    std::fs::read(switch).is_ok_and(|value| value.starts_with(b"1")) && has("rule") && has("route")
 }

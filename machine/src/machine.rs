@@ -214,6 +214,27 @@ impl Machine {
         self.finish(executed, Vec::new())
     }
 
+    /// Applies an entry in which the engine is known to crash. `goes_on` gets the frames that the guest has sent since its last call. When
+    /// it says no, or else at the entry's end, the machine fails for the reason `why`.
+    #[doc(hidden)]
+    pub fn apply_and_fail(
+        &mut self,
+        entry: &Entry,
+        why: &str,
+        goes_on: &mut dyn FnMut(Vec<FrameOut>) -> bool,
+    ) -> Outputs {
+        self.begin(entry);
+        let mut executed = 0;
+        while goes_on(self.system.bus.take_frames())
+            && let Some(more) = self.advance()
+        {
+            executed += more;
+        }
+        let frames = self.system.bus.take_frames();
+        self.fail(why.to_owned());
+        self.finish(executed, frames)
+    }
+
     /// The first stage of an entry: its inputs reach the devices.
     pub(crate) fn begin(&mut self, entry: &Entry) {
         self.system.begin(Span::new(self.now, entry.grant));

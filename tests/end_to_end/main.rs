@@ -9,6 +9,7 @@ mod cards;
 mod change;
 mod checkpoints;
 mod cities;
+mod crashes;
 mod database;
 mod debian;
 mod default_installation;

@@ -3,6 +3,8 @@
 pub mod build;
 pub mod clock;
 pub mod confine;
+#[doc(hidden)]
+pub mod crash;
 pub mod lifetime;
 pub mod text;
 pub mod tls;

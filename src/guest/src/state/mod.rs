@@ -47,6 +47,8 @@ pub use network_config::NetworkConfig;
 #[doc(hidden)]
 pub use port::Port;
 pub use saved::{GuestAssembly, Saved};
+#[doc(hidden)]
+pub use stopped::Care;
 pub use stopped::Stopped;
 
 // Names of release 0.1.0.
@@ -269,14 +271,43 @@ impl Guest {
     /// # Panics
     /// Like [`Guest::apply`].
     pub fn apply_with(&mut self, entry: &Entry, show: &mut dyn FnMut(&Effect)) -> Outcome {
+        self.apply_with_care(entry, Care::Usual, show)
+    }
+
+    /// The same where the engine may have crashed before.
+    ///
+    /// # Panics
+    /// Like [`Guest::apply`].
+    #[doc(hidden)]
+    pub fn apply_with_care(&mut self, entry: &Entry, care: Care, show: &mut dyn FnMut(&Effect)) -> Outcome {
         let mut begun = self.begin(entry);
         begun.outcome.effects.iter().for_each(&mut *show);
         let Guest { machine, networks, .. } = self;
-        let outputs = machine.apply_with(&begun.entry, &mut |frame| {
-            let shown = begun.outcome.effects.len();
-            networks.let_out(frame, &mut begun.outcome);
-            begun.outcome.effects[shown..].iter().for_each(&mut *show);
-        });
+        if care != Care::Usual {
+            machine.use_portable_code();
+        }
+        let mut send = |frame, outcome: &mut Outcome| {
+            let shown = outcome.effects.len();
+            networks.let_out(frame, outcome);
+            outcome.effects[shown..].iter().for_each(&mut *show);
+        };
+        let outputs = match care {
+            Care::Usual | Care::Portable => {
+                machine.apply_with(&begun.entry, &mut |frame| send(frame, &mut begun.outcome))
+            }
+            Care::FailAfter(outputs) => {
+                if outputs == 0 {
+                    begun
+                        .entry
+                        .inputs
+                        .retain(|input| !matches!(input, machine::Input::Frame { .. }));
+                }
+                machine.apply_and_fail(&begun.entry, stopped::ENGINE_CRASHED, &mut |frames| {
+                    frames.into_iter().for_each(|frame| send(frame, &mut begun.outcome));
+                    (begun.outcome.emitted_at.len() as u64) < outputs
+                })
+            }
+        };
         self.finish(entry, begun, outputs)
     }
 

@@ -7,6 +7,20 @@ use serde::{Deserialize, Serialize};
 
 use super::Guest;
 
+pub(super) const ENGINE_CRASHED: &str = "the CPU engine has crashed, also with portable code";
+
+/// How a node applies an entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Care {
+    /// As fast as its host can.
+    Usual,
+    /// Without direct blocks, which changes no result.
+    Portable,
+    /// Only until so many outputs have left, as they did before the engine crashed. The machine then fails, so all that clients have
+    /// been told stays true. Without any output, the guest gets none of the entry's frames either.
+    FailAfter(u64),
+}
+
 /// The machine failed because of a bug in our code or in the CPU engine. It is off until an entry in the log resets it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stopped {

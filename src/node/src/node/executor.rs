@@ -4,6 +4,7 @@
 //! applied to the guest; its effects go to the [`Egress`] at once, on this thread, and a [`Report`] goes back to the
 //! node. Digests are also computed here, between two entries, because only here is the state at rest.
 
+mod crashes;
 mod ports;
 mod warm;
 
@@ -29,6 +30,7 @@ use crate::node::flows::Listed;
 use crate::node::scheduling::{Duty, ExecutorPriority, Yields};
 use crate::screen::FrameCapture;
 
+pub(super) use crashes::Crashes;
 pub use warm::RunningGuest;
 
 // Names of release 0.1.0.
@@ -264,6 +266,7 @@ impl Executor {
 
 /// For each thread that runs a guest.
 pub(super) fn confine_this_thread() {
+    quorate_host::crash::runs_guest();
     if let Err(error) = confine::to_what_is_open() {
         tracing::warn!(%error, "a thread that runs the guest is not confined: it keeps all permissions of this process");
     }
@@ -381,22 +384,8 @@ impl Work {
 
     fn apply(&mut self, entry: &Entry, received: u64, yields: &Yields) -> Report {
         let (start, yielded) = (Instant::now(), yields.now());
-        let Work { warm, egress, held, .. } = self;
-        warm.keeping.iter().for_each(|keeping| keeping.runs(entry));
-        let had_timed_out = warm.guest.machine().has_watchdog_timed_out();
-        egress.begin(received);
-        egress.follow(entry, mono_ns());
-        let outcome = warm.guest.apply_with(entry, &mut |effect| match (effect, &mut *held) {
-            (Effect::Emit(output), Some(held)) => {
-if held.push(entry.index, received, output) {
-egress.count_withheld();
-}
-}
-            (Effect::Emit(output), None) => egress.emit(output, mono_ns()),
-            (Effect::Moved { nic, flow, node }, _) => egress.inherit(*nic, *flow, *node, mono_ns()),
-            (Effect::Acknowledged { nic, flow, number }, _) => egress.acknowledged(*nic, *flow, *number),
-            (Effect::Membership { ready, leader }, _) => egress.membership(ready, *leader, mono_ns()),
-        });
+        let had_timed_out = self.warm.guest.machine().has_watchdog_timed_out();
+        let outcome = self.execute(entry, received);
         let ran_ns = u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let yielded = yielded || yields.now();
         self.record(entry, &outcome);
@@ -454,6 +443,25 @@ egress.count_withheld();
         }
     }
 
+    /// Lets the guest apply `entry`, and carries out its effects.
+    fn execute(&mut self, entry: &Entry, received: u64) -> Outcome {
+        let Work { warm, egress, held, .. } = self;
+        warm.keeping.iter().for_each(|keeping| keeping.runs(entry));
+        egress.begin(received);
+        egress.follow(entry, mono_ns());
+        warm.apply(entry, &mut |effect| match (effect, &mut *held) {
+            (Effect::Emit(output), Some(held)) => {
+                if held.push(entry.index, received, output) {
+                    egress.count_withheld();
+                }
+            }
+            (Effect::Emit(output), None) => egress.emit(output, mono_ns()),
+            (Effect::Moved { nic, flow, node }, _) => egress.inherit(*nic, *flow, *node, mono_ns()),
+            (Effect::Acknowledged { nic, flow, number }, _) => egress.acknowledged(*nic, *flow, *number),
+            (Effect::Membership { ready, leader }, _) => egress.membership(ready, *leader, mono_ns()),
+        })
+    }
+
     fn report_watchdog(&mut self, index: Index, now_ns: u64) {
         if now_ns >= self.watchdog_quiet_until && self.warm.guest.machine().has_watchdog_timed_out() {
             self.watchdog_quiet_until = now_ns + WATCHDOG_QUIET_NS;
@@ -485,13 +493,15 @@ egress.count_withheld();
                 ClusterEvent::Agreed(index, digest) | ClusterEvent::Unopposed(index, digest) => {
                     match self.own.is(*index, *digest) {
                         Some(true) => self.release(*index),
+                        // Its vote must not stop a node whose engine has not crashed.
+                        Some(false) if self.warm.crashes.has_given_up => differs = Some(*index),
                         Some(false) => wrong = Some(*index),
                         None => {}
                     }
                 }
                 // Not for the vote of an earlier start, and also if it was let in again since.
                 ClusterEvent::Evicted(node, index) if *node == self.me => {
-                    differs = wrong.filter(|wrong| wrong == index)
+                    differs = differs.or(wrong.filter(|wrong| wrong == index))
                 }
                 _ => {}
             }

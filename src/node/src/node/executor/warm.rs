@@ -9,11 +9,11 @@ use machine::state::parts::{BLOCK_BYTES, Mark};
 use quorate_guest::checkpoint::{Record, Snapshot};
 use quorate_guest::copy::{Ahead, Keeping, LocalCopy, Taken};
 use quorate_guest::files::helpers;
-use quorate_guest::state::{Guest, GuestError, NetworkConfig};
+use quorate_guest::state::{Effect, Guest, GuestError, NetworkConfig, Outcome};
 use quorate_protocol::log::{AgreedTime, Entry, Index, StateDigest};
 use quorate_protocol::replica::Written;
 
-use super::confine_this_thread;
+use super::{Crashes, confine_this_thread};
 
 /// Snapshots that are remembered until a later one is stored.
 const MARKS_MAX: usize = 16;
@@ -30,6 +30,7 @@ pub struct RunningGuest {
     pub(in crate::node) copy: Option<Arc<LocalCopy>>,
     /// The way to the thread of that copy, while this process is the node.
     pub(in crate::node) keeping: Option<Keeping>,
+    pub(in crate::node) crashes: Crashes,
     ahead: Ahead,
     /// The newest snapshot, until the nodes confirm it.
     taken: Option<Taken>,
@@ -57,6 +58,7 @@ impl RunningGuest {
             guest,
             copy: None,
             keeping: None,
+            crashes: Crashes::default(),
             ahead: Ahead::default(),
             taken: None,
             uploads: false,
@@ -86,6 +88,19 @@ impl RunningGuest {
             self.helpers.extend(helpers::start(next, confine_this_thread));
         }
         Ok(())
+    }
+
+    /// See [`Guest::apply_with`]. A crash meanwhile is recorded.
+    pub(super) fn apply(&mut self, entry: &Entry, show: &mut dyn FnMut(&Effect)) -> Outcome {
+        let (care, watch) = (self.crashes.begin(entry), &self.crashes.watch);
+        let outcome = self.guest.apply_with_care(entry, care, &mut |effect| {
+            if let (Effect::Emit(_), Some(watch)) = (effect, watch) {
+                watch.count_output();
+            }
+            show(effect);
+        });
+        watch.iter().for_each(|watch| watch.end());
+        outcome
     }
 
     /// The last entry asked for a snapshot, and the digest after it is computed.

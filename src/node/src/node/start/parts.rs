@@ -15,7 +15,7 @@ use super::io_error;
 use crate::metrics::Durations;
 use crate::node::edges::Edges;
 use crate::node::egress::{Egress, Gate, Sent};
-use crate::node::executor::{Executor, Report, RunningGuest};
+use crate::node::executor::{Crashes, Executor, Report, RunningGuest};
 use crate::node::scheduling::yield_to_others;
 use crate::node::statistics::Statistics;
 use crate::node::uploader::{Target, Uploaded, Uploader};
@@ -77,10 +77,12 @@ pub(super) fn copier(
 
 pub(super) fn executor(
     config: &Config,
-    warm: RunningGuest,
+    mut warm: RunningGuest,
     egress: Egress,
     viewers: &Viewers,
 ) -> Result<(Executor, mpsc::UnboundedReceiver<Report>), NodeError> {
+    let crashes = config.state_dir.join(format!("{}.crashes", config.cluster.machine));
+    warm.crashes = Crashes::open(&crashes, warm.guest.applied());
     let (to, reports) = mpsc::unbounded_channel(); // bounded by the replica: at most 64 entries are handed out ahead
     let (release, report) = (config.cluster.release(), move |report| drop(to.send(report)));
     let executor = Executor::start(config.me, warm, egress, release, viewers.frame_capture(), report);

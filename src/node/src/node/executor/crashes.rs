@@ -1,0 +1,123 @@
+//! What a node does about the entries in which it has crashed. All nodes run the same engine, so they would do so after every restart.
+//!
+//! After one crash it uses portable code, until it is started again behind that entry. After a second crash in the same entry, the
+//! machine fails there. Each node decides that alone, and the votes show whether the others have done the same.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+use quorate_guest::state::Care;
+use quorate_host::crash::{Crash, Watch};
+use quorate_protocol::log::{Entry, Index};
+use tracing::{error, warn};
+
+/// Far more than there can be between two checkpoints.
+const KEPT_MAX: usize = 256;
+
+/// Those that lie ahead of a guest.
+#[derive(Debug, Default)]
+pub(in crate::node) struct Crashes {
+    ahead: Vec<Crash>,
+    pub(super) watch: Option<Watch>,
+    /// This process has let the machine fail.
+    pub(super) has_given_up: bool,
+}
+
+impl Crashes {
+    /// Reads `file` for a guest that has `applied` this entry, and has later crashes written there.
+    pub(in crate::node) fn open(file: &Path, applied: Index) -> Crashes {
+        let text = String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned();
+        let lines: Vec<&str> = text.lines().filter(|line| Crash::parse(line).is_some()).collect();
+        let lines = &lines[lines.len().saturating_sub(KEPT_MAX)..];
+        let mut ahead: Vec<Crash> = lines.iter().copied().filter_map(Crash::parse).collect();
+        ahead.retain(|crash| crash.index > applied.0);
+        if let Some(crash) = ahead.last() {
+            warn!(
+                entry = crash.index,
+                "this node has crashed while it ran the guest: it uses slower, portable code until its next start"
+            );
+        }
+        let watch = reopen(file, &text, lines).and_then(Watch::start);
+        let failed =
+            |error: &io::Error| warn!(%error, file = %file.display(), "a crash of the CPU engine cannot be recorded");
+        Crashes {
+            ahead,
+            watch: watch.inspect_err(failed).ok(),
+            has_given_up: false,
+        }
+    }
+
+    /// `entry` begins. Returns how to apply it.
+    pub(super) fn begin(&mut self, entry: &Entry) -> Care {
+        let chain = u64::from_le_bytes(*entry.chain.0.first_chunk().expect("a hash is longer"));
+        self.watch.iter().for_each(|watch| watch.begin(entry.index.0, chain));
+        let care = care(&self.ahead, entry.index.0, chain);
+        if matches!(care, Care::FailAfter(_)) {
+            error!(
+                entry = entry.index.0,
+                "the CPU engine has crashed twice in this entry: the guest is stopped there"
+            );
+            self.has_given_up = true;
+        }
+        care
+    }
+}
+
+/// Opens `file` for appending. It has this `text`, and keeps only these `lines`.
+fn reopen(file: &Path, text: &str, lines: &[&str]) -> io::Result<File> {
+    let kept: String = lines.iter().flat_map(|line| [line, "\n"]).collect();
+    if kept != text {
+        let new = file.with_extension("crashes.new");
+        fs::write(&new, kept)?;
+        File::open(&new)?.sync_all()?;
+        fs::rename(new, file)?;
+    }
+    let file = File::options().create(true).append(true).open(file)?;
+    if !text.is_empty() {
+        file.sync_all()?; // the process that wrote it could not
+    }
+    Ok(file)
+}
+
+fn care(ahead: &[Crash], index: u64, chain: u64) -> Care {
+    let mut here = ahead
+        .iter()
+        .filter(|crash| (crash.index, crash.chain) == (index, chain));
+    match (here.next(), here.next(), here.next()) {
+        (_, _, Some(_)) => Care::FailAfter(0),
+        (_, Some(with_portable_code), None) => Care::FailAfter(with_portable_code.outputs),
+        _ if ahead.is_empty() => Care::Usual,
+        _ => Care::Portable,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_crash_in_an_entry_makes_the_next_attempt_more_careful() {
+        let all = ["9 7 3", "9 8 0", "9 7 2", "9 7 2"].map(|line| Crash::parse(line).unwrap());
+        let expected = [
+            Care::Usual,
+            Care::Portable,
+            Care::Portable,
+            Care::FailAfter(2),
+            Care::FailAfter(0),
+        ];
+        assert_eq!([0, 1, 2, 3, 4].map(|count| care(&all[..count], 9, 7)), expected);
+        assert_eq!(care(&all, 10, 7), Care::Portable);
+    }
+
+    #[test]
+    fn the_file_is_bounded_and_a_torn_line_is_dropped() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("door.crashes");
+        let lines: String = (1..=300).map(|index| format!("{index} 7 0\n")).collect();
+        fs::write(&file, [lines.as_bytes(), b"301 7\xff"].concat()).unwrap();
+        assert_eq!(Crashes::open(&file, Index(298)).ahead.len(), 2);
+        let kept = fs::read_to_string(&file).unwrap();
+        assert!(kept.lines().count() == KEPT_MAX && kept.ends_with("\n300 7 0\n"));
+    }
+}

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use harness::conversation::{EXTERNAL, emitted, firmware, record};
 use machine::Definition;
-use quorate::guest::{DeviceConfig, Effect, Guest, NetworkConfig};
+use quorate::guest::{Care, DeviceConfig, Effect, Guest, NetworkConfig};
 use quorate::log::{AgreedTime, Entry, Grant, Input, InputId, Payload, StateDigest};
 
 const MAC: [u8; 6] = [2, 0, 0, 0, 0, 1];
@@ -230,4 +230,40 @@ fn what_a_port_learns_of_a_bridged_guest_is_the_same_twice_and_after_every_cut()
             .groups()
             .any(|group| group == [0x33, 0x33, 0xff, 0, 0, 1])
     );
+}
+
+#[test]
+fn an_entry_that_fails_after_some_outputs_does_so_alike_twice_and_after_a_cut() {
+    let Some(definition) = definition() else { return };
+    let network = network();
+    let genesis = Entry::genesis([7; 32], AgreedTime(1_000_000_000));
+    // It boots, and learns the gateway's MAC address.
+    let mut log = vec![pings(&genesis, 0)];
+    for step in 1..300 {
+        log.push(pings(log.last().unwrap(), u16::from(step == 290)));
+    }
+    let booted = || {
+        let mut guest = Guest::new(&definition, &network, None, &genesis).unwrap();
+        log.iter().for_each(|entry| drop(guest.apply(entry)));
+        guest
+    };
+    let restored = |guest: &mut Guest| Guest::restore(&definition, &network, &guest.save()).unwrap();
+    let fatal = pings(log.last().unwrap(), 8);
+    let next = [pings(&fatal, 1)];
+    let all = booted().apply(&fatal).effects;
+    assert!(emitted(&all).count() > 3);
+    for outputs in [0, 1, 3] {
+        let histories = [booted(), booted(), restored(&mut booted())].map(|mut guest| {
+            let effects = guest
+                .apply_with_care(&fatal, Care::FailAfter(outputs), &mut |_| {})
+                .effects;
+            assert!(emitted(&effects).eq(emitted(&all).take(outputs as usize)), "{outputs}");
+            assert_eq!(guest.stopped().map(|it| it.index), Some(fatal.index));
+            let (digest, mut cut) = (guest.digest(), restored(&mut guest));
+            let after = replay(&mut guest, &next);
+            assert_eq!(replay(&mut cut, &next), after);
+            (digest, after)
+        });
+        assert!(histories.iter().all(|it| *it == histories[0]), "{outputs}");
+    }
 }

@@ -67,6 +67,8 @@ fn elsewhere_a_guest_with_anycast_gets_syns_and_no_other_computer_does() {
     );
     let outcome = serde_json::from_str(&lab.prints(0, &["drill", "--port", "7", "--json"]));
     assert_passed(&lab, &outcome.unwrap());
+    lab.prints(0, &["guest", "stop", "--force"]);
+    lab.fails(0, &["drill", "--port", "7"], TEMPORARY, "no answer");
 }
 
 #[test]

@@ -206,6 +206,10 @@ fn with_anycast_the_firewall_is_passed_by_and_a_host_that_passes_nothing_on_lose
         nft(&host, "delete table netdev host");
         lab.wait_reached();
     }
+    lab.prefer(0);
+    sh(&format!("ip -n node0 route del {EXTERNAL}"));
+    lab.wait("the hop", || lab.json(1, "status")["paths"][0]["hop"] == "host-to-node");
+    lab.goes_on(&conversation);
     // Probes try only the first address.
     lab.cluster.prepare_host(0).unwrap();
     let has_rule = || printed("ip -n node0 -6 rule").contains(&PREFIX.to_string());

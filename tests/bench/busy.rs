@@ -17,18 +17,8 @@ pub fn measure(figures: &mut Figures) {
     let lab = Lab::start(&setups::firmware()).expect("the benchmarks need root and PostgreSQL");
     let term = || lab.cluster.status(lab.sequencer()).expect("it answers").term;
     let conversation = lab.converse();
-    let (before, start, over) = (term(), Instant::now(), AtomicBool::new(false));
-    std::thread::scope(|scope| {
-        for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
-            scope.spawn(|| {
-                while !over.load(Ordering::Relaxed) {
-                    black_box(());
-                }
-            });
-        }
-        std::thread::sleep(Duration::from_secs(time_s));
-        over.store(true, Ordering::Relaxed);
-    });
+    let (before, start) = (term(), Instant::now());
+    occupy_all_cores(Duration::from_secs(time_s));
     let watched_s = start.elapsed().as_secs_f64().round();
     let takeovers = term() - before;
     drop(conversation.finish());
@@ -43,4 +33,20 @@ pub fn measure(figures: &mut Figures) {
     }
     figures.add("busy_host_watched_s", watched_s);
     figures.add("busy_host_takeovers", takeovers as f64);
+}
+
+/// Returns after this `time`.
+pub fn occupy_all_cores(time: Duration) {
+    let over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(|| {
+                while !over.load(Ordering::Relaxed) {
+                    black_box(());
+                }
+            });
+        }
+        std::thread::sleep(time);
+        over.store(true, Ordering::Relaxed);
+    });
 }

@@ -1,9 +1,8 @@
 //! The default installation under more load than its hosts can bear: thousands of busy connections, and processors that others use.
 
-use std::hint::black_box;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use harness::lab::guests::in_default_guest;
@@ -13,6 +12,7 @@ use quorate::demo::topology::inside;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 
+use crate::busy::occupy_all_cores;
 use crate::default_installation::{Booted, finish, start, start_echo};
 use crate::{Figures, apart, median};
 
@@ -136,14 +136,8 @@ fn given_up(lab: &Lab) -> usize {
 fn overloaded(lab: &Lab, figures: &mut Figures) {
     start_echo();
     let term = || lab.cluster.status(lab.sequencer()).expect("it answers").term;
-    let (conversation, before, is_over) = (lab.converse(), term(), AtomicBool::new(false));
-    std::thread::scope(|scope| {
-        for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
-            scope.spawn(|| while !black_box(is_over.load(Ordering::Relaxed)) {});
-        }
-        std::thread::sleep(OVERLOADED);
-        is_over.store(true, Ordering::Relaxed);
-    });
+    let (conversation, before) = (lab.converse(), term());
+    occupy_all_cores(OVERLOADED);
     figures.add("overloaded_takeovers", (term() - before) as f64);
     assert_eq!(conversation.finish().broken, None);
 }

@@ -183,6 +183,7 @@ fn with_anycast_the_firewall_is_passed_by_and_a_host_that_passes_nothing_on_lose
     let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
         return;
     };
+    lab.cluster.prepare_host(2).unwrap(); // the service restores only a rule that it has seen
     let services = lab.start_lan_services();
     lab.wait_reached();
     (0..3).for_each(|index| drop(nft(&node(index), DROPS_FORWARDED)));
@@ -210,18 +211,10 @@ fn with_anycast_the_firewall_is_passed_by_and_a_host_that_passes_nothing_on_lose
     sh(&format!("ip -n node0 route del {EXTERNAL}"));
     lab.wait("the hop", || lab.json(1, "status")["paths"][0]["hop"] == "host-to-node");
     lab.goes_on(&conversation);
-    // Probes try only the first address.
     lab.cluster.prepare_host(0).unwrap();
-    let has_rule = || printed("ip -n node0 -6 rule").contains(&PREFIX.to_string());
-    lab.wait("the service to restore a rule", || {
-        sh(&format!("ip -n node0 -6 rule del to {PREFIX}/64"));
-        let is_back = lab
-            .cluster
-            .wait_for("the rule", Duration::from_secs(3), has_rule)
-            .is_ok();
-        lab.cluster.prepare_host(0).unwrap();
-        is_back
-    });
+    // Probes try only the first address.
+    sh(&format!("ip -n node2 -6 rule del to {PREFIX}/64"));
+    lab.wait("the service to restore a rule", || printed("ip -n node2 -6 rule").contains(&PREFIX.to_string()));
     drop(services);
     lab.wait("`check` to miss the service", || {
         let checked = output(&node(0), &mut lab.quorate(0, &["check", "--json"])).unwrap();

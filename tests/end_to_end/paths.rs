@@ -214,7 +214,9 @@ fn with_anycast_the_firewall_is_passed_by_and_a_host_that_passes_nothing_on_lose
     lab.cluster.prepare_host(0).unwrap();
     // Probes try only the first address.
     sh(&format!("ip -n node2 -6 rule del to {PREFIX}/64"));
-    lab.wait("the service to restore a rule", || printed("ip -n node2 -6 rule").contains(&PREFIX.to_string()));
+    lab.wait("the service to restore a rule", || {
+        printed("ip -n node2 -6 rule").contains(&PREFIX.to_string())
+    });
     drop(services);
     lab.wait("`check` to miss the service", || {
         let checked = output(&node(0), &mut lab.quorate(0, &["check", "--json"])).unwrap();

@@ -240,6 +240,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                     }
                     self.edges.set_quiet(is_quiet);
                     let pause = if is_quiet { QUIET_LOOK_EVERY } else { LOOK_EVERY };
+                    self.note_delay(Mono(clock::mono_ns())); // a drill's outage is a part of a look
                     self.look_due = Mono(clock::mono_ns()) + pause.as_nanos() as u64;
                     looks.reset_after(pause);
                 }

@@ -270,6 +270,9 @@ fn ip(words: &str) -> Result<(), Failure> {
                 _ if said.contains("invalid user") || said.contains("invalid group") => {
                     "create the node's user, as the package does: useradd --system --user-group quorate"
                 }
+                true if words.starts_with("route replace default via") => {
+                    "check `link` and `gateway` of this [[uplink]] in node.toml: the link must be up, with the gateway in its network"
+                }
                 true => "check that the module tun is loaded, and that a container has CAP_NET_ADMIN",
                 false => "run it as root, with the module tun loaded",
             };

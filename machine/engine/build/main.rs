@@ -17,7 +17,7 @@ use std::path::PathBuf;
 /// The digest of a source that computes exactly what a released engine does, and the identity of that engine, which it keeps: here
 /// that of 0.2.0. So each program opens what the other one has stored. Any further change of the source gives a new identity.
 const SAME_RESULTS: (&str, &str) = (
-    "0aac8eff3e753360a25743bed2aa116c209ab0ea77f97bffa90a0f733ffea0bb",
+    "4214457df7c7d43d4b7e58ec8ac22c54a9d3c718bce68a94f1faa449acb06d60",
     "6d8e0a4158f5560bae01a2d4b8d90cbdcca6e7482420d5f8171e8f4bba7d5d87",
 );
 

@@ -11,7 +11,7 @@ pub mod screen_text;
 pub mod script;
 
 /// Where the programs are, also for the benchmarks of the package above this one.
-fn programs() -> PathBuf {
+pub fn programs() -> PathBuf {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let ours = package.join("machine");
     let machine = if ours.exists() { &ours } else { package };

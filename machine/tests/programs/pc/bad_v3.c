@@ -38,6 +38,9 @@ int main(void)
     REPEATS("scatters bits", "pdep %%rax, %%rax, %%rax")
     REPEATS("encrypts", "aesenc %%xmm1, %%xmm0\n vpclmulqdq $0, %%xmm0, %%xmm1, %%xmm4")
     REPEATS("saves vectors", "xsave (%%rdi)\n xrstor (%%rdi)")
+    REPEATS("computes with an empty x87", "fadd %%st(1), %%st\n fstp %%st")
+    REPEATS("moves the x87 back and forth", ".rept 8\n fwait\n .endr\n emms")
+    GUEST("runs blocks of the x87 once", runs_once(0x1fdd07dd1fdd07dd)) // fldl (%rdi); fstpl (%rdi)
     GUEST("runs blocks of AVX once", runs_once(0x0760fdc50760fdc5)) // vpunpcklbw (%rdi), %ymm0, %ymm0
     for (;;) __asm__ volatile("cli\n hlt");
 }

@@ -99,6 +99,17 @@ static void loop(void)
     mix(value);
 }
 
+// The x87 stays in the host's, also while interrupts come. MMX takes it from there, and so does an instruction that no host executes.
+static void old_loop(void)
+{
+    static u64 area[64] __attribute__((aligned(16)));
+    u64 rounds = 100;
+    __asm__ volatile("fildq %2\n sti\n nop\n 1: fldpi\n fdivrp\n fld1\n faddp\n fstl %1\n dec %0\n jnz 1b\n cli\n"
+                     "fsin\n fstpl %1\n movq %1, %%mm1\n paddw %2, %%mm1\n fxsave %1\n emms"
+                     : "+r"(rounds), "+m"(area) : "m"(sum) : "cc");
+    for (int at = 0; at < 20; at++) mix(area[at]);
+}
+
 int main(void)
 {
     set_gate(0x20, on_timer);
@@ -111,6 +122,7 @@ int main(void)
         accessed();
         table_as_code();
         loop();
+        old_loop();
         u32 low, high;
         __asm__ volatile("rdtsc" : "=a"(low), "=d"(high));
         mix(low);

@@ -6,10 +6,10 @@ use iced_x86::{
 };
 use machine::CpuModel;
 
-use super::encodings::{Encoded, Judge, decode};
+use super::encodings::{Encoded, Judge};
 use super::segments;
 use super::state::{self, CODE, CODE_PAGE, END, MIDDLE, State};
-use super::v3;
+use super::table::{decode, is_of_v3};
 use super::values::{KINDS, Kind, Values};
 
 const RAX: usize = 0;
@@ -121,7 +121,7 @@ impl Case {
                 self.set_register(RAX, values.below(7));
                 self.set_register(RDX, small);
             }
-            _ if self.model == CpuModel::V3 && v3::adds(instruction.code()) => {
+            _ if self.model == CpuModel::V3 && is_of_v3(instruction.code()) => {
                 self.prepare_v3(instruction, small, values)
             }
             Mnemonic::Bt | Mnemonic::Bts | Mnemonic::Btr | Mnemonic::Btc

@@ -1,30 +1,35 @@
 //! Direct blocks beside portable ones: every bit is compared, with undefined flags, the state at a fault, and the count of instructions.
 //!
-//! The host's processor judges portable code, because the INT3 behind a case is no instruction of a direct block. Here a jump precedes it.
+//! The host's processor judges mostly portable code, because the INT3 behind a case ends its block with an exception. Here a jump
+//! precedes it.
 
 use iced_x86::{Code, FlowControl, Instruction, Mnemonic, OpKind, Register};
-use machine::{CpuModel, Machine};
+use machine::{CpuModel, Disturbance, Flush, Machine};
 
 use super::cases::{Case, is_x87};
-use super::encodings::{Encoded, Judge, decode, encode, is_advertised, table};
+use super::encodings::{Encoded, Judge, encode};
 use super::run::{CASES_MAX, in_guest, with_cases};
 use super::state::{self, END, MIDDLE};
+use super::table::{decode, is_advertised, table};
 use super::values::Values;
 use super::{program, setting};
 use crate::support::skip;
 
 const JUMP_TO_NEXT: [u8; 2] = [0xeb, 0];
-const MXCSR_MASKS: u128 = 0x1f80;
+const FWAIT: u8 = 0x9b;
+/// After so many instructions in software, the guest's x87 moves into the host's.
+const X87_STEPS: usize = 8;
 /// A further instruction and the jump still fit into [`state::CODE`].
-const BYTES_MAX: usize = 80;
+const BYTES_MAX: usize = 70;
 
 /// Sequences of other instructions would seldom be a direct block, or run to their end.
 #[rustfmt::skip]
-const FREQUENT: [Mnemonic; 46] = {
+const FREQUENT: [Mnemonic; 52] = {
     use Mnemonic::*;
     [
         Add, Adc, Sub, Sbb, And, Xor, Cmp, Test, Inc, Dec, Neg, Mov, Movzx, Movsx, Lea, Xchg, Xadd, Cmpxchg, Shl, Shr, Sar, Rol, Ror, Bt, Bts,
         Bsf, Tzcnt, Imul, Mul, Cqo, Push, Pop, Pushfq, Setl, Setp, Seta, Seto, Cmovg, Cmovb, Cmovne, Andn, Blsr, Bzhi, Mulx, Rorx, Popcnt,
+        Shld, Shrd, Cmpxchg8b, Cmpxchg16b, Cmc, Stc,
     ]
 };
 
@@ -38,15 +43,22 @@ fn is_near(it: &Instruction) -> bool {
     !it.op_kinds().any(|kind| kind == OpKind::Memory) || is_plain && it.memory_displ_size() <= 1
 }
 
+fn encoded(bytes: &[u8]) -> Encoded {
+    Encoded {
+        bytes: bytes.into(),
+        instruction: decode(64, bytes, 0),
+    }
+}
+
 fn case_of(mut parts: Vec<Encoded>, values: &mut Values) -> Option<Case> {
-    parts.push(Encoded {
-        bytes: JUMP_TO_NEXT.into(),
-        instruction: decode(64, &JUMP_TO_NEXT, 0),
-    });
-    let mut case = Case::new(64, &parts, values)?;
-    case.before
-        .set(state::MXCSR, 4, case.before.get(state::MXCSR, 4) | MXCSR_MASKS);
-    Some(case)
+    let has_x87 = parts.iter().any(|part| is_x87(&part.instruction));
+    if has_x87 && !values.one_in(8) {
+        // With the jump, the instruction runs in a quick form; without it, in the careful one that has moved the x87.
+        let jump = values.one_in(2).then(|| encoded(&JUMP_TO_NEXT));
+        parts.splice(..0, vec![encoded(&[FWAIT]); X87_STEPS].into_iter().chain(jump));
+    }
+    parts.push(encoded(&JUMP_TO_NEXT));
+    Case::new(64, &parts, values)
 }
 
 fn sequence(pool: &[&Encoded], ends: &[&Encoded], values: &mut Values) -> Option<Case> {
@@ -81,10 +93,7 @@ fn cases(rounds: usize, values: &mut Values) -> Vec<Case> {
         .flat_map(|code| vec![*code; rounds * if FREQUENT.contains(&code.mnemonic()) { 4 } else { 1 }]);
     let mut all: Vec<Encoded> = often.filter_map(|code| encode(code, 64, values)).collect();
     all.retain(|part| {
-        let is_special = |register: Register| register.is_mm() || register.is_segment_register();
-        part.judge(64, model) != Judge::Nobody
-            && !is_x87(&part.instruction)
-            && !registers(&part.instruction).any(is_special)
+        part.judge(64, model) != Judge::Nobody && !registers(&part.instruction).any(Register::is_segment_register)
     });
     let pool = |wanted: &dyn Fn(&Instruction) -> bool| -> Vec<&Encoded> {
         all.iter()
@@ -95,11 +104,17 @@ fn cases(rounds: usize, values: &mut Values) -> Vec<Case> {
     let vectors = pool(&|it| registers(it).any(Register::is_vector_register) || it.mnemonic() == Mnemonic::Vzeroupper);
     let ends = pool(&|it| it.flow_control() == FlowControl::ConditionalBranch || it.is_call_near());
     let both = [&integers[..], &vectors[..]].concat();
+    let x87 = pool(&is_x87);
+    let mmx = pool(&|it| registers(it).any(Register::is_mm) || it.mnemonic() == Mnemonic::Emms);
+    let old = [&integers[..integers.len() / 4], &x87[..], &mmx[..]].concat();
+    // Those without direct code divide a block into parts.
+    let others = pool(&|it| it.flow_control() == FlowControl::Next && !registers(it).any(Register::is_vector_register));
+    let mixed = [&others[..], &vectors[..]].concat();
     let mut cases: Vec<Case> = all
         .iter()
         .filter_map(|part| case_of(vec![part.clone()], values))
         .collect();
-    for pool in [&integers, &integers, &vectors, &both] {
+    for pool in [&integers, &integers, &vectors, &both, &x87, &old, &mixed] {
         cases.extend((0..500 * rounds).filter_map(|_| sequence(pool, &ends, values)));
     }
     cases
@@ -142,6 +157,27 @@ fn compare(model: CpuModel, seed: u64, rounds: usize) {
 fn direct_blocks_compute_what_portable_ones_do() {
     compare(CpuModel::V2, 1, 2);
     compare(CpuModel::V3, 1, 6);
+}
+
+/// Cases of all kinds, with stops and changes of the kind of code at any block.
+#[test]
+fn direct_blocks_are_cut_and_restored() {
+    let Some(program) = program(CpuModel::V3) else { return };
+    let all = cases(1, &mut Values::for_model(CpuModel::V3, 7));
+    let cases = Vec::from_iter(all.iter().step_by(all.len().div_ceil(CASES_MAX)));
+    let definition = with_cases(&program, cases.iter().map(|case| &case.before));
+    let [mut calm, mut cut] = [(); 2].map(|()| Machine::new(&definition).unwrap());
+    let expected = in_guest(&mut calm, cases.len(), |machine| drop(machine.save()));
+    let results = in_guest(&mut cut, cases.len(), |machine| {
+        *machine = Machine::restore(&definition, &machine.save()).unwrap();
+        machine.disturb(Some(Disturbance {
+            seed: 1,
+            stop_every: 300,
+            flush: Flush::Translations,
+        }));
+    });
+    assert!(results == expected);
+    assert_eq!(cut.digest(), calm.digest());
 }
 
 #[test]

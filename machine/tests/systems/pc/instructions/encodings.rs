@@ -1,28 +1,17 @@
 //! The bytes of instructions, from the table of `iced-x86`, and what a processor of our model does with them.
 
-use iced_x86::{
-    Code, CpuidFeature as Feature, Decoder, DecoderOptions, EncodingKind, Instruction, MandatoryPrefix, Mnemonic,
-    OpCodeInfo, OpCodeTableKind as Table,
-};
+use iced_x86::{Code, EncodingKind, Instruction, MandatoryPrefix, Mnemonic, OpCodeInfo, OpCodeTableKind as Table};
 use machine::CpuModel;
 
+use super::table::{decode, escape, is_advertised, is_of_v3};
 use super::v3;
 use super::values::{Kind, Values};
 
-/// What CPUID says in ECX and EDX of these leaves, and in EBX and ECX of leaf 7. If it changes, so must [`ADVERTISED`].
+/// What CPUID says in ECX and EDX of these leaves, and in EBX and ECX of leaf 7. If it changes, so must `ADVERTISED` in `table.rs`.
 pub const LEAVES: [(u64, [u64; 2]); 3] = [
     (1, [0x8098_2201, 0x078b_b97d]),
     (7, [0, 0]),
     (0x8000_0001, [1, 0x2193_b97d]),
-];
-/// PREFETCHW comes with AMD's long mode.
-#[rustfmt::skip]
-const ADVERTISED: [Feature; 32] = [
-    Feature::INTEL8086, Feature::INTEL186, Feature::INTEL286, Feature::INTEL386, Feature::INTEL486, Feature::X64, Feature::CPUID,
-    Feature::FPU, Feature::FPU287, Feature::FPU387, Feature::TSC, Feature::MSR, Feature::CX8, Feature::SEP, Feature::CMOV,
-    Feature::CLFSH, Feature::MMX, Feature::FXSR, Feature::SSE, Feature::SSE2, Feature::SSE3, Feature::SSSE3, Feature::SSE4_1,
-    Feature::SSE4_2, Feature::POPCNT, Feature::CMPXCHG16B, Feature::SYSCALL, Feature::MULTIBYTENOP, Feature::PAUSE, Feature::RDPMC,
-    Feature::SMM, Feature::PREFETCHW,
 ];
 /// Their results are those of the host's kernel, or tell which processor it is.
 #[rustfmt::skip]
@@ -46,37 +35,6 @@ pub enum Judge {
 pub struct Encoded {
     pub bytes: Vec<u8>,
     pub instruction: Instruction,
-}
-
-/// All encodings of the table that a processor of AMD or Intel may know in this mode. Those with FWAIT are two instructions.
-pub fn table(bitness: u32) -> impl Iterator<Item = Code> {
-    Code::values().filter(move |code| {
-        let op = code.op_code();
-        let is_known = match bitness {
-            16 => op.amd_decoder16(),
-            32 => op.amd_decoder32(),
-            _ => op.amd_decoder64(),
-        };
-        op.is_instruction()
-            && is_known
-            && op.decoder_option() == 0
-            && !op.fwait()
-            && op.encoding() != EncodingKind::MVEX
-    })
-}
-
-pub fn is_advertised(code: Code, model: CpuModel) -> bool {
-    model == CpuModel::V3 && v3::adds(code) || code.cpuid_features().iter().all(|feature| ADVERTISED.contains(feature))
-}
-
-pub fn decode(bitness: u32, bytes: &[u8], rip: u64) -> Instruction {
-    Decoder::with_ip(
-        bitness,
-        bytes,
-        rip,
-        DecoderOptions::AMD | DecoderOptions::NO_INVALID_CHECK,
-    )
-    .decode()
 }
 
 impl Encoded {
@@ -116,7 +74,7 @@ impl Encoded {
 /// One instruction with this `code`: its operands, and the prefixes that leave it the same instruction, are chosen by `values`.
 pub fn encode(code: Code, bitness: u32, values: &mut Values) -> Option<Encoded> {
     let op = code.op_code();
-    (0..if v3::adds(code) { 200_000 } else { 2000 }).find_map(|_| {
+    (0..if is_of_v3(code) { 200_000 } else { 2000 }).find_map(|_| {
         let mut bytes = match op.encoding() {
             EncodingKind::Legacy | EncodingKind::D3NOW => legacy_start(op, bitness, values),
             EncodingKind::VEX if is_advertised(code, values.model) => {
@@ -190,15 +148,6 @@ fn legacy_start(op: &OpCodeInfo, bitness: u32, values: &mut Values) -> Vec<u8> {
     }
     bytes.extend(escape(op.table()));
     bytes
-}
-
-fn escape(table: Table) -> &'static [u8] {
-    match table {
-        Table::Normal => &[],
-        Table::T0F38 => &[0x0f, 0x38],
-        Table::T0F3A => &[0x0f, 0x3a],
-        _ => &[0x0f],
-    }
 }
 
 /// VEX, XOP or EVEX.

@@ -9,6 +9,7 @@ mod encodings;
 mod run;
 mod segments;
 mod state;
+mod table;
 mod v3;
 mod values;
 mod verdict;
@@ -21,8 +22,9 @@ use machine::{CpuModel, Definition, Disturbance, Flush, Machine};
 use super::programs::{is_emulated, is_printed_on_another_host};
 use crate::support::{rom, skip, with_v3};
 use cases::Case;
-use encodings::{Encoded, Judge, LEAVES, encode, holes, is_advertised, table};
+use encodings::{Encoded, Judge, LEAVES, encode, holes};
 use run::{CASES_MAX, Host, in_guest, with_cases};
+use table::{is_advertised, is_of_v3, table};
 use values::Values;
 
 const MODES: [u32; 3] = [64, 32, 16];
@@ -140,7 +142,7 @@ fn singles(rounds: usize, wanted: impl Fn(Code) -> bool, values: &mut Values, mu
             let few = rounds.isqrt() / 4 + 1;
             let count = match values.model {
                 CpuModel::V2 if is_advertised(code, CpuModel::V2) => rounds,
-                CpuModel::V3 if v3::adds(code) => {
+                CpuModel::V3 if is_of_v3(code) => {
                     if bitness == 64 {
                         rounds
                     } else {

@@ -2,13 +2,13 @@
 
 use std::fs::File;
 use std::io::{Seek, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use machine::{Boot, Definition, Machine};
 
 use super::state::{BYTES, State};
-use crate::support::{printed, run};
+use crate::support::{printed, programs, run};
 
 const ROM_BYTES: usize = 2 << 20;
 const RESULTS: u64 = 0x100_0000;
@@ -68,7 +68,7 @@ impl Host {
             .args("-O2 -DHOST -ffreestanding -nostdlib -static-pie -fpie -mgeneral-regs-only -mno-red-zone".split(' '))
             .args("-fno-stack-protector -Wall -Werror -Wno-array-bounds -o".split(' '))
             .arg(host.program())
-            .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/programs/pc/instructions.c"))
+            .arg(programs().join("pc/instructions.c"))
             .output()
             .unwrap();
         assert!(

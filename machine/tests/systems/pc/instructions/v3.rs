@@ -1,12 +1,13 @@
 //! What x86-64-v3 adds to the comparison: its encodings, and which host judges how much of them.
 
-use iced_x86::{Code, CpuidFeature as Feature, Decoder, DecoderOptions, EncodingKind, Instruction, Mnemonic, OpKind};
+use iced_x86::{CpuidFeature as Feature, Decoder, DecoderOptions, EncodingKind, Instruction, Mnemonic, OpKind};
 use machine::CpuModel;
 
 use super::BREAKPOINT;
 use super::cases::{ALIGNMENT_CHECK, Case};
-use super::encodings::{Encoded, Judge, decode};
+use super::encodings::{Encoded, Judge};
 use super::state::{self, State};
+use super::table::{decode, is_of_v3};
 use super::values::Values;
 use super::verdict::{INVALID_OPCODE, is_common};
 
@@ -16,17 +17,6 @@ pub const LEAVES: [(u64, [u64; 2]); 3] = [
     (7, [0x328, 0]),
     (0x8000_0001, [0x121, 0x2993_fbfd]),
 ];
-/// RDTSCP comes with the chipset.
-#[rustfmt::skip]
-const ADDED: [Feature; 12] = [
-    Feature::AVX, Feature::AVX2, Feature::FMA, Feature::BMI1, Feature::BMI2, Feature::LZCNT, Feature::F16C, Feature::MOVBE, Feature::XSAVE,
-    Feature::AES, Feature::PCLMULQDQ, Feature::RDTSCP,
-];
-
-pub fn adds(code: Code) -> bool {
-    code.cpuid_features().iter().all(|feature| ADDED.contains(feature))
-}
-
 fn has(instruction: &Instruction, feature: Feature) -> bool {
     instruction.cpuid_features().contains(&feature)
 }
@@ -35,7 +25,7 @@ fn has(instruction: &Instruction, feature: Feature) -> bool {
 pub fn judge(encoded: &Encoded, bitness: u32) -> Option<Judge> {
     let it = &encoded.instruction;
     let strict = Decoder::new(bitness, &encoded.bytes, DecoderOptions::AMD).decode();
-    match adds(it.code()) {
+    match is_of_v3(it.code()) {
         false => it.is_invalid().then_some(Judge::InvalidOpcode),
         true if strict.is_invalid() => Some(Judge::InvalidOpcode),
         true if has(it, Feature::XSAVE) || has(it, Feature::RDTSCP) => Some(Judge::Nobody),
@@ -76,7 +66,7 @@ pub fn is_exact(it: &Instruction) -> bool {
 
 /// The added instructions follow Intel where the manuals leave a choice. So only such a host judges their faults and other modes.
 fn is_judged_fully(case: &Case, is_amd: bool) -> bool {
-    let is_added = |it: &Instruction| adds(it.code()) && it.encoding() == EncodingKind::VEX;
+    let is_added = |it: &Instruction| is_of_v3(it.code()) && it.encoding() == EncodingKind::VEX;
     !is_amd && case.instructions.iter().all(is_added) && case.before.word(state::FLAGS) & ALIGNMENT_CHECK == 0
 }
 

@@ -3,10 +3,11 @@
 use iced_x86::{Code, CpuidFeature, FastFormatter, FlowControl, Instruction, Mnemonic, OpKind, RflagsBits};
 
 use super::cases::{ALIGNMENT_CHECK, Case, TRAP_FLAG, is_x87};
-use super::encodings::{Judge, is_advertised};
+use super::encodings::Judge;
 use super::segments;
 use super::segments::CODE64;
 use super::state::{self, CODE, State};
+use super::table::is_advertised;
 
 pub const INVALID_OPCODE: u64 = 6;
 const STACK_FAULT: u64 = 12;

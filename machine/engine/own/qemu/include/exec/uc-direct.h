@@ -15,6 +15,24 @@ void direct_forget_block(CPUArchState *env, const TranslationBlock *tb);
 void direct_forget_blocks(CPUArchState *env);
 /* tb_add_jump() */
 void direct_add_jump(TranslationBlock *from, int way, TranslationBlock *to);
+/* A block that takes the room of so many @records of known code has taken so many @bytes of the buffer. */
+void direct_note_size(CPUArchState *env, int records, size_t bytes);
+/* Whether the page at @ram has known code, and a store to these @bytes would touch no code. */
+bool direct_is_beside_code(struct uc_struct *uc, ram_addr_t ram, int bytes);
+/* The host's x87 may have the guest's state. Afterwards @env has it. */
+void direct_release_x87(CPUArchState *env);
+
+/* Some instructions of a block that is partly direct. */
+typedef struct DirectPart {
+    int count;
+    target_ulong end;
+    struct Block *direct; /* NULL: they are portable */
+} DirectPart;
+
+/* Translates @tb again, with a label in place of each direct part. It still counts so many @ticks. */
+void x86_translate_parts(CPUState *cpu, TranslationBlock *tb, const DirectPart *parts, int count, int64_t ticks);
+/* tcg_gen_code() has come to such a label. Returns the end of the part's code. */
+uint8_t *direct_emit_part(struct Block *part, uint8_t *start);
 #else
 #define direct_allocate() NULL
 #define direct_gen_code tcg_gen_code
@@ -22,6 +40,8 @@ void direct_add_jump(TranslationBlock *from, int way, TranslationBlock *to);
 #define direct_forget_half(env, upper) ((void)0)
 #define direct_forget_block(env, tb) ((void)0)
 #define direct_forget_blocks(env) ((void)0)
+#define direct_note_size(env, records, bytes) ((void)0)
+#define direct_release_x87(env) ((void)0)
 #endif
 
 #endif

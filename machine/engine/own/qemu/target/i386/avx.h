@@ -1,4 +1,4 @@
-/* What translate-vex.inc.c tells its helpers. */
+/* What translate-vex.inc.c and direct blocks tell the helpers. */
 #ifndef I386_AVX_H
 #define I386_AVX_H
 
@@ -9,7 +9,7 @@ typedef union VexCode {
         uint32_t l : 1; /* 0 where it is ignored */
         uint32_t w : 1;
         uint32_t has_memory : 1;
-        uint32_t : 1;
+        uint32_t is_scalar : 1; /* only for direct blocks */
         uint32_t immediate : 8;
         uint32_t reg : 4;
         uint32_t vvvv : 4;
@@ -28,6 +28,12 @@ typedef union VexAddressing {
     };
     uint32_t bits;
 } VexAddressing;
+
+/* An instruction that obeys MXCSR, but no fused one. Its result goes to xmm_t1, or into the flags. */
+void x86_floats(CPUX86State *env, VexCode code, bool is_scalar, ZMMReg *source, uintptr_t ra);
+/* These change the guest's registers. No segment is checked if @segment is negative. */
+void x86_masked_move(CPUX86State *env, target_ulong address, VexCode code, int segment, uintptr_t ra);
+void x86_gather(CPUX86State *env, target_ulong base, VexCode code, VexAddressing how, uintptr_t ra);
 
 /* Elements of @bytes. The host is little-endian. */
 static inline uint64_t vector_get(const ZMMReg *vector, int bytes, int i)

@@ -97,10 +97,8 @@ static void compute(CPUX86State *env, VexCode code, bool is_scalar, ZMMReg *d, c
     report(env, flags, ra);
 }
 
-/* As helper_avx(). */
-void helper_avx_float(CPUX86State *env, void *source, uint32_t bits, uint32_t is_scalar)
+void x86_floats(CPUX86State *env, VexCode code, bool is_scalar, ZMMReg *source, uintptr_t ra)
 {
-    const VexCode code = { .bits = bits };
     const int size = code.opcode & 1 ? 64 : 32;
     ZMMReg *a = &env->xmm_regs[code.vvvv], *d = &env->xmm_t1;
 
@@ -109,17 +107,26 @@ void helper_avx_float(CPUX86State *env, void *source, uint32_t bits, uint32_t is
         memcpy(d, a, 16);
     }
     switch (code.opcode) {
+    case 0x12e ... 0x12f:
+        compare_into_flags(env, 32 << code.prefix, code.opcode == 0x12e, &env->xmm_regs[code.reg], source, ra);
+        break;
     case 0x308 ... 0x30b:
-        round_to_integers(env, size, is_scalar ? 1 : (128 << code.l) / size, d, source, code.immediate, GETPC());
+        round_to_integers(env, size, is_scalar ? 1 : (128 << code.l) / size, d, source, code.immediate, ra);
         break;
     case 0x340 ... 0x341:
         memcpy(d, a, 32);
-        dot_product(env, size, 1 + code.l, d, source, code.immediate, GETPC());
+        dot_product(env, size, 1 + code.l, d, source, code.immediate, ra);
         break;
     default:
-        compute(env, code, is_scalar, d, a, source, GETPC());
+        compute(env, code, is_scalar, d, a, source, ra);
         break;
     }
+}
+
+/* As helper_avx(). */
+void helper_avx_float(CPUX86State *env, void *source, uint32_t bits, uint32_t is_scalar)
+{
+    x86_floats(env, (VexCode){ .bits = bits }, is_scalar, source, GETPC());
 }
 
 /* @a * @b + @c, not rounded. The first NaN wins, keeps its sign, and hides an invalid product. */

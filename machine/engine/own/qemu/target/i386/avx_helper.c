@@ -157,13 +157,11 @@ static uint64_t load(CPUX86State *env, target_ulong address, int segment, int si
 }
 
 /* Only selected elements can fault, and then nothing has changed. */
-void helper_avx_masked_move(CPUX86State *env, target_ulong address, uint32_t bits, int segment)
+void x86_masked_move(CPUX86State *env, target_ulong address, VexCode code, int segment, uintptr_t ra)
 {
-    const VexCode code = { .bits = bits };
     const int size = code.w || (code.opcode & 1) ? 8 : 4;
     const uint32_t selected = signs(&env->xmm_regs[code.vvvv], size, 16 << code.l);
     ZMMReg *reg = &env->xmm_regs[code.reg], loaded;
-    const uintptr_t ra = GETPC();
     target_ulong places[8];
 
     if (!(code.opcode & 2)) {
@@ -191,11 +189,14 @@ void helper_avx_masked_move(CPUX86State *env, target_ulong address, uint32_t bit
     }
 }
 
-/* After a fault, the elements below it are loaded and no longer selected, and nothing else has changed. */
-void helper_avx_gather(CPUX86State *env, target_ulong base, uint32_t bits, uint32_t addressing)
+void helper_avx_masked_move(CPUX86State *env, target_ulong address, uint32_t bits, int segment)
 {
-    const VexCode code = { .bits = bits };
-    const VexAddressing how = { .bits = addressing };
+    x86_masked_move(env, address, (VexCode){ .bits = bits }, segment, GETPC());
+}
+
+/* After a fault, the elements below it are loaded and no longer selected, and nothing else has changed. */
+void x86_gather(CPUX86State *env, target_ulong base, VexCode code, VexAddressing how, uintptr_t ra)
+{
     const int size = 4 << code.w, index_size = 4 << (code.opcode & 1), count = (16 << code.l) / MAX(size, index_size);
     const target_ulong origin = (env->hflags & HF_CS64_MASK) && how.segment < R_FS ? 0 : env->segs[how.segment].base;
     ZMMReg *reg = &env->xmm_regs[code.reg], *mask = &env->xmm_regs[code.vvvv];
@@ -205,10 +206,15 @@ void helper_avx_gather(CPUX86State *env, target_ulong base, uint32_t bits, uint3
         const target_ulong offset = (base + (index << how.scale)) & (how.is_wide ? UINT64_MAX : UINT32_MAX);
 
         if (is_negative(mask, size, i)) {
-            vector_set(reg, size, i, load(env, origin + offset, how.is_checked ? how.segment : -1, size, GETPC()));
+            vector_set(reg, size, i, load(env, origin + offset, how.is_checked ? how.segment : -1, size, ra));
         }
         vector_set(mask, size, i, 0);
     }
     memset(&reg->ZMM_B(size * count), 0, 32 - size * count);
     memset(mask, 0, 32);
+}
+
+void helper_avx_gather(CPUX86State *env, target_ulong base, uint32_t bits, uint32_t addressing)
+{
+    x86_gather(env, base, (VexCode){ .bits = bits }, (VexAddressing){ .bits = addressing }, GETPC());
 }

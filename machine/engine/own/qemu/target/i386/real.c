@@ -21,12 +21,6 @@ static inline int fraction_bits(int bits)
     return bits == 16 ? 10 : bits == 32 ? 23 : 52;
 }
 
-/* The lowest bit of the result is set if a bit is lost. */
-static inline Wide shift_right(Wide digits, int by)
-{
-    return by >= 128 ? digits != 0 : digits >> by | ((digits & (((Wide)1 << by) - 1)) != 0);
-}
-
 /* @significand has its integer bit at the top. */
 static inline Real of_fields(bool negative, int biased, uint64_t significand, int bits)
 {
@@ -196,47 +190,6 @@ Real real_propagate(RealUnit *unit, Real a, Real b)
 void real_note_denormals(RealUnit *unit, Real a, Real b)
 {
     unit->flags |= a.denormal || b.denormal ? REAL_DENORMAL : 0;
-}
-
-RealOrder real_order_of_magnitudes(Real a, Real b)
-{
-    if (a.kind != REAL_FINITE || b.kind != REAL_FINITE) {
-        return a.kind == b.kind ? REAL_EQUAL : a.kind < b.kind ? REAL_LESS : REAL_GREATER;
-    }
-    if (a.exponent != b.exponent) {
-        return a.exponent < b.exponent ? REAL_LESS : REAL_GREATER;
-    }
-    return a.digits == b.digits ? REAL_EQUAL : a.digits < b.digits ? REAL_LESS : REAL_GREATER;
-}
-
-Real real_sum(Real a, Real b)
-{
-    const bool is_swapped = real_order_of_magnitudes(a, b) == REAL_LESS;
-    const Real large = is_swapped ? b : a, small = is_swapped ? a : b;
-    Wide first, second;
-
-    if (small.kind == REAL_ZERO) {
-        return large;
-    }
-    first = shift_right(large.digits, 1);
-    second = shift_right(small.digits, 1 + large.exponent - small.exponent);
-    return real_make(large.negative, a.negative == b.negative ? first + second : first - second, large.exponent - 126);
-}
-
-Real real_product(Real a, Real b)
-{
-    const Wide a1 = a.digits >> 64, a0 = (uint64_t)a.digits, b1 = b.digits >> 64, b0 = (uint64_t)b.digits;
-
-    return real_make(a.negative != b.negative, (a1 * b1 + (a1 * b0 >> 64) + (a0 * b1 >> 64)) | (a0 && b1) | (a1 && b0),
-                     a.exponent + b.exponent - 126);
-}
-
-Real real_ratio(Real a, Real b)
-{
-    const uint64_t divisor = b.digits >> 64;
-    const Wide upper = a.digits / divisor, rest = (a.digits - upper * divisor) << 62, lower = rest / divisor;
-
-    return real_make(a.negative != b.negative, upper << 62 | lower | (lower * divisor != rest), a.exponent - b.exponent - 126);
 }
 
 Real real_add(RealUnit *unit, Real a, Real b)

@@ -115,11 +115,57 @@ Real real_divide(RealUnit *unit, Real a, Real b);
 Real real_root(RealUnit *unit, Real a);
 RealOrder real_compare(RealUnit *unit, Real a, Real b, bool is_quiet);
 
-/* The same without exceptions, for zeroes and finite numbers of any length. Only the first 64 digits of a divisor count. */
-Real real_sum(Real a, Real b);
-Real real_product(Real a, Real b);
-Real real_ratio(Real a, Real b);
-RealOrder real_order_of_magnitudes(Real a, Real b);
+/* The lowest bit of the result is set if a bit is lost. */
+static inline Wide shift_right(Wide digits, int by)
+{
+    return by >= 128 ? digits != 0 : digits >> by | ((digits & (((Wide)1 << by) - 1)) != 0);
+}
+
+/*
+ * The same without exceptions, for zeroes and finite numbers of any length. Only the first 64 digits of a divisor count.
+ * A series spends most of its time in passing them, unless they are inlined.
+ */
+
+static inline QEMU_ALWAYS_INLINE RealOrder real_order_of_magnitudes(Real a, Real b)
+{
+    if (a.kind != REAL_FINITE || b.kind != REAL_FINITE) {
+        return a.kind == b.kind ? REAL_EQUAL : a.kind < b.kind ? REAL_LESS : REAL_GREATER;
+    }
+    if (a.exponent != b.exponent) {
+        return a.exponent < b.exponent ? REAL_LESS : REAL_GREATER;
+    }
+    return a.digits == b.digits ? REAL_EQUAL : a.digits < b.digits ? REAL_LESS : REAL_GREATER;
+}
+
+static inline QEMU_ALWAYS_INLINE Real real_sum(Real a, Real b)
+{
+    const bool is_swapped = real_order_of_magnitudes(a, b) == REAL_LESS;
+    const Real large = is_swapped ? b : a, small = is_swapped ? a : b;
+    Wide first, second;
+
+    if (small.kind == REAL_ZERO) {
+        return large;
+    }
+    first = shift_right(large.digits, 1);
+    second = shift_right(small.digits, 1 + large.exponent - small.exponent);
+    return real_make(large.negative, a.negative == b.negative ? first + second : first - second, large.exponent - 126);
+}
+
+static inline QEMU_ALWAYS_INLINE Real real_product(Real a, Real b)
+{
+    const Wide a1 = a.digits >> 64, a0 = (uint64_t)a.digits, b1 = b.digits >> 64, b0 = (uint64_t)b.digits;
+
+    return real_make(a.negative != b.negative, (a1 * b1 + (a1 * b0 >> 64) + (a0 * b1 >> 64)) | (a0 && b1) | (a1 && b0),
+                     a.exponent + b.exponent - 126);
+}
+
+static inline QEMU_ALWAYS_INLINE Real real_ratio(Real a, Real b)
+{
+    const uint64_t divisor = b.digits >> 64;
+    const Wide upper = a.digits / divisor, rest = (a.digits - upper * divisor) << 62, lower = rest / divisor;
+
+    return real_make(a.negative != b.negative, upper << 62 | lower | (lower * divisor != rest), a.exponent - b.exponent - 126);
+}
 
 /* real_functions.c: of finite numbers, to about 76 digits. */
 extern const Real real_pi, real_ln2, real_log2_e, real_log2_10, real_log10_2;

@@ -175,6 +175,12 @@ INLINE bool on_host(CPUX86State *env, Operation operation, int from, int to, uin
     case DIVIDE: number = a / b; is_exact_zero = a == 0; break;
     case ROOT: number = b < 0 ? NAN : sqrt(b); break;
     case TO_FLOAT: number = b; break;
+    case TO_INTEGER:
+        if (!may_round || fabs(b) >= (double)(1ull << (to - 1)) - 1) {
+            return false;
+        }
+        *value = llrint(b);
+        return true;
     case CHOP_TO_INTEGER:
         if (fabs(b) >= (double)(1ull << (to - 1))) {
             return false;

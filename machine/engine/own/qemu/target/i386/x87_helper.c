@@ -9,6 +9,7 @@
 #include "exec/helper-proto.h"
 #include "exec/exec-all.h"
 #include "exec/cpu_ldst.h"
+#include "exec/uc-direct.h"
 #include "real.h"
 
 /* Bits of the status word. */
@@ -25,6 +26,7 @@ typedef struct X87 {
     CPUX86State *env;
     RealUnit unit;
     target_ulong address;
+    uint8_t *operand;
     uintptr_t ra;
     bool underflows; /* a register that it reads is empty */
 } X87;
@@ -64,6 +66,7 @@ static inline void take_pending(CPUX86State *env, uintptr_t ra)
 
 void helper_fwait(CPUX86State *env)
 {
+    direct_release_x87(env);
     take_pending(env, GETPC());
 }
 
@@ -175,6 +178,9 @@ static uint64_t read_word(X87 *x, int offset, int bytes)
 {
     const target_ulong at = x->address + offset;
 
+    if (unlikely(x->operand)) {
+        return ldn_le_p(x->operand + offset, bytes);
+    }
     return bytes == 8 ? cpu_ldq_data_ra(x->env, at, x->ra)
          : bytes == 4 ? cpu_ldl_data_ra(x->env, at, x->ra) : cpu_lduw_data_ra(x->env, at, x->ra);
 }
@@ -183,7 +189,9 @@ static void write_word(X87 *x, int offset, int bytes, uint64_t value)
 {
     const target_ulong at = x->address + offset;
 
-    if (bytes == 8) {
+    if (unlikely(x->operand)) {
+        stn_le_p(x->operand + offset, bytes, value);
+    } else if (bytes == 8) {
         cpu_stq_data_ra(x->env, at, value, x->ra);
     } else if (bytes == 4) {
         cpu_stl_data_ra(x->env, at, value, x->ra);
@@ -268,7 +276,9 @@ static void store(X87 *x, Format format, int pops)
     Real a = value_of(x, 0);
     floatx80 bits = { 0 };
 
-    x86_probe(x->env, x->address, bytes, MMU_DATA_STORE, x->ra);
+    if (likely(!x->operand)) {
+        x86_probe(x->env, x->address, bytes, MMU_DATA_STORE, x->ra);
+    }
     if (format == FLOAT80) {
         bits = bits_of(x, 0);
     } else if (format == DECIMAL) {
@@ -718,11 +728,11 @@ static bool with_memory(X87 *x, int group, int field_bytes)
     return true;
 }
 
-static void execute(CPUX86State *env, uint32_t opcode, target_ulong address, uintptr_t ra)
+void x87_execute(CPUX86State *env, uint32_t opcode, target_ulong address, uint8_t *operand, uintptr_t ra)
 {
     const int group = (opcode >> 5 & 070) | (opcode >> 3 & 7);
     const bool has_memory = (opcode & 0xc0) != 0xc0;
-    X87 x = { env, { .rounding = env->fpuc >> 10 & 3, .masks = env->fpuc, .is_x87 = true }, address, ra };
+    X87 x = { env, { .rounding = env->fpuc >> 10 & 3, .masks = env->fpuc, .is_x87 = true }, address, operand, ra };
 
     if (!(opcode & X87_DOES_NOT_WAIT)) {
         take_pending(env, ra);
@@ -736,11 +746,13 @@ static void execute(CPUX86State *env, uint32_t opcode, target_ulong address, uin
 
 void helper_x87(CPUX86State *env, uint32_t opcode, target_ulong address)
 {
-    execute(env, opcode, address, GETPC());
+    direct_release_x87(env);
+    x87_execute(env, opcode, address, NULL, GETPC());
 }
 
 /* The same for instructions that write the flags or AX. */
 void helper_x87_to_integers(CPUX86State *env, uint32_t opcode)
 {
-    execute(env, opcode, 0, GETPC());
+    direct_release_x87(env);
+    x87_execute(env, opcode, 0, NULL, GETPC());
 }

@@ -3,6 +3,7 @@
 #include "cpu.h"
 #include "exec/helper-proto.h"
 #include "exec/exec-all.h"
+#include "exec/uc-direct.h"
 #include "exec/cpu_ldst.h"
 
 #define INLINE static inline QEMU_ALWAYS_INLINE
@@ -38,6 +39,7 @@ static Area open_area(CPUX86State *env, target_ulong address, int bytes, int ali
 {
     Area area = { env, address, ra, .split = -(address | TARGET_PAGE_MASK), .before = address, .after = address };
 
+    direct_release_x87(env);
     require(env, !(address & (alignment - 1)), ra);
     x86_probe(env, address, bytes, type, ra);
     area.is_plain = !(env->hflags & HF_BREAKPOINTS_MASK) && find_plain(env, address, type, &area.before) &&

@@ -1,4 +1,4 @@
-/* A block as a whole: its count, its two forms, and its ways out. */
+/* A block, or a direct part of one: its count, its two forms, and its ways out. */
 
 static Insn *last_of(Block *b)
 {
@@ -12,14 +12,15 @@ static void emit_insns(Block *b, Insn *insn, bool is_careful)
     b->in_t = NULL;
     plan_flags(b);
     for (; insn <= last_of(b); insn++) {
-        Operand rm;
-
         if (insn->may_give_up || insn->kind >= BRANCH) {
             save_vectors(b);
         }
         *(is_careful ? &insn->careful : &insn->quick) = b->at;
-        rm = insn->memory.use ? reach(b, insn, &insn->memory) : insn->rm != NONE ? home(insn->rm % HIGH) : in(A);
-        (insn->kind == VECTOR ? emit_vector : emit_integer)(b, insn, rm);
+        if (insn->kind == X87 || insn->kind == MMX) {
+            (insn->kind == X87 ? emit_x87 : emit_mmx)(b, insn);
+            continue;
+        }
+        (insn->kind == VECTOR ? emit_vector : emit_integer)(b, insn);
         finish_flags(b, insn);
         end_store(b, insn);
     }
@@ -78,20 +79,35 @@ static void emit_end(Block *b, const Insn *last)
     }
 }
 
+/* From portable code. */
+static void emit_entry(Block *b)
+{
+    load_constant(b, T, b->tb->flags);
+    go(b, X_CALL, b->stubs->enter);
+}
+
 static void emit_quick(Block *b)
 {
-    b->tb->entries[true] = b->at = b->tb->tc.ptr;
-    compute(b, DO_SUB, WIDE, in(LEFT), b->ticks);
-    go(b, X_JCC | IF_L, b->limit);
+    b->at = b->start;
+    if (b->is_first) {
+        compute(b, DO_SUB, WIDE, in(LEFT), b->ticks);
+        go(b, X_JCC | IF_L, b->limit);
+    } else {
+        emit_entry(b);
+    }
     b->body = b->at;
     if (b->uses_mxcsr) {
-        test_byte(b, FRAME(has_mxcsr), true);
+        compute_byte(b, DO_CMP, FRAME(mxcsr), MXCSR_HOSTS);
         go(b, X_JCC | IF_E, b->no_mxcsr);
     }
     emit_insns(b, b->insns, false);
     b->end = b->at;
     b->flags_at_end = last_of(b)->kind == BRANCH ? b->host_flags & flags_of_condition(last_of(b)->code) : 0;
-    emit_end(b, last_of(b));
+    if (b->is_last) {
+        emit_end(b, last_of(b));
+    } else {
+        go(b, X_CALL, b->stubs->leave);
+    }
 }
 
 static void emit_exit(Block *b, const uint8_t *stub, int target, int reason)
@@ -101,23 +117,29 @@ static void emit_exit(Block *b, const uint8_t *stub, int target, int reason)
     go(b, X_JMP, stub);
 }
 
+static void emit_rare_beginning(Block *b)
+{
+    b->tb->entries[true] = b->start;
+    b->tb->entries[false] = b->at;
+    emit_entry(b);
+    go(b, X_JMP, b->start);
+
+    b->limit = b->at; /* a block is entered while anything is left */
+    compute(b, DO_CMP, WIDE, in(LEFT), -b->ticks);
+    go(b, X_JCC | IF_G, b->body);
+    compute(b, DO_ADD, WIDE, in(LEFT), b->ticks);
+    emit_exit(b, b->stubs->exit, b->insns->start, TB_EXIT_REQUESTED);
+}
+
 /* Its size does not depend on where anything is. */
 static void emit_rare(Block *b)
 {
     TranslationBlock *tb = b->tb;
     Insn *first = b->insns;
 
-    tb->entries[false] = b->at;
-    load_constant(b, T, tb->flags);
-    go(b, X_CALL, b->stubs->enter);
-    go(b, X_JMP, tb->tc.ptr);
-
-    b->limit = b->at; /* a block is entered while anything is left */
-    compute(b, DO_CMP, WIDE, in(LEFT), -b->ticks);
-    go(b, X_JCC | IF_G, b->body);
-    compute(b, DO_ADD, WIDE, in(LEFT), b->ticks);
-    emit_exit(b, b->stubs->exit, first->start, TB_EXIT_REQUESTED);
-
+    if (b->is_first) {
+        emit_rare_beginning(b);
+    }
     for (int way = 0; way < 2; way++) {
         b->unchained[way] = b->at;
         if (b->has_chain[way]) {
@@ -127,7 +149,7 @@ static void emit_rare(Block *b)
     }
     b->no_mxcsr = b->at;
     if (b->uses_mxcsr) {
-        go(b, X_CALL, b->stubs->load_mxcsr);
+        go(b, X_CALL, b->has_traps ? b->stubs->load_stand_in : b->stubs->load_mxcsr);
         go(b, X_JMP, b->body);
     }
     b->far_branch = b->at;
@@ -154,4 +176,27 @@ static uint8_t *move_rare(Block *b, const uint8_t *from, uint8_t *to)
         insn->careful = insn->careful ? insn->careful + (to - from) : NULL;
     }
     return to;
+}
+
+uint8_t *direct_emit_part(Block *b, uint8_t *start)
+{
+    uint8_t *rare, *end;
+
+    b->start = start;
+    for (Insn *insn = b->insns; insn <= last_of(b); insn++) {
+        b->uses_mxcsr |= insn->form && ((insn->form->flags & FORM_MXCSR) || insn->form->kind == VECTOR_MXCSR);
+    }
+    plan_groups(b);
+    plan_x87(b);
+
+    /* The first pass finds the sizes, and the places of what is rare. */
+    emit_quick(b);
+    rare = b->at;
+    emit_rare(b);
+    rare = move_rare(b, rare, tcg_tb_data_alloc(b->env->uc->tcg_ctx, b->at - rare, 1));
+    emit_quick(b);
+    end = b->at;
+    b->at = rare;
+    emit_rare(b);
+    return b->at = end;
 }

@@ -9,6 +9,7 @@ typedef struct Decoder {
     int rex; /* also of VEX */
     Code prefix;
     bool is_word;
+    bool names_segment; /* with a prefix that changes no address */
     Insn *insn;
 } Decoder;
 
@@ -44,9 +45,9 @@ static void take_modrm(Decoder *d, int reg_use, int rm_use)
         return;
     }
     memory->use = rm_use & CHANGES;
-    if (has_sib && index != R_ESP) {
-        memory->index = index;
-        memory->scale = sib >> 6;
+    if (has_sib) {
+        memory->index = index == R_ESP ? NONE : index;
+        memory->scale = index == R_ESP && !(insn->form && insn->form->kind == VECTOR_GATHER) ? 0 : sib >> 6;
     }
     if (mod == 0 && (base & 7) == R_EBP) {
         memory->base = has_sib ? NONE : PAGE;
@@ -123,6 +124,19 @@ static bool decode_shift(Decoder *d, int opcode)
     return insn->reg >= DO_SHL && insn->reg != DO_SAL && is(insn, SHIFT, by_cl ? FLAGS_SOME : FLAGS_OF_SHIFT);
 }
 
+static bool decode_double_shift(Decoder *d, bool by_cl)
+{
+    Insn *insn = d->insn;
+
+    take_modrm(d, READS, CHANGES);
+    if (!by_cl) {
+        take_immediate(d, 1);
+        insn->immediate &= 8 * insn->size - 1;
+    }
+    return insn->size >= 4 && (by_cl ? insn->rm != R_ECX : insn->immediate) &&
+           is(insn, DOUBLE_SHIFT, by_cl ? FLAGS_SOME : FLAGS_OF_DOUBLE_SHIFT);
+}
+
 static bool decode_group_3(Decoder *d, int operation)
 {
     Insn *insn = d->insn;
@@ -168,6 +182,8 @@ static bool has_pinned_reg(const Decoder *d)
     return pinned[d->insn->reg] != NONE && (d->insn->size > 1 || d->rex || d->insn->reg < 4);
 }
 
+#include "decode_floats.inc.c"
+
 static bool decode_one_byte(Decoder *d, int opcode)
 {
     Insn *insn = d->insn;
@@ -203,6 +219,7 @@ static bool decode_one_byte(Decoder *d, int opcode)
         insn->reg_use = WRITES;
         return insn->size >= 4;
     case 0x99: insn->also_writes = 1 << R_EDX; return is(insn, SIGN_TO_RDX, FLAGS_KEPT);
+    case 0x9b: case 0xd8 ... 0xdf: return decode_x87(d, opcode);
     case 0x9c: return is_on_stack(insn, PUSH_FLAGS, WRITES);
     case 0xa4 ... 0xa5: case 0xaa ... 0xab: /* as gen_string_step() */
         return d->prefix && !insn->memory.is_short && insn->memory.segment == NONE && is(insn, STRING, FLAGS_SPOILED);
@@ -220,56 +237,11 @@ static bool decode_one_byte(Decoder *d, int opcode)
     case 0xc9: imply_modrm(insn, 0, 0, R_EBP, WRITES); insn->also_writes = 1 << R_ESP; return is_on_stack(insn, LEAVE, READS);
     case 0xe8: return decode_relative(d, CALL, 4);
     case 0xe9: case 0xeb: return decode_relative(d, JUMP, opcode & 2 ? 1 : 4);
+    case 0xf5: case 0xf8 ... 0xf9: return is(insn, CARRY, FLAGS_SOME);
     case 0xf6 ... 0xf7: return decode_group_3(d, operation);
     case 0xfa: return is(insn, NO_INTERRUPTS, FLAGS_SPOILED);
+    case 0xfc ... 0xfd: return is(insn, DIRECTION, FLAGS_KEPT);
     case 0xfe ... 0xff: return decode_group_5(d, operation);
-    default: return false;
-    }
-}
-
-static bool decode_vector(Decoder *d)
-{
-    Insn *insn = d->insn;
-    const VectorForm *form;
-    int opcode = insn->code & OPCODE;
-    const bool blends_by_xmm0 = !(insn->code & VEX) && (opcode == 0x210 || opcode == 0x214 || opcode == 0x215);
-
-    insn->is_sse = !(insn->code & VEX);
-    d->prefix = d->prefix ? d->prefix : d->is_word ? P_66 : 0;
-    if (blends_by_xmm0) {
-        opcode = opcode == 0x210 ? 0x34c : 0x34a + (opcode & 1);
-    }
-    insn->form = form = vector_form(opcode >> 8, d->prefix >> PREFIX_SHIFT, opcode & 0xff, peek_modrm(d));
-    if (form == NULL || (insn->is_sse && (form->flags & FORM_VEX_ONLY) && !blends_by_xmm0)) {
-        return false;
-    }
-    insn->code = VEX | d->prefix | opcode | (form->flags & FORM_SCALAR ? 0 : insn->code & YMM);
-    if ((d->rex & 8) && !blends_by_xmm0 && ((form->flags & (FORM_BYTES_BY_W | FORM_VEX_ONLY)) || (opcode & ~1) == 0x12c)) {
-        insn->code |= WIDE; /* only where it means something */
-    }
-    is(insn, VECTOR, form->flags & FORM_EFLAGS ? FLAGS_EXACT : FLAGS_KEPT);
-    if (form->kind == VECTOR_ZERO) {
-        return !(insn->code & YMM);
-    }
-    take_modrm(d, form->reg, form->rm);
-    if (form->flags & FORM_IMM8) {
-        insn->immediate = blends_by_xmm0 ? 0 : take(d, 1) & (opcode != 0x1c2 ? 0xff : insn->is_sse ? 7 : 31);
-        insn->immediate_bytes = 1;
-    }
-    if (insn->is_sse && form->vvvv) {
-        insn->vvvv = form->reg & WRITES ? insn->reg : insn->rm;
-    }
-    insn->rm_size = vector_memory_bytes(form, insn->code & YMM, insn->code & WIDE);
-    insn->memory.is_aligned = (form->flags & FORM_ALIGNED) || (insn->is_sse && insn->rm_size == 16 && !(form->flags & FORM_UNALIGNED));
-    if (!vector_form_allows(form, insn->code & YMM, insn->code & WIDE, insn->vvvv)) {
-        return false;
-    }
-    switch (form->kind) {
-    case VECTOR_REGULAR: /* makers may differ in the NaN of a horizontal sum, and in the flags of half precision */
-        return (opcode & ~1) != 0x17c && opcode != 0x213 && opcode != 0x31d;
-    case VECTOR_MXCSR: return form->rm & WRITES;
-    case VECTOR_STRINGS: insn->also_writes = 1 << R_ECX; return !(d->rex & 8);
-    case VECTOR_FMA: insn->may_give_up = true; return true;
     default: return false;
     }
 }
@@ -304,6 +276,7 @@ static bool decode_escaped(Decoder *d, const CPUX86State *env, int opcode)
     case 0x1a3: case 0x1ab: case 0x1b3: case 0x1bb:
         take_modrm(d, READS, opcode == 0x1a3 ? READS : CHANGES);
         return insn->size >= 4 && !insn->memory.is_short && is(insn, BIT, FLAGS_SOME);
+    case 0x1a4 ... 0x1a5: case 0x1ac ... 0x1ad: return decode_double_shift(d, opcode & 1);
     case 0x1ae: /* no two vCPUs use a page at once that one of them writes to, so a fence has nothing to do */
         return modrm >= 0xe8 ? take(d, 1) && is(insn, NOTHING, FLAGS_KEPT) : decode_vector(d);
     case 0x1af: take_modrm(d, CHANGES, READS); return is(insn, SAME, FLAGS_OF_PRODUCT);
@@ -328,6 +301,12 @@ static bool decode_escaped(Decoder *d, const CPUX86State *env, int opcode)
         return insn->size >= 4 && is(insn, SCAN, FLAGS_LOGIC);
     case 0x1c0 ... 0x1c1: take_modrm(d, CHANGES, CHANGES); return insn->rm == NONE && is(insn, SAME, FLAGS_EXACT); /* XADD */
     case 0x1c3: take_modrm(d, READS, WRITES); insn->code = X_STORE; return insn->size >= 4; /* MOVNTI */
+    case 0x1c7: /* CMPXCHG8B, CMPXCHG16B */
+        take_modrm(d, 0, CHANGES);
+        insn->also_writes = 1 << R_EAX | 1 << R_EDX;
+        insn->rm_size = 2 * insn->size;
+        insn->memory.is_aligned = insn->size == 8;
+        return insn->reg == 1 && insn->size >= 4 && is(insn, WIDE_EXCHANGE, FLAGS_SOME);
     case 0x1c8 ... 0x1cf:
         imply_modrm(insn, X_BSWAP, 0, (opcode & 7) | (d->rex & 1) << 3, CHANGES);
         return insn->size >= 4 && is(insn, SWAP_BYTES, FLAGS_KEPT);
@@ -361,7 +340,8 @@ static Code take_opcode(Decoder *d)
 
         switch (byte) {
         case 0x40 ... 0x4f: d->rex = byte; continue;
-        case 0x26: case 0x2e: case 0x36: case 0x3e: case 0xf0: break;
+        case 0x26: case 0x2e: case 0x36: case 0x3e: d->names_segment = true; break;
+        case 0xf0: break;
         case 0x64 ... 0x65: d->insn->memory.segment = R_FS + (byte & 1); break;
         case 0x66: d->is_word = true; break;
         case 0x67: d->insn->memory.is_short = true; break;
@@ -403,7 +383,7 @@ static bool decode(const CPUX86State *env, const uint8_t *bytes, Insn *insn)
     int opcode;
     bool is_known;
 
-    insn->rm = insn->memory.index = insn->memory.segment = NONE;
+    insn->rm = insn->indices = insn->memory.index = insn->memory.segment = NONE;
     insn->code = take_opcode(&d);
     insn->size = is_for_bytes(insn->code) ? 1 : d.rex & 8 ? 8 : d.is_word ? 2 : 4;
     opcode = insn->code & OPCODE;
@@ -413,7 +393,7 @@ static bool decode(const CPUX86State *env, const uint8_t *bytes, Insn *insn)
         is_known = opcode < MAP_0F ? decode_one_byte(&d, opcode) : decode_escaped(&d, env, opcode);
     }
     insn->memory.bytes = insn->rm_size = insn->rm_size ? insn->rm_size : insn->size;
-    if (insn->kind != VECTOR) {
+    if (insn->kind < VECTOR || insn->kind > MMX) {
         insn->code |= prefix_for(insn->size) | (insn->rm_size == 1 ? BYTE : 0);
         is_known = is_known && (d.rex || name_high_bytes(insn));
     }

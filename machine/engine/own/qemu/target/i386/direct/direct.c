@@ -5,6 +5,8 @@
  * code, and no guest can tell: it makes the same accesses, and leaves the same state at each fault and at its end. So hosts with and
  * without direct blocks work together.
  *
+ * An instruction that has no direct code stays portable, between direct parts.
+ *
  * Twelve of the guest's registers and the counter stay in the host's from block to block. A block has two forms:
  * - In the quick one, accesses near each other share a lookup in the TLB, and vectors stay in registers. It handles nothing rare.
  * - There it jumps to the same instruction in the careful one, which lies with the block's description, and calls a stub for each access.
@@ -14,11 +16,13 @@
 #include "exec/exec-all.h"
 #include "exec/cpu_ldst.h"
 #include "exec/tb-hash.h"
+#include "exec/uc-costs.h"
 #include "tcg/tcg.h"
 #include "uc_priv.h"
 
 #ifdef UC_DIRECT
 #include <cpuid.h>
+#include "../avx.h"
 #include "../vector_forms.h"
 #include "codes.h"
 #include "direct.h"
@@ -26,13 +30,19 @@
 #include "emit.inc.c"
 #include "targets.inc.c"
 #include "services.inc.c"
+#include "x87_state.inc.c"
 #include "stubs.inc.c"
 #include "decode.inc.c"
 #include "flags.inc.c"
 #include "memory.inc.c"
 #include "integers.inc.c"
+#include "vector_registers.inc.c"
+#include "floats.inc.c"
 #include "vectors.inc.c"
+#include "x87.inc.c"
+#include "trials.inc.c"
 #include "blocks.inc.c"
+#include "parts.inc.c"
 
 /* An emulated host may advertise everything, and not compute all flags of MXCSR. */
 static bool notes_denormals(void)
@@ -79,13 +89,14 @@ X86CPU *direct_allocate(void)
         both->direct.exponents[false][i] = 0x7f8000007f800000;
         both->direct.exponents[true][i] = 0x7ff0000000000000;
     }
+    both->direct.double_one = both->direct.float_one = 1;
     return &both->cpu;
 }
 
 /* Whether blocks with these flags can be direct ones. Each of the others needs a check, or changes its flags when it ends. */
 static bool is_ordinary(uint32_t flags)
 {
-    return (flags & HF_CS64_MASK) && flags >> (64 - KEY_FLAGS_SHIFT) == 0 &&
+    return (flags & HF_CS64_MASK) && (flags & ~HF_SSE_TRAPS_MASK) >> (64 - KEY_FLAGS_SHIFT) == 0 &&
            !(flags & (HF_INHIBIT_IRQ_MASK | HF_TF_MASK | HF_RF_MASK | HF_VM_MASK | HF_AC_MASK | HF_GUEST_MASK | HF_SMAP_MASK));
 }
 
@@ -122,7 +133,22 @@ static const uint8_t *code_of(Block *b, uint8_t *copy)
     return copy;
 }
 
-/* Decodes the instructions of which @s has the portable code. */
+/* Whether this host may execute what decode() has accepted. */
+static bool admit(Block *b, Insn *insn)
+{
+    /* The stand-in is not the guest's MXCSR, and FZ does not apply to halves. */
+    if (b->has_traps && insn->kind == VECTOR && (insn->form->kind == VECTOR_MXCSR || (insn->code & ~YMM) == X_VCVTPS2PH)) {
+        return false;
+    }
+    insn->may_give_up |= may_trap(b, insn);
+    if (needs_trial(insn) && !passes_trial(b, insn)) {
+        insn->is_guarded = insn->may_give_up = true;
+        return insn->kind == VECTOR && insn->form->kind == VECTOR_FMA;
+    }
+    return true;
+}
+
+/* Decodes the instructions of which @s has the portable code. False: the block stays as it is. */
 static bool decode_block(Block *b, TCGContext *s)
 {
     const int start = b->tb->pc & ~TARGET_PAGE_MASK;
@@ -138,13 +164,13 @@ static bool decode_block(Block *b, TCGContext *s)
         if (op->opc == INDEX_op_insn_start) {
             Insn *insn = &b->insns[--i];
 
-            *insn = (Insn){ .start = op->args[0] & ~TARGET_PAGE_MASK, .next = next };
-            if (!decode(b->env, code + (insn->start - start), insn)) {
-                return false;
+            *insn = (Insn){ .start = op->args[0] & ~TARGET_PAGE_MASK, .next = next, .uses = op->args[1] & ~0xff };
+            if (!decode(b->env, code + (insn->start - start), insn) || !admit(b, insn)) {
+                if (!b->is_user) {
+                    return false;
+                }
+                insn->kind = PORTABLE;
             }
-            b->uses_mxcsr |= insn->form && ((insn->form->flags & FORM_MXCSR) || insn->form->kind == VECTOR_MXCSR);
-            s->gen_insn_data[i][0] = op->args[0];
-            s->gen_insn_data[i][1] = (op->args[1] & ~0xff) | CC_OP_DYNAMIC; /* publish() says what form the flags have */
             next = insn->start;
         }
     }
@@ -152,14 +178,30 @@ static bool decode_block(Block *b, TCGContext *s)
     return true;
 }
 
+/*
+ * All known code must fit the buffer: see uc_code_add(). Direct code for the x87 or for gathers is larger than its share, which
+ * other blocks make up for. A guest that has nothing else gets portable code.
+ */
+enum { RECORD_BYTES = 1400, EXCESS_BYTES_MAX = 1 << 20 };
+
+void direct_note_size(CPUX86State *env, int records, size_t bytes)
+{
+    if (env->direct) {
+        env->direct->excess += (int64_t)bytes - records * RECORD_BYTES;
+    }
+}
+
 /* UC_BLOCK_ROOM is free, which is more than any block needs. */
 int direct_gen_code(TCGContext *s, TranslationBlock *tb)
 {
     Insn insns[INSNS_MAX];
     Group groups[2 * INSNS_MAX];
-    Block block = { .env = s->uc->cpu->env_ptr, .tb = tb, .is_user = (tb->flags & HF_CPL_MASK) == 3, .insns = insns, .groups = groups };
-    Block *b = &block;
-    uint8_t *rare;
+    Block blocks[INSNS_MAX / 2];
+    DirectPart parts[INSNS_MAX];
+    Block whole = { .env = s->uc->cpu->env_ptr, .tb = tb, .is_user = (tb->flags & HF_CPL_MASK) == 3,
+                    .has_traps = tb->flags & HF_SSE_TRAPS_MASK, .insns = insns, .groups = groups };
+    Block *b = &whole;
+    int count = 0, bytes;
 
     if (b->env->direct == NULL || !is_ordinary(tb->flags)) {
         return tcg_gen_code(s, tb);
@@ -168,27 +210,25 @@ int direct_gen_code(TCGContext *s, TranslationBlock *tb)
     if (b->stubs->enter == NULL) {
         emit_stubs(&(Block){ .env = b->env, .stubs = b->stubs }, s, &b->env->direct->stubs);
     }
-    if (s->uc->cpu->portable || is_watched(s) || !decode_block(b, s)) {
+    if (!s->uc->cpu->portable && b->env->direct->excess < EXCESS_BYTES_MAX && !is_watched(s) && decode_block(b, s)) {
+        count = divide_block(b, parts, blocks);
+    }
+    if (count == 0 || !parts[0].direct) {
         tb->entries[true] = b->at = tcg_tb_data_alloc(s, 2 * 5, 1);
         go(b, X_CALL, b->stubs->leave);
         go(b, X_JMP, tb->tc.ptr);
-        return tcg_gen_code(s, tb);
     }
-    tb->is_direct = true;
-    s->uc->cpu->direct_blocks++;
-    plan_groups(b);
-
-    /* The first pass finds the sizes, and the places of what is rare. */
-    emit_quick(b);
-    rare = b->at;
-    emit_rare(b);
-    rare = move_rare(b, rare, tcg_tb_data_alloc(s, b->at - rare, 1));
-    emit_quick(b);
-    for (int i = 0; i < b->count; i++) {
-        s->gen_insn_end_off[i] = (i + 1 < b->count ? insns[i + 1].quick : b->at) - (uint8_t *)tb->tc.ptr;
+    if (count > 1) {
+        x86_translate_parts(s->uc->cpu, tb, parts, count, b->ticks);
     }
-    b->at = rare;
-    emit_rare(b);
-    return s->gen_insn_end_off[b->count - 1];
+    bytes = count == 1 && parts[0].direct ? direct_emit_part(blocks, tb->tc.ptr) - (uint8_t *)tb->tc.ptr : tcg_gen_code(s, tb);
+    for (int i = 0; i < count && bytes >= 0; i++) {
+        if (parts[i].direct) {
+            note_places(b, parts[i].direct);
+            tb->is_direct = parts[i].direct->is_last;
+            s->uc->cpu->direct_blocks++;
+        }
+    }
+    return bytes;
 }
 #endif

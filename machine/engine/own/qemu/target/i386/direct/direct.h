@@ -14,16 +14,23 @@ static const int8_t unpinned[] = { 9, 10, 11, 15 };
 
 enum { INSNS_MAX = 64, ALL_FLAGS = CC_O | CC_S | CC_Z | CC_A | CC_P | CC_C };
 
+/* A stand-in masks the exceptions that the guest does not. The guest's own MXCSR then stays in the CPU's state. */
+enum { MXCSR_HOSTS, MXCSR_GUESTS, MXCSR_STAND_IN };
+
+/* What the host's x87 has. With X87_MMX no exception is pending in the guest's; with X87_LEFTOVERS one may be. */
+enum { X87_NOTHING, X87_GUESTS, X87_MMX, X87_LEFTOVERS };
+
 /* The rest of the state of direct blocks. It lies at RSP, where portable blocks have their temporaries. */
 typedef struct Frame {
     uint8_t overflow; /* bit 0 is OF; CC_A says that AF is 0, whatever @flags has */
     uint8_t flags; /* as LAHF gives them */
-    bool has_mxcsr; /* the host's MXCSR is the guest's */
+    uint8_t mxcsr; /* whose the host's is: MXCSR_* */
     bool has_store; /* finish_store() is due */
     uint32_t branch; /* an indirect jump's place in its page << 16, and the lower bits of CPUX86State.branch */
     uint64_t regs[ARRAY_SIZE(unpinned)];
     uint64_t page; /* CPUX86State.code_page */
     uint64_t value; /* from one access of an instruction to the next */
+    uint32_t stand_in; /* the value of MXCSR_STAND_IN */
     uint64_t pointers[INSNS_MAX]; /* of groups */
 } Frame;
 
@@ -36,6 +43,8 @@ typedef union Request {
         union {
             struct { uint16_t offset_max; uint8_t misaligned, use; } access;
             struct { uint8_t opcode, size, reg, vvvv : 4, w : 1, l : 1; } insn;
+            VexCode vex;
+            uint32_t x87; /* for x87_execute() */
         };
         uint32_t place; /* of the instruction in its quick form, from the start of the buffer for code */
     };
@@ -57,8 +66,10 @@ typedef struct Target {
 } Target;
 
 typedef struct Stubs {
-    uint8_t *enter, *leave, *exit, *finish_store, *load_mxcsr, *zero_upper, *divide, *string_step, *fuse;
+    uint8_t *enter, *leave, *exit, *finish_store, *load_mxcsr, *load_stand_in, *zero_upper, *divide, *string_step;
+    uint8_t *fuse, *check_floats, *move_elements, *step_x87, *begin_mmx;
     uint8_t *access[2][2]; /* by whether it is in ring 3, and whether it writes */
+    uint8_t *try_access[2][2]; /* the same, but T becomes 0 on a miss */
     uint8_t *chain[2], *no_page[2], *no_target;
 } Stubs;
 
@@ -68,15 +79,21 @@ typedef struct Direct {
     CodePages pages[2]; /* by whether it is ring 3 */
     uint64_t buffer[4]; /* stands in for memory that is not plain RAM */
     uint64_t exponents[2][4], zeros[4];
+    double double_one;
+    float float_one;
+    uint32_t mxcsr_of_estimates;
+    uint8_t x87; /* X87_* */
+    uint8_t x87_steps; /* in software, since portable code last used the x87 */
     Request store;
     target_ulong store_address;
     bool has_targets;
+    int64_t excess; /* by how many bytes the blocks in the buffer are larger than they may be */
     Stubs stubs;
 } Direct;
 
 /* Besides the guest's registers, an operand can be AH to BH, and a base can be the block's page. */
 enum { HIGH = 32, PAGE = CPU_NB_REGS };
-enum { READS = OPERAND_READ, WRITES = OPERAND_WRITTEN, CHANGES = READS | WRITES };
+enum { READS = OPERAND_READ, WRITES = OPERAND_WRITTEN, CHANGES = READS | WRITES, PROBES = 8 /* before it computes */ };
 
 typedef struct Access {
     int8_t base, index, segment;
@@ -100,7 +117,8 @@ typedef struct Group {
 
 typedef enum {
     SAME, NOTHING, LEA, CONSTANT, SIGN_TO_RDX, SWAP_BYTES, CONDITIONAL, EXCHANGE, COMPARE_EXCHANGE, SHIFT, ROTATE, BIT, SCAN,
-    WIDE_PRODUCT, QUOTIENT, PUSH, POP, LEAVE, PUSH_FLAGS, NO_INTERRUPTS, VECTOR,
+    DOUBLE_SHIFT, WIDE_EXCHANGE, WIDE_PRODUCT, QUOTIENT, PUSH, POP, LEAVE, PUSH_FLAGS, CARRY, DIRECTION, NO_INTERRUPTS, VECTOR, X87, MMX,
+    PORTABLE, /* it has no direct code */
     /* These end a block. */
     BRANCH, JUMP, CALL, RETURN, STRING,
 } Kind;
@@ -119,10 +137,12 @@ typedef enum {
     FLAGS_OF_COUNT, /* only ZF and CF can be set */
     FLAGS_OF_BITS, /* and SF */
     FLAGS_OF_SHIFT,
+    FLAGS_OF_DOUBLE_SHIFT, /* emit_double_shift() saves them */
 } FlagEffect;
 
 typedef struct Insn {
     int start, next; /* in the page */
+    target_ulong uses; /* X86_USES_STACK and its neighbours, for a fault */
     Kind kind;
     Code code; /* for the host */
     uint8_t size, rm_size; /* in bytes */
@@ -135,20 +155,26 @@ typedef struct Insn {
     int to_rsp;
     const VectorForm *form;
     bool is_sse; /* the guest's instruction has no VEX prefix */
+    int8_t indices; /* the vector of a gather */
+    bool is_guarded; /* its quick form checks the operands of a fused product, or what the host's x87 has */
 
     FlagEffect effect;
     bool reads_flags;
     bool may_give_up; /* its quick form may jump to its careful one */
+    bool has_service; /* its careful form may call one, even without an access */
     bool must_save, must_compute; /* the flags after it */
     uint8_t *quick, *careful;
 } Insn;
 
+/* A block, or one of its direct parts. */
 typedef struct Block {
-    uint8_t *at; /* where the next byte of code goes */
+    uint8_t *start; /* of its code */
+    uint8_t *at; /* where the next byte goes */
     CPUX86State *env;
     const Stubs *stubs;
     TranslationBlock *tb;
-    bool is_user, uses_mxcsr;
+    bool is_user, is_first, is_last, uses_mxcsr;
+    bool has_traps; /* the guest unmasks an exception of SSE */
     int count, group_count, pointer_count;
     int64_t ticks;
     Insn *insns;

@@ -51,8 +51,8 @@ static void emit_code(Block *b, Code code, int rxb)
         if (map) {
             out(b, 0x0f, 1);
         }
-        if (map == 2) {
-            out(b, 0x38, 1);
+        if (map >= 2) {
+            out(b, map == 2 ? 0x38 : 0x3a, 1);
         }
     }
     out(b, code, 1);

@@ -18,7 +18,7 @@ static void plan_flags(Block *b)
             read = insn->must_compute && insn->effect == FLAGS_BUT_CARRY;
         }
         read |= insn->reads_flags;
-        saved |= insn->may_give_up || uses || insn->kind == PUSH_FLAGS;
+        saved |= insn->may_give_up || uses || (b->is_careful && insn->has_service) || insn->kind == PUSH_FLAGS;
     }
 }
 

@@ -103,6 +103,43 @@ static void emit_rotate(Block *b, const Insn *insn, Operand rm)
     b->host_flags = 0;
 }
 
+/* CF is the last bit that left. OF compares the result's sign with that of the step before, which for SHRD of 64 bits has no new bits. */
+static void emit_double_shift(Block *b, const Insn *insn, Operand rm)
+{
+    const Code prefix = prefix_for(insn->size);
+    const bool is_left = !(insn->code & 8);
+    const int top = 8 * insn->size - 1;
+    uint8_t *done;
+
+    if (insn->must_compute) {
+        emit(b, X_LEA, A, at(insn->immediate ? NONE : R_ECX, insn->immediate - 1));
+        emit(b, X_SHIFTX | (is_left ? P_66 : P_F2) | prefix | A << VVVV_SHIFT, A, rm);
+        store(b, FRAME(value), A);
+    }
+    emit_same(b, insn, insn->code, rm);
+    b->host_flags = 0;
+    if (!insn->must_compute) {
+        return;
+    }
+    done = insn->immediate ? NULL : skip_without_count(b, insn);
+    compute(b, DO_CMP, prefix, rm, 0);
+    save_flags(b, CC_S | CC_Z | CC_P);
+    if (is_left || insn->size == 8) {
+        load(b, A, FRAME(value));
+    } else {
+        emit_with(b, X_RORX, A, rm, top, 1);
+    }
+    emit(b, X_XOR | prefix, A, rm);
+    emit_with(b, X_SHIFT | prefix, DO_SHR, in(A), top, 1);
+    emit(b, X_OR_TO_BYTE, A, FRAME(overflow));
+    emit_with(b, X_RORX | prefix, A, FRAME(value), is_left ? top : 0, 1);
+    compute(b, DO_AND, 0, in(A), CC_C);
+    emit(b, X_OR_TO_BYTE, A, FRAME(flags));
+    if (done) {
+        land(b, done);
+    }
+}
+
 static void emit_bit(Block *b, const Insn *insn, Operand rm)
 {
     if (has_bit_offset(insn)) { /* the rest of it is in the address that was looked up */
@@ -133,6 +170,28 @@ static void emit_with_rax(Block *b, Code code, int reg, Operand rm)
     load(b, A, home(R_EAX));
     emit(b, code, reg, rm);
     store(b, home(R_EAX), A);
+}
+
+/* RBX, RCX and RDX are themselves. Only ZF changes. */
+static void emit_wide_exchange(Block *b, const Insn *insn, Operand rm)
+{
+    emit_with_rax(b, insn->code, insn->reg, rm);
+    if (insn->must_compute) {
+        emit(b, X_SETCC | IF_E, 0, in(A));
+        emit_with(b, X_SHIFT - 1, DO_SHL, in(A), ctz32(CC_Z), 1);
+        compute_byte(b, DO_AND, FRAME(flags), ~CC_Z);
+        emit(b, X_OR_TO_BYTE, A, FRAME(flags));
+    }
+    b->host_flags = 0;
+}
+
+/* CMC, CLC, STC */
+static void emit_carry(Block *b, const Insn *insn)
+{
+    const uint8_t opcode = insn->code;
+
+    compute_byte(b, opcode == 0xf5 ? DO_XOR : opcode == 0xf8 ? DO_AND : DO_OR, FRAME(flags), opcode == 0xf8 ? ~CC_C : CC_C);
+    b->host_flags = 0;
 }
 
 /* The host divides only where it cannot fault. */
@@ -231,8 +290,9 @@ static void emit_pop(Block *b, const Insn *insn)
     put_back(b, insn->rm, insn->rm_use, host);
 }
 
-static void emit_integer(Block *b, const Insn *insn, Operand rm)
+static void emit_integer(Block *b, const Insn *insn)
 {
+    const Operand rm = reach_rm(b, insn);
     int host;
 
     switch (insn->kind) {
@@ -271,6 +331,10 @@ static void emit_integer(Block *b, const Insn *insn, Operand rm)
     case QUOTIENT: emit_quotient(b, insn, rm); break;
     case SHIFT: emit_shift(b, insn, rm); break;
     case ROTATE: emit_rotate(b, insn, rm); break;
+    case DOUBLE_SHIFT: emit_double_shift(b, insn, rm); break;
+    case WIDE_EXCHANGE: emit_wide_exchange(b, insn, rm); break;
+    case CARRY: emit_carry(b, insn); break;
+    case DIRECTION: emit_with(b, X_SET, 0, FIELD(b->env->df), insn->code & 1 ? -1 : 1, 4); break;
     case BIT: emit_bit(b, insn, rm); break;
     case SCAN: emit_scan(b, insn, rm); break;
     case PUSH: case PUSH_FLAGS: case CALL: emit_push(b, insn, rm); break;

@@ -57,7 +57,7 @@ static void join_group(Block *b, Insn *insn, Access *access, const Value *values
 /* The general registers that an instruction writes, but for what @to_rsp says. */
 static unsigned written_by(const Insn *insn)
 {
-    const int wanted = insn->kind == VECTOR ? WRITES | OPERAND_GENERAL : WRITES;
+    const int wanted = insn->kind == VECTOR || insn->kind == MMX ? WRITES | OPERAND_GENERAL : WRITES;
 
     return insn->also_writes | ((insn->reg_use & wanted) == wanted) << insn->reg % HIGH | (insn->vvvv_use == WRITES) << insn->vvvv |
            (insn->rm != NONE && (insn->rm_use & wanted) == wanted ? 1 << insn->rm % HIGH : 0);
@@ -150,29 +150,41 @@ static void give_up_if(Block *b, const Insn *insn, int condition)
     b->host_flags = 0;
 }
 
+static Request request_for_access(const Insn *insn, const Access *access)
+{
+    const int probes = insn->form && (insn->form->flags & FORM_MXCSR) && access->use == WRITES ? PROBES : 0;
+
+    return (Request){ .access = { TARGET_PAGE_SIZE - access->bytes, access->is_aligned ? access->bytes - 1 : 0, access->use | probes } };
+}
+
 /* T has the address. */
 static Operand reach_carefully(Block *b, const Insn *insn, const Access *access)
 {
-    call_stub(b, insn, b->stubs->access[b->is_user][access->use >= WRITES],
-              (Request){ .access = { TARGET_PAGE_SIZE - access->bytes, access->is_aligned ? access->bytes - 1 : 0, access->use } });
+    call_stub(b, insn, b->stubs->access[b->is_user][access->use >= WRITES], request_for_access(insn, access));
     return at(T, 0);
+}
+
+/* Turns the address in T into the host's, if so many @bytes are plain RAM. */
+static void emit_lookup(Block *b, const Insn *insn, int bytes, bool writes)
+{
+    const CPUTLBEntry *tlb = tlb_of(b, b->is_user);
+
+    emit_place(b, A, T, CPU_TLB_SIZE, sizeof(*tlb));
+    emit(b, X_SUB | WIDE, T, FIELD_BY(A, tlb->plain_page[writes]));
+    compute(b, DO_CMP, WIDE, in(T), TARGET_PAGE_SIZE - bytes);
+    give_up_if(b, insn, IF_A);
+    emit(b, X_ADD | WIDE, T, FIELD_BY(A, tlb->host_page));
 }
 
 static void look_up(Block *b, const Insn *insn, const Group *group)
 {
-    const CPUTLBEntry *tlb = tlb_of(b, b->is_user);
-
     emit_address(b, insn, group->first, group->from - group->first->position);
     if (group->aligned) {
         emit(b, X_LEA, A, at(T, group->aligned->position - group->from));
         test_byte(b, in(A), group->aligned->bytes - 1);
         give_up_if(b, insn, IF_NE);
     }
-    emit_place(b, A, T, CPU_TLB_SIZE, sizeof(*tlb));
-    emit(b, X_SUB | WIDE, T, FIELD_BY(A, tlb->plain_page[group->writes]));
-    compute(b, DO_CMP, WIDE, in(T), TARGET_PAGE_SIZE - (group->to - group->from));
-    give_up_if(b, insn, IF_A);
-    emit(b, X_ADD | WIDE, T, FIELD_BY(A, tlb->host_page));
+    emit_lookup(b, insn, group->to - group->from, group->writes);
     if (group->pointer != NONE) {
         store(b, FRAME(pointers[group->pointer]), T);
     }
@@ -195,6 +207,12 @@ static Operand reach(Block *b, const Insn *insn, const Access *access)
     }
     b->in_t = group;
     return at(T, access->position - group->from);
+}
+
+/* Where the operand of ModRM is, or the home of its general register. */
+static Operand reach_rm(Block *b, const Insn *insn)
+{
+    return insn->memory.use ? reach(b, insn, &insn->memory) : insn->rm != NONE ? home(insn->rm % HIGH) : in(A);
 }
 
 static void end_store(Block *b, const Insn *insn)

@@ -140,7 +140,7 @@ static void emit_find_stubs(Block *b, Stubs *stubs)
 
 static void emit_stubs(Block *b, TCGContext *s, Stubs *stubs)
 {
-    const uint8_t *slow_access;
+    const uint8_t *slow_access, *no_access;
 
     b->at = s->direct_stubs;
     stubs->enter = begin_stub(b);
@@ -162,7 +162,7 @@ static void emit_stubs(Block *b, TCGContext *s, Stubs *stubs)
 
     stubs->load_mxcsr = begin_stub(b);
     emit(b, X_VMXCSR, DO_LDMXCSR, FIELD(b->env->mxcsr));
-    emit_with(b, X_SET_BYTE, 0, at(R_ESP, 8 + offsetof(Frame, has_mxcsr)), true, 1);
+    emit_with(b, X_SET_BYTE, 0, at(R_ESP, 8 + offsetof(Frame, mxcsr)), MXCSR_GUESTS, 1);
     emit_code(b, X_RET, 0);
 
     stubs->zero_upper = begin_stub(b);
@@ -173,13 +173,22 @@ static void emit_stubs(Block *b, TCGContext *s, Stubs *stubs)
     emit_code(b, X_RET, 0);
 
     slow_access = service_stub(b, begin_access);
+    no_access = begin_stub(b);
+    load_constant(b, T, 0);
+    emit_code(b, X_RET, 0);
     for (int i = 0; i < 4; i++) {
         stubs->access[i / 2][i % 2] = access_stub(b, tlb_of(b, i / 2), i % 2, slow_access);
+        stubs->try_access[i / 2][i % 2] = access_stub(b, tlb_of(b, i / 2), i % 2, no_access);
     }
     stubs->finish_store = finish_store_stub(b);
     stubs->divide = service_stub(b, divide);
     stubs->string_step = service_stub(b, string_step);
+    stubs->load_stand_in = service_stub(b, load_stand_in);
     stubs->fuse = service_stub(b, fuse);
+    stubs->check_floats = service_stub(b, check_floats);
+    stubs->move_elements = service_stub(b, move_elements);
+    stubs->step_x87 = service_stub(b, step_x87);
+    stubs->begin_mmx = service_stub(b, begin_mmx);
     emit_find_stubs(b, stubs);
     g_assert(b->at <= s->direct_stubs + TCG_DIRECT_STUB_BYTES);
 }
@@ -197,4 +206,11 @@ static void call_stub(Block *b, const Insn *insn, const uint8_t *stub, Request r
 static Request request_for(const Insn *insn)
 {
     return (Request){ .insn = { insn->code, insn->rm_size, insn->reg, insn->vvvv, (insn->code & WIDE) != 0, (insn->code & YMM) != 0 } };
+}
+
+static VexCode vex_code_of(const Insn *insn)
+{
+    return (VexCode){ .opcode = insn->code, .prefix = insn->code >> PREFIX_SHIFT, .l = (insn->code & YMM) != 0,
+                      .w = (insn->code & WIDE) != 0, .is_scalar = (insn->form->flags & FORM_SCALAR) != 0, .immediate = insn->immediate,
+                      .reg = insn->reg, .vvvv = insn->vvvv };
 }

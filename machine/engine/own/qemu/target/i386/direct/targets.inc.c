@@ -8,9 +8,15 @@ static Target *targets_for(Direct *direct, uint64_t key)
     return direct->targets[(uint32_t)key * TB_JMP_HASH >> (32 - TARGET_SET_BITS)];
 }
 
+/* HF_SSE_TRAPS_MASK does not fit, and takes the place of a flag that is_ordinary() excludes. */
+static uint64_t key_of_flags(uint64_t flags)
+{
+    return (flags & HF_SSE_TRAPS_MASK ? flags | HF_SMAP_MASK : flags) << KEY_FLAGS_SHIFT;
+}
+
 static uint64_t key_of(const TranslationBlock *tb)
 {
-    return (uint64_t)tb->flags << KEY_FLAGS_SHIFT | tb->page_addr[0] | (tb->pc & ~TARGET_PAGE_MASK);
+    return key_of_flags(tb->flags) | tb->page_addr[0] | (tb->pc & ~TARGET_PAGE_MASK);
 }
 
 /* Whether an instruction here may reach into the next page. Only the main loop reads page tables for it: see lookup_tb_ptr_miss(). */
@@ -63,6 +69,9 @@ void direct_forget_blocks(CPUX86State *env)
     if (env->direct && env->direct->has_targets) {
         memset(env->direct->targets, 0, sizeof(env->direct->targets));
         env->direct->has_targets = false;
+    }
+    if (env->direct) {
+        env->direct->excess = 0;
     }
 }
 
@@ -117,7 +126,7 @@ static void *find_target(CPUX86State *env, uintptr_t jump)
 
         tb = entry ? tb_jmp_cache_block(entry) : NULL;
     } else {
-        const uint64_t key = pages->flags << KEY_FLAGS_SHIFT | get_page_addr_code(env, pc);
+        const uint64_t key = key_of_flags(pages->flags) | get_page_addr_code(env, pc);
 
         if (key == -1) {
             return NULL; /* it is no RAM, and a second look could be a second walk */

@@ -1,105 +1,4 @@
-/*
- * Vector instructions. The host executes the form with VEX, on the registers with the guest's numbers, and under the guest's MXCSR.
- * That masks all exceptions, or the block would have HF_SSE_TRAPS_MASK.
- */
-
-static void save_vector(Block *b, int reg)
-{
-    if (b->unsaved[reg]) {
-        emit(b, X_VSTORE | (b->unsaved[reg] == 32 ? YMM : 0), reg, FIELD(b->env->xmm_regs[reg]));
-        b->unsaved[reg] = 0;
-    }
-}
-
-static void save_vectors(Block *b)
-{
-    for (int reg = 0; (ldq_he_p(b->unsaved) | ldq_he_p(b->unsaved + 8)) != 0; reg++) {
-        save_vector(b, reg);
-    }
-}
-
-static void release_vectors(Block *b)
-{
-    save_vectors(b);
-    memset(b->loaded, 0, sizeof(b->loaded));
-}
-
-static int fetch_vector(Block *b, const Insn *insn, int reg, int use, int bytes)
-{
-    if (use & OPERAND_GENERAL) {
-        return fetch(b, reg, use, A);
-    }
-    if ((use & READS) && b->loaded[reg] < bytes) {
-        save_vector(b, reg);
-        emit(b, X_VLOAD | (bytes == 32 ? YMM : 0), reg, FIELD(b->env->xmm_regs[reg]));
-        b->loaded[reg] = bytes;
-    }
-    if ((use & WRITES) && insn->is_sse && b->unsaved[reg] == 32) {
-        save_vector(b, reg); /* the guest's upper half stays, and the host's does not */
-    }
-    return reg;
-}
-
-static void put_back_vector(Block *b, const Insn *insn, int reg, int use, int host)
-{
-    if (use & OPERAND_GENERAL) {
-        put_back(b, reg, use, host);
-    } else if (use & WRITES) {
-        b->loaded[reg] = b->unsaved[reg] = insn->is_sse ? 16 : 32;
-    }
-}
-
-/* A vector that the instruction does not use, below @limit. No vector is unsaved. */
-static int take_vector(Block *b, const Insn *insn, int limit)
-{
-    do {
-        limit--;
-    } while (limit == insn->reg || limit == insn->vvvv || limit == insn->rm);
-    b->loaded[limit] = 0;
-    return limit;
-}
-
-/* Sets ZF if all three operands are finite: each of their exponents lacks a bit. */
-static void test_finite(Block *b, const Insn *insn, Operand rm)
-{
-    const bool is_double = insn->code & WIDE, is_scalar = insn->form->flags & FORM_SCALAR;
-    const Operand exponents = FIELD(b->env->direct->exponents[is_double]);
-    const Code ymm = insn->code & YMM;
-    const int least = take_vector(b, insn, CPU_NB_REGS), next = take_vector(b, insn, least);
-
-    if (rm.is_memory) {
-        emit(b, X_VLOAD | (!is_scalar ? ymm : is_double ? P_F2 : P_F3), least, rm);
-    }
-    emit(b, X_VANDN | ymm | (rm.is_memory ? least : rm.base) << VVVV_SHIFT, least, exponents);
-    for (int i = 0; i < 2; i++) {
-        emit(b, X_VANDN | ymm | (i ? insn->reg : insn->vvvv) << VVVV_SHIFT, next, exponents);
-        emit(b, X_VPMINUD | ymm | least << VVVV_SHIFT, least, in(next));
-    }
-    emit(b, X_VPCMPEQD | ymm | least << VVVV_SHIFT, least, FIELD(b->env->direct->zeros));
-    emit(b, X_VMOVMSK | ymm | (is_double ? P_66 : 0), A, in(least));
-    test_byte(b, in(A), is_scalar ? 1 : 0xff);
-}
-
-/*
- * Makers may differ in which of several NaNs a fused product keeps, and in whether 0 * infinity + NaN is invalid. So the host gets
- * finite operands only. In the careful form, this returns a jump that must skip the instruction.
- */
-static uint8_t *guard_fused(Block *b, const Insn *insn, Operand rm)
-{
-    uint8_t *ordinary, *done;
-
-    test_finite(b, insn, rm);
-    if (!b->is_careful) {
-        give_up_if(b, insn, IF_NE);
-        return NULL;
-    }
-    ordinary = skip(b, X_JCC_SHORT | IF_E);
-    emit(b, X_LEA | WIDE, T, rm.is_memory ? rm : FIELD(b->env->xmm_regs[insn->rm]));
-    call_stub(b, insn, b->stubs->fuse, request_for(insn));
-    done = skip(b, X_JMP_SHORT);
-    land(b, ordinary);
-    return done;
-}
+/* Vector instructions. The host executes the form with VEX, under the guest's MXCSR or a stand-in for it. */
 
 /* Other threads of the host could see a non-temporal store late. */
 static Code temporal(Code code)
@@ -107,20 +6,78 @@ static Code temporal(Code code)
     return (code & OPCODE) == 0x12b || (code & OPCODE) == 0x1e7 ? X_VSTORE | (code & YMM) : code;
 }
 
-static void emit_vector(Block *b, const Insn *insn, Operand rm)
+static void emit_operation(Block *b, const Insn *insn, int reg, Operand rm)
+{
+    if (insn->form->kind == VECTOR_ESTIMATE) {
+        emit_estimate(b, insn, rm);
+    } else if (insn->form->kind == VECTOR_DOT_PRODUCT) {
+        emit_dot_product(b, insn, rm);
+    } else if ((insn->code & OPCODE & ~1) == 0x17c) {
+        emit_horizontal(b, insn, rm);
+    } else {
+        emit_with(b, temporal(insn->code) | insn->vvvv << VVVV_SHIFT, reg, rm, insn->immediate, insn->immediate_bytes);
+    }
+}
+
+/* The guest's vectors are saved, so the host's may change before the check. A general register and the flags are written after it. */
+static void emit_checked_operation(Block *b, const Insn *insn, int reg, Operand rm)
+{
+    const bool is_general = insn->reg_use & OPERAND_GENERAL;
+
+    emit_operation(b, insn, is_general ? A : reg, rm);
+    give_up_on_new_flags(b, insn);
+    if (is_general || (insn->form->flags & FORM_EFLAGS)) {
+        emit_operation(b, insn, reg, rm);
+    }
+}
+
+/* The elements are collected apart, so nothing has changed if a lookup misses. */
+static void emit_gather(Block *b, const Insn *insn)
+{
+    const bool is_wide = insn->code & WIDE, has_wide_indices = insn->code & 1;
+    const int size = 4 << is_wide, count = (insn->code & YMM ? 32 : 16) / (4 << (is_wide || has_wide_indices)), bytes = size * count;
+    const Code ymm = bytes == 32 ? YMM : 0;
+    const int all = take_vector(b, insn, CPU_NB_REGS), one = take_vector(b, insn, all);
+    const ZMMReg *vectors = b->env->xmm_regs;
+
+    emit(b, bytes == 8 ? X_VMOVQ : X_VLOAD | ymm, all, FIELD(vectors[insn->reg]));
+    for (int i = 0; i < count; i++) {
+        uint8_t *done;
+
+        test_byte(b, FIELD(vectors[insn->vvvv].ZMM_B(size * (i + 1) - 1)), 0x80);
+        done = skip(b, X_JCC_SHORT | IF_E);
+        emit(b, (has_wide_indices ? X_LOAD : X_MOVSXD) | WIDE, take_t(b), FIELD(vectors[insn->indices].ZMM_L(i << has_wide_indices)));
+        emit(b, X_LEA | WIDE, T, (Operand){ true, insn->memory.base == NONE ? NONE : fetch(b, insn->memory.base, READS, A), T,
+                                            insn->memory.scale, insn->memory.displacement });
+        emit_lookup(b, insn, size, false);
+        emit(b, (X_VBROADCAST + is_wide) | YMM, one, at(T, 0));
+        emit_with(b, (X_VBLEND + is_wide) | ymm | all << VVVV_SHIFT, all, in(one), 1 << i, 1);
+        land(b, done);
+    }
+    emit(b, X_VLOAD | ymm, insn->reg, in(all));
+    emit(b, X_VXOR | insn->vvvv << VVVV_SHIFT, insn->vvvv, in(insn->vvvv));
+    put_back_vector(b, insn, insn->reg, WRITES, NONE);
+    put_back_vector(b, insn, insn->vvvv, WRITES, NONE);
+}
+
+/* The careful form of a gather or a masked move: only selected elements may fault, or enter the TLB. */
+static void emit_elements(Block *b, const Insn *insn)
+{
+    VexCode code = vex_code_of(insn);
+
+    code.immediate = (insn->indices & 15) | insn->memory.scale << 4;
+    emit_address(b, insn, &insn->memory, 0);
+    call_stub(b, insn, b->stubs->move_elements, (Request){ .vex = code });
+}
+
+static void emit_in_registers(Block *b, const Insn *insn, Operand rm)
 {
     const VectorForm *form = insn->form;
     const int bytes = insn->code & YMM ? 32 : 16;
     const int xmm0_use = form->kind == VECTOR_STRINGS && !(insn->code & 1) ? WRITES : 0;
+    const int reg = fetch_vector(b, insn, insn->reg, form->reg, bytes);
     uint8_t *done = NULL;
-    int reg;
 
-    if (form->kind == VECTOR_ZERO) {
-        release_vectors(b);
-        go(b, X_CALL, b->stubs->zero_upper);
-        return;
-    }
-    reg = fetch_vector(b, insn, insn->reg, form->reg, bytes);
     fetch_vector(b, insn, insn->vvvv, form->vvvv, bytes);
     fetch_vector(b, insn, insn->immediate >> 4, form->flags & FORM_IS4 ? READS : 0, bytes);
     fetch_vector(b, insn, 0, xmm0_use, bytes);
@@ -129,10 +86,10 @@ static void emit_vector(Block *b, const Insn *insn, Operand rm)
     }
     if (form->kind == VECTOR_STRINGS) {
         load(b, A, home(R_EAX));
-    } else if (form->kind == VECTOR_FMA) {
+    } else if (form->kind == VECTOR_FMA && (insn->is_guarded || b->is_careful)) {
         done = guard_fused(b, insn, rm);
     }
-    emit_with(b, temporal(insn->code) | insn->vvvv << VVVV_SHIFT, reg, rm, insn->immediate, insn->immediate_bytes);
+    (may_trap(b, insn) && !b->is_careful ? emit_checked_operation : emit_operation)(b, insn, reg, rm);
     put_back_vector(b, insn, insn->reg, form->reg, reg);
     put_back_vector(b, insn, insn->vvvv, form->vvvv, NONE);
     put_back_vector(b, insn, insn->rm, insn->rm == NONE ? 0 : form->rm, rm.base);
@@ -143,4 +100,28 @@ static void emit_vector(Block *b, const Insn *insn, Operand rm)
     if (done) {
         land(b, done);
     }
+}
+
+static void emit_vector(Block *b, const Insn *insn)
+{
+    const VectorKind kind = insn->form->kind;
+    Operand rm;
+
+    if (kind == VECTOR_ZERO) {
+        release_vectors(b);
+        go(b, X_CALL, b->stubs->zero_upper);
+        return;
+    }
+    if (kind == VECTOR_GATHER || (kind == VECTOR_MASKED_MOVE && b->is_careful)) {
+        (b->is_careful ? emit_elements : emit_gather)(b, insn);
+        return;
+    }
+    rm = reach_rm(b, insn);
+    if (may_trap(b, insn) && b->is_careful) {
+        call_for_floats(b, insn, rm);
+        if (kind == VECTOR_FMA) {
+            return;
+        }
+    }
+    emit_in_registers(b, insn, rm);
 }

@@ -25,6 +25,7 @@ mod crowd;
 mod database;
 mod default_installation;
 mod echo;
+mod encodings;
 mod flood;
 mod frames;
 mod gaps;
@@ -52,6 +53,8 @@ mod smp;
 mod snapshots;
 mod spent;
 mod strict;
+#[path = "../../machine/tests/support/mod.rs"]
+mod support;
 mod switch;
 mod throughput;
 mod transfers;
@@ -107,6 +110,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("pc", pc::measure),
     ("native", native::measure),
     ("native_pc", native::measure_pc),
+    ("encodings", encodings::measure),
     ("qemu_pc", native::measure_pc_beside_qemu),
     ("smp_pc", smp::measure_pc),
     ("smp", smp::measure),

@@ -7,6 +7,7 @@ use std::process::Command;
 use harness::lab::guests::{built_with, debian_on};
 use quorate::demo::debian::Boot;
 
+use crate::measured::geometric_mean;
 use crate::qemu::{PC_V3, Qemu};
 use crate::shell::Shell;
 use crate::{Figures, median};
@@ -64,6 +65,23 @@ const SERVERS: [(&str, &str); 2] = [
     ),
     ("pgbench", "./pgbench --transactions 1000"),
 ];
+/// In the directory of `tests/guests/debian/variety`.
+const VARIETY: [(&str, &str); 12] = [
+    ("node", "./work node"),
+    ("luajit", "./work luajit"),
+    ("sqlite", "./work sqlite"),
+    ("numpy", "./work numpy"),
+    ("x264", "./work x264"),
+    ("zstd", "./work zstd"),
+    ("clang", "./work clang"),
+    ("heap", "./work heap"),
+    ("pypy", "./work pypy"),
+    ("redis", "./work redis"),
+    ("pari", "./work pari"),
+    ("lame", "./work lame"),
+];
+/// Nobody profiles these, or tunes the engine for them. So they show what other programs can expect.
+const HELD_OUT: [&str; 4] = ["pypy", "redis", "pari", "lame"];
 /// Each runs the work in the guest, and then on its peer.
 const ROUNDS: usize = 5;
 /// QEMU takes minutes for each.
@@ -112,6 +130,16 @@ impl Programs {
         }
     }
 
+    fn variety() -> Programs {
+        let directory = built_with("tests/guests/debian/variety", &[]);
+        Programs {
+            works: &VARIETY,
+            disk: directory.join("disk.img"),
+            in_guest: "mount /dev/vdb /mnt && ln -s /mnt/work .".into(),
+            on_host: format!("ln -s {directory:?}/root/work ."),
+        }
+    }
+
     /// For each work, the guest's processor seconds over those of `peer`.
     fn ratios(&self, board: &str, rounds: usize, mut peer: impl FnMut(&str) -> f64) -> Vec<Ratio> {
         let mut guest = Shell::log_in(debian_on(board).solo(&self.disk, 1).expect("the guest boots"));
@@ -152,8 +180,11 @@ pub fn measure(figures: &mut Figures) {
 }
 
 pub fn measure_pc(figures: &mut Figures) {
-    let ratios = [Programs::workbench("amd64"), Programs::servers()].map(|programs| programs.over_host(PC));
-    record(figures, "native_pc", ROUNDS, &ratios.concat());
+    let all = [Programs::workbench("amd64"), Programs::servers(), Programs::variety()];
+    let ratios = all.map(|programs| programs.over_host(PC)).concat();
+    record(figures, "native_pc", ROUNDS, &ratios);
+    let held_out = ratios.iter().filter(|it| HELD_OUT.contains(&it.name));
+    figures.add("native_pc_ratio_held_out", geometric_mean(held_out.map(|it| it.median)));
 }
 
 pub fn measure_pc_beside_qemu(figures: &mut Figures) {
@@ -171,8 +202,7 @@ fn record(figures: &mut Figures, group: &str, rounds: usize, ratios: &[Ratio]) {
             figures.add(&format!("{group}_{kind}_{}", ratio.name), of(ratio));
         }
         let values = || ratios.iter().map(of);
-        let mean = (values().map(f64::ln).sum::<f64>() / ratios.len() as f64).exp();
-        figures.add(&format!("{group}_{kind}_geomean"), mean);
+        figures.add(&format!("{group}_{kind}_geomean"), geometric_mean(values()));
         figures.add(&format!("{group}_{kind}_max"), values().fold(0.0, f64::max));
     }
 }

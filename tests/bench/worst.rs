@@ -1,13 +1,10 @@
 //! The worst that a guest can do to the processor: how much slower than a good one the slowest of many bad ones is.
 
-#[path = "../../machine/tests/support/mod.rs"]
-mod support;
-
 use std::time::Duration;
 
 use quorate::replica::grants;
-use support::bad_guests::{Board, entry_of, watch_all};
 
+use crate::support::bad_guests::{Board, entry_of, watch_all};
 use crate::{Figures, median};
 
 /// How long each guest is watched.

@@ -30,6 +30,9 @@ const PAIRED_ROUNDS: usize = 5;
 const GOAL: f64 = 30.0;
 const BREAKPOINT: u64 = 3;
 
+/// The seconds and the rounds of those entries that ran nothing but one loop.
+type Entries = Vec<(f64, u64)>;
+
 struct Timer {
     program: Definition,
     host: Host,
@@ -79,7 +82,7 @@ impl Timer {
 
     fn time(&self, loops: &[&Loop]) -> Vec<Timed> {
         let on_host = self.host.run(&Vec::from_iter(loops.iter().map(|it| it.state.clone())));
-        let timed = |((entries, it), result): ((Vec<(f64, u64)>, &&Loop), state::State)| {
+        let timed = |((entries, it), result): ((Entries, &&Loop), state::State)| {
             assert!(!entries.is_empty(), "{} does not run in the guest", it.name);
             Timed {
                 guest_ns: median(
@@ -100,8 +103,7 @@ impl Timer {
             .collect()
     }
 
-    /// For each loop, the seconds and the rounds of those entries that ran nothing else.
-    fn in_guest(&self, loops: &[&Loop]) -> Vec<Vec<(f64, u64)>> {
+    fn in_guest(&self, loops: &[&Loop]) -> Vec<Entries> {
         let mut states = Vec::from_iter(loops.iter().map(|it| it.state.clone()));
         for (number, state) in (0..).zip(&mut states) {
             state.set_register(13, number);

@@ -57,8 +57,3 @@ pub fn median(mut of: Vec<f64>) -> f64 {
     of.sort_unstable_by(f64::total_cmp);
     f64::midpoint(of[(of.len() - 1) / 2], of[of.len() / 2])
 }
-
-pub fn geometric_mean(of: impl Iterator<Item = f64>) -> f64 {
-    let logarithms: Vec<f64> = of.map(f64::ln).collect();
-    (logarithms.iter().sum::<f64>() / logarithms.len() as f64).exp()
-}

@@ -7,7 +7,6 @@ use std::process::Command;
 use harness::lab::guests::{built_with, debian_on};
 use quorate::demo::debian::Boot;
 
-use crate::measured::geometric_mean;
 use crate::qemu::{PC_V3, Qemu};
 use crate::shell::Shell;
 use crate::{Figures, median};
@@ -205,6 +204,11 @@ fn record(figures: &mut Figures, group: &str, rounds: usize, ratios: &[Ratio]) {
         figures.add(&format!("{group}_{kind}_geomean"), geometric_mean(values()));
         figures.add(&format!("{group}_{kind}_max"), values().fold(0.0, f64::max));
     }
+}
+
+pub fn geometric_mean(of: impl Iterator<Item = f64>) -> f64 {
+    let logarithms: Vec<f64> = of.map(f64::ln).collect();
+    (logarithms.iter().sum::<f64>() / logarithms.len() as f64).exp()
 }
 
 /// Processor seconds of `command` and all it starts. It inherits no variables: cargo's `LD_LIBRARY_PATH` slows every start of a program.

@@ -17,7 +17,8 @@ use std::time::Instant;
 
 use machine::{Definition, Machine};
 
-use crate::measured::{Figures, geometric_mean, median};
+use crate::measured::{Figures, median};
+use crate::native::geometric_mean;
 use crate::support::{self, printed, rom, with_v3};
 use loops::{Loop, ROUNDS};
 use run::{CASES_MAX, Host, with_cases};

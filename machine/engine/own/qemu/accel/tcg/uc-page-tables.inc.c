@@ -158,6 +158,7 @@ static QEMU_NOINLINE TablePage *table_watch(CPUArchState *env, ram_addr_t ram, u
             entry_watch(&env_tlb(env)->d[mmu_idx].vtable[i], host);
         }
     }
+    second_watch(env, ram, PAGE_WRITE);
     table_toggle_watched(tables, ram);
     return table_watched(tables, ram);
 }

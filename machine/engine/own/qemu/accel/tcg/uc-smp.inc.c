@@ -25,14 +25,15 @@ typedef struct UcSmpUse {
     bool anywhere; /* it is a page table, or code */
 } UcSmpUse;
 
-static UcSmpUse *smp_use(UcSmp *smp, uint64_t page, bool upper)
+/* What depends on the host has a record of its own: the @copies in a first level. */
+static UcSmpUse *smp_use(UcSmp *smp, uint64_t page, bool upper, bool copies)
 {
     UcSmpUse **chunk = &smp->uses[page / UC_SMP_CHUNK], *use;
 
     if (unlikely(*chunk == NULL)) {
-        *chunk = g_new0(UcSmpUse, 2 * UC_SMP_CHUNK);
+        *chunk = g_new0(UcSmpUse, 4 * UC_SMP_CHUNK);
     }
-    use = &(*chunk)[page % UC_SMP_CHUNK * 2 + upper];
+    use = &(*chunk)[(copies * UC_SMP_CHUNK + page % UC_SMP_CHUNK) * 2 + upper];
     if (use->epoch != (uint16_t)smp->epoch[upper]) {
         *use = (UcSmpUse){ .epoch = smp->epoch[upper] };
     }
@@ -76,12 +77,15 @@ static void smp_revoke(struct uc_struct *uc, uint64_t page, bool reads)
         return;
     }
     for (upper = 0; upper < 2; upper++) {
-        UcSmpUse *use = smp_use(uc->smp, page, upper);
+        UcSmpUse *const agreed = smp_use(uc->smp, page, upper, false), *use = smp_use(uc->smp, page, upper, has_second_level(env));
         uint16_t modes = upper ? env_tlb(env)->c.upper : env_tlb(env)->c.lower;
 
-        if (use->entries > ARRAY_SIZE(use->index) || (use->anywhere && !reads)) {
+        if (agreed->entries > ARRAY_SIZE(use->index) || (agreed->anywhere && !reads)) {
             (upper ? tlb_flush_modes : tlb_flush_lower_by_mmuidx)(uc->cpu, ALL_MMUIDX_BITS);
             continue;
+        }
+        for (; modes != 0 && use->entries > ARRAY_SIZE(use->index); modes &= modes - 1) {
+            tlb_forget_first_level(env, ctz32(modes), upper);
         }
         for (; modes != 0 && use->entries != 0; modes &= modes - 1) {
             for (i = 0; i < use->entries; i++) {
@@ -91,7 +95,7 @@ static void smp_revoke(struct uc_struct *uc, uint64_t page, bool reads)
                 smp_restrict(&env_tlb(env)->d[ctz32(modes)].vtable[i], page << 12, reads);
             }
         }
-        if (!reads) {
+        if (!reads || use->entries > ARRAY_SIZE(use->index)) {
             use->entries = 0;
         }
     }
@@ -127,6 +131,7 @@ static void smp_take(UcSmp *smp, MemoryRegion *mr, uint64_t page, bool write)
     for (i = 0; i < smp->count; i++) {
         if ((smp->holders[page] & ~smp->bit) >> i & 1) {
             smp_revoke(smp->all[i], page, !write);
+            second_watch(smp->all[i]->cpu->env_ptr, ram, write ? PAGE_READ | PAGE_WRITE : PAGE_WRITE);
             if (write) {
                 tb_invalidate_phys_range(smp->all[i], ram, ram + 4096);
             }
@@ -166,7 +171,7 @@ bool uc_smp_walk(CPUState *cpu, uint64_t address, hwaddr paddr)
         smp_take(smp, mr, page, false);
     }
     if (!smp->untracked) {
-        smp_use(smp, page, upper_half(address))->anywhere = true;
+        smp_use(smp, page, upper_half(address), false)->anywhere = true;
     }
     return true;
 }
@@ -197,7 +202,7 @@ bool uc_smp_fill(CPUState *cpu, uint64_t address, hwaddr paddr, MMUAccessType ac
     if (smp->untracked) {
         return true;
     }
-    use = smp_use(smp, page, upper_half(address));
+    use = smp_use(smp, page, upper_half(address), access != MMU_INST_FETCH && has_second_level((CPUArchState *)cpu->env_ptr));
     if (access == MMU_INST_FETCH) {
         use->anywhere = true;
         return true;

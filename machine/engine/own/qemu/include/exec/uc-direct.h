@@ -11,10 +11,16 @@ int direct_gen_code(TCGContext *s, TranslationBlock *tb);
 void direct_forget_page(CPUArchState *env, target_ulong page);
 void direct_forget_half(CPUArchState *env, bool upper);
 /* No jump may lead to this block, or to any. */
-void direct_forget_block(CPUArchState *env, const TranslationBlock *tb);
+void direct_forget_block(CPUArchState *env, TranslationBlock *tb);
 void direct_forget_blocks(CPUArchState *env);
+/* No jump may lead to a region that has this block. */
+void direct_forget_regions(CPUArchState *env, TranslationBlock *tb);
 /* tb_add_jump() */
 void direct_add_jump(TranslationBlock *from, int way, TranslationBlock *to);
+/* tb_jmp_unlink() */
+void direct_unlink(TranslationBlock *tb);
+/* The block with the flags of @like that begins at @ram, and ends in that page. It reads no page table. */
+TranslationBlock *direct_find_block(struct uc_struct *uc, const TranslationBlock *like, tb_page_addr_t ram);
 /* A block that takes the room of so many @records of known code has taken so many @bytes of the buffer. */
 void direct_note_size(CPUArchState *env, int records, size_t bytes);
 /* Whether the page at @ram has known code, and a store to these @bytes would touch no code. */
@@ -39,6 +45,7 @@ uint8_t *direct_emit_part(struct Block *part, uint8_t *start);
 #define direct_forget_page(env, page) ((void)0)
 #define direct_forget_half(env, upper) ((void)0)
 #define direct_forget_block(env, tb) ((void)0)
+#define direct_forget_regions(env, tb) ((void)0)
 #define direct_forget_blocks(env) ((void)0)
 #define direct_note_size(env, records, bytes) ((void)0)
 #define direct_release_x87(env) ((void)0)

@@ -5,6 +5,26 @@ static Insn *last_of(Block *b)
     return &b->insns[b->count - 1];
 }
 
+static bool uses_mxcsr(const Insn *insn)
+{
+    return insn->form && ((insn->form->flags & FORM_MXCSR) || insn->form->kind == VECTOR_MXCSR);
+}
+
+static void emit_insn(Block *b, Insn *insn)
+{
+    if (insn->kind == X87 || insn->kind == MMX) {
+        (insn->kind == X87 ? emit_x87 : emit_mmx)(b, insn);
+        return;
+    }
+    if (b->unsaved_flags && (insn->kind == PUSH_FLAGS || (insn->effect == FLAGS_SOME && insn->must_compute))) {
+        b->unsaved_flags->saving = SAVES_FLAGS;
+    }
+    (insn->kind == VECTOR ? emit_vector : emit_integer)(b, insn);
+    b->written |= written_by(insn) | (insn->stack.use ? 1 << R_ESP : 0);
+    finish_flags(b, insn);
+    end_store(b, insn);
+}
+
 static void emit_insns(Block *b, Insn *insn, bool is_careful)
 {
     b->is_careful = is_careful;
@@ -16,13 +36,7 @@ static void emit_insns(Block *b, Insn *insn, bool is_careful)
             save_vectors(b);
         }
         *(is_careful ? &insn->careful : &insn->quick) = b->at;
-        if (insn->kind == X87 || insn->kind == MMX) {
-            (insn->kind == X87 ? emit_x87 : emit_mmx)(b, insn);
-            continue;
-        }
-        (insn->kind == VECTOR ? emit_vector : emit_integer)(b, insn);
-        finish_flags(b, insn);
-        end_store(b, insn);
+        emit_insn(b, insn);
     }
     release_vectors(b);
 }
@@ -63,6 +77,11 @@ static void emit_branch(Block *b, int condition, int64_t taken, int64_t otherwis
     emit_goto(b, 0, otherwise);
 }
 
+static bool is_indirect(const Insn *insn)
+{
+    return insn->kind == RETURN || ((insn->kind == JUMP || insn->kind == CALL) && insn->rm_use);
+}
+
 static void emit_end(Block *b, const Insn *last)
 {
     if (last->kind == BRANCH) {
@@ -70,7 +89,7 @@ static void emit_end(Block *b, const Insn *last)
     } else if (last->kind == STRING) {
         emit(b, X_TEST | WIDE, R_ECX, in(R_ECX));
         emit_branch(b, IF_NE, last->start, last->next);
-    } else if (last->kind == RETURN || (last->kind > BRANCH && last->rm_use)) {
+    } else if (is_indirect(last)) {
         load(b, T, last->kind == CALL ? FRAME(value) : in(T));
         emit_with(b, X_SET, 0, FRAME(branch), last->start << 16 | (uint8_t)last->to_rsp << 8 | 1, 4);
         emit_find(b);
@@ -117,44 +136,58 @@ static void emit_exit(Block *b, const uint8_t *stub, int target, int reason)
     go(b, X_JMP, stub);
 }
 
+static void emit_run_out(Block *b, const TranslationBlock *tb, bool is_region)
+{
+    load_constant(b, T, (uintptr_t)tb);
+    load_constant(b, A, is_region);
+    go(b, X_JMP, b->stubs->run_out);
+}
+
 static void emit_rare_beginning(Block *b)
 {
     b->tb->entries[true] = b->start;
     b->tb->entries[false] = b->at;
     emit_entry(b);
     go(b, X_JMP, b->start);
+    if (b->tb->origin) {
+        b->tb->origin->entered = b->at;
+    }
 
     b->limit = b->at; /* a block is entered while anything is left */
     compute(b, DO_CMP, WIDE, in(LEFT), -b->ticks);
     go(b, X_JCC | IF_G, b->body);
     compute(b, DO_ADD, WIDE, in(LEFT), b->ticks);
-    emit_exit(b, b->stubs->exit, b->insns->start, TB_EXIT_REQUESTED);
+    emit_run_out(b, b->tb, false);
+}
+
+static void emit_unchained(Block *b)
+{
+    for (int way = 0; way < 2; way++) {
+        b->unchained[way] = b->at;
+        if (b->has_chain[way]) {
+            b->tb->jmp_reset_offset[way] = b->at - (uint8_t *)b->tb->tc.ptr;
+            emit_exit(b, is_in_page(b->targets[way]) ? b->stubs->exit : b->stubs->chain[b->is_user], b->targets[way] & ~TARGET_PAGE_MASK, way);
+        }
+    }
+    b->far_branch = b->at;
+    if (b->has_chain[1] && !is_in_page(b->targets[1])) {
+        emit_goto(b, 1, b->targets[1]);
+    }
 }
 
 /* Its size does not depend on where anything is. */
 static void emit_rare(Block *b)
 {
-    TranslationBlock *tb = b->tb;
     Insn *first = b->insns;
 
     if (b->is_first) {
         emit_rare_beginning(b);
     }
-    for (int way = 0; way < 2; way++) {
-        b->unchained[way] = b->at;
-        if (b->has_chain[way]) {
-            tb->jmp_reset_offset[way] = b->at - (uint8_t *)tb->tc.ptr;
-            emit_exit(b, is_in_page(b->targets[way]) ? b->stubs->exit : b->stubs->chain[b->is_user], b->targets[way] & ~TARGET_PAGE_MASK, way);
-        }
-    }
+    emit_unchained(b);
     b->no_mxcsr = b->at;
     if (b->uses_mxcsr) {
         go(b, X_CALL, b->has_traps ? b->stubs->load_stand_in : b->stubs->load_mxcsr);
         go(b, X_JMP, b->body);
-    }
-    b->far_branch = b->at;
-    if (b->has_chain[1] && !is_in_page(b->targets[1])) {
-        emit_goto(b, 1, b->targets[1]);
     }
     while (first <= last_of(b) && !first->may_give_up) {
         first++;
@@ -184,9 +217,9 @@ uint8_t *direct_emit_part(Block *b, uint8_t *start)
 
     b->start = start;
     for (Insn *insn = b->insns; insn <= last_of(b); insn++) {
-        b->uses_mxcsr |= insn->form && ((insn->form->flags & FORM_MXCSR) || insn->form->kind == VECTOR_MXCSR);
+        b->uses_mxcsr |= uses_mxcsr(insn);
     }
-    plan_groups(b);
+    plan_groups(b, 0);
     plan_x87(b);
 
     /* The first pass finds the sizes, and the places of what is rare. */
@@ -198,5 +231,8 @@ uint8_t *direct_emit_part(Block *b, uint8_t *start)
     end = b->at;
     b->at = rare;
     emit_rare(b);
+    for (int i = 0; b->tb->origin && i < b->count; i++) {
+        b->tb->origin->insns[i].careful = b->insns[i].careful - b->tb->origin->entered;
+    }
     return b->at = end;
 }

@@ -10,6 +10,8 @@
  * Twelve of the guest's registers and the counter stay in the host's from block to block. A block has two forms:
  * - In the quick one, accesses near each other share a lookup in the TLB, and vectors stay in registers. It handles nothing rare.
  * - There it jumps to the same instruction in the careful one, which lies with the block's description, and calls a stub for each access.
+ *
+ * Hot blocks are translated once more, together with those that follow them: see regions.inc.c.
  */
 #include "qemu/osdep.h"
 #include "cpu.h"
@@ -17,6 +19,7 @@
 #include "exec/cpu_ldst.h"
 #include "exec/tb-hash.h"
 #include "exec/uc-costs.h"
+#include "exec/uc-second-tlb.h"
 #include "tcg/tcg.h"
 #include "uc_priv.h"
 
@@ -31,8 +34,10 @@
 #include "targets.inc.c"
 #include "services.inc.c"
 #include "x87_state.inc.c"
+#include "misses.inc.c"
 #include "stubs.inc.c"
 #include "decode.inc.c"
+#include "lazy_flags.inc.c"
 #include "flags.inc.c"
 #include "memory.inc.c"
 #include "integers.inc.c"
@@ -43,6 +48,10 @@
 #include "trials.inc.c"
 #include "blocks.inc.c"
 #include "parts.inc.c"
+#include "traces.inc.c"
+#include "regions.inc.c"
+#include "origins.inc.c"
+#include "samples.inc.c"
 
 /* An emulated host may advertise everything, and not compute all flags of MXCSR. */
 static bool notes_denormals(void)
@@ -133,21 +142,6 @@ static const uint8_t *code_of(Block *b, uint8_t *copy)
     return copy;
 }
 
-/* Whether this host may execute what decode() has accepted. */
-static bool admit(Block *b, Insn *insn)
-{
-    /* The stand-in is not the guest's MXCSR, and FZ does not apply to halves. */
-    if (b->has_traps && insn->kind == VECTOR && (insn->form->kind == VECTOR_MXCSR || (insn->code & ~YMM) == X_VCVTPS2PH)) {
-        return false;
-    }
-    insn->may_give_up |= may_trap(b, insn);
-    if (needs_trial(insn) && !passes_trial(b, insn)) {
-        insn->is_guarded = insn->may_give_up = true;
-        return insn->kind == VECTOR && insn->form->kind == VECTOR_FMA;
-    }
-    return true;
-}
-
 /* Decodes the instructions of which @s has the portable code. False: the block stays as it is. */
 static bool decode_block(Block *b, TCGContext *s)
 {
@@ -218,7 +212,9 @@ int direct_gen_code(TCGContext *s, TranslationBlock *tb)
         go(b, X_CALL, b->stubs->leave);
         go(b, X_JMP, tb->tc.ptr);
     }
-    if (count > 1) {
+    if (count == 1 && parts[0].direct) {
+        add_origin(blocks, in_ram(b->env, tb->pc));
+    } else if (count > 1) {
         x86_translate_parts(s->uc->cpu, tb, parts, count, b->ticks);
     }
     bytes = count == 1 && parts[0].direct ? direct_emit_part(blocks, tb->tc.ptr) - (uint8_t *)tb->tc.ptr : tcg_gen_code(s, tb);

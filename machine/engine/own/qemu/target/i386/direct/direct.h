@@ -31,7 +31,8 @@ typedef struct Frame {
     uint64_t page; /* CPUX86State.code_page */
     uint64_t value; /* from one access of an instruction to the next */
     uint32_t stand_in; /* the value of MXCSR_STAND_IN */
-    uint64_t pointers[INSNS_MAX]; /* of groups */
+    uint64_t operand; /* see keep_operand() */
+    uint64_t pointers[112]; /* of groups */
 } Frame;
 
 QEMU_BUILD_BUG_ON(sizeof(Frame) > TCG_STATIC_CALL_ARGS_SIZE + CPU_TEMP_BUF_NLONGS * sizeof(long));
@@ -67,11 +68,71 @@ typedef struct Target {
 
 typedef struct Stubs {
     uint8_t *enter, *leave, *exit, *finish_store, *load_mxcsr, *load_stand_in, *zero_upper, *divide, *string_step;
-    uint8_t *fuse, *check_floats, *move_elements, *step_x87, *begin_mmx;
+    uint8_t *run_out, *fuse, *check_floats, *move_elements, *step_x87, *begin_mmx;
     uint8_t *access[2][2]; /* by whether it is in ring 3, and whether it writes */
     uint8_t *try_access[2][2]; /* the same, but T becomes 0 on a miss */
+    uint8_t *try_second[2][2]; /* the same, after the first level has missed */
     uint8_t *chain[2], *no_page[2], *no_target;
 } Stubs;
+
+enum { STEPS_MAX = 32, TRACE_INSNS_MAX = 128 };
+
+/* A block's part in a region. */
+typedef struct Member {
+    struct Region *region;
+    TranslationBlock *tb;
+    struct Member *next; /* of the same block */
+    bool is_listed;
+} Member;
+
+typedef struct Region {
+    uint8_t *code;
+    const TranslationBlock *ways; /* the descriptions of its jumps, linked by orig_tb */
+    int64_t ticks;
+    int count;
+    bool is_loop;
+    Member members[];
+} Region;
+
+/* What regions need to know of a block. A copy of the guest's code follows. */
+typedef struct Origin {
+    uint8_t *entered; /* behind the jump by which portable code enters it */
+    Region *region; /* that begins with it */
+    Member *members;
+    int32_t ticks;
+    int32_t target; /* from its page: its end, or where its indirect jump mostly leads */
+    bool is_indirect;
+    uint8_t samples;
+    uint8_t seen, agreed; /* how often it was followed, and led to @target */
+    struct { uint32_t length : 8, careful : 24; /* from @entered */ } insns[];
+} Origin;
+
+/* A block of a trace. Addresses are relative to the page of the first one. */
+typedef struct Step {
+    TranslationBlock *tb;
+    int64_t start, page;
+    int64_t ticks; /* up to its end */
+} Step;
+
+typedef struct Trace {
+    int count, insn_count;
+    int64_t ticks;
+    bool is_loop;
+    Step steps[STEPS_MAX];
+} Trace;
+
+typedef struct Sampler {
+    uint64_t due, period; /* in ticks */
+    int steps; /* that are still followed */
+    TranslationBlock *first;
+    Origin *last;
+    uint64_t first_page, last_page;
+} Sampler;
+
+/* A part of the buffer for code. */
+typedef struct Arena {
+    uint8_t *at, *end;
+} Arena;
 
 /* It lies behind its CPU, below 2 GiB: so code needs no register to address either. */
 typedef struct Direct {
@@ -89,6 +150,9 @@ typedef struct Direct {
     bool has_targets;
     int64_t excess; /* by how many bytes the blocks in the buffer are larger than they may be */
     Stubs stubs;
+    Arena hot, cold; /* of regions */
+    int arena_count;
+    Sampler sampler;
 } Direct;
 
 /* Besides the guest's registers, an operand can be AH to BH, and a base can be the block's page. */
@@ -140,6 +204,9 @@ typedef enum {
     FLAGS_OF_DOUBLE_SHIFT, /* emit_double_shift() saves them */
 } FlagEffect;
 
+/* What an instruction saves if its flags are needed later: see lazy_flags.inc.c. */
+typedef enum { SAVES_FLAGS, SAVES_NOTHING, SAVES_FIRST, SAVES_SECOND } Saving;
+
 typedef struct Insn {
     int start, next; /* in the page */
     target_ulong uses; /* X86_USES_STACK and its neighbours, for a fault */
@@ -164,9 +231,14 @@ typedef struct Insn {
     bool has_service; /* its careful form may call one, even without an access */
     bool must_save, must_compute; /* the flags after it */
     uint8_t *quick, *careful;
+
+    /* In a region: */
+    uint8_t step, number; /* its block, and its place there */
+    bool ends_block;
+    Saving saving;
 } Insn;
 
-/* A block, or one of its direct parts. */
+/* A block, one of its direct parts, or a region. */
 typedef struct Block {
     uint8_t *start; /* of its code */
     uint8_t *at; /* where the next byte goes */
@@ -184,10 +256,14 @@ typedef struct Block {
     bool has_chain[2];
     int64_t targets[2]; /* of those, from the start of the page */
     int flags_at_end; /* what the end expects in the host's */
+    struct Builder *builder; /* of a region */
+    TranslationBlock *ways;
 
     /* What holds at @at: */
     bool is_careful;
     int host_flags; /* those of the guest's that the host has */
+    Insn *unsaved_flags; /* whose they are */
+    unsigned written; /* the registers that have changed since */
     const Group *in_t;
     uint8_t loaded[CPU_NB_REGS], unsaved[CPU_NB_REGS]; /* so many bytes of each vector are in the host's of the same number */
 } Block;

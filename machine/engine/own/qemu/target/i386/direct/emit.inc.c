@@ -177,7 +177,17 @@ static void emit_place(Block *b, int to, int address, int pages, int bytes)
     compute(b, DO_AND, 0, in(to), (pages - 1) * bytes);
 }
 
+static int mode_of(bool is_user)
+{
+    return is_user ? MMU_USER_IDX : MMU_KNOSMAP_IDX;
+}
+
 static CPUTLBEntry *tlb_of(Block *b, bool is_user)
 {
-    return env_tlb(b->env)->table[is_user ? MMU_USER_IDX : MMU_KNOSMAP_IDX];
+    return env_tlb(b->env)->table[mode_of(is_user)];
+}
+
+static uint8_t *begin_stub(Block *b)
+{
+    return b->at = QEMU_ALIGN_PTR_UP(b->at, 16);
 }

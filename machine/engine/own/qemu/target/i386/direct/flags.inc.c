@@ -18,7 +18,7 @@ static void plan_flags(Block *b)
             read = insn->must_compute && insn->effect == FLAGS_BUT_CARRY;
         }
         read |= insn->reads_flags;
-        saved |= insn->may_give_up || uses || (b->is_careful && insn->has_service) || insn->kind == PUSH_FLAGS;
+        saved |= insn->may_give_up || (insn > b->insns && insn[-1].ends_block) || uses || (b->is_careful && insn->has_service) || insn->kind == PUSH_FLAGS;
     }
 }
 
@@ -39,6 +39,14 @@ static void save_flags(Block *b, int defined)
         b->host_flags = 0;
     }
     emit(b, X_STORE_BYTE, AH, FRAME(flags));
+}
+
+enum { LOGIC_FLAGS = ALL_FLAGS & ~(CC_O | CC_A) };
+
+/* The host has all flags of @insn. */
+static void save_flags_of(Block *b, const Insn *insn)
+{
+    save_flags(b, insn->effect == FLAGS_LOGIC ? LOGIC_FLAGS : ALL_FLAGS);
 }
 
 /* Saves the host's CF alone. */
@@ -67,6 +75,11 @@ static void restore_flags(Block *b, int flags)
     if (!(flags & ~b->host_flags)) {
         return;
     }
+    if (b->unsaved_flags) {
+        rely_on_formula(b);
+        recompute_flags(b);
+        return;
+    }
     if (flags == CC_C) {
         emit(b, X_MOVZX_BYTE, A, FRAME(flags));
         emit(b, X_SHIFT_ONCE, DO_SHR, in(A));
@@ -92,7 +105,7 @@ static int condition(Block *b, Code code)
 {
     const int flags = flags_of_condition(code);
 
-    if ((flags & ~b->host_flags) && !(flags & CC_O)) {
+    if ((flags & ~b->host_flags) && !(flags & CC_O) && !b->unsaved_flags) {
         test_byte(b, FRAME(flags), flags);
         b->host_flags = 0;
         return IF_NE ^ (code & 1);
@@ -102,12 +115,14 @@ static int condition(Block *b, Code code)
 }
 
 /* The host has executed @insn, and its results are in their places. */
-static void finish_flags(Block *b, const Insn *insn)
+static void finish_flags(Block *b, Insn *insn)
 {
-    const int logic = ALL_FLAGS & ~(CC_O | CC_A);
-
     if (insn->effect == FLAGS_KEPT || insn->effect == FLAGS_SOME) {
         return;
+    }
+    if (insn->effect != FLAGS_SPOILED) {
+        b->unsaved_flags = is_lazy(insn) ? insn : NULL;
+        b->written = 0;
     }
     b->host_flags = 0;
     switch (insn->must_compute ? insn->effect : FLAGS_SPOILED) {
@@ -117,8 +132,8 @@ static void finish_flags(Block *b, const Insn *insn)
     case FLAGS_BUT_CARRY:
     case FLAGS_EXACT:
     case FLAGS_LOGIC:
-        if (insn->must_save) {
-            save_flags(b, insn->effect == FLAGS_LOGIC ? logic : ALL_FLAGS);
+        if (insn->must_save && !is_lazy(insn)) {
+            save_flags_of(b, insn);
         }
         b->host_flags = ALL_FLAGS;
         break;
@@ -131,7 +146,7 @@ static void finish_flags(Block *b, const Insn *insn)
         break;
     case FLAGS_OF_COUNT: save_flags(b, CC_Z | CC_C); break;
     case FLAGS_OF_BITS: save_flags(b, CC_S | CC_Z | CC_C); break;
-    case FLAGS_OF_SHIFT: save_flags(b, insn->reg == DO_SHL || insn->immediate == 1 ? logic | CC_O : logic); break;
+    case FLAGS_OF_SHIFT: save_flags(b, insn->reg == DO_SHL || insn->immediate == 1 ? LOGIC_FLAGS | CC_O : LOGIC_FLAGS); break;
     default: break;
     }
 }

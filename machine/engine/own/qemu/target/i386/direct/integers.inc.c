@@ -303,6 +303,9 @@ static void emit_integer(Block *b, const Insn *insn)
         } else {
             emit_same(b, insn, insn->code, rm);
         }
+        if (insn->saving >= SAVES_FIRST) {
+            keep_operand(b, insn, rm);
+        }
         break;
     case CONDITIONAL: emit_same(b, insn, (insn->code & ~15) | condition(b, insn->code), rm); break;
     case LEA:

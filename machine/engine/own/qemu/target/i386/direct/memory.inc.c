@@ -3,11 +3,17 @@
 /* A wider group would lie over the end of a page too often. Addresses relative to RIP are known not to. */
 enum { GROUP_BYTES = 128, STACK_GROUP_BYTES = 256 };
 
-/* A register's value is what instruction number @version wrote, plus @offset. */
+/* A register's value is one that an instruction wrote, plus @offset. */
 typedef struct Value {
     int version;
     int64_t offset;
 } Value;
+
+/* Of what @reg has after so many instructions. It is never 0. */
+static int version_of(int count, int reg)
+{
+    return count * (PAGE + 1) + reg + 1;
+}
 
 static bool has_bit_offset(const Insn *insn)
 {
@@ -19,16 +25,16 @@ static bool fits(const Group *group, const Access *access)
     const Access *first = group->first, *aligned = group->aligned;
     const int64_t from = MIN(group->from, access->position), to = MAX(group->to, access->position + access->bytes);
 
-    if (first->base != access->base || first->index != access->index || first->scale != access->scale || first->segment != access->segment) {
+    if (first->scale != access->scale || first->segment != access->segment) {
         return false;
     }
     if (aligned && access->is_aligned && (aligned->bytes != access->bytes || (aligned->position - access->position) % access->bytes)) {
         return false;
     }
-    if (access->base == PAGE && access->segment == NONE) {
+    if (group->base_version == version_of(0, PAGE) && group->index_version == 0 && access->segment == NONE) {
         return ((from ^ (to - 1)) & TARGET_PAGE_MASK) == 0;
     }
-    return to - from <= (access->base == R_ESP ? STACK_GROUP_BYTES : GROUP_BYTES);
+    return to - from <= (group->base_version == version_of(0, R_ESP) ? STACK_GROUP_BYTES : GROUP_BYTES);
 }
 
 static void join_group(Block *b, Insn *insn, Access *access, const Value *values)
@@ -63,13 +69,41 @@ static unsigned written_by(const Insn *insn)
            (insn->rm != NONE && (insn->rm_use & wanted) == wanted ? 1 << insn->rm % HIGH : 0);
 }
 
-static void plan_groups(Block *b)
+/* Whether @insn only gives a register the value of one, plus a constant. */
+static bool follow_copy(const Insn *insn, Value *values)
 {
-    Value values[PAGE + 1] = { 0 };
+    const Access *address = &insn->memory;
 
+    if (insn->kind == LEA && insn->size == 8 && !address->is_short && address->base != NONE && address->index == NONE) {
+        values[insn->reg] = (Value){ values[address->base].version, values[address->base].offset + address->displacement };
+    } else if (insn->kind != SAME || insn->rm == NONE) {
+        return false;
+    } else if ((insn->code & ~2) == (X_GROUP_1 | WIDE) && (insn->reg == DO_ADD || insn->reg == DO_SUB)) {
+        values[insn->rm].offset += insn->reg == DO_ADD ? insn->immediate : -insn->immediate;
+    } else if (insn->code == (X_STORE | WIDE)) {
+        values[insn->rm] = values[insn->reg];
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/* The instructions from number @loop on repeat, unless that is 0. Those before it are the same ones. */
+static void plan_groups(Block *b, int loop)
+{
+    Value values[PAGE + 1];
+
+    for (int reg = 0; reg <= PAGE; reg++) {
+        values[reg] = (Value){ version_of(0, reg) };
+    }
     for (int i = 0; i < b->count; i++) {
         Insn *insn = &b->insns[i];
 
+        for (int reg = 0; i == loop && reg < PAGE; reg++) {
+            if (values[reg].version != version_of(0, reg) || values[reg].offset) {
+                values[reg] = (Value){ version_of(b->count + 1, reg) };
+            }
+        }
         if (insn->memory.use) {
             join_group(b, insn, &insn->memory, values);
         }
@@ -77,12 +111,8 @@ static void plan_groups(Block *b)
             join_group(b, insn, &insn->stack, values);
         }
         values[R_ESP].offset += insn->to_rsp;
-        if ((insn->code & ~2) == (X_GROUP_1 | WIDE) && insn->rm != NONE && (insn->reg == DO_ADD || insn->reg == DO_SUB)) {
-            values[insn->rm].offset += insn->reg == DO_ADD ? insn->immediate : -insn->immediate;
-            continue;
-        }
-        for (unsigned written = written_by(insn); written; written &= written - 1) {
-            values[ctz32(written)] = (Value){ i + 1 };
+        for (unsigned written = follow_copy(insn, values) ? 0 : written_by(insn); written; written &= written - 1) {
+            values[ctz32(written)] = (Value){ version_of(i + 1, ctz32(written)) };
         }
     }
 }
@@ -143,11 +173,18 @@ static void emit_address(Block *b, const Insn *insn, const Access *access, int m
     }
 }
 
+static void leave_region_if(Block *b, const Insn *insn, int condition);
+static void resume_after_miss(Block *b, int bytes, bool writes);
+
 /* The quick form of @insn has changed nothing yet. */
 static void give_up_if(Block *b, const Insn *insn, int condition)
 {
-    go(b, X_JCC | condition, insn->careful);
     b->host_flags = 0;
+    if (b->builder) {
+        leave_region_if(b, insn, condition);
+    } else {
+        go(b, X_JCC | condition, insn->careful);
+    }
 }
 
 static Request request_for_access(const Insn *insn, const Access *access)
@@ -174,6 +211,9 @@ static void emit_lookup(Block *b, const Insn *insn, int bytes, bool writes)
     compute(b, DO_CMP, WIDE, in(T), TARGET_PAGE_SIZE - bytes);
     give_up_if(b, insn, IF_A);
     emit(b, X_ADD | WIDE, T, FIELD_BY(A, tlb->host_page));
+    if (b->builder) {
+        resume_after_miss(b, bytes, writes);
+    }
 }
 
 static void look_up(Block *b, const Insn *insn, const Group *group)

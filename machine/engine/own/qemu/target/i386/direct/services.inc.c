@@ -59,6 +59,8 @@ static uint64_t load_stand_in(uint64_t t, CPUX86State *env, Frame *frame, Reques
     return resume(env, frame, 0);
 }
 
+static void arm_sample(CPUX86State *env);
+
 /* Direct blocks lead only to blocks with their own flags, so @block_flags hold until leave(). */
 static uint64_t enter(uint64_t block_flags, CPUX86State *env, Frame *frame, Request request)
 {
@@ -74,6 +76,8 @@ static uint64_t enter(uint64_t block_flags, CPUX86State *env, Frame *frame, Requ
     frame->flags = flags;
     frame->mxcsr = MXCSR_HOSTS;
     frame->has_store = false;
+    env->direct->sampler.last = NULL;
+    arm_sample(env);
     if (unlikely(pages->flags != block_flags)) {
         clear_half(pages, false);
         clear_half(pages, true);

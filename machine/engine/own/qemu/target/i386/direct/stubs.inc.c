@@ -1,10 +1,5 @@
 /* The code that all direct blocks share. */
 
-static uint8_t *begin_stub(Block *b)
-{
-    return b->at = QEMU_ALIGN_PTR_UP(b->at, 16);
-}
-
 /* X_LOAD or X_STORE */
 static void move_pinned(Block *b, Code code)
 {
@@ -41,35 +36,6 @@ static uint8_t *service_stub(Block *b, Service *service)
     move_pinned(b, X_STORE);
     call_service(b, service, 1);
     move_pinned(b, X_LOAD);
-    emit_code(b, X_RET, 0);
-    return stub;
-}
-
-/* The lookup of a careful access. */
-static uint8_t *access_stub(Block *b, const CPUTLBEntry *tlb, bool writes, const uint8_t *slow)
-{
-    uint8_t *miss = begin_stub(b), *stub;
-
-    emit_short(b, X_POP, R_EDX);
-    emit_short(b, X_POP, R_ECX);
-    go(b, X_JMP, slow);
-
-    stub = begin_stub(b);
-    emit_short(b, X_PUSH, R_ECX);
-    emit_short(b, X_PUSH, R_EDX);
-    emit_with(b, X_RORX, R_ECX, in(A), 8 * offsetof(Request, access.misaligned), 1);
-    emit(b, sized(X_TEST, 1), R_ECX, in(T));
-    go(b, X_JCC | IF_NE, miss);
-    emit_place(b, R_ECX, T, CPU_TLB_SIZE, sizeof(*tlb));
-    load(b, R_EDX, in(T));
-    emit(b, X_SUB | WIDE, R_EDX, FIELD_BY(R_ECX, tlb->plain_page[writes]));
-    compute(b, DO_CMP, WIDE, in(R_EDX), TARGET_PAGE_SIZE);
-    go(b, X_JCC | IF_AE, miss);
-    emit(b, X_CMP | WORD, R_EDX, in(A));
-    go(b, X_JCC | IF_A, miss);
-    emit(b, X_ADD | WIDE, T, FIELD_BY(R_ECX, tlb->addend));
-    emit_short(b, X_POP, R_EDX);
-    emit_short(b, X_POP, R_ECX);
     emit_code(b, X_RET, 0);
     return stub;
 }
@@ -129,7 +95,12 @@ static void emit_find_stubs(Block *b, Stubs *stubs)
     emit(b, X_GROUP_5, DO_JMP, in(T));
 
     stubs->no_target = begin_stub(b);
-    emit_target(b, 1, with_key);
+    emit(b, X_CMP | WIDE, T, FIELD_BY(A, b->env->direct->targets[0][1].key));
+    go(b, X_JCC | IF_NE, with_key);
+    for (int i = 0; i < 4; i++) { /* the two change places */
+        emit(b, i < 2 ? X_VLOAD : X_VSTORE, i % 2, FIELD_BY(A, b->env->direct->targets[0][i % 2 != i / 2]));
+    }
+    emit(b, X_GROUP_5, DO_JMP, FIELD_BY(A, b->env->direct->targets[0][0].code));
     for (int user = 0; user < 2; user++) {
         stubs->no_page[user] = begin_stub(b);
         emit(b, X_ADD | WIDE, T, FIELD_BY(A, b->env->direct->pages[user].entries->page));
@@ -138,9 +109,12 @@ static void emit_find_stubs(Block *b, Stubs *stubs)
     }
 }
 
+static Service run_out;
+
 static void emit_stubs(Block *b, TCGContext *s, Stubs *stubs)
 {
     const uint8_t *slow_access, *no_access;
+    uint8_t *stops;
 
     b->at = s->direct_stubs;
     stubs->enter = begin_stub(b);
@@ -177,8 +151,11 @@ static void emit_stubs(Block *b, TCGContext *s, Stubs *stubs)
     load_constant(b, T, 0);
     emit_code(b, X_RET, 0);
     for (int i = 0; i < 4; i++) {
-        stubs->access[i / 2][i % 2] = access_stub(b, tlb_of(b, i / 2), i % 2, slow_access);
-        stubs->try_access[i / 2][i % 2] = access_stub(b, tlb_of(b, i / 2), i % 2, no_access);
+        const bool is_user = i / 2, writes = i % 2;
+
+        stubs->access[is_user][writes] = access_stub(b, is_user, writes, second_stub(b, is_user, writes, slow_access), slow_access);
+        stubs->try_second[is_user][writes] = second_stub(b, is_user, writes, no_access);
+        stubs->try_access[is_user][writes] = access_stub(b, is_user, writes, stubs->try_second[is_user][writes], no_access);
     }
     stubs->finish_store = finish_store_stub(b);
     stubs->divide = service_stub(b, divide);
@@ -189,6 +166,20 @@ static void emit_stubs(Block *b, TCGContext *s, Stubs *stubs)
     stubs->move_elements = service_stub(b, move_elements);
     stubs->step_x87 = service_stub(b, step_x87);
     stubs->begin_mmx = service_stub(b, begin_mmx);
+    stubs->run_out = begin_stub(b);
+    store(b, FRAME(value), T);
+    move_pinned(b, X_STORE);
+    call_service(b, run_out, 0);
+    move_pinned(b, X_LOAD);
+    emit(b, X_TEST | WIDE, T, in(T));
+    stops = skip(b, X_JCC_SHORT | IF_E);
+    emit(b, X_GROUP_5, DO_JMP, in(T));
+    land(b, stops);
+    load(b, A, FRAME(value));
+    emit(b, X_LOAD, T, at(A, offsetof(TranslationBlock, pc)));
+    compute(b, DO_AND, 0, in(T), TARGET_PAGE_SIZE - 1);
+    compute(b, DO_OR, WIDE, in(A), TB_EXIT_REQUESTED);
+    go(b, X_JMP, stubs->exit);
     emit_find_stubs(b, stubs);
     g_assert(b->at <= s->direct_stubs + TCG_DIRECT_STUB_BYTES);
 }

@@ -53,7 +53,7 @@ void direct_forget_half(CPUX86State *env, bool upper)
     }
 }
 
-void direct_forget_block(CPUX86State *env, const TranslationBlock *tb)
+static void forget_target(CPUX86State *env, const TranslationBlock *tb)
 {
     for (int way = 0; tb->entries[true] && way < 2; way++) {
         Target *target = &targets_for(env->direct, key_of(tb))[way];
@@ -71,7 +71,9 @@ void direct_forget_blocks(CPUX86State *env)
         env->direct->has_targets = false;
     }
     if (env->direct) {
-        env->direct->excess = 0;
+        env->direct->excess = env->direct->arena_count = 0;
+        env->direct->hot = env->direct->cold = (Arena){ 0 };
+        env->direct->sampler.steps = 0;
     }
 }
 
@@ -138,7 +140,7 @@ static void *find_target(CPUX86State *env, uintptr_t jump)
         }
         tb = tb_htable_lookup(env_cpu(env), pc, 0, pages->flags, curr_cflags() | (uint32_t)env_cpu(env)->cluster_index << CF_CLUSTER_SHIFT);
     }
-    if (tb == NULL || !tb->known) {
+    if (tb == NULL || !tb_is_known(env->uc, tb)) {
         return NULL;
     }
     if (tb->page_addr[1] == -1) {
@@ -156,20 +158,11 @@ static void *find_target(CPUX86State *env, uintptr_t jump)
     return tb->entries[true];
 }
 
-/* Jumps to the block with the key in T, if this @way of the set at A has it. */
-static void emit_target(Block *b, int way, const uint8_t *otherwise)
-{
-    const Target *target = &b->env->direct->targets[0][way];
-
-    emit(b, X_CMP | WIDE, T, FIELD_BY(A, target->key));
-    go(b, X_JCC | IF_NE, otherwise);
-    emit(b, X_GROUP_5, DO_JMP, FIELD_BY(A, target->code));
-}
-
 /* Jumps to the block at the address in T. */
 static void emit_find(Block *b)
 {
     const struct CodePage *entry = b->env->direct->pages[b->is_user].entries;
+    const Target *target = b->env->direct->targets[0];
 
     emit_place(b, A, T, CODE_PAGES, sizeof(*entry));
     emit(b, X_SUB | WIDE, T, FIELD_BY(A, entry->page));
@@ -181,5 +174,7 @@ static void emit_find(Block *b)
     emit_with(b, X_IMUL_BY, A, in(T), TB_JMP_HASH, 4);
     emit_with(b, X_SHIFT, DO_SHR, in(A), 32 - TARGET_SET_BITS, 1);
     emit_with(b, X_SHIFT, DO_SHL, in(A), ctz32(2 * sizeof(Target)), 1);
-    emit_target(b, 0, b->stubs->no_target);
+    emit(b, X_CMP | WIDE, T, FIELD_BY(A, target->key));
+    go(b, X_JCC | IF_NE, b->stubs->no_target);
+    emit(b, X_GROUP_5, DO_JMP, FIELD_BY(A, target->code));
 }

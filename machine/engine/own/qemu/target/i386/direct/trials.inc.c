@@ -180,3 +180,18 @@ static bool passes_trial(Block *b, const Insn *insn)
     }
     return atomic_read(verdict) == AGREES;
 }
+
+/* Whether this host may execute what decode() has accepted. */
+static bool admit(Block *b, Insn *insn)
+{
+    /* The stand-in is not the guest's MXCSR, and FZ does not apply to halves. */
+    if (b->has_traps && insn->kind == VECTOR && (insn->form->kind == VECTOR_MXCSR || (insn->code & ~YMM) == X_VCVTPS2PH)) {
+        return false;
+    }
+    insn->may_give_up |= may_trap(b, insn);
+    if (needs_trial(insn) && !passes_trial(b, insn)) {
+        insn->is_guarded = insn->may_give_up = true;
+        return insn->kind == VECTOR && insn->form->kind == VECTOR_FMA;
+    }
+    return true;
+}

@@ -56,3 +56,16 @@ static int take_vector(Block *b, const Insn *insn, int limit)
     b->loaded[limit] = 0;
     return limit;
 }
+
+/* At the end of a loop: the host gets at least what is @loaded at its beginning, and has at most what is @unsaved there. */
+static void match_vectors(Block *b, const uint8_t *loaded, const uint8_t *unsaved)
+{
+    for (int reg = 0; reg < CPU_NB_REGS; reg++) {
+        if (b->unsaved[reg] > unsaved[reg] || b->loaded[reg] < loaded[reg]) {
+            save_vector(b, reg);
+        }
+        if (b->loaded[reg] < loaded[reg]) {
+            emit(b, X_VLOAD | (loaded[reg] == 32 ? YMM : 0), reg, FIELD(b->env->xmm_regs[reg]));
+        }
+    }
+}

@@ -56,6 +56,7 @@ mod definition;
 pub mod devices;
 mod digest;
 pub mod disk;
+mod disturbance;
 mod failure;
 mod inspect;
 mod machine;
@@ -63,6 +64,7 @@ mod pieces;
 mod processor;
 mod ram;
 mod rebuilds;
+mod revision;
 mod schedule;
 mod screen;
 mod smp;
@@ -80,11 +82,13 @@ pub use cpu::x86_64::CpuModel;
 pub use cpu::{CPUS_MAX, ENGINE_ID, host_lacks_for_v3, host_processor};
 pub use definition::DefinitionError;
 pub use digest::Digest;
+#[doc(hidden)]
+pub use disturbance::{Disturbance, Flush};
 pub use failure::{FAILURE_CHARS_MAX, caught};
 pub use machine::{Counters, Machine};
-#[doc(hidden)]
-pub use machine::{Disturbance, Flush};
 pub use pieces::Pieces;
+#[doc(hidden)]
+pub use revision::Revision;
 pub use screen::{PIXEL_BYTES, Picture, Scanout, ScreenDevice, Screens};
 pub use smp::Helper;
 pub use snapshots::{SNAPSHOTS_MAX, SnapshotInfo};

@@ -27,14 +27,16 @@ use crate::cpu::cortex_m0::CortexM0;
 use crate::cpu::group::Group;
 use crate::cpu::member::Member;
 use crate::cpu::x86_64::X86_64;
-use crate::cpu::{BYTES_PER_TICK, Engine, MemoryBlock, Stop, host_bytes_min};
+use crate::cpu::{BYTES_PER_TICK, MemoryBlock, Stop, host_bytes_min};
 use crate::defined::Defined;
 use crate::definition::{self, DefinitionError};
 use crate::devices::DeviceInput;
 use crate::devices::tso::LargeSegment;
+use crate::disturbance::Disturbance;
 use crate::processor::Processor;
 use crate::ram::ask_for;
 use crate::rebuilds::Rebuilds;
+use crate::revision::Revision;
 use crate::smp::{Helper, Processors};
 use crate::snapshots::Snapshots;
 use crate::strict::{Accesses, Hal, HalError, Observed};
@@ -67,28 +69,6 @@ pub struct Counters {
     pub resets: u64,
 }
 
-/// What a [`Disturbance`] makes the engine forget at some of its stops.
-#[doc(hidden)]
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Flush {
-    Nothing,
-    Translations,
-    /// The TLB, too. A guest that changes page tables without an invalidation may see that.
-    TranslationsAndTlb,
-}
-
-/// A disturbance of the engine that must not show in any digest. For tests.
-#[doc(hidden)]
-#[derive(Debug, Clone, Copy)]
-pub struct Disturbance {
-    /// Seed of the random choices.
-    pub seed: u64,
-    /// The engine runs at most this many instructions at a time; the length is chosen anew each time.
-    pub stop_every: u64,
-    /// What is flushed at some of the stops.
-    pub flush: Flush,
-}
-
 /// A guest machine: a deterministic function of its [`Definition`] and the entries applied.
 pub struct Machine {
     pub(crate) defined: Defined,
@@ -103,7 +83,8 @@ pub struct Machine {
     pub(crate) rebuilds: Rebuilds,
     /// Why the machine failed in this entry.
     failure: Option<String>,
-    disturbance: Option<Disturbance>,
+    pub(crate) disturbance: Option<Disturbance>,
+    pub(crate) revision: Revision,
 }
 
 impl Machine {
@@ -193,7 +174,9 @@ impl Machine {
             rebuilds: Rebuilds::default(),
             failure: None,
             disturbance: None,
+            revision: Revision::First,
         };
+        machine.set_revision(Revision::Second);
         machine.start();
         machine.cpu.rest();
         Ok(machine)
@@ -336,25 +319,6 @@ impl Machine {
     /// Shows every device access to `trace` from now on. It sees the machine, it cannot change it.
     pub fn set_trace(&mut self, trace: Option<Trace>) {
         self.system.trace = trace;
-    }
-
-    /// Makes the engine translate as it does on a host without x86-64-v3. A [`Disturbance`] does so at half of its stops.
-    #[doc(hidden)]
-    pub fn use_portable_code(&mut self) {
-        self.cpu.flush(|engine| engine.set_portable(true));
-    }
-
-    /// How many blocks the first vCPU has not translated in that way.
-    #[doc(hidden)]
-    pub fn direct_blocks(&self) -> u64 {
-        self.cpu.engine().direct_blocks()
-    }
-
-    /// Disturbs the engine from now on, or no longer.
-    #[doc(hidden)]
-    pub fn disturb(&mut self, disturbance: Option<Disturbance>) {
-        self.disturbance = disturbance;
-        self.system.stop_at = u64::MAX;
     }
 
     pub(crate) fn feed(&mut self, input: &Input) {
@@ -552,31 +516,5 @@ impl Machine {
             _ => unreachable!("processor and core were made from one board"),
         }
         self.system.place_vga(self.cpu.control_mut());
-    }
-
-    fn disturb_now(&mut self) {
-        let Some(disturbance) = &mut self.disturbance else {
-            return;
-        };
-        // Several processors stop too often by themselves for a flush at each seventh stop.
-        let ahead = self.system.stop_at.saturating_sub(self.cpu.control().position());
-        if matches!(self.cpu, Processor::Several(_)) && (1..=disturbance.stop_every).contains(&ahead) {
-            return;
-        }
-        // xorshift64* (Vigna): a seeded choice is all a test needs here.
-        let mut random = disturbance.seed | 1;
-        random ^= random >> 12;
-        random ^= random << 25;
-        random ^= random >> 27;
-        disturbance.seed = random;
-        let random = random.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 32;
-        self.system.stop_at = self.cpu.control().position() + 1 + random % disturbance.stop_every;
-        self.cpu.flush(|engine| engine.set_portable(random >> 31 == 0));
-        if disturbance.flush != Flush::Nothing && random % 7 == 0 {
-            self.cpu.flush(Engine::flush_translations);
-        }
-        if disturbance.flush == Flush::TranslationsAndTlb && random % 5 == 0 {
-            self.cpu.flush(Engine::flush_tlb);
-        }
     }
 }

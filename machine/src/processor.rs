@@ -178,6 +178,14 @@ impl Processor {
         }
     }
 
+    /// Whether it is a PC's.
+    pub fn is_x86(&self) -> bool {
+        match self {
+            Processor::Several(all) => matches!(all.current(), Member::X86(_)),
+            other => matches!(other, Processor::X86_64(_)),
+        }
+    }
+
     /// All registers, in an order that is part of the state's format.
     pub fn save_registers(&self) -> Vec<u64> {
         match self {

@@ -236,6 +236,24 @@ impl Engine {
         unsafe { sys::uc_direct_blocks(self.handle.pointer()) }
     }
 
+    /// Whether such blocks form regions before they are hot.
+    pub(crate) fn set_eager(&mut self, eager: bool) {
+        // SAFETY: as above.
+        unsafe { sys::uc_eager(self.handle.pointer(), eager) };
+    }
+
+    /// How many regions it has made.
+    pub(crate) fn direct_regions(&self) -> u64 {
+        // SAFETY: as above.
+        unsafe { sys::uc_direct_regions(self.handle.pointer()) }.into()
+    }
+
+    /// It forgets cached address translations, too.
+    pub(crate) fn set_revision(&mut self, revision: crate::Revision) {
+        // SAFETY: as above.
+        unsafe { sys::uc_revision(self.handle.pointer(), revision as u8) };
+    }
+
     /// Forgets cached address translations, as a restored CPU has none.
     pub fn flush_tlb(&mut self) {
         self.handle.control(ControlType::TLB_FLUSH);

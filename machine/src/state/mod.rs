@@ -9,7 +9,7 @@
 //! 60 32  BLAKE3 of the body
 //! 92  .  body:  4  length of the description
 //!               .  description: postcard of `Description`; from version 5 on also of the added devices; from 6 on also
-//!                  of the snapshots
+//!                  of the snapshots; in 8 it ends with a byte for the revision of the processor
 //!               .  pages, ascending, none all zero:  8 address, 4096 contents
 //!     .  disks, of each device that has one:  8 length   what `Overlay::save` writes
 //!     .  shelves of the snapshots:  1 snapshot   2 shelf   8 length   the same
@@ -35,13 +35,16 @@ use crate::ram::{PAGE_BYTES, is_zero};
 use crate::snapshots::Listed;
 use crate::strict::Hal;
 use crate::time::{Span, TIME_MAX};
-use crate::{Added, AgreedTime, Definition, Digest, Grant, State};
+use crate::{Added, AgreedTime, Definition, Digest, Grant, Revision, State};
 use serde::{Deserialize, Serialize};
 
 const MAGIC: [u8; 8] = *b"QUORATEM";
 /// Version of this layout, of everything in the description, and of the engine's registers and known code.
-pub const STATE_VERSION: u32 = 7;
-/// Only a PC with hardware version 2 needs that. Other machines are saved in an earlier version, for earlier programs.
+pub const STATE_VERSION: u32 = 8;
+/// Only a PC with the second revision needs that. Other machines are saved in an earlier version, for earlier programs: this is that
+/// of a PC with hardware version 2.
+const STATE_VERSION_CHIPSET: u32 = 7;
+/// That of another machine.
 const STATE_VERSION_SNAPSHOTS: u32 = 6;
 /// That of a machine that has never had a snapshot.
 const STATE_VERSION_ADDED: u32 = 5;
@@ -75,6 +78,9 @@ struct Description {
     /// They follow those, with the digest of their blocks, if the machine has ever had one.
     #[serde(skip)]
     snapshots: Option<(Listed, Digest)>,
+    /// Its number is the last byte, unless it is the first one.
+    #[serde(skip)]
+    revision: Revision,
 }
 
 /// Why a saved machine was refused.
@@ -268,6 +274,9 @@ impl Machine {
         if description.hardware != self.defined.hardware {
             return Err(StateError::OtherDefinition);
         }
+        if description.revision != Revision::First && !self.cpu.is_x86() {
+            return Err(StateError::Impossible("a revision that only a PC has".into()));
+        }
         if description.now > TIME_MAX {
             return Err(StateError::Impossible(format!("agreed time {} ns", description.now.0)));
         }
@@ -291,6 +300,7 @@ impl Machine {
             ));
         }
         self.snapshots.listed = listed;
+        self.set_revision(description.revision);
         self.keep_for_snapshots();
         self.load_description(description)
     }
@@ -325,18 +335,23 @@ impl Machine {
             devices: self.system.bus.save(),
             added: Vec::new(),
             snapshots: None,
+            revision: self.revision,
         };
+        let is_first = self.revision == Revision::First;
         let bytes = match (self.added(), &self.snapshots.listed) {
-            ([], None) => postcard::to_stdvec(&description),
+            ([], None) if is_first => postcard::to_stdvec(&description),
             (added, None) => postcard::to_stdvec(&(description, added)),
             (added, Some(listed)) => postcard::to_stdvec(&(description, added, listed, self.shelves_digest())),
         };
-        bytes.expect("plain data: postcard cannot refuse it")
+        let mut bytes = bytes.expect("plain data: postcard cannot refuse it");
+        bytes.extend((!is_first).then_some(self.revision as u8));
+        bytes
     }
 
     fn state_version(&self) -> u32 {
         match (self.added(), &self.snapshots.listed) {
-            _ if self.options.pc.is_some() => STATE_VERSION,
+            _ if self.revision != Revision::First => STATE_VERSION,
+            _ if self.options.pc.is_some() => STATE_VERSION_CHIPSET,
             ([], None) => STATE_VERSION_PLAIN,
             (_, None) => STATE_VERSION_ADDED,
             (_, Some(_)) => STATE_VERSION_SNAPSHOTS,
@@ -518,16 +533,23 @@ fn split_body(body: &[u8]) -> Result<(Description, &[u8]), StateError> {
 fn read_description(bytes: &[u8]) -> Result<Description, StateError> {
     let malformed = |error: postcard::Error| StateError::Malformed(error.to_string());
     let (description, rest) = postcard::take_from_bytes::<Description>(bytes).map_err(malformed)?;
-    match postcard::take_from_bytes::<Vec<Added>>(rest) {
-        _ if rest.is_empty() => Ok(description),
-        Ok((added, [])) if !added.is_empty() => Ok(Description { added, ..description }),
-        Ok((added, rest)) if let Ok((snapshots, [])) = postcard::take_from_bytes(rest) => Ok(Description {
-            added,
-            snapshots: Some(snapshots),
-            ..description
-        }),
-        _ => Err(StateError::Malformed("bytes after the description".into())),
+    if rest.is_empty() {
+        return Ok(description);
     }
+    let further = || StateError::Malformed("bytes after the description".into());
+    let (added, rest) = postcard::take_from_bytes::<Vec<Added>>(rest).map_err(|_| further())?;
+    let (snapshots, rest) = postcard::take_from_bytes(rest).map_or((None, rest), |(listed, rest)| (Some(listed), rest));
+    let revision = match rest {
+        [] if !added.is_empty() || snapshots.is_some() => Revision::First,
+        [number] if *number == Revision::Second as u8 => Revision::Second,
+        _ => return Err(further()),
+    };
+    Ok(Description {
+        added,
+        snapshots,
+        revision,
+        ..description
+    })
 }
 
 /// The engine of commit d552e9f.

@@ -310,7 +310,9 @@ impl Debian {
             (cluster.guest.cpus, cluster.guest.cpus_max) = (Some(cpus), Some(cpus));
         }
         let files = GuestFiles::open(&cluster)?;
-        self.boot(&cluster, &files, &mut |_, _| {})
+        let mut solo = self.boot(&cluster, &files, &mut |_, _| {})?;
+        solo.use_latest_revision();
+        Ok(solo)
     }
 
     fn boot(

@@ -10,3 +10,4 @@ mod programs;
 mod quirks;
 mod screen;
 mod system;
+mod working_sets;

@@ -56,6 +56,12 @@ impl Solo {
         self.step_ticks = step_ticks;
     }
 
+    /// The guest goes on with the processor that a new cluster has. Until then it has one whose state the latest release opens.
+    #[doc(hidden)]
+    pub fn use_latest_revision(&mut self) {
+        self.guest.use_latest_revision();
+    }
+
     /// Lets [`STEP_NS`] of agreed time pass, after `typing` (may be empty) arrived at serial port 0.
     pub fn step(&mut self, typing: &[u8]) -> Outcome {
         let mut inputs = Vec::new();

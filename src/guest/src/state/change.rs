@@ -7,7 +7,7 @@
 //! An outline to which the guest cannot change comes to nothing, on all nodes alike. No honest node says that it could switch to one.
 
 use machine::disk::Disk;
-use machine::{Definition, Machine};
+use machine::{Definition, Machine, Revision};
 use quorate_protocol::log::EncodedDeviceConfig;
 use quorate_protocol::replica::cluster_state::ClusterEvent;
 use serde::{Deserialize, Serialize};
@@ -128,14 +128,24 @@ impl Fitted {
 
     /// These `networks`, with ports if the guest has them.
     pub(super) fn with_ports(&self, mut networks: Networks) -> Networks {
-        if self
-            .changes
-            .as_ref()
-            .is_some_and(|it| it.device_configs.present.has_ports())
-        {
+        if self.has_ports() {
             networks.open_ports();
         }
         networks
+    }
+
+    /// The format of device configurations that has ports also stands for the second revision of a PC's processor.
+    pub(super) fn revision(&self) -> Revision {
+        if self.has_ports() {
+            Revision::Second
+        } else {
+            Revision::First
+        }
+    }
+
+    fn has_ports(&self) -> bool {
+        let changes = self.changes.as_ref();
+        changes.is_some_and(|it| it.device_configs.present.has_ports())
     }
 }
 
@@ -231,7 +241,12 @@ impl Guest {
         self.change_devices();
         if self.present_device_config().is_some_and(DeviceConfig::has_ports) {
             self.networks.open_ports();
+            self.use_latest_revision();
         }
+    }
+
+    pub(crate) fn use_latest_revision(&mut self) {
+        self.machine.set_revision(Revision::Second);
     }
 
     fn change_devices(&mut self) {

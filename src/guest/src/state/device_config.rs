@@ -20,7 +20,7 @@ use super::card::{Card, PortSince};
 /// is written where that is enough, so that the program of the first release still reads it.
 const FORMAT: u8 = 2;
 const FORMAT_FIRST: u8 = 1;
-/// That of NICs with ports.
+/// That of NICs with ports. A PC then has the second revision of its processor.
 const FORMAT_PORTS: u8 = 3;
 
 const PORT_CHANGE: &str = "it gets a port, in which frames wait until the guest has room";

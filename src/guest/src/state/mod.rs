@@ -215,10 +215,11 @@ impl Guest {
             networks,
             DeviceConfig::first(genesis)?.map(DeviceConfigs::first),
         )?;
-        let machine = match saved {
+        let mut machine = match saved {
             Some(state) => Machine::resume(&fitted.definition, state)?,
             None => Machine::new(&fitted.definition)?,
         };
+        machine.set_revision(fitted.revision());
         Ok(Guest {
             machine,
             networks: fitted.with_ports(Networks::new(&fitted.networks)?),

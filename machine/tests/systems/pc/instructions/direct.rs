@@ -43,7 +43,7 @@ fn is_near(it: &Instruction) -> bool {
     !it.op_kinds().any(|kind| kind == OpKind::Memory) || is_plain && it.memory_displ_size() <= 1
 }
 
-fn encoded(bytes: &[u8]) -> Encoded {
+pub fn encoded(bytes: &[u8]) -> Encoded {
     Encoded {
         bytes: bytes.into(),
         instruction: decode(64, bytes, 0),
@@ -61,54 +61,98 @@ fn case_of(mut parts: Vec<Encoded>, values: &mut Values) -> Option<Case> {
     Case::new(64, &parts, values)
 }
 
-fn sequence(pool: &[&Encoded], ends: &[&Encoded], values: &mut Values) -> Option<Case> {
-    let (count, is_dense) = (2 + values.below(10) as usize, values.one_in(2));
+/// Dense ones mostly have one base for their operands in memory.
+pub fn parts_of(pool: &[Encoded], is_dense: bool, values: &mut Values) -> Vec<Encoded> {
+    let count = 2 + values.below(10) as usize;
     let (mut parts, base) = (Vec::<Encoded>::new(), Register::RAX + values.below(16) as u32);
     while parts.len() < count && parts.iter().map(|part| part.bytes.len()).sum::<usize>() < BYTES_MAX {
-        let part = values.pick(pool);
+        let part = &pool[values.below(pool.len() as u64) as usize];
         let has_base = [Register::None, base].contains(&part.instruction.memory_base());
         let is_wanted = part.instruction.memory_base() == base || has_base && values.one_in(32) || values.one_in(128);
         if !is_dense || is_near(&part.instruction) && is_wanted {
             parts.push(part.clone());
         }
     }
-    if values.one_in(2) {
-        parts.push(values.pick(ends).clone());
-    }
-    let mut case = case_of(parts, values)?;
-    for number in (0..16).filter(|_| is_dense) {
+    parts
+}
+
+/// All registers point into the data.
+pub fn spread(case: &mut Case, values: &mut Values) {
+    for number in 0..16 {
         let place = values.pick(&[END.start + 256, END.start + 256, END.end - 96, MIDDLE.start + 48]);
         case.before.set_register(number, place + 8 * values.below(4));
+    }
+}
+
+fn sequence(pool: &[Encoded], ends: &[Encoded], values: &mut Values) -> Option<Case> {
+    let is_dense = values.one_in(2);
+    let mut parts = parts_of(pool, is_dense, values);
+    if values.one_in(2) {
+        parts.push(ends[values.below(ends.len() as u64) as usize].clone());
+    }
+    let mut case = case_of(parts, values)?;
+    if is_dense {
+        spread(&mut case, values);
     }
     Some(case)
 }
 
+/// Random instructions of ring 3.
+pub struct Pools {
+    all: Vec<Encoded>,
+    pub integers: Vec<Encoded>,
+    vectors: Vec<Encoded>,
+    pub both: Vec<Encoded>,
+}
+
+fn pool(all: &[Encoded], wanted: impl Fn(&Instruction) -> bool) -> Vec<Encoded> {
+    let is_wanted = |part: &&Encoded| wanted(&part.instruction) && !part.instruction.has_lock_prefix();
+    all.iter().filter(is_wanted).cloned().collect()
+}
+
+impl Pools {
+    /// Each encoding comes in each of so many `rounds`.
+    pub fn new(rounds: usize, values: &mut Values) -> Pools {
+        let model = values.model;
+        let codes = table(64).filter(|code| is_advertised(*code, model) && code.op_code().cpl3());
+        let often = codes.flat_map(|code| vec![code; rounds * if FREQUENT.contains(&code.mnemonic()) { 4 } else { 1 }]);
+        let mut all: Vec<Encoded> = often.filter_map(|code| encode(code, 64, values)).collect();
+        all.retain(|part| {
+            part.judge(64, model) != Judge::Nobody && !registers(&part.instruction).any(Register::is_segment_register)
+        });
+        let integers = pool(&all, |it| FREQUENT.contains(&it.mnemonic()));
+        let vectors = pool(&all, |it| {
+            registers(it).any(Register::is_vector_register) || it.mnemonic() == Mnemonic::Vzeroupper
+        });
+        let both = [&integers[..], &vectors[..]].concat();
+        Pools {
+            all,
+            integers,
+            vectors,
+            both,
+        }
+    }
+}
+
 fn cases(rounds: usize, values: &mut Values) -> Vec<Case> {
-    let model = values.model;
-    let codes: Vec<Code> = table(64)
-        .filter(|code| is_advertised(*code, model) && code.op_code().cpl3())
-        .collect();
-    let often = codes
-        .iter()
-        .flat_map(|code| vec![*code; rounds * if FREQUENT.contains(&code.mnemonic()) { 4 } else { 1 }]);
-    let mut all: Vec<Encoded> = often.filter_map(|code| encode(code, 64, values)).collect();
-    all.retain(|part| {
-        part.judge(64, model) != Judge::Nobody && !registers(&part.instruction).any(Register::is_segment_register)
+    let Pools {
+        all,
+        integers,
+        vectors,
+        both,
+    } = Pools::new(rounds, values);
+    let ends = pool(&all, |it| {
+        it.flow_control() == FlowControl::ConditionalBranch || it.is_call_near()
     });
-    let pool = |wanted: &dyn Fn(&Instruction) -> bool| -> Vec<&Encoded> {
-        all.iter()
-            .filter(|part| wanted(&part.instruction) && !part.instruction.has_lock_prefix())
-            .collect()
-    };
-    let integers = pool(&|it| FREQUENT.contains(&it.mnemonic()));
-    let vectors = pool(&|it| registers(it).any(Register::is_vector_register) || it.mnemonic() == Mnemonic::Vzeroupper);
-    let ends = pool(&|it| it.flow_control() == FlowControl::ConditionalBranch || it.is_call_near());
-    let both = [&integers[..], &vectors[..]].concat();
-    let x87 = pool(&is_x87);
-    let mmx = pool(&|it| registers(it).any(Register::is_mm) || it.mnemonic() == Mnemonic::Emms);
+    let x87 = pool(&all, is_x87);
+    let mmx = pool(&all, |it| {
+        registers(it).any(Register::is_mm) || it.mnemonic() == Mnemonic::Emms
+    });
     let old = [&integers[..integers.len() / 4], &x87[..], &mmx[..]].concat();
     // Those without direct code divide a block into parts.
-    let others = pool(&|it| it.flow_control() == FlowControl::Next && !registers(it).any(Register::is_vector_register));
+    let others = pool(&all, |it| {
+        it.flow_control() == FlowControl::Next && !registers(it).any(Register::is_vector_register)
+    });
     let mixed = [&others[..], &vectors[..]].concat();
     let mut cases: Vec<Case> = all
         .iter()
@@ -120,16 +164,27 @@ fn cases(rounds: usize, values: &mut Values) -> Vec<Case> {
     cases
 }
 
-fn compare(model: CpuModel, seed: u64, rounds: usize) {
+/// What the host has translated for some cases.
+#[derive(Debug, Default)]
+pub struct Made {
+    blocks: u64,
+    pub regions: u64,
+}
+
+/// `None`: this host cannot compare them.
+pub fn assert_equal(model: CpuModel, cases: &[Case], is_eager: bool) -> Option<Made> {
     if !machine::host_lacks_for_v3().is_empty() {
-        return skip("this host has no x86-64-v3, and so no direct blocks");
+        skip("this host has no x86-64-v3, and so no direct blocks");
+        return None;
     }
-    let Some(program) = program(model) else { return };
-    let (cases, mut differences) = (cases(rounds, &mut Values::for_model(model, seed)), 0);
-    let mut blocks = 0;
+    let program = program(model)?;
+    let (mut made, mut differences) = (Made::default(), 0);
     for cases in cases.chunks(CASES_MAX) {
         let definition = with_cases(&program, cases.iter().map(|case| &case.before));
         let mut machines = [(); 2].map(|()| Machine::new(&definition).unwrap());
+        if is_eager {
+            machines[0].make_regions_eagerly();
+        }
         machines[1].use_portable_code();
         let [direct, portable] = machines
             .each_mut()
@@ -145,12 +200,18 @@ fn compare(model: CpuModel, seed: u64, rounds: usize) {
                 }
             }
         }
-        blocks += machines[0].direct_blocks() - machines[1].direct_blocks();
+        made.blocks += machines[0].direct_blocks() - machines[1].direct_blocks();
+        made.regions += machines[0].direct_regions();
         assert!(differences > 0 || machines[0].current_digest() == machines[1].current_digest());
     }
-    println!("{} cases, {blocks} direct blocks", cases.len());
-    assert!(blocks > cases.len() as u64 / 2);
+    println!("{} cases, {made:?}", cases.len());
+    assert!(made.blocks > cases.len() as u64 / 2);
     assert_eq!(differences, 0);
+    Some(made)
+}
+
+fn compare(model: CpuModel, seed: u64, rounds: usize) {
+    assert_equal(model, &cases(rounds, &mut Values::for_model(model, seed)), false);
 }
 
 #[test]

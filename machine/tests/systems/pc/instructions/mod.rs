@@ -6,6 +6,7 @@
 mod cases;
 mod direct;
 mod encodings;
+mod regions;
 mod run;
 mod segments;
 mod state;

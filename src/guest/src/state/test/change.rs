@@ -56,6 +56,7 @@ impl Host {
         for (name, bytes) in ["kernel", "one", "two", "cluster.toml"].into_iter().zip(contents) {
             std::fs::write(folder.path().join(name), bytes).unwrap();
         }
+        std::fs::write(folder.path().join("rom"), [0xf4; 1 << 16]).unwrap(); // HLT
         let cluster = Cluster::load(&folder.path().join("cluster.toml")).unwrap();
         let files = GuestFiles::open(&cluster).unwrap();
         Host { cluster, files, folder }
@@ -385,4 +386,30 @@ fn the_largest_outline_fits_into_the_log() {
         DeviceConfig::first(&Entry::decode(&first.to_row()).unwrap()),
         Ok(Some(outline))
     );
+}
+
+#[test]
+fn a_pc_gets_the_second_revision_with_its_ports() {
+    use machine::Revision::{First, Second};
+    let host = Host::new(
+        &FIRST
+            .replace("virt-arm64", "pc-x86-64")
+            .replace("kernel = \"kernel\"", "firmware = \"rom\""),
+    );
+    let mut old = host.files.device_config(&host.cluster, None);
+    old.cards[0].port = None;
+    assert_eq!(host.guest(&host.begin().last).machine().revision(), Second);
+    let genesis = Entry::begin(host.begin().last.config.unwrap(), AgreedTime(0), 1).outlining(version(), old.encode());
+    let (mut whole, mut cut) = (host.guest(&genesis), host.guest(&genesis));
+    let (last, mut seen) = (genesis.clone(), Vec::new());
+    let mut story = Story { last, offered: 0 };
+    let switch = switch(&mut story, old.with_ports().encode(), None);
+    for entry in switch.iter().chain([&story.entry(vec![])]) {
+        whole.apply(entry);
+        cut.apply(entry);
+        cut = host.load(&genesis, &mut cut).unwrap();
+        assert_eq!(cut.current_digest(), whole.current_digest());
+        seen.push(cut.machine().revision());
+    }
+    assert_eq!(seen, [First, First, First, Second]);
 }

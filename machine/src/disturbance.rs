@@ -1,0 +1,87 @@
+//! For tests: what differs between hosts, and must not show in any digest.
+
+use crate::Machine;
+use crate::cpu::Engine;
+use crate::processor::Processor;
+
+/// What a [`Disturbance`] makes the engine forget at some of its stops.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Flush {
+    Nothing,
+    Translations,
+    /// The TLB, too. A guest that changes page tables without an invalidation may see that.
+    TranslationsAndTlb,
+}
+
+/// A disturbance of the engine that must not show in any digest. For tests.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub struct Disturbance {
+    /// Seed of the random choices.
+    pub seed: u64,
+    /// The engine runs at most this many instructions at a time; the length is chosen anew each time.
+    pub stop_every: u64,
+    /// What is flushed at some of the stops.
+    pub flush: Flush,
+}
+
+impl Machine {
+    /// Makes the engine translate as it does on a host without x86-64-v3. A [`Disturbance`] does so at half of its stops.
+    #[doc(hidden)]
+    pub fn use_portable_code(&mut self) {
+        self.cpu.flush(|engine| engine.set_portable(true));
+    }
+
+    /// How many blocks the first vCPU has not translated in that way.
+    #[doc(hidden)]
+    pub fn direct_blocks(&self) -> u64 {
+        self.cpu.engine().direct_blocks()
+    }
+
+    /// Makes the engine form regions of blocks that are not hot. A [`Disturbance`] does so at half of its stops.
+    #[doc(hidden)]
+    pub fn make_regions_eagerly(&mut self) {
+        self.cpu.flush(|engine| engine.set_eager(true));
+    }
+
+    /// How many regions the first vCPU has made.
+    #[doc(hidden)]
+    pub fn direct_regions(&self) -> u64 {
+        self.cpu.engine().direct_regions()
+    }
+
+    /// Disturbs the engine from now on, or no longer.
+    #[doc(hidden)]
+    pub fn disturb(&mut self, disturbance: Option<Disturbance>) {
+        self.disturbance = disturbance;
+        self.system.stop_at = u64::MAX;
+    }
+
+    pub(crate) fn disturb_now(&mut self) {
+        let Some(disturbance) = &mut self.disturbance else {
+            return;
+        };
+        // Several processors stop too often by themselves for a flush at each seventh stop.
+        let ahead = self.system.stop_at.saturating_sub(self.cpu.control().position());
+        if matches!(self.cpu, Processor::Several(_)) && (1..=disturbance.stop_every).contains(&ahead) {
+            return;
+        }
+        // xorshift64* (Vigna): a seeded choice is all a test needs here.
+        let mut random = disturbance.seed | 1;
+        random ^= random >> 12;
+        random ^= random << 25;
+        random ^= random >> 27;
+        disturbance.seed = random;
+        let random = random.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 32;
+        self.system.stop_at = self.cpu.control().position() + 1 + random % disturbance.stop_every;
+        self.cpu.flush(|engine| engine.set_portable(random >> 31 == 0));
+        self.cpu.flush(|engine| engine.set_eager(random >> 30 & 1 == 0));
+        if disturbance.flush != Flush::Nothing && random % 7 == 0 {
+            self.cpu.flush(Engine::flush_translations);
+        }
+        if disturbance.flush == Flush::TranslationsAndTlb && random % 5 == 0 {
+            self.cpu.flush(Engine::flush_tlb);
+        }
+    }
+}

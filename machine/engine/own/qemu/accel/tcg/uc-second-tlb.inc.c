@@ -11,6 +11,9 @@
 
 QEMU_BUILD_BUG_ON(NB_MMU_MODES > 4 || TCG_PHYS_ADDR_BITS > 40);
 
+/* Linux aligns a mapping of whole huge pages. */
+enum { HUGE_PAGE_BYTES = 2 << 20, MAPPED_BYTES = ROUND_UP(sizeof(X86SecondTlb), HUGE_PAGE_BYTES) };
+
 static X86Translation *second_set(X86SecondTlb *tlb, uint64_t number, bool is_large)
 {
     const int bits = is_large ? LARGE_SET_BITS : SMALL_SET_BITS;
@@ -79,8 +82,9 @@ static void second_forget(CPUArchState *env, int mmu_idx, bool all)
 static void second_init(CPUArchState *env)
 {
     if (env->second_tlb == NULL) {
-        env->second_tlb = mmap(NULL, sizeof(X86SecondTlb), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+        env->second_tlb = mmap(NULL, MAPPED_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
         g_assert(env->second_tlb != MAP_FAILED);
+        qemu_madvise(env->second_tlb, ROUND_UP(sizeof(env->second_tlb->sets), HUGE_PAGE_BYTES), QEMU_MADV_HUGEPAGE);
     }
     memset(env->second_tlb->plain, 0, env->second_tlb->plain_end);
     env->second_tlb->plain_end = 0;
@@ -88,7 +92,7 @@ static void second_init(CPUArchState *env)
 
 void x86_second_tlb_free(CPUArchState *env)
 {
-    munmap(env->second_tlb, sizeof(X86SecondTlb));
+    munmap(env->second_tlb, MAPPED_BYTES);
 }
 
 /* These @accesses to the page at @ram need help from now on. */

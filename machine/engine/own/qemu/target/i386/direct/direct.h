@@ -101,6 +101,7 @@ typedef struct Origin {
     Member *members;
     int32_t ticks;
     int32_t target; /* from its page: its end, or where its indirect jump mostly leads */
+    uint32_t sampled; /* Sampler.clock at its last sample */
     bool is_indirect;
     uint8_t samples;
     uint8_t seen, agreed; /* how often it was followed, and led to @target */
@@ -123,6 +124,7 @@ typedef struct Trace {
 
 typedef struct Sampler {
     uint64_t due, period; /* in ticks */
+    uint32_t clock; /* in shortest periods */
     int steps; /* that are still followed */
     TranslationBlock *first;
     Origin *last;

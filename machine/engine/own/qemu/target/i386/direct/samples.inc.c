@@ -6,8 +6,10 @@
 
 /* The ticks between samples grow while those find regions, and vary so that they do not fall into step with a loop. */
 enum { PERIOD_MIN = 16 << 10, PERIOD_MAX = 128 << 10, JITTER = 251 };
-/* A block is followed for so many steps from its second sample on, and begins a region after SAMPLES. */
-enum { STEPS_FOLLOWED = 32, SAMPLES = 6 };
+/* A block is followed for so many steps from its third sample on, and begins a region after SAMPLES. */
+enum { STEPS_FOLLOWED = 32, SAMPLES_UNFOLLOWED = 2, SAMPLES = 6 };
+/* Its samples count while at most so many of PERIOD_MIN lie between them. Regions of colder code would only crowd the host's caches. */
+enum { GAP_MAX = 3000 };
 
 /* The counter runs out at the next sample, unless it does so earlier. The next block is entered all the same. */
 static void arm_sample(CPUX86State *env)
@@ -59,10 +61,15 @@ static void take_sample(CPUX86State *env, TranslationBlock *tb, uint64_t page)
         sampler->period = MIN(sampler->period + PERIOD_MIN, PERIOD_MAX);
     } else {
         sampler->period = PERIOD_MIN;
-        if (!resume_region(env, tb) && (++origin->samples >= 2 || is_eager)) {
-            *sampler = (Sampler){ .steps = STEPS_FOLLOWED, .first = tb, .first_page = page, .period = sampler->period };
+        origin->samples = sampler->clock - origin->sampled > GAP_MAX ? 1 : origin->samples + 1;
+        origin->sampled = sampler->clock;
+        if (!resume_region(env, tb) && (origin->samples > SAMPLES_UNFOLLOWED || is_eager)) {
+            sampler->steps = STEPS_FOLLOWED;
+            sampler->first = tb;
+            sampler->first_page = page;
         }
     }
+    sampler->clock += sampler->steps ? 0 : sampler->period / PERIOD_MIN;
     sampler->last = origin;
     sampler->last_page = page;
 }

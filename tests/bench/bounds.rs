@@ -80,6 +80,7 @@ const GUARDS: &[(&str, Bound)] = &[
     // Relative to the host, to the naive mode, and to the database.
     ("native_ratio_geomean", AtMost(5.5)),
     ("native_pc_ratio_geomean", AtMost(5.6)),
+    ("native_pc_ratio_first_eighteen", AtMost(4.8)),
     ("native_pc_ratio_max", AtMost(32.0)),
     ("native_pc_ratio_loop", AtMost(12.0)),
     ("native_pc_ratio_forks", AtMost(12.0)),

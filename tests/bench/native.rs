@@ -182,6 +182,11 @@ pub fn measure_pc(figures: &mut Figures) {
     let all = [Programs::workbench("amd64"), Programs::servers(), Programs::variety()];
     let ratios = all.map(|programs| programs.over_host(PC)).concat();
     record(figures, "native_pc", ROUNDS, &ratios);
+    let first_eighteen = &ratios[..WORKS.len() + SERVERS.len()];
+    figures.add(
+        "native_pc_ratio_first_eighteen",
+        geometric_mean(first_eighteen.iter().map(|it| it.median)),
+    );
     let held_out = ratios.iter().filter(|it| HELD_OUT.contains(&it.name));
     figures.add("native_pc_ratio_held_out", geometric_mean(held_out.map(|it| it.median)));
 }

@@ -1,9 +1,9 @@
-// Has more pages than the TLB, and more code than can be known. The seed chooses which. It prints a checksum now and then, and a '!'
-// where it has read something wrong.
+// Has more pages than the TLB, more code than can be known, or hot code that moves. The seed chooses which. It prints a checksum now and
+// then, and a '!' where it has read something wrong.
 #include "board.h"
 
 volatile u64 seed = 0x5eed5eed5eed5eed;
-enum { CAREFUL_PAGES, CARELESS_PAGES, MUCH_CODE };
+enum { CAREFUL_PAGES, CARELESS_PAGES, MUCH_CODE, MOVING_CODE };
 // An entry that lost its accessed or its dirty bit would leave the TLB without an invalidation.
 enum { ACCESSED = 0x20, OPEN = 7 | ACCESSED | 0x40, LARGE = 0x80, PAGE = 4096, CHUNK = 512 * PAGE };
 
@@ -114,8 +114,40 @@ static void use_code(void)
     }
 }
 
+struct gate gates[256];
+// The function that faults returns the address of its fault.
+__asm__("on_fault: pop %rax\n pop %rax\n mov 16(%rsp), %rsp\n ret");
+extern char on_fault[];
+
+// A hot function jumps to the next page, which changes. It also lies in the last canonical page, where that jump faults.
+static void move_code(void)
+{
+    enum { JUMP = 7, CALLS = 20000 };
+    const u64 usual = 1ul << 30, last = (1ul << 47) - PAGE;
+
+    *(volatile u64 *)DATA = 0xff00000ff9058d48; // lea next(%rip), %rax; jmp *%rax
+    *(volatile u8 *)(DATA + 8) = 0xe0;
+    for (u64 value = 1; value <= 2; value++) *(volatile u64 *)(DATA + value * PAGE) = 0xc300000000b8 | value << 8;
+    ((volatile u64 *)0x1000)[255] = 0x2000 | OPEN;
+    ((volatile u64 *)0x2000)[1] = ((volatile u64 *)0x2000)[511] = (u64)DIRECTORIES | OPEN;
+    DIRECTORIES[0] = DIRECTORIES[511] = (u64)TABLES | OPEN;
+    TABLES[0] = TABLES[511] = DATA | OPEN;
+    set_gate(13, on_fault);
+    load_gates();
+    for (u64 round = 0;; round++) {
+        u64 sum = 0;
+
+        TABLES[1] = (DATA + (1 + round % 2) * PAGE) | OPEN;
+        flush();
+        for (int i = 0; i < CALLS; i++) sum += ((u64 (*)(void))usual)();
+        if (sum != CALLS * (1 + round % 2) || ((u64 (*)(void))last)() != last + JUMP) put('!');
+        put_hex(sum);
+    }
+}
+
 int main(void)
 {
     if (seed == MUCH_CODE) use_code();
+    if (seed == MOVING_CODE) move_code();
     use_pages(seed == CAREFUL_PAGES);
 }

@@ -1,4 +1,4 @@
-//! More pages than the TLB has, and more code than can be known (`programs/pc/working_sets.c`).
+//! More pages than the TLB has, more code than can be known, and hot code that moves (`programs/pc/working_sets.c`).
 
 use machine::{CODE_BUFFER_BYTES_MIN, Definition, Digest, Flush, Machine, Revision};
 
@@ -7,6 +7,7 @@ use crate::support::{disturbed, printed, rom, run, seeded};
 const CAREFUL_PAGES: u64 = 0;
 const CARELESS_PAGES: u64 = 1;
 const MUCH_CODE: u64 = 2;
+const MOVING_CODE: u64 = 3;
 
 fn program(seed: u64) -> Option<Definition> {
     Some(seeded(&rom("working_sets")?, seed))
@@ -58,6 +59,11 @@ fn all_hosts_have_the_same_stale_pages_of_their_revision() {
     if let (Some(first), Some(second)) = (first, second) {
         assert_ne!(first.lines().nth(2), second.lines().nth(2), "the guest sees its TLB");
     }
+}
+
+#[test]
+fn a_region_follows_the_pages_of_its_blocks() {
+    is_the_same_on_all_hosts(MOVING_CODE, Revision::Second);
 }
 
 /// A host with the least buffer translates all of it again, and another one only what has changed.

@@ -129,6 +129,8 @@ static void emit_exit_code(Block *b, const Exit *exit)
 {
     const Trace *trace = b->builder->trace;
     const Step *step = step_of(b, exit->insn);
+    /* The target of an indirect jump may not be canonical, and then the jump itself faults. */
+    const bool finds = exit->kind == TO_FIND || (exit->kind == TO_PAGE && is_indirect(exit->insn));
     const int64_t unused = exit->kind == TO_HEAD ? trace->ticks : trace->ticks - step->ticks;
 
     b->unsaved_flags = exit->unsaved_flags;
@@ -140,7 +142,10 @@ static void emit_exit_code(Block *b, const Exit *exit)
         go(b, X_CALL, b->stubs->try_second[b->is_user][exit->writes]);
         emit(b, X_TEST | WIDE, T, in(T));
         go(b, X_JCC | IF_NE, exit->found);
-    } else if (exit->kind == TO_FIND) {
+    } else if (finds) {
+        if (exit->kind == TO_PAGE) {
+            load_constant(b, T, exit->target);
+        }
         emit(b, X_ADD | WIDE, T, FRAME(page));
     }
     if (b->unsaved_flags) {
@@ -157,14 +162,14 @@ static void emit_exit_code(Block *b, const Exit *exit)
         emit_run_out(b, trace->steps->tb, true);
         return;
     }
-    if (exit->kind == TO_TARGET || exit->kind == TO_PAGE) {
+    if (exit->kind == TO_TARGET) {
         step = step_with_page(b, exit->insn, exit->target) ?: step;
     }
     move_page(b, step->page);
     if (exit->kind == TO_CAREFUL) {
         go(b, X_JMP, step->tb->origin->entered + step->tb->origin->insns[exit->insn->number].careful);
     } else {
-        emit_ways(b, step, exit->kind == TO_FIND ? *exit->insn : (Insn){ .kind = JUMP, .immediate = exit->target });
+        emit_ways(b, step, finds ? *exit->insn : (Insn){ .kind = JUMP, .immediate = exit->target });
     }
 }
 

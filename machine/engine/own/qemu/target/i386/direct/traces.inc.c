@@ -103,7 +103,7 @@ static void find_trace(Block *b, Trace *trace, uint64_t page)
             return;
         }
         tb = block_at(b, trace, page, start);
-        if (tb == NULL || (tb->origin->region && (tb->origin->region->is_loop || (0 && tb->origin->region->count > 3)))) {
+        if (tb == NULL || (tb->origin->region && tb->origin->region->is_loop)) {
             return;
         }
     }

@@ -56,7 +56,6 @@ mod definition;
 pub mod devices;
 mod digest;
 pub mod disk;
-mod disturbance;
 mod failure;
 mod inspect;
 mod machine;
@@ -82,10 +81,10 @@ pub use cpu::x86_64::CpuModel;
 pub use cpu::{CPUS_MAX, ENGINE_ID, host_lacks_for_v3, host_processor};
 pub use definition::DefinitionError;
 pub use digest::Digest;
-#[doc(hidden)]
-pub use disturbance::{Disturbance, Flush};
 pub use failure::{FAILURE_CHARS_MAX, caught};
 pub use machine::{Counters, Machine};
+#[doc(hidden)]
+pub use machine::{Disturbance, Flush};
 pub use pieces::Pieces;
 #[doc(hidden)]
 pub use revision::Revision;

@@ -15,6 +15,10 @@
 //! 1. An unnecessary stop of the engine (a slice, a flush) never affects the state.
 //! 2. Between entries, `now` is the end of the last entry, and all outputs have been taken.
 
+mod disturbance;
+
+pub use disturbance::{Disturbance, Flush};
+
 use crate::arm64;
 use crate::arm64::cores::Cores;
 use crate::board::{Architecture, Board, Kind};
@@ -32,7 +36,6 @@ use crate::defined::Defined;
 use crate::definition::{self, DefinitionError};
 use crate::devices::DeviceInput;
 use crate::devices::tso::LargeSegment;
-use crate::disturbance::Disturbance;
 use crate::processor::Processor;
 use crate::ram::ask_for;
 use crate::rebuilds::Rebuilds;
@@ -83,7 +86,7 @@ pub struct Machine {
     pub(crate) rebuilds: Rebuilds,
     /// Why the machine failed in this entry.
     failure: Option<String>,
-    pub(crate) disturbance: Option<Disturbance>,
+    disturbance: Option<Disturbance>,
     pub(crate) revision: Revision,
 }
 
@@ -319,6 +322,21 @@ impl Machine {
     /// Shows every device access to `trace` from now on. It sees the machine, it cannot change it.
     pub fn set_trace(&mut self, trace: Option<Trace>) {
         self.system.trace = trace;
+    }
+
+    /// A PC goes on with `revision`. A new machine has the latest one.
+    #[doc(hidden)]
+    pub fn set_revision(&mut self, revision: Revision) {
+        if self.revision != revision && self.cpu.is_x86() {
+            self.revision = revision;
+            self.cpu.flush(|engine| engine.set_revision(revision));
+        }
+    }
+
+    /// The one that it has.
+    #[doc(hidden)]
+    pub fn revision(&self) -> Revision {
+        self.revision
     }
 
     pub(crate) fn feed(&mut self, input: &Input) {

@@ -394,6 +394,7 @@ fn a_pc_gets_the_second_revision_with_its_ports() {
     let host = Host::new(
         &FIRST
             .replace("virt-arm64", "pc-x86-64")
+            .replace("ram_mb = 32", "ram_mb = 64")
             .replace("kernel = \"kernel\"", "firmware = \"rom\""),
     );
     let mut old = host.files.device_config(&host.cluster, None);

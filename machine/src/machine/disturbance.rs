@@ -1,6 +1,6 @@
 //! For tests: what differs between hosts, and must not show in any digest.
 
-use crate::Machine;
+use super::Machine;
 use crate::cpu::Engine;
 use crate::processor::Processor;
 
@@ -58,7 +58,7 @@ impl Machine {
         self.system.stop_at = u64::MAX;
     }
 
-    pub(crate) fn disturb_now(&mut self) {
+    pub(super) fn disturb_now(&mut self) {
         let Some(disturbance) = &mut self.disturbance else {
             return;
         };

@@ -154,6 +154,7 @@ fn two_network_cards_and_a_vlan() {
     lab.ping(EXTERNAL);
 
     // One that starts from a checkpoint has both cards, too.
+    lab.wait_for_checkpoint();
     lab.cluster.start_node(victim).unwrap();
     lab.wait_answering();
     lab.ping(EXTERNAL);

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 /// The digest of a source whose first revision computes exactly what a released engine does, and the identity of that engine, which it
 /// keeps: here that of 0.2.0. So each program opens what the other one has stored. Any further change of the source gives a new one.
 const SAME_RESULTS: (&str, &str) = (
-    "db83cf5ca82a56d25330c43ff9b518cb8ec646f1e5fc7ef64e3fe89c36e317d9",
+    "8c456261b19af9dde815740d07505a94d3daed2e0d9065bef5aa27563c58d652",
     "6d8e0a4158f5560bae01a2d4b8d90cbdcca6e7482420d5f8171e8f4bba7d5d87",
 );
 

@@ -89,6 +89,20 @@ enum {
     UC_COST_TABLE_STORE = 2,
     /* PAUSE leaves the engine's loop. */
     UC_COST_PAUSE = 30,
+
+    /* From revision 2 on (translate-costs.inc.c), SSE and AVX count these in place of UC_COST_FLOAT: the host computes them. */
+    UC_COST_SSE = 6,
+    UC_COST_WIDE_SSE = 9,
+    /* The others come on top: an instruction that takes a host out of direct code; */
+    UC_COST_RARE = 90,
+    /* one of MMX; */
+    UC_COST_MMX = 12,
+    /* one that tests or rotates bits, or shifts them by a register; */
+    UC_COST_BITS = 4,
+    /* a series of the x87; */
+    UC_COST_X87_SERIES = 4000,
+    /* its state, a decimal or a remainder. */
+    UC_COST_X87_STATE = 900,
 };
 
 #endif

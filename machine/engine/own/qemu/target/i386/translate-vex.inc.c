@@ -94,7 +94,7 @@ static void gen_vex_lane(DisasContext *s, const VectorForm *form, VexCode code, 
         sse_vectors[b].gen(tcg_ctx, sse_vectors[b].size, to, first, second, LANE, LANE);
         return;
     }
-    tcg_ctx->cost += code.opcode == 0x342 || code.opcode == 0x344 ? 2 * UC_COST_FLOAT : UC_COST_LANE; /* mpsadbw, pclmulqdq */
+    tcg_ctx->cost += code.opcode == 0x342 || code.opcode == 0x344 ? float_cost(s, 1, 1) : UC_COST_LANE; /* mpsadbw, pclmulqdq */
     gen_op_movo(s, to, first);
     if (second % sizeof(uint64_t)) {
         /* A helper needs an aligned register, and the upper lane of VPMOVSX or VPMOVZX may begin 2 or 4 bytes into its source. */
@@ -126,11 +126,11 @@ static void gen_vex_shift(DisasContext *s, VexCode code, int source, int lane)
     }
 }
 
-static int vex_float_cost(const VectorForm *form, VexCode code)
+static int vex_float_cost(DisasContext *s, const VectorForm *form, VexCode code)
 {
     const int operations = form->kind == VECTOR_REGULAR || form->kind == VECTOR_STRINGS ? 1 : 2; /* on each element */
 
-    return form->flags & FORM_SCALAR ? UC_COST_FLOAT : operations * 2 * UC_COST_FLOAT << code.l;
+    return form->flags & FORM_SCALAR ? float_cost(s, 1, 0) : float_cost(s, operations, 1 + code.l);
 }
 
 /* The second step. It returns where the result is. */
@@ -142,7 +142,7 @@ static int gen_vex_result(DisasContext *s, const VectorForm *form, VexCode code,
         return source;
     }
     if ((form->flags & FORM_MXCSR) || form->kind == VECTOR_ESTIMATE) {
-        tcg_ctx->cost += vex_float_cost(form, code);
+        tcg_ctx->cost += vex_float_cost(s, form, code);
         gen_vex_arguments(s, VEX_RESULT, source, code.bits);
         tcg_gen_movi_i32(tcg_ctx, s->tmp3_i32, !!(form->flags & FORM_SCALAR));
         gen_helper_avx_float(tcg_ctx, tcg_ctx->cpu_env, s->ptr1, s->tmp2_i32, s->tmp3_i32);
@@ -183,14 +183,14 @@ static void gen_vex_flags(DisasContext *s, const VectorForm *form, VexCode code,
     TCGContext *tcg_ctx = s->uc->tcg_ctx;
 
     if (form->kind == VECTOR_STRINGS) {
-        tcg_ctx->cost += vex_float_cost(form, code);
+        tcg_ctx->cost += vex_float_cost(s, form, code);
         gen_vex_arguments(s, YMM(code.reg), source, code.immediate | (s->dflag == MO_64) << 8);
         ((SSEFunc_0_eppi)lane_helper(code))(tcg_ctx, tcg_ctx->cpu_env, s->ptr0, s->ptr1, s->tmp2_i32);
         if (!(code.opcode & 1)) {
             gen_zero_upper_lane(s, 0);
         }
     } else if (form->flags & FORM_MXCSR) { /* comiss */
-        tcg_ctx->cost += vex_float_cost(form, code);
+        tcg_ctx->cost += vex_float_cost(s, form, code);
         gen_vex_arguments(s, YMM(code.reg), source, 0);
         ((SSEFunc_0_epp)lane_helper(code))(tcg_ctx, tcg_ctx->cpu_env, s->ptr0, s->ptr1);
     } else {
@@ -223,7 +223,7 @@ static void gen_vex_steps(DisasContext *s, const VectorForm *form, VexCode code,
     if (form->flags & FORM_EFLAGS) {
         gen_vex_flags(s, form, code, source);
     } else if (form->kind == VECTOR_FMA) {
-        tcg_ctx->cost += vex_float_cost(form, code);
+        tcg_ctx->cost += vex_float_cost(s, form, code);
         gen_vex_arguments(s, YMM(code.reg), source, code.bits);
         gen_helper_avx_fma(tcg_ctx, tcg_ctx->cpu_env, s->ptr1, s->tmp2_i32);
     } else if (!(form->rm & OPERAND_WRITTEN)) {
@@ -310,7 +310,7 @@ static bool gen_avx(CPUX86State *env, DisasContext *s, VexCode code, int modrm)
         gen_gather(s, code, address, index);
         break;
     case VECTOR_MASKED_MOVE:
-        tcg_ctx->cost += UC_COST_ELEMENTS << code.l;
+        tcg_ctx->cost += if_direct(s, UC_COST_ELEMENTS, UC_COST_ELEMENTS << code.l);
         tcg_gen_movi_i32(tcg_ctx, s->tmp2_i32, code.bits);
         tcg_gen_movi_i32(tcg_ctx, s->tmp3_i32, s->segment);
         gen_helper_avx_masked_move(tcg_ctx, tcg_ctx->cpu_env, s->A0, s->tmp2_i32, s->tmp3_i32);
@@ -470,6 +470,9 @@ static bool gen_vex(CPUX86State *env, DisasContext *s, int first, int prefixes)
         return false;
     }
     code.opcode = map << 8 | x86_ldub_code(env, s);
+    s->opcode = code.opcode;
+    s->opcode_end = s->pc;
+    s->is_wide_vex = low >> 2 & 1;
     modrm = code.opcode == 0x177 ? 0xc0 : x86_ldub_code(env, s);
     s->vex_v = ~low >> 3 & 15;
     code.vvvv = s->vex_v & (CODE64(s) ? 15 : 7);

@@ -102,13 +102,6 @@ X86CPU *direct_allocate(void)
     return &both->cpu;
 }
 
-/* Whether blocks with these flags can be direct ones. Each of the others needs a check, or changes its flags when it ends. */
-static bool is_ordinary(uint32_t flags)
-{
-    return (flags & HF_CS64_MASK) && (flags & ~HF_SSE_TRAPS_MASK) >> (64 - KEY_FLAGS_SHIFT) == 0 &&
-           !(flags & (HF_INHIBIT_IRQ_MASK | HF_TF_MASK | HF_RF_MASK | HF_VM_MASK | HF_AC_MASK | HF_GUEST_MASK | HF_SMAP_MASK));
-}
-
 static bool is_watched(TCGContext *s)
 {
     struct uc_struct *uc = s->uc;
@@ -197,7 +190,7 @@ int direct_gen_code(TCGContext *s, TranslationBlock *tb)
     Block *b = &whole;
     int count = 0, bytes;
 
-    if (b->env->direct == NULL || !is_ordinary(tb->flags)) {
+    if (b->env->direct == NULL || !x86_may_be_direct(tb->flags)) {
         return tcg_gen_code(s, tb);
     }
     b->stubs = &b->env->direct->stubs;

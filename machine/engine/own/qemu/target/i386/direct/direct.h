@@ -51,7 +51,7 @@ typedef union Request {
     };
 } Request;
 
-enum { CODE_PAGES = 4096, TARGET_SET_BITS = 14, KEY_FLAGS_SHIFT = 40 };
+enum { CODE_PAGES = 4096, TARGET_SET_BITS = 14, KEY_FLAGS_SHIFT = 64 - X86_DIRECT_FLAG_BITS };
 
 /* Some pages of the TLB of fetches, for blocks with @flags. An empty entry has a page that belongs elsewhere. */
 typedef struct CodePages {

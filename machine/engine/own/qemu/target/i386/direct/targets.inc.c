@@ -8,7 +8,7 @@ static Target *targets_for(Direct *direct, uint64_t key)
     return direct->targets[(uint32_t)key * TB_JMP_HASH >> (32 - TARGET_SET_BITS)];
 }
 
-/* HF_SSE_TRAPS_MASK does not fit, and takes the place of a flag that is_ordinary() excludes. */
+/* HF_SSE_TRAPS_MASK does not fit, and takes the place of a flag that x86_may_be_direct() excludes. */
 static uint64_t key_of_flags(uint64_t flags)
 {
     return (flags & HF_SSE_TRAPS_MASK ? flags | HF_SMAP_MASK : flags) << KEY_FLAGS_SHIFT;

@@ -49,6 +49,8 @@ const GOALS: &[(&str, Bound)] = &[
     ("encodings_ratio_max", AtMost(30.0)),
     ("encodings_ticks_spread", AtMost(20.0)),
     ("replicated_over_local", AtLeast(0.8)),
+    ("smp_pc_speedup_gcc_median", AtLeast(1.4)),
+    ("smp_pc_speedup_slapd", AtLeast(1.2)),
     ("smp_pc_over_arm64_sha256", AtLeast(0.9)),
     ("smp_pc_over_arm64_gcc", AtLeast(0.9)),
     ("smp_pc_over_arm64_slapd", AtLeast(0.9)),

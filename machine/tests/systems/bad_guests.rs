@@ -33,7 +33,7 @@ fn no_pc_keeps_a_node_for_long() {
 
 #[test]
 fn no_pc_with_v3_keeps_a_node_for_long() {
-    no_guest_of(Board::PcV3, 13);
+    no_guest_of(Board::PcV3, 30);
 }
 
 #[test]

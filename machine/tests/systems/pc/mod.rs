@@ -2,6 +2,7 @@
 
 mod ahci;
 mod corners;
+mod costs;
 mod debian;
 mod drivers;
 mod firmware;

@@ -60,6 +60,23 @@ fn each_vcpu_has_its_own_state_of_avx() {
     on_every_host(run);
 }
 
+/// A delivery succeeds in a phase, is blocked half way, or raises a further fault.
+#[test]
+fn page_faults_are_delivered_alike_on_every_host() {
+    let Some(program) = rom("faults") else { return };
+    for (seed, expected) in (0..).zip(["++", "++", "++", "r"]) {
+        let definition = pc(seeded(&program, seed), 2, 2);
+        let reference = on_every_host(|host| {
+            let mut run = Run::new(&definition, host, 99_991, 3);
+            run.until(vec![], expected);
+            run
+        });
+        assert_eq!(reference.text, expected, "seed {seed}");
+    }
+    let gain = side_by_side(&pc(seeded(&program, 0), 2, 2));
+    assert!(gain > 1.9, "{gain}");
+}
+
 fn races(seeds: std::ops::Range<u64>) {
     let Some(definition) = rom("races") else { return };
     alike_on_every_host(seeds, |seed, count| pc(seeded(&definition, seed), count, count));

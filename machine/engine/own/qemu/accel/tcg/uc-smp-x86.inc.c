@@ -23,7 +23,10 @@ bool x86_smp_mark(CPUArchState *env, hwaddr paddr, ram_addr_t ram)
     return true;
 }
 
-/* A delivery accesses memory, and cannot begin again if it is blocked half way. */
+/*
+ * A delivery accesses memory, and most cannot begin again if they are blocked half way. That of a page fault in long mode can, so from
+ * revision 2 on a parallel run tries it. The fault stays held until that has succeeded.
+ */
 void x86_smp_exception(CPUState *cpu)
 {
     CPUArchState *env = cpu->env_ptr;
@@ -31,14 +34,21 @@ void x86_smp_exception(CPUState *cpu)
     const int vector = cpu->exception_index;
 
     if (cpu->uc->smp->parallel && vector >= 0 && vector < EXCP_INTERRUPT) {
+        const bool tries = cpu->revision >= 2 && !events->held && vector == EXCP0E_PAGE && !env->exception_is_int &&
+                           (env->hflags & HF_LMA_MASK);
+
         *events = (uc_x86_events){ .held = true, .is_int = env->exception_is_int, .vector = vector, .error_code = env->error_code,
                                    .next_rip = env->exception_is_int ? env->exception_next_eip : 0 };
-        env->old_exception = -1;
+        if (tries) {
+            return;
+        }
     }
     if (!events->held) {
         return;
     }
     if (cpu->uc->smp->parallel) {
+        env->old_exception = -1;
+        env->external_event = false;
         cpu->uc->smp->run.blocked = true;
         cpu->uc->stop_request = true;
         cpu->exception_index = EXCP_INTERRUPT;
@@ -48,10 +58,16 @@ void x86_smp_exception(CPUState *cpu)
     env->exception_is_int = events->is_int;
     env->error_code = events->error_code;
     env->exception_next_eip = events->next_rip;
-    if (!events->is_int && (events->vector == EXCP00_DIVZ || (events->vector >= EXCP0A_TSS && events->vector <= EXCP0E_PAGE))) {
+    if (!events->is_int && (events->vector == EXCP00_DIVZ || events->vector == EXCP08_DBLE ||
+                            (events->vector >= EXCP0A_TSS && events->vector <= EXCP0E_PAGE))) {
         env->old_exception = events->vector; /* as check_exception() left it */
     }
     *events = (uc_x86_events){ 0 };
+}
+
+void x86_smp_delivered(CPUState *cpu)
+{
+    ((CPUArchState *)cpu->env_ptr)->events = (uc_x86_events){ 0 };
 }
 
 /*

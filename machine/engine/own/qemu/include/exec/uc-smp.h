@@ -43,6 +43,8 @@ void x86_smp_alone(CPUArchState *env, uintptr_t retaddr);
 bool x86_smp_mark(CPUArchState *env, hwaddr paddr, ram_addr_t ram);
 /* Before an exception is delivered: a parallel run holds it back and ends, and another run takes it up. */
 void x86_smp_exception(CPUState *cpu);
+/* After it was. */
+void x86_smp_delivered(CPUState *cpu);
 #endif
 
 #endif

@@ -35,6 +35,47 @@ static Real quotient(Real a, Real b)
     return real_sum(first, real_ratio(difference(a, real_product(first, b)), b));
 }
 
+/* 2 ^ 128 over the digits of a small integer, less 2 ^ 64. */
+#define RECIPROCAL(n) (uint64_t)(~(Wide)0 / ((uint64_t)(n) << __builtin_clzll(n)))
+#define RECIPROCALS_4(n) RECIPROCAL(n), RECIPROCAL(n + 1), RECIPROCAL(n + 2), RECIPROCAL(n + 3)
+#define RECIPROCALS_16(n) RECIPROCALS_4(n), RECIPROCALS_4(n + 4), RECIPROCALS_4(n + 8), RECIPROCALS_4(n + 12)
+#define RECIPROCALS_64(n) RECIPROCALS_16(n), RECIPROCALS_16(n + 16), RECIPROCALS_16(n + 32), RECIPROCALS_16(n + 48)
+#define RECIPROCALS_256(n) RECIPROCALS_64(n), RECIPROCALS_64(n + 64), RECIPROCALS_64(n + 128), RECIPROCALS_64(n + 192)
+static const uint64_t reciprocals[] = { RECIPROCALS_256(1), RECIPROCALS_256(257) };
+
+/* The quotient, which must fit; *@rest becomes the remainder. The estimate is at most 3 too small. */
+static inline uint64_t divide(Wide *rest, uint64_t divisor, uint64_t reciprocal)
+{
+    const uint64_t upper = *rest >> 64;
+    uint64_t estimate = upper + (uint64_t)((Wide)upper * reciprocal >> 64);
+
+    *rest -= (Wide)estimate * divisor;
+    for (int i = 0; i < 3; i++) {
+        const bool fits = *rest >= divisor;
+
+        estimate += fits;
+        *rest -= divisor & -(uint64_t)fits;
+    }
+    return estimate;
+}
+
+/* The same digits as real_ratio() gives, without the host's slow division. @n is positive. */
+static inline QEMU_ALWAYS_INLINE Real over(Real a, int n)
+{
+    const Real b = real_of_integer(n);
+    const uint64_t divisor = b.digits >> 64;
+    const bool is_large = a.digits >> 64 >= divisor;
+    Wide rest = a.digits - (is_large ? b.digits : 0), digits;
+
+    if (n > ARRAY_SIZE(reciprocals)) {
+        return real_ratio(a, b);
+    }
+    digits = ((Wide)is_large << 64 | divide(&rest, divisor, reciprocals[n - 1])) << 62;
+    rest <<= 62;
+    digits |= divide(&rest, divisor, reciprocals[n - 1]);
+    return real_make(a.negative, digits | (rest != 0), a.exponent - b.exponent - 126);
+}
+
 static bool is_negligible(Real term, Real sum)
 {
     return term.kind == REAL_ZERO || term.exponent < sum.exponent - DIGITS;
@@ -47,7 +88,7 @@ static Real factorial_series(Real term, Real factor, int n, int step)
 
     do {
         n += step;
-        term = real_ratio(real_product(term, factor), real_of_integer(step == 1 ? n : n * (n - 1)));
+        term = over(real_product(term, factor), step == 1 ? n : n * (n - 1));
         sum = real_sum(sum, term);
     } while (!is_negligible(term, sum));
     return sum;
@@ -63,7 +104,7 @@ static Real odd_series(Real z, bool alternates)
     do {
         n += 2;
         z = real_product(z, factor);
-        term = real_ratio(z, real_of_integer(n));
+        term = over(z, n);
         sum = real_sum(sum, term);
     } while (!is_negligible(term, sum));
     return sum;

@@ -75,12 +75,12 @@ static int one_byte_cost(const DisasContext *s)
     }
 }
 
-/* Of 0F 3A, with or without VEX: products and comparisons of many elements. */
+/* Of 0F 3A, with or without VEX: comparisons of strings. */
 static int compound_cost(const DisasContext *s, int opcode)
 {
     const bool counts_in_64_bits = (opcode & ~1) == 0x60 && s->dflag == MO_64;
 
-    return counts_in_64_bits ? UC_COST_RARE : opcode >= 0x60 && opcode <= 0x63 ? UC_COST_FLOAT : 0;
+    return counts_in_64_bits ? UC_COST_RARE : opcode >= 0x60 && opcode <= 0x63 ? UC_COST_SSE : 0;
 }
 
 static int escaped_cost(const DisasContext *s)
@@ -90,14 +90,16 @@ static int escaped_cost(const DisasContext *s)
     const bool is_mmx = !is_scalar && !(s->prefix & PREFIX_DATA);
 
     switch (s->opcode) {
-    case 0x100 ... 0x103: case 0x131: case 0x1f7: return 2 * UC_COST_RARE; /* descriptors, XGETBV, RDTSC, MASKMOV */
+    case 0x100 ... 0x103: case 0x131: return 2 * UC_COST_RARE; /* descriptors, XGETBV, RDTSC */
+    case 0x1f7: return 3 * UC_COST_RARE; /* MASKMOV */
     case 0x11a ... 0x11b: case 0x1a0 ... 0x1a1: case 0x1a8 ... 0x1a9: return UC_COST_RARE;
     case 0x12a: case 0x12c ... 0x12d: return is_scalar ? 0 : 2 * UC_COST_RARE; /* with a register of MMX */
     case 0x152 ... 0x153: return UC_COST_RARE / 2;
     case 0x1d6: return is_scalar ? UC_COST_RARE : 0;
     case 0x13a: return is_mmx ? UC_COST_MMX : compound_cost(s, modrm);
     case 0x138: return is_mmx && modrm < 0xf0 ? UC_COST_MMX : 0;
-    case 0x160 ... 0x17f: case 0x1c4 ... 0x1c5: case 0x1d1 ... 0x1d5: case 0x1d7 ... 0x1f6: case 0x1f8 ... 0x1fe: return is_mmx ? UC_COST_MMX : 0;
+    case 0x160 ... 0x17f: case 0x1c4 ... 0x1c5: case 0x1d1 ... 0x1d5: case 0x1d7 ... 0x1f6: case 0x1f8 ... 0x1fe:
+        return is_mmx ? UC_COST_MMX : 0;
     case 0x1a3 ... 0x1a5: case 0x1ab ... 0x1ad: case 0x1b3: case 0x1bb: return is_word ? UC_COST_RARE : UC_COST_BITS;
     case 0x1bc ... 0x1bd: case 0x1c8 ... 0x1cf: return is_word && !is_scalar ? UC_COST_RARE : 0;
     case 0x1ae: return modrm >= 0xc0 || operation == 3 ? 0 : operation == 2 ? UC_COST_RARE : 2 * UC_COST_RARE; /* LDMXCSR, states, CLFLUSH */
@@ -110,9 +112,9 @@ static int vex_cost(const DisasContext *s)
 {
     switch (s->opcode) {
     case 0x152 ... 0x153: return UC_COST_RARE / 2;
-    case 0x177: return s->is_wide_vex ? UC_COST_RARE : UC_COST_RARE / 4;
+    case 0x177: return s->is_wide_vex ? 2 * UC_COST_RARE : UC_COST_RARE / 4; /* VZEROALL, VZEROUPPER */
     case 0x1ae: return (s->following >> 3 & 7) == 2 ? UC_COST_RARE : 0;
-    case 0x1f7: return 2 * UC_COST_RARE;
+    case 0x1f7: return 3 * UC_COST_RARE;
     case 0x300 ... 0x3ff: return compound_cost(s, s->opcode & 0xff);
     default: return 0;
     }

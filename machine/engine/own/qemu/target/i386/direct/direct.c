@@ -167,9 +167,19 @@ static bool decode_block(Block *b, TCGContext *s)
 
 /*
  * All known code must fit the buffer: see uc_code_add(). Direct code for the x87 or for gathers is larger than its share, which
- * other blocks make up for. A guest that has nothing else gets portable code.
+ * other blocks make up for. A guest that has nothing else gets portable code for them, but not for its vectors, which count little.
  */
 enum { RECORD_BYTES = 1400, EXCESS_BYTES_MAX = 1 << 20 };
+
+static bool fits_buffer(const Block *b)
+{
+    bool is_large = false;
+
+    for (const Insn *insn = b->insns; insn < b->insns + b->count; insn++) {
+        is_large |= insn->kind == X87 || insn->kind == MMX || (insn->kind == VECTOR && insn->form->kind == VECTOR_GATHER);
+    }
+    return b->env->direct->excess < EXCESS_BYTES_MAX >> is_large;
+}
 
 void direct_note_size(CPUX86State *env, int records, size_t bytes)
 {
@@ -197,7 +207,7 @@ int direct_gen_code(TCGContext *s, TranslationBlock *tb)
     if (b->stubs->enter == NULL) {
         emit_stubs(&(Block){ .env = b->env, .stubs = b->stubs }, s, &b->env->direct->stubs);
     }
-    if (!s->uc->cpu->portable && b->env->direct->excess < EXCESS_BYTES_MAX && !is_watched(s) && decode_block(b, s)) {
+    if (!s->uc->cpu->portable && !is_watched(s) && decode_block(b, s) && fits_buffer(b)) {
         count = divide_block(b, parts, blocks);
     }
     if (count == 0 || !parts[0].direct) {

@@ -55,7 +55,7 @@ static void test_finite(Block *b, const Insn *insn, Operand rm)
 
 /*
  * Makers may differ in which of several NaNs a fused product keeps, and in whether 0 * infinity + NaN is invalid. A host that fails its
- * trial gets finite operands only, and so does each careful form. There this returns a jump that must skip the instruction.
+ * trial gets finite operands only, as does a careful form under uc_eager(). There this returns a jump that must skip the instruction.
  */
 static uint8_t *guard_fused(Block *b, const Insn *insn, Operand rm)
 {

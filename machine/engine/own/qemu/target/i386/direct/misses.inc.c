@@ -66,6 +66,7 @@ static uint8_t *second_stub(Block *b, bool is_user, bool writes, const uint8_t *
     emit_with(b, X_RORX | WIDE, R_EDX, in(T), TARGET_PAGE_BITS, 1);
     emit(b, X_ADD, R_EDX, at(R_ECX, offsetof(X86Translation, to_plain)));
     emit(b, X_MOVZX_BYTE, R_EDX, (Operand){ true, R_EBX, R_EDX, 0, offsetof(X86SecondTlb, plain) });
+    QEMU_BUILD_BUG_ON(offsetof(X86Translation, to_plain) != offsetof(X86Translation, stamp) + 12);
     emit(b, X_AND, R_EDX, at(R_ECX, offsetof(X86Translation, stamp) + 8)); /* prot */
     test_byte(b, in(R_EDX), writes ? PAGE_WRITE : PAGE_READ);
     go(b, X_JCC | IF_E, miss);

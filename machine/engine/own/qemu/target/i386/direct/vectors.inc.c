@@ -86,7 +86,7 @@ static void emit_in_registers(Block *b, const Insn *insn, Operand rm)
     }
     if (form->kind == VECTOR_STRINGS) {
         load(b, A, home(R_EAX));
-    } else if (form->kind == VECTOR_FMA && (insn->is_guarded || b->is_careful)) {
+    } else if (form->kind == VECTOR_FMA && (insn->is_guarded || (b->is_careful && env_cpu(b->env)->eager))) {
         done = guard_fused(b, insn, rm);
     }
     (may_trap(b, insn) && !b->is_careful ? emit_checked_operation : emit_operation)(b, insn, reg, rm);

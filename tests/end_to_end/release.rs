@@ -125,8 +125,11 @@ fn a_machine_of_the_latest_release_gets_ports_only_when_the_operator_says_so() {
                 lab.prints(0, &["config", "apply", &lab.with_checkpoint_key("sql_blocks", true)]);
             }
             lab.wait("the machine to be as it was", || has_ports() == Some(false));
-            assert!(lab.apply().contains("port"));
+            assert!(lab.apply().contains("with ports, a PC gets the faster revision 2"));
             lab.wait("the ports", || has_ports() == Some(true));
+            for how in ["--try", "--allow-divergence"] {
+                lab.fails(0, &["upgrade", how, LATEST.1], 65, "this machine has ports");
+            }
             lab.goes_on(&conversation);
             lab.wait_for_checkpoint();
             let transcript = conversation.finish();

@@ -27,6 +27,8 @@ use super::{Exit, Failure, print, seconds};
 pub(super) const RESCAN: &str = "the guest finds new devices when it boots, or when it scans its bus; in Linux:\n  \
     echo 1 > /sys/bus/pci/rescan   # on a PC, or with virtio = \"pci\"\n  \
     cd /sys/bus/platform; for d in devices/*virtio*; do echo ${d#*/} > drivers_probe; done   # otherwise\n";
+pub(super) const WITH_PORTS: &str =
+    "with ports, a PC gets the faster revision 2 of its processor, and no machine can go back to version 0.2.0\n";
 
 /// Arguments of `guest apply`.
 #[derive(Debug, Args)]
@@ -85,6 +87,9 @@ fn apply_by_shadows(arguments: &ApplyArgs, config: &Config) -> Result<(), Failur
     match &changes[..] {
         [] => print(b"disks and networks stay as they are\n")?,
         lines => print(format!("{}\n", lines.join("\n")).as_bytes())?,
+    }
+    if wanted.has_ports() && !present.has_ports() {
+        print(WITH_PORTS.as_bytes())?;
     }
     if arguments.dry_run {
         return Ok(());

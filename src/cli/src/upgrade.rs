@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use quorate_guest::config::Config;
+use quorate_guest::state::DeviceConfig;
 use quorate_host::build;
 use quorate_node::admin::{AdminError, Client, Process, TrialStatus, UpgradeStatus};
 use quorate_protocol::log::{Act, Finding, Step, Version};
@@ -18,6 +19,8 @@ use super::{Exit, Failure, print, seconds};
 
 /// How often the command asks how far the nodes are.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// The releases that cannot read a machine with ports.
+const BEFORE_PORTS: [&str; 2] = ["0.1.0", "0.2.0"];
 
 /// Arguments of `upgrade`.
 #[derive(Debug, Args)]
@@ -72,6 +75,9 @@ pub(super) fn upgrade(
         operator: &arguments.operator,
         wait: arguments.wait,
     };
+    if !arguments.cancel {
+        upgrade.check_way_back()?;
+    }
     let said = if arguments.cancel {
         upgrade.cancel()?;
         "no shadow run is in progress now\n".to_owned()
@@ -90,6 +96,23 @@ fn status(socket: &Path) -> Result<UpgradeStatus, AdminError> {
 }
 
 impl Upgrade<'_> {
+    /// A shadow run from a checkpoint before the ports would find only a divergence, which the operator may accept.
+    fn check_way_back(&self) -> Result<(), Failure> {
+        if !BEFORE_PORTS.contains(&self.version.as_str()) {
+            return Ok(());
+        }
+        let encoded = Client::connect(&self.socket)?.device_config()?;
+        let present = encoded.as_ref().map(DeviceConfig::decode).transpose()?;
+        if present.is_some_and(|it| it.has_ports()) {
+            return Err(Failure::new(
+                Exit::Data,
+                format!("this machine has ports, which version {} cannot read", self.version),
+                "stay on this version, or restore a backup from before `quorate guest apply`",
+            ));
+        }
+        Ok(())
+    }
+
     fn order(&self, step: Step) -> Result<(), Failure> {
         let signer = self.operator.signer(&self.socket)?;
         let order = signer.map(|mut signer| signer.sign(Act::Upgrade(step.clone())));

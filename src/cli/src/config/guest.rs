@@ -126,6 +126,7 @@ impl Planned {
             return Ok(None);
         };
         self.outline = Some(outline.encode());
+        self.notes += apply::WITH_PORTS;
         Ok(Some(Difference {
             key: "the ports of the NICs".to_owned(),
             before: None,

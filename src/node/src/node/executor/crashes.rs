@@ -35,7 +35,7 @@ impl Crashes {
         if let Some(crash) = ahead.last() {
             warn!(
                 entry = crash.index,
-                "this node has crashed while it ran the guest: it uses slower, portable code until its next start"
+                "this node has crashed while it ran the guest: it uses slower, portable code; report this, and restart it after the next checkpoint"
             );
         }
         let watch = reopen(file, &text, lines).and_then(Watch::start);

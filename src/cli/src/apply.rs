@@ -28,7 +28,7 @@ pub(super) const RESCAN: &str = "the guest finds new devices when it boots, or w
     echo 1 > /sys/bus/pci/rescan   # on a PC, or with virtio = \"pci\"\n  \
     cd /sys/bus/platform; for d in devices/*virtio*; do echo ${d#*/} > drivers_probe; done   # otherwise\n";
 pub(super) const WITH_PORTS: &str =
-    "with ports, a PC gets the faster revision 2 of its processor, and no machine can go back to version 0.2.0\n";
+    "with ports, a PC gets the faster revision 2 of its processor; this machine then cannot go back to version 0.2.0\n";
 
 /// Arguments of `guest apply`.
 #[derive(Debug, Args)]

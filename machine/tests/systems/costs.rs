@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::support::bad_guests::{Board, guest};
 use crate::support::{image, printed, rom};
-use machine::{AgreedTime, Definition, Digest, Disturbance, Entry, Flush, Grant, Machine, Outputs, Ticks};
+use machine::{AgreedTime, Definition, Digest, Disturbance, Entry, Flush, Grant, Machine, Outputs, Revision, Ticks};
 
 /// Lets one count of an arm64 guest's clock (62.5 MHz) pass for each instruction. A PC's counts nanoseconds.
 const COUNT_NS: u64 = 16;
@@ -18,8 +18,8 @@ fn run(machine: &mut Machine, ticks: u64) -> Outputs {
 }
 
 /// What the program `costs` prints: names, and counts of the guest's clock.
-fn costs(definition: &Definition) -> BTreeMap<String, u64> {
-    let text = printed(&run(&mut Machine::new(definition).unwrap(), 10_000_000));
+fn costs(mut machine: Machine) -> BTreeMap<String, u64> {
+    let text = printed(&run(&mut machine, 10_000_000));
     let lines = text.lines().map(|line| {
         let (name, value) = line.split_once('=').unwrap();
         (name.to_owned(), u64::from_str_radix(value, 16).unwrap())
@@ -35,7 +35,7 @@ fn between(costs: &BTreeMap<String, u64>, name: &str, least: u64, most: u64) {
 #[test]
 fn code_costs_when_it_is_new() {
     let Some(definition) = image("costs") else { return };
-    let costs = costs(&definition);
+    let costs = costs(Machine::new(&definition).unwrap());
     // A block of sixteen instructions.
     between(&costs, "first", 1_000, 4_000);
     between(&costs, "again", 16, 100);
@@ -48,23 +48,27 @@ fn code_costs_when_it_is_new() {
 #[test]
 fn code_costs_on_a_pc_when_it_is_new() {
     let Some(definition) = rom("costs") else { return };
-    let mut costs = costs(&definition);
-    costs.values_mut().for_each(|value| *value /= COUNT_NS);
+    // Each measurement includes one RDTSC, which counts so much more in the second revision.
+    for (revision, clock) in [(Revision::First, 0), (Revision::Second, 180)] {
+        let mut machine = Machine::new(&definition).unwrap();
+        machine.set_revision(revision);
+        let mut costs = costs(machine);
+        costs.values_mut().for_each(|value| *value = *value / COUNT_NS - clock);
+        check_costs_of_a_pc(&costs);
+    }
+}
+
+fn check_costs_of_a_pc(costs: &BTreeMap<String, u64>) {
     // A block of sixteen instructions.
-    between(&costs, "first", 1_000, 4_000);
-    between(&costs, "again", 16, 150);
-    between(&costs, "after a write to other code of the page", 3_000, 8_000);
-    between(&costs, "after a write to another page", 16, 150);
+    between(costs, "first", 1_000, 4_000);
+    between(costs, "again", 16, 150);
+    between(costs, "after a write to other code of the page", 3_000, 8_000);
+    between(costs, "after a write to another page", 16, 150);
     // One instruction that lies over the end of a page.
-    between(&costs, "over a page end", 3_000, 8_000);
-    between(&costs, "over a page end again", 16, 150);
-    between(
-        &costs,
-        "over a page end, after a write to its second half",
-        2_000,
-        8_000,
-    );
-    between(&costs, "flush", 400, 1_500);
+    between(costs, "over a page end", 3_000, 8_000);
+    between(costs, "over a page end again", 16, 150);
+    between(costs, "over a page end, after a write to its second half", 2_000, 8_000);
+    between(costs, "flush", 400, 1_500);
 }
 
 /// An entry in which no time passes brings instructions all the same.

@@ -147,7 +147,12 @@ pub(super) fn check_new_addresses(config: &Config, present: &DeviceConfig) -> Re
 
 /// What the guest has, as this host's node says.
 pub(super) fn device_config(config: &Config) -> Result<Option<DeviceConfig>, Failure> {
-    let encoded = match Client::connect(&config.admin.socket)?.device_config() {
+    device_config_at(&config.admin.socket)
+}
+
+/// The same, from the node at `socket`.
+pub(super) fn device_config_at(socket: &std::path::Path) -> Result<Option<DeviceConfig>, Failure> {
+    let encoded = match Client::connect(socket)?.device_config() {
         Err(error) if error.is_unknown_request() => None, // a program from before outlines
         answer => answer?,
     };

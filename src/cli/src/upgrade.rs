@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use quorate_guest::config::Config;
-use quorate_guest::state::DeviceConfig;
 use quorate_host::build;
 use quorate_node::admin::{AdminError, Client, Process, TrialStatus, UpgradeStatus};
 use quorate_protocol::log::{Act, Finding, Step, Version};
@@ -101,9 +100,7 @@ impl Upgrade<'_> {
         if !BEFORE_PORTS.contains(&self.version.as_str()) {
             return Ok(());
         }
-        let encoded = Client::connect(&self.socket)?.device_config()?;
-        let present = encoded.as_ref().map(DeviceConfig::decode).transpose()?;
-        if present.is_some_and(|it| it.has_ports()) {
+        if super::apply::device_config_at(&self.socket)?.is_some_and(|it| it.has_ports()) {
             return Err(Failure::new(
                 Exit::Data,
                 format!("this machine has ports, which version {} cannot read", self.version),

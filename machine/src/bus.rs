@@ -9,7 +9,7 @@ use crate::cpu::{Alias, GuestMemory};
 use crate::devices::nic::{Loss, Losses, Offered};
 use crate::devices::virtio::input::Shape;
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, Emitted, pci, vga};
-use crate::disk::Overlay;
+use crate::disk::{Disk, Overlay};
 use crate::{AgreedTime, Definition, FrameOut, RamSize, Scanout, SeatAction};
 
 /// The devices.
@@ -77,6 +77,7 @@ impl Bus {
             match (slot.kind.occupant(before), slot.kind.occupant(after)) {
                 (None, Some(_)) => *slot = Slot::new(slot.name, slot.kind, slot.wires, after),
                 (Some(Occupant::Disk(number)), _) => slot.device.enlarge(&after.disks[number]),
+                (Some(Occupant::CdDrive), _) => slot.device.enlarge(&Disk::in_cd_drive(after.cd())),
                 _ => {}
             }
         }

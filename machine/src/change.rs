@@ -1,4 +1,4 @@
-//! Changes the definition of a machine between two entries: more network cards, more disks, longer disks, higher quotas.
+//! Changes the definition of a machine between two entries: more network cards, more disks, longer disks, higher quotas, another CD.
 //!
 //! A device that is added takes the first free slot, so no other device moves. [`Definition::added`] records the order, and a machine
 //! that is made from the changed definition has the same slots. The guest gets no interrupt for a new device: it finds the device when
@@ -18,21 +18,19 @@ impl Machine {
     pub fn change(&mut self, macs: &[[u8; 6]], disks: &[Disk]) -> Result<(), DefinitionError> {
         let Defined { board, boot, .. } = &self.defined;
         let before = &self.defined.definition;
-        let are_kept = before.disks.iter().zip(disks).all(|(old, new)| old.can_become(new));
-        if !macs.starts_with(&before.macs) || disks.len() < before.disks.len() || !are_kept {
-            return Err(DefinitionError::Change);
-        }
         let mut after = Definition {
             macs: macs.to_vec(),
             disks: disks.to_vec(),
             ..before.clone()
         };
-        after
-            .added
-            .extend(macs[before.macs.len()..].iter().map(|_| Added::Card));
-        after
-            .added
-            .extend(disks[before.disks.len()..].iter().map(|_| Added::Disk));
+        let (old, new) = (before.fixed_disks(), after.fixed_disks());
+        let are_kept = old.iter().zip(new).all(|(old, new)| old.can_become(new));
+        if !macs.starts_with(&before.macs) || new.len() < old.len() || !are_kept {
+            return Err(DefinitionError::Change);
+        }
+        let cards = (before.macs.len()..macs.len()).map(|_| Added::Card);
+        let disks = (old.len()..new.len()).map(|_| Added::Disk);
+        after.added.extend(cards.chain(disks));
         definition::check_devices(board, &after)?;
         self.system.bus.change(before, &after);
         self.system.core.set_lines(self.system.bus.lines());

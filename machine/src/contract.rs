@@ -19,7 +19,7 @@ pub struct Ticks(pub u64);
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AgreedTime(pub u64);
 
-/// Lengths of Ethernet frames without FCS that a NIC receives. Longer ones are large segments, or dropped.
+/// Lengths of Ethernet frames without FCS that every NIC receives. Longer ones are large segments, jumbo frames, or dropped.
 pub const FRAME_BYTES: RangeInclusive<usize> = 14..=1518;
 
 /// An input of an entry for the machine. Inputs are only processed at the start of an entry, in order.
@@ -275,7 +275,7 @@ pub struct BoardOptions {
     /// The firmware tries the disks of these numbers first, in this order. Digests have it apart from the other options.
     #[serde(skip)]
     pub boot_order: [Option<u8>; 4],
-    /// A PC has hardware version 2; `None`: version 1. Digests have it apart from the other options.
+    /// A PC has hardware version 2 or 3; `None`: version 1. Digests have it apart from the other options.
     #[serde(skip)]
     pub pc: Option<Pc>,
 }

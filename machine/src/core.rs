@@ -241,6 +241,23 @@ impl Core {
         }
     }
 
+    /// The MSRs of a PC's hypervisor, if it has one.
+    pub fn shared_registers(&self) -> Option<[u64; 2]> {
+        let Core::Pc(chipset) = self else { return None };
+        chipset.hypervisor.map(|it| [it.guest_os_id, it.hypercall])
+    }
+
+    /// Takes these from the end of the `saved` registers, and returns the others.
+    pub fn restore_shared_registers<'a>(&mut self, saved: &'a [u64]) -> &'a [u64] {
+        match (self, saved) {
+            (Core::Pc(chipset), &[ref others @ .., guest_os_id, hypercall]) if chipset.hypervisor.is_some() => {
+                chipset.hypervisor = Some(chipset::Hypervisor { guest_os_id, hypercall });
+                others
+            }
+            _ => saved,
+        }
+    }
+
     /// The schedule of several processors.
     pub fn schedule(&mut self) -> &mut Schedule {
         match self {

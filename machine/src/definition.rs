@@ -291,10 +291,10 @@ pub(crate) fn check_devices(board: &Board, definition: &Definition) -> Result<()
             found: definition.macs.len(),
         });
     }
-    if definition.disks.len() > board.disks_max {
+    if definition.fixed_disks().len() > board.disks_max {
         return Err(DefinitionError::Disks {
             max: board.disks_max,
-            found: definition.disks.len(),
+            found: definition.fixed_disks().len(),
         });
     }
     for (number, disk) in definition.disks.iter().enumerate() {
@@ -304,7 +304,7 @@ pub(crate) fn check_devices(board: &Board, definition: &Definition) -> Result<()
         Added::Card.count(&definition.added),
         Added::Disk.count(&definition.added),
     );
-    if cards + board.nics.start() > definition.macs.len() || disks > definition.disks.len() {
+    if cards + board.nics.start() > definition.macs.len() || disks > definition.fixed_disks().len() {
         return Err(DefinitionError::Added);
     }
     if let Some((found, max)) = board.lacks_slots(definition) {
@@ -320,6 +320,9 @@ fn check_pc(board: &Board, definition: &Definition) -> Result<(), &'static str> 
     if options.pc.is_some() && board.architecture != Architecture::X86_64 {
         return Err("only pc-x86-64 has a hardware version 2");
     }
+    if definition.board != board.name && definition.version_3().and(options.pc).is_none() {
+        return Err("only a PC with hardware version 3 has choices behind the board's name, and these are not known");
+    }
     if options
         .vga()
         .is_some_and(|screens| options.pc.is_none() || screens.seats != 1)
@@ -333,7 +336,10 @@ fn check_pc(board: &Board, definition: &Definition) -> Result<(), &'static str> 
     }
     let exist = |set: u8, count: usize| (u8::BITS - set.leading_zeros()) as usize <= count;
     match options.pc {
-        Some(pc) if !exist(pc.ahci | pc.cdroms, definition.disks.len()) || !exist(pc.e1000, definition.macs.len()) => {
+        Some(pc)
+            if !exist(pc.ahci | pc.cdroms, definition.fixed_disks().len())
+                || !exist(pc.e1000, definition.macs.len()) =>
+        {
             Err("the definition chooses the model of a disk or NIC that it does not have")
         }
         _ => Ok(()),
@@ -380,11 +386,20 @@ impl Definition {
         let quotas: Vec<u64> = self.disks.iter().map(|disk| disk.written_bytes_max).collect();
         let bytes = postcard::to_stdvec(&(hardware, self.seed, self.start, quotas));
         let uuid = self.options.pc.into_iter().flat_map(|pc| pc.uuid);
-        blake3::hash(&bytes.expect(PLAIN).into_iter().chain(uuid).collect::<Vec<u8>>()).into()
+        let cd = self.cd().into_iter().flat_map(|cd| cd.digest);
+        blake3::hash(
+            &bytes
+                .expect(PLAIN)
+                .into_iter()
+                .chain(uuid)
+                .chain(cd)
+                .collect::<Vec<u8>>(),
+        )
+        .into()
     }
 
-    /// BLAKE3 over everything except seed, start, UUID and the disks' quotas: machines with equal hardware digests can continue from
-    /// each other's saved states.
+    /// BLAKE3 over everything except seed, start, UUID, a CD that can change, and the disks' quotas: machines with equal hardware digests
+    /// can continue from each other's saved states.
     pub fn hardware_digest(&self) -> [u8; 32] {
         self.hardware_digest_with(&BootDigest::of(&self.boot))
     }
@@ -396,13 +411,14 @@ impl Definition {
             boot: _,
             ram_bytes,
             macs,
-            disks,
+            disks: _,
             added,
             seed: _,
             start: _,
             options,
         } = self;
-        let disks: Vec<_> = disks
+        let disks: Vec<_> = self
+            .fixed_disks()
             .iter()
             .map(|disk| (disk.image.bytes(), disk.digest, disk.read_only))
             .collect();

@@ -72,6 +72,7 @@ pub mod state;
 pub mod strict;
 mod system;
 mod time;
+mod version_3;
 pub mod x86;
 
 pub use contract::*;
@@ -94,3 +95,5 @@ pub use snapshots::{SNAPSHOTS_MAX, SnapshotInfo};
 pub use state::StateError;
 pub use system::Trace;
 pub use time::TIME_MAX;
+#[doc(hidden)]
+pub use version_3::Version3;

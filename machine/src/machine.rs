@@ -35,7 +35,6 @@ use crate::cpu::{BYTES_PER_TICK, MemoryBlock, Stop, host_bytes_min};
 use crate::defined::Defined;
 use crate::definition::{self, DefinitionError};
 use crate::devices::DeviceInput;
-use crate::devices::tso::LargeSegment;
 use crate::processor::Processor;
 use crate::ram::ask_for;
 use crate::rebuilds::Rebuilds;
@@ -47,15 +46,9 @@ use crate::system::{System, Trace};
 use crate::time::Span;
 use crate::x86;
 use crate::x86::chipset::Chipset;
-use crate::{
-    Activity, AgreedTime, BoardOptions, Definition, Entry, FRAME_BYTES, FrameOut, Grant, Input, Outputs, Ticks, failure,
-};
+use crate::{Activity, AgreedTime, BoardOptions, Definition, Entry, FrameOut, Grant, Input, Outputs, Ticks, failure};
 use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
-
-fn is_frame(bytes: &[u8]) -> bool {
-    FRAME_BYTES.contains(&bytes.len()) || LargeSegment::parse(bytes).is_some()
-}
 
 /// Counters for people; equal on every node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,6 +113,9 @@ impl Machine {
                 Architecture::X86_64 if definition.options.pc.is_some() => {
                     let model = definition.options.pc.unwrap_or_default().cpu;
                     let mut all = X86_64::with_chipset(model, count, memory, &regions, mib);
+                    if definition.is_version_3() {
+                        all.iter().for_each(X86_64::hook_hypervisor);
+                    }
                     match count {
                         1 => Processor::X86_64(all.remove(0)),
                         _ => several(Group::new(all.into_iter().map(Member::X86))),
@@ -159,7 +155,9 @@ impl Machine {
         let span = Span::new(definition.start, Grant::default());
         let core = match definition.options.cpus {
             cpus if definition.options.pc.is_some() => {
-                Core::Pc(Box::new(Chipset::new(cpus.unwrap_or_default(), definition.start)))
+                let mut chipset = Chipset::new(cpus.unwrap_or_default(), definition.start);
+                chipset.hypervisor = definition.is_version_3().then(Default::default);
+                Core::Pc(Box::new(chipset))
             }
             Some(cpus) => Core::Several(Box::new(Cores::new(cpus, definition.start))),
             None => Core::new(board.architecture, definition.start),
@@ -342,7 +340,9 @@ impl Machine {
     pub(crate) fn feed(&mut self, input: &Input) {
         let (bus, memory) = (&mut self.system.bus, self.cpu.control_mut());
         let taken = match input {
-            Input::Frame { nic, bytes } if is_frame(bytes) => bus.receive(*nic, bytes, self.now, memory),
+            Input::Frame { nic, bytes } if self.defined.definition.mtu().carries(bytes) => {
+                bus.receive(*nic, bytes, self.now, memory)
+            }
             Input::Frame { .. } => false,
             Input::Serial { port, bytes } => bus.accept(
                 |kind| kind.serial_port() == Some(*port),

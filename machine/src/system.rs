@@ -292,19 +292,21 @@ impl Environment for System {
 
     fn load_register(&mut self, control: &mut dyn Control, number: u64) -> Option<u64> {
         let now = self.time_stamp(control);
-        self.core.chipset().current().read_register(number, now)
+        let chipset = self.core.chipset();
+        chipset.current().read_register(number, now, chipset.hypervisor)
     }
 
     fn store_register(&mut self, control: &mut dyn Control, number: u64, value: u64) -> bool {
         let is_taken = self
             .core
             .chipset()
-            .write_register(number, value, self.span.at(control.position()));
+            .write_register(number, value, self.span.at(control.position()), control);
         self.arm_again(control);
         is_taken
     }
 
     fn identify(&mut self, leaf: u32, answer: &mut [u32; 4]) {
-        self.core.chipset().current().identify(leaf, answer);
+        let chipset = self.core.chipset();
+        chipset.current().identify(leaf, answer, chipset.hypervisor);
     }
 }

@@ -263,8 +263,9 @@ impl Ingress {
         now_ns: u64,
         admit: impl FnOnce(&[u8]) -> Result<Standing, &'static str>,
     ) -> Decision<'a> {
+        let longest = self.gate.frame_bytes_max();
         let decision = match self.mode {
-            _ if frame.len() > self.gate.frame_bytes_max() && !tso::is_large_segment(frame) => Err(Reason::Oversized),
+            _ if frame.len() > longest && !tso::has_parts_up_to(frame, longest) => Err(Reason::Oversized),
             Mode::Routed { .. } => self.routed(frame, now_ns, admit),
             Mode::L2 { .. } => self.transparent(frame, now_ns, admit),
         };

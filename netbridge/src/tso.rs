@@ -6,7 +6,7 @@
 //! A frame is a large segment if its IP packet is longer than 1500 bytes. It needs no checksum, because each of its parts
 //! gets one when it is cut. The size of the parts (payload bytes, the connection's MSS) stands in the checksum's field.
 //! So nothing between two edges needs to know of large segments: they are packets like all others. Shorter frames are
-//! complete, with their checksums.
+//! complete, with their checksums. A jumbo frame with TCP is a large segment with one part.
 //!
 //! Between the kernel and us, each frame has a `struct virtio_net_hdr` before it (linux/virtio_net.h; virtio 1.2 5.1.6).
 
@@ -100,12 +100,18 @@ impl Segment {
 /// Whether the frame is a large segment, and not just too long.
 #[must_use]
 pub fn is_large_segment(frame: &[u8]) -> bool {
+    has_parts_up_to(frame, 0)
+}
+
+/// The same where frames may have so many bytes, if that is more than usual.
+pub(crate) fn has_parts_up_to(frame: &[u8], frame_bytes_max: usize) -> bool {
+    let packet_bytes_max = frame_bytes_max.saturating_sub(ONE_TAG_BYTES).max(PACKET_BYTES_MAX);
     Segment::find_large(frame).is_some_and(|segment| {
         let headers = segment.payload_at - segment.packet_at;
         let part_bytes = segment.part_bytes(frame);
         part_bytes >= PART_BYTES_MIN
-            && headers + usize::from(part_bytes) <= PACKET_BYTES_MAX
-            && segment.payload_at + usize::from(part_bytes) <= ONE_TAG_BYTES + PACKET_BYTES_MAX
+            && headers + usize::from(part_bytes) <= packet_bytes_max
+            && segment.payload_at + usize::from(part_bytes) <= ONE_TAG_BYTES + packet_bytes_max
     })
 }
 
@@ -127,9 +133,16 @@ pub fn with_checksum(frame: &[u8]) -> Cow<'_, [u8]> {
 pub(crate) fn arrived(header: &Header, frame: &mut [u8]) {
     let word = |at: usize| u16::from_ne_bytes([header[at], header[at + 1]]);
     if let Some(segment) = Segment::find_large(frame) {
-        // One long packet (the device has another MTU) becomes a large segment without parts, which is none.
+        let is_right = || {
+            segment
+                .pseudo_header(frame)
+                .add_slice(&frame[segment.header_at..])
+                .ones_complement()
+                == 0
+        };
         let part_bytes = match header[1] {
-            GSO_NONE => 0,
+            GSO_NONE if header[0] != 0 || is_right() => (frame.len() - segment.payload_at) as u16,
+            GSO_NONE => 0, // a damaged packet must not get a right checksum: without parts it is no large segment
             _ => word(4).max(PART_BYTES_MIN),
         };
         let at = segment.header_at + CHECKSUM_AT;

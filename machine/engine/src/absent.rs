@@ -11,4 +11,5 @@ macro_rules! absent {
 }
 
 absent!(uc_smp_join, uc_smp_leave, uc_smp_begin, uc_smp_end, uc_smp_untrack, uc_smp_swap);
-absent!(uc_x86_smp_swap, uc_x86_chipset, uc_x86_v3, uc_x86_set_nmi, uc_x86_events_access, uc_x86_alias);
+absent!(uc_x86_chipset, uc_x86_hypervisor, uc_x86_v3);
+absent!(uc_x86_smp_swap, uc_x86_set_nmi, uc_x86_events_access, uc_x86_alias);

@@ -2,9 +2,11 @@
 
 use super::slots::Occupant;
 use super::{Architecture, Board, Kind};
-use crate::Definition;
 use crate::devices::fw_cfg::Items;
 use crate::devices::pci::{FIRST_DEVICE, ecam};
+use crate::{Definition, Version3};
+
+const CD_DRIVE: usize = Version3::CD_DRIVE as usize;
 
 /// `items` with the boot order of `definition`, if it has one. UEFI forgets disks that are not listed, so the others follow.
 pub(super) fn with_boot_order(items: Items, board: &Board, definition: &Definition) -> Items {
@@ -13,30 +15,44 @@ pub(super) fn with_boot_order(items: Items, board: &Board, definition: &Definiti
     // SeaBIOS tries only one hard disk, and by itself takes one on AHCI before one on virtio.
     let is_bios_with_ahci =
         definition.options.pc.is_some_and(|pc| pc.ahci != 0) && super::firmware_variables(definition).is_none();
-    if order.is_empty() && !is_bios_with_ahci {
+    // By itself, UEFI would start a CD that somebody has left in the built-in drive.
+    if order.is_empty() && !is_bios_with_ahci && !definition.is_version_3() {
         return items;
     }
-    let mut others: Vec<usize> = (0..definition.disks.len())
+    let disks = definition.fixed_disks().len();
+    let mut others: Vec<usize> = (0..disks)
+        .chain([CD_DRIVE])
         .filter(|disk| !order.contains(disk))
         .collect();
     // After an installation the disk boots, also if the CD has the lower number.
-    others.sort_by_key(|disk| definition.options.pc.map(|pc| pc.cdroms >> disk & 1));
+    others.sort_by_key(|disk| *disk == CD_DRIVE || definition.options.pc.is_some_and(|pc| pc.cdroms >> disk & 1 != 0));
     // A disk that is added later must not change what a running firmware reads.
-    let first_disks = definition.disks.len() - crate::Added::Disk.count(&definition.added);
+    let first_disks = disks - crate::Added::Disk.count(&definition.added);
     order.extend(others);
-    order.retain(|disk| *disk < first_disks);
+    order.retain(|disk| *disk < first_disks || *disk == CD_DRIVE);
     let first_device = match board.architecture {
         Architecture::X86_64 => FIRST_DEVICE,
         _ => ecam::FIRST,
     };
     let path = |disk: usize| {
+        let occupant = if disk == CD_DRIVE {
+            Occupant::CdDrive
+        } else {
+            Occupant::Disk(disk)
+        };
         let mut placements = board.placements(definition.options);
-        let placement = placements.find(|it| it.kind.occupant(definition) == Some(Occupant::Disk(disk)))?;
+        let placement = placements.find(|it| it.kind.occupant(definition) == Some(occupant))?;
         Some(match placement.kind {
-            Kind::VirtioPci { slot } if Occupant::Disk(disk).model(definition).is_some() => format!(
+            Kind::VirtioPci { slot } if occupant.model(definition).is_some() => format!(
                 "/pci@i0cf8/pci8086,2922@{:x}/drive@0/disk@0",
                 first_device + usize::from(slot)
             ),
+            Kind::VirtioPci { slot } if disk == CD_DRIVE => {
+                format!(
+                    "/pci@i0cf8/scsi@{:x}/channel@0/disk@0,0",
+                    first_device + usize::from(slot)
+                )
+            }
             Kind::VirtioPci { slot } => format!("/pci@i0cf8/scsi@{:x}/disk@0,0", first_device + usize::from(slot)),
             _ => format!("/virtio-mmio@{:016x}/disk@0,0", placement.base),
         })

@@ -209,12 +209,14 @@ pub enum Kind {
 }
 
 impl Board {
-    /// The board of that name.
+    /// The board of that name. Choices may follow it, after a comma.
     pub fn find(name: &str) -> Option<&'static Board> {
-        BOARDS.into_iter().find(|board| board.name == name)
+        BOARDS
+            .into_iter()
+            .find(|board| name.split(',').next() == Some(board.name))
     }
 
-    /// The hardware version of it that a machine with these options has.
+    /// The hardware version of it that a machine with these options has. Version 3 has the table of version 2.
     pub fn with(&'static self, options: BoardOptions) -> &'static Board {
         match (self.architecture, options.pc) {
             (Architecture::X86_64, Some(_)) => &pc_version_2::BOARD,
@@ -400,7 +402,10 @@ impl Kind {
             }
             Kind::Flash if matches!(definition.boot, Boot::Firmware(_)) => Box::new(Flash::new()),
             Kind::FirmwareFlash => match firmware_variables(definition) {
-                Some(region) => Box::new(FirmwareFlash::new(region.bytes as u32)),
+                Some(region) => {
+                    let loader = definition.version_3().and_then(|it| it.boot_loader);
+                    Box::new(FirmwareFlash::starting(region.bytes as u32, loader.as_deref()))
+                }
                 None => Box::new(Zero),
             },
             Kind::AcpiTables => {
@@ -412,8 +417,12 @@ impl Kind {
             }
             Kind::Flash | Kind::Zero => Box::new(Zero),
             Kind::Pit => Box::new(Pit::new()),
+            Kind::Ns16550 { .. } if definition.is_version_3() => Box::new(Ns16550::with_overrun()),
             Kind::Ns16550 { .. } => Box::new(Ns16550::new()),
-            Kind::Cmos => Box::new(Cmos::new(&pc_x86_64::ram(definition))),
+            Kind::Cmos => {
+                let minutes = definition.version_3().map_or(0, |it| it.rtc_offset_minutes);
+                Box::new(Cmos::new(&pc_x86_64::ram(definition)).ahead_by(minutes))
+            }
             Kind::AcpiPm => Box::new(AcpiPm::new()),
             Kind::FwCfg if let Some(pc) = definition.options.pc => {
                 Box::new(pc_version_2::firmware_config(definition, pc))

@@ -1,5 +1,6 @@
 //! Hardware version 2 of `pc-x86-64`: version 1 with a [`chipset`], a keyboard controller, a watchdog, and perhaps
 //! a VGA. Its slots also take AHCI controllers and e1000 NICs, and keep their PCI addresses, by which guests name NICs.
+//! [Version 3](crate::Version3) has the same table, with other devices in it.
 
 use super::pc_x86_64::{self, on_ports, ports, wire};
 use super::{Board, Kind, Placement, PortTarget, Ports, slots, with_boot_order};
@@ -76,16 +77,18 @@ pub(super) fn bridge(definition: &Definition) -> PciHost {
     configs.resize(DEVICES_MAX, Config::absent());
     configs.push(Config::of(&i6300esb::HEADER));
     configs.extend(definition.options.vga().map(|_| Config::of(&vga::HEADER)));
-    PciHost::with_messages(configs)
+    PciHost::with_messages(configs, definition.is_version_3())
 }
 
 /// The device from which the firmware learns all this.
 pub(super) fn firmware_config(definition: &Definition, pc: Pc) -> ByCpus {
     let ram = pc_x86_64::ram(definition);
+    let version = if definition.is_version_3() { 3 } else { 2 };
     let pluggable = BOARD.pluggable(definition).map(|layout| layout.region());
     ByCpus::new(definition.options.cpus.unwrap_or_default(), |cpus| {
-        let items = pc2::items(&ram, pluggable, cpus, definition.options.vga().is_some());
-        let items = with_boot_order(smbios::with_tables(items, pc.uuid, cpus, &ram), &BOARD, definition);
+        let items = pc2::items(version, &ram, pluggable, cpus, definition.options.vga().is_some());
+        let items = smbios::with_tables(version, items, pc.uuid, cpus, &ram);
+        let items = with_boot_order(items, &BOARD, definition);
         match &definition.boot {
             // SeaBIOS looks for a file with the IDs of a device before it looks for the device's ROM.
             Boot::Bios { vga_bios, .. } => items.with_file("pci1234,1111.rom", vga_bios.clone()),

@@ -12,10 +12,15 @@ use crate::devices::virtio::empty::Empty;
 use crate::devices::virtio::gpu::Gpu;
 use crate::devices::virtio::input::{InputDevice, Shape};
 use crate::devices::virtio::mem::Mem;
-use crate::devices::virtio::net::Net;
+use crate::devices::virtio::net::{Controlled, Net};
+use crate::devices::virtio::pci::Transitional;
 use crate::devices::virtio::rng::Rng;
+use crate::devices::virtio::scsi::Scsi;
 use crate::devices::virtio::{Legacy, Mmio, Pci, VirtioDevice};
+use crate::disk::Disk;
 use crate::{Added, Definition, ScreenDevice, Screens, Transport};
+
+const CHECKED: &str = "the definition's disks were checked";
 
 /// The device in a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,6 +31,8 @@ pub(crate) enum Occupant {
     Disk(usize),
     /// The source of randomness.
     Rng,
+    /// The built-in CD drive of hardware version 3.
+    CdDrive,
     /// Memory that is plugged while the guest runs.
     Mem,
     /// The ports of an aware guest.
@@ -41,6 +48,7 @@ pub(crate) enum Occupant {
 pub(super) enum Model {
     Sata(usize),
     CdDrive(usize),
+    BuiltInCdDrive,
     E1000(usize),
 }
 
@@ -51,6 +59,8 @@ impl Occupant {
             Occupant::Disk(number) if pc.cdroms >> number & 1 != 0 => Some(Model::CdDrive(number)),
             Occupant::Disk(number) if pc.ahci >> number & 1 != 0 => Some(Model::Sata(number)),
             Occupant::Net(number) if pc.e1000 >> number & 1 != 0 => Some(Model::E1000(number)),
+            // A system that needs emulated devices has no virtio drivers, and one that is built for virtio may have no others.
+            Occupant::CdDrive if pc.ahci | pc.e1000 != 0 => Some(Model::BuiltInCdDrive),
             _ => None,
         }
     }
@@ -59,22 +69,25 @@ impl Occupant {
 impl Model {
     fn build(self, definition: &Definition) -> Box<dyn Device> {
         let drive = match self {
-            Model::E1000(number) => return Box::new(E1000::new(definition.macs[number])),
+            Model::E1000(number) => return Box::new(E1000::with_mtu(definition.macs[number], definition.mtu())),
             Model::Sata(number) => Ahci::disk(&definition.disks[number], number as u8),
             Model::CdDrive(number) => Ahci::cdrom(&definition.disks[number], number as u8),
+            Model::BuiltInCdDrive => Ahci::built_in(&Disk::in_cd_drive(definition.cd())),
         };
-        Box::new(drive.expect("the definition's disks were checked"))
+        Box::new(drive.expect(CHECKED))
     }
 }
 
 /// The virtio devices of `definition`, in the order of their slots.
 pub(crate) fn occupants(definition: &Definition) -> Vec<Occupant> {
-    let (mut cards, mut disks) = (0..definition.macs.len(), 0..definition.disks.len());
+    let (mut cards, mut disks) = (0..definition.macs.len(), 0..definition.fixed_disks().len());
     let first_cards = cards.len().saturating_sub(Added::Card.count(&definition.added));
     let first_disks = disks.len().saturating_sub(Added::Disk.count(&definition.added));
     let mut occupants: Vec<_> = cards.by_ref().take(first_cards).map(Occupant::Net).collect();
     occupants.extend(disks.by_ref().take(first_disks).map(Occupant::Disk));
-    occupants.push(Occupant::Rng);
+    let version_3 = definition.version_3();
+    occupants.extend((!version_3.as_ref().is_some_and(|it| it.lacks_rng)).then_some(Occupant::Rng));
+    occupants.extend(version_3.map(|_| Occupant::CdDrive));
     occupants.extend(definition.options.ram_max_bytes.map(|_| Occupant::Mem));
     occupants.extend(definition.options.aware.then_some(Occupant::Cluster));
     if let Some(screens) = definition.options.screens {
@@ -146,12 +159,21 @@ pub(super) fn build_virtio(slot: u8, definition: &Definition, transport: Transpo
         return model.build(definition);
     }
     let transport = (transport, definition.options.pc.is_some());
+    let is_version_3 = definition.is_version_3();
+    let disk = |number: usize| Block::new(&definition.disks[number], number as u8).expect(CHECKED);
     match occupant {
-        Some(Occupant::Net(number)) => attach(Net::new(definition.macs[number]), transport),
-        Some(Occupant::Disk(number)) => {
-            let disk = Block::new(&definition.disks[number], number as u8);
-            attach(disk.expect("the definition's disks were checked"), transport)
+        Some(Occupant::Net(number)) if is_version_3 => {
+            Box::new(Transitional::new(Controlled::new(definition.macs[number])))
         }
+        Some(Occupant::Net(number)) => attach(Net::new(definition.macs[number]), transport),
+        Some(Occupant::Disk(number)) if is_version_3 => {
+            Box::new(Transitional::new(disk(number).with_any_segment_size()))
+        }
+        Some(Occupant::Disk(number)) => attach(disk(number), transport),
+        Some(Occupant::CdDrive) => Box::new(Transitional::new(
+            Scsi::new(&Disk::in_cd_drive(definition.cd())).expect(CHECKED),
+        )),
+        Some(Occupant::Rng) if is_version_3 => Box::new(Transitional::new(Rng::new(definition.seed))),
         Some(Occupant::Rng) => attach(Rng::new(definition.seed), transport),
         Some(Occupant::Mem) => {
             let layout =
@@ -174,7 +196,8 @@ pub(crate) fn functions(definition: &Definition) -> Vec<Function> {
         let (id, class) = match occupant {
             Occupant::Net(_) => (Net::ID, 0x02_0000),    // an Ethernet controller
             Occupant::Disk(_) => (Block::ID, 0x01_0000), // mass storage
-            Occupant::Rng => (Rng::ID, 0xff_0000),       // no class
+            Occupant::CdDrive => (Scsi::ID, 0x01_0000),
+            Occupant::Rng => (Rng::ID, 0xff_0000), // no class
             Occupant::Mem => (Mem::ID, 0xff_0000),
             Occupant::Cluster => (ClusterPorts::ID, 0x07_8000), // a communication controller
             Occupant::Gpu(_) => (Gpu::ID, 0x03_8000),           // a display controller without VGA
@@ -185,12 +208,12 @@ pub(crate) fn functions(definition: &Definition) -> Vec<Function> {
     occupants(definition).into_iter().map(function).collect()
 }
 
-/// Their configuration spaces on a PC with hardware version 2.
+/// Their configuration spaces on a PC with hardware version 2 or 3.
 pub(super) fn configs(definition: &Definition) -> Vec<Config> {
     let config = |(occupant, function): (Occupant, Function)| match occupant.model(definition) {
-        Some(Model::Sata(_) | Model::CdDrive(_)) => Config::of(&ahci::HEADER),
+        Some(Model::Sata(_) | Model::CdDrive(_) | Model::BuiltInCdDrive) => Config::of(&ahci::HEADER),
         Some(Model::E1000(_)) => Config::of(&e1000::HEADER),
-        None => Config::virtio_with_messages(&function),
+        None => Config::of_slot(&function, definition.is_version_3()),
     };
     occupants(definition)
         .into_iter()

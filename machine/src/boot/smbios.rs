@@ -7,7 +7,6 @@ use crate::devices::fw_cfg::Items;
 
 const MAKER: &str = "quorate";
 const PRODUCT: &str = "pc-x86-64";
-const HARDWARE_VERSION: &str = "2";
 
 /// Types of structures. A structure's handle is its type and its number.
 const SYSTEM: u8 = 1;
@@ -24,10 +23,10 @@ const OTHER: u8 = 1;
 const ARRAY_HANDLE: &[u8] = &[0, MEMORY_ARRAY];
 const NO_ERRORS_HANDLE: &[u8] = &[0xfe, 0xff];
 
-/// `items` with the tables.
-pub fn with_tables(items: Items, uuid: [u8; 16], cpus: Cpus, ram: &[MemoryBlock]) -> Items {
+/// `items` with the tables of this hardware `version`.
+pub fn with_tables(version: u8, items: Items, uuid: [u8; 16], cpus: Cpus, ram: &[MemoryBlock]) -> Items {
     let mut all = vec![
-        system(uuid),
+        system(version, uuid),
         structure(CHASSIS, 0x16, &[(4, &[1, OTHER]), (9, &[3, 3, 3, 2])], &[MAKER]), // its states are "safe"
         processor(cpus),
     ];
@@ -52,7 +51,7 @@ pub fn with_tables(items: Items, uuid: [u8; 16], cpus: Cpus, ram: &[MemoryBlock]
         .with_file("etc/smbios/smbios-tables", tables)
 }
 
-fn system(mut uuid: [u8; 16]) -> Vec<u8> {
+fn system(version: u8, mut uuid: [u8; 16]) -> Vec<u8> {
     const POWER_SWITCH: u8 = 6;
     let serial = format!("{:032x}", u128::from_be_bytes(uuid));
     for little_endian in [0..4, 4..6, 6..8] {
@@ -62,7 +61,7 @@ fn system(mut uuid: [u8; 16]) -> Vec<u8> {
         SYSTEM,
         0x1b,
         &[(4, &[1, 2, 3, 4]), (8, &uuid), (0x18, &[POWER_SWITCH])],
-        &[MAKER, PRODUCT, HARDWARE_VERSION, &serial],
+        &[MAKER, PRODUCT, &version.to_string(), &serial],
     )
 }
 

@@ -193,6 +193,11 @@ impl X86_64 {
         cpu
     }
 
+    /// Its chipset also has the MSRs of a hypervisor. Call this before its first run.
+    pub(crate) fn hook_hypervisor(&self) {
+        ports::hook_hypervisor(self.engine.handle);
+    }
+
     /// Memory and position.
     pub fn engine(&self) -> &Engine {
         &self.engine

@@ -26,6 +26,7 @@ pub mod fw_cfg;
 pub mod i6300esb;
 pub mod i8042;
 pub mod lan9118;
+mod mmc;
 #[doc(hidden)]
 pub mod nic;
 pub mod ns16550;
@@ -51,7 +52,7 @@ use serde::{Serialize, de::DeserializeOwned};
 /// An input for a device, as the entry brought it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeviceInput<'a> {
-    /// An Ethernet frame of 14 to 1518 bytes, without FCS, or a [large segment](tso) (the machine dropped others).
+    /// An Ethernet frame without FCS, or a [large segment](tso). The machine has dropped those that are too long for its NICs.
     Frame(&'a [u8]),
     /// Bytes for a serial line. The device queues them (bounded; it counts what it drops) and hands them to the guest
     /// as the guest reads.
@@ -199,7 +200,7 @@ pub trait Device: Send {
         None
     }
 
-    /// The disk behind the device is `disk` from now on: see [`Disk::can_become`].
+    /// The disk behind the device is `disk` from now on: see [`Disk::can_become`]. A built-in CD drive takes any disk.
     fn enlarge(&mut self, _disk: &Disk) {}
 
     /// All of the state that [`Device::restore`] needs, by [`encode_state`]. It goes into digests as it is: no floats,

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::tso::LargeSegment;
+use super::tso::{LargeSegment, Mtu};
 
 /// Why a NIC has lost a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +40,7 @@ pub(crate) struct Queue<'a> {
     pub waiting: &'a VecDeque<Vec<u8>>,
     pub frames_max: usize,
     pub bytes_max: usize,
+    pub mtu: Mtu,
 }
 
 impl Queue<'_> {
@@ -48,7 +49,7 @@ impl Queue<'_> {
         let (mut count, mut bytes) = (self.waiting.len(), self.waiting.iter().map(Vec::len).sum::<usize>());
         let fits = |frame: &&[u8]| {
             let is_first = count == 0;
-            let cut = LargeSegment::parse(frame).filter(&is_cut);
+            let cut = self.mtu.large_segment(frame).filter(&is_cut);
             let parts = cut.map_or(1, |it| (frame.len() - it.payload_at).div_ceil(it.part_bytes.into()));
             count += parts;
             bytes += frame.len() + cut.map_or(0, |it| (parts - 1) * it.payload_at);

@@ -3,6 +3,10 @@
 //! A **large segment** is a frame that stands for many TCP segments: its IP packet is longer than 1500 bytes. It has no TCP
 //! checksum; the payload size of its parts stands in that field. (The netbridge crate's `tso` says the same for the host's
 //! side.) What leaves a card is a complete frame or a large segment.
+//!
+//! That also holds with jumbo frames: a longer TCP packet travels as a large segment with one part.
+
+use std::ops::RangeInclusive;
 
 use etherparse::checksum::Sum16BitWords;
 use etherparse::{IpNumber, IpSlice, TcpSlice};
@@ -21,6 +25,61 @@ const SEQUENCE_AT: usize = 4;
 const FLAGS_AT: usize = 13;
 const FIN_PSH: u8 = 0x09;
 const CWR: u8 = 0x80;
+
+/// The longest packets that a NIC takes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mtu {
+    Standard = 1500,
+    Jumbo = 9000,
+}
+
+impl Mtu {
+    /// Lengths of frames that are no large segments.
+    pub fn frame_bytes(self) -> RangeInclusive<usize> {
+        ETHERNET_BYTES..=ETHERNET_BYTES + TAG_BYTES + self as usize
+    }
+
+    /// Whether such a NIC takes `frame`.
+    pub fn carries(self, frame: &[u8]) -> bool {
+        self.frame_bytes().contains(&frame.len()) || self.large_segment(frame).is_some()
+    }
+
+    /// See [`LargeSegment::parse`].
+    pub fn large_segment(self, frame: &[u8]) -> Option<LargeSegment> {
+        LargeSegment::find_long(frame).filter(|segment| self.fits(segment, frame))
+    }
+
+    /// See [`LargeSegment::parse_any`].
+    pub fn any_segment(self, frame: &[u8]) -> Option<LargeSegment> {
+        LargeSegment::find(frame).filter(|segment| self.fits(segment, frame))
+    }
+
+    fn fits(self, segment: &LargeSegment, frame: &[u8]) -> bool {
+        let part_end = segment.payload_at + usize::from(segment.part_bytes);
+        let is_short = part_end - segment.packet_at <= self as usize && self.frame_bytes().contains(&part_end);
+        segment.part_bytes >= PART_BYTES_MIN && is_short && segment.payload_at < frame.len()
+    }
+
+    /// What leaves for a driver's complete `frame`; `None`: it would be taken for something else.
+    pub fn leaving(self, frame: Vec<u8>) -> Option<Vec<u8>> {
+        match (self, LargeSegment::find_long(&frame)) {
+            (_, None) => Some(frame),
+            // A long packet without a tag would be taken for a large segment.
+            (Mtu::Standard, Some(_)) => self.large_segment(&frame).is_none().then_some(frame),
+            (Mtu::Jumbo, Some(_)) if !is_right(&frame) => None,
+            (Mtu::Jumbo, Some(_)) => Some(as_one_part(frame)).filter(|it| self.large_segment(it).is_some()),
+        }
+    }
+}
+
+/// A complete `frame` as it travels: a long TCP packet becomes a large segment with one part.
+pub(crate) fn as_one_part(mut frame: Vec<u8>) -> Vec<u8> {
+    if let Some(segment) = LargeSegment::find_long(&frame) {
+        let payload_bytes = frame.len() - segment.payload_at;
+        set_word(&mut frame, segment.header_at + CHECKSUM_AT, payload_bytes);
+    }
+    frame
+}
 
 /// A TCP segment that is to be cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,14 +100,28 @@ pub struct LargeSegment {
 impl LargeSegment {
     /// Reads a frame; `None`: it is not a large segment.
     pub fn parse(frame: &[u8]) -> Option<LargeSegment> {
-        if !(ETHERNET_BYTES + PACKET_BYTES_MAX + 1..=FRAME_BYTES_MAX).contains(&frame.len()) {
-            return None;
-        }
-        LargeSegment::parse_any(frame).filter(|segment| frame.len() - segment.packet_at > PACKET_BYTES_MAX)
+        Mtu::Standard.large_segment(frame)
     }
 
     /// The same, however short it is: a driver says that the frame is to be cut.
     pub fn parse_any(frame: &[u8]) -> Option<LargeSegment> {
+        Mtu::Standard.any_segment(frame)
+    }
+
+    /// Whether `frame`, which it was read from, stands for only one packet.
+    pub(crate) fn has_one_part(&self, frame: &[u8]) -> bool {
+        frame.len() - self.payload_at <= usize::from(self.part_bytes)
+    }
+
+    fn find_long(frame: &[u8]) -> Option<LargeSegment> {
+        if !(ETHERNET_BYTES + PACKET_BYTES_MAX + 1..=FRAME_BYTES_MAX).contains(&frame.len()) {
+            return None;
+        }
+        LargeSegment::find(frame).filter(|segment| frame.len() - segment.packet_at > PACKET_BYTES_MAX)
+    }
+
+    /// A whole TCP packet, whatever stands in its checksum's field.
+    fn find(frame: &[u8]) -> Option<LargeSegment> {
         let packet_at = packet_at(frame);
         let ip = IpSlice::from_slice(frame.get(packet_at..)?).ok()?;
         let carried = ip.payload();
@@ -57,19 +130,14 @@ impl LargeSegment {
             return None;
         }
         let tcp = TcpSlice::from_slice(carried.payload).ok()?;
-        let segment = LargeSegment {
+        Some(LargeSegment {
             ipv6: ip.ipv6().is_some(),
             header_at: frame.len() - carried.payload.len(),
             payload_at: frame.len() - tcp.payload().len(),
             part_bytes: tcp.checksum(),
             reduced: tcp.cwr(),
             packet_at,
-        };
-        let headers = segment.payload_at - packet_at;
-        let part_bytes = usize::from(segment.part_bytes);
-        let fits = headers + part_bytes <= PACKET_BYTES_MAX
-            && segment.payload_at + part_bytes <= ETHERNET_BYTES + TAG_BYTES + PACKET_BYTES_MAX;
-        (segment.part_bytes >= PART_BYTES_MIN && fits && !tcp.payload().is_empty()).then_some(segment)
+        })
     }
 
     /// The sum that a driver finds in place of the checksum, to go on from.

@@ -33,6 +33,8 @@ pub const SECTOR_BYTES: u64 = 512;
 pub const BLOCK_BYTES: usize = 4096;
 /// Longest image, nearly 16 TiB: block numbers, and how many there are, have 32 bits.
 pub const IMAGE_BYTES_MAX: u64 = u32::MAX as u64 * BLOCK_BYTES as u64;
+/// The digest of what an empty CD drive holds.
+pub(crate) const NO_CD: Digest = [0; 32];
 
 /// The contents of a disk before anything was written. They never change.
 pub trait Image: Send + Sync {
@@ -41,6 +43,12 @@ pub trait Image: Send + Sync {
 
     /// Reads `buffer.len()` bytes at `offset`. The range is inside the image.
     fn read(&self, offset: u64, buffer: &mut [u8]);
+
+    /// How many bytes from `offset` on are known to be zero without reading them. It depends on the host, so no guest may notice it.
+    #[doc(hidden)]
+    fn zeroes(&self, _offset: u64) -> u64 {
+        0
+    }
 }
 
 /// An image in memory.
@@ -73,6 +81,14 @@ impl Image for Padded {
             self.image.read(offset, read);
         }
         beyond.fill(0);
+    }
+
+    fn zeroes(&self, offset: u64) -> u64 {
+        let left = self.bytes.saturating_sub(offset);
+        match offset < self.image.bytes() {
+            true => self.image.zeroes(offset).min(left),
+            false => left,
+        }
     }
 }
 
@@ -113,6 +129,28 @@ impl Disk {
         self
     }
 
+    /// The same as the CD in the built-in drive of hardware version 3: it is read-only, and has a quota of zero.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_cd(mut self) -> Self {
+        (self.read_only, self.written_bytes_max) = (true, 0);
+        self
+    }
+
+    /// See [`Disk::into_cd`].
+    #[doc(hidden)]
+    pub fn is_cd(&self) -> bool {
+        self.read_only && self.written_bytes_max == 0
+    }
+
+    /// What a CD drive holds: `cd`, or a disk that stands for none.
+    pub(crate) fn in_cd_drive(cd: Option<&Disk>) -> Disk {
+        cd.cloned().unwrap_or_else(|| Disk {
+            digest: NO_CD,
+            ..Disk::from_bytes(vec![0; SECTOR_BYTES as usize], true)
+        })
+    }
+
     /// Whether `other` can take its place in a running machine: it has the same contents, and neither less room nor a lower quota.
     pub fn can_become(&self, other: &Disk) -> bool {
         (self.digest, self.read_only) == (other.digest, other.read_only)
@@ -130,6 +168,18 @@ impl Disk {
             return Err(DiskError::TooLong { bytes });
         }
         Ok(())
+    }
+}
+
+impl Overlay {
+    /// As [`Image::zeroes`].
+    #[doc(hidden)]
+    pub fn zeroes(&self, offset: u64) -> u64 {
+        let written = u32::try_from(offset / BLOCK_BYTES as u64)
+            .ok()
+            .and_then(|first| self.first_block_from(first));
+        let end = written.map_or(self.bytes(), |number| u64::from(number) * BLOCK_BYTES as u64);
+        self.disk().image.zeroes(offset).min(end.saturating_sub(offset))
     }
 }
 

@@ -5,7 +5,7 @@ use crate::core::MIXED;
 use crate::cpu::group::{Lent, Ran};
 use crate::cpu::{Control, Environment, TimerRegister};
 use crate::time::Span;
-use crate::x86::chipset::Vcpu;
+use crate::x86::chipset::{Hypervisor, Vcpu};
 use crate::{AgreedTime, failure};
 
 pub(super) struct Job {
@@ -35,15 +35,15 @@ pub(super) struct Clock {
 pub(super) enum Own {
     Arm64(Timers),
     /// Also when the time stamp counter was 0.
-    X86(Box<Vcpu>, AgreedTime),
+    X86(Box<Vcpu>, AgreedTime, Option<Hypervisor>),
 }
 
 impl Clock {
-    fn x86(&self) -> (&Vcpu, AgreedTime) {
-        let Own::X86(vcpu, zero) = &self.own else {
+    fn x86(&self) -> (&Vcpu, AgreedTime, Option<Hypervisor>) {
+        let Own::X86(vcpu, zero, hypervisor) = &self.own else {
             unreachable!("{MIXED}")
         };
-        (vcpu, *zero)
+        (vcpu, *zero, *hypervisor)
     }
 }
 
@@ -58,17 +58,19 @@ impl Environment for Clock {
     }
 
     fn time_stamp(&mut self, control: &mut dyn Control) -> u64 {
-        let (_, zero) = self.x86();
+        let (_, zero, _) = self.x86();
         self.span.at(control.position()).0.saturating_sub(zero.0)
     }
 
     fn load_register(&mut self, control: &mut dyn Control, number: u64) -> Option<u64> {
         let now = self.time_stamp(control);
-        self.x86().0.read_register(number, now)
+        let (vcpu, _, hypervisor) = self.x86();
+        vcpu.read_register(number, now, hypervisor)
     }
 
     fn identify(&mut self, leaf: u32, answer: &mut [u32; 4]) {
-        self.x86().0.identify(leaf, answer);
+        let (vcpu, _, hypervisor) = self.x86();
+        vcpu.identify(leaf, answer, hypervisor);
     }
 
     fn store_timer(&mut self, _: &mut dyn Control, _: TimerRegister, _: u64) {

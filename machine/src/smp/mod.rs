@@ -241,7 +241,7 @@ impl Processors {
             core => {
                 let chipset = core.chipset();
                 (
-                    Own::X86(chipset.each[number].clone().into(), chipset.zero),
+                    Own::X86(chipset.each[number].clone().into(), chipset.zero, chipset.hypervisor),
                     chipset.pending(number).priority(),
                 )
             }

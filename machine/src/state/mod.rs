@@ -41,8 +41,8 @@ use serde::{Deserialize, Serialize};
 const MAGIC: [u8; 8] = *b"QUORATEM";
 /// Version of this layout, of everything in the description, and of the engine's registers and known code.
 pub const STATE_VERSION: u32 = 8;
-/// Only a PC with the second revision needs that. Other machines are saved in an earlier version, for earlier programs: this is that
-/// of a PC with hardware version 2.
+/// Only a PC with the second revision or hardware version 3 needs that. Other machines are saved in an earlier version, for earlier
+/// programs: this is that of a PC with hardware version 2.
 const STATE_VERSION_CHIPSET: u32 = 7;
 /// That of another machine.
 const STATE_VERSION_SNAPSHOTS: u32 = 6;
@@ -325,12 +325,14 @@ impl Machine {
 
     /// Everything but memory and disks, as bytes.
     fn description(&self) -> Vec<u8> {
+        let mut registers = self.cpu.save_registers();
+        registers.extend(self.system.core.shared_registers().into_iter().flatten());
         let description = Description {
             definition: self.defined.digest,
             hardware: self.defined.hardware,
             now: self.now,
             counters: self.counters,
-            registers: self.cpu.save_registers(),
+            registers,
             core: self.system.core.clone(),
             devices: self.system.bus.save(),
             added: Vec::new(),
@@ -350,7 +352,7 @@ impl Machine {
 
     fn state_version(&self) -> u32 {
         match (self.added(), &self.snapshots.listed) {
-            _ if self.revision != Revision::First => STATE_VERSION,
+            _ if self.revision != Revision::First || self.defined.definition.is_version_3() => STATE_VERSION,
             _ if self.options.pc.is_some() => STATE_VERSION_CHIPSET,
             ([], None) => STATE_VERSION_PLAIN,
             (_, None) => STATE_VERSION_ADDED,
@@ -434,6 +436,7 @@ impl Machine {
     /// The devices are restored already, and so is the time.
     fn load_core(&mut self, saved: Core, registers: &[u64]) -> Result<(), StateError> {
         let impossible = |what: String| StateError::Impossible(what);
+        let registers = self.system.core.restore_shared_registers(registers);
         self.cpu.restore_registers(registers).map_err(impossible)?;
         let executing = match &self.cpu {
             Processor::CortexM0(cpu) => cpu.register(Register::Xpsr) & XPSR_EXCEPTION,

@@ -34,7 +34,7 @@ pub(super) const HEADLESS: u32 = 1 << 12;
 pub(super) struct Additions {
     /// Resources of the PCI bus.
     pub windows: Vec<u8>,
-    /// Its `_PRT`.
+    /// Its `_PRT`, and further objects.
     pub routing: Vec<u8>,
     /// Devices on the ISA bus,
     pub isa: Vec<u8>,
@@ -182,9 +182,13 @@ fn bus(additions: &Additions) -> Vec<u8> {
 }
 
 pub(super) fn on_isa(name: &str, id: &str, resources: &[Vec<u8>]) -> Vec<u8> {
+    numbered(name, id, 1, resources)
+}
+
+pub(super) fn numbered(name: &str, id: &str, number: u64, resources: &[Vec<u8>]) -> Vec<u8> {
     let objects = [
         aml::name("_HID", &aml::eisa_id(id)),
-        aml::name("_UID", &aml::integer(1)),
+        aml::name("_UID", &aml::integer(number)),
         aml::name("_CRS", &resources::template(resources)),
     ];
     aml::device(name, &objects)

@@ -1,4 +1,4 @@
-//! What hardware version 2 adds to the tables of [`super::pc`].
+//! What hardware versions 2 and 3 add to the tables of [`super::pc`].
 
 use super::aml::{self, opcode, operation};
 use super::pc::{self, Additions, POWER_LINE, POWER_PORTS, on_isa};
@@ -31,9 +31,9 @@ pub const KEYBOARD_LINE: u8 = 1;
 pub const MOUSE_LINE: u8 = 12;
 const LOCAL_APIC_BASE: u32 = 0xfee0_0000;
 
-/// The items for a PC that starts with `ram` and `cpus`, and can get the memory `pluggable`.
-pub fn items(ram: &[MemoryBlock], pluggable: Option<MemoryBlock>, cpus: Cpus, has_vga: bool) -> Items {
-    let definitions = pc::definitions(&additions())
+/// The items for a PC of this hardware `version` that starts with `ram` and `cpus`, and can get the memory `pluggable`.
+pub fn items(version: u8, ram: &[MemoryBlock], pluggable: Option<MemoryBlock>, cpus: Cpus, has_vga: bool) -> Items {
+    let definitions = pc::definitions(&additions(version))
         .with(&aml::name("PICM", &aml::integer(0)))
         .with(&aml::method(
             "_PIC",
@@ -115,7 +115,7 @@ fn hpet() -> Table {
         .with_field(55, &[0])
 }
 
-fn additions() -> Additions {
+fn additions(version: u8) -> Additions {
     let line = |line| resources::lines(&[line], Trigger::Edge);
     let route = |number: usize| {
         let address = ((FIRST_DEVICE + number) as u64) << 16 | 0xffff;
@@ -156,11 +156,19 @@ fn additions() -> Additions {
                 0,
                 &[aml::when(&aml::path("\\PICM"), &[give("PRTA")]), give("PRTP")],
             ),
+            // FreeBSD asks for the address of the host bridge.
+            if version > 2 {
+                aml::name("_ADR", &aml::integer(0))
+            } else {
+                Vec::new()
+            },
         ]
         .concat(),
-        beside: on_isa(
+        // FreeBSD finds the HPET's table by this number, which is 0 there.
+        beside: pc::numbered(
             "HPET",
             "PNP0103",
+            u64::from(version == 2),
             &[resources::memory(Region {
                 bytes: 0x400,
                 ..HPET_REGISTERS

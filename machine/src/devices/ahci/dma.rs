@@ -2,6 +2,7 @@
 
 use super::fis;
 use crate::cpu::{GuestMemory, NoMemory};
+use crate::devices::mmc::Packet;
 use crate::disk::Overlay;
 use std::ops::Range;
 
@@ -17,9 +18,6 @@ const REGION_BYTES_MAX: u32 = 4 << 20;
 const REGION_INTERRUPTS: u32 = 1 << 31;
 /// Data moves between disk and memory in such pieces.
 const PIECE_BYTES: u64 = 64 * 1024;
-
-/// The SCSI command of an ATAPI drive.
-pub(super) type Packet = [u8; 12];
 
 /// Why a command ends early.
 pub(super) enum Failure {

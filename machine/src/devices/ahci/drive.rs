@@ -1,10 +1,10 @@
 //! The ATA commands of the drive (ATA8-ACS, chapter 7). Sectors have logical addresses only.
 
-use super::dma::{Dma, Failure, Packet};
+use super::dma::{Dma, Failure};
 use super::fis::{self, Answer, Command, error};
 use super::identify::{self, Sector, Settings};
-use super::mmc::Cdrom;
 use crate::cpu::NoMemory;
+use crate::devices::mmc::{Cdrom, Packet, Reply};
 use crate::disk::{BLOCK_BYTES, Overlay, SECTOR_BYTES};
 use serde::{Deserialize, Serialize};
 
@@ -102,6 +102,12 @@ impl Drive {
         *self = Drive::new(disk, self.number, self.cdrom.is_some());
     }
 
+    /// The operator has put `disk` into this CD drive.
+    pub fn change(&mut self, disk: &Overlay) {
+        self.sectors = disk.bytes() / SECTOR_BYTES;
+        self.cdrom.iter_mut().for_each(|cdrom| cdrom.change(disk));
+    }
+
     /// A reset by the driver keeps the settings and the tray.
     pub fn reset(&mut self) {
         self.queue_error = None;
@@ -185,7 +191,18 @@ impl Drive {
             (SET_FEATURES, _) => self.settings.set_feature(feature, count).ok_or(ABORT)?,
             (EXECUTE_DIAGNOSTIC, _) | (DEVICE_RESET, Some(_)) => return Ok(self.signature()),
             (IDENTIFY_PACKET_DEVICE, Some(_)) => dma.send(&identify::cdrom(self.number, self.settings))?,
-            (PACKET, Some(cdrom)) => cdrom.execute(packet, disk, dma)?,
+            (PACKET, Some(cdrom)) => match cdrom
+                .execute(packet, disk)
+                .map_err(|sense| Failure::Drive(sense[0] << 4))?
+            {
+                Reply::Bytes(bytes) => dma.send(&bytes)?,
+                Reply::Disc { offset, length } => {
+                    // An image may end inside its last block.
+                    let inside = length.min(disk.bytes().saturating_sub(offset));
+                    dma.read_disk(disk, offset, inside)?;
+                    dma.send(&vec![0; (length - inside) as usize])?;
+                }
+            },
             // A driver that takes it for a disk finds the signature.
             (_, Some(_)) => {
                 return Ok(Answer {

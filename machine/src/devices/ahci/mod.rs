@@ -12,7 +12,6 @@ mod dma;
 mod drive;
 mod fis;
 mod identify;
-mod mmc;
 mod registers;
 mod wiring;
 

@@ -13,6 +13,8 @@ use crate::{AgreedTime, Digest};
 use serde::{Deserialize, Serialize};
 
 const STATE_VERSION: u8 = 1;
+/// In the serial number of the built-in CD drive. No disk has it.
+const BUILT_IN_NUMBER: u8 = 9;
 const REGISTERS: u32 = bar(5);
 /// What a command costs besides its data, in bytes moved.
 const COMMAND_BYTES: u64 = 1024;
@@ -25,6 +27,8 @@ const SET_DEVICE_BITS_OFFSET: u64 = 0x58;
 /// An AHCI controller with its drive.
 pub struct Ahci {
     overlay: Overlay,
+    /// It is the built-in CD drive: its disc can change, and is none of the machine's disks.
+    is_built_in: bool,
     state: State,
 }
 
@@ -59,6 +63,13 @@ impl Ahci {
         Self::new(disk, number, true)
     }
 
+    pub(crate) fn built_in(disk: &Disk) -> Result<Self, DiskError> {
+        Ok(Ahci {
+            is_built_in: true,
+            ..Self::cdrom(disk, BUILT_IN_NUMBER)?
+        })
+    }
+
     fn new(disk: &Disk, number: u8, is_cdrom: bool) -> Result<Self, DiskError> {
         let overlay = Overlay::new(disk)?;
         let state = State {
@@ -68,7 +79,11 @@ impl Ahci {
             signature_is_due: false,
             pace: Pace::default(),
         };
-        let mut ahci = Ahci { overlay, state };
+        let mut ahci = Ahci {
+            overlay,
+            is_built_in: false,
+            state,
+        };
         ahci.reset_drive();
         Ok(ahci)
     }
@@ -252,16 +267,21 @@ impl Device for Ahci {
     }
 
     fn disk(&self) -> Option<&Overlay> {
-        Some(&self.overlay)
+        Some(&self.overlay).filter(|_| !self.is_built_in)
     }
 
     fn disk_mut(&mut self) -> Option<&mut Overlay> {
-        Some(&mut self.overlay)
+        (!self.is_built_in).then_some(&mut self.overlay)
     }
 
     /// A higher quota holds at once. The guest sees the new length after the board's next reset.
     fn enlarge(&mut self, disk: &Disk) {
-        self.overlay.enlarge(disk);
+        if !self.is_built_in {
+            self.overlay.enlarge(disk);
+        } else if disk != self.overlay.disk() {
+            self.overlay = Overlay::new(disk).expect("the definition's disks were checked");
+            self.state.drive.change(&self.overlay);
+        }
     }
 
     fn save(&self) -> Vec<u8> {
@@ -274,10 +294,13 @@ impl Device for Ahci {
     }
 
     fn restore(&mut self, saved: &[u8]) -> Result<(), DeviceStateError> {
-        let (state, disk): (State, Digest) = decode_state(STATE_VERSION, saved)?;
+        let (mut state, disk): (State, Digest) = decode_state(STATE_VERSION, saved)?;
         let impossible = |reason: &str| Err(DeviceStateError::Impossible(reason.into()));
         if disk != self.overlay.digest() {
-            return impossible("the disk's contents differ from the saved ones");
+            if !self.is_built_in {
+                return impossible("the disk's contents differ from the saved ones");
+            }
+            state.drive.change(&self.overlay); // a snapshot is from the time of another CD
         }
         if !state.registers.is_possible() {
             return impossible("the AHCI port has a misaligned address, or a slot that it cannot have");

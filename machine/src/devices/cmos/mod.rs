@@ -39,6 +39,13 @@ impl Cmos {
             initial,
         }
     }
+
+    /// The same in a time zone that is so many `minutes` ahead of UTC.
+    pub(crate) fn ahead_by(mut self, minutes: i16) -> Self {
+        self.initial.offset = 60 * i64::from(minutes);
+        self.registers.clone_from(&self.initial);
+        self
+    }
 }
 
 impl Device for Cmos {

@@ -56,7 +56,7 @@ pub struct Registers {
     /// The alarm, registers A and B, and what firmware and guest keep here.
     memory: Vec<u8>,
     /// Seconds that the clock is ahead of agreed time.
-    offset: i64,
+    pub(super) offset: i64,
     /// The time while the guest sets it.
     held: Option<[u8; 8]>,
     /// Register C, up to `seen`.

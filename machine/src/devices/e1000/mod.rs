@@ -1,7 +1,7 @@
 //! An Intel 82540EM, the NIC for systems without virtio drivers. Sections are those of Intel's 8254x Software Developer's Manual (317453).
 //!
-//! It has checksum offload, TCP segmentation, VLAN tags and address filters. It interrupts without delay, drops jumbo frames, and has
-//! no loopback and no boot ROM. Its statistics count only frames, bytes and overruns, and a large segment as one frame.
+//! It has checksum offload, TCP segmentation, VLAN tags and address filters. It interrupts without delay, and has no loopback and no boot ROM.
+//! Before hardware version 3 it drops jumbo frames. Its statistics count only frames, bytes and overruns, and a large segment as one frame.
 
 mod eeprom;
 mod phy;
@@ -15,6 +15,7 @@ use super::nic::{Loss, Losses, Offered};
 use super::pci::header::{Bar, Header, bar};
 use super::{Context, Device, DeviceInput, DeviceStateError, decode_state, encode_state, name_state};
 use crate::AgreedTime;
+use crate::devices::tso::Mtu;
 use registers::{CTRL, EECD, EERD, ICR, ICS, IMC, IMS, MDIC, RCTL, Registers, STATISTICS};
 use serde::{Deserialize, Serialize};
 
@@ -51,6 +52,7 @@ const VERSION: u8 = 1;
 #[derive(Debug)]
 pub struct E1000 {
     mac: [u8; 6],
+    mtu: Mtu,
     state: State,
     /// They are no state.
     losses: Losses,
@@ -70,6 +72,10 @@ struct State {
 impl E1000 {
     /// A NIC with this MAC address, after power on.
     pub fn new(mac: [u8; 6]) -> Self {
+        E1000::with_mtu(mac, Mtu::Standard)
+    }
+
+    pub(crate) fn with_mtu(mac: [u8; 6], mtu: Mtu) -> Self {
         let state = State {
             registers: Registers::new(mac),
             selected: 0,
@@ -79,7 +85,12 @@ impl E1000 {
             transmitter: transmit::Transmitter::default(),
         };
         let losses = Losses::default();
-        E1000 { mac, state, losses }
+        E1000 {
+            mac,
+            mtu,
+            state,
+            losses,
+        }
     }
 
     /// Resets the MAC or the PHY, as this value of CTRL says.
@@ -145,7 +156,7 @@ impl Device for E1000 {
             }
             _ => registers.write(register, value),
         }
-        state.transmitter.run(registers, cx);
+        state.transmitter.run(registers, self.mtu, cx);
     }
 
     fn irq_levels(&self) -> u32 {
@@ -171,12 +182,12 @@ impl Device for E1000 {
         if state.phy.negotiated.take_if(|due| *due <= cx.at()).is_some() {
             state.registers.interrupt(LINK_CHANGED);
         }
-        state.transmitter.run(&mut state.registers, cx);
+        state.transmitter.run(&mut state.registers, self.mtu, cx);
     }
 
     fn accept(&mut self, input: DeviceInput<'_>, cx: &mut Context<'_>) -> bool {
         let DeviceInput::Frame(frame) = input else { return false };
-        if let Some(loss) = self.state.receiver.queue(frame, &mut self.state.registers) {
+        if let Some(loss) = self.state.receiver.queue(frame, self.mtu, &mut self.state.registers) {
             self.losses[loss as usize] += 1;
         }
         self.state.receiver.run(&mut self.state.registers, cx);
@@ -184,7 +195,7 @@ impl Device for E1000 {
     }
 
     fn room_for(&self, frames: Offered<'_, '_>) -> usize {
-        self.state.receiver.room_for(frames, &self.state.registers)
+        self.state.receiver.room_for(frames, self.mtu, &self.state.registers)
     }
 
     fn losses(&self) -> Losses {
@@ -209,7 +220,7 @@ impl Device for E1000 {
 
     fn restore(&mut self, saved: &[u8]) -> Result<(), DeviceStateError> {
         let state: State = decode_state(VERSION, saved)?;
-        if !state.receiver.is_sound() {
+        if !state.receiver.is_sound(self.mtu) {
             return Err(DeviceStateError::Impossible("frames that cannot wait".into()));
         }
         self.state = state;

@@ -1,10 +1,9 @@
 //! Frames for the guest (3.2). If the ring has no buffer, they wait, as in a switch's port; if too many wait, the newest is lost.
 
 use super::registers::*;
-use crate::FRAME_BYTES;
 use crate::devices::Context;
 use crate::devices::nic::{Loss, Offered, Queue};
-use crate::devices::tso::{self, LargeSegment};
+use crate::devices::tso::{self, Mtu};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
@@ -15,6 +14,7 @@ const PADDED_BYTES: usize = 60;
 /// RCTL.
 const ALL_UNICASTS: u32 = 1 << 3;
 const ALL_MULTICASTS: u32 = 1 << 4;
+const LONG_PACKETS: u32 = 1 << 5;
 const BROADCASTS: u32 = 1 << 15;
 const FILTERS_TAGS: u32 = 1 << 18;
 const LARGE_BUFFERS: u32 = 1 << 25;
@@ -40,8 +40,12 @@ pub struct Receiver {
 }
 
 impl Receiver {
-    pub fn is_sound(&self) -> bool {
-        self.waiting.len() <= WAITING_MAX && self.waiting.iter().all(|frame| FRAME_BYTES.contains(&frame.len()))
+    pub fn is_sound(&self, mtu: Mtu) -> bool {
+        self.waiting.len() <= WAITING_MAX
+            && self
+                .waiting
+                .iter()
+                .all(|frame| mtu.frame_bytes().contains(&frame.len()))
     }
 
     pub fn waiting(&self) -> u64 {
@@ -49,11 +53,12 @@ impl Receiver {
     }
 
     /// See [`Device::room_for`](crate::devices::Device::room_for).
-    pub fn room_for(&self, frames: Offered<'_, '_>, registers: &Registers) -> usize {
+    pub fn room_for(&self, frames: Offered<'_, '_>, mtu: Mtu, registers: &Registers) -> usize {
         let queue = Queue {
             waiting: &self.waiting,
             frames_max: WAITING_MAX,
             bytes_max: usize::MAX,
+            mtu,
         };
         match registers.has(RCTL, ENABLED) {
             true => queue.room_for(frames, |_| true),
@@ -62,19 +67,22 @@ impl Receiver {
     }
 
     /// A frame or a large segment arrives. Returns why it is lost, if it is.
-    pub fn queue(&mut self, frame: &[u8], registers: &mut Registers) -> Option<Loss> {
+    pub fn queue(&mut self, frame: &[u8], mtu: Mtu, registers: &mut Registers) -> Option<Loss> {
         if !registers.has(RCTL, ENABLED) {
             return Some(Loss::Down);
         }
         if !is_wanted(frame, registers) {
             return Some(Loss::Filtered);
         }
+        if !registers.has(RCTL, LONG_PACKETS) && !Mtu::Standard.carries(frame) {
+            return Some(Loss::Unfit);
+        }
         let mut push = |frame| {
             (self.waiting.len() < WAITING_MAX)
                 .then(|| self.waiting.push_back(frame))
                 .is_some()
         };
-        let has_room = match LargeSegment::parse(frame) {
+        let has_room = match mtu.large_segment(frame) {
             Some(segment) => segment.parts(frame).all(push),
             None => push(frame.to_vec()),
         };

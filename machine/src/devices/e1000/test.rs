@@ -123,7 +123,7 @@ proptest! {
             describe(&mut bench, number, if a % 4 == 0 { [a >> 2, b, c & 0xff1f_ffff, d] } else { [BUFFER, 0, c & 0xff10_03ff, d] });
         }
         let mut saved = bench.device.save();
-        let make = || E1000 { losses: Default::default(), mac: MAC, state: decode_state(VERSION, &saved).unwrap() };
+        let make = || E1000 { state: decode_state(VERSION, &saved).unwrap(), ..E1000::new(MAC) };
         same_with_memory(make, AgreedTime(0), &bench.memory[..0x2000], &steps);
         *place.get_mut(&mut saved[..80]) = byte;
         survives(E1000::new(MAC), &saved, &steps);

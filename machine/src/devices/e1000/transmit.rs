@@ -3,7 +3,7 @@
 use super::registers::*;
 use crate::devices::Context;
 use crate::devices::pace::Pace;
-use crate::devices::tso::{self, LargeSegment};
+use crate::devices::tso::{self, Mtu};
 use crate::{AgreedTime, FRAME_BYTES};
 use serde::{Deserialize, Serialize};
 
@@ -92,7 +92,7 @@ impl Transmitter {
     }
 
     /// Works through the ring as far as the pace allows.
-    pub fn run(&mut self, registers: &mut Registers, cx: &mut Context<'_>) {
+    pub fn run(&mut self, registers: &mut Registers, mtu: Mtu, cx: &mut Context<'_>) {
         while has_work(registers) && self.pace.is_open(cx.at()) {
             let (address, mut descriptor) = (registers.take(TX), Descriptor::default());
             self.is_broken |= cx.memory().read_memory(address, &mut descriptor.0).is_err();
@@ -100,7 +100,7 @@ impl Transmitter {
             if descriptor.is_context() {
                 self.contexts[usize::from(descriptor.has(OFFLOADED))] = descriptor;
             } else {
-                self.gather(descriptor, registers, cx);
+                self.gather(descriptor, registers, mtu, cx);
             }
             if descriptor.has(REPORTS) {
                 let _ = cx.memory().write_memory(address + STATUS_AT as u64, &[DONE]); // ROM stays as it is
@@ -112,7 +112,7 @@ impl Transmitter {
         }
     }
 
-    fn gather(&mut self, descriptor: Descriptor, registers: &mut Registers, cx: &mut Context<'_>) {
+    fn gather(&mut self, descriptor: Descriptor, registers: &mut Registers, mtu: Mtu, cx: &mut Context<'_>) {
         let ((address, length), before) = (descriptor.buffer(), self.frame.len());
         let first = *self.first.get_or_insert(descriptor);
         self.is_broken |= before + length > tso::FRAME_BYTES_MAX;
@@ -129,7 +129,10 @@ impl Transmitter {
         if std::mem::take(&mut self.is_broken) || frame.len() < *FRAME_BYTES.start() {
             return;
         }
-        for frame in self.finish(frame, [first, descriptor], registers).unwrap_or_default() {
+        for frame in self
+            .finish(frame, [first, descriptor], registers, mtu)
+            .unwrap_or_default()
+        {
             self.pace.charge(cx.at(), DESCRIPTOR_WORK_BYTES, 0);
             registers.count(SENT, frame.len());
             cx.send_frame(frame);
@@ -142,6 +145,7 @@ impl Transmitter {
         mut frame: Vec<u8>,
         [first, last]: [Descriptor; 2],
         registers: &Registers,
+        mtu: Mtu,
     ) -> Option<Vec<Vec<u8>>> {
         let is_cut = first.has(EXTENDED) && first.has(OFFLOADED);
         if is_cut {
@@ -163,11 +167,11 @@ impl Transmitter {
                 [(registers.get(VET) as u16).to_be_bytes(), last.special()].concat(),
             );
         }
-        match (is_cut, LargeSegment::parse(&frame)) {
-            (true, Some(_)) => Some(vec![frame]),
-            (true, None) => Some(LargeSegment::parse_any(&frame)?.parts(&frame).collect()),
-            (false, None) if FRAME_BYTES.contains(&frame.len()) => Some(vec![frame]),
-            (false, _) => None, // a jumbo frame
+        match is_cut {
+            true if mtu.large_segment(&frame).is_some() => Some(vec![frame]),
+            true => Some(mtu.any_segment(&frame)?.parts(&frame).collect()),
+            false if mtu.frame_bytes().contains(&frame.len()) => Some(vec![mtu.leaving(frame)?]),
+            false => None,
         }
     }
 }

@@ -24,6 +24,8 @@ const READY: u8 = 0x80;
 const VOLUME: [u8; 16] = 0x504f_5b07_4727_85a9_4c8b_7696_fff1_2b8d_u128.to_le_bytes();
 /// EFI_AUTHENTICATED_VARIABLE_GUID: their store.
 const STORE: [u8; 16] = 0x9277_c34e_142e_80a1_439a_947b_aaf3_2c78_u128.to_le_bytes();
+/// EFI_GLOBAL_VARIABLE: the vendor of boot entries.
+const GLOBAL: [u8; 16] = 0x8c2b_0398_e000_0daa_11d2_93ca_8be4_df61_u128.to_le_bytes();
 
 /// The chip.
 pub struct FirmwareFlash {
@@ -49,9 +51,9 @@ enum Next {
     Erasure,
 }
 
-/// An empty store in a flash of so many bytes (UEFI Platform Initialization 1.8, volume 3, 3.2.1; edk2's VariableFormat.h). Half of the
-/// blocks are spare, one is a log, and one for work; they stay erased.
-fn empty(bytes: u32) -> Vec<u8> {
+/// A store with `variables` in a flash of so many bytes (UEFI Platform Initialization 1.8, volume 3, 3.2.1; edk2's VariableFormat.h). Half of
+/// the blocks are spare, one is a log, and one for work; they stay erased.
+fn formatted(bytes: u32, variables: &[u8]) -> Vec<u8> {
     const VOLUME_BYTES: u16 = 72;
     const ATTRIBUTES: u32 = 0x4_feff;
     let blocks = bytes / BLOCK_BYTES;
@@ -70,14 +72,49 @@ fn empty(bytes: u32) -> Vec<u8> {
     volume.extend(STORE);
     volume.extend(store.to_le_bytes());
     volume.extend([0x5a, 0xfe, 0, 0, 0, 0, 0, 0]); // formatted, healthy
+    volume.extend(variables);
     volume.resize(bytes as usize, 0xff);
     volume
+}
+
+/// The variables that make the EFI program at `path` the first to start. The entry names no disk, so the firmware looks for the file on
+/// each (UEFI 2.10, 3.1.2 and 3.1.3).
+fn boot_entry(path: &str) -> Vec<u8> {
+    const ACTIVE: u32 = 1;
+    const FILE_PATH: [u8; 2] = [4, 4];
+    const END: [u8; 4] = [0x7f, 0xff, 4, 0];
+    let name = wide(path);
+    let device_path = [&FILE_PATH[..], &(4 + name.len() as u16).to_le_bytes(), &name, &END].concat();
+    let length = (device_path.len() as u16).to_le_bytes();
+    let option = [&ACTIVE.to_le_bytes()[..], &length, &name, &device_path].concat();
+    [variable("Boot0000", &option), variable("BootOrder", &[0, 0])].concat()
+}
+
+fn variable(name: &str, data: &[u8]) -> Vec<u8> {
+    /// The start mark, the state "added", and the attributes: it is not volatile, and firmware and system can read it.
+    const HEAD: [u8; 8] = [0xaa, 0x55, 0x3f, 0, 7, 0, 0, 0];
+    /// Only a signed variable uses these fields.
+    const SIGNATURE: [u8; 28] = [0; 28];
+    let name = wide(name);
+    let lengths = [name.len(), data.len()].map(|length| (length as u32).to_le_bytes());
+    let mut bytes = [&HEAD[..], &SIGNATURE, lengths.as_flattened(), &GLOBAL, &name, data].concat();
+    bytes.resize(bytes.len().next_multiple_of(4), 0xff);
+    bytes
+}
+
+fn wide(text: &str) -> Vec<u8> {
+    text.encode_utf16().chain([0]).flat_map(u16::to_le_bytes).collect()
 }
 
 impl FirmwareFlash {
     /// A flash of so many bytes without variables.
     pub fn new(bytes: u32) -> Self {
-        let disk = Disk::from_bytes(empty(bytes), false);
+        Self::starting(bytes, None)
+    }
+
+    /// The same with a boot entry for this `loader`.
+    pub(crate) fn starting(bytes: u32, loader: Option<&str>) -> Self {
+        let disk = Disk::from_bytes(formatted(bytes, &loader.map(boot_entry).unwrap_or_default()), false);
         FirmwareFlash {
             commands: Commands::default(),
             contents: Overlay::new(&disk).expect("a length that a disk can have"),
@@ -138,7 +175,9 @@ impl Device for FirmwareFlash {
     fn accept(&mut self, input: DeviceInput<'_>, _cx: &mut Context<'_>) -> bool {
         let is_clear = matches!(input, DeviceInput::Clear);
         if is_clear {
-            self.store(0, &empty(self.contents.bytes() as u32));
+            let mut first = vec![0; self.contents.bytes() as usize];
+            self.contents.disk().image.read(0, &mut first);
+            self.store(0, &first);
         }
         is_clear
     }
@@ -211,7 +250,7 @@ mod test {
         for (bytes, checksum, blocks, store) in
             [(0x2_0000, 0xf919_u16, 0x20, 0xdfb8), (0x8_4000, 0xb8af, 0x84, 0x3_ffb8)]
         {
-            let found = empty(bytes);
+            let found = formatted(bytes, &[]);
             let word = |place: usize| u32::from_le_bytes(found[place..place + 4].try_into().unwrap());
             assert_eq!((word(32), word(56), word(88)), (bytes, blocks, store));
             assert_eq!(found[50..52], checksum.to_le_bytes());

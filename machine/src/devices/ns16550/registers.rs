@@ -152,6 +152,12 @@ impl Registers {
         None
     }
 
+    /// Whether a write to this register would be a byte that the port sends itself, and has no room for.
+    pub(super) fn overruns(&self, offset: u32) -> bool {
+        let is_looped = offset == DATA && self.lcr & LCR_DIVISOR == 0 && self.mcr & MCR_LOOP != 0;
+        is_looped && self.looped.len() == LOOP_BYTES_MAX
+    }
+
     /// Bytes arrive on the line. What does not fit the queue is dropped and counted.
     pub fn offer(&mut self, bytes: &[u8]) {
         let room = QUEUE_BYTES_MAX - self.queue.len();

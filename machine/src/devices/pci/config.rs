@@ -5,7 +5,9 @@
 
 use super::header::{Bar, CONFIG_SPACE, Header, bar};
 use super::msi;
-use crate::devices::virtio::pci::{COMMON, CONFIG, ISR, NOTIFY, NOTIFY_STEP, REGION_BYTES};
+use crate::devices::virtio::pci::{
+    COMMON, CONFIG, ISR, LEGACY_CONFIG, LEGACY_PORTS, LEGACY_VECTORS, MODERN_BAR, NOTIFY, NOTIFY_STEP, REGION_BYTES,
+};
 use std::ops::Range;
 
 /// Bytes of a configuration space.
@@ -55,6 +57,14 @@ const RED_HAT_BRIDGES: u32 = 0x1b36;
 const ACCESS: usize = 0x84;
 const ACCESS_OFFSET: usize = ACCESS + 8;
 const ACCESS_DATA: usize = ACCESS + 16;
+
+/// Types of virtio devices, and their transitional device IDs.
+const TRANSITIONAL: [(u32, u16); 4] = [(1, 0x1000), (2, 0x1001), (4, 0x1005), (8, 0x1004)];
+const TRANSITIONAL_BARS: &[Bar] = &[
+    Bar::Ports(LEGACY_PORTS),
+    Bar::Registers(msi::TABLE_BYTES),
+    Bar::Registers(REGION_BYTES),
+];
 
 /// What a virtio device says of itself.
 #[derive(Debug, Clone, Copy)]
@@ -175,6 +185,27 @@ impl Config {
         config.started()
     }
 
+    /// The same in a PC's slot. With `has_transitional`, NICs, disks, the RNG and SCSI controllers are transitional (virtio 1.2 4.1.2.3).
+    pub(crate) fn of_slot(function: &Function, has_transitional: bool) -> Self {
+        let mut config = Self::virtio_with_messages(function);
+        let Some((_, device)) = TRANSITIONAL
+            .iter()
+            .find(|(id, _)| has_transitional && *id == function.id)
+        else {
+            return config;
+        };
+        config.set(2, &device.to_le_bytes());
+        config.set(CLASS, &[0]); // the revision
+        config.set(SUBSYSTEM + 2, &(function.id as u16).to_le_bytes());
+        config.allow(COMMAND, &[(COMMAND_PORTS | COMMAND_MEMORY | COMMAND_MASTER) as u8]);
+        config.set_bars(TRANSITIONAL_BARS);
+        for capability in [OWN, 0x50, 0x60, 0x70] {
+            config.set(capability + 4, &[MODERN_BAR as u8]);
+        }
+        config.allow(ACCESS + 4, &[0xff]);
+        config.started()
+    }
+
     /// Any other device.
     pub(crate) fn of(header: &Header) -> Self {
         let class = header.class << 8 | u32::from(header.revision);
@@ -292,10 +323,19 @@ impl Config {
 
     /// The same for a port.
     pub(super) fn decode_port(&self, port: u32) -> Option<u32> {
-        self.enabled(COMMAND_PORTS).find_map(|(number, kind, base)| {
+        let offset = self.enabled(COMMAND_PORTS).find_map(|(number, kind, base)| {
             let offset = port.checked_sub(base & !u32::from(BAR_PORTS))?;
             matches!(kind, Bar::Ports(count) if offset < count).then(|| bar(number) + offset)
-        })
+        })?;
+        let lacks_vectors = offset >= LEGACY_VECTORS && self.bars == TRANSITIONAL_BARS && !self.sends_messages();
+        Some(
+            offset
+                + if lacks_vectors {
+                    LEGACY_CONFIG - LEGACY_VECTORS
+                } else {
+                    0
+                },
+        )
     }
 
     /// Where the device's memory is, if it has some and answers there.
@@ -315,7 +355,12 @@ impl Config {
         let offset = self
             .read(ACCESS_OFFSET, 4)
             .checked_add((register.checked_sub(ACCESS_DATA)?) as u32)?;
-        (is_virtio && register < ACCESS_DATA + 4 && offset < REGION_BYTES).then_some(offset)
+        let region = if self.bars == TRANSITIONAL_BARS {
+            bar(MODERN_BAR)
+        } else {
+            0
+        };
+        (is_virtio && register < ACCESS_DATA + 4 && offset < REGION_BYTES).then(|| region + offset)
     }
 
     /// Takes over a saved space; false: it is another device's.

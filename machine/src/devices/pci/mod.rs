@@ -78,6 +78,8 @@ pub struct PciHost {
     configs: Vec<Config>,
     /// Of each device behind the bridge. Hardware version 1 has none.
     vectors: Vec<Vectors>,
+    /// See [`Config::of_slot`].
+    has_transitional: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -98,12 +100,14 @@ impl PciHost {
                 .chain(functions.iter().map(Config::virtio))
                 .collect(),
             vectors: Vec::new(),
+            has_transitional: false,
         }
     }
 
-    /// The bridges of hardware version 2, in front of all their slots.
-    pub(crate) fn with_messages(slots: Vec<Config>) -> Self {
+    /// The bridges of hardware versions 2 and 3, in front of all their slots.
+    pub(crate) fn with_messages(slots: Vec<Config>, has_transitional: bool) -> Self {
         let mut host = PciHost::new(&[]);
+        host.has_transitional = has_transitional;
         host.vectors = vec![Vectors::RESET; slots.len()];
         host.configs.extend(slots);
         host
@@ -117,7 +121,9 @@ impl PciHost {
 
     /// The same if it is in the table of MSI-X, which the bridge keeps.
     fn in_table(&self, (number, offset): (usize, u32)) -> Option<(usize, u32)> {
-        let inside = offset.checked_sub(header::bar(msi::TABLE_BAR))?;
+        let inside = offset
+            .checked_sub(header::bar(msi::TABLE_BAR))
+            .filter(|inside| *inside < msi::TABLE_BYTES)?;
         self.configs[FIRST + number].has_msi_x().then_some((number, inside))
     }
 
@@ -207,7 +213,7 @@ impl Device for PciHost {
 
     fn plug(&mut self, function: &Function) {
         match self.configs.iter_mut().find(|config| config.is_absent()) {
-            Some(slot) => *slot = Config::virtio_with_messages(function),
+            Some(slot) => *slot = Config::of_slot(function, self.has_transitional),
             None => self.configs.push(Config::virtio(function)),
         }
     }

@@ -47,7 +47,7 @@ pub enum QueueError {
     /// A buffer to read behind one to write.
     #[error("a readable buffer behind a writable one")]
     Order,
-    /// An indirect table, which was not negotiated.
+    /// An indirect table that was not negotiated, or is malformed.
     #[error("an indirect descriptor")]
     Indirect,
     /// A buffer that reaches beyond the address space.

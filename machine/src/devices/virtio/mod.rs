@@ -3,7 +3,7 @@
 //! One part a file or folder: [`mmio`] is the transport, a [`crate::devices::Device`] on the bus made of any
 //! [`VirtioDevice`], and [`pci`] and [`legacy`] are other views of it; [`queue`] walks the rings in guest memory and
 //! [`chain`] the buffers they name; `pace` bounds the work a guest can ask for. The devices, each only its own logic:
-//! [`net`], [`block`], [`rng`], [`gpu`], [`input`], [`mem`], [`cluster`], and [`empty`] for none.
+//! [`net`], [`block`], `scsi`, [`rng`], [`gpu`], [`input`], [`mem`], [`cluster`], and [`empty`] for none.
 //!
 //! How data passes: the driver writes QueueNotify. The transport takes chains of buffers from that queue as long as the
 //! device [`VirtioDevice::wants`] one, lets the device [`VirtioDevice::serve`] each of them, and puts it into the used
@@ -16,7 +16,7 @@
 //!
 //! Features offered by all devices: VIRTIO_F_VERSION_1 (without it a driver is refused, except by [`legacy`]) and
 //! VIRTIO_F_EVENT_IDX, which spares interrupts while the driver is at work, and notifications of buffers nobody waits for.
-//! Not offered: VIRTIO_F_INDIRECT_DESC, as requests complete at once and so no ring ever fills; the driver would only allocate.
+//! The transitional devices of hardware version 3 also offer VIRTIO_F_INDIRECT_DESC, by which drivers size their queues.
 
 pub mod block;
 pub mod chain;
@@ -32,6 +32,7 @@ pub mod net;
 pub mod pci;
 pub mod queue;
 pub mod rng;
+pub(crate) mod scsi;
 
 #[cfg(test)]
 mod test;
@@ -49,6 +50,8 @@ use error::QueueError;
 
 /// VIRTIO_F_ANY_LAYOUT (virtio 1.2 6.3): requests may be cut into buffers anywhere, as always since version 1.
 pub const FEATURE_ANY_LAYOUT: u64 = 1 << 27;
+/// VIRTIO_F_INDIRECT_DESC (virtio 1.2 2.7.5.3).
+const FEATURE_INDIRECT: u64 = 1 << 28;
 /// VIRTIO_F_EVENT_IDX (virtio 1.2 2.7.7, 2.7.10).
 pub const FEATURE_EVENT_IDX: u64 = 1 << 29;
 /// VIRTIO_F_VERSION_1 (virtio 1.2 6.1).

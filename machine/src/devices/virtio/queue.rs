@@ -16,6 +16,8 @@ const DESC_NEXT: u16 = 1;
 const DESC_WRITE: u16 = 2;
 const DESC_INDIRECT: u16 = 4;
 const DESC_BYTES: u64 = 16;
+/// The longest chain in an indirect table, as in QEMU. Windows' drivers go beyond the queue's size.
+const INDIRECT_MAX: u16 = 1024;
 /// Available ring (virtio 1.2 2.7.6): flags, index, entries of 2 bytes, and then the used event.
 const AVAIL_NO_INTERRUPT: u16 = 1;
 const AVAIL_INDEX: u64 = 2;
@@ -91,18 +93,19 @@ impl Queue {
     }
 
     /// Takes as many of the `waiting` chains, at least one, as have room for `room` bytes together. Returns how many; `None`: all
-    /// of them are too few, and stay.
+    /// of them are too few, and stay. `indirect`: the driver may use indirect tables.
     pub(super) fn take(
         &mut self,
         memory: &dyn GuestMemory,
         chain: &mut Chain,
         waiting: u16,
         room: u64,
+        indirect: bool,
     ) -> Result<Option<u16>, QueueError> {
         let first = self.next_available;
         chain.clear();
         for taken in 1..=waiting {
-            self.take_one(memory, chain)?;
+            self.take_one(memory, chain, indirect)?;
             if chain.writable_bytes() >= room {
                 return Ok(Some(taken));
             }
@@ -111,42 +114,19 @@ impl Queue {
         Ok(None)
     }
 
-    fn take_one(&mut self, memory: &dyn GuestMemory, chain: &mut Chain) -> Result<(), QueueError> {
+    fn take_one(&mut self, memory: &dyn GuestMemory, chain: &mut Chain, indirect: bool) -> Result<(), QueueError> {
         let entry = u64::from(self.next_available & (self.size() - 1));
         let head = read_u16(memory, self.driver + AVAIL_RING + 2 * entry)?;
         chain.begin(head);
-        let mut next = Some(head);
-        for _ in 0..self.size() {
-            let Some(index) = next else { break };
-            next = self.append(index, memory, chain)?;
-        }
-        if next.is_some() {
-            return Err(QueueError::Loop);
+        if let Some(Segment { address, length }) = walk(memory, (self.descriptors, self.size()), head, chain)? {
+            let size = (u64::from(length) / DESC_BYTES).min(INDIRECT_MAX.into()) as u16;
+            let is_table = u64::from(length).is_multiple_of(DESC_BYTES) && address.checked_add(length.into()).is_some();
+            if !indirect || !is_table || size == 0 || walk(memory, (address, size), 0, chain)?.is_some() {
+                return Err(QueueError::Indirect);
+            }
         }
         self.next_available = self.next_available.wrapping_add(1);
         Ok(())
-    }
-
-    /// Appends descriptor `index` to the chain; returns the one that follows.
-    fn append(&self, index: u16, memory: &dyn GuestMemory, chain: &mut Chain) -> Result<Option<u16>, QueueError> {
-        let size = self.size();
-        if index >= size {
-            return Err(QueueError::Descriptor { index, size });
-        }
-        let mut bytes = [0; DESC_BYTES as usize];
-        memory.read_memory(self.descriptors + DESC_BYTES * u64::from(index), &mut bytes)?;
-        // le64 address, le32 length, le16 flags, le16 next
-        let word = u128::from_le_bytes(bytes);
-        let (flags, next) = ((word >> 96) as u16, (word >> 112) as u16);
-        if flags & DESC_INDIRECT != 0 {
-            return Err(QueueError::Indirect);
-        }
-        let segment = Segment {
-            address: word as u64,
-            length: (word >> 64) as u32,
-        };
-        chain.append(segment, flags & DESC_WRITE != 0)?;
-        Ok((flags & DESC_NEXT != 0).then_some(next))
     }
 
     /// Gives a chain back; the driver sees it after [`Queue::publish`].
@@ -198,6 +178,38 @@ impl Queue {
     fn size(&self) -> u16 {
         u16::try_from(self.size).expect("checked when the queue became ready")
     }
+}
+
+/// Appends the descriptors of a table of `size`, from `index` on. An indirect one ends that: the result is the table that it names.
+fn walk(
+    memory: &dyn GuestMemory,
+    (table, size): (u64, u16),
+    mut index: u16,
+    chain: &mut Chain,
+) -> Result<Option<Segment>, QueueError> {
+    for _ in 0..size {
+        if index >= size {
+            return Err(QueueError::Descriptor { index, size });
+        }
+        let mut bytes = [0; DESC_BYTES as usize];
+        memory.read_memory(table + DESC_BYTES * u64::from(index), &mut bytes)?;
+        // le64 address, le32 length, le16 flags, le16 next
+        let word = u128::from_le_bytes(bytes);
+        let flags = (word >> 96) as u16;
+        let segment = Segment {
+            address: word as u64,
+            length: (word >> 64) as u32,
+        };
+        if flags & DESC_INDIRECT != 0 {
+            return Ok(Some(segment));
+        }
+        chain.append(segment, flags & DESC_WRITE != 0)?;
+        if flags & DESC_NEXT == 0 {
+            return Ok(None);
+        }
+        index = (word >> 112) as u16;
+    }
+    Err(QueueError::Loop)
 }
 
 /// Whether going from index `before` to `after` passes the `event` the other side waits for (virtio 1.2 2.7.7.2,

@@ -1,4 +1,4 @@
-//! What surrounds the vCPUs of a PC with hardware version 2.
+//! What surrounds the vCPUs of a PC with hardware version 2 or 3.
 //!
 //! ```text
 //! lines of devices --> HPET's routing --+--> PIC -------- LINT0 --> vCPU 0
@@ -12,6 +12,7 @@
 
 mod hotplug;
 mod hpet;
+mod hypervisor;
 mod ioapic;
 mod lapic;
 mod message;
@@ -20,6 +21,7 @@ mod test;
 mod timer;
 mod vcpu;
 
+pub(crate) use hypervisor::Hypervisor;
 pub(crate) use vcpu::Vcpu;
 
 use super::pic::Pic;
@@ -28,7 +30,7 @@ use crate::access::Operation;
 use crate::boot::acpi::pc::POWER_LINE;
 use crate::boot::acpi::pc2::{HPET_REGISTERS, IO_APIC_REGISTERS, TIMER_INPUT};
 use crate::cpu::x86_64::X86_64;
-use crate::cpu::{Region, Stop, Wakers};
+use crate::cpu::{GuestMemory, Region, Stop, Wakers};
 use crate::schedule::{Schedule, Set, members};
 use crate::{AgreedTime, CpuCount, Cpus};
 use hotplug::Hotplug;
@@ -71,6 +73,9 @@ pub struct Chipset {
     pub reset_requested: bool,
     /// When the time stamp counter was 0.
     pub zero: AgreedTime,
+    /// Only hardware version 3 has it. It is saved behind the vCPUs' registers.
+    #[serde(skip)]
+    pub hypervisor: Option<Hypervisor>,
 }
 
 impl Chipset {
@@ -87,13 +92,17 @@ impl Chipset {
             off: false,
             reset_requested: false,
             zero: start,
+            hypervisor: None,
         }
     }
 
     /// The board's reset line. The time stamp counter goes on, and the wanted number of vCPUs stays.
     pub fn reset(&mut self) {
         let CpuCount { wanted: boot, max, .. } = self.count();
-        *self = Chipset::new(Cpus { boot, max }, self.zero);
+        *self = Chipset {
+            hypervisor: self.hypervisor.and(Some(Hypervisor::default())),
+            ..Chipset::new(Cpus { boot, max }, self.zero)
+        };
     }
 
     pub fn time_stamp(&self, now: AgreedTime) -> u64 {
@@ -198,9 +207,13 @@ impl Chipset {
     }
 
     /// It writes CR8 or an MSR; false: that faults.
-    pub fn write_register(&mut self, number: u64, value: u64, now: AgreedTime) -> bool {
+    pub fn write_register(&mut self, number: u64, value: u64, now: AgreedTime, memory: &mut dyn GuestMemory) -> bool {
         let now = self.time_stamp(now);
         self.current_mut().write_register(number, value, now)
+            || self
+                .hypervisor
+                .as_mut()
+                .is_some_and(|it| it.write(number, value, memory))
     }
 
     /// The levels of the lines: those of the ISA bus, then inputs 16 to 23 of the I/O APIC.
@@ -336,7 +349,10 @@ impl Chipset {
         if !saved.pic.is_sound() || saved.reset_requested || saved.zero > now {
             return Err("the interrupt controller or the time stamp counter is inconsistent");
         }
-        *self = saved;
+        *self = Chipset {
+            hypervisor: self.hypervisor,
+            ..saved
+        };
         Ok(())
     }
 }

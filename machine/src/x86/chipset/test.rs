@@ -21,11 +21,11 @@ fn a_deadline_fires_once() {
     const TSC_DEADLINE: u64 = 0x6e0;
     let mut chipset = enabled();
     write(&mut chipset, APIC, &[(apic::TIMER, 2 << 17 | 0x40), (apic::INITIAL, 5)]);
-    assert!(chipset.write_register(TSC_DEADLINE, 1000, AgreedTime(0)));
+    assert!(chipset.write_register(TSC_DEADLINE, 1000, AgreedTime(0), &mut Vec::new()));
     assert_eq!(chipset.next_event(), Some(AgreedTime(1000)));
     chipset.run_timers(AgreedTime(1000));
     assert_eq!((chipset.acknowledge(), chipset.next_event()), (0x40, None));
-    assert_eq!(chipset.current().read_register(TSC_DEADLINE, 1000), Some(0));
+    assert_eq!(chipset.current().read_register(TSC_DEADLINE, 1000, None), Some(0));
 }
 
 #[test]

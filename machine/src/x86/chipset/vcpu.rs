@@ -1,5 +1,6 @@
 //! What the chipset keeps for each vCPU: whether it executes, its local APIC, its machine-check registers, and what CPUID says of them.
 
+use super::hypervisor::Hypervisor;
 use super::lapic::LocalApic;
 use crate::cpu::Wakers;
 use crate::cpu::x86_64::CR8;
@@ -72,7 +73,7 @@ impl Vcpu {
     }
 
     /// Reads CR8 or an MSR when the time stamp counter is `now`; `None`: that faults.
-    pub(crate) fn read_register(&self, number: u64, now: u64) -> Option<u64> {
+    pub(crate) fn read_register(&self, number: u64, now: u64, hypervisor: Option<Hypervisor>) -> Option<u64> {
         Some(match number {
             CR8 => (self.apic.task_priority >> 4).into(),
             APIC_BASE => self.apic_base,
@@ -81,7 +82,7 @@ impl Vcpu {
             MCG_CTL => self.checks,
             BANK_FIRST..BANK_END if number.is_multiple_of(4) => self.banks[(number - BANK_FIRST) as usize / 4],
             BANK_FIRST..BANK_END => 0,
-            _ => return None,
+            _ => return hypervisor?.read(number, self.number),
         })
     }
 
@@ -105,13 +106,17 @@ impl Vcpu {
     }
 
     /// Adds to the engine's answer to CPUID (AMD 25481).
-    pub(crate) fn identify(&self, leaf: u32, [eax, ebx, ecx, edx]: &mut [u32; 4]) {
+    pub(crate) fn identify(&self, leaf: u32, answer: &mut [u32; 4], hypervisor: Option<Hypervisor>) {
         const MACHINE_CHECKS: u32 = 1 << 7 | 1 << 14;
         const DEADLINE: u32 = 1 << 24;
         const HYPERVISOR: u32 = 1 << 31;
         const TIMER_ALWAYS_RUNS: u32 = 1 << 2;
         const PREFETCHW: u32 = 1 << 8;
         const INVARIANT_TSC: u32 = 1 << 8;
+        if let Some(hypervisor) = hypervisor {
+            hypervisor.identify(leaf, answer);
+        }
+        let [eax, ebx, ecx, edx] = answer;
         let (cores, several) = (u32::from(self.cores), u32::from(self.cores > 1));
         let features = MACHINE_CHECKS | u32::from(self.has_apic()) << 9;
         match leaf {

@@ -7,6 +7,7 @@ volatile u64 seed = 0x5eed5eed5eed5eed;
 // In memory that a reset keeps, so that the guest does something else afterwards.
 #define STATE (*(volatile u64 *)0x200000)
 #define CARD 0x80000000ul
+#define LEGACY 0xc000
 #define APIC 0xfee00000ul
 #define IO_APIC 0xfec00000ul
 #define HPET 0xfed00000ul
@@ -68,12 +69,19 @@ int main(void)
     for (;;) {
         configure(2, 0x10);
         out_word(0xcfc, CARD);
+        int has_ports = in(0xcfc) & 1; // a transitional device
+        if (has_ports) {
+            out_word(0xcfc, LEGACY);
+            configure(2, 0x18);
+            out_word(0xcfc, CARD);
+        }
         configure(2, 0x14); // the table of MSI-X
         out_word(0xcfc, CARD + 0x4000);
         configure(2, 0x04);
-        out(0xcfc, 6);
+        out(0xcfc, 7);
         for (int round = 0; round < 50; round++) {
             for (int port = 0; port < 4; port++) use_port(ONE_OF(ports) + any() % 4);
+            if (has_ports) use_port(LEGACY + any() % 16 * 2);
             configure(any() % 4 ? any() % 5 : 18 + any() % 2, ONE_OF(places));
             use_port(0xcfc + any() % 4);
             use_memory(CARD + any() % 5 * 0x1000 + any() % 16 * 4 + 4);

@@ -3,11 +3,12 @@
 use crate::support::built;
 use crate::support::script::{always_plays, play, typed};
 use machine::disk::Disk;
-use machine::{AgreedTime, BoardOptions, Boot, Definition, Pc};
+use machine::{AgreedTime, BoardOptions, Boot, Definition, Pc, Version3};
 use std::sync::LazyLock;
 
 const SEABIOS: &str = "/usr/share/seabios/bios-256k.bin";
 const OVMF: &str = "/usr/share/OVMF/OVMF_CODE_4M.fd";
+const LOADED: &str = "Linux is loaded";
 /// Entries between two cuts.
 const CUT: usize = 151;
 const FIRMWARE_CUT: usize = 7;
@@ -48,7 +49,6 @@ fn definition(firmware: &str, is_cdrom: bool) -> Option<Definition> {
 /// GRUB reads the kernel through the firmware's driver.
 #[test]
 fn firmware_boots_from_a_disk_and_from_a_cd() {
-    const LOADED: &str = "Linux is loaded";
     let script = [(LOADED, typed(""))];
     for (firmware, is_cdrom) in [(SEABIOS, false), (SEABIOS, true), (OVMF, false), (OVMF, true)] {
         let Some(definition) = definition(firmware, is_cdrom) else {
@@ -58,6 +58,23 @@ fn firmware_boots_from_a_disk_and_from_a_cd() {
             (SEABIOS, true) => always_plays(&definition, &script, FIRMWARE_CUT),
             _ => play(&definition, &script, None, CUT).0,
         };
+        let before = text.split(LOADED).next().unwrap();
+        assert!(!before.contains("error") && !before.contains("failed"), "{text}");
+    }
+}
+
+/// The drive is on virtio-scsi, unless the machine has emulated devices.
+#[test]
+fn firmware_boots_from_the_built_in_cd_drive() {
+    for (firmware, ahci) in [(SEABIOS, 0), (SEABIOS, 1), (OVMF, 0)] {
+        let Some(mut definition) = definition(firmware, true) else {
+            return;
+        };
+        definition.board = Version3::default().board();
+        definition.disks[1] = definition.disks[1].clone().into_cd();
+        definition.options.pc = Some(Pc { ahci, ..Pc::default() });
+        definition.options.boot_order[0] = Some(Version3::CD_DRIVE);
+        let text = play(&definition, &[(LOADED, typed(""))], None, CUT).0;
         let before = text.split(LOADED).next().unwrap();
         assert!(!before.contains("error") && !before.contains("failed"), "{text}");
     }

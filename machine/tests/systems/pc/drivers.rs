@@ -1,7 +1,7 @@
 //! Drivers that nobody meant.
 
 use crate::support::{rom, run, seeded};
-use machine::{Boot, Cpus, Disturbance, Flush, Machine, Pc, ScreenDevice, Screens};
+use machine::{Boot, Cpus, Disturbance, Flush, Machine, Pc, ScreenDevice, Screens, Version3};
 
 /// OVMF_CODE.fd: a firmware of this length has flash before it.
 const UEFI_BYTES: usize = 1920 << 10;
@@ -11,12 +11,12 @@ const UEFI_BYTES: usize = 1920 << 10;
 fn random_accesses_harm_only_the_guest() {
     let Some(program) = rom("drivers") else { return };
     let mut resets = 0;
-    for seed in 1..=9u64 {
+    for seed in 1..=12u64 {
         let mut definition = seeded(&program, seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         if let Boot::Firmware(firmware) = &mut definition.boot {
             firmware.splice(..0, vec![0; UEFI_BYTES - firmware.len()]);
         }
-        // A third of the machines has hardware version 1, and a third has several vCPUs.
+        // Some machines have hardware version 1, some version 3, and some several vCPUs.
         if seed % 3 != 0 {
             definition.options.pc = Some(Pc::default());
             definition.options.cpus = (seed % 3 == 2).then_some(Cpus { boot: 2, max: 3 });
@@ -26,6 +26,10 @@ fn random_accesses_harm_only_the_guest() {
                 height: 480,
                 seats: 1,
             });
+        }
+        if seed > 9 {
+            definition.options.pc = Some(Pc::default());
+            definition.board = Version3::default().board();
         }
         let mut machine = Machine::new(&definition).unwrap();
         for entry in 0..10 {

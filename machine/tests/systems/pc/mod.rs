@@ -11,4 +11,5 @@ mod programs;
 mod quirks;
 mod screen;
 mod system;
+mod version_3;
 mod working_sets;

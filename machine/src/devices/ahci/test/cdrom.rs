@@ -1,6 +1,6 @@
 use super::*;
 use crate::devices::Device;
-use crate::devices::ahci::mmc::*;
+use crate::devices::mmc::*;
 
 const EJECT: &[u8] = &[START_STOP_UNIT, 0, 0, 0, 2];
 const PROFILE: &[u8] = &[GET_CONFIGURATION, 0, 0, 0, 0, 0, 0, 0, 8];

@@ -56,6 +56,8 @@ pub struct Block {
     generation: u32,
     id: [u8; ID_BYTES],
     counters: Counters,
+    /// It asks drivers for short segments.
+    has_size_max: bool,
     /// Not state: a piece on its way.
     buffer: Box<[u8]>,
 }
@@ -86,8 +88,15 @@ impl Block {
             generation: 0,
             id,
             counters: Counters::default(),
+            has_size_max: true,
             buffer: vec![0; PIECE_BYTES].into(),
         })
+    }
+
+    /// The same without a limit for segments. FreeBSD refuses a disk whose limit is below its longest request.
+    pub(crate) fn with_any_segment_size(mut self) -> Self {
+        self.has_size_max = false;
+        self
     }
 
     /// Requests served.
@@ -255,7 +264,8 @@ impl VirtioDevice for Block {
     const QUEUES: &'static [u16] = &[QUEUE_SIZE];
 
     fn features(&self) -> u64 {
-        let both = FEATURE_SIZE_MAX | FEATURE_SEG_MAX | FEATURE_BLK_SIZE | FEATURE_FLUSH | FEATURE_TOPOLOGY;
+        let size_max = if self.has_size_max { FEATURE_SIZE_MAX } else { 0 };
+        let both = size_max | FEATURE_SEG_MAX | FEATURE_BLK_SIZE | FEATURE_FLUSH | FEATURE_TOPOLOGY;
         if self.read_only() {
             both | FEATURE_RO
         } else {

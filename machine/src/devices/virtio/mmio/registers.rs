@@ -1,14 +1,14 @@
 //! The register map and the status handshake (virtio 1.2 3.1, 4.2.2).
 //!
 //! Invariants:
-//! 1. FEATURES_OK is set only while the driver's features are a subset of those offered and contain VERSION_1 if it is offered;
+//! 1. FEATURES_OK is set only while the driver's features are a subset of those offered and contain VERSION_1 if the device requires it;
 //!    DRIVER_OK only with FEATURES_OK.
 //! 2. A queue is ready only if its registers describe one.
 
 use crate::devices::pace::Pace;
 use crate::devices::virtio::error::QueueError;
 use crate::devices::virtio::queue::Queue;
-use crate::devices::virtio::{FEATURE_EVENT_IDX, FEATURE_VERSION_1};
+use crate::devices::virtio::{FEATURE_ANY_LAYOUT, FEATURE_EVENT_IDX, FEATURE_VERSION_1};
 use serde::{Deserialize, Serialize};
 
 // Offsets; R: can be read, W: can be written.
@@ -107,6 +107,13 @@ pub(in crate::devices::virtio) struct Identity {
     pub(in crate::devices::virtio) queues: &'static [u16],
 }
 
+impl Identity {
+    /// Whether it takes drivers of version 1 and older ones (virtio 1.2 2.2.3).
+    fn is_transitional(&self) -> bool {
+        self.features & (FEATURE_VERSION_1 | FEATURE_ANY_LAYOUT) == FEATURE_VERSION_1 | FEATURE_ANY_LAYOUT
+    }
+}
+
 /// What remains to be done after a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Effect {
@@ -159,10 +166,15 @@ impl Registers {
         };
     }
 
-    /// Whether queues are served.
+    /// Whether a driver uses the device.
     pub(in crate::devices::virtio) fn is_running(&self) -> bool {
         use status::*;
         self.status & (DRIVER_OK | FAILED | NEEDS_RESET) == DRIVER_OK
+    }
+
+    /// Whether queues are served. Older drivers use them before they say that they are ready (virtio 1.2 3.1.2).
+    pub(super) fn serves(&self, identity: &Identity) -> bool {
+        self.is_running() || identity.is_transitional() && self.status & (status::FAILED | status::NEEDS_RESET) == 0
     }
 
     pub(super) fn event_idx(&self) -> bool {
@@ -180,7 +192,8 @@ impl Registers {
 
     /// Whether the driver may use these features.
     pub(super) fn acceptable(features: u64, identity: &Identity) -> bool {
-        features & !identity.features == 0 && (features ^ identity.features) & FEATURE_VERSION_1 == 0
+        features & !identity.features == 0
+            && (identity.is_transitional() || (features ^ identity.features) & FEATURE_VERSION_1 == 0)
     }
 
     /// Reads a register below [`CONFIG`].

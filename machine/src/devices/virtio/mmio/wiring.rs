@@ -6,7 +6,9 @@ use crate::devices::nic::{Losses, Offered};
 use crate::devices::pace::REQUEST_BYTES_MAX;
 use crate::devices::virtio::chain::Chain;
 use crate::devices::virtio::error::QueueError;
-use crate::devices::virtio::{FEATURE_ANY_LAYOUT, FEATURE_EVENT_IDX, FEATURE_VERSION_1, VirtioDevice};
+use crate::devices::virtio::{
+    FEATURE_ANY_LAYOUT, FEATURE_EVENT_IDX, FEATURE_INDIRECT, FEATURE_VERSION_1, VirtioDevice,
+};
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, name_state};
 use crate::disk::{Disk, Overlay};
 use crate::{AgreedTime, RamSize, Scanout};
@@ -36,6 +38,14 @@ impl<D: VirtioDevice> Mmio<D> {
     /// The same for a driver that does not know version 1 of the standard.
     pub(in crate::devices::virtio) fn before_version_1(device: D) -> Self {
         Self::with_features(device, FEATURE_ANY_LAYOUT | FEATURE_EVENT_IDX)
+    }
+
+    /// The same for both kinds of drivers.
+    pub(in crate::devices::virtio) fn transitional(device: D) -> Self {
+        Self::with_features(
+            device,
+            FEATURE_VERSION_1 | FEATURE_ANY_LAYOUT | FEATURE_EVENT_IDX | FEATURE_INDIRECT,
+        )
     }
 
     /// One that offers these features besides its own.
@@ -86,7 +96,7 @@ impl<D: VirtioDevice> Mmio<D> {
 
     /// Goes on with queue `index`, if that is possible.
     fn run_one(&mut self, index: usize, cx: &mut Context<'_>) {
-        if !self.registers.is_running() || !self.registers.queues[index].ready {
+        if !self.registers.serves(&self.identity) || !self.registers.queues[index].ready {
             return;
         }
         match self.serve(index, cx) {
@@ -115,7 +125,13 @@ impl<D: VirtioDevice> Mmio<D> {
                 break;
             }
             let room = self.device.room_wanted(index, features);
-            let taken = queue.take(cx.memory(), &mut self.chain, waiting, room);
+            let taken = queue.take(
+                cx.memory(),
+                &mut self.chain,
+                waiting,
+                room,
+                features & FEATURE_INDIRECT != 0,
+            );
             let Ok(Some(taken)) = taken else {
                 pace.charge(cx.at(), 0, self.chain.segments()); // also looking costs time
                 taken?;
@@ -184,7 +200,7 @@ impl<D: VirtioDevice> Device for Mmio<D> {
     }
 
     fn next_event(&self) -> Option<AgreedTime> {
-        let stalled = self.registers.is_running() && self.registers.queues.iter().any(|queue| queue.stalled);
+        let stalled = self.registers.serves(&self.identity) && self.registers.queues.iter().any(|queue| queue.stalled);
         let opens_at = stalled.then(|| self.registers.pace.opens_at());
         opens_at.into_iter().chain(self.device.next_event()).min()
     }

@@ -8,22 +8,25 @@
 //! queue at once. If there is no buffer, the frame waits, as in a switch's port; if too many frames wait, the newest is
 //! lost. While no frame waits, the driver is told not to announce new buffers.
 //!
-//! A Linux guest cannot use native XDP programs on it, because it has no control queue to switch the offloads off.
-//!
-//! There are no address filters: the card has no control queue to set them, and the edge lets in only what is for the guest.
+//! It has no address filters, and its offloads cannot be switched off, so a Linux guest cannot use native XDP programs on it. The NIC of
+//! hardware version 3 adds both, and jumbo frames (`control`).
 
+mod control;
+mod filter;
 mod header;
 mod state;
 
 #[cfg(test)]
 mod test;
 
+pub(crate) use control::Controlled;
+
 use super::chain::Chain;
 use super::error::QueueError;
 use super::{Served, VirtioDevice};
 use crate::FRAME_BYTES;
 use crate::devices::nic::{Losses, Offered, Queue};
-use crate::devices::tso::{self, LargeSegment};
+use crate::devices::tso::{self, LargeSegment, Mtu};
 use crate::devices::{Context, DeviceInput, DeviceStateError, name_state};
 use header::{HEADER_BYTES, Wish};
 use serde::{Deserialize, Serialize};
@@ -69,6 +72,7 @@ const WAITING_BYTES_MAX: usize = 4 << 20;
 #[derive(Debug)]
 pub struct Net {
     config: [u8; CONFIG_BYTES],
+    mtu: Mtu,
     card: Card,
     /// Frames that waited at a reset. It is no state.
     cleared: u64,
@@ -122,7 +126,7 @@ fn may_wish(wish: Wish, features: u64) -> bool {
 }
 
 /// The frames that leave for one of the driver's; `None`: its header does not fit it.
-fn prepare(mut frame: Vec<u8>, wish: Wish) -> Option<Vec<Vec<u8>>> {
+fn prepare(mut frame: Vec<u8>, wish: Wish, mtu: Mtu) -> Option<Vec<Vec<u8>>> {
     match wish {
         Wish::Nothing => {}
         Wish::Checksum { start, offset } => tso::complete(&mut frame, start, offset)?,
@@ -134,18 +138,17 @@ fn prepare(mut frame: Vec<u8>, wish: Wish) -> Option<Vec<Vec<u8>>> {
         } => {
             let at = start + tso::CHECKSUM_AT;
             frame.get_mut(at..at + 2)?.copy_from_slice(&part_bytes.to_be_bytes());
-            let segment = LargeSegment::parse_any(&frame)?;
+            let segment = mtu.any_segment(&frame)?;
             if (segment.ipv6, segment.header_at) != (ipv6, start) {
                 return None;
             }
-            if LargeSegment::parse(&frame).is_none() {
+            if mtu.large_segment(&frame).is_none() {
                 return Some(segment.parts(&frame).collect()); // not longer than others, and yet several
             }
             return Some(vec![frame]);
         }
     }
-    // A long packet without a tag would be taken for a large segment.
-    LargeSegment::parse(&frame).is_none().then(|| vec![frame])
+    Some(vec![mtu.leaving(frame)?])
 }
 
 /// Frames lost. For people, not for the guest.
@@ -172,6 +175,7 @@ impl Net {
         config[10..].copy_from_slice(&MTU.to_le_bytes());
         Net {
             config,
+            mtu: Mtu::Standard,
             card: Card::default(),
             cleared: 0,
         }
@@ -197,7 +201,7 @@ impl Net {
         let wish = Wish::parse(&header).filter(|wish| may_wish(*wish, features));
         let longest = match wish {
             Some(Wish::Segments { .. }) => tso::FRAME_BYTES_MAX,
-            _ => *FRAME_BYTES.end(),
+            _ => *self.mtu.frame_bytes().end(),
         };
         if length > longest {
             counters.tx_length = counters.tx_length.saturating_add(1);
@@ -205,7 +209,7 @@ impl Net {
         }
         let mut frame = vec![0; length];
         reader.read(cx.memory(), &mut frame)?;
-        let Some(frames) = wish.and_then(|wish| prepare(frame, wish)) else {
+        let Some(frames) = wish.and_then(|wish| prepare(frame, wish, self.mtu)) else {
             counters.tx_offload = counters.tx_offload.saturating_add(1);
             let moved = length as u64; // it was copied
             return Ok(Served { written: 0, moved });
@@ -216,6 +220,17 @@ impl Net {
             cx.send_frame(frame);
         }
         Ok(Served { written: 0, moved })
+    }
+
+    /// Lets `frame` wait for a driver with these `features`.
+    fn queue(&mut self, frame: &[u8], features: u64) {
+        match self.mtu.large_segment(frame) {
+            Some(segment) if !takes(&segment, features) && !segment.has_one_part(frame) => {
+                // What finds no room is not even cut.
+                let _ = segment.parts(frame).all(|part| self.card.queue(tso::as_one_part(part)));
+            }
+            _ => drop(self.card.queue(frame.to_vec())),
+        }
     }
 
     /// Called only while a frame waits.
@@ -230,7 +245,10 @@ impl Net {
             counters.rx_buffer = counters.rx_buffer.saturating_add(1);
             return Ok(Served::default());
         }
-        let segment = LargeSegment::parse(&frame);
+        let mut segment = self.mtu.large_segment(&frame);
+        if let Some(jumbo) = segment.take_if(|segment| segment.has_one_part(&frame)) {
+            frame = jumbo.parts(&frame).collect::<Vec<_>>().concat();
+        }
         if let Some(segment) = &segment {
             let at = segment.header_at + tso::CHECKSUM_AT;
             let sum = segment.pseudo_header(&frame);
@@ -288,17 +306,9 @@ impl VirtioDevice for Net {
         let DeviceInput::Frame(frame) = input else {
             return None;
         };
-        let card = &mut self.card;
-        let Some(features) = features else {
-            card.counters.rx_down = card.counters.rx_down.saturating_add(1);
-            return Some(RECEIVE);
-        };
-        match LargeSegment::parse(frame) {
-            Some(segment) if !takes(&segment, features) => {
-                // What finds no room is not even cut.
-                let _ = segment.parts(frame).all(|part| card.queue(part));
-            }
-            _ => drop(card.queue(frame.to_vec())),
+        match features {
+            Some(features) => self.queue(frame, features),
+            None => self.card.counters.rx_down = self.card.counters.rx_down.saturating_add(1),
         }
         Some(RECEIVE)
     }
@@ -308,6 +318,7 @@ impl VirtioDevice for Net {
             waiting: &self.card.waiting,
             frames_max: WAITING_FRAMES_MAX,
             bytes_max: WAITING_BYTES_MAX,
+            mtu: self.mtu,
         };
         queue.room_for(frames, |segment| !takes(segment, features))
     }
@@ -333,7 +344,7 @@ impl VirtioDevice for Net {
     }
 
     fn restore(&mut self, saved: &[u8]) -> Result<(), DeviceStateError> {
-        self.card = state::restore(saved)?;
+        self.card = state::restore(saved, self.mtu)?;
         Ok(())
     }
 }

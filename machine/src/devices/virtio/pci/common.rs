@@ -7,6 +7,7 @@ const BYTES: usize = 0x38;
 /// Where the driver chooses the MSI-X vector of the configuration, and of the selected queue.
 pub(super) const CONFIG_VECTOR: u32 = 0x10;
 pub(super) const QUEUE_VECTOR: u32 = 0x1a;
+pub(super) const QUEUE_SELECT: u32 = 0x16;
 /// The device status, which is 0 after a reset.
 pub(super) const STATUS: u32 = 0x14;
 /// What the vectors are without MSI-X.
@@ -71,7 +72,7 @@ pub(super) fn writes(
         (0x08, 4) => Some(mmio::DRIVER_FEATURES_SEL),
         (0x0c, 4) => Some(mmio::DRIVER_FEATURES),
         (STATUS, 1) => Some(mmio::STATUS),
-        (0x16, 2) => Some(mmio::QUEUE_SEL),
+        (QUEUE_SELECT, 2) => Some(mmio::QUEUE_SEL),
         (0x18, 2) => Some(mmio::QUEUE_NUM),
         (0x1c, 2) if value == 1 => {
             before = largest.filter(|_| unset);

@@ -1,4 +1,4 @@
-//! The PCI transport of virtio 1.2 (4.1.4), without the one of older drafts: the registers of a device in one region of memory.
+//! The PCI transport of virtio 1.2 (4.1.4): the registers of a device in one region of memory. `transitional` adds that of older drafts.
 //!
 //! ```text
 //! 0x0000 common configuration | 0x1000 ISR status | 0x2000 configuration space | 0x3000 notifications, 4 bytes a queue
@@ -8,9 +8,12 @@
 //! have one state and one behaviour. The configuration space of PCI itself is the bridge's ([`crate::devices::pci`]).
 
 mod common;
+mod transitional;
 
 #[cfg(test)]
 mod test;
+
+pub(crate) use transitional::{LEGACY_CONFIG, LEGACY_PORTS, LEGACY_VECTORS, MODERN_BAR, Transitional};
 
 use super::VirtioDevice;
 use super::mmio::{Mmio, registers};

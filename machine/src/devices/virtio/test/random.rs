@@ -5,8 +5,9 @@ use super::*;
 use crate::devices::virtio::Mmio;
 use crate::devices::virtio::block::Block;
 use crate::devices::virtio::mmio::registers::*;
-use crate::devices::virtio::net::Net;
+use crate::devices::virtio::net::{Controlled, Net};
 use crate::devices::virtio::rng::Rng;
+use crate::devices::virtio::scsi::Scsi;
 use crate::devices::{Device, DeviceInput};
 use crate::disk::Disk;
 use proptest::prelude::*;
@@ -33,7 +34,7 @@ enum Step {
 fn step() -> impl Strategy<Value = Step> {
     let register = || (0..0x50u32).prop_map(|word| word * 4);
     let value = || prop_oneof![0..300u32, any::<u32>(), (0..32u32).prop_map(|bit| 1 << bit)];
-    let queue = || 0..2usize;
+    let queue = || 0..3usize;
     let length = || prop_oneof![Just(1usize), Just(512), Just(1530), 0..5000usize, Just(100_000)];
     let address = || prop_oneof![0..0x40000u64, 0x3ff000..0x401000u64, any::<u64>()];
     prop_oneof![
@@ -157,6 +158,14 @@ fn rng() -> Rng {
     Rng::new([1; 32])
 }
 
+fn controlled() -> Controlled {
+    Controlled::new([2, 0, 0, 0, 0, 1])
+}
+
+fn scsi() -> Scsi {
+    Scsi::new(&Disk::from_bytes(vec![0x55; 40 * 512], true)).expect("whole sectors")
+}
+
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step(), 1..80)
 }
@@ -171,11 +180,13 @@ proptest! {
     #[test]
     fn network_cards_stay_equal(steps in steps()) {
         stay_equal(&steps, &net)?;
+        stay_equal(&steps, &controlled)?;
     }
 
     #[test]
     fn disks_stay_equal(steps in steps()) {
         stay_equal(&steps, &block)?;
+        stay_equal(&steps, &scsi)?;
     }
 
     #[test]
@@ -188,6 +199,8 @@ proptest! {
         survive(&steps, &damage, &net);
         survive(&steps, &damage, &block);
         survive(&steps, &damage, &rng);
+        survive(&steps, &damage, &controlled);
+        survive(&steps, &damage, &scsi);
     }
 
     #[test]

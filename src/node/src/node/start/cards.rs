@@ -23,6 +23,8 @@ use crate::node::refused::{Hosts, Known, Refused};
 const COOKIES: &str = "quorate 1 secret of SYN cookies";
 /// A frame of a VLAN is so much longer.
 const VLAN_TAG_BYTES: usize = 4;
+/// With an MTU of 9000.
+const JUMBO_FRAME_BYTES: usize = 9014;
 
 /// The edges of all network cards, and the captures of what crosses them.
 pub(super) fn open_edges(
@@ -38,7 +40,7 @@ pub(super) fn open_edges(
     for (nic, taps) in taps.iter().enumerate() {
         let transparent = matches!(config.cluster.networks[nic].mode, Mode::L2);
         let mode = ingress_mode(config, nic, taps.guest.kernel_mac()?);
-        let ingress = Ingress::new(mode, ingress_limits(&config.limits, transparent));
+        let ingress = Ingress::new(mode, ingress_limits(config, transparent));
         let mut ingress = ingress.with_ipv6_address(config.cluster.networks[nic].options.external_ipv6);
         if transparent {
             ingress = ingress.as_port(config.group_rates(nic), has_any_mac(config, nic, guest));
@@ -137,10 +139,15 @@ fn open_edge(
 }
 
 /// What frames from the host may cost the log.
-fn ingress_limits(settings: &quorate_guest::config::Limits, transparent: bool) -> Limits {
+fn ingress_limits(config: &Config, transparent: bool) -> Limits {
+    let settings = &config.limits;
     let (defaults, burst_frames) = (Limits::default(), settings.ingress_burst.get());
     let burst_bytes = burst_frames * (defaults.frame_bytes_max + VLAN_TAG_BYTES) as u64;
-    let frame_bytes_max = defaults.frame_bytes_max + if transparent { VLAN_TAG_BYTES } else { 0 };
+    let frame_bytes_max = match transparent {
+        true if config.cluster.guest.version_3().is_some() => JUMBO_FRAME_BYTES + VLAN_TAG_BYTES,
+        true => defaults.frame_bytes_max + VLAN_TAG_BYTES,
+        false => defaults.frame_bytes_max,
+    };
     Limits {
         total: Rate {
             frames_per_s: settings.ingress_per_s.get(),

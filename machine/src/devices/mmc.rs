@@ -1,12 +1,14 @@
-//! The SCSI commands of the CD drive (MMC-5, chapter 6; SPC-3).
+//! The SCSI commands of a CD drive (MMC-5, chapter 6; SPC-3), behind AHCI or virtio.
 //!
 //! The disc is pressed, with one data track. An image that is too long for a CD is a DVD. Nobody takes an ejected disc away: it is
 //! back when the guest or the board's reset closes the tray.
 
-use super::dma::{Dma, Failure, Packet};
 use crate::devices::pace::REQUEST_BYTES_MAX;
-use crate::disk::Overlay;
+use crate::disk::{NO_CD, Overlay};
 use serde::{Deserialize, Serialize};
+
+/// A command.
+pub(super) type Packet = [u8; 12];
 
 pub(super) const TEST_UNIT_READY: u8 = 0x00;
 pub(super) const REQUEST_SENSE: u8 = 0x03;
@@ -29,6 +31,7 @@ pub(super) const READ_CD: u8 = 0xbe;
 
 /// Sense key, additional sense code, and its qualifier.
 pub(super) type Sense = [u8; 3];
+pub(super) const NO_DISC: Sense = [2, 0x3a, 1];
 pub(super) const TRAY_OPEN: Sense = [2, 0x3a, 2];
 pub(super) const INVALID_COMMAND: Sense = [5, 0x20, 0];
 pub(super) const OUT_OF_RANGE: Sense = [5, 0x21, 0];
@@ -67,30 +70,29 @@ pub(super) struct Cdrom {
     sense: Sense,
 }
 
-enum Reply {
+pub(super) enum Reply {
     Bytes(Vec<u8>),
     Disc { offset: u64, length: u64 },
 }
 
 impl Cdrom {
-    pub fn execute(&mut self, packet: &Packet, disk: &Overlay, dma: &mut Dma<'_>) -> Result<(), Failure> {
-        let blocks = u32::try_from(disk.bytes().div_ceil(BLOCK_BYTES)).unwrap_or(u32::MAX);
-        match self.reply(packet, blocks) {
-            Ok(Reply::Bytes(bytes)) => Ok(dma.send(&bytes)?),
-            Ok(Reply::Disc { offset, length }) => {
-                // An image may end inside its last block.
-                let inside = length.min(disk.bytes().saturating_sub(offset));
-                dma.read_disk(disk, offset, inside)?;
-                Ok(dma.send(&vec![0; (length - inside) as usize])?)
-            }
-            Err(sense) => {
-                self.sense = sense;
-                Err(Failure::Drive(sense[0] << 4))
-            }
-        }
+    /// What a drive that holds `disk` answers.
+    pub fn execute(&mut self, packet: &Packet, disk: &Overlay) -> Result<Reply, Sense> {
+        self.reply(packet, blocks(disk))
+            .inspect_err(|sense| self.sense = *sense)
     }
 
-    fn reply(&mut self, packet: &Packet, blocks: u32) -> Result<Reply, Sense> {
+    /// The operator has put `disk` in, also if the guest had locked the tray.
+    pub fn change(&mut self, disk: &Overlay) {
+        let has_disc = blocks(disk).is_some();
+        *self = Cdrom {
+            needs_attention: has_disc,
+            event: if has_disc { NEW_MEDIA } else { MEDIA_REMOVAL },
+            ..Cdrom::default()
+        };
+    }
+
+    fn reply(&mut self, packet: &Packet, blocks: Option<u32>) -> Result<Reply, Sense> {
         let sense = std::mem::take(&mut self.sense);
         let ignores_attention = matches!(
             packet[0],
@@ -99,7 +101,11 @@ impl Cdrom {
         if !ignores_attention && std::mem::take(&mut self.needs_attention) {
             return Err(MEDIUM_CHANGED);
         }
-        let disc = if self.is_open { Err(TRAY_OPEN) } else { Ok(blocks) };
+        let disc = if self.is_open {
+            Err(TRAY_OPEN)
+        } else {
+            blocks.ok_or(NO_DISC)
+        };
         let mut bytes = match packet[0] {
             READ_10 => return read(number(&packet[2..6]), number(&packet[7..9]), disc?),
             READ_12 => return read(number(&packet[2..6]), number(&packet[6..10]), disc?),
@@ -124,7 +130,7 @@ impl Cdrom {
             READ_DISC_INFORMATION => disc.and(disc_information(packet))?,
             READ_TRACK_INFORMATION => track_information(packet, disc?)?,
             GET_CONFIGURATION => configuration(packet, disc.ok())?,
-            GET_EVENT_STATUS => self.poll_event(packet)?,
+            GET_EVENT_STATUS => self.poll_event(packet, disc.is_ok())?,
             MODE_SENSE_10 => self.mode_pages(packet)?,
             MECHANISM_STATUS => vec![0, u8::from(self.is_open) << 4, 0, 0, 0, 0, 0, 0],
             _ => return Err(INVALID_COMMAND),
@@ -145,7 +151,7 @@ impl Cdrom {
         Ok(())
     }
 
-    fn poll_event(&mut self, packet: &Packet) -> Result<Vec<u8>, Sense> {
+    fn poll_event(&mut self, packet: &Packet, has_disc: bool) -> Result<Vec<u8>, Sense> {
         const NO_SUCH_CLASS: u8 = 1 << 7;
         const CLASSES: u8 = 1 << MEDIA_EVENT_CLASS;
         if packet[1] & 1 == 0 {
@@ -154,7 +160,7 @@ impl Cdrom {
         if packet[4] & CLASSES == 0 {
             return Ok(with_length(&[NO_SUCH_CLASS, CLASSES]));
         }
-        let media_status = u8::from(self.is_open) | u8::from(!self.is_open) << 1;
+        let media_status = u8::from(self.is_open) | u8::from(has_disc) << 1;
         let reply = with_length(&[MEDIA_EVENT_CLASS, CLASSES, self.event, media_status, 0, 0]);
         if allocation_length(packet) >= reply.len() {
             self.event = 0;
@@ -190,6 +196,11 @@ impl Cdrom {
     }
 }
 
+/// The length of the disc, if there is one.
+fn blocks(disk: &Overlay) -> Option<u32> {
+    (disk.disk().digest != NO_CD).then(|| u32::try_from(disk.bytes().div_ceil(BLOCK_BYTES)).unwrap_or(u32::MAX))
+}
+
 /// How much of the reply the driver wants.
 fn allocation_length(packet: &Packet) -> usize {
     let field = match packet[0] {
@@ -214,7 +225,7 @@ fn read(first: u64, count: u64, blocks: u32) -> Result<Reply, Sense> {
 }
 
 /// The fixed format (SPC-3 4.5.3).
-fn sense_data([key, code, qualifier]: Sense) -> Vec<u8> {
+pub(super) fn sense_data([key, code, qualifier]: Sense) -> Vec<u8> {
     vec![0x70, 0, key, 0, 0, 0, 0, 10, 0, 0, 0, 0, code, qualifier, 0, 0, 0, 0]
 }
 

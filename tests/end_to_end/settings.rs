@@ -1,10 +1,13 @@
 //! `quorate config` and `quorate node`: settings, hardware and nodes are changed on one host.
 
+use std::ffi::OsStr;
 use std::fs;
+use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::process::Stdio;
 
 use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, guest};
+use harness::shell::sh;
 use harness::terminal::Terminal;
 use quorate::config::{create_key_file, read_node_key, read_operator_key};
 use quorate::demo::client::get;
@@ -206,6 +209,60 @@ fn boot(lab: &Lab) -> Terminal {
     let mut shell = Terminal::open(lab, 1);
     shell.wait_for("quorate# ", 5 * TIMEOUT);
     shell
+}
+
+/// A CD whose boot code prints `@` and this `name`.
+fn talking_cd(lab: &Lab, name: u8) -> String {
+    let (directory, file) = (beside(lab, "cd"), beside(lab, "cd.iso"));
+    fs::create_dir_all(&directory).unwrap();
+    // mov dx, 0x3f8; twice mov al and out; hlt in a loop
+    let code = [0xba, 0xf8, 3, 0xb0, b'@', 0xee, 0xb0, name, 0xee, 0xf4, 0xeb, 0xfd];
+    fs::write(format!("{directory}/boot"), [&code[..], &[0; 2036]].concat()).unwrap();
+    sh(&format!(
+        "xorriso -as mkisofs -quiet -b boot -no-emul-boot -o {file} {directory}"
+    ));
+    file
+}
+
+#[test]
+fn a_running_pc_gets_other_cds_also_on_a_node_that_was_away() {
+    let setup = Setup {
+        guest: GuestKind::Custom,
+        guest_extra: "board = 'pc-x86-64'\nhardware = 3\nfirmware = '/usr/share/seabios/bios-256k.bin'\nram_mb = 64\n\
+                      boot_order = ['cdrom']\ndisk = [{ size_mb = 2097152 }]\n",
+        ..often()
+    };
+    let Some(mut lab) = Lab::start_nodes(&setup) else {
+        return;
+    };
+    let boots = |lab: &Lab, index: usize, text: &str| {
+        let mut console = Terminal::open(lab, index);
+        run(lab, 0, &["reset"]);
+        console.wait(text);
+    };
+    run(&lab, 0, &["guest", "cdrom", &talking_cd(&lab, b'1')]);
+    boots(&lab, 1, "@1");
+    lose(&mut lab, 2);
+    run(&lab, 1, &["guest", "cdrom", &talking_cd(&lab, b'2')]);
+    start(&mut lab, 2);
+    boots(&lab, 2, "@2");
+    run(&lab, 2, &["guest", "cdrom", "--eject"]);
+    (0..3).for_each(|index| _ = lab.cluster.kill(index));
+    (0..3).for_each(|index| lab.cluster.start_node(index).unwrap());
+    assert!(run(&lab, 0, &["guest", "cdrom", "--eject"]).contains("has no CD"));
+    lab.assert_digests_equal();
+
+    // Reading its empty disk would take hours.
+    let directory = Path::new(&beside(&lab, "x")).with_file_name(OsStr::from_bytes(b"b\xfcro"));
+    let exported = output(&node(0), lab.quorate(0, &["guest", "export", "--json"]).arg(&directory)).unwrap();
+    assert!(exported.status.success(), "{exported:?}");
+    assert_eq!(
+        fs::read_dir(directory)
+            .unwrap()
+            .filter(|it| it.as_ref().unwrap().path().extension() == Some("qcow2".as_ref()))
+            .count(),
+        1
+    );
 }
 
 #[test]

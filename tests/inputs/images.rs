@@ -113,6 +113,10 @@ fn what_is_no_whole_disk_is_refused_by_all_commands() {
             "truncate -s 12M x; printf 'g\\nw\\n' | fdisk -b 4096 x",
             "sector size of 4096",
         ),
+        (
+            "truncate -s 12M x; printf 'o\\nn\\np\\n1\\n256\\n\\nw\\n' | fdisk -b 4096 x; mke2fs -qF -E offset=1048576 x 8M",
+            "sector size of 4096",
+        ),
         ("python3 -m zipfile -c x disk.raw; truncate -s %512 x", "ZIP|unzip"),
         (": >x", "0 bytes"),
         ("seq 999 >x", "unknown format"),
@@ -178,7 +182,7 @@ fn an_appliance_brings_its_memory_and_its_disks_in_their_order() {
              qemu-img convert -O vmdk -o subformat=streamOptimized disk.raw z.vmdk
              tar cf a.ova a.ovf data.vmdk.gz z.vmdk; tar cf lacking.ova a.ovf z.vmdk",
     );
-    let clean = format!("{PC}cpu = 'v3'\nram_mb = 2048\ncpus = 2\nnic_model = 'e1000'\nvga_bios = '/usr/share/seabios/vgabios-stdvga.bin'\nscreen = {{}}
+    let clean = format!("{PC}cpu = 'v3'\nhardware = 3\nram_mb = 2048\ncpus = 2\nnic_model = 'e1000'\nvga_bios = '/usr/share/seabios/vgabios-stdvga.bin'\nscreen = {{}}
          disk = [{{ image = 'disk.raw', bus = 'ahci' }}, {{ image = 'data.raw', bus = 'ahci' }}]");
     assert_eq!(site.imported("a.ova").unwrap(), site.digest(&clean).unwrap());
     site.write("a.ovf", description(&["z.vmdk"]).replace(">2<", ">12<"));
@@ -215,6 +219,14 @@ fn the_stub_of_parted_starts_only_a_partition_with_code() {
         site.sh("head -c 512 disk.raw | put x 1M; quorate import x")
             .contains("seabios")
     );
+}
+
+/// FreeBSD's code for a GPT has the same message as Windows' code for an MBR.
+#[test]
+fn boot_code_for_a_gpt_needs_no_active_partition() {
+    let site = Site::new();
+    site.sh("sfdisk -q --part-type disk.raw 1 83BD6B9D-7F41-11DC-BE0B-001560B84F0F; printf 'Invalid partition table' | put disk.raw 2");
+    assert!(site.sh("quorate import disk.raw").contains("seabios"));
 }
 
 /// Release 0.1.0 read all of these as `raw = true` does.

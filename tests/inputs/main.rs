@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
 mod database;
+mod descriptions;
 mod images;
 mod init;
 mod pc;

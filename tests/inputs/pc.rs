@@ -48,10 +48,12 @@ fn an_image_gets_virtio_only_if_it_shows_a_driver() {
 fn a_cd_is_in_a_drive_and_the_image_of_a_usb_stick_is_not() {
     let site = Site::new();
     site.sh("mkdir cd; head -c 2048 disk.raw >cd/boot; xorriso -as mkisofs -quiet -b boot -no-emul-boot -o cd.iso cd");
-    assert_eq!(devices(&site, &site.sh("quorate import cd.iso")), [0, 1, 1]);
+    let printed = site.sh("quorate import cd.iso");
+    assert!(printed.contains("\ncdrom = "), "{printed}");
+    assert_eq!(devices(&site, &printed), [0, 0, 1], "the built-in drive has no number");
     assert_eq!(
-        devices(&site, &site.sh("quorate import cd.iso --devices virtio")),
-        [0, 1, 0]
+        devices(&site, &printed.replace("hardware = 3", "hardware = 2")),
+        [0, 1, 1]
     );
     let with = |image: &str| devices(&site, &format!("{PC}hardware = 2\ncdrom = '{image}'"));
     assert_eq!([with("cd.iso"), with("disk.raw")], [[0, 1, 0], [0; 3]]);

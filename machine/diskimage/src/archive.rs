@@ -2,23 +2,22 @@
 
 use std::io::{self, Read};
 
-use percent_encoding::percent_decode_str;
-
 use crate::contents::Reader;
-use crate::{Appliance, Contents, ImageError, Slice};
+use crate::description::{self, TEXT_BYTES_MAX};
+use crate::{Appliance, Description, Drive, ImageError, Slice, sparse_member};
 
 /// An appliance has a description, a manifest, and a few disks.
 const MEMBERS_MAX: usize = 1024;
-/// For a description, and for a header with a long name. Both are read into memory.
-const TEXT_BYTES_MAX: u64 = 16 << 20;
 const IMAGE_SUFFIXES: [&str; 8] = ["raw", "img", "qcow2", "vmdk", "vdi", "vhd", "vhdx", "iso"];
+/// The disk in an export of Incus or LXD.
+const INCUS_DISK: &str = "backup/virtual-machine.img";
 const CUT_OFF: ImageError = ImageError::Damaged("the archive is cut off");
 
 /// A tar archive.
 pub struct Archive {
-    file: Slice,
-    /// Its files. A sparse one is not in one piece.
-    members: Vec<(String, Option<Slice>)>,
+    members: Vec<(String, Slice)>,
+    /// What that file says in full, with the names of `members`.
+    ovf: Option<Description>,
     /// What its `.ovf` file says.
     pub appliance: Option<Appliance>,
 }
@@ -41,10 +40,8 @@ impl io::Seek for Headers<'_> {
     }
 }
 
-fn name(entry: &tar::Entry<'_, impl Read>) -> String {
-    String::from_utf8_lossy(&entry.path_bytes())
-        .trim_start_matches("./")
-        .to_owned()
+fn plain(name: &[u8]) -> String {
+    String::from_utf8_lossy(name).trim_start_matches("./").to_owned()
 }
 
 impl Archive {
@@ -69,50 +66,96 @@ impl Archive {
     /// It is damaged, or has too many files.
     pub fn read(file: Slice) -> Result<Archive, ImageError> {
         let mut tar = tar::Archive::new(Headers(Reader { file: &file, at: 0 }.take(TEXT_BYTES_MAX)));
-        let (mut members, mut appliance) = (Vec::new(), None);
-        let extract = |what| ImageError::NotADisk {
-            what,
-            fix: "extract the image with `tar xf`",
-        };
+        let mut members = Vec::new();
         for (number, entry) in tar.entries_with_seek()?.enumerate() {
-            let mut entry = entry.map_err(|_| ImageError::Damaged("a header of the archive is wrong or cut off"))?;
-            let (name, kind) = (name(&entry), entry.header().entry_type());
+            let entry = entry.map_err(|_| ImageError::Damaged("a header of the archive is wrong or cut off"))?;
             if number == MEMBERS_MAX {
-                return Err(extract("an archive of more than 1024 files"));
+                return Err(ImageError::NotADisk {
+                    what: "an archive of more than 1024 files",
+                    fix: "extract the image with `tar xf`",
+                });
             }
-            let is_sparse = |extension: tar::PaxExtension<'_>| extension.key_bytes().starts_with(b"GNU.sparse");
-            if entry.pax_extensions()?.into_iter().flatten().flatten().any(is_sparse) {
-                return Err(extract("an archive with a sparse file in the pax format"));
-            }
-            // macOS adds one for the attributes of each file.
-            let is_attributes = name.rsplit('/').next().is_some_and(|last| last.starts_with("._"));
-            if kind.is_gnu_sparse() {
-                members.push((name, None));
-            } else if kind.is_file() && !is_attributes {
-                let part = file.part(entry.raw_file_position(), entry.size()).ok_or(CUT_OFF)?;
-                if name.to_ascii_lowercase().ends_with(".ovf") && appliance.is_none() {
-                    let mut text = vec![0; part.bytes().min(TEXT_BYTES_MAX) as usize];
-                    part.read(0, &mut text)?;
-                    appliance = Some(Appliance::parse(&String::from_utf8_lossy(&text))?);
-                }
-                members.push((name, Some(part)));
-            }
+            members.extend(member(&file, entry)?);
         }
-        for disk in appliance.iter_mut().flat_map(|it| &mut it.disks) {
-            // It is a URI, but not every writer encodes it.
-            let decoded = percent_decode_str(disk.trim_start_matches("./")).decode_utf8_lossy();
-            let Some((name, _)) = members.iter().find(|(name, _)| name == disk || *name == decoded) else {
-                return Err(
-                    io::Error::other(format!("the archive lacks a disk that its description names: {disk:?}")).into(),
-                );
-            };
-            disk.clone_from(name);
-        }
-        Ok(Archive {
-            file,
+        let mut archive = Archive {
             members,
-            appliance,
-        })
+            ovf: None,
+            appliance: None,
+        };
+        if let Some((name, file)) = archive
+            .members
+            .iter()
+            .find(|(name, _)| name.to_ascii_lowercase().ends_with(".ovf"))
+        {
+            let ovf = archive.locate(Description::of_ovf(&description::text(file)?)?, name)?;
+            (archive.appliance, archive.ovf) = (Some(Appliance::of(&ovf)), Some(ovf));
+        }
+        Ok(archive)
+    }
+
+    /// Gives the drives of the description in the file `own` the names that they have here.
+    fn locate(&self, mut description: Description, own: &str) -> Result<Description, ImageError> {
+        let directory = &own[..own.rfind('/').map_or(0, |at| at + 1)];
+        let find = |file: &String| {
+            let (path, last) = (
+                file.trim_start_matches("./"),
+                file.rsplit(['/', '\\']).next().unwrap_or_default(),
+            );
+            [
+                format!("{directory}{path}"),
+                path.to_owned(),
+                format!("{directory}{last}"),
+            ]
+            .into_iter()
+            .find(|it| self.has(it))
+        };
+        for mut drive in std::mem::take(&mut description.drives) {
+            match (drive.files.first(), drive.files.iter().find_map(find)) {
+                (Some(cd), None) if drive.is_cd => description.unused.push(format!("the CD {cd}")),
+                (Some(disk), None) => {
+                    return Err(io::Error::other(format!(
+                        "the archive lacks a disk that its description names: {disk:?}"
+                    ))
+                    .into());
+                }
+                (_, found) => {
+                    drive.files = Vec::from_iter(found);
+                    description.drives.push(drive);
+                }
+            }
+        }
+        Ok(description)
+    }
+
+    /// The machine that it describes, or else one with all its images. The files of the drives are names of its members.
+    ///
+    /// # Errors
+    /// Its description is damaged, or names a disk that is not here.
+    #[doc(hidden)]
+    pub fn description(&self) -> Result<Description, ImageError> {
+        let is_other = |name: &str| {
+            [".vmx", ".xml", ".conf", "index.yaml"]
+                .iter()
+                .any(|it| name.to_ascii_lowercase().ends_with(it))
+        };
+        let mut others = self.members.iter().filter(|(name, _)| is_other(name));
+        let mut read = self.ovf.clone();
+        while let (None, Some((name, file))) = (&read, others.next()) {
+            read = Description::read(file)?.map(|it| self.locate(it, name)).transpose()?;
+        }
+        let mut read = read.unwrap_or_default();
+        if read.drives.iter().all(|drive| drive.files.is_empty()) {
+            read.drives
+                .splice(..0, self.images().iter().map(|name| Drive::of(name)));
+        }
+        if self
+            .members
+            .iter()
+            .any(|(name, _)| name.starts_with("backup/virtual-machine-snapshots/"))
+        {
+            read.unused.push("its snapshots".to_owned());
+        }
+        Ok(read)
     }
 
     /// The names of its disk images, in the guest's order.
@@ -125,6 +168,7 @@ impl Archive {
         };
         match &self.appliance {
             Some(appliance) if !appliance.disks.is_empty() => appliance.disks.clone(),
+            _ if self.has(INCUS_DISK) => vec![INCUS_DISK.to_owned()],
             _ => self
                 .members
                 .iter()
@@ -136,29 +180,64 @@ impl Archive {
 
     /// Whether it has a file with this name.
     pub fn has(&self, wanted: &str) -> bool {
-        self.members.iter().any(|(name, _)| name == wanted)
+        self.file(wanted).is_some()
     }
 
-    /// The file with this name. If it cannot be read in place, `keep` must store it.
+    /// The file with this name.
+    #[doc(hidden)]
+    pub fn file(&self, wanted: &str) -> Option<&Slice> {
+        self.members
+            .iter()
+            .find(|(name, _)| name == wanted)
+            .map(|(_, file)| file)
+    }
+
+    /// The same. Every file is read in place, so `_keep` is not called.
     ///
     /// # Errors
-    /// It is not there; or those of `keep`.
+    /// It is not there.
     pub fn member(
         &self,
         wanted: &str,
-        keep: impl FnOnce(&mut dyn Read) -> io::Result<Slice>,
+        _keep: impl FnOnce(&mut dyn Read) -> io::Result<Slice>,
     ) -> Result<Slice, ImageError> {
-        if let Some((_, Some(part))) = self.members.iter().find(|(name, _)| name == wanted) {
-            return Ok(part.clone());
-        }
-        let mut tar = tar::Archive::new(Reader {
-            file: &self.file,
-            at: 0,
-        });
-        let mut entries = tar.entries_with_seek()?.map_while(Result::ok);
-        let mut entry = entries.find(|entry| name(entry) == wanted).ok_or(CUT_OFF)?;
-        Some(keep(&mut entry)?)
-            .filter(|kept| kept.bytes() == entry.size())
-            .ok_or(CUT_OFF)
+        self.file(wanted).cloned().ok_or(CUT_OFF)
     }
+}
+
+/// The name and the bytes of an `entry` of `archive`, if it is a file.
+fn member(archive: &Slice, mut entry: tar::Entry<'_, impl Read>) -> Result<Option<(String, Slice)>, ImageError> {
+    let (name, kind) = (plain(&entry.path_bytes()), entry.header().entry_type());
+    if kind.is_gnu_sparse() {
+        return Ok(Some((
+            name,
+            sparse_member::of_gnu(archive, entry.raw_header_position())?,
+        )));
+    }
+    // macOS adds one for the attributes of each file.
+    if !kind.is_file() || name.rsplit('/').next().is_some_and(|last| last.starts_with("._")) {
+        return Ok(None);
+    }
+    let stored = archive.part(entry.raw_file_position(), entry.size()).ok_or(CUT_OFF)?;
+    let of_sparse = |it: tar::PaxExtension<'_>| {
+        Some((
+            it.key().ok()?.strip_prefix("GNU.sparse.")?.to_owned(),
+            plain(it.value_bytes()),
+        ))
+    };
+    let sparse: Vec<_> = entry
+        .pax_extensions()?
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(of_sparse)
+        .collect();
+    if sparse.is_empty() {
+        return Ok(Some((name, stored)));
+    }
+    let name = sparse
+        .iter()
+        .find(|(key, _)| key == "name")
+        .map_or(name, |(_, name)| name.clone());
+    Ok(Some((name, sparse_member::of_pax(&sparse, &stored)?)))
 }

@@ -3,7 +3,8 @@
 use std::io;
 
 use crate::contents::array;
-use crate::{Contents, Table, partitions};
+use crate::inspect::has_file_system;
+use crate::{Contents, Partition, Table, partitions};
 
 /// Why a guest could not use a disk.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -21,7 +22,7 @@ pub enum Flaw {
     /// See [`Contents::ends_short`].
     #[error("the image is cut off: its file ends within a cluster")]
     EndsShort,
-    /// Its GPT counts in other sectors.
+    /// Its partition table counts in other sectors.
     #[error("its partition table is for a sector size of 4096 bytes (4 KiB), and a guest's disks have sectors of 512")]
     LargeSectors,
 }
@@ -59,6 +60,9 @@ pub fn flaw(disk: &dyn Contents) -> io::Result<Option<Flaw>> {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => (Some(Table::Gpt), Vec::new()),
         read => read?,
     };
+    if table == Some(Table::Mbr) && cd_bytes == 0 && has_large_sectors(disk, &partitions)? {
+        return Ok(Some(Flaw::LargeSectors));
+    }
     // Within a CD, a partition may count padding that the image does not have.
     let partitions = partitions.iter().filter(|it| it.start >= cd_bytes);
     ends.extend(partitions.map(|it| (format!("partition {}", it.number), it.start.saturating_add(it.bytes))));
@@ -75,4 +79,22 @@ pub fn flaw(disk: &dyn Contents) -> io::Result<Option<Flaw>> {
     }
     let beyond = ends.into_iter().find(|(_, needed)| *needed > bytes);
     Ok(beyond.map(|(what, needed)| Flaw::CutOff { what, needed, bytes }))
+}
+
+/// An MBR does not say how long its sectors are. They have 4 KiB if its partitions then fit the disk, and hold a file system only then. If
+/// they hold none that is known, the first one begins at 1 MiB then, and they fill most of the disk.
+fn has_large_sectors(disk: &dyn Contents, partitions: &[Partition]) -> io::Result<bool> {
+    const FACTOR: u64 = 4096 / 512;
+    let end = partitions
+        .iter()
+        .map(|it| (it.start + it.bytes) * FACTOR)
+        .max()
+        .unwrap_or(0);
+    let holds = |factor: u64| {
+        partitions.iter().try_fold(false, |any, it| {
+            Ok::<_, io::Error>(any || has_file_system(disk, it.start * factor)?)
+        })
+    };
+    let is_usual = partitions.iter().any(|it| it.start * FACTOR == 1 << 20) && end > disk.bytes() / 2;
+    Ok(end <= disk.bytes() && !holds(1)? && (is_usual || holds(FACTOR)?))
 }

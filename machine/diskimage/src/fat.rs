@@ -42,6 +42,11 @@ enum Directory {
     Chain(u64),
 }
 
+/// DIR_FstClusHI, DIR_FstClusLO
+fn directory_of(entry: &Entry) -> Directory {
+    Directory::Chain(u32::from_le_bytes([entry[26], entry[27], entry[20], entry[21]]).into())
+}
+
 impl<'a> Volume<'a> {
     /// The volume that fills `of`, if there is one.
     pub(crate) fn read(of: &'a dyn Contents) -> io::Result<Option<Volume<'a>>> {
@@ -106,15 +111,64 @@ impl<'a> Volume<'a> {
             let Some(entry) = self.find(inside, is_it)? else {
                 return Ok(false);
             };
-            // DIR_FstClusHI, DIR_FstClusLO
-            let cluster = u32::from_le_bytes([entry[26], entry[27], entry[20], entry[21]]);
-            inside = Directory::Chain(cluster.into());
+            inside = directory_of(&entry);
         }
         let is_it = |entry: &Entry| entry[..11] == *file && entry[11] & (DIRECTORY | LABEL) == 0;
         Ok(self.find(inside, is_it)?.is_some())
     }
 
-    fn find(&self, directory: Directory, is_it: impl Fn(&Entry) -> bool) -> io::Result<Option<Entry>> {
+    /// The paths of the files in the directory `top` of the root, and up to two levels below it.
+    pub(crate) fn files_below(&self, top: &str) -> io::Result<Vec<String>> {
+        let (mut files, mut open) = (Vec::new(), vec![(String::new(), self.root, 0)]);
+        while let Some((path, directory, level)) = open.pop() {
+            for (name, entry) in self.list(directory)? {
+                match (entry[11] & DIRECTORY != 0, level) {
+                    (_, 0) if !name.eq_ignore_ascii_case(top) => {}
+                    (false, _) => files.push(format!("{path}/{name}")),
+                    (true, ..3) if !name.starts_with('.') => {
+                        open.push((format!("{path}/{name}"), directory_of(&entry), level + 1))
+                    }
+                    (true, _) => {}
+                }
+            }
+        }
+        files.sort_unstable();
+        Ok(files)
+    }
+
+    /// The entries of a directory, each with its long name if it has one.
+    fn list(&self, directory: Directory) -> io::Result<Vec<(String, Entry)>> {
+        const LONG_NAME_UNITS_MAX: usize = 260;
+        let (mut all, mut long) = (Vec::new(), Vec::new());
+        self.find(directory, |entry| {
+            if entry[11] & LONG_NAME == LONG_NAME {
+                // LDIR_Name1 to LDIR_Name3. The last part of a name comes first.
+                let part = [&entry[1..11], &entry[14..26], &entry[28..]].concat();
+                long.splice(
+                    ..0,
+                    part.as_chunks()
+                        .0
+                        .iter()
+                        .map(|unit| u16::from_le_bytes(*unit))
+                        .take_while(|unit| *unit != 0),
+                );
+                long.truncate(LONG_NAME_UNITS_MAX);
+            } else {
+                let [stem, ending] =
+                    [&entry[..8], &entry[8..11]].map(|part| String::from_utf8_lossy(part.trim_ascii_end()));
+                let name = match std::mem::take(&mut long) {
+                    long if !long.is_empty() => String::from_utf16_lossy(&long),
+                    _ if ending.is_empty() => stem.into_owned(),
+                    _ => format!("{stem}.{ending}"),
+                };
+                all.push((name, *entry));
+            }
+            false
+        })?;
+        Ok(all)
+    }
+
+    fn find(&self, directory: Directory, mut is_it: impl FnMut(&Entry) -> bool) -> io::Result<Option<Entry>> {
         let (mut at, mut left, mut cluster) = match directory {
             Directory::Fixed { at, bytes } => (at, bytes, None),
             Directory::Chain(first) => (0, 0, Some(first)),

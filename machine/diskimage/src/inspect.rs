@@ -59,7 +59,7 @@ const UNPACKED_BYTES_MAX: u64 = 512 << 20;
 type Signature = (&'static str, u64, &'static [u8], u64, usize);
 
 /// The first one that fits counts. FAT is looked at more closely.
-const SIGNATURES: [Signature; 8] = [
+const SIGNATURES: [Signature; 11] = [
     ("ext4", 0x438, &[0x53, 0xef], 0x478, 16),
     ("xfs", 0, b"XFSB", 108, 12),
     ("btrfs", 0x10040, b"_BHRfS_M", 0x1012b, 255),
@@ -68,6 +68,9 @@ const SIGNATURES: [Signature; 8] = [
     ("LUKS", 0, b"LUKS\xba\xbe", 0, 0),
     ("LVM", 512, b"LABELONE", 0, 0),
     ("iso9660", 0x8001, b"CD001", 0x8028, 32),
+    ("NTFS", 3, b"NTFS    ", 0, 0),
+    ("UFS", 0x1055c, b"\x19\x01\x54\x19", 0x102a8, 32),
+    ("ZFS", 0x3fd8, b"\x11\x7a\x0c\xb1\x7a\xda\x10\x02", 0, 0),
 ];
 
 /// Looks at a disk.
@@ -75,11 +78,7 @@ const SIGNATURES: [Signature; 8] = [
 /// # Errors
 /// It cannot be read, or its tables lead in circles.
 pub fn inspect(disk: &dyn Contents) -> io::Result<Inspection> {
-    let disk = &Patience {
-        disk,
-        reads_left: AtomicU32::new(READS_MAX),
-        unpacked_bytes_max: disk.unpacked_bytes() + UNPACKED_BYTES_MAX,
-    };
+    let disk = &Patience::with(disk);
     let (table, mut partitions) = partitions::read(disk)?;
     if table.is_none() || table == Some(Table::Cd) {
         let whole = Partition {
@@ -132,6 +131,35 @@ pub fn inspect(disk: &dyn Contents) -> io::Result<Inspection> {
     })
 }
 
+/// The path of a boot loader for x86-64 in a system's own directory of an EFI system partition. Firmware starts such a one only by a boot
+/// entry.
+///
+/// # Errors
+/// Those of [`inspect`].
+pub fn efi_program(disk: &dyn Contents) -> io::Result<Option<String>> {
+    /// shim starts GRUB, which may be signed for that.
+    const NAMES: &str = "shimx64.efi shim.efi grubx64.efi systemd-bootx64.efi loader.efi bootmgfw.efi refind_x64.efi elilo.efi bootx64.efi";
+    let (disk, mut found) = (&Patience::with(disk), Vec::new());
+    for partition in partitions::read(disk)?.1 {
+        if let Some(volume) = Volume::read(&Window::of(disk, &partition))? {
+            found.extend(volume.files_below("EFI")?);
+        }
+    }
+    let named = |name: &str| {
+        found
+            .iter()
+            .find(|path| path.to_ascii_lowercase().rsplit('/').next() == Some(name))
+    };
+    Ok(NAMES.split(' ').find_map(named).cloned())
+}
+
+/// Whether a file system that is known here begins at `start`.
+pub(crate) fn has_file_system(disk: &dyn Contents, start: u64) -> io::Result<bool> {
+    let bytes = disk.bytes().saturating_sub(start);
+    let window = Window { disk, start, bytes };
+    Ok(signature(&window)?.0.is_some() || Volume::read(&window)?.is_some())
+}
+
 /// Tools that partition or format a disk leave code that starts nothing by itself.
 fn has_boot_code(disk: &dyn Contents) -> io::Result<bool> {
     const PARTED: &[u8] = b"\xfa\xb8\x00\x10\x8e\xd0\xbc\x00\xb0";
@@ -141,7 +169,9 @@ fn has_boot_code(disk: &dyn Contents) -> io::Result<bool> {
         sector[510..] == [0x55, 0xaa] && sector[..440].iter().any(|byte| *byte != 0) && !is_placeholder
     };
     let first: [u8; 512] = array(disk, 0)?;
-    if !first.starts_with(PARTED) && !has(&first, b"Invalid partition table") {
+    // FreeBSD's code for a GPT has the same message as Windows'.
+    let is_of_windows = has(&first, b"Invalid partition table") && !partitions::has_bios_boot(disk)?;
+    if !first.starts_with(PARTED) && !is_of_windows {
         return Ok(is_code(&first));
     }
     // parted's and Windows' code only starts the active partition.
@@ -173,6 +203,16 @@ struct Patience<'a> {
     disk: &'a dyn Contents,
     reads_left: AtomicU32,
     unpacked_bytes_max: u64,
+}
+
+impl Patience<'_> {
+    fn with(disk: &dyn Contents) -> Patience<'_> {
+        Patience {
+            disk,
+            reads_left: AtomicU32::new(READS_MAX),
+            unpacked_bytes_max: disk.unpacked_bytes() + UNPACKED_BYTES_MAX,
+        }
+    }
 }
 
 impl Contents for Patience<'_> {

@@ -11,6 +11,7 @@ mod archive;
 mod completeness;
 mod compression;
 mod contents;
+mod description;
 mod drivers;
 mod error;
 mod fat;
@@ -19,6 +20,7 @@ mod identity;
 mod inspect;
 mod partitions;
 mod sparse;
+mod sparse_member;
 mod writer;
 
 pub use appliance::Appliance;
@@ -26,11 +28,17 @@ pub use archive::Archive;
 pub use completeness::{Flaw, flaw};
 pub use compression::Compression;
 pub use contents::{Contents, OnDisk, Slice, start};
+#[doc(hidden)]
+pub use description::{Controller, Description, Drive, Nic};
 pub use drivers::{VirtioSign, virtio_sign};
 pub use error::ImageError;
 pub use fat::{VOLUME_BYTES_MAX, volume};
 pub use format::{Backing, Format, backing, open};
+#[doc(hidden)]
+pub use format::{check_whole, flat_extent};
 pub use identity::{Hashes, PIECE_BYTES, hash, hash_observed};
+#[doc(hidden)]
+pub use inspect::efi_program;
 pub use inspect::{Inspection, Loader, Part, inspect};
 pub use partitions::{Partition, Table};
 pub use sparse::{copy, write_sparse};

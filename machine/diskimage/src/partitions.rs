@@ -18,6 +18,11 @@ pub(crate) const PLATFORM_BIOS: u8 = 0;
 pub(crate) const PLATFORM_EFI: u8 = 0xef;
 /// C12A7328-F81F-11D2-BA4B-00A0C93EC93B
 const EFI_SYSTEM_GUID: [u8; 16] = *b"\x28\x73\x2a\xc1\x1f\xf8\xd2\x11\xba\x4b\x00\xa0\xc9\x3e\xc9\x3b";
+/// The types of GPT's partitions from which boot code for a BIOS loads its next stage: FreeBSD's, and GRUB's.
+const BOOT_GUIDS: [[u8; 16]; 2] = [
+    *b"\x9d\x6b\xbd\x83\x41\x7f\xdc\x11\xbe\x0b\x00\x15\x60\xb8\x4f\x0f",
+    *b"Hah!IdontNeedEFI",
+];
 
 /// What kind of table a disk has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +61,7 @@ pub(crate) fn read(disk: &dyn Contents) -> io::Result<(Option<Table>, Vec<Partit
     } else {
         Vec::new()
     };
-    let gpt = gpt(disk)?;
+    let gpt: Vec<Partition> = gpt(disk)?.into_iter().map(|(_, partition)| partition).collect();
     if !gpt.is_empty() {
         return Ok((Some(Table::Gpt), gpt));
     }
@@ -98,7 +103,13 @@ fn mbr(sector: &[u8; SECTOR_BYTES as usize]) -> Vec<(u8, Partition)> {
     used.map(partition).collect()
 }
 
-fn gpt(disk: &dyn Contents) -> io::Result<Vec<Partition>> {
+/// Whether `disk` has a GPT with a partition for the boot code of a BIOS.
+pub(crate) fn has_bios_boot(disk: &dyn Contents) -> io::Result<bool> {
+    Ok(disk.bytes() >= 2 * SECTOR_BYTES && gpt(disk)?.iter().any(|(kind, _)| BOOT_GUIDS.contains(kind)))
+}
+
+/// Its partitions, and their types.
+fn gpt(disk: &dyn Contents) -> io::Result<Vec<([u8; 16], Partition)>> {
     let header: [u8; 92] = array(disk, SECTOR_BYTES)?;
     let long = |bytes: &[u8], at: usize| {
         let mut number = [0; 8];
@@ -125,13 +136,14 @@ fn gpt(disk: &dyn Contents) -> io::Result<Vec<Partition>> {
             .chunks_exact(2)
             .map(|pair| u16::from_le_bytes([pair[0], pair[1]]));
         let name: Vec<u16> = name.take_while(|character| *character != 0).collect();
-        partitions.push(Partition {
+        let partition = Partition {
             number: number as u32 + 1,
             start: first * SECTOR_BYTES,
             bytes: (last - first + 1) * SECTOR_BYTES,
             name: String::from_utf16_lossy(&name),
             is_efi_system: entry[..16] == EFI_SYSTEM_GUID,
-        });
+        };
+        partitions.push((std::array::from_fn(|at| entry[at]), partition));
     }
     Ok(partitions)
 }

@@ -27,7 +27,10 @@ pub(super) fn check_config(config: &Config) -> Result<(), Failure> {
     }
     let guest = &config.cluster.guest;
     if guest.board == "pc-x86-64" && guest.hardware.is_none() {
-        text += "# this PC has hardware version 1; most systems besides Linux need hardware = 2 in [guest]: see guests.md\n";
+        text += "# this PC has hardware version 1; most systems besides Linux need hardware = 3 in [guest]: see guests.md\n";
+    }
+    if guest.hardware == Some(2) {
+        text += "# this PC has hardware version 2; the virtio drivers of FreeBSD need hardware = 3 in [guest]: see guests.md\n";
     }
     if config.keeps_blocks_on_nodes() {
         text += "# the blocks of checkpoints stay on the nodes\n";

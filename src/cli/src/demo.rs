@@ -332,7 +332,7 @@ fn image(file: &Path, arguments: &DemoArgs) -> Result<Image, Failure> {
     match guest {
         Ok(guest) => Ok(Image {
             about,
-            guest,
+            guest: import::with_nics(&guest, 1),
             silence: arguments.silence,
         }),
         Err(obstacle) => Err(obstacle.into()),

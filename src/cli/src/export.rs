@@ -59,6 +59,7 @@ struct Exported {
 
 #[derive(Debug, Serialize)]
 struct Image {
+    #[serde(serialize_with = "super::status::lossy")]
     file: PathBuf,
     /// As the guest sees it.
     bytes: u64,
@@ -93,7 +94,7 @@ pub(super) fn export(arguments: &ExportArgs, config: &Config) -> Result<(), Fail
         .map_err(at(directory))?;
     let files = GuestFiles::open(cluster)?;
     let mut source = Source::of(config, &super::member::readable_url(config)?, arguments.time_limit)?;
-    let index = arguments.to.unwrap_or_default().resolve(&source)?;
+    let index = super::replay::resolve(arguments.to, &source)?;
     let mut rebuilt = begin(&source, cluster, &files, index, Wanted::State)?;
     super::replay::advance(&mut rebuilt, &mut source, index, &mut History::default())?;
     let machine = rebuilt.guest().machine();

@@ -14,7 +14,8 @@ use super::{Exit, Failure, print};
 /// What to look at.
 #[derive(Debug, Args)]
 pub(super) struct ImportArgs {
-    /// A disk image (qcow2, raw, VMDK, VDI, VHD, VHDX, ISO), an OVA, a block device, a kernel or a firmware; it may be compressed
+    /// A disk image (qcow2, raw, VMDK, VDI, VHD, VHDX, ISO), an OVA, a block device, a kernel or a firmware, which may be compressed;
+    /// or a description: an .ovf, a .vmx, libvirt's XML or Proxmox's .conf
     file: PathBuf,
     /// The backing file of a qcow2 image; repeat for each further file of the chain
     #[arg(long, value_name = "IMAGE")]

@@ -108,7 +108,7 @@ pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
     let (nodes, keys) = new_nodes(&arguments.nodes)?;
     let hosts: Vec<IpAddr> = arguments.nodes.iter().map(|(_, peer)| peer.ip()).collect();
     let network = arguments.network.spec(&hosts)?;
-    let (guest, _unpacked) = arguments.guest.keys()?;
+    let (guest, _unpacked) = arguments.guest.keys(arguments.network.nics())?;
     let spec = MachineSpec {
         machine: arguments.name.clone(),
         nodes,
@@ -120,6 +120,7 @@ pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
         guest,
     };
     let (cluster, files) = spec.cluster_toml_with(&network);
+    let cluster = arguments.network.with_further_nics(cluster);
     let _judged = judge_new(&cluster, &spec.guest, &arguments.guest)?;
     let invitation = |node: &str| Invitation {
         machine: spec.machine.clone(),

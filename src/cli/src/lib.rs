@@ -200,7 +200,7 @@ enum GuestCommand {
     /// Apply the disks, NICs and limits in the settings to the running machine
     Apply(apply::ApplyArgs),
     /// Insert a CD, or eject it
-    Cdrom(config::CdromArgs),
+    Cdrom(config::cdrom::CdromArgs),
 }
 
 #[derive(Debug, Subcommand)]
@@ -352,7 +352,7 @@ fn guest(command: GuestCommand, file: impl Fn() -> Result<PathBuf, Failure>) -> 
         GuestCommand::Shutdown(arguments) => admin::shutdown(&arguments, config),
         GuestCommand::Set(arguments) => resize::set(&arguments, config),
         GuestCommand::Apply(arguments) => apply::apply(&arguments, file()?),
-        GuestCommand::Cdrom(arguments) => config::cdrom(&arguments, file),
+        GuestCommand::Cdrom(arguments) => config::cdrom::cdrom(&arguments, file),
     }
 }
 

@@ -31,6 +31,7 @@ struct Listed {
     state: String,
     nodes_ready: Option<usize>,
     nodes: Option<usize>,
+    #[serde(serialize_with = "super::status::lossy")]
     settings: PathBuf,
     #[serde(skip_serializing_if = "Option::is_none")]
     tolerance: Option<Tolerance>,

@@ -86,7 +86,7 @@ pub(super) fn replay(arguments: &ReplayArgs, config: impl FnOnce() -> Result<Con
     }
     let files = GuestFiles::open(cluster)?;
     let mut source = Source::of(&config, &super::member::readable_url(&config)?, arguments.time_limit)?;
-    let index = arguments.to.unwrap_or_default().resolve(&source)?;
+    let index = resolve(arguments.to, &source)?;
     let wanted = match arguments.console || arguments.capture.is_some() {
         true => Wanted::History,
         false => Wanted::State,
@@ -254,4 +254,14 @@ impl From<ForkError> for Failure {
             ForkError::Replay(error) => error.into(),
         }
     }
+}
+
+/// The entry that `--to` names.
+pub(super) fn resolve(to: Option<Moment>, source: &Source) -> Result<Index, Failure> {
+    let moment = to.unwrap_or_default();
+    let index = moment.resolve(source)?;
+    if let Some(text) = moment.beyond(source, index)? {
+        eprintln!("warning: {text}");
+    }
+    Ok(index)
 }

@@ -1,7 +1,7 @@
 //! A stranger's disk image in any format: it opens or not, is read where it matters, and looked into.
 #![no_main]
 
-use diskimage::{flaw, hash, inspect, open, virtio_sign};
+use diskimage::{efi_program, flat_extent, flaw, hash, inspect, open, virtio_sign};
 
 /// Longer disks would only slow the search down.
 const BYTES_MAX: u64 = 1 << 22;
@@ -16,7 +16,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
             assert!(buffer[..known].iter().all(|byte| *byte == 0), "what is known to be zero reads as zero");
         }
     }
-    let _ = (inspect(&*disk), flaw(&*disk)); // an error is an answer
+    let _ = (inspect(&*disk), flaw(&*disk), efi_program(&*disk), flat_extent(&data.to_vec())); // an error is an answer
     if disk.bytes() <= BYTES_MAX {
         let _ = (hash(&*disk, true, |_, _| Ok(())), virtio_sign(&*disk));
     }

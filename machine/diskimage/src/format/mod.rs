@@ -20,6 +20,7 @@ use miniz_oxide::inflate::TINFLStatus;
 use miniz_oxide::inflate::core::{DecompressorOxide, decompress, inflate_flags};
 
 pub use qcow2::Backing;
+pub use vmdk::{check_whole, flat_extent};
 
 use crate::contents::array;
 use crate::{Contents, ImageError};

@@ -7,6 +7,8 @@ use crate::contents::{array, start};
 use crate::{Archive, Compression, Contents};
 
 const NAME_THE_DISK: &str = "name the machine's disk image, or its OVA";
+const IMPORT: &str =
+    "name the machine's disk image; `quorate import` reads an .ovf, a .vmx, libvirt's XML and Proxmox's .conf";
 const DOWNLOAD: &str = "download the image itself";
 
 /// How a file begins, what it is then, and what to do.
@@ -35,9 +37,9 @@ const NO_DISKS: &[(&[u8], &str, &str)] = &[
     (b"QEVM", "a saved state of QEMU", NAME_THE_DISK),
     (b"LibvirtQemud", "a saved state of libvirt", NAME_THE_DISK),
     (b"\x7fELF", "a program", NAME_THE_DISK),
-    (b"<?xml", "an XML file", NAME_THE_DISK),
-    (b"<domain", "an XML file", NAME_THE_DISK),
-    (b".encoding", "a settings file of VMware", NAME_THE_DISK),
+    (b"<?xml", "an XML file", IMPORT),
+    (b"<domain", "an XML file", IMPORT),
+    (b".encoding", "a settings file of VMware", IMPORT),
     (b"<!DOCTYPE", "a web page", DOWNLOAD),
     (b"<!doctype", "a web page", DOWNLOAD),
     (b"<html", "a web page", DOWNLOAD),

@@ -19,6 +19,7 @@ const ENTRIES_MAX: u32 = 512;
 const DISK_SECTORS_MAX: u64 = 1 << 40;
 /// Enough for 128 TiB in the usual grains.
 const TABLES_MAX: u64 = 4 << 20;
+const DESCRIPTION_SECTORS_MAX: u64 = 128;
 
 /// The tables.
 pub(super) struct Grains {
@@ -62,7 +63,7 @@ impl Grains {
         if sectors == 0 {
             return Err(ImageError::Unsupported("a VMDK image in several files"));
         }
-        check_complete(file, long(28), long(36))?;
+        check_complete(&description(file, long(28), long(36))?)?;
         let tables = sectors.div_ceil(grain_sectors * u64::from(entries));
         let directory = directory(file, directory_at * SECTOR_BYTES, tables)?;
         check_room(file, &directory, 4 * u64::from(entries))?;
@@ -87,21 +88,74 @@ fn directory(file: &dyn Contents, at: u64, tables: u64) -> Result<Vec<u64>, Imag
     Ok(bytes.chunks_exact(4).map(sector).collect())
 }
 
-/// The description, which is text, says whether there is an image below.
-fn check_complete(file: &dyn Contents, sector: u64, sectors: u64) -> Result<(), ImageError> {
-    const DESCRIPTION_SECTORS_MAX: u64 = 128;
+/// The description, which is text, in lower case.
+fn description(file: &dyn Contents, sector: u64, sectors: u64) -> Result<String, ImageError> {
     let mut text = vec![0; (sectors.min(DESCRIPTION_SECTORS_MAX) * SECTOR_BYTES) as usize];
     file.read(sector.saturating_mul(SECTOR_BYTES), &mut text)?;
     // One of several files has none, or only room for one.
     if sector == 0 || text.iter().all(|byte| *byte == 0) {
         return Err(ImageError::Unsupported("a VMDK image in several files"));
     }
-    let text = String::from_utf8_lossy(&text).to_ascii_lowercase();
+    Ok(String::from_utf8_lossy(&text).to_ascii_lowercase())
+}
+
+/// The description says whether there is an image below.
+fn check_complete(text: &str) -> Result<(), ImageError> {
     let parent = text.lines().find_map(|line| line.trim().strip_prefix("parentcid="));
     match parent.map(|parent| parent.trim_end_matches('\0').trim()) {
         None | Some("ffffffff") => Ok(()),
         Some(_) => Err(SNAPSHOT),
     }
+}
+
+/// Checks that `file` is no snapshot of VirtualBox, which has its own key for the image below. [`open`](super::open) takes such a file:
+/// there are machines that have it.
+///
+/// # Errors
+/// It is one.
+pub fn check_whole(file: &dyn Contents) -> Result<(), ImageError> {
+    let Some(header) = array::<80>(file, 0).ok().filter(|header| header.starts_with(b"KDMV")) else {
+        return Ok(());
+    };
+    let text = description(
+        file,
+        field!(header, 28, u64, from_le_bytes),
+        field!(header, 36, u64, from_le_bytes),
+    );
+    check_without_parent(&text.unwrap_or_default())
+}
+
+fn check_without_parent(text: &str) -> Result<(), ImageError> {
+    let mut keys = text.lines().filter_map(|line| line.split_once('='));
+    match keys.find(|(key, _)| key.trim() == "ddb.uuid.parent") {
+        Some((_, uuid)) if uuid.contains(|it: char| it.is_ascii_hexdigit() && it != '0') => Err(SNAPSHOT),
+        _ => Ok(()),
+    }
+}
+
+/// The name of the raw disk that `file` stands for, if it is the descriptor of a VMDK with one flat extent, as on ESXi.
+///
+/// # Errors
+/// It cannot be read, or is the descriptor of a snapshot.
+pub fn flat_extent(file: &dyn Contents) -> Result<Option<String>, ImageError> {
+    if file.bytes() > DESCRIPTION_SECTORS_MAX * SECTOR_BYTES {
+        return Ok(None);
+    }
+    let text = crate::description::text(file)?;
+    if !text.starts_with("# Disk DescriptorFile") {
+        return Ok(None);
+    }
+    check_complete(&text.to_ascii_lowercase())?;
+    check_without_parent(&text)?;
+    let extents: Vec<&str> = text
+        .lines()
+        .filter(|line| ["RW ", "RDONLY ", "NOACCESS "].iter().any(|it| line.starts_with(it)))
+        .collect();
+    let [extent] = extents[..] else { return Ok(None) };
+    Ok(match extent.split('"').map(str::trim).collect::<Vec<_>>()[..] {
+        [kind, name, "" | "0"] if kind.ends_with(" FLAT") || kind.ends_with(" VMFS") => Some(name.to_owned()),
+        _ => None,
+    })
 }
 
 impl Table for Grains {

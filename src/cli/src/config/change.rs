@@ -239,7 +239,7 @@ impl<'a> Change<'a> {
             let fix = "see `quorate config show`; if your change is still needed, run this command again";
             return Err(Failure::new(Exit::Temporary, what, fix));
         }
-        if planned.is_rebuild {
+        if planned.loses_files {
             // Until then, a node that restarts needs the former files.
             let is_stored = || {
                 Client::connect(&self.socket)

@@ -32,6 +32,8 @@ pub(super) struct Planned {
     pub cluster: Cluster,
     pub outline: Option<EncodedDeviceConfig>,
     pub is_rebuild: bool,
+    /// The guest loses files that the entries before need.
+    pub loses_files: bool,
     /// The files that are new, by their hashes.
     files: BTreeMap<String, GuestFile>,
     /// Lines for people.
@@ -57,6 +59,7 @@ pub(super) fn plan(
     let mut planned = Planned {
         outline: Client::connect(socket)?.device_config()?,
         is_rebuild: false,
+        loses_files: false,
         files: BTreeMap::new(),
         notes: String::new(),
         refusal: None,
@@ -66,7 +69,9 @@ pub(super) fn plan(
     if (&before.guest, &before.networks) == (&planned.cluster.guest, &planned.cluster.networks) {
         return Ok(planned);
     }
-    if (&before.guest.board, before.guest.mode) != (&planned.cluster.guest.board, planned.cluster.guest.mode) {
+    if (before.guest.board_name(), before.guest.mode)
+        != (planned.cluster.guest.board_name(), planned.cluster.guest.mode)
+    {
         let fix =
             "restore them; for another board, export the disks with `quorate guest export`, and create a new machine";
         return Err(Failure::new(
@@ -97,8 +102,14 @@ pub(super) fn plan(
     let next = files.device_config(&config.cluster, Some(&present));
     planned.outline = Some(next.encode());
     match present.changes_to(&next) {
-        Ok(_) if next.devices() > present.devices() && status.activity != "stopped" => planned.notes += apply::RESCAN,
-        Ok(_) => {}
+        Ok(_) => {
+            if next.devices() > present.devices() && status.activity != "stopped" {
+                planned.notes += apply::RESCAN;
+            }
+            if present.loses_cd_in(&next) {
+                planned.lose_cd(&before);
+            }
+        }
         Err(why) => {
             let lost = planned.rebuild(host, &present, files)?;
             let lost: Vec<String> = lost.iter().map(|disk| disk_name(&before, &present, *disk)).collect();
@@ -134,6 +145,23 @@ impl Planned {
         }))
     }
 
+    /// From the entry of these settings on, nothing needs the present CD.
+    fn lose_cd(&mut self, before: &Cluster) {
+        let never = Hardware {
+            entry: 0,
+            seed: 0,
+            nics: 0,
+            disks: 0,
+        };
+        let hardware = Some(Hardware {
+            entry: 0,
+            ..before.hardware().unwrap_or(never)
+        });
+        self.settings = std::mem::take(&mut self.settings).with_revised(Some(Revised { entry: 0, hardware }));
+        self.loses_files = true;
+        self.refusal = lacks_checkpoints(before, &self.cluster);
+    }
+
     /// The machine is made anew. Returns the writable disks that it loses.
     fn rebuild(&mut self, host: &Host, present: &DeviceConfig, mut files: GuestFiles) -> Result<Vec<usize>, Failure> {
         let (guest, random) = (&self.cluster.guest, getrandom::u32());
@@ -161,7 +189,7 @@ impl Planned {
         }
         let next = files.device_config(&cluster, Some(present));
         let lost = present.lost_in(&next)?;
-        (self.outline, self.is_rebuild) = (Some(next.encode()), true);
+        (self.outline, self.is_rebuild, self.loses_files) = (Some(next.encode()), true, true);
         Ok(lost)
     }
 
@@ -187,6 +215,12 @@ impl Planned {
             .replace_paths(|path| names.get(path).map_or(path, PathBuf::as_path).to_owned());
         Ok(())
     }
+}
+
+fn lacks_checkpoints(before: &Cluster, after: &Cluster) -> Option<Failure> {
+    let what = "nothing was changed: a change of hardware needs checkpoints";
+    let lacks = before.checkpoint.every().and(after.checkpoint.every()).is_none();
+    lacks.then(|| Failure::new(Exit::Config, what, "first set every_s in [checkpoint]"))
 }
 
 /// Why the machine cannot be made anew now. `why`: a running guest cannot take the change. `lost`: its disks that do not stay.
@@ -225,9 +259,8 @@ fn refusal(
             "run `quorate guest stop`, and then this command again",
         );
     }
-    if change.present.check()?.checkpoint.every().is_none() || planned.cluster.checkpoint.every().is_none() {
-        let what = "a change of hardware needs checkpoints".into();
-        return refuse(Exit::Config, what, "first set every_s in [checkpoint]");
+    if let Some(refusal) = lacks_checkpoints(&change.present.check()?, &planned.cluster) {
+        return Ok(Some(refusal));
     }
     if let (Some(disk), false) = (lost.first(), change.discards) {
         let what = format!("{disk} would lose whatever the guest has written to it, also in snapshots");

@@ -1,6 +1,7 @@
-//! `quorate config` and `quorate guest cdrom`: the cluster's settings, changed in one place.
+//! `quorate config`: the cluster's settings, changed in one place.
 
 mod blocks;
+pub(super) mod cdrom;
 pub(super) mod change;
 mod facts;
 pub(super) mod guest;
@@ -14,7 +15,6 @@ use std::process::Command;
 use clap::{Args, Subcommand};
 use quorate_guest::config::{Config, LOCAL_KEYS, SharedSettings};
 use quorate_node::admin::NodeState;
-use toml::Value;
 
 use crate::admin::SocketArgs;
 use crate::install::{self, at};
@@ -53,22 +53,6 @@ pub(super) struct EditArgs {
     /// Allow removing or replacing a disk, with all that the guest has written to it
     #[arg(long)]
     discard_disks: bool,
-    #[command(flatten)]
-    change: ChangeArgs,
-}
-
-/// Arguments of `guest cdrom`.
-#[derive(Debug, Args)]
-pub(super) struct CdromArgs {
-    /// The image to insert; it is copied to all hosts
-    #[arg(required_unless_present = "eject")]
-    image: Option<PathBuf>,
-    /// Boot from it first; the guest must be off
-    #[arg(long, conflicts_with = "eject")]
-    boot: bool,
-    /// Take the CD out; the guest must be off
-    #[arg(long, conflicts_with = "image")]
-    eject: bool,
     #[command(flatten)]
     change: ChangeArgs,
 }
@@ -168,48 +152,4 @@ fn edit(change: &mut Change<'_>) -> Result<(), Failure> {
         }
         Err(_) => failure,
     })
-}
-
-pub(super) fn cdrom(
-    arguments: &CdromArgs,
-    node_file: impl FnOnce() -> Result<PathBuf, Failure>,
-) -> Result<(), Failure> {
-    let mut change = Change::begin(&arguments.change, node_file)?;
-    let (mut wanted, name) = (change.present.clone(), Value::from("cdrom"));
-    if let Some(Value::Table(guest)) = wanted.0.get_mut("guest") {
-        if guest.remove("cdrom").is_none()
-            && arguments.eject
-            && let Some(number) = change
-                .present
-                .check()?
-                .guest
-                .disks
-                .iter()
-                .position(|disk| disk.media.is_some())
-        {
-            return Err(Failure::new(
-                Exit::Config,
-                format!("the CD is disk {number} of [[guest.disk]], and this command changes only the key cdrom"),
-                "remove that table with `quorate config edit`",
-            ));
-        }
-        if let Some(image) = &arguments.image {
-            let image = std::path::absolute(image).map_err(at(image))?;
-            guest.insert("cdrom".into(), image.to_string_lossy().into_owned().into());
-        }
-        if arguments.boot || arguments.eject {
-            let mut order = guest
-                .remove("boot_order")
-                .and_then(|it| it.try_into::<Vec<Value>>().ok())
-                .unwrap_or_default();
-            order.retain(|other| *other != name);
-            let order: Vec<Value> = arguments.boot.then_some(name).into_iter().chain(order).collect();
-            guest.extend((!order.is_empty()).then(|| ("boot_order".to_owned(), order.into())));
-        }
-    }
-    if arguments.eject && wanted.0 == change.present.0 {
-        change.say("the guest has no CD\n")?;
-    }
-    let changed = change.make(wanted, Path::new(""))?;
-    change.tell(&changed)
 }

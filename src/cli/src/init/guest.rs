@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
 use diskimage::Slice;
-use quorate_guest::config::{guest_keys, read_guest, spelling};
-use quorate_guest::import::{CHOSEN, DIFFERS, Devices, Source, complete_pc};
+use quorate_guest::config::{guest_keys, path_text, read_guest, spelling};
+use quorate_guest::import::{CHOSEN, DIFFERS, Devices, Source, complete_pc, with_nics};
 use toml::{Table, Value};
 
 use crate::{Exit, Failure, import};
@@ -14,7 +14,7 @@ use crate::{Exit, Failure, import};
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("runs").required(true).multiple(true)))]
 pub(super) struct GuestArgs {
-    /// A disk image, an OVA, a block device, a kernel or a firmware, as for `quorate import`
+    /// A disk image, an OVA, a description of a machine, a block device, a kernel or a firmware, as for `quorate import`
     #[arg(long, value_name = "FILE", group = "runs")]
     image: Option<PathBuf>,
     /// The backing file of a qcow2 image; repeat for each further file of the chain
@@ -41,8 +41,8 @@ pub(super) struct GuestArgs {
 }
 
 impl GuestArgs {
-    /// `[guest]` with absolute paths, and the image, so that it stays unpacked.
-    pub(super) fn keys(&self) -> Result<(Table, Option<Slice>), Failure> {
+    /// `[guest]` with absolute paths for a machine with so many `nics`, and the image, so that it stays unpacked.
+    pub(super) fn keys(&self, nics: usize) -> Result<(Table, Option<Slice>), Failure> {
         let unpacked = self
             .image
             .as_deref()
@@ -50,7 +50,7 @@ impl GuestArgs {
             .transpose()
             .map_err(at("--image"))?;
         let mut keys = match (&self.image, &self.guest, &self.firmware) {
-            (Some(image), ..) => self.of_image(image).map_err(at("--image"))?,
+            (Some(image), ..) => self.of_image(image, nics).map_err(at("--image"))?,
             (_, Some(file), _) => existing(file)
                 .and_then(|_| Ok(read_guest(file)?))
                 .map_err(at("--guest"))?,
@@ -79,16 +79,17 @@ impl GuestArgs {
         Ok((keys, unpacked))
     }
 
-    fn of_image(&self, image: &Path) -> Result<Table, Failure> {
+    fn of_image(&self, image: &Path, nics: usize) -> Result<Table, Failure> {
         let source = Source {
             file: image.to_owned(),
             backing: self.backing.clone(),
             firmware: self.firmware.clone(),
             devices: self.devices,
         };
-        let keys = import::look_at(&source)?.guest?;
+        let keys = with_nics(&import::look_at(&source)?.guest?, nics);
         let is_chosen = |line: &str| {
-            self.ram.is_some() && line.contains("memory") || self.cpus.is_some() && line.contains("processors")
+            self.ram.is_some() && line.contains(" MiB of memory, ")
+                || self.cpus.is_some() && line.contains(" processors, ")
         };
         for comment in keys
             .lines()
@@ -134,7 +135,7 @@ fn existing(file: &Path) -> Result<PathBuf, Failure> {
 /// `[guest]` for the Cortex-M0 board.
 pub(crate) fn microcontroller(firmware: &Path) -> Result<Table, Failure> {
     let firmware = existing(firmware).map_err(at("--firmware"))?;
-    let keys = [("board", "mps2-an385"), ("firmware", &firmware.to_string_lossy())];
+    let keys = [("board", "mps2-an385"), ("firmware", &path_text(&firmware))];
     Ok(keys
         .into_iter()
         .map(|(key, value)| (key.to_owned(), value.into()))
@@ -143,7 +144,7 @@ pub(crate) fn microcontroller(firmware: &Path) -> Result<Table, Failure> {
 
 fn ssh_keys(given: &str) -> Result<Vec<Value>, Failure> {
     let wrong = |what: String| Failure::new(Exit::Usage, what, "name a file like ~/.ssh/id_ed25519.pub");
-    let text = match given.contains(" AAAA") || given.contains("PRIVATE KEY") {
+    let text = match given.contains(" AAAA") || given.contains("\tAAAA") || given.contains("PRIVATE KEY") {
         true => given.to_owned(),
         false => quorate_host::text::read(Path::new(given)).map_err(|error| wrong(format!("{given}: {error}")))?,
     };

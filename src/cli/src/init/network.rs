@@ -23,9 +23,9 @@ pub(super) struct NetworkArgs {
         required_unless_present = "bridge"
     )]
     external: Vec<IpAddr>,
-    /// Instead of --external: attach the guest to this bridge, which must exist on every host, without NAT
+    /// Instead of --external: attach the guest to this bridge, which must exist on every host, without NAT. Repeat it for each further NIC
     #[arg(long, value_name = "BRIDGE", conflicts_with_all = ["external", "prefix", "forward", "dns", "mtu"])]
-    bridge: Option<String>,
+    bridge: Vec<String>,
     /// The guest's IPv6 network: a /64 that is routed to the nodes
     #[arg(long, value_name = "NETWORK")]
     prefix: Option<Ipv6Network>,
@@ -51,6 +51,28 @@ impl NetworkArgs {
         self.external.iter().filter_map(ipv4).collect()
     }
 
+    /// How many NICs the guest gets.
+    pub(super) fn nics(&self) -> usize {
+        self.bridge.len().max(1)
+    }
+
+    /// The text of a `cluster.toml` that has the first NIC, with the others.
+    pub(super) fn with_further_nics(&self, cluster: String) -> String {
+        let table = |bridge: &String| {
+            format!(
+                "\n[[network]]\nmode = \"l2\"\nbridge = {}\n",
+                toml::Value::from(bridge.as_str())
+            )
+        };
+        match self.nics() {
+            1 => cluster,
+            _ => {
+                cluster.replacen("\n[network]\n", "\n[[network]]\n", 1)
+                    + &self.bridge[1..].iter().map(table).collect::<String>()
+            }
+        }
+    }
+
     pub(super) fn prefix(&self) -> Option<Ipv6Network> {
         self.prefix
     }
@@ -61,8 +83,8 @@ impl NetworkArgs {
 
     /// Checks the options against this host's network, and fills in the rest. `nodes`: their addresses.
     pub(super) fn spec(&self, nodes: &[IpAddr]) -> Result<NetworkSpec, Failure> {
-        if let Some(bridge) = &self.bridge {
-            check_bridge(bridge)?;
+        self.bridge.iter().try_for_each(|bridge| check_bridge(bridge))?;
+        if let Some(bridge) = self.bridge.first() {
             return Ok(NetworkSpec {
                 bridge: Some(bridge.clone()),
                 ..NetworkSpec::default()

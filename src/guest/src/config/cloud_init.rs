@@ -84,13 +84,13 @@ fn check_ssh_key(line: &str) -> Result<(), &'static str> {
     if line.contains("PRIVATE KEY") {
         return Err("is a private key, which must stay with its owner");
     }
-    let words: Vec<&str> = line.split(' ').collect();
+    let words: Vec<&str> = line.split_ascii_whitespace().collect();
     let is_key = |pair: &[&str]| {
         let key = STANDARD.decode(pair[1]).unwrap_or_default();
         let (length, kind) = (pair[0].len() as u32, pair[0].as_bytes());
         key.starts_with(&length.to_be_bytes()) && key[4..].starts_with(kind) && is_whole_key(pair[0], &key)
     };
-    match line.chars().any(char::is_control) || !words.windows(2).any(is_key) {
+    match line.chars().any(|it| it.is_control() && it != '\t') || !words.windows(2).any(is_key) {
         true => Err("is not an SSH public key"),
         false => Ok(()),
     }

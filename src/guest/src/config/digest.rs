@@ -52,9 +52,10 @@ impl Cluster {
             Boot::Firmware { .. } => "",
             Boot::Linux { command_line, .. } => command_line,
         };
+        let board = self.guest.machine_board();
         let digested = Digested {
             machine: &self.machine,
-            board: &self.guest.board,
+            board: &board,
             ram_bytes: self.ram_bytes(),
             command_line,
             files,
@@ -87,7 +88,7 @@ impl Cluster {
         if let Some(cpu) = self.guest.cpu {
             bytes = postcard::to_extend(&("cpu", cpu), bytes).expect(PLAIN);
         }
-        if let Some(hardware) = self.hardware() {
+        if let Some(hardware) = self.last_rebuild() {
             bytes = postcard::to_extend(&("hardware", hardware.seed), bytes).expect(PLAIN);
         }
         ClusterDigest {

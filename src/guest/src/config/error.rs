@@ -262,9 +262,10 @@ impl Source {
         if let Some(hash) = super::shared::hash_in(path) {
             return self.fetched.join(hash);
         }
+        let path = super::paths::of_text(path);
         match self.path.parent() {
             Some(folder) => folder.join(path),
-            None => path.to_owned(),
+            None => path,
         }
     }
 

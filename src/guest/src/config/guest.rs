@@ -2,8 +2,10 @@
 //!
 //! `docs/settings.md` describes the keys.
 
+mod boot_order;
 mod disk;
 mod pc;
+mod version_3;
 
 use std::path::PathBuf;
 
@@ -17,7 +19,8 @@ use super::error::Source;
 use super::screen::ScreenTable;
 use super::several::OneOrMore;
 use super::values::{Bounded, Mac, NicModel};
-use super::{Cluster, ConfigError, several};
+use super::{Cluster, ConfigError, paths, several};
+pub use boot_order::BootDisk;
 use disk::DiskTable;
 pub use disk::{Bus, Disk, Media};
 pub use pc::{PC_CPU, PC_HARDWARE};
@@ -30,7 +33,8 @@ const COMMAND_LINE_BYTES_MAX: usize = 2048;
 /// The guest, checked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Guest {
-    /// A board of the machine's board table.
+    /// A board of the machine's board table. The keys `rng`, `rtc_offset` and `boot_loader` follow its name, after a comma.
+    #[serde(flatten, serialize_with = "version_3::serialize")]
     pub board: String,
     /// A PC's hardware version; `None`: 1, or it is no PC.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -50,7 +54,7 @@ pub struct Guest {
     #[serde(flatten)]
     pub boot: Boot,
     /// The option ROM with which a BIOS drives a VGA screen.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "paths::serialize_some")]
     pub vga_bios: Option<PathBuf>,
     /// Memory in MiB; `None`: as much as the board has by default.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -112,11 +116,13 @@ pub enum Boot {
     /// A firmware in flash.
     Firmware {
         /// An ELF file for a microcontroller, the flash's image for a computer, the BIOS of a PC.
+        #[serde(serialize_with = "paths::serialize")]
         firmware: PathBuf,
     },
     /// A Linux kernel in memory.
     Linux {
         /// An arm64 Image.
+        #[serde(serialize_with = "paths::serialize")]
         kernel: PathBuf,
         /// Its first file system.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -126,22 +132,6 @@ pub enum Boot {
     },
 }
 
-/// A disk in a boot order, by its number.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct BootDisk(pub u8);
-
-impl std::fmt::Display for BootDisk {
-    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(to, "disk{}", self.0)
-    }
-}
-
-impl Serialize for BootDisk {
-    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(self)
-    }
-}
-
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct GuestTable {
@@ -149,6 +139,9 @@ pub(super) struct GuestTable {
     hardware: Option<Spanned<Bounded<1, { PC_HARDWARE as u64 }>>>,
     cpu: Option<Spanned<toml::Value>>,
     uuid: Option<Spanned<String>>,
+    rng: Option<Spanned<bool>>,
+    rtc_offset: Option<Spanned<String>>,
+    boot_loader: Option<Spanned<String>>,
     mode: Option<Spanned<Execution>>,
     firmware: Option<PathBuf>,
     vga_bios: Option<Spanned<PathBuf>>,
@@ -184,14 +177,16 @@ pub(super) fn resolve(
     nics: &[Option<Spanned<NicModel>>],
 ) -> Result<Guest, ConfigError> {
     let boot = boot(source, &table)?;
+    if table.get_ref().board.contains(',') {
+        return Err(source.wrong(&table, "guest.board", "contains a comma", "write only the board's name"));
+    }
     let mut table = table.into_inner();
-    let boot_order = boot_order(source, &table)?;
-    let is_version_2 = pc::is_version_2(source, &table, nics)?;
-    table
-        .disks
-        .extend(table.cdrom.take().map(|image| disk::cdrom(image, is_version_2)));
-    let pc = is_version_2
-        .then(|| pc::resolve(source, &table, machine, nics))
+    let version = pc::version(source, &table, nics)?;
+    let boot_order = boot_order::resolve(source, &table, version)?;
+    let cdrom = table.cdrom.take().map(|image| disk::cdrom(image, version > 1));
+    table.disks.extend(cdrom);
+    let pc = (version > 1)
+        .then(|| pc::resolve(source, &table, (machine, version), nics))
         .transpose()?;
     let options = BoardOptions {
         pc,
@@ -206,23 +201,17 @@ pub(super) fn resolve(
         needs_virtio(source, board, screen, "guest.screen")?;
     }
     let screen = table.screen.as_ref().map(Spanned::get_ref);
-    let screen = screen.map(|screen| screen.resolve(table.kernel.is_some(), is_version_2));
+    let screen = screen.map(|screen| screen.resolve(table.kernel.is_some(), version > 1));
     pc::check_vga(source, &table, screen)?;
-    if let Some(disk) = table.disks.get(DISKS_MAX) {
-        let what = format!("{} disks", table.disks.len());
-        return Err(source.wrong(
-            disk,
-            "guest.disk",
-            what,
-            format!("list at most {DISKS_MAX}, with the CD"),
-        ));
-    }
+    check_disk_count(source, &table, version)?;
+    let board = version_3::board(source, &table)?;
     let cloud_init = table
         .cloud_init
         .map(|table| cloud_init::resolve(source, table, machine));
+    let disks = table.disks.into_iter().map(|it| disk::resolve(source, it, version));
     Ok(Guest {
-        board: table.board,
-        hardware: pc.map(|_| PC_HARDWARE),
+        board,
+        hardware: pc.map(|_| version),
         cpu: pc.map(|pc| pc.cpu).filter(|cpu| *cpu != CpuModel::V2),
         uuid: pc.map(|pc| uuid::Uuid::from_bytes(pc.uuid).to_string()),
         pc,
@@ -241,41 +230,20 @@ pub(super) fn resolve(
         saved: table.saved.map(|path| source.relative(&path)),
         screen,
         cloud_init: cloud_init.transpose()?,
-        disks: table
-            .disks
-            .into_iter()
-            .map(|it| disk::resolve(source, it.into_inner()))
-            .collect(),
+        disks: disks.collect::<Result<_, _>>()?,
     })
 }
 
-fn boot_order(source: &Source, table: &GuestTable) -> Result<Vec<BootDisk>, ConfigError> {
-    let Some(names) = table.boot_order.as_ref().filter(|names| !names.get_ref().is_empty()) else {
-        return Ok(Vec::new());
+fn check_disk_count(source: &Source, table: &GuestTable, version: u8) -> Result<(), ConfigError> {
+    let has_cd = version > 2 && table.disks.last().is_some_and(|disk| disk.get_ref().can_change());
+    let Some(disk) = table.disks.get(DISKS_MAX + usize::from(has_cd)) else {
+        return Ok(());
     };
-    let wrong = |what: String, fix: String| source.wrong(names, "guest.boot_order", what, fix);
-    let is_pc = Board::find(&table.board).is_none_or(|board| board.architecture == Architecture::X86_64);
-    if !is_pc && !table.acpi {
-        let what = "only a PC's firmware, or UEFI with acpi = true, reads a boot order".into();
-        return Err(wrong(what, "remove it, and list the disk to boot from first".into()));
-    }
-    let disks = (0..table.disks.len()).map(|number| BootDisk(number as u8).to_string());
-    let known: Vec<String> = disks.chain(table.cdrom.iter().map(|_| "cdrom".into())).collect();
-    let mut order = Vec::new();
-    for name in names.get_ref() {
-        match known.iter().position(|known| known == name) {
-            Some(number) if !order.contains(&BootDisk(number as u8)) => order.push(BootDisk(number as u8)),
-            Some(_) => return Err(wrong(format!("{name:?} is listed twice"), "remove one".into())),
-            None if name == "cdrom" => {} // the drive is empty
-            None => {
-                return Err(wrong(
-                    format!("the guest has no {name:?}"),
-                    format!("use one of {known:?}"),
-                ));
-            }
-        }
-    }
-    Ok(order)
+    let fix = format!(
+        "list at most {DISKS_MAX}, {} the CD",
+        if version > 2 { "besides" } else { "with" }
+    );
+    Err(source.wrong(disk, "guest.disk", format!("{} disks", table.disks.len()), fix))
 }
 
 /// The station addresses of `cards` network cards: those that are given, and derived ones for the others.
@@ -447,10 +415,10 @@ fn command_line(source: &Source, line: Option<&Spanned<String>>) -> Result<Strin
 }
 
 impl Guest {
-    /// How many disks the guest has, with the one for cloud-init.
+    /// How many disks the guest has, with the one for cloud-init, and without the CD in a built-in drive.
     #[must_use]
     pub fn disk_count(&self) -> usize {
-        self.disks.len() + usize::from(self.cloud_init.is_some())
+        self.disks.len() + usize::from(self.cloud_init.is_some()) - usize::from(self.cd().is_some())
     }
 
     /// Whether its screen is a PC's VGA.
@@ -497,6 +465,7 @@ impl Guest {
         };
         let disks = self.disks.iter_mut();
         let disks = disks.flat_map(|disk| std::iter::once(&mut disk.image).chain(&mut disk.backing));
+        let disks = disks.filter(|path| !path.as_os_str().is_empty());
         let user_data = self
             .cloud_init
             .iter_mut()

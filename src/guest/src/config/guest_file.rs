@@ -79,13 +79,18 @@ impl Cluster {
         super::cluster::resolve(&source, source.parse()?)
     }
 
-    /// A cluster with one node and one NIC, in which a guest with these `keys` can be judged.
+    /// A cluster with one node, and a NIC for each MAC address, in which a guest with these `keys` can be judged.
     ///
     /// # Errors
     /// A key is wrong.
     pub fn around(keys: Table) -> Result<Cluster, ConfigError> {
+        let nics = keys
+            .get("mac")
+            .and_then(Value::as_array)
+            .map_or(1, |macs| macs.len().max(1));
+        let networks = "[[network]]\nmode = 'l2'\n".repeat(nics);
         let mut settings: SharedSettings =
-            "node = [{ name = 'a', peer = '192.0.2.1' }]\nnetwork = { mode = 'l2' }".parse()?;
+            format!("node = [{{ name = 'a', peer = '192.0.2.1' }}]\n{networks}").parse()?;
         settings.0.insert("guest".to_owned(), keys.into());
         settings.check()
     }

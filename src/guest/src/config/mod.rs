@@ -22,6 +22,7 @@ mod key;
 mod moved;
 mod network;
 pub mod node;
+mod paths;
 mod peers;
 mod port;
 mod revision;
@@ -52,6 +53,8 @@ pub(crate) use network::QUALIFIED_RULES_MAX;
 pub use network::{Mode, Network, all_external, routed_prefix};
 pub(crate) use network::{first_defaults, shown_rules};
 pub use node::{Config, Hooks, Limits, LogFormat, LogSettings, Metrics, NeedLinks, Tap, Uplink};
+#[doc(hidden)]
+pub use paths::path_text;
 pub use peers::{ClusterKey, PeersConfig};
 pub use revision::{Hardware, Revised, Revisions};
 pub use screen::Vnc;

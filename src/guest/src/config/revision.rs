@@ -26,7 +26,8 @@ pub struct Revised {
     pub hardware: Option<Hardware>,
 }
 
-/// A change of the guest's hardware: the machine was made anew, and kept its disks.
+/// A change of the guest's hardware: the machine was made anew, and kept its disks. Or it has lost a CD since then, and with it a file
+/// that earlier entries need. If it was never made anew, all but `entry` is 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Hardware {
@@ -156,6 +157,11 @@ impl ClusterNode {
 }
 
 impl Cluster {
+    /// How the machine was last made anew.
+    pub(crate) fn last_rebuild(&self) -> Option<Hardware> {
+        self.hardware().filter(|hardware| hardware.nics > 0)
+    }
+
     /// The members of the built-in store that have no node.
     #[doc(hidden)]
     #[must_use]

@@ -253,7 +253,7 @@ pub fn each_path(guest: &mut Table, mut to: impl FnMut(&Path) -> PathBuf) {
         };
         for path in paths {
             if let Value::String(path) = path {
-                *path = to(Path::new(&*path)).to_string_lossy().into_owned();
+                *path = super::path_text(&to(&super::paths::of_text(Path::new(&*path))));
             }
         }
     };

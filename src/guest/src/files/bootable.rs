@@ -4,10 +4,11 @@ use std::io;
 use std::path::Path;
 
 use diskimage::{Contents, Loader, inspect};
+use machine::Version3;
 use machine::disk::Disk;
 
-use super::programs::is_bios;
-use crate::config::{Boot, Guest};
+use super::programs::{VARIABLE_STORE, is_bios, is_variable_store};
+use crate::config::{Boot, BootDisk, Guest};
 
 /// A warning about `guest` with these `disks`. Only of a machine that `is_new` do the images show what the writable ones hold.
 pub(super) fn doubt(guest: &Guest, firmware: &[u8], disks: &[&Disk], is_new: bool) -> Option<String> {
@@ -19,21 +20,39 @@ pub(super) fn doubt(guest: &Guest, firmware: &[u8], disks: &[&Disk], is_new: boo
             firmware.display()
         ));
     }
+    if is_variable_store(firmware, firmware.len() as u64) {
+        return Some(format!(
+            "guest.firmware {VARIABLE_STORE}, so no boot loader starts; use OVMF_CODE_4M.fd"
+        ));
+    }
+    let has_entry = guest.version_3().is_some_and(|it| it.boot_loader.is_some());
     let (wanted, name) = match is_bios(firmware.len() as u64) {
+        true if has_entry => {
+            return Some("guest.firmware is a BIOS, and only UEFI starts the boot loader of guest.boot_loader".into());
+        }
         true => (Loader::Bios, "a BIOS"),
         false => (Loader::EfiX86, "UEFI"),
     };
     let loaders = |disk: &&Disk| inspect(&Image(disk)).ok().map(|found| found.loaders);
-    if let Some(first) = guest.boot_order.first().map(|disk| usize::from(disk.0))
-        && disks[first].read_only
-        && !loaders(&disks[first])?.contains(&wanted)
+    let (first, is_in_drive) = match guest.boot_order.first() {
+        Some(BootDisk(Version3::CD_DRIVE)) => (guest.cd().map(|_| disks.len() - 1), true),
+        first => (first.map(|disk| usize::from(disk.0)), false),
+    };
+    if let Some(first) = first.filter(|first| disks[*first].read_only)
+        && let found = inspect(&Image(disks[first])).ok()?
+        && !if is_in_drive { found.cd_loaders } else { found.loaders }.contains(&wanted)
     {
         let image = guest.disks[first].image.display();
         return Some(format!(
             "{image} is first in the boot order, but has no boot loader for {name}"
         ));
     }
-    let found: Vec<Loader> = disks.iter().filter(|_| is_new).filter_map(loaders).flatten().collect();
+    let found: Vec<Loader> = disks
+        .iter()
+        .filter(|_| is_new && !has_entry)
+        .filter_map(loaders)
+        .flatten()
+        .collect();
     (!found.is_empty() && !found.contains(&wanted)).then(|| {
         format!(
             "guest.firmware is {name}, and no disk has a boot loader for that; `quorate import` chooses one that fits"

@@ -22,9 +22,22 @@ pub(crate) struct Chain {
     pub objection: Option<ConfigError>,
 }
 
+impl Chain {
+    fn raw(contents: impl Contents + 'static) -> Chain {
+        Chain {
+            contents: Box::new(contents),
+            format: Format::Raw,
+            objection: None,
+        }
+    }
+}
+
 /// Opens `disk` without hashing it. Compressed files are unpacked into `directory`.
 pub(crate) fn open(disk: &config::Disk, directory: &Path) -> Result<Chain, ConfigError> {
     let path = disk.image.as_path();
+    if path.as_os_str().is_empty() {
+        return Ok(Chain::raw(Vec::new()));
+    }
     if disk.raw {
         if disk.member.is_some() || !disk.backing.is_empty() {
             return Err(unusable(
@@ -33,11 +46,7 @@ pub(crate) fn open(disk: &config::Disk, directory: &Path) -> Result<Chain, Confi
                 "remove guest.disk.raw",
             ));
         }
-        return Ok(Chain {
-            contents: Box::new(super::disks::file(path)?),
-            format: Format::Raw,
-            objection: None,
-        });
+        return super::disks::file(path).map(Chain::raw);
     }
     if disk.backing.len() > BACKING_FILES_MAX {
         let what = format!("it has more than {BACKING_FILES_MAX} backing files");
@@ -65,6 +74,9 @@ pub(crate) fn open(disk: &config::Disk, directory: &Path) -> Result<Chain, Confi
             };
             unusable(path, flaw.to_string(), fix)
         });
+    let parent = files
+        .iter()
+        .find_map(|(path, file)| Some(unreadable_image(path, &diskimage::check_whole(file).err()?)));
     let bytes = contents.bytes();
     let is_no_disk = disk.size_mb.is_none() && (bytes == 0 || !bytes.is_multiple_of(512));
     let unknown = is_no_disk.then(|| {
@@ -79,7 +91,7 @@ pub(crate) fn open(disk: &config::Disk, directory: &Path) -> Result<Chain, Confi
     Ok(Chain {
         contents,
         format: Format::of(&files[0].1).map_err(failed)?,
-        objection: mismatch.or(flaw).or(unknown),
+        objection: mismatch.or(parent).or(flaw).or(unknown),
     })
 }
 

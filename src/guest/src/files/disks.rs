@@ -97,6 +97,10 @@ impl Image for FileImage {
             rest = later;
         }
     }
+
+    fn zeroes(&self, offset: u64) -> u64 {
+        self.contents.zeroes(offset).unwrap_or(0)
+    }
 }
 
 /// A disk of the settings.

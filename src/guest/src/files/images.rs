@@ -11,7 +11,7 @@ use machine::{Added, BoardOptions, Boot, Definition, Machine, State};
 use quorate_protocol::log::{AgreedTime, Entry, Index, Version};
 
 use super::disks::Opened;
-use super::{bootable, cloud_init, programs, unpacked};
+use super::{bootable, chain, cloud_init, programs, unpacked};
 use crate::config::{self, Cluster, ConfigError, Mode};
 use crate::state::{DeviceConfig, DeviceConfigError, Guest, GuestError, NetworkConfig};
 
@@ -199,7 +199,14 @@ impl GuestFiles {
         fixed.extend(self.cloud_init.first().map(|disk| ("cloud-init", disk.digest)));
         let (disks, added) = self.disks(cluster, known);
         let fixed = cluster.fixed_digest(&fixed);
-        DeviceConfig::new(fixed, (&disks, &added), &macs(cluster), &networks(cluster)).with_ports_of(known)
+        let devices =
+            DeviceConfig::new(fixed, (&disks, &added), &macs(cluster), &networks(cluster)).with_ports_of(known);
+        // No program that lacks ports has hardware version 3.
+        if cluster.guest.version_3().is_some() {
+            devices.with_ports()
+        } else {
+            devices
+        }
     }
 
     #[doc(hidden)]
@@ -216,12 +223,12 @@ impl GuestFiles {
         let mut seed = genesis.chain.0.to_vec();
         seed.extend(
             cluster
-                .hardware()
+                .last_rebuild()
                 .into_iter()
                 .flat_map(|hardware| hardware.seed.to_le_bytes()),
         );
         Definition {
-            board: cluster.guest.board.clone(),
+            board: cluster.guest.machine_board(),
             boot: self.boot.clone(),
             ram_bytes: cluster.ram_bytes(),
             macs: macs(cluster),
@@ -236,7 +243,7 @@ impl GuestFiles {
     /// The disks in the machine's order, and the devices that it did not begin with. The disk for cloud-init stays behind the first ones.
     fn disks(&self, cluster: &Cluster, known: Option<&DeviceConfig>) -> (Vec<Disk>, Vec<Added>) {
         let (cards, disks) = (cluster.guest.macs.len(), cluster.guest.disk_count());
-        let added = match (cluster.hardware(), known) {
+        let added = match (cluster.last_rebuild(), known) {
             (Some(hardware), _) => {
                 let cards = (hardware.nics.into()..cards).map(|_| Added::Card);
                 cards
@@ -253,9 +260,11 @@ impl GuestFiles {
             .iter()
             .map(|opened| opened.for_guest(known).clone())
             .collect();
+        let cd = disks.pop_if(|_| cluster.guest.cd().is_some());
         if let Some(cloud_init) = self.cloud_init.get(first_cards) {
             disks.insert(first_disks.saturating_sub(1), cloud_init.clone());
         }
+        disks.extend(cd.map(Disk::into_cd));
         (disks, added)
     }
 }
@@ -288,7 +297,7 @@ fn board_options(guest: &config::Guest, disks: &[Disk], added: &[Added]) -> Boar
     }
     // A guest whose first disk is on AHCI may have no virtio driver with which cloud-init could read its own.
     if guest.cloud_init.is_some() && (pc.ahci | pc.cdroms) & 1 == 1 {
-        let number = guest.disks.len().saturating_sub(Added::Disk.count(added));
+        let number = (guest.disk_count() - 1).saturating_sub(Added::Disk.count(added));
         pc.ahci |= 1 << number & !pc.cdroms;
     }
     options
@@ -298,6 +307,24 @@ fn board_options(guest: &config::Guest, disks: &[Disk], added: &[Added]) -> Boar
 fn is_only_for_usb(disk: &Disk) -> bool {
     let mut start = vec![0; disk.image.bytes().min(64 << 10) as usize];
     disk.image.read(0, &mut start);
+    lacks_cd_volume(&start)
+}
+
+/// The same for an image's file. One that cannot be read is not.
+#[doc(hidden)]
+#[must_use]
+pub fn is_file_only_for_usb(image: &Path) -> bool {
+    let disk = config::Disk {
+        image: image.to_owned(),
+        ..config::Disk::default()
+    };
+    chain::open(&disk, &unpacked::temporary_directory()).is_ok_and(|it| {
+        let mut start = vec![0; it.contents.bytes().min(64 << 10) as usize];
+        it.contents.read(0, &mut start).is_ok() && lacks_cd_volume(&start)
+    })
+}
+
+fn lacks_cd_volume(start: &[u8]) -> bool {
     start.get(510..512) == Some(&[0x55, 0xaa]) && start.get(0x8001..0x8006) != Some(b"CD001")
 }
 
@@ -312,7 +339,9 @@ pub fn narrow(cluster: &mut Cluster, outline: &DeviceConfig) {
     if guest.cloud_init.is_some() && first_disks > 0 {
         disks.remove(first_disks - 1);
     }
+    let cd = guest.cd().filter(|_| outline.has_cd()).cloned();
     guest.disks.truncate(disks.len());
+    guest.disks.extend(cd);
     for (disk, own) in guest.disks.iter_mut().zip(disks) {
         disk.size_mb = own.bytes.is_multiple_of(1 << 20).then_some(own.bytes >> 20);
         disk.written_max_mb = (own.written_bytes_max != u64::MAX).then_some(own.written_bytes_max >> 20);

@@ -169,6 +169,14 @@ pub(crate) fn is_bios(bytes: u64) -> bool {
     bytes <= 256 << 10
 }
 
+pub(crate) const VARIABLE_STORE: &str = "is UEFI's variable store, not its code";
+
+/// Whether a file of so many `bytes` that begins with `start` is only a firmware volume with variables (UEFI PI 1.8, volume 3, 3.2.1).
+pub(crate) fn is_variable_store(start: &[u8], bytes: u64) -> bool {
+    const NV_DATA: [u8; 16] = 0x504f_5b07_4727_85a9_4c8b_7696_fff1_2b8d_u128.to_le_bytes();
+    start.get(16..32) == Some(&NV_DATA) && word(start, 32).is_some_and(|length| u64::from(length) >= bytes)
+}
+
 /// The option ROM in a file. Its third byte counts its sectors (PCI Firmware Specification 3.0, 5.2.1).
 pub(super) fn option_rom(file: Vec<u8>) -> Result<Vec<u8>, String> {
     /// A PC has room for option ROMs from 0xc0000 to 0xe0000.

@@ -118,12 +118,11 @@ pub(crate) fn image(path: &Path, member: Option<&str>, directory: &Path) -> Resu
             ));
         }
     };
-    let kept = |stream: &mut dyn Read| Ok(Slice::of(keep(stream, path, directory)?));
-    let image = archive.member(name, kept).map_err(failed)?;
+    let image = archive.file(name).expect("it lists only its own files").clone();
     match compression(&image) {
         Some(compression) => compression
             .reader(&image)
-            .and_then(|mut it| kept(&mut it))
+            .and_then(|mut it| Ok(Slice::of(keep(&mut it, path, directory)?)))
             .map_err(|error| failed(error.into())),
         None => Ok(image),
     }

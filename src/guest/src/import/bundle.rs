@@ -1,77 +1,213 @@
-//! What an archive says about its machine, as far as a board can follow it.
+//! Finds the disks of a machine: one image, those in an archive, or those that a description names.
+//!
+//! A description may be a stranger's, so its files must lie in its own directory. Only one that a host's administrator writes may name others.
 
-use diskimage::{Appliance, Archive};
-use machine::board::{Board, RAM_STEP_BYTES};
-use machine::{BoardOptions, Pc};
+use std::path::{Component, Path, PathBuf};
 
-/// What most distributions need to boot and to install packages.
-const RAM_MB: u64 = 1024;
-/// Begins each comment that says where the settings differ from an appliance's description.
-pub const DIFFERS: &str = "# the appliance has ";
+use diskimage::{Archive, Contents, Description, Drive, Format, Inspection, Slice, efi_program, flat_extent, inspect};
 
-/// The default stands for an image that comes alone.
-#[derive(Debug, Default)]
+use super::Source;
+use crate::config::{ConfigError, Disk};
+use crate::files::chain::{self, Chain};
+use crate::files::{disks, unpacked};
+
+/// A machine, and its images.
+#[derive(Default)]
 pub(super) struct Bundle {
-    images: Vec<String>,
-    pub appliance: Appliance,
+    pub description: Description,
+    /// Disks before CDs.
+    pub images: Vec<Image>,
 }
 
-impl From<Archive> for Bundle {
-    fn from(archive: Archive) -> Bundle {
-        Bundle {
-            images: archive.images(),
-            appliance: archive.appliance.unwrap_or_default(),
-        }
-    }
+/// A disk or a CD.
+pub(super) struct Image {
+    pub drive: Drive,
+    pub disk: Disk,
+    /// `None`: it is an empty disk.
+    pub read: Option<Read>,
+}
+
+/// What is in an image.
+pub(super) struct Read {
+    pub contents: Box<dyn Contents>,
+    pub format: Format,
+    pub found: Inspection,
+    /// A boot loader for x86-64 that UEFI does not find by itself.
+    pub efi_program: Option<String>,
+}
+
+fn unusable(file: &Path, what: String, fix: &'static str) -> ConfigError {
+    let file = file.to_owned();
+    ConfigError::Unusable { file, what, fix }
 }
 
 impl Bundle {
-    /// The key `member` of each disk.
-    pub(super) fn members(&self) -> Vec<Option<String>> {
-        match &self.images[..] {
-            [] | [_] => vec![None],
-            several => several.iter().cloned().map(Some).collect(),
-        }
-    }
-
-    /// The lines of `[guest]` for memory and processors.
-    pub(super) fn hardware(&self, board: &str) -> String {
-        let newest = BoardOptions {
-            pc: (board == super::pc::BOARD).then(Pc::default),
-            ..BoardOptions::default()
+    /// The machine in `file`, which is that of `source`.
+    pub(super) fn open(source: &Source, file: &Slice) -> Result<Bundle, ConfigError> {
+        let path = &source.file;
+        let damaged = |error| disks::unreadable_image(path, &error);
+        let alone = Disk {
+            image: path.clone(),
+            ..Disk::default()
         };
-        let board = Board::find(board).expect("each platform names a board").with(newest);
-        let Appliance {
-            ram_mb,
-            cpus,
-            nics,
-            blank_disks,
-            ..
-        } = self.appliance;
-        let (wanted_mb, wanted_cpus) = (ram_mb.unwrap_or(RAM_MB), cpus.unwrap_or(1));
-        let ram_mb = wanted_mb.clamp(board.ram_bytes.start() >> 20, board.ram_bytes.end() >> 20);
-        let ram_mb = (ram_mb << 20).next_multiple_of(RAM_STEP_BYTES) >> 20;
-        let cpus = wanted_cpus.min(board.cpus_max().into());
-        let lines = [
-            (true, format!("ram_mb = {ram_mb}\n")),
-            (cpus > 1, format!("cpus = {cpus}\n")),
-            (
-                ram_mb != wanted_mb,
-                format!("{DIFFERS}{wanted_mb} MiB of memory, and this board can have {ram_mb}\n"),
-            ),
-            (
-                cpus != wanted_cpus,
-                format!("{DIFFERS}{wanted_cpus} processors, and this board can have {cpus}\n"),
-            ),
-            (
-                nics > 1,
-                format!("{DIFFERS}{nics} NICs, and each needs a [[network]]\n"),
-            ),
-            (
-                blank_disks > 0,
-                format!("{DIFFERS}empty disks without a file ({blank_disks}), and each needs a [[guest.disk]]\n"),
-            ),
-        ];
-        lines.into_iter().filter(|it| it.0).map(|it| it.1).collect()
+        let (mut description, mut drives) = (Description::default(), Vec::new());
+        if let Some(archive) = unpacked::archive(file).map_err(damaged)? {
+            description = archive.description().map_err(damaged)?;
+            for drive in std::mem::take(&mut description.drives) {
+                drives.push((in_archive(&archive, &drive, &alone)?, drive));
+            }
+            if drives.iter().all(|(_, drive)| drive.files.is_empty()) {
+                drives = vec![(alone, Drive::default())]; // reading it says what is wrong
+            }
+        } else if let Some(read) = Description::read(file).map_err(damaged)? {
+            description = read;
+            drives = beside(&mut description, path)?;
+        } else {
+            drives.push((alone, Drive::default()));
+        }
+        drives.sort_by_key(|(_, drive)| drive.is_cd);
+        give_backing(&mut drives, &source.backing);
+        let images = drives.into_iter().map(|(disk, drive)| Image::open(disk, drive, path));
+        let images = images.collect::<Result<Vec<_>, _>>()?;
+        if images.iter().all(|image| image.read.is_none()) {
+            return Err(unusable(
+                path,
+                "it describes a machine without any image".into(),
+                "name a disk image or a CD",
+            ));
+        }
+        Ok(Bundle { description, images })
+    }
+}
+
+/// `--backing` is for the first overlay that lacks its own.
+fn give_backing(drives: &mut [(Disk, Drive)], backing: &[PathBuf]) {
+    let needs = |disk: &Disk| {
+        let file = unpacked::image(&disk.image, disk.member.as_deref(), &unpacked::temporary_directory());
+        disk.backing.is_empty() && file.is_ok_and(|file| matches!(diskimage::backing(&file), Ok(Some(_))))
+    };
+    if !backing.is_empty() && !drives.is_empty() {
+        let first = drives.iter().position(|(disk, _)| needs(disk));
+        drives[first.unwrap_or(0)].0.backing = backing.to_vec();
+    }
+}
+
+fn in_archive(archive: &Archive, drive: &Drive, whole: &Disk) -> Result<Disk, ConfigError> {
+    let Some((name, file)) = drive.files.first().and_then(|name| Some((name, archive.file(name)?))) else {
+        return Ok(Disk::default());
+    };
+    let flat = flat_extent(file).map_err(|error| disks::unreadable_image(&whole.image, &error))?;
+    let name = flat.map_or(name.clone(), |flat| {
+        Path::new(name).with_file_name(flat).display().to_string()
+    });
+    Ok(Disk {
+        member: (archive.images() != [name.clone()]).then_some(name),
+        ..whole.clone()
+    })
+}
+
+/// The drives of the `description` in the file `own`.
+fn beside(description: &mut Description, own: &Path) -> Result<Vec<(Disk, Drive)>, ConfigError> {
+    let (directory, is_of_host) = (own.parent().unwrap_or(Path::new("")), description.is_of_host);
+    let lacks = |name: &String| {
+        let fix = "put that file into the description's directory; a symbolic link must not lead out of it";
+        unusable(own, format!("it names the disk {name:?}, which is not beside it"), fix)
+    };
+    let mut drives = Vec::new();
+    for drive in std::mem::take(&mut description.drives) {
+        let found = drive.files.iter().find_map(|name| find(directory, name, is_of_host));
+        let mut disk = Disk::default();
+        match (drive.files.first(), found) {
+            (None, _) => {}
+            (Some(name), None) if drive.is_cd => {
+                description.unused.push(format!("the CD {name}"));
+                continue;
+            }
+            (Some(name), None) => return Err(lacks(name)),
+            (Some(_), Some(image)) => {
+                let file = disks::file(&image)?;
+                let flat = flat_extent(&file).map_err(|error| disks::unreadable_image(&image, &error))?;
+                let inside = image.parent().unwrap_or(directory);
+                disk.image = match flat.as_ref().filter(|_| !drive.is_raw) {
+                    Some(name) => find(inside, name, false).ok_or_else(|| lacks(name))?,
+                    None => image.clone(),
+                };
+                // A guest can write what looks like an image's header to its raw disk.
+                let looks_raw = matches!(Format::of(&disks::file(&disk.image)?), Ok(Format::Raw));
+                disk.raw = (drive.is_raw || flat.is_some()) && !looks_raw;
+            }
+        }
+        for name in &drive.backing {
+            disk.backing
+                .push(find(directory, name, is_of_host).ok_or_else(|| lacks(name))?);
+        }
+        drives.push((disk, drive));
+    }
+    Ok(drives)
+}
+
+/// The file that a description in `directory` calls `name`. A copy in that directory comes before the host's own file.
+fn find(directory: &Path, name: &str, is_of_host: bool) -> Option<PathBuf> {
+    let name = name.replace('\\', "/");
+    let path = Path::new(&name);
+    let is_below = path
+        .components()
+        .all(|it| matches!(it, Component::Normal(_) | Component::CurDir));
+    let copies = is_below.then_some(path.as_os_str()).into_iter().chain(path.file_name());
+    let own = directory.join(".").canonicalize().ok()?;
+    let is_inside = |file: &PathBuf| {
+        file.canonicalize()
+            .is_ok_and(|it| !it.is_dir() && (is_of_host || it.starts_with(&own)))
+    };
+    let original = (is_of_host && path.is_absolute()).then(|| path.to_owned());
+    copies.map(|it| directory.join(it)).chain(original).find(is_inside)
+}
+
+impl Image {
+    /// `named`: the file that the user has named.
+    fn open(mut disk: Disk, drive: Drive, named: &Path) -> Result<Image, ConfigError> {
+        if drive.needs_parent {
+            let what = format!(
+                "its disk {:?} is a differencing image (a snapshot) that needs its parent",
+                drive.files.first().map_or("", |it| it)
+            );
+            return Err(unusable(
+                named,
+                what,
+                "merge the machine's snapshots in its hypervisor, and export it again",
+            ));
+        }
+        let read = (!disk.image.as_os_str().is_empty())
+            .then(|| Read::of(&disk))
+            .transpose()?;
+        let bytes = read.as_ref().map_or(0, |read| read.contents.bytes());
+        disk.size_mb = drive
+            .bytes
+            .filter(|it| *it > bytes && !drive.is_cd)
+            .map(|it| it.div_ceil(1 << 20));
+        disk.read_only = drive.is_read_only
+            || drive.is_cd
+            || read
+                .as_ref()
+                .is_some_and(|read| read.found.is_cd && drive.bytes.is_none());
+        Ok(Image { drive, disk, read })
+    }
+}
+
+impl Read {
+    fn of(disk: &Disk) -> Result<Read, ConfigError> {
+        let damaged = |error: std::io::Error| disks::unreadable_image(&disk.image, &error.into());
+        let Chain {
+            contents,
+            format,
+            objection,
+        } = chain::open(disk, &unpacked::temporary_directory())?;
+        objection.map_or(Ok(()), Err)?;
+        Ok(Read {
+            found: inspect(&*contents).map_err(damaged)?,
+            efi_program: efi_program(&*contents).unwrap_or_default(), // the guest may never look at a damaged directory
+            contents,
+            format,
+        })
     }
 }

@@ -1,27 +1,30 @@
 //! What a file is that somebody wants to run, and settings of `[guest]` for it: `quorate import`, and the demo of any image.
 
 mod bundle;
+mod hardware;
 mod pc;
+mod settings;
 
 use std::borrow::Cow;
 use std::fmt::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use diskimage::{Contents, Format, Inspection, Loader, OnDisk, Table, VirtioSign, inspect, virtio_sign};
+use diskimage::{Contents, Format, Inspection, Loader, OnDisk, Table, virtio_sign};
 use toml::Value;
 
-use crate::config::{ConfigError, Disk};
-use crate::files::chain::{self, Chain};
-use crate::files::programs::{Flash, is_zboot};
+use crate::config::{ConfigError, Disk, path_text};
+use crate::files::programs::{Flash, VARIABLE_STORE, is_variable_store, is_zboot};
 use crate::files::{disks, unpacked};
-use bundle::Bundle;
-pub use bundle::DIFFERS;
+use bundle::{Bundle, Read};
+pub use hardware::DIFFERS;
+#[doc(hidden)]
+pub use hardware::with_nics;
 pub use pc::{CHOSEN, Devices, complete_pc};
 
 /// What to look at.
 #[derive(Debug, Clone, Default)]
 pub struct Source {
-    /// A disk image, a kernel or a firmware.
+    /// A disk image, an archive, a description of a machine, a kernel or a firmware.
     pub file: PathBuf,
     /// Of a disk image: those that it is based on, the nearest first.
     pub backing: Vec<PathBuf>,
@@ -49,58 +52,15 @@ pub struct Obstacle {
     pub fix: Cow<'static, str>,
 }
 
-/// Nothing on the disk says whether it needs this.
-const CLOUD: &str =
-    "\n# a cloud image has no password: it needs\n# [guest.cloud_init]\n# ssh_keys = [\"ssh-ed25519 ...\"]\n";
-
 /// Only kernels that bring their programs along need neither of them.
 const BESIDE: &str = "# most kernels also want\n# initramfs = \"initrd.gz\"\n# or a [[guest.disk]]\n";
-
-/// Which board and firmware start what a disk has for them.
-struct Platform {
-    loader: Loader,
-    board: &'static str,
-    /// Where Debian's package has it, in the order of preference.
-    firmware: &'static [&'static str],
-    fix: &'static str,
-}
-
-/// The first one counts for which a disk has something.
-const PLATFORMS: [Platform; 3] = [
-    Platform {
-        loader: Loader::EfiArm64,
-        board: "virt-arm64",
-        // Others are filled up to the length of the whole flash.
-        firmware: &["/usr/share/qemu-efi-aarch64/QEMU_EFI.fd"],
-        fix: "install Debian's package qemu-efi-aarch64, or name a UEFI firmware for arm64 with --firmware",
-    },
-    Platform {
-        loader: Loader::Bios,
-        board: pc::BOARD,
-        firmware: &["/usr/share/seabios/bios-256k.bin", "/usr/share/seabios/bios.bin"],
-        fix: "install Debian's package seabios, or name a BIOS with --firmware",
-    },
-    // A BIOS is done sooner, so it comes first.
-    Platform {
-        loader: Loader::EfiX86,
-        board: pc::BOARD,
-        firmware: &["/usr/share/OVMF/OVMF_CODE_4M.fd", "/usr/share/OVMF/OVMF_CODE.fd"],
-        fix: "install Debian's package ovmf, or name a UEFI firmware for x86-64 with --firmware",
-    },
-];
 
 /// Looks at a file.
 ///
 /// # Errors
 /// It cannot be read, or is damaged.
 pub fn import(source: &Source) -> Result<Import, ConfigError> {
-    if let Some(firmware) = &source.firmware {
-        OnDisk::open(firmware).map_err(|error| ConfigError::Read {
-            file: firmware.clone(),
-            error,
-            fix: "name a readable file with --firmware",
-        })?;
-    }
+    source.firmware.as_deref().map(check_firmware).transpose()?;
     let path = &source.file;
     let damaged = |error| disks::unreadable_image(path, &error);
     let directory = unpacked::temporary_directory();
@@ -119,40 +79,68 @@ pub fn import(source: &Source) -> Result<Import, ConfigError> {
             false => Ok(import),
         };
     }
-    let archive = unpacked::archive(&file).map_err(damaged)?;
-    let bundle = archive.map_or_else(Bundle::default, Bundle::from);
-    let (mut about, mut first) = (Vec::new(), None::<(Inspection, _)>);
-    for member in bundle.members() {
-        let name = member.as_ref().map_or_else(
-            || path.clone(),
-            |member| format!("{} {member:?}", path.display()).into(),
-        );
-        let disk = Disk {
-            image: path.clone(),
-            backing: source.backing.clone(),
-            member,
-            ..Disk::default()
-        };
-        let Chain {
-            contents,
-            format,
-            objection,
-        } = chain::open(&disk, &directory)?;
-        objection.map_or(Ok(()), Err)?;
-        let found = inspect(&*contents).map_err(|error| damaged(error.into()))?;
-        about.push(describe(&name, format, contents.bytes(), &found));
-        first = first.filter(|it| !it.0.loaders.is_empty()).or(Some((found, contents)));
-    }
-    let (found, contents) = first.expect("there is a member");
-    let is_for_pc = found.loaders.iter().any(|loader| *loader != Loader::EfiArm64);
-    let sign = match is_for_pc && source.devices.is_none() {
-        true => virtio_sign(&*contents).map_err(|error| damaged(error.into()))?,
+    let bundle = Bundle::open(source, &file)?;
+    let about = bundle.images.iter().filter_map(|image| {
+        let (
+            Read {
+                contents,
+                format,
+                found,
+                ..
+            },
+            Disk {
+                image: path, member, ..
+            },
+        ) = (image.read.as_ref()?, &image.disk);
+        let member = member.as_ref().map(|member| format!(" {member:?}")).unwrap_or_default();
+        let name = hardware::printable(&format!("{}{member}", path.display()));
+        let text = describe(Path::new(&name), *format, contents.bytes(), found);
+        Some(
+            match image
+                .read
+                .as_ref()?
+                .efi_program
+                .as_ref()
+                .filter(|_| found.loaders.is_empty())
+            {
+                Some(program) => format!("{}{program:?}", text.trim_end_matches("nothing")),
+                None => text,
+            },
+        )
+    });
+    let about = about.collect::<Vec<_>>().join("\n");
+    let boot = match settings::boot(source, &bundle) {
+        Ok(boot) => boot,
+        Err(obstacle) => {
+            return Ok(Import {
+                about,
+                guest: Err(obstacle),
+            });
+        }
+    };
+    let sign = match boot.platform.loader != Loader::EfiArm64 && source.devices.is_none() {
+        true => virtio_sign(&*boot.read.contents).map_err(|error| damaged(error.into()))?,
         false => None,
     };
-    Ok(Import {
-        about: about.join("\n"),
-        guest: settings(source, &found, &bundle, sign),
-    })
+    let guest = settings::write(source, &bundle, boot, sign);
+    Ok(Import { about, guest })
+}
+
+fn check_firmware(path: &Path) -> Result<(), ConfigError> {
+    let read = OnDisk::open(path).and_then(|file| Ok((diskimage::start(&file)?, file.bytes())));
+    let (start, bytes) = read.map_err(|error| ConfigError::Read {
+        file: path.to_owned(),
+        error,
+        fix: "name a readable file with --firmware",
+    })?;
+    match is_variable_store(&start, bytes) {
+        true => Err(ConfigError::Unusable {
+            file: path.to_owned(),
+            what: format!("it {VARIABLE_STORE}"),
+            fix: "name the code with --firmware, such as OVMF_CODE_4M.fd, or leave that option out",
+        }),
+        false => Ok(()),
+    }
 }
 
 /// A file that is no disk; `start`: its first bytes.
@@ -269,103 +257,10 @@ fn mebibytes(bytes: u64) -> String {
     format!("{} MiB", bytes.div_ceil(1 << 20))
 }
 
-fn settings(
-    source: &Source,
-    found: &Inspection,
-    bundle: &Bundle,
-    sign: Option<VirtioSign>,
-) -> Result<String, Obstacle> {
-    let firmware = source.firmware.as_ref().and_then(|file| OnDisk::open(file).ok());
-    let fits = |platform: &&Platform| match platform.loader {
-        // U-Boot also starts disks without an EFI program.
-        Loader::EfiArm64 if firmware.as_ref().is_some_and(is_u_boot) => true,
-        Loader::Bios if bundle.appliance.has_uefi && firmware.is_none() => false,
-        loader => found.loaders.contains(&loader),
-    };
-    let platform = PLATFORMS.iter().find(fits);
-    let Some(platform) = platform else {
-        if found.loaders.contains(&Loader::Bios) {
-            let what =
-                "its description asks for UEFI, but its disk has no boot loader in \\EFI\\BOOT, only code for a BIOS"
-                    .into();
-            let fix =
-                "name the firmware that it needs with --firmware, such as /usr/share/seabios/bios-256k.bin".into();
-            return Err(Obstacle { what, fix });
-        }
-        if found.is_cd {
-            let what = "this CD has no boot loader for a BIOS or for UEFI".into();
-            let fix = "get a bootable image; a CD with data goes beside a disk, as cdrom in [guest]".into();
-            return Err(Obstacle { what, fix });
-        }
-        let fix =
-            "for arm64, name its kernel and initramfs beside it in [guest], or U-Boot with --firmware; for x86-64, install a boot loader on it"
-                .into();
-        let what = "it has neither a boot loader where firmware looks for it (\\EFI\\BOOT) nor a PC's boot code".into();
-        return Err(Obstacle { what, fix });
-    };
-    on(platform, source, found, bundle, sign)
-}
-
-fn on(
-    platform: &Platform,
-    source: &Source,
-    found: &Inspection,
-    bundle: &Bundle,
-    sign: Option<VirtioSign>,
-) -> Result<String, Obstacle> {
-    let packaged = || platform.firmware.iter().map(PathBuf::from).find(|file| file.exists());
-    let Some(firmware) = source.firmware.clone().or_else(packaged) else {
-        let what = format!("the firmware for the board {} is missing on this host", platform.board);
-        return Err(Obstacle {
-            what,
-            fix: platform.fix.into(),
-        });
-    };
-    let board = platform.board;
-    let mut text = format!(
-        "board = \"{board}\"\nfirmware = {}\n{}",
-        quoted(&firmware),
-        bundle.hardware(board)
-    );
-    let (devices, comment) = Devices::choose(source.devices, sign);
-    if board == pc::BOARD {
-        text = text + &comment + &pc::keys(&firmware, devices);
-    } else if source.devices == Some(Devices::Emulated) {
-        let (what, fix) = (
-            format!("the board {board} has only virtio devices"),
-            "leave out --devices".into(),
-        );
-        return Err(Obstacle { what, fix });
-    }
-    // A system with only virtio drivers finds a hybrid CD as a disk.
-    let is_hybrid = matches!(found.table, Some(Table::Gpt | Table::Mbr));
-    let is_disk = is_hybrid && (source.devices == Some(Devices::Virtio) || sign == Some(VirtioSign::Kernel));
-    let drive = match devices {
-        _ if board != pc::BOARD => "",
-        _ if found.cd_loaders.contains(&platform.loader) && !is_disk => "media = \"cdrom\"\n",
-        Devices::Emulated => "bus = \"ahci\"\n",
-        Devices::Virtio => "",
-    };
-    for member in bundle.members() {
-        let _ = writeln!(text, "\n[[guest.disk]]\nimage = {}", quoted(&source.file));
-        text.extend(member.map(|name| format!("member = {}\n", Value::String(name))));
-        text += drive;
-    }
-    if !source.backing.is_empty() {
-        let backing: Vec<String> = source.backing.iter().map(|path| quoted(path)).collect();
-        let _ = writeln!(text, "backing = [{}]", backing.join(", "));
-    }
-    text += match found.is_cd {
-        true => "read_only = true\n",
-        false => CLOUD,
-    };
-    Ok(text)
-}
-
 /// An absolute path as TOML: settings may lie in another folder.
 fn quoted(path: &Path) -> String {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    Value::String(path.to_string_lossy().into_owned()).to_string()
+    Value::String(path_text(&path)).to_string()
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use diskimage::VirtioSign;
 use toml::{Table, Value};
 
-use crate::config::{Boot, Cluster, PC_CPU, PC_HARDWARE};
+use crate::config::{Boot, Cluster, PC_CPU, PC_HARDWARE, path_text};
 use crate::files::programs::is_bios;
 
 pub(super) const BOARD: &str = "pc-x86-64";
@@ -73,7 +73,7 @@ fn needs_vga_bios(firmware: &Path) -> bool {
 fn vga_bios(firmware: &Path) -> Option<Value> {
     let places = [firmware.with_file_name(VGA_BIOS), PathBuf::from(SEABIOS).join(VGA_BIOS)];
     let file = places.into_iter().find(|file| file.exists())?;
-    Some(std::path::absolute(file).ok()?.to_str()?.into())
+    Some(path_text(&std::path::absolute(file).ok()?).into())
 }
 
 /// The last keys of `[guest]`, and the screen's table.
@@ -94,7 +94,7 @@ pub(super) fn keys(firmware: &Path, devices: Devices) -> String {
 /// Completes the `keys` of a new machine's `[guest]`, if it is a PC. A saved machine keeps the hardware that they say.
 pub fn complete_pc(keys: &mut Table) {
     let guest = |keys: &Table| Cluster::around(keys.clone()).ok().map(|cluster| cluster.guest);
-    if guest(keys).is_some_and(|guest| guest.board == BOARD && guest.saved.is_none()) {
+    if guest(keys).is_some_and(|guest| guest.board_name() == BOARD && guest.saved.is_none()) {
         keys.entry("hardware").or_insert(PC_HARDWARE.into());
         if guest(keys).is_some_and(|guest| guest.pc.is_some()) {
             keys.entry("cpu").or_insert(PC_CPU.to_string().into());

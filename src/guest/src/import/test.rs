@@ -5,6 +5,30 @@ use machine::board::Board;
 
 use super::*;
 
+/// The settings for an image in which this was `found`.
+fn settings(source: &Source, found: &Inspection) -> Result<String, Obstacle> {
+    let image = bundle::Image {
+        drive: diskimage::Drive::default(),
+        disk: Disk {
+            image: source.file.clone(),
+            backing: source.backing.clone(),
+            read_only: found.is_cd,
+            ..Disk::default()
+        },
+        read: Some(Read {
+            contents: Box::new(Vec::new()),
+            format: Format::Raw,
+            found: found.clone(),
+            efi_program: None,
+        }),
+    };
+    let bundle = Bundle {
+        images: vec![image],
+        ..Bundle::default()
+    };
+    settings::write(source, &bundle, settings::boot(source, &bundle)?, None)
+}
+
 fn imported(bytes: &[u8]) -> (Import, String) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), bytes).unwrap();
@@ -88,7 +112,7 @@ fn every_boot_loader_has_a_board() {
         (&[Loader::Bios], "pc-x86-64"),
     ] {
         assert!(Board::find(board).is_some());
-        let guest = settings(&source, &server(loaders), &Bundle::default(), None).expect("a board");
+        let guest = settings(&source, &server(loaders)).expect("a board");
         assert!(guest.starts_with(&format!("board = \"{board}\"\n")), "{guest}");
     }
 }
@@ -117,13 +141,10 @@ fn a_disk_is_described_and_gets_its_firmware() {
     found.is_cd = true;
     let expected = "board = \"virt-arm64\"\nfirmware = \"/firmware/efi.fd\"\nram_mb = 1024\n\n\
                     [[guest.disk]]\nimage = \"/images/top.qcow2\"\nbacking = [\"/images/base.img\"]\nread_only = true\n";
-    assert_eq!(
-        on(&PLATFORMS[0], &source, &found, &Bundle::default(), None),
-        Ok(expected.to_owned())
-    );
+    assert_eq!(settings(&source, &found), Ok(expected.to_owned()));
     found.is_cd = false;
-    let disk = on(&PLATFORMS[0], &source, &found, &Bundle::default(), None).unwrap();
-    assert!(disk.ends_with(CLOUD) && disk.parse::<toml::Table>().is_ok());
+    let disk = settings(&source, &found).unwrap();
+    assert!(disk.ends_with(settings::CLOUD) && disk.parse::<toml::Table>().is_ok());
 }
 
 #[test]

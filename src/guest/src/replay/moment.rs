@@ -71,6 +71,19 @@ impl Moment {
             }
         }
     }
+
+    /// A line for people if it is a time after the end of entry `index`, which is the log's last one.
+    ///
+    /// # Errors
+    /// Those of [`Moment::resolve`].
+    #[doc(hidden)]
+    pub fn beyond(self, source: &Source, index: Index) -> Result<Option<String>, ReplayError> {
+        let Moment::At(time) = self else { return Ok(None) };
+        let end = source.entry(index)?.grant.until;
+        let (time_text, end_text) = (rfc3339(time), rfc3339(end));
+        let text = format!("the log ends at {end_text}, before {time_text}: using its end");
+        Ok((index == source.last()? && end < time).then_some(text))
+    }
 }
 
 /// The last of the entries up to `last` that ended at or before `time`. Agreed time never goes backwards, so a handful of

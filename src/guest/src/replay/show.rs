@@ -119,6 +119,11 @@ fn each_filled(
 ) -> io::Result<()> {
     let (mut chunk, zeroes, mut offset) = (vec![0; CHUNK_BYTES], vec![0; piece_bytes], 0);
     while offset < disk.bytes() {
+        let empty = disk.zeroes(offset) / piece_bytes as u64 * piece_bytes as u64;
+        if empty > 0 {
+            offset += empty;
+            continue;
+        }
         let length = usize::try_from(disk.bytes() - offset).map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES));
         disk.read(offset, &mut chunk[..length])
             .expect("what is left of the disk is on the disk");

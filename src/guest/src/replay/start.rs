@@ -59,7 +59,7 @@ impl Start {
             .filter(|first| *first <= index)
             .map(Start::Checkpoint)
             .ok_or_else(|| {
-                let what = format!("the guest got other hardware at entry {}", hardware.entry);
+                let what = format!("the guest got other hardware or lost a CD at entry {}", hardware.entry);
                 let fix =
                     "choose a moment after the next checkpoint, or use the settings and files of before with --config";
                 crate::config::ConfigError::Misfit { what, fix }.into()

@@ -4,7 +4,8 @@
 //! only supply the images, and say what the operator wants next. So a node can be restarted while its settings are ahead of the log,
 //! and a replay passes through every change.
 //!
-//! A running guest loses nothing. So the newest settings have the images for every moment since the machine was last made anew.
+//! A running guest loses nothing but a CD. So the newest settings have the images for every moment since that, or since the machine was
+//! last made anew.
 
 use std::fmt;
 
@@ -27,6 +28,7 @@ const PORT_CHANGE: &str = "it gets a port, in which frames wait until the guest 
 
 /// A guest's disks and cards, in the machine's order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Stored", into = "Stored")]
 pub struct DeviceConfig {
     /// The digest of the settings that cannot change.
     fixed: [u8; 32],
@@ -34,6 +36,32 @@ pub struct DeviceConfig {
     pub(crate) cards: Vec<Card>,
     /// As in [`Definition`].
     pub(crate) added: Vec<Added>,
+    /// What is in a built-in CD drive.
+    cd: Option<DiskConfig>,
+}
+
+/// The same as the log has it: a CD is the last disk, [with a quota of zero](Disk::into_cd). Only the third format has one.
+#[derive(Serialize, Deserialize)]
+struct Stored([u8; 32], Vec<DiskConfig>, Vec<Card>, Vec<Added>);
+
+impl From<Stored> for DeviceConfig {
+    fn from(Stored(fixed, mut disks, cards, added): Stored) -> DeviceConfig {
+        let cd = disks.pop_if(|disk| disk.read_only && disk.written_bytes_max == 0);
+        DeviceConfig {
+            fixed,
+            disks,
+            cards,
+            added,
+            cd,
+        }
+    }
+}
+
+impl From<DeviceConfig> for Stored {
+    fn from(mut it: DeviceConfig) -> Stored {
+        it.disks.extend(it.cd);
+        Stored(it.fixed, it.disks, it.cards, it.added)
+    }
 }
 
 /// A [`Disk`] without its image.
@@ -118,7 +146,18 @@ impl fmt::Display for Part {
 impl DeviceConfig {
     /// Whether one of its disks has the image of `disk`.
     pub(crate) fn has_disk(&self, disk: &Disk) -> bool {
-        self.disks.iter().any(|own| own.digest == disk.digest)
+        self.disks.iter().chain(&self.cd).any(|own| own.digest == disk.digest)
+    }
+
+    pub(crate) fn has_cd(&self) -> bool {
+        self.cd.is_some()
+    }
+
+    /// Whether the guest has a CD that `next` lacks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn loses_cd_in(&self, next: &DeviceConfig) -> bool {
+        self.has_cd() && self.cd != next.cd
     }
 
     /// `fixed`: the digest of all other settings.
@@ -136,18 +175,12 @@ impl DeviceConfig {
             written_bytes_max: disk.written_bytes_max,
         };
         let cards = macs.iter().copied().zip(networks.iter().cloned());
-        DeviceConfig {
-            fixed,
-            disks: disks.iter().map(disk).collect(),
-            cards: cards
-                .map(|(mac, network)| Card {
-                    mac,
-                    network,
-                    port: None,
-                })
-                .collect(),
-            added: added.to_vec(),
-        }
+        let cards = cards.map(|(mac, network)| Card {
+            mac,
+            network,
+            port: None,
+        });
+        Stored(fixed, disks.iter().map(disk).collect(), cards.collect(), added.to_vec()).into()
     }
 
     /// The first one of a log. `None`: the log was begun without, and its guest never changes.
@@ -245,7 +278,7 @@ impl DeviceConfig {
     #[must_use]
     pub fn continues(&self, old: &DeviceConfig) -> bool {
         let mut cards = self.cards.iter().zip(&old.cards);
-        (self.fixed, &self.disks, self.cards.len()) == (old.fixed, &old.disks, old.cards.len())
+        (self.fixed, &self.disks, self.cd, self.cards.len()) == (old.fixed, &old.disks, old.cd, old.cards.len())
             && cards.all(|(own, old)| own.mac == old.mac && own.network.continues(&old.network))
     }
 
@@ -274,7 +307,7 @@ impl DeviceConfig {
     /// Whether both describe the same guest, in whichever order it got its devices, and with or without ports.
     #[must_use]
     pub fn says_the_same(&self, other: &DeviceConfig) -> bool {
-        (self.fixed, &self.disks, self.macs()) == (other.fixed, &other.disks, other.macs())
+        (self.fixed, &self.disks, self.cd, self.macs()) == (other.fixed, &other.disks, other.cd, other.macs())
             && self.networks().eq(other.networks())
     }
 
@@ -283,6 +316,17 @@ impl DeviceConfig {
     /// # Errors
     /// It has not.
     pub fn check_supply(&self, settings: &DeviceConfig) -> Result<(), DeviceConfigError> {
+        self.check_devices(settings)?;
+        match self.loses_cd_in(settings) {
+            true => Err(DeviceConfigError::Other(
+                Part::Disk(self.disks.len()),
+                "the contents of its CD",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    fn check_devices(&self, settings: &DeviceConfig) -> Result<(), DeviceConfigError> {
         if self.fixed != settings.fixed {
             return Err(DeviceConfigError::Fixed);
         }
@@ -320,8 +364,11 @@ impl DeviceConfig {
     /// # Errors
     /// A running guest cannot change like this.
     pub fn changes_to(&self, next: &DeviceConfig) -> Result<Vec<String>, DeviceConfigError> {
-        self.check_supply(next)?;
-        let mut lines = Vec::new();
+        self.check_devices(next)?;
+        let cd = next
+            .cd
+            .map_or("CD: ejected".to_owned(), |cd| format!("CD: new, {}", mib(cd.bytes)));
+        let mut lines = Vec::from_iter((self.cd != next.cd).then_some(cd));
         for (number, new) in next.disks.iter().enumerate() {
             let part = Part::Disk(number);
             let Some(old) = self.disks.get(number) else {
@@ -422,7 +469,12 @@ impl DeviceConfig {
             written_bytes_max: own.written_bytes_max,
             ..supplied.clone().with_length(own.bytes)
         };
-        self.disks.iter().zip(supply).map(disk).collect()
+        self.disks
+            .iter()
+            .zip(supply)
+            .chain(self.cd.iter().zip(supply.last()))
+            .map(disk)
+            .collect()
     }
 
     /// What the settings that make `definition` and `networks` say. The caller has compared what cannot change.

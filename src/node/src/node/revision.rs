@@ -171,7 +171,7 @@ fn check_successor(before: &Cluster, after: &Cluster, proposal: &Proposal) -> Re
         () if !before.nodes.iter().zip(&after.nodes).all(continues) => {
             Err(misfit("a node must keep its name, and one of its keys"))
         }
-        () if before.guest.board != after.guest.board || after.guest.mode != before.guest.mode => {
+        () if before.guest.board_name() != after.guest.board_name() || after.guest.mode != before.guest.mode => {
             Err(misfit("guest.board and guest.mode cannot change"))
         }
         () if after.revision.is_none() => Err(misfit("the settings lack [revision]")),

@@ -1,6 +1,6 @@
 //! `[[guest.disk]]` and `cdrom`: images, and the drives that hold them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use machine::disk::IMAGE_BYTES_MAX;
 use serde::{Deserialize, Serialize};
@@ -9,6 +9,7 @@ use toml::Spanned;
 use crate::config::error::Source;
 use crate::config::several::{self, OneOrMore};
 use crate::config::values::{Blake3, Bounded};
+use crate::config::{ConfigError, paths};
 
 /// No image is longer.
 const DISK_MB_MAX: u64 = IMAGE_BYTES_MAX >> 20;
@@ -16,11 +17,12 @@ const DISK_MB_MAX: u64 = IMAGE_BYTES_MAX >> 20;
 /// A disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Disk {
-    /// The initial contents: an image in one of the formats of [`diskimage::Format`].
+    /// The initial contents: an image in one of the formats of [`diskimage::Format`]. An empty path: the disk has only zeroes.
+    #[serde(skip_serializing_if = "is_empty", serialize_with = "paths::serialize")]
     pub image: PathBuf,
     /// The images that it is based on, the nearest first. What the image says about them is not followed: a stranger may have
     /// made it.
-    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "several::serialize")]
+    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "paths::serialize_all")]
     pub backing: Vec<PathBuf>,
     /// Which file of an archive it is; `None`: the only image there.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -28,7 +30,7 @@ pub struct Disk {
     /// The file's bytes are the disk, whatever they look like.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub raw: bool,
-    /// `None`: virtio for a disk, AHCI for a CD drive.
+    /// `None`: virtio for a disk, and for a CD drive what its PC has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bus: Option<Bus>,
     /// `None`: a disk.
@@ -48,6 +50,10 @@ pub struct Disk {
     pub blake3: Option<Blake3>,
 }
 
+fn is_empty(path: &Path) -> bool {
+    path.as_os_str().is_empty()
+}
+
 /// How a disk is attached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -64,14 +70,14 @@ pub enum Bus {
 pub enum Media {
     /// A hard disk.
     Disk,
-    /// A CD drive, which is always on AHCI.
+    /// A CD drive.
     Cdrom,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct DiskTable {
-    image: PathBuf,
+    image: Option<PathBuf>,
     backing: Option<Spanned<OneOrMore<PathBuf>>>,
     member: Option<String>,
     pub bus: Option<Spanned<Bus>>,
@@ -91,17 +97,35 @@ impl DiskTable {
         self.media.as_ref().map(Spanned::get_ref) == Some(&Media::Cdrom)
     }
 
+    /// Whether it is in the built-in drive, if it is the last disk of hardware version 3.
+    pub(super) fn can_change(&self) -> bool {
+        self.is_cdrom() && self.bus.is_none()
+    }
+
     pub(super) fn is_sata_disk(&self) -> bool {
         self.bus.as_ref().map(Spanned::get_ref) == Some(&Bus::Ahci) && !self.is_cdrom()
     }
 }
 
-pub(super) fn resolve(source: &Source, mut disk: DiskTable) -> Disk {
+pub(super) fn resolve(source: &Source, disk: Spanned<DiskTable>, version: u8) -> Result<Disk, ConfigError> {
+    let keys = disk.get_ref();
+    if keys.image.is_none()
+        && (keys.size_mb.is_none() || keys.is_cdrom() || keys.member.is_some() || keys.backing.is_some())
+    {
+        let fix = "add it; an empty disk needs only size_mb";
+        return Err(source.wrong(&disk, "guest.disk", "missing field `image`", fix));
+    }
+    let mut disk = disk.into_inner();
+    let is_on_ahci = disk.is_sata_disk() || version > 2 && disk.is_cdrom() && disk.bus.is_some();
     let backing = disk.backing.take().map(several::all).into_iter().flatten();
-    Disk {
-        image: source.relative(&disk.image),
+    Ok(Disk {
+        image: disk
+            .image
+            .as_ref()
+            .map(|image| source.relative(image))
+            .unwrap_or_default(),
         backing: backing.map(|path| source.relative(path.get_ref())).collect(),
-        bus: disk.is_sata_disk().then_some(Bus::Ahci),
+        bus: is_on_ahci.then_some(Bus::Ahci),
         media: disk.is_cdrom().then_some(Media::Cdrom),
         read_only: disk.read_only || disk.is_cdrom(),
         member: disk.member,
@@ -109,14 +133,14 @@ pub(super) fn resolve(source: &Source, mut disk: DiskTable) -> Disk {
         size_mb: disk.size_mb.map(Bounded::get),
         written_max_mb: disk.written_max_mb.map(Bounded::get),
         blake3: disk.blake3,
-    }
+    })
 }
 
 /// A board without CD drives shows a CD as a disk.
 pub(super) fn cdrom(image: Spanned<PathBuf>, has_drive: bool) -> Spanned<DiskTable> {
     let span = image.span();
     let disk = DiskTable {
-        image: image.into_inner(),
+        image: Some(image.into_inner()),
         media: has_drive.then(|| Spanned::new(span.clone(), Media::Cdrom)),
         read_only: true,
         ..DiskTable::default()

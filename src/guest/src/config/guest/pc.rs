@@ -1,6 +1,6 @@
-//! A PC's hardware version, and the keys that only version 2 has.
+//! A PC's hardware version, and the keys that version 1 lacks.
 //!
-//! Settings that were valid before version 2 existed mean version 1. Any key or value that version 1 lacks implies version 2.
+//! Settings without `hardware` mean the lowest version that has all their keys and values. So they keep their meaning when there is a new one.
 
 use std::ops::Range;
 
@@ -9,14 +9,14 @@ use machine::{CpuModel, Pc, ScreenDevice, Screens};
 use toml::Spanned;
 use uuid::Uuid;
 
-use super::GuestTable;
 use super::disk::{Bus, DiskTable, Media};
+use super::{GuestTable, version_3};
 use crate::config::ConfigError;
 use crate::config::error::Source;
 use crate::config::values::NicModel;
 
 /// The hardware version of a new PC.
-pub const PC_HARDWARE: u8 = 2;
+pub const PC_HARDWARE: u8 = 3;
 /// The model of its vCPUs.
 pub const PC_CPU: CpuModel = CpuModel::V3;
 
@@ -89,45 +89,44 @@ fn cpu(source: &Source, table: &GuestTable) -> Result<CpuModel, ConfigError> {
     Err(source.wrong(written, "guest.cpu", format!("{value} is not a model of vCPU"), fix))
 }
 
-/// Whether the guest is a PC of version 2. `nics`: the key `model` of each network.
-pub(super) fn is_version_2(
+/// The guest's hardware version, which is 1 on other boards. `nics`: the key `model` of each network.
+pub(super) fn version(
     source: &Source,
     table: &GuestTable,
     nics: &[Option<Spanned<NicModel>>],
-) -> Result<bool, ConfigError> {
+) -> Result<u8, ConfigError> {
     let (Some(board), device) = (Board::find(&table.board), device_key(table, nics)) else {
-        return Ok(false);
+        return Ok(1);
     };
+    let newest = version_3::first_key(table);
     let model = (cpu(source, table)? != CpuModel::V2).then_some("guest.cpu");
     if board.architecture != Architecture::X86_64 {
         let version = table.hardware.as_ref().map(|it| ("guest.hardware", it.span()));
         let cpu = table.cpu.as_ref().map(|it| ("guest.cpu", it.span()));
-        return version.or(cpu).or(device).map_or(Ok(false), |(key, place)| {
+        return version.or(cpu).or(device).or(newest).map_or(Ok(1), |(key, place)| {
             let what = format!("this is for the board pc-x86-64, not for {}", board.name);
             Err(source.wrong(&Spanned::new(place, ()), key, what, "remove it"))
         });
     }
     let key = device.map(|(key, _)| key).or(model).or(size_key(table, board));
-    match (&table.hardware, key) {
-        (Some(version), _) if version.get_ref().get() == u64::from(PC_HARDWARE) => Ok(true),
-        (Some(version), Some(key)) => {
-            let what = format!("version 1 does not have what {key} asks for");
-            Err(source.wrong(
-                version,
-                "guest.hardware",
-                what,
-                format!("write hardware = 2, or change {key}"),
-            ))
+    let needed = newest.map(|(key, _)| (3, key)).or(key.map(|key| (2, key)));
+    let written = table.hardware.as_ref().map(|it| (it, it.get_ref().get() as u8));
+    match (written, needed) {
+        (Some((place, version)), Some((needed, key))) if version < needed => {
+            let what = format!("version {version} does not have what {key} asks for");
+            let fix = format!("write hardware = {PC_HARDWARE}, or change {key}");
+            Err(source.wrong(place, "guest.hardware", what, fix))
         }
-        (_, key) => Ok(key.is_some()),
+        (Some((_, version)), _) | (None, Some((version, _))) => Ok(version),
+        (None, None) => Ok(1),
     }
 }
 
-/// What a PC of version 2 has. The CD is among the disks of `table`.
+/// What a PC of this `version`, 2 or later, has. The CD is among the disks of `table`.
 pub(super) fn resolve(
     source: &Source,
     table: &GuestTable,
-    machine: &str,
+    (machine, version): (&str, u8),
     nics: &[Option<Spanned<NicModel>>],
 ) -> Result<Pc, ConfigError> {
     let disks = || table.disks.iter().map(Spanned::get_ref);
@@ -135,19 +134,30 @@ pub(super) fn resolve(
         .filter(|it| it.is_cdrom())
         .find_map(|it| place_of(&it.bus, Bus::Virtio))
     {
-        let (what, fix) = (
-            "virtio has no CD drives",
-            "remove it, or replace media with read_only = true",
-        );
+        let (what, fix) = match version {
+            2 => (
+                "virtio has no CD drives",
+                "remove it, or replace media with read_only = true",
+            ),
+            _ => (
+                "only the built-in CD drive can be on virtio",
+                "remove it, and list this CD last",
+            ),
+        };
         return Err(source.wrong(&Spanned::new(place, ()), "guest.disk.bus", what, fix));
     }
     let models = nics
         .iter()
         .map(|model| model.as_ref().or(table.nic_model.as_ref()).map(Spanned::get_ref));
+    let has_cd = version > 2 && disks().next_back().is_some_and(DiskTable::can_change);
     Ok(Pc {
         cpu: cpu(source, table)?,
         ahci: bits(disks().map(DiskTable::is_sata_disk)),
-        cdroms: bits(disks().map(DiskTable::is_cdrom)),
+        cdroms: bits(
+            disks()
+                .take(table.disks.len() - usize::from(has_cd))
+                .map(DiskTable::is_cdrom),
+        ),
         e1000: bits(models.map(|model| model == Some(&NicModel::E1000))),
         uuid: uuid(source, table.uuid.as_ref(), machine)?.into_bytes(),
     })

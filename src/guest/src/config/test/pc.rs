@@ -66,9 +66,26 @@ fn a_fork_keeps_the_devices_and_the_uuid() {
 }
 
 #[test]
+fn a_fork_keeps_the_keys_of_version_3() {
+    let guest = "rng = false\nrtc_offset = '-0330'\nboot_loader = 'EFI\\a\\b.efi'\ncdrom = '/cd'\nboot_order = ['cdrom', 'disk0']\n\
+                 disk = [{ size_mb = 9 }]";
+    let read = pc(guest, "").unwrap();
+    assert_eq!(
+        read.guest.machine_board(),
+        "pc-x86-64,hardware=3,rng=off,rtc=-210,loader=\\EFI\\a\\b.efi"
+    );
+    assert_eq!(cluster(&toml::to_string(&read).unwrap()).unwrap().guest, read.guest);
+}
+
+#[test]
 fn a_mistake_names_its_key() {
     for (guest, wanted) in [
-        ("hardware = 3", "guest.hardware: 3 is not between 1 and 2"),
+        ("hardware = 4", "guest.hardware: 4 is not between 1 and 3"),
+        ("hardware = 2\nrng = false", "version 2 does not have what guest.rng"),
+        ("rtc_offset = 'CET'", "guest.rtc_offset: "),
+        ("rtc_offset = '+15:00'", "guest.rtc_offset: "),
+        ("boot_loader = '/EFI/a,b.efi'", "guest.boot_loader: "),
+        ("disk = [{ bus = 'ahci' }]", "an empty disk needs only size_mb"),
         ("cpu = 'host'", "guest.cpu: \"host\" is not a model"),
         ("cpu = 4", "guest.cpu: 4 is not a model"),
         ("uuid = 'door'", "guest.uuid: "),

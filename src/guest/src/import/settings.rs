@@ -1,0 +1,267 @@
+//! Chooses the disk that boots, the board and the firmware, and writes `[guest]`.
+
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+
+use diskimage::{Controller, Loader, OnDisk, VirtioSign};
+use toml::Value;
+
+use super::bundle::{Bundle, Image, Read};
+use super::hardware::{self, DIFFERS};
+use super::{Devices, Obstacle, Source, is_u_boot, pc, quoted};
+use crate::files::programs::is_bios;
+
+/// Nothing on the disk says whether it needs this.
+pub(super) const CLOUD: &str =
+    "\n# a cloud image has no password: it needs\n# [guest.cloud_init]\n# ssh_keys = [\"ssh-ed25519 ...\"]\n";
+
+/// Which board and firmware start what a disk has for them.
+pub(super) struct Platform {
+    pub loader: Loader,
+    board: &'static str,
+    /// Where Debian's package has it, in the order of preference.
+    firmware: &'static [&'static str],
+    fix: &'static str,
+}
+
+/// The first one counts for which a disk has something.
+static PLATFORMS: [Platform; 3] = [
+    Platform {
+        loader: Loader::EfiArm64,
+        board: "virt-arm64",
+        // Others are filled up to the length of the whole flash.
+        firmware: &["/usr/share/qemu-efi-aarch64/QEMU_EFI.fd"],
+        fix: "install Debian's package qemu-efi-aarch64, or name a UEFI firmware for arm64 with --firmware",
+    },
+    Platform {
+        loader: Loader::Bios,
+        board: pc::BOARD,
+        firmware: &["/usr/share/seabios/bios-256k.bin", "/usr/share/seabios/bios.bin"],
+        fix: "install Debian's package seabios, or name a BIOS with --firmware",
+    },
+    // A BIOS is done sooner, so it comes first.
+    Platform {
+        loader: Loader::EfiX86,
+        board: pc::BOARD,
+        firmware: &["/usr/share/OVMF/OVMF_CODE_4M.fd", "/usr/share/OVMF/OVMF_CODE.fd"],
+        fix: "install Debian's package ovmf, or name a UEFI firmware for x86-64 with --firmware",
+    },
+];
+
+/// What starts a machine.
+#[derive(Clone, Copy)]
+pub(super) struct Boot<'a> {
+    pub platform: &'static Platform,
+    /// The number of the image, and what is in it.
+    number: usize,
+    pub read: &'a Read,
+}
+
+/// The first image that has a boot loader: by the description's boot order, and then by their own.
+pub(super) fn boot<'a>(source: &Source, bundle: &'a Bundle) -> Result<Boot<'a>, Obstacle> {
+    let firmware = source.firmware.as_ref().and_then(|file| OnDisk::open(file).ok());
+    let mut images: Vec<_> = (0..)
+        .zip(&bundle.images)
+        .filter_map(|(number, it)| Some((number, it.read.as_ref()?)))
+        .collect();
+    images.sort_by_key(|(number, _)| bundle.images[*number].drive.boot.unwrap_or(u64::MAX));
+    let fits = |platform: &Platform, read: &Read| match platform.loader {
+        // U-Boot also starts disks without an EFI program.
+        Loader::EfiArm64 if firmware.as_ref().is_some_and(is_u_boot) => true,
+        Loader::Bios if bundle.description.has_uefi && firmware.is_none() => false,
+        Loader::EfiX86 if read.efi_program.is_some() => true,
+        loader => read.found.loaders.contains(&loader),
+    };
+    let boot = |&(number, read): &(usize, &'a Read)| {
+        let platform = PLATFORMS.iter().find(|platform| fits(platform, read))?;
+        Some(Boot { platform, number, read })
+    };
+    images.iter().find_map(boot).ok_or_else(|| {
+        let (what, fix) = if images.iter().any(|(_, read)| read.found.loaders.contains(&Loader::Bios)) {
+            (
+                "its description asks for UEFI, but its disk has no boot loader in \\EFI, only code for a BIOS",
+                "name the firmware that it needs with --firmware, such as /usr/share/seabios/bios-256k.bin",
+            )
+        } else if images.iter().all(|(_, read)| read.found.is_cd) {
+            (
+                "this CD has no boot loader for a BIOS or for UEFI",
+                "get a bootable image; a CD with data goes beside a disk, as cdrom in [guest]",
+            )
+        } else {
+            (
+                "it has neither a boot loader where firmware looks for it (\\EFI\\BOOT) nor a PC's boot code",
+                "for arm64, name its kernel and initramfs beside it in [guest], or U-Boot with --firmware; for x86-64, install a boot \
+                 loader on it",
+            )
+        };
+        let (what, fix) = (what.into(), fix.into());
+        Obstacle { what, fix }
+    })
+}
+
+/// The keys of `[guest]`. `sign`: what the image that boots shows of its drivers.
+pub(super) fn write(
+    source: &Source,
+    bundle: &Bundle,
+    boot: Boot<'_>,
+    sign: Option<VirtioSign>,
+) -> Result<String, Obstacle> {
+    let Platform { board, fix, .. } = *boot.platform;
+    let packaged = || {
+        boot.platform
+            .firmware
+            .iter()
+            .map(PathBuf::from)
+            .find(|file| file.exists())
+    };
+    let Some(firmware) = source.firmware.clone().or_else(packaged) else {
+        let what = format!("the firmware for the board {board} is missing on this host");
+        return Err(Obstacle { what, fix: fix.into() });
+    };
+    if board != pc::BOARD && source.devices == Some(Devices::Emulated) {
+        let what = format!("the board {board} has only virtio devices");
+        return Err(Obstacle {
+            what,
+            fix: "leave out --devices".into(),
+        });
+    }
+    let mut text = format!("board = \"{board}\"\nfirmware = {}\n", quoted(&firmware));
+    text += &hardware::keys(&bundle.description, board);
+    let mut drives = vec![Kind::Virtio; bundle.images.len()];
+    if board == pc::BOARD {
+        text += &of_pc(source, bundle, (boot, &firmware), sign, &mut drives);
+    }
+    for (image, kind) in bundle
+        .images
+        .iter()
+        .zip(&drives)
+        .filter(|(_, kind)| **kind != Kind::InKey)
+    {
+        text += &table(image, *kind);
+    }
+    Ok(text + if boot.read.found.is_cd { "" } else { CLOUD })
+}
+
+/// How an image is attached.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Virtio,
+    Ahci,
+    /// A CD in the built-in drive, which the key `cdrom` names.
+    InKey,
+    /// The same if it needs more keys.
+    InTable,
+    /// A CD in a drive of its own.
+    FurtherCd,
+}
+
+/// The keys that only a PC has. Says in `drives` how each image is attached.
+fn of_pc(
+    source: &Source,
+    bundle: &Bundle,
+    (boot, firmware): (Boot<'_>, &Path),
+    sign: Option<VirtioSign>,
+    drives: &mut [Kind],
+) -> String {
+    let described = |controller| match controller {
+        Controller::Virtio => Some(Devices::Virtio),
+        Controller::Sata => Some(Devices::Emulated),
+        _ => None,
+    };
+    let own = &bundle.images[boot.number].drive;
+    let (devices, mut text) = Devices::choose(
+        source.devices.or(described(own.controller).filter(|_| !own.is_cd)),
+        sign,
+    );
+    let mut differing = Vec::new();
+    for (number, (image, kind)) in bundle.images.iter().zip(drives.iter_mut()).enumerate() {
+        let is_last = number + 1 == bundle.images.len();
+        let is_cd = image.drive.is_cd
+            || image.disk.read_only
+                && image
+                    .read
+                    .as_ref()
+                    .is_some_and(|read| is_for_drive(read, boot.platform));
+        *kind = match source.devices.or(described(image.drive.controller)).unwrap_or(devices) {
+            _ if is_cd && !is_last => Kind::FurtherCd,
+            _ if is_cd && image.disk.member.is_none() && image.disk.backing.is_empty() && !image.disk.raw => {
+                Kind::InKey
+            }
+            _ if is_cd => Kind::InTable,
+            Devices::Virtio => Kind::Virtio,
+            Devices::Emulated => Kind::Ahci,
+        };
+        if let (Controller::Other(name), false) = (image.drive.controller, is_cd) {
+            differing.push(format!("disk {number} on {name}"));
+        }
+        if *kind == Kind::InKey {
+            let _ = writeln!(text, "cdrom = {}", quoted(&image.disk.image));
+        }
+    }
+    let models = || bundle.description.nics.iter().filter_map(|nic| nic.model.as_deref());
+    let nics = match models().next().filter(|_| source.devices.is_none()) {
+        Some("virtio") => Devices::Virtio,
+        Some("e1000") => Devices::Emulated,
+        _ => devices,
+    };
+    let model = if nics == Devices::Virtio { "virtio" } else { "e1000" };
+    differing.extend(
+        models()
+            .filter(|it| *it != model)
+            .map(|it| format!("a NIC of the model {it}")),
+    );
+    if !differing.is_empty() {
+        let _ = writeln!(
+            text,
+            "{DIFFERS}other devices, so its system may give these other names: {}",
+            hardware::list(&differing)
+        );
+    }
+    match drives[boot.number] {
+        _ if boot.number == 0 => {}
+        Kind::InKey | Kind::InTable => text += "boot_order = [\"cdrom\"]\n",
+        _ => text += &format!("boot_order = [\"disk{}\"]\n", boot.number),
+    }
+    let needs_entry =
+        firmware.metadata().is_ok_and(|it| !is_bios(it.len())) && !boot.read.found.loaders.contains(&Loader::EfiX86);
+    if let Some(path) = boot.read.efi_program.as_deref().filter(|_| needs_entry) {
+        let _ = writeln!(text, "boot_loader = {}", Value::from(path));
+    }
+    text + &pc::keys(firmware, nics)
+}
+
+/// Whether an image belongs into a CD drive. A hybrid one without a boot catalog starts only as a disk.
+fn is_for_drive(Read { found, .. }: &Read, platform: &Platform) -> bool {
+    found.is_cd && (found.cd_loaders.contains(&platform.loader) || found.loaders.is_empty())
+}
+
+fn table(Image { disk, read, .. }: &Image, kind: Kind) -> String {
+    let backing: Vec<String> = disk.backing.iter().map(|path| quoted(path)).collect();
+    let is_cd = matches!(kind, Kind::InTable | Kind::FurtherCd);
+    let keys = [
+        ("image", read.as_ref().map(|_| quoted(&disk.image))),
+        (
+            "member",
+            disk.member.as_deref().map(|name| Value::from(name).to_string()),
+        ),
+        ("media", is_cd.then(|| "\"cdrom\"".to_owned())),
+        (
+            "bus",
+            matches!(kind, Kind::Ahci | Kind::FurtherCd).then(|| "\"ahci\"".to_owned()),
+        ),
+        (
+            "backing",
+            (!backing.is_empty()).then(|| format!("[{}]", backing.join(", "))),
+        ),
+        ("raw", disk.raw.then(|| "true".to_owned())),
+        (
+            "size_mb",
+            disk.size_mb.or(read.is_none().then_some(1)).map(|it| it.to_string()),
+        ),
+        ("read_only", (disk.read_only && !is_cd).then(|| "true".to_owned())),
+    ];
+    let lines = keys
+        .into_iter()
+        .filter_map(|(key, value)| Some(format!("{key} = {}\n", value?)));
+    "\n[[guest.disk]]\n".to_owned() + &lines.collect::<String>()
+}

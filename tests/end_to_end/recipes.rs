@@ -1,4 +1,4 @@
-//! The commands of docs/recipes.md in a PC guest, while a host is lost: a router with PPPoE, a SIP call, and the watchdog.
+//! The commands of docs/recipes.md in a PC guest, while a host is lost: a router with PPPoE, a SIP call, a serial device, and the watchdog.
 
 use std::collections::BTreeSet;
 use std::io::Read;
@@ -19,12 +19,16 @@ use socket2::{Domain, Protocol, Socket, Type};
 const PROMPT: &str = "appliance# ";
 const BOOT: Duration = TIMEOUT.saturating_mul(5);
 
-/// The commands under a heading of the page.
-fn recipe(heading: &str) -> &'static str {
+/// The block in this `language` under a heading of the page.
+fn block(heading: &str, language: &str) -> &'static str {
     let page = include_str!("../../docs/recipes.md");
     let (_, section) = page.split_once(&format!("## {heading}\n")).unwrap();
-    let (_, block) = section.split_once("```sh\n").unwrap();
+    let (_, block) = section.split_once(&format!("```{language}\n")).unwrap();
     block.split_once("```").unwrap().0
+}
+
+fn recipe(heading: &str) -> &'static str {
+    block(heading, "sh")
 }
 
 /// Runs commands in a guest; each must succeed.
@@ -40,7 +44,7 @@ fn appliance() -> PathBuf {
 
 fn pc() -> Setup {
     let guest = format!(
-        "board = 'pc-x86-64'\nhardware = 2\nfirmware = '/usr/share/seabios/bios-256k.bin'\nram_mb = 192\n\
+        "board = 'pc-x86-64'\nhardware = 3\nfirmware = '/usr/share/seabios/bios-256k.bin'\nram_mb = 192\n\
          [[guest.disk]]\nimage = {:?}\n",
         appliance().join("disk.img")
     );
@@ -264,6 +268,48 @@ fn a_sip_call_goes_on_with_its_rtp_stream() {
             .filter_map(|(_, bytes)| String::from_utf8(bytes).ok());
         messages.any(|message| message.starts_with("SIP/2.0 200") && message.contains(" BYE\r\n"))
     });
+    lab.assert_digests_equal();
+}
+
+/// The device is a pseudo-terminal, behind which `tee` answers each line with itself. The guest counts, and checks each answer.
+#[test]
+#[ignore = "takes minutes: make soak"]
+fn a_session_with_a_serial_device_loses_no_byte() {
+    const HEADING: &str = "A serial device";
+    const COUNT: &str =
+        "(n=0; while echo $((n += 1)); read m; [ $m = $n ]; do :; done; echo wrong) <>/dev/ttyLAN >&0 &";
+    let Some(mut lab) = Lab::start_nodes(&bridged_pc()) else {
+        return;
+    };
+    sh(&format!("ip -n client addr add 192.168.1.7/24 dev {CLIENT_NIC}"));
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
+    let settings = block(HEADING, "yaml").replace("/dev/ttyUSB0", path("tty").to_str().unwrap());
+    std::fs::write(path("ser2net.yaml"), settings).unwrap();
+    let _device = Peer::start(directory.path(), "socat pty,link=tty,rawer 'exec:tee heard'");
+    let _server = Peer::start(directory.path(), "/usr/sbin/ser2net -n -u -c ser2net.yaml");
+    let mut shell = booted(&lab);
+    run(
+        &mut shell,
+        "ip addr add 192.168.1.60/24 dev eth0; ip link set eth0 up; mkdir -p /dev/pts; mount -t devpts pts /dev/pts",
+    );
+    run(
+        &mut shell,
+        &format!("{}until [ -e /dev/ttyLAN ]; do sleep 1; done\n{COUNT}", recipe(HEADING)),
+    );
+    let heard = || std::fs::read_to_string(path("heard")).unwrap_or_default();
+    let goes_on = |lab: &Lab| {
+        let before = heard().lines().count();
+        lab.wait("the device to hear more", || heard().lines().count() > before + 200);
+    };
+    goes_on(&lab);
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.power_off(lab.speaker());
+    lab.speaker();
+    goes_on(&lab);
+    let all = heard();
+    let numbers: String = (1..=all.lines().count()).map(|number| format!("{number}\n")).collect();
+    assert!(numbers.starts_with(&all), "{all}");
     lab.assert_digests_equal();
 }
 

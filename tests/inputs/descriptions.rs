@@ -153,6 +153,7 @@ fn a_machine_that_cannot_be_whole_is_refused() {
             "data.vmdk|parent",
         ),
         ("a", VMX.replace("data.vmdk", "child.vmdk"), "parent"),
+        ("a", VMX.replace("system.vmdk", "sparse.vmdk"), "parent"),
         (
             "a",
             PROXMOX.replace("tank:data", "tank:gone"),

@@ -28,6 +28,12 @@ fn init_and_join_are_all_and_any_host_may_fail() {
     lab.settle();
     lab.survives(FLOATING[0], "rebooted", |lab, host, _| lab.reboot(host));
     lab.settle();
+    // The other nodes fetch the file inside their services' sandboxes.
+    lab.on(
+        "a",
+        r#"EDITOR='sed -i /^firmware/cfirmware=\"/root/freertos.elf\"' quorate config edit"#,
+    );
+    assert_eq!(lab.on("b", "ls /var/lib/quorate/door/door.files").lines().count(), 1);
 }
 
 #[test]

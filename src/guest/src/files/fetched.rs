@@ -5,7 +5,8 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown, lchown};
+use std::io;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -80,9 +81,8 @@ pub async fn offer(
 fn directory(config: &Config) -> Result<PathBuf, StoredError> {
     let directory = config.revisions().fetched();
     if !directory.exists() {
-        let made = fs::create_dir_all(&directory).and_then(|()| config.state_dir.metadata());
-        made.and_then(|owner| lchown(&directory, Some(owner.uid()), None))
-            .map_err(at(&directory))?;
+        let made = fs::create_dir_all(&directory).and_then(|()| hand_over(config, &directory));
+        made.map_err(at(&directory))?;
     }
     Ok(directory)
 }
@@ -91,8 +91,21 @@ fn directory(config: &Config) -> Result<PathBuf, StoredError> {
 fn arriving(config: &Config) -> Result<tempfile::TempDir, StoredError> {
     let directory = directory(config)?;
     let made = tempfile::Builder::new().prefix(ARRIVING).tempdir_in(&directory);
-    let give = |new: tempfile::TempDir| lchown(new.path(), Some(directory.metadata()?.uid()), None).map(|()| new);
-    made.and_then(give).map_err(at(&directory))
+    made.and_then(|new| hand_over(config, new.path()).map(|_| new))
+        .map_err(at(&directory))
+}
+
+/// Opens what this process has made, and gives it to the node's user. The node's service may not call chown at all.
+fn hand_over(config: &Config, path: &Path) -> io::Result<File> {
+    let file = File::options()
+        .read(true)
+        .custom_flags(nix::libc::O_NOFOLLOW)
+        .open(path)?;
+    let owner = config.state_dir.metadata()?.uid();
+    if file.metadata()?.uid() != owner {
+        fchown(&file, Some(owner), None)?;
+    }
+    Ok(file)
 }
 
 /// Makes the file in the directory `arriving` one of this host's, if it has the `hash` by which it is named.
@@ -101,15 +114,7 @@ fn keep(config: &Config, arriving: &Path, hash: &str) -> Result<(), StoredError>
     if hex::encode(GuestFile::read(&arrived).map_err(at(&arrived))?.digest) != hash {
         return Err(StoredError::Files(format!("another file has arrived as {hash}")));
     }
-    let mut options = File::options();
-    let kept = options
-        .read(true)
-        .custom_flags(nix::libc::O_NOFOLLOW)
-        .open(&arrived)
-        .and_then(|file| {
-            fchown(&file, Some(config.state_dir.metadata()?.uid()), None)?;
-            file.sync_all()
-        });
+    let kept = hand_over(config, &arrived).and_then(|file| file.sync_all());
     kept.and_then(|()| fs::rename(&arrived, &path)).map_err(at(&path))
 }
 

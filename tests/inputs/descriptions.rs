@@ -78,7 +78,10 @@ fn site() -> Site {
 fn every_description_gives_its_machine() {
     let site = site();
     let clean = site.digest(&format!("{PC}{MACHINE}")).unwrap();
-    for text in [&ovf(), VMX, LIBVIRT, PROXMOX] {
+    let draft = ovf()
+        .replace("<VirtualSystem>", "<Content type='ovf:VirtualSystem_Type'>")
+        .replace("</VirtualSystem>", "</Content>");
+    for text in [&ovf(), &draft, VMX, LIBVIRT, PROXMOX] {
         site.write("a", text);
         assert!(!site.sh("quorate import a").contains("the appliance has"), "{text}");
         for form in ["cp a x", "sed 's/$/\\r/' a >x", "iconv -t UTF-16 a >x"] {
@@ -158,6 +161,12 @@ fn a_machine_that_cannot_be_whole_is_refused() {
             "a",
             PROXMOX.replace("tank:data", "tank:gone"),
             "tank:gone|not beside it",
+        ),
+        ("a", "ostype: l26\nmemory: 512\n".into(), "without any image"),
+        (
+            "a",
+            (0..5).map(|it| format!("sata{it}: x:disk\n")).collect(),
+            "5 disks|at most 4",
         ),
         ("a", PROXMOX.replace("512", "much"), "amount of memory"),
         ("a", LIBVIRT.replace("</domain>", ""), "XML"),

@@ -19,7 +19,7 @@ const OTHER_STORAGE: &str = "20";
 const HARMLESS_ITEMS: &str = "23 24 35 vmware.vmci vmware.soundcard*";
 /// Sections that are read here, or are for people, or for the platform.
 const KNOWN_SECTIONS: &str = "info name references disksection networksection deploymentoptionsection operatingsystemsection strings \
-    annotationsection eulasection virtualhardwaresection virtualsystem resourceallocationsection startupsection ipassignmentsection \
+    annotationsection eulasection virtualhardwaresection virtualsystem* resourceallocationsection startupsection ipassignmentsection \
     productsection machine bootordersection storagesection storagegroupsection";
 
 pub(super) fn parse(text: &str) -> Result<Description, ImageError> {

@@ -18,7 +18,9 @@ const KNOWN_KEYS: &str = "memory cores sockets vcpus bios boot bootdisk ostype l
 
 pub(super) fn is_one(text: &str) -> bool {
     let is_device = |key: &&str| numbered(key).is_some_and(|(kind, _)| BUSES.iter().any(|(name, _)| *name == kind));
-    keys(text).keys().any(is_device)
+    keys(text)
+        .keys()
+        .any(|key| is_device(key) || is_among(key, "ostype smbios1 vmgenid net0"))
 }
 
 fn keys(text: &str) -> BTreeMap<&str, &str> {

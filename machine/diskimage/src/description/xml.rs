@@ -54,8 +54,14 @@ fn check_nesting(text: &str) -> Result<(), String> {
 pub(super) struct Element<'a>(pub Node<'a, 'a>);
 
 impl<'a> Element<'a> {
+    /// OVF 0.9 has it in an attribute, as in `<Section xsi:type="ovf:DiskSection_Type">`.
     pub fn name(self) -> &'a str {
-        self.0.tag_name().name()
+        let name = self.0.tag_name().name();
+        let kind = || self.attribute("type")?.rsplit(':').next()?.strip_suffix("_Type");
+        matches!(name, "Section" | "Content")
+            .then(kind)
+            .flatten()
+            .unwrap_or(name)
     }
 
     pub fn attribute(self, name: &str) -> Option<&'a str> {

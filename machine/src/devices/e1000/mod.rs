@@ -1,6 +1,6 @@
 //! An Intel 82540EM, the NIC for systems without virtio drivers. Sections are those of Intel's 8254x Software Developer's Manual (317453).
 //!
-//! It has checksum offload, TCP segmentation, VLAN tags and address filters. It interrupts without delay, and has no loopback and no boot ROM.
+//! It has checksum offload, TCP segmentation, VLAN tags and address filters. It interrupts without delay, and has no loopback or boot ROM.
 //! Before hardware version 3 it drops jumbo frames. Its statistics count only frames, bytes and overruns, and a large segment as one frame.
 
 mod eeprom;

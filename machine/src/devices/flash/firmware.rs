@@ -51,8 +51,8 @@ enum Next {
     Erasure,
 }
 
-/// A store with `variables` in a flash of so many bytes (UEFI Platform Initialization 1.8, volume 3, 3.2.1; edk2's VariableFormat.h). Half of
-/// the blocks are spare, one is a log, and one for work; they stay erased.
+/// A store with `variables` in a flash of so many bytes (UEFI Platform Initialization 1.8, volume 3, 3.2.1; edk2's VariableFormat.h).
+/// Half of the blocks are spare, one is a log, and one for work; they stay erased.
 fn formatted(bytes: u32, variables: &[u8]) -> Vec<u8> {
     const VOLUME_BYTES: u16 = 72;
     const ATTRIBUTES: u32 = 0x4_feff;

@@ -36,7 +36,7 @@ pub(crate) fn cdrom(
     let mut change = Change::begin(&arguments.change, node_file)?;
     let (mut wanted, present) = (change.present.clone(), change.present.check()?.guest);
     // The boot order cannot change under a running guest, and an empty drive in it does no harm.
-    let keeps_order = arguments.eject && present.cd().is_some() && change.status()?.activity != "stopped";
+    let keeps_order = arguments.eject && present.version_3().is_some() && change.status()?.activity != "stopped";
     let image = arguments
         .image
         .as_ref()

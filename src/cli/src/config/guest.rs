@@ -69,17 +69,7 @@ pub(super) fn plan(
     if (&before.guest, &before.networks) == (&planned.cluster.guest, &planned.cluster.networks) {
         return Ok(planned);
     }
-    if (before.guest.board_name(), before.guest.mode)
-        != (planned.cluster.guest.board_name(), planned.cluster.guest.mode)
-    {
-        let fix =
-            "restore them; for another board, export the disks with `quorate guest export`, and create a new machine";
-        return Err(Failure::new(
-            Exit::Config,
-            "guest.board and guest.mode can never change",
-            fix,
-        ));
-    }
+    check_board(&before, &planned.cluster)?;
     let Some(host) = &change.host else {
         let what = "a change of [guest] or [network] needs the guest's files";
         return Err(Failure::new(
@@ -119,6 +109,18 @@ pub(super) fn plan(
     }
     planned.name_by_hash(is_new)?;
     Ok(planned)
+}
+
+fn check_board(before: &Cluster, after: &Cluster) -> Result<(), Failure> {
+    if (before.guest.board_name(), before.guest.mode) == (after.guest.board_name(), after.guest.mode) {
+        return Ok(());
+    }
+    let fix = "restore them; for another board, export the disks with `quorate guest export`, and create a new machine";
+    Err(Failure::new(
+        Exit::Config,
+        "guest.board and guest.mode can never change",
+        fix,
+    ))
 }
 
 /// The guest's writable disk `number`, for people. The settings do not list the disk for cloud-init, so only writable ones are counted.

@@ -26,7 +26,7 @@ pub use disk::{Bus, Disk, Media};
 pub use pc::{PC_CPU, PC_HARDWARE};
 
 /// A board has slots for a few.
-const DISKS_MAX: usize = 4;
+pub(crate) const DISKS_MAX: usize = 4;
 /// The kernel's own limit (COMMAND_LINE_SIZE of arm64).
 const COMMAND_LINE_BYTES_MAX: usize = 2048;
 

@@ -44,6 +44,7 @@ pub use cloud_init::CloudInit;
 pub use cluster::{Checkpoints, Cluster, ClusterNode, Detect, Timing};
 pub use digest::ClusterDigest;
 pub use error::ConfigError;
+pub(crate) use guest::DISKS_MAX;
 pub use guest::{Boot, BootDisk, Bus, Disk, Execution, Guest, Media, PC_CPU, PC_HARDWARE};
 pub use guest_file::{guest_keys, read_guest, read_table};
 pub use key::{check_secret, create_key_file, read_key_file, read_node_key, read_operator_key};

@@ -1,6 +1,6 @@
 //! Finds the disks of a machine: one image, those in an archive, or those that a description names.
 //!
-//! A description may be a stranger's, so its files must lie in its own directory. Only one that a host's administrator writes may name others.
+//! A description may be a stranger's, so its files must lie in its own directory. Only an administrator's may name others.
 
 use std::path::{Component, Path, PathBuf};
 

@@ -9,6 +9,7 @@ use toml::Value;
 use super::bundle::{Bundle, Image, Read};
 use super::hardware::{self, DIFFERS};
 use super::{Devices, Obstacle, Source, is_u_boot, pc, quoted};
+use crate::config::DISKS_MAX;
 use crate::files::programs::is_bios;
 
 /// Nothing on the disk says whether it needs this.
@@ -131,6 +132,14 @@ pub(super) fn write(
     if board == pc::BOARD {
         text += &of_pc(source, bundle, (boot, &firmware), sign, &mut drives);
     }
+    let is_in_drive = |kind: &&Kind| matches!(kind, Kind::InKey | Kind::InTable);
+    let count = drives.len() - drives.iter().filter(is_in_drive).count();
+    if count > DISKS_MAX {
+        return Err(Obstacle {
+            what: format!("it has {count} disks, and a machine has at most {DISKS_MAX}"),
+            fix: "move their data to fewer disks, or remove some from a copy of its description".into(),
+        });
+    }
     for (image, kind) in bundle
         .images
         .iter()
@@ -217,17 +226,22 @@ fn of_pc(
             hardware::list(&differing)
         );
     }
-    match drives[boot.number] {
-        _ if boot.number == 0 => {}
-        Kind::InKey | Kind::InTable => text += "boot_order = [\"cdrom\"]\n",
-        _ => text += &format!("boot_order = [\"disk{}\"]\n", boot.number),
-    }
+    text + &boot_keys(boot, drives[boot.number], firmware) + &pc::keys(firmware, nics)
+}
+
+/// What makes a PC's `firmware` start the right image, which is attached as this `kind`.
+fn boot_keys(boot: Boot<'_>, kind: Kind, firmware: &Path) -> String {
+    let mut text = match kind {
+        _ if boot.number == 0 => String::new(),
+        Kind::InKey | Kind::InTable => "boot_order = [\"cdrom\"]\n".to_owned(),
+        _ => format!("boot_order = [\"disk{}\"]\n", boot.number),
+    };
     let needs_entry =
         firmware.metadata().is_ok_and(|it| !is_bios(it.len())) && !boot.read.found.loaders.contains(&Loader::EfiX86);
     if let Some(path) = boot.read.efi_program.as_deref().filter(|_| needs_entry) {
         let _ = writeln!(text, "boot_loader = {}", Value::from(path));
     }
-    text + &pc::keys(firmware, nics)
+    text
 }
 
 /// Whether an image belongs into a CD drive. A hybrid one without a boot catalog starts only as a disk.

@@ -1,6 +1,6 @@
 //! A PC's hardware version, and the keys that version 1 lacks.
 //!
-//! Settings without `hardware` mean the lowest version that has all their keys and values. So they keep their meaning when there is a new one.
+//! Settings without `hardware` mean the lowest version that has all their keys and values. So a new version does not change them.
 
 use std::ops::Range;
 

@@ -17,7 +17,14 @@ pub(super) fn first_key(table: &GuestTable) -> Option<(&'static str, Range<usize
             "guest.rng",
             table.rng.as_ref().filter(|it| !*it.get_ref()).map(Spanned::span),
         ),
-        ("guest.rtc_offset", table.rtc_offset.as_ref().map(Spanned::span)),
+        (
+            "guest.rtc_offset",
+            table
+                .rtc_offset
+                .as_ref()
+                .filter(|it| minutes(it.get_ref()) != Some(0))
+                .map(Spanned::span),
+        ),
         ("guest.boot_loader", table.boot_loader.as_ref().map(Spanned::span)),
     ];
     keys.into_iter().find_map(|(key, place)| Some((key, place?)))

@@ -126,6 +126,22 @@ fn what_the_machine_lacks_is_named() {
             "Secure Boot",
         ),
         (ovf_with("<Unheard/>"), "Unheard"),
+        (
+            format!(
+                "{VMX}ethernet0.startConnected = \"FALSE\"\nsata0:2.mode = \"independent-nonpersistent\"\ncheckpoint.vmState = \"a\""
+            ),
+            "disconnected|forgets its writes|suspended",
+        ),
+        (
+            LIBVIRT
+                .replace("<boot order='1'/>", "<transient/>")
+                .replace("<model", "<link state='down'/><model"),
+            "<transient>|disconnected",
+        ),
+        (
+            LIBVIRT.replace("device='cdrom'", "device='disk'"),
+            "cd.iso\"\nbus = \"ahci\"\nread_only",
+        ),
         (format!("{VMX}vtpm.present = \"TRUE\"\nfuture = \"1\""), "future, a TPM"),
         (VMX.replace("e1000", "vmxnet3"), "vmxnet3"),
         (VMX.replace("sata", "scsi"), "disk 0 on SCSI"),
@@ -168,8 +184,13 @@ fn a_machine_that_cannot_be_whole_is_refused() {
             (0..5).map(|it| format!("sata{it}: x:disk\n")).collect(),
             "5 disks|at most 4",
         ),
+        (
+            "a",
+            PROXMOX.replace("tank:system", "other:data"),
+            "other:data|one file for both",
+        ),
         ("a", PROXMOX.replace("512", "much"), "amount of memory"),
-        ("a", LIBVIRT.replace("</domain>", ""), "XML"),
+        ("a", LIBVIRT.replace("</domain>", ""), "description|never closed"),
         // A stranger's description gets no file of the host.
         ("vm/a", ovf(), "data.vmdk|not beside it"),
         (

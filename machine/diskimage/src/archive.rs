@@ -1,5 +1,6 @@
 //! Tar archives with disk images in them: an OVA, or what some distributions publish. Names in them never become paths on this host.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read};
 
 use crate::contents::Reader;
@@ -109,12 +110,23 @@ impl Archive {
             .into_iter()
             .find(|it| self.has(it))
         };
+        let mut names = BTreeMap::new();
         for mut drive in std::mem::take(&mut description.drives) {
             match (drive.files.first(), drive.files.iter().find_map(find)) {
                 (Some(cd), None) if drive.is_cd => description.unused.push(format!("the CD {cd}")),
                 (Some(disk), None) => {
                     return Err(io::Error::other(format!(
                         "the archive lacks a disk that its description names: {disk:?}"
+                    ))
+                    .into());
+                }
+                (Some(name), Some(file))
+                    if names
+                        .insert(file.clone(), name.clone())
+                        .is_some_and(|other| other != *name) =>
+                {
+                    return Err(io::Error::other(format!(
+                        "the archive has only {file:?} for two disks of its description"
                     ))
                     .into());
                 }

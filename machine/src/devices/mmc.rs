@@ -76,10 +76,14 @@ pub(super) enum Reply {
 }
 
 impl Cdrom {
-    /// What a drive that holds `disk` answers.
-    pub fn execute(&mut self, packet: &Packet, disk: &Overlay) -> Result<Reply, Sense> {
-        self.reply(packet, blocks(disk))
-            .inspect_err(|sense| self.sense = *sense)
+    /// What a drive that holds `disk` answers. One that `is_built_in` reports no change if the guest only closes the tray: Linux would
+    /// fail the mount for which it has done that.
+    pub fn execute(&mut self, packet: &Packet, disk: &Overlay, is_built_in: bool) -> Result<Reply, Sense> {
+        let (was_open, reply) = (self.is_open, self.reply(packet, blocks(disk)));
+        if is_built_in && was_open && !self.is_open {
+            (self.needs_attention, self.event) = (false, 0);
+        }
+        reply.inspect_err(|sense| self.sense = *sense)
     }
 
     /// The operator has put `disk` in, also if the guest had locked the tray.

@@ -214,6 +214,11 @@ impl From<AdminError> for Failure {
                 "start it with `systemctl start quorate@MACHINE` (without the package: `quorate run`), or name its socket with --socket; \
                  if it has been started, its log says what it waits for",
             ),
+            AdminError::Io { error, .. } if error.kind() == std::io::ErrorKind::ConnectionReset => Failure::io(
+                error,
+                what,
+                "the node has restarted, as it does for new settings; run this command again",
+            ),
             AdminError::Io { error, .. } => Failure::io(
                 error,
                 what,

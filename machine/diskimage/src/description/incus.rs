@@ -38,6 +38,14 @@ fn keys<'a>(lines: &[&'a str]) -> BTreeMap<&'a str, &'a str> {
         .collect()
 }
 
+/// How many of the host's processors a set like `0-3,6` has.
+fn count(set: &str) -> Option<u64> {
+    set.split(',').try_fold(0_u64, |count, range| {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        count.checked_add(u64::from(last.parse::<u32>().ok()?.checked_sub(first.parse().ok()?)?) + 1)
+    })
+}
+
 pub(super) fn parse(text: &str) -> Result<Description, ImageError> {
     let lines: Vec<&str> = text.lines().collect();
     let machine = below(&lines, &["container", "instance"]);
@@ -51,7 +59,7 @@ pub(super) fn parse(text: &str) -> Result<Description, ImageError> {
             .map(|it| size(it, true).ok_or(UNCLEAR))
             .transpose()?
             .map(|it| it.div_ceil(1 << 20)),
-        cpus: get("limits.cpu").and_then(|it| it.parse().ok()),
+        cpus: get("limits.cpu").and_then(|it| it.parse().ok().or_else(|| count(it))),
         has_uefi: !machine.is_empty() && get("security.csm") != Some("true"),
         uuid: get("volatile.uuid").and_then(hexadecimal),
         drives: vec![Drive {

@@ -1,7 +1,10 @@
 //! libvirt's XML of a domain, as `virsh dumpxml` prints it.
 
 use super::xml::{self, Element};
-use super::{Controller, Description, Drive, Nic, SECURE_BOOT, TPM, UNCLEAR, bytes, hexadecimal, is_among};
+use super::{
+    Controller, Description, Drive, NETWORK_BOOT, Nic, SECURE_BOOT, TPM, UNCLEAR, UNPLUGGED, bytes, hexadecimal,
+    is_among,
+};
 use crate::ImageError;
 
 /// Elements that are read here, or say how the host runs the machine.
@@ -40,10 +43,9 @@ pub(super) fn parse(text: &str) -> Result<Description, ImageError> {
     );
     let mut disks = Vec::new();
     for device in domain.child("devices").into_iter().flat_map(Element::children) {
-        let of = |child, name| device.child(child)?.attribute(name);
         match device.name() {
             "disk" => disks.push(device),
-            "interface" => read.nics.push(Nic::new(of("mac", "address"), of("model", "type"))),
+            "interface" => read_nic(&mut read, device),
             "tpm" => read.leave_out(TPM),
             name if is_among(name, HARMLESS_DEVICES) => {}
             name => read.leave_out(name),
@@ -63,6 +65,30 @@ pub(super) fn parse(text: &str) -> Result<Description, ImageError> {
     Ok(read)
 }
 
+fn read_nic(read: &mut Description, nic: Element<'_>) {
+    let of = |child, name| nic.child(child)?.attribute(name);
+    read.nics.push(Nic::new(of("mac", "address"), of("model", "type")));
+    read.unused
+        .extend((of("link", "state") == Some("down")).then(|| UNPLUGGED.to_owned()));
+    read.unused
+        .extend((of("boot", "order") == Some("1")).then(|| NETWORK_BOOT.to_owned()));
+    name_others(
+        read,
+        nic,
+        "mac model link boot source target address alias driver rom virtualport bandwidth",
+    );
+}
+
+/// Names the elements of a `device` that are not `known`.
+fn name_others(read: &mut Description, device: Element<'_>, known: &str) {
+    let others = device
+        .children()
+        .map(Element::name)
+        .filter(|name| !is_among(name, known));
+    read.unused
+        .extend(others.map(|name| format!("<{name}> in <{}>", device.name())));
+}
+
 /// The path of an image, or the name of one that the host gets elsewhere.
 fn source(of: Element<'_>) -> Option<&str> {
     let source = of.child("source")?;
@@ -77,13 +103,11 @@ fn drive(read: &mut Description, disk: Element<'_>) -> Option<Drive> {
         read.leave_out("a floppy");
         return None;
     }
-    for (name, what) in [
-        ("serial", "a disk's serial number"),
-        ("wwn", "a disk's WWN"),
-        ("encryption", "a disk's encryption"),
-    ] {
-        read.unused.extend(disk.all(name).next().map(|_| what.to_owned()));
-    }
+    name_others(
+        read,
+        disk,
+        "driver source target boot address alias readonly backingstore iotune auth",
+    );
     Some(Drive {
         backing: disk.all("backingStore").filter_map(source).map(String::from).collect(),
         is_cd: disk.attribute("device") == Some("cdrom"),
@@ -113,6 +137,8 @@ fn read_os(read: &mut Description, os: Element<'_>) {
         read.leave_out(SECURE_BOOT);
     }
     for (place, kind) in (0..).zip(os.all("boot").filter_map(|it| it.attribute("dev"))) {
+        read.unused
+            .extend(((place, kind) == (0, "network")).then(|| NETWORK_BOOT.to_owned()));
         let is_meant = |drive: &&mut Drive| kind == if drive.is_cd { "cdrom" } else { "hd" };
         read.drives
             .iter_mut()

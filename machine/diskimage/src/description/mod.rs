@@ -23,6 +23,9 @@ const DRIVES_MAX: usize = 256;
 const TOO_MANY_DRIVES: ImageError = ImageError::Damaged("its description has more than 256 disks");
 const UNCLEAR: ImageError = ImageError::Damaged("its description has an unclear amount of memory or of processors");
 const SECURE_BOOT: &str = "Secure Boot";
+const UNPLUGGED: &str = "a NIC that is disconnected";
+const TRANSIENT: &str = "a disk that forgets its writes";
+const NETWORK_BOOT: &str = "booting from the network";
 const TPM: &str = "a TPM";
 
 /// A machine. All its texts may be a stranger's.
@@ -147,6 +150,11 @@ impl Drive {
             files: vec![file.to_owned()],
             ..Drive::default()
         }
+    }
+
+    /// Whether only its image can tell what kind it is.
+    pub fn is_bare(&self) -> bool {
+        self.bytes.is_none() && self.controller == Controller::Unknown
     }
 }
 

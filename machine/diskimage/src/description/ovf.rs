@@ -1,7 +1,7 @@
 //! OVF (DMTF DSP0243), with what VMware and VirtualBox add to it.
 
 use super::xml::{self, Element};
-use super::{Controller, DRIVES_MAX, Description, Drive, Nic, SECURE_BOOT, TOO_MANY_DRIVES, TPM, UNCLEAR};
+use super::{Controller, DRIVES_MAX, Description, Drive, Nic, SECURE_BOOT, TOO_MANY_DRIVES, TPM, UNCLEAR, UNPLUGGED};
 use super::{bytes, hexadecimal, is_among, vmx};
 use crate::ImageError;
 
@@ -115,7 +115,11 @@ fn read_item(read: &mut Description, item: Element<'_>) -> Result<(), ImageError
             let bytes = quantity.and_then(|count| bytes(count, item.value("AllocationUnits").unwrap_or("MB"), false));
             read.ram_mb = Some(bytes.ok_or(UNCLEAR)?.div_ceil(1 << 20));
         }
-        ETHERNET => read.nics.push(Nic::new(item.value("Address"), subtype)),
+        ETHERNET => {
+            read.nics.push(Nic::new(item.value("Address"), subtype));
+            read.unused
+                .extend((item.value("AutomaticAllocation") == Some("false")).then(|| UNPLUGGED.to_owned()));
+        }
         IDE | SCSI | OTHER_STORAGE | DISK => {}
         FLOPPY if medium(item).is_none() => {}
         kind if CDS.contains(&kind)

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{Controller, Description, Drive, Nic, SECURE_BOOT, TPM, UNCLEAR, hexadecimal, is_among, numbered, size};
+use super::{
+    Controller, Description, Drive, NETWORK_BOOT, Nic, SECURE_BOOT, TPM, TRANSIENT, UNCLEAR, UNPLUGGED, hexadecimal,
+    is_among, numbered, size,
+};
 use crate::ImageError;
 
 const BUSES: [(&str, Controller); 4] = [
@@ -69,6 +72,8 @@ pub(super) fn parse(text: &str) -> Result<Description, ImageError> {
         .unwrap_or(get("bootdisk"))
         .split(';')
         .collect();
+    read.unused
+        .extend(order[0].starts_with("net").then(|| NETWORK_BOOT.to_owned()));
     let (mut drives, mut nics) = (BTreeMap::new(), BTreeMap::new());
     for (key, value) in &keys {
         match numbered(key) {
@@ -93,6 +98,12 @@ pub(super) fn parse(text: &str) -> Result<Description, ImageError> {
 fn nic(read: &mut Description, key: &str, value: &str) -> Nic {
     read.unused
         .extend(option(value, "tag", false).map(|tag| format!("VLAN {tag} of {key}")));
+    read.unused
+        .extend(option(value, "trunks", false).map(|_| format!("the VLAN filter of {key}")));
+    read.unused
+        .extend(option(value, "mtu", false).map(|mtu| format!("the MTU {mtu} of {key}")));
+    read.unused
+        .extend((option(value, "link_down", false) == Some("1")).then(|| UNPLUGGED.to_owned()));
     // Usually the model is the name of the option with the MAC address.
     let mut pairs = value.split(',').filter_map(|part| part.split_once('='));
     let short = pairs.find(|(name, mac)| *name != "macaddr" && mac.matches(':').count() == 5);
@@ -111,6 +122,8 @@ fn drive(read: &mut Description, key: &str, value: &str) -> Option<Drive> {
     }
     read.unused
         .extend(option(value, "serial", false).map(|_| format!("the serial number of {key}")));
+    read.unused
+        .extend((option(value, "snapshot", false) == Some("1")).then(|| TRANSIENT.to_owned()));
     let name = volume.rsplit([':', '/']).next().unwrap_or_default();
     // The storages of a default installation, then what people call a copy, and what `vma extract` does.
     let place = match volume.split_once(':') {

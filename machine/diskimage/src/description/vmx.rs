@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{Controller, Description, Drive, Nic, SECURE_BOOT, TPM, UNCLEAR, hexadecimal, is_among, numbered};
+use super::{
+    Controller, Description, Drive, Nic, SECURE_BOOT, TPM, TRANSIENT, UNCLEAR, UNPLUGGED, hexadecimal, is_among,
+    numbered,
+};
 use crate::ImageError;
 
 pub(super) const NESTING: &str = "nested virtualization";
@@ -62,9 +65,11 @@ pub(super) fn parse(text: &str) -> Result<Description, ImageError> {
         let device = key.split('.').next().unwrap_or_default();
         let (controller, unit) = device.split_once(':').unwrap_or((device, ""));
         let bus = |kind| BUSES.iter().position(|(name, _)| *name == kind);
+        let is_unplugged = get(device, "startconnected").is_some_and(|it| !is_true(it));
         match (numbered(controller), key.ends_with(".present") && is_true(value)) {
             (Some(("ethernet", number)), true) => {
                 let mac = get(device, "address").or(get(device, "generatedaddress"));
+                read.unused.extend(is_unplugged.then(|| UNPLUGGED.to_owned()));
                 nics.insert(number, Nic::new(mac, get(device, "virtualdev").or(Some("vlance"))));
             }
             (Some((kind, number)), true) if let (Some(bus), Ok(unit)) = (bus(kind), unit.parse::<u64>()) => {
@@ -73,7 +78,9 @@ pub(super) fn parse(text: &str) -> Result<Description, ImageError> {
                     .position(|it| it.trim().eq_ignore_ascii_case(device))
                     .map(|at| at as u64);
                 let drive = drive(&mut read, device, get(device, "devicetype"), get(device, "filename"));
-                let controller = BUSES[bus].1;
+                let (drive, controller) = (drive.filter(|it| !it.is_cd || !is_unplugged), BUSES[bus].1);
+                let is_transient = get(device, "mode").is_some_and(|mode| mode.contains("nonpersistent"));
+                read.unused.extend(is_transient.then(|| TRANSIENT.to_owned()));
                 drives.extend(drive.map(|it| ((bus, number, unit), Drive { controller, boot, ..it })));
             }
             (Some((kind, _)), _) if bus(kind).is_some() || kind == "ethernet" => {}
@@ -124,6 +131,7 @@ pub(super) fn read_option(read: &mut Description, key: &str, value: &str) {
         _ if value.eq_ignore_ascii_case("false") => {}
         "uefi.secureboot.enabled" | "bootoptions.efisecurebootenabled" => read.leave_out(SECURE_BOOT),
         "vhv.enable" | "nestedhvenabled" => read.leave_out(NESTING),
+        "checkpoint.vmstate" if !value.is_empty() => read.leave_out("the memory of a suspended VM"),
         "rtc.difffromutc" => read.has_local_time = value != "0",
         tpm if tpm.starts_with("vtpm.") => read.leave_out(TPM),
         key if is_among(key, KNOWN_KEYS) => {}

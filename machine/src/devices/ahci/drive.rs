@@ -8,6 +8,9 @@ use crate::devices::mmc::{Cdrom, Packet, Reply};
 use crate::disk::{BLOCK_BYTES, Overlay, SECTOR_BYTES};
 use serde::{Deserialize, Serialize};
 
+/// In the serial number of the built-in CD drive. No disk has it.
+pub(super) const BUILT_IN_NUMBER: u8 = 9;
+
 pub(super) const DATA_SET_MANAGEMENT: u8 = 0x06;
 pub(super) const DEVICE_RESET: u8 = 0x08;
 pub(super) const READ_SECTORS: u8 = 0x20;
@@ -192,7 +195,7 @@ impl Drive {
             (EXECUTE_DIAGNOSTIC, _) | (DEVICE_RESET, Some(_)) => return Ok(self.signature()),
             (IDENTIFY_PACKET_DEVICE, Some(_)) => dma.send(&identify::cdrom(self.number, self.settings))?,
             (PACKET, Some(cdrom)) => match cdrom
-                .execute(packet, disk)
+                .execute(packet, disk, self.number == BUILT_IN_NUMBER)
                 .map_err(|sense| Failure::Drive(sense[0] << 4))?
             {
                 Reply::Bytes(bytes) => dma.send(&bytes)?,

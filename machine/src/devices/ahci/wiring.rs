@@ -13,8 +13,6 @@ use crate::{AgreedTime, Digest};
 use serde::{Deserialize, Serialize};
 
 const STATE_VERSION: u8 = 1;
-/// In the serial number of the built-in CD drive. No disk has it.
-const BUILT_IN_NUMBER: u8 = 9;
 const REGISTERS: u32 = bar(5);
 /// What a command costs besides its data, in bytes moved.
 const COMMAND_BYTES: u64 = 1024;
@@ -66,7 +64,7 @@ impl Ahci {
     pub(crate) fn built_in(disk: &Disk) -> Result<Self, DiskError> {
         Ok(Ahci {
             is_built_in: true,
-            ..Self::cdrom(disk, BUILT_IN_NUMBER)?
+            ..Self::cdrom(disk, super::drive::BUILT_IN_NUMBER)?
         })
     }
 

@@ -127,8 +127,11 @@ fn check_board(before: &Cluster, after: &Cluster) -> Result<(), Failure> {
 fn disk_name(settings: &Cluster, present: &DeviceConfig, number: usize) -> String {
     let earlier = present.writable_before(number);
     let disk = settings.guest.disks.iter().filter(|disk| !disk.read_only).nth(earlier);
-    let image = disk.and_then(|disk| disk.image.file_name()).unwrap_or_default();
-    format!("the present disk {number} ({})", image.display())
+    let image = disk.and_then(|disk| disk.image.file_name());
+    format!(
+        "the present disk {number} ({})",
+        image.unwrap_or("without an image".as_ref()).display()
+    )
 }
 
 impl Planned {

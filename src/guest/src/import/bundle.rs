@@ -2,6 +2,7 @@
 //!
 //! A description may be a stranger's, so its files must lie in its own directory. Only an administrator's may name others.
 
+use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
 use diskimage::{Archive, Contents, Description, Drive, Format, Inspection, Slice, efi_program, flat_extent, inspect};
@@ -113,9 +114,19 @@ fn beside(description: &mut Description, own: &Path) -> Result<Vec<(Disk, Drive)
         let fix = "put that file into the description's directory; a symbolic link must not lead out of it";
         unusable(own, format!("it names the disk {name:?}, which is not beside it"), fix)
     };
-    let mut drives = Vec::new();
+    let (mut drives, mut names) = (Vec::new(), BTreeMap::new());
     for drive in std::mem::take(&mut description.drives) {
         let found = drive.files.iter().find_map(|name| find(directory, name, is_of_host));
+        if let (Some(name), Some(file)) = (drive.files.first(), &found)
+            && let Some(other) = names.insert(file.clone(), name.clone()).filter(|other| other != name)
+        {
+            let what = format!("it names {other:?} and {name:?}, and there is only one file for both: {file:?}");
+            return Err(unusable(
+                own,
+                what,
+                "copy each under a name of its own, and write these names into the description",
+            ));
+        }
         let mut disk = Disk::default();
         match (drive.files.first(), found) {
             (None, _) => {}
@@ -146,7 +157,7 @@ fn beside(description: &mut Description, own: &Path) -> Result<Vec<(Disk, Drive)
     Ok(drives)
 }
 
-/// The file that a description in `directory` calls `name`. A copy in that directory comes before the host's own file.
+/// The file that a description in `directory` calls `name`. If the host has none at that path, a copy in that directory will do.
 fn find(directory: &Path, name: &str, is_of_host: bool) -> Option<PathBuf> {
     let name = name.replace('\\', "/");
     let path = Path::new(&name);
@@ -160,7 +171,10 @@ fn find(directory: &Path, name: &str, is_of_host: bool) -> Option<PathBuf> {
             .is_ok_and(|it| !it.is_dir() && (is_of_host || it.starts_with(&own)))
     };
     let original = (is_of_host && path.is_absolute()).then(|| path.to_owned());
-    copies.map(|it| directory.join(it)).chain(original).find(is_inside)
+    original
+        .into_iter()
+        .chain(copies.map(|it| directory.join(it)))
+        .find(is_inside)
 }
 
 impl Image {
@@ -185,11 +199,8 @@ impl Image {
             .bytes
             .filter(|it| *it > bytes && !drive.is_cd)
             .map(|it| it.div_ceil(1 << 20));
-        disk.read_only = drive.is_read_only
-            || drive.is_cd
-            || read
-                .as_ref()
-                .is_some_and(|read| read.found.is_cd && drive.bytes.is_none());
+        disk.read_only =
+            drive.is_read_only || drive.is_cd || read.as_ref().is_some_and(|read| read.found.is_cd && drive.is_bare());
         Ok(Image { drive, disk, read })
     }
 }

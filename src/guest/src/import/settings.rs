@@ -128,6 +128,9 @@ pub(super) fn write(
     }
     let mut text = format!("board = \"{board}\"\nfirmware = {}\n", quoted(&firmware));
     text += &hardware::keys(&bundle.description, board);
+    if bundle.description.ram_mb.is_some() && !bundle.description.has_uefi && boot.platform.loader == Loader::EfiX86 {
+        let _ = writeln!(text, "{DIFFERS}a BIOS, but its disk has a boot loader only for UEFI");
+    }
     let mut drives = vec![Kind::Virtio; bundle.images.len()];
     if board == pc::BOARD {
         text += &of_pc(source, bundle, (boot, &firmware), sign, &mut drives);
@@ -186,7 +189,7 @@ fn of_pc(
     for (number, (image, kind)) in bundle.images.iter().zip(drives.iter_mut()).enumerate() {
         let is_last = number + 1 == bundle.images.len();
         let is_cd = image.drive.is_cd
-            || image.disk.read_only
+            || image.drive.is_bare()
                 && image
                     .read
                     .as_ref()

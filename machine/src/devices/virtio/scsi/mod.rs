@@ -71,7 +71,7 @@ impl Scsi {
         let packet: Packet = std::array::from_fn(|at| request.get(REQUEST_BYTES + at).copied().unwrap_or(0));
         let reply = match packet[0] {
             REPORT_LUNS => Reply::Bytes([8, 0, 0, 0].map(u32::to_be_bytes).concat()),
-            _ => self.drive.execute(&packet, &self.disc).map_err(Refusal::Drive)?,
+            _ => self.drive.execute(&packet, &self.disc, true).map_err(Refusal::Drive)?,
         };
         match reply {
             Reply::Disc { length, .. } if length > room => Err(Refusal::Controller(OVERRUN)),

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::devices::Device;
-use crate::devices::mmc::{INQUIRY, MEDIUM_CHANGED, NO_DISC, OUT_OF_RANGE, READ_10, TEST_UNIT_READY};
+use crate::devices::mmc::{INQUIRY, MEDIUM_CHANGED, NO_DISC, OUT_OF_RANGE, READ_10, START_STOP_UNIT, TEST_UNIT_READY};
 use crate::devices::virtio::Mmio;
 use crate::devices::virtio::test::Buffer::{In, Out};
 use crate::devices::virtio::test::Driver;
@@ -58,6 +58,11 @@ fn the_driver_hears_of_each_change_of_the_disc() {
     assert_eq!(read(&mut driver, 0, BLOCK), Err((OK, MEDIUM_CHANGED)));
     driver.device.enlarge(&cd(1));
     assert_eq!(read(&mut driver, 0, BLOCK), Ok(vec![1; BLOCK]));
+
+    for eject_and_load in [2, 3] {
+        ask(&mut driver, DRIVE, &[START_STOP_UNIT, 0, 0, 0, eject_and_load], 0).unwrap();
+    }
+    assert_eq!(read(&mut driver, 0, BLOCK), Ok(vec![1; BLOCK]), "that was no change");
 
     let snapshot = driver.device.save();
     driver.device = Mmio::new(Scsi::new(&cd(2)).unwrap());

@@ -139,3 +139,18 @@ fn a_pc_has_its_tables() {
     let control = word(fixed, 36);
     assert_eq!((&placed.memory[control..][..4], control % 64), (&b"FACS"[..], 0));
 }
+
+/// Without the first, FreeBSD has no HPET. Without the second, it warns.
+#[test]
+fn version_3_numbers_its_hpet_as_its_table_does_and_has_the_bridges_address() {
+    let ram = crate::cpu::MemoryBlock {
+        base: 0,
+        bytes: 64 << 20,
+        writable: true,
+    };
+    let memory = place(pc2::items(3, &[ram], None, crate::Cpus::default(), false)).memory;
+    let find = |from: usize, text: &[u8]| from + memory[from..].windows(text.len()).position(|it| it == text).unwrap();
+    let (device, table) = (find(0, &aml::eisa_id("PNP0103")), find(0, b"HPET\x38\0\0\0"));
+    assert_eq!(memory[find(device, b"_UID") + 4], memory[table + 52]);
+    assert!(find(find(0, b"PRTA"), &aml::name("_ADR", &aml::integer(0))) < device);
+}

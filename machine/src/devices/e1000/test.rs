@@ -65,6 +65,27 @@ fn a_large_segment_arrives_in_parts_that_wait_for_buffers() {
 }
 
 #[test]
+fn jumbo_frames_leave_and_arrive_if_the_driver_takes_long_packets() {
+    let (mut bench, frame) = (started(), vec![4; 9014]);
+    let saved = bench.device.save();
+    bench.device = E1000::with_mtu(MAC, tso::Mtu::Jumbo);
+    bench.device.restore(&saved).unwrap();
+    bench.memory[BUFFER..][..frame.len()].copy_from_slice(&frame);
+    describe(&mut bench, 0, [BUFFER, 0, 0x0100_0000 | frame.len(), 0]);
+    bench.write(TX + TAIL, 4, 1);
+    assert!(bench.emitted.frames.iter().map(|sent| &sent.bytes).eq([&frame]));
+
+    (0..7).for_each(|number| describe(&mut bench, number, [0x8000 + 2048 * number, 0, 0, 0]));
+    bench.write(RX + TAIL, 4, 7);
+    for (long_packets, buffers) in [(0, 0), (1 << 5, 5)] {
+        bench.write(RCTL, 4, ENABLED | 1 << 26 | long_packets);
+        bench.accept(DeviceInput::Frame(&frame));
+        assert_eq!(bench.read(RX + HEAD, 4), buffers);
+    }
+    assert!(bench.memory[0x8000..].starts_with(&frame));
+}
+
+#[test]
 fn a_negotiation_outlasts_a_reset_of_the_mac() {
     let mut bench = started();
     for (register, value) in [(CTRL, RESET_PHY), (CTRL, RESET), (IMS, LINK_CHANGED)] {

@@ -81,6 +81,18 @@ fn firmware_boots_from_the_built_in_cd_drive() {
 }
 
 #[test]
+fn uefi_starts_with_an_entry_for_the_boot_loader() {
+    let Some(mut definition) = definition(OVMF, false) else {
+        return;
+    };
+    let mut choices = Version3::default();
+    choices.boot_loader = Some(r"\EFI\BOOT\BOOTX64.EFI".into());
+    (definition.board, definition.options.boot_order) = (choices.board(), [None; 4]);
+    let text = play(&definition, &[(LOADED, typed(""))], None, FIRMWARE_CUT).0;
+    assert!(text.contains(r#"starting Boot0000 "\EFI\BOOT\BOOTX64.EFI""#), "{text}");
+}
+
+#[test]
 #[ignore = "takes minutes: make soak"]
 fn linux_copies_from_a_cd_to_a_disk_and_recovers_from_a_refused_write() {
     let Some(definition) = definition(SEABIOS, true) else {

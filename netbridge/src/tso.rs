@@ -176,13 +176,13 @@ pub(crate) fn leaves(frame: &[u8]) -> (Header, Option<(usize, [u8; 2])>) {
     };
     let reduced = frame[segment.header_at + 13] & CWR != 0;
     header[0] = NEEDS_CHECKSUM;
-    header[1] = kind | if reduced { GSO_ECN } else { 0 };
-    let words = [
-        segment.payload_at,
-        usize::from(segment.part_bytes(frame)),
-        segment.header_at,
-        CHECKSUM_AT,
-    ];
+    let mut words = [0, 0, segment.header_at, CHECKSUM_AT];
+    // The kernel drops a packet that it is to cut into one part.
+    let part_bytes = usize::from(segment.part_bytes(frame));
+    if frame.len() - segment.payload_at > part_bytes {
+        header[1] = kind | if reduced { GSO_ECN } else { 0 };
+        (words[0], words[1]) = (segment.payload_at, part_bytes);
+    }
     for (word, value) in header[2..].as_chunks_mut::<2>().0.iter_mut().zip(words) {
         *word = u16::try_from(value).unwrap_or(u16::MAX).to_ne_bytes();
     }
@@ -269,6 +269,20 @@ mod tests {
             arriving[at..at + 2].copy_from_slice(&sum);
             assert_eq!(arriving, partial(&whole));
         }
+    }
+
+    #[test]
+    fn a_jumbo_frame_arrives_as_one_part_and_leaves_uncut() {
+        let whole = frame(false, 8900);
+        let mut jumbo = whole.clone();
+        arrived(&[0; HEADER_BYTES], &mut jumbo);
+        assert!(has_parts_up_to(&jumbo, 9018));
+        let (before, Some((at, sum))) = leaves(&jumbo) else {
+            panic!("the kernel has to compute its checksum");
+        };
+        assert_eq!(before[..6], [NEEDS_CHECKSUM, GSO_NONE, 0, 0, 0, 0]);
+        jumbo[at..at + 2].copy_from_slice(&sum);
+        assert_eq!(jumbo, partial(&whole));
     }
 
     #[test]

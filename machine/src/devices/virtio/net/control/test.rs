@@ -100,3 +100,13 @@ fn frames_have_up_to_9000_bytes_of_payload() {
         assert_eq!(driver.emitted.frames.pop().map(|it| it.bytes), is_sent.then_some(frame));
     }
 }
+
+#[test]
+fn a_jumbo_frame_with_tcp_travels_as_a_large_segment_with_one_part() {
+    let (mut driver, (whole, one_part)) = (Driver::new(Controlled::new(OWN)), large(false, 8900, 8900));
+    driver.request(TRANSMIT, &[Out(&[0; HEADER_BYTES]), Out(&whole)]);
+    assert_eq!(driver.emitted.frames.pop().unwrap().bytes, one_part);
+    let places = driver.send(RECEIVE, &[In(HEADER_BYTES + whole.len())]);
+    driver.arrives(&one_part);
+    assert_eq!(driver.contents(&places)[HEADER_BYTES..], whole);
+}

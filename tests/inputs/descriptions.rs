@@ -91,7 +91,10 @@ fn every_description_gives_its_machine() {
     }
     site.write("a.ovf", ovf());
     site.sh("mkdir vm; cp a.ovf *.vmdk cd.iso vm; tar cf a.ova vm");
-    assert_eq!(site.imported("a.ova"), Ok(clean));
+    assert_eq!(site.imported("a.ova").as_ref(), Ok(&clean));
+    site.write("vm/a.xml", LIBVIRT.replace("/srv/system", "/srv/other/system"));
+    site.sh("mkdir other; mv vm/system.vmdk other; cp data.raw vm; cp data.raw vm/system.vmdk; rm vm/a.ovf; tar cf a.tar vm other");
+    assert_eq!(site.imported("a.tar"), Ok(clean), "two members have the name");
 }
 
 #[test]
@@ -188,6 +191,14 @@ fn a_machine_that_cannot_be_whole_is_refused() {
             "a",
             PROXMOX.replace("tank:system", "other:data"),
             "other:data|one file for both",
+        ),
+        (
+            "a",
+            LIBVIRT.replace(
+                "<boot order='1'/>",
+                "<backingStore><source file='/gone/data.raw'/></backingStore>",
+            ),
+            "one file for both",
         ),
         ("a", PROXMOX.replace("512", "much"), "amount of memory"),
         ("a", LIBVIRT.replace("</domain>", ""), "description|never closed"),

@@ -97,19 +97,7 @@ impl Archive {
     /// Gives the drives of the description in the file `own` the names that they have here.
     fn locate(&self, mut description: Description, own: &str) -> Result<Description, ImageError> {
         let directory = &own[..own.rfind('/').map_or(0, |at| at + 1)];
-        let find = |file: &String| {
-            let (path, last) = (
-                file.trim_start_matches("./"),
-                file.rsplit(['/', '\\']).next().unwrap_or_default(),
-            );
-            [
-                format!("{directory}{path}"),
-                path.to_owned(),
-                format!("{directory}{last}"),
-            ]
-            .into_iter()
-            .find(|it| self.has(it))
-        };
+        let find = |file: &String| self.meant(file, directory);
         let mut names = BTreeMap::new();
         for mut drive in std::mem::take(&mut description.drives) {
             match (drive.files.first(), drive.files.iter().find_map(find)) {
@@ -137,6 +125,24 @@ impl Archive {
             }
         }
         Ok(description)
+    }
+
+    /// The member that a description in `directory` calls `file`: the one with that path, or the only one with most of its end.
+    fn meant(&self, file: &str, directory: &str) -> Option<String> {
+        let path = file.trim_start_matches("./").replace('\\', "/");
+        let common = |name: &str| {
+            name.rsplit('/')
+                .zip(path.rsplit('/'))
+                .take_while(|(one, other)| one == other)
+                .count()
+        };
+        let names = || self.members.iter().map(|(name, _)| name);
+        let most = names().map(|name| common(name)).max().filter(|most| *most > 0)?;
+        let best: Vec<&String> = names().filter(|name| common(name) == most).collect();
+        let exact = [format!("{directory}{path}"), path.clone()]
+            .into_iter()
+            .find(|it| self.has(it));
+        exact.or_else(|| (best.len() == 1).then(|| best[0].clone()))
     }
 
     /// The machine that it describes, or else one with all its images. The files of the drives are names of its members.

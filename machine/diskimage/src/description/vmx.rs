@@ -78,7 +78,10 @@ pub(super) fn parse(text: &str) -> Result<Description, ImageError> {
                     .position(|it| it.trim().eq_ignore_ascii_case(device))
                     .map(|at| at as u64);
                 let drive = drive(&mut read, device, get(device, "devicetype"), get(device, "filename"));
-                let (drive, controller) = (drive.filter(|it| !it.is_cd || !is_unplugged), BUSES[bus].1);
+                let (mut drive, controller) = (drive, BUSES[bus].1);
+                let unplugged = drive.take_if(|it| it.is_cd && is_unplugged);
+                read.unused
+                    .extend(unplugged.map(|_| "a CD that is disconnected".to_owned()));
                 let is_transient = get(device, "mode").is_some_and(|mode| mode.contains("nonpersistent"));
                 read.unused.extend(is_transient.then(|| TRANSIENT.to_owned()));
                 drives.extend(drive.map(|it| ((bus, number, unit), Drive { controller, boot, ..it })));

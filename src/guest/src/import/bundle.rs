@@ -114,18 +114,11 @@ fn beside(description: &mut Description, own: &Path) -> Result<Vec<(Disk, Drive)
         let fix = "put that file into the description's directory; a symbolic link must not lead out of it";
         unusable(own, format!("it names the disk {name:?}, which is not beside it"), fix)
     };
-    let (mut drives, mut names) = (Vec::new(), BTreeMap::new());
+    let (mut drives, mut names) = (Vec::new(), Names::new());
     for drive in std::mem::take(&mut description.drives) {
         let found = drive.files.iter().find_map(|name| find(directory, name, is_of_host));
-        if let (Some(name), Some(file)) = (drive.files.first(), &found)
-            && let Some(other) = names.insert(file.clone(), name.clone()).filter(|other| other != name)
-        {
-            let what = format!("it names {other:?} and {name:?}, and there is only one file for both: {file:?}");
-            return Err(unusable(
-                own,
-                what,
-                "copy each under a name of its own, and write these names into the description",
-            ));
+        if let (Some(name), Some(file)) = (drive.files.first(), &found) {
+            claim(&mut names, file, name, own)?;
         }
         let mut disk = Disk::default();
         match (drive.files.first(), found) {
@@ -149,12 +142,28 @@ fn beside(description: &mut Description, own: &Path) -> Result<Vec<(Disk, Drive)
             }
         }
         for name in &drive.backing {
-            disk.backing
-                .push(find(directory, name, is_of_host).ok_or_else(|| lacks(name))?);
+            let file = find(directory, name, is_of_host).ok_or_else(|| lacks(name))?;
+            claim(&mut names, &file, name, own)?;
+            disk.backing.push(file);
         }
         drives.push((disk, drive));
     }
     Ok(drives)
+}
+
+/// What a description calls each of its files.
+type Names = BTreeMap<PathBuf, String>;
+
+/// Checks that the description in `own` has no other name for this `file`: two storages may have files of one name.
+fn claim(names: &mut Names, file: &Path, name: &str, own: &Path) -> Result<(), ConfigError> {
+    match names.insert(file.to_owned(), name.to_owned()) {
+        Some(other) if other != name => Err(unusable(
+            own,
+            format!("it names {other:?} and {name:?}, and there is only one file for both: {file:?}"),
+            "copy each under a name of its own, and write these names into the description",
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// The file that a description in `directory` calls `name`. If the host has none at that path, a copy in that directory will do.

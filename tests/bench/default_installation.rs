@@ -2,12 +2,14 @@
 //! Beside it stand the same cluster on one PostgreSQL server, and the same guest on plain QEMU.
 
 use std::net::Ipv4Addr;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use harness::lab::guests::in_default_guest;
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, debian_on, python};
-use quorate::demo::debian::{Boot, Debian};
+use harness::lab::{GuestKind, Lab, RELEASED_HARDWARE, Setup, StoreKind, TIMEOUT, debian_on, python};
+use quorate::demo::debian::{Boot, Debian, DebianError};
 use quorate::demo::topology::switch::FLOATING;
+use quorate::guest::solo::Solo;
 use tempfile::TempDir;
 
 use crate::built_in::{end, gap};
@@ -40,11 +42,22 @@ pub struct Booted {
 impl Booted {
     /// The disk has so many MiB.
     pub fn new(disk_mib: u64) -> Booted {
+        Booted::by(disk_mib, |debian, disk| debian.solo(disk, CPUS))
+    }
+
+    /// The same as the latest release has it.
+    pub fn released(disk_mib: u64) -> Booted {
+        Booted::by(disk_mib, |debian, disk| {
+            debian.solo_as_released(disk, CPUS, RELEASED_HARDWARE)
+        })
+    }
+
+    fn by(disk_mib: u64, boot: impl FnOnce(&Debian, &Path) -> Result<Solo, DebianError>) -> Booted {
         python(); // a cluster's namespace reaches no packages
         let (debian, files) = (debian_on(BOARD), tempfile::tempdir().unwrap());
         let [disk, saved] = ["empty.img", "booted.quorate"].map(|name| files.path().join(name));
         std::fs::File::create(&disk).unwrap().set_len(disk_mib << 20).unwrap();
-        let mut machine = debian.solo(&disk, CPUS).expect("the guest boots");
+        let mut machine = boot(&debian, &disk).expect("the guest boots");
         std::fs::write(&saved, machine.guest().save_machine().0).unwrap();
         let guest = debian.settings(Boot::Services, Some(&saved));
         let settings =

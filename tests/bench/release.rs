@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use harness::lab::guests::built_with;
-use harness::lab::{Setup, StoreKind};
+use harness::lab::{RELEASED_HARDWARE, Setup, StoreKind};
 use quorate::demo::client::{Conversation, Pace};
 
 use crate::default_installation::{Booted, finish, power_gap, start, start_echo};
@@ -19,13 +19,14 @@ const IDLE_CHECKPOINTS: usize = 4;
 const KEYS: [&str; 4] = ["idle_mb_per_hour", "idle_cpu_percent", "echo_ms", "gap_ms"];
 
 pub fn measure(figures: &mut Figures) {
-    let own = Booted::new(1);
+    let (own, released) = (Booted::new(1), Booted::released(1));
     let setups = [
         own.setup(StoreKind::BuiltIn),
         Setup {
             program: Some(built_with("tests/released/program", &[RELEASE])),
             cluster_extra: "",
-            ..own.setup(StoreKind::BuiltIn)
+            hardware: RELEASED_HARDWARE,
+            ..released.setup(StoreKind::BuiltIn)
         },
     ];
     figures.medians("release", ROUNDS, |round| {

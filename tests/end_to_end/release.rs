@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use harness::lab::guests::{built_with, directory_client};
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, python};
+use harness::lab::{GuestKind, Lab, RELEASED_HARDWARE, Setup, StoreKind, TIMEOUT, python};
 use harness::terminal::Terminal;
 use quorate::admin::{Client, DigestVerdict, NodeStatus};
 use quorate::demo::client::{Conversation, Pace, connect};
@@ -38,7 +38,11 @@ fn start_release((commit, version): Release, setup: Setup) -> Option<(Lab, tempf
     let command = versions.path().join("quorate");
     symlink(format!("{version}/quorate"), &command).unwrap();
     let program = Some(command.clone());
-    let lab = Lab::start(&Setup { program, ..setup })?;
+    let lab = Lab::start(&Setup {
+        program,
+        hardware: RELEASED_HARDWARE,
+        ..setup
+    })?;
     fs::remove_file(&command).unwrap();
     symlink(format!("{NEW}/quorate"), &command).unwrap();
     Some((lab, versions))

@@ -305,14 +305,23 @@ impl Debian {
     /// # Errors
     /// It does not boot.
     pub fn solo(&self, second_disk: &Path, cpus: u8) -> Result<Solo, DebianError> {
+        let mut solo = self.solo_as_released(second_disk, cpus, PC_HARDWARE)?;
+        solo.use_latest_revision();
+        Ok(solo)
+    }
+
+    /// The same with the processor of the latest release, and on a PC with this `hardware` version.
+    ///
+    /// # Errors
+    /// It does not boot.
+    #[doc(hidden)]
+    pub fn solo_as_released(&self, second_disk: &Path, cpus: u8, hardware: u8) -> Result<Solo, DebianError> {
         let mut cluster = self.solo_cluster(&format!("[[guest.disk]]\nimage = {second_disk:?}\nraw = true\n"))?;
         if cpus > 1 {
             (cluster.guest.cpus, cluster.guest.cpus_max) = (Some(cpus), Some(cpus));
         }
-        let files = GuestFiles::open(&cluster)?;
-        let mut solo = self.boot(&cluster, &files, &mut |_, _| {})?;
-        solo.use_latest_revision();
-        Ok(solo)
+        cluster.guest.hardware = cluster.guest.hardware.and(Some(hardware));
+        self.boot(&cluster, &GuestFiles::open(&cluster)?, &mut |_, _| {})
     }
 
     fn boot(

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use quorate::admin::Process;
+use quorate::config::PC_HARDWARE;
 use quorate::demo::client::{Conversation, Pace, connect, get};
 use quorate::demo::cluster::{BUILT_IN, Cluster, Spec};
 use quorate::demo::topology::switch::{self, Attachment, FLOATING};
@@ -25,6 +26,8 @@ pub use setup::{Setup, StoreKind};
 
 /// Patience for what takes seconds at most on two busy cores.
 pub const TIMEOUT: Duration = Duration::from_secs(150);
+/// The newest hardware version of a PC in the latest release.
+pub const RELEASED_HARDWARE: u8 = 2;
 
 /// Hosts of the database with [`StoreKind::Hosts`].
 const HOSTS: usize = 3;
@@ -89,6 +92,7 @@ impl Lab {
             _ => gateways.iter().map(|gateway| Gateway::url([gateway])).collect(),
         };
         let (guest, network_extra) = setup.guest.settings();
+        let hardware = |version: u8| format!("hardware = {version}\n");
         let spec = Spec {
             program: match (setup.version, &setup.program) {
                 (Some(version), _) => install(directory.path(), version),
@@ -108,7 +112,7 @@ impl Lab {
                 ),
             },
             stores,
-            guest: format!("{}{guest}", setup.guest_extra),
+            guest: format!("{}{guest}", setup.guest_extra).replace(&hardware(PC_HARDWARE), &hardware(setup.hardware)),
             network_extra: match setup.mode {
                 "nat" => network_extra + setup.network_extra,
                 _ => setup.network_extra.into(),

@@ -60,6 +60,8 @@ pub struct Setup {
     pub version: Option<&'static str>,
     /// The nodes run this program instead of the one under test.
     pub program: Option<PathBuf>,
+    /// A PC of the newest hardware version has this one instead.
+    pub hardware: u8,
     /// Hosts, client and database are on one switch, without a router. `network_extra` has all addresses and rules then.
     pub switch: Option<Attachment>,
 }
@@ -85,6 +87,7 @@ impl Setup {
             version: None,
             distances: None,
             program: None,
+            hardware: quorate::config::PC_HARDWARE,
             switch: None,
         }
     }

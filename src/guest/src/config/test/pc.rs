@@ -85,7 +85,7 @@ fn a_mistake_names_its_key() {
         ("rtc_offset = 'CET'", "guest.rtc_offset: "),
         ("rtc_offset = '+15:00'", "guest.rtc_offset: "),
         ("boot_loader = '/EFI/a,b.efi'", "guest.boot_loader: "),
-        ("disk = [{ bus = 'ahci' }]", "an empty disk needs only size_mb"),
+        ("disk = [{ bus = 'ahci' }]", "guest.disk: missing field `image`"),
         ("cpu = 'host'", "guest.cpu: \"host\" is not a model"),
         ("cpu = 4", "guest.cpu: 4 is not a model"),
         ("uuid = 'door'", "guest.uuid: "),

@@ -35,10 +35,12 @@ void x86_floats(CPUX86State *env, VexCode code, bool is_scalar, ZMMReg *source, 
 void x86_masked_move(CPUX86State *env, target_ulong address, VexCode code, int segment, uintptr_t ra);
 void x86_gather(CPUX86State *env, target_ulong base, VexCode code, VexAddressing how, uintptr_t ra);
 
-/* Elements of @bytes. The host is little-endian. */
+/* Elements of @bytes. The host is little-endian. What is read may be the guest's memory, at any address. */
 static inline uint64_t vector_get(const ZMMReg *vector, int bytes, int i)
 {
-    return bytes == 1 ? vector->ZMM_B(i) : bytes == 2 ? vector->ZMM_W(i) : bytes == 4 ? vector->ZMM_L(i) : vector->ZMM_Q(i);
+    const uint8_t *at = (const uint8_t *)vector + bytes * i;
+
+    return bytes == 1 ? *at : bytes == 2 ? (uint16_t)lduw_he_p(at) : bytes == 4 ? (uint32_t)ldl_he_p(at) : ldq_he_p(at);
 }
 
 static inline void vector_set(ZMMReg *vector, int bytes, int i, uint64_t value)

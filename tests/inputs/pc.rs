@@ -55,6 +55,12 @@ fn a_cd_is_in_a_drive_and_the_image_of_a_usb_stick_is_not() {
         devices(&site, &printed.replace("hardware = 3", "hardware = 2")),
         [0, 1, 1]
     );
+    let virtio = site.sh("quorate import cd.iso --devices virtio");
+    assert_eq!(devices(&site, &virtio), [0; 3]);
+    assert_eq!(
+        devices(&site, &virtio.replace("hardware = 3", "hardware = 2")),
+        [0, 1, 0]
+    );
     let with = |image: &str| devices(&site, &format!("{PC}hardware = 2\ncdrom = '{image}'"));
     assert_eq!([with("cd.iso"), with("disk.raw")], [[0, 1, 0], [0; 3]]);
 }

@@ -15,8 +15,8 @@ mod settings;
 #[path = "documents/sql.rs"]
 mod sql;
 
-const CONFIGURATION: &str = include_str!("../docs/configuration.md");
-const COMMANDS: &str = include_str!("../docs/commands.md");
+const CONFIGURATION: &str = include_str!("../docs/reference/configuration.md");
+const COMMANDS: &str = include_str!("../docs/reference/commands.md");
 
 /// The fenced blocks of `language`, without the indentation of a list.
 fn blocks(document: &str, language: &str) -> Vec<String> {

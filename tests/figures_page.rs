@@ -114,7 +114,10 @@ fn publishing_takes_only_the_groups_that_were_measured_and_are_named() {
 #[test]
 fn the_page_and_the_readme_have_the_published_figures() {
     let published = Results::parse(include_str!("bench/published.json")).unwrap();
-    let (page, readme) = (include_str!("../docs/figures.md"), include_str!("../README.md"));
+    let (page, readme) = (
+        include_str!("../docs/reference/figures.md"),
+        include_str!("../README.md"),
+    );
     let advice = "is out of date: run `QUORATE_BENCH=page make bench`";
     assert!(
         page::render(page::CATALOGUE, &published).unwrap() == page,

@@ -68,7 +68,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The database lacks entries that a node of {{ $labels.machine }} has executed"
-          action: "The nodes hold the newer state: run `quorate db recover`. See docs/recovery.md."
+          action: "The nodes hold the newer state: run `quorate db recover`. See docs/how-to/recovery.md."
       - alert: QuorateStoreMemberDown
         expr: max by (machine, of) (quorate_store_member_up) == 0
         for: 1m

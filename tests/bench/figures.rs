@@ -4,7 +4,7 @@
 //! | variable | effect |
 //! |---|---|
 //! | `QUORATE_BENCH=echo,gaps` | runs only these of the [`GROUPS`]; the file keeps the figures of the others |
-//! | `QUORATE_BENCH=page` | measures nothing; puts the file's groups into `published.json`, and writes `docs/figures.md` and the README's figures from that |
+//! | `QUORATE_BENCH=page` | measures nothing; puts the file's groups into `published.json`, and writes `docs/reference/figures.md` and the README's figures from that |
 //! | `QUORATE_BASELINE=PATH` | names the build that `baseline` and `baseline_pc` compare with |
 //! | `QUORATE_BENCH_RAN_S=600` | lets the guest run for ten minutes before a node has to come back (`rejoin_s`) |
 //! | `QUORATE_BENCH_BUSY_S=3600` | lets `busy` watch for an hour |
@@ -74,7 +74,7 @@ use crate::results::Results;
 
 const RESULTS: &str = "target/bench.json";
 const PUBLISHED: &str = "tests/bench/published.json";
-const PAGE: &str = "docs/figures.md";
+const PAGE: &str = "docs/reference/figures.md";
 const README: &str = "README.md";
 
 /// Measures and records.

@@ -1,4 +1,4 @@
-//! Makes `docs/figures.md` from the catalogue and the results, and the README's figures from `headline.txt`.
+//! Makes `docs/reference/figures.md` from the catalogue and the results, and the README's figures from `headline.txt`.
 //!
 //! The catalogue is Markdown with these additions:
 //!

@@ -1,4 +1,4 @@
-//! docs/metrics.md against the code.
+//! docs/reference/metrics.md against the code.
 //!
 //! No running node shows every metric, key and drop reason at once. So the keys come from a status that has every part, and the
 //! other names from the source.
@@ -13,7 +13,7 @@ use crate::{rows, same};
 #[path = "../../src/node/src/admin/test/sample.rs"]
 mod sample;
 
-const PAGE: &str = include_str!("../../docs/metrics.md");
+const PAGE: &str = include_str!("../../docs/reference/metrics.md");
 
 fn section(heading: &str) -> &'static str {
     PAGE.split("\n## ").find(|text| text.starts_with(heading)).unwrap()

@@ -1,4 +1,4 @@
-//! docs/settings.md against the code that reads the settings.
+//! docs/reference/settings.md against the code that reads the settings.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,7 +8,7 @@ use toml::{Table, Value};
 
 use crate::{rows, same};
 
-const PAGE: &str = include_str!("../../docs/settings.md");
+const PAGE: &str = include_str!("../../docs/reference/settings.md");
 
 /// Every table that has a key with a default, and nothing but what is required.
 const LEAST: &str = r#"

@@ -1,4 +1,4 @@
-//! The queries of docs/sql.md on a real machine. Its answers differ from run to run, so they and those that the page shows must
+//! The queries of docs/reference/sql.md on a real machine. Its answers differ from run to run, so they and those that the page shows must
 //! both fit a pattern.
 
 use std::time::Duration;
@@ -10,7 +10,7 @@ use quorate::store::{Missing, migrate, open};
 
 use crate::blocks;
 
-const PAGE: &str = include_str!("../../docs/sql.md");
+const PAGE: &str = include_str!("../../docs/reference/sql.md");
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The answer to each query, as `psql -At` prints it. `…` stands for anything, and as the last line for one or more lines.

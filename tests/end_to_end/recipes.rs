@@ -1,4 +1,4 @@
-//! The commands of docs/recipes.md in a PC guest, while a host is lost: a router with PPPoE, a SIP call, a serial device, and the watchdog.
+//! The commands of docs/how-to/recipes.md in a PC guest, while a host is lost: a router with PPPoE, a SIP call, a serial device, and the watchdog.
 
 use std::collections::BTreeSet;
 use std::io::Read;
@@ -21,7 +21,7 @@ const BOOT: Duration = TIMEOUT.saturating_mul(5);
 
 /// The block in this `language` under a heading of the page.
 fn block(heading: &str, language: &str) -> &'static str {
-    let page = include_str!("../../docs/recipes.md");
+    let page = include_str!("../../docs/how-to/recipes.md");
     let (_, section) = page.split_once(&format!("## {heading}\n")).unwrap();
     let (_, block) = section.split_once(&format!("```{language}\n")).unwrap();
     block.split_once("```").unwrap().0

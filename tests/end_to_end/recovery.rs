@@ -1,4 +1,4 @@
-//! The disasters of docs/recovery.md, each with the commands that it names.
+//! The disasters of docs/how-to/recovery.md, each with the commands that it names.
 
 use std::fs;
 use std::os::unix::fs::FileExt;

@@ -1,4 +1,4 @@
-//! A machine is backed up, loses all its hosts, and is restored, with the commands of docs/backups.md.
+//! A machine is backed up, loses all its hosts, and is restored, with the commands of docs/how-to/backups.md.
 
 use harness::hosts::Lab;
 use harness::network::{FLOATING, HOSTS, Layout};

@@ -1,4 +1,4 @@
-//! Hosts come and go, with the commands of docs/nodes.md. The members of the built-in store follow.
+//! Hosts come and go, with the commands of docs/how-to/nodes.md. The members of the built-in store follow.
 
 use harness::hosts::Lab;
 use harness::network::{FLOATING, number};

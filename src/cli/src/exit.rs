@@ -183,7 +183,7 @@ impl From<LogError> for Failure {
             ),
             LogError::Url(_) => (
                 Exit::Config,
-                "correct the store's URL: docs/database.md describes its parameters",
+                "correct the store's URL: docs/how-to/database.md describes its parameters",
             ),
             LogError::Machine(_) => (
                 Exit::Config,

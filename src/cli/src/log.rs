@@ -279,7 +279,7 @@ fn check(target: &Target, config: Option<&Config>, json: bool) -> Result<(), Fai
         count => Err(Failure::new(
             Exit::Config,
             format!("{count} checks of the database failed"),
-            "see the table, and docs/database.md",
+            "see the table, and docs/how-to/database.md",
         )),
     }
 }

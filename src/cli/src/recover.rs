@@ -29,7 +29,8 @@ use super::{Exit, Failure, print, runtime, seconds};
 use crate::install::{self, files, files::GuestFile};
 
 /// What to do about a database that lacks entries.
-pub(super) const ADVICE: &str = "`quorate db recover` writes them into the database; docs/recovery.md explains it";
+pub(super) const ADVICE: &str =
+    "`quorate db recover` writes them into the database; docs/how-to/recovery.md explains it";
 /// What to do if no node sends the blocks of the newest checkpoint.
 pub(super) const NO_BLOCKS: &str = "start the other nodes; if they are lost, stop all nodes, and run `quorate db recover --replace` on a host that has a copy";
 /// A node whose heartbeat is younger still runs.

@@ -104,7 +104,7 @@ impl From<NodeError> for Failure {
             NodeError::Checkpoint(_) => Failure::new(
                 Exit::Data,
                 what,
-                "use the program version and guest files that wrote the checkpoint, or see docs/recovery.md: the nodes' copies are newer than any backup",
+                "use the program version and guest files that wrote the checkpoint, or see docs/how-to/recovery.md: the nodes' copies are newer than any backup",
             ),
             NodeError::NotInstalled(_) => Failure::new(Exit::Config, what, "install its package: the log names it"),
             NodeError::FormerEngine { .. } => Failure::new(

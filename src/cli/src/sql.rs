@@ -61,7 +61,7 @@ pub(super) fn sql(arguments: &SqlArgs, config: &Config) -> Result<(), Failure> {
         QueryError::Query(why) => Failure::new(
             Exit::Usage,
             format!("the query: {why}"),
-            "correct it; docs/sql.md lists the views",
+            "correct it; docs/reference/sql.md lists the views",
         ),
         QueryError::Store(error) => error.into(),
     })

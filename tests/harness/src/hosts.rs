@@ -1,4 +1,4 @@
-//! Three hosts, each with a systemd of its own, on which the package is installed as docs/install.md says.
+//! Three hosts, each with a systemd of its own, on which the package is installed as docs/tutorial/install.md says.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

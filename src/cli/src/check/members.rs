@@ -65,7 +65,7 @@ pub(super) fn set_aside(config: &Config) -> Option<Finding> {
 /// Whoever names the setting has chosen.
 pub(super) fn second_copy(config: &Config) -> Option<Finding> {
     let found = "it keeps a second copy of the guest's data, so this host needs twice the space and writes several times as much";
-    let remedy = "when all nodes and members run this version, set sql_blocks = false in [checkpoint] with `quorate config edit`; see docs/store.md";
+    let remedy = "when all nodes and members run this version, set sql_blocks = false in [checkpoint] with `quorate config edit`; see docs/how-to/store.md";
     let is_unchosen = matches!(config.cluster.store, Store::Etcd(_)) && config.store_has_blocks().is_none();
     is_unchosen.then(|| Finding::new("archive", found, Verdict::Look, remedy))
 }

@@ -83,7 +83,7 @@ pub(super) fn plan(
         return Err(Failure::new(
             Exit::Config,
             what,
-            "a fork of it can change: see docs/time-travel.md",
+            "a fork of it can change: see docs/how-to/time-travel.md",
         ));
     };
     let config = Config::load_with(&host.file, &planned.settings)?;

@@ -235,7 +235,7 @@ fn node_toml_with(machine: &str, node: &str, inviter: &str, uplinks: &[String]) 
         [node, &format!("{STATE}/{machine}"), &tap, &announce].map(|text| quoted(&text));
     let machine = machine.escape_debug();
     format!(
-        "# This host's part in machine {machine}. All keys: /usr/share/doc/quorate/settings.md\n\
+        "# This host's part in machine {machine}. All keys: /usr/share/doc/quorate/reference/settings.md\n\
          node = {node}\nstate_dir = {state_dir}\nkey_file = \"secrets/{NODE_KEY}\"\n{invited}\n\
          [tap]\nname = {tap}\nannounce = {announce}   # its carrier: announce the guest's address\n\
          {watched}        # not ready while the uplink has no carrier\n\n\

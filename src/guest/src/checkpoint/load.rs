@@ -178,7 +178,7 @@ async fn choose(
         }
         let what = "the votes of the nodes with the keys in cluster.toml do not confirm it: somebody else stored it, or keys were \
                     replaced (list the old ones, too), or this node is new (name the node that invited it as invited_by), or \
-                    the votes were lost with a database (docs/recovery.md)";
+                    the votes were lost with a database (docs/how-to/recovery.md)";
         let (index, what) = (*index, what.to_owned());
         let error = LoadError::Damaged { index, what };
         warn!(%error, "skipping a checkpoint");

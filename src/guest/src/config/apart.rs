@@ -1,6 +1,6 @@
 //! `[apart]` of `cluster.toml`: what matters when hosts are far apart, across a WAN.
 //!
-//! `docs/settings.md` describes the keys.
+//! `docs/reference/settings.md` describes the keys.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! `[guest.cloud_init]` of `cluster.toml`: what cloud-init does in the guest when it boots for the first time.
 //!
-//! `docs/settings.md` describes the keys.
+//! `docs/reference/settings.md` describes the keys.
 
 use std::path::PathBuf;
 

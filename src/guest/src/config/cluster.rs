@@ -1,6 +1,6 @@
 //! `cluster.toml`: what all nodes have in common.
 //!
-//! `docs/settings.md` describes the keys.
+//! `docs/reference/settings.md` describes the keys.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

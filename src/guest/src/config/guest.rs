@@ -1,6 +1,6 @@
 //! `[guest]` of `cluster.toml`: the board, what it boots, its memory and disks.
 //!
-//! `docs/settings.md` describes the keys.
+//! `docs/reference/settings.md` describes the keys.
 
 mod boot_order;
 mod disk;

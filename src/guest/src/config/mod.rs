@@ -5,7 +5,7 @@
 //!
 //! This module contains the formats of the files, their checks, the cluster's key, the digest over the settings that must
 //! be equal on all nodes, and the conversions for other modules. It does not check the environment (does the TAP exist,
-//! does the database answer): the code that opens these things does. `docs/settings.md` lists all keys with their
+//! does the database answer): the code that opens these things does. `docs/reference/settings.md` lists all keys with their
 //! defaults, and `tests/documents/settings.rs` compares it with this module.
 
 pub mod apart;

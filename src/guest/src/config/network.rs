@@ -1,6 +1,6 @@
 //! `[network]` of `cluster.toml`: how the guest meets the network with each of its NICs.
 //!
-//! `docs/settings.md` describes the keys.
+//! `docs/reference/settings.md` describes the keys.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

@@ -1,6 +1,6 @@
 //! `node.toml`: what is different on every node.
 //!
-//! `docs/settings.md` describes the keys.
+//! `docs/reference/settings.md` describes the keys.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;

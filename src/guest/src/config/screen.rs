@@ -1,6 +1,6 @@
 //! The guest's screens in `cluster.toml`, and how a node serves them in `node.toml`.
 //!
-//! `docs/settings.md` describes the keys.
+//! `docs/reference/settings.md` describes the keys.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -1,6 +1,6 @@
 //! `[web]` in `cluster.toml`: the browser console. Without this table, no node serves it.
 //!
-//! `docs/settings.md` describes the keys.
+//! `docs/reference/settings.md` describes the keys.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

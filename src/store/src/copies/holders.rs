@@ -119,7 +119,7 @@ impl Reach {
             }
         }
         Err(LogError::Unavailable(format!(
-            "only the nodes have the blocks of the checkpoint at entry {}, and none sends them ({}); see docs/recovery.md",
+            "only the nodes have the blocks of the checkpoint at entry {}, and none sends them ({}); see docs/how-to/recovery.md",
             index.0,
             refusals.join("; ")
         )))

@@ -12,7 +12,7 @@ pub(super) const THROTTLED: &str = "XXC02";
 pub(super) const TRANSACTIONS_MAX: usize = 5;
 /// What an operator must do.
 pub(super) const REMEDY: &str = "SET CLUSTER SETTING enterprise.license = 'KEY'; with a free or a trial key, CockroachDB must also be \
-                                 able to send its telemetry (docs/database.md)";
+                                 able to send its telemetry (docs/how-to/database.md)";
 /// The database repeats its notice with nearly every statement.
 const WARN_EVERY: Duration = Duration::from_secs(3600);
 const ERROR_EVERY: Duration = Duration::from_secs(60);

@@ -1,4 +1,4 @@
-//! The tables of checkpoints, and the views in which people read the machine (docs/sql.md).
+//! The tables of checkpoints, and the views in which people read the machine (docs/reference/sql.md).
 //!
 //! - `checkpoint`: states of the whole machine, by the index they belong to. `state`: 0 being stored, 1 whole, 2 agreed on
 //! - `block`: which contents each block of memory (space -1) and of each disk (space 0, 1, ...) has from index `pos` on:

@@ -1,5 +1,5 @@
 #!/bin/busybox sh
-# Shows what a guest with aware = true knows about its cluster (docs/aware-guests.md).
+# Shows what a guest with aware = true knows about its cluster (docs/reference/aware-guests.md).
 #
 # usage: quorate-cluster            the state now
 #        quorate-cluster watch      the same in one line, and another line whenever a node is lost or joins

@@ -87,7 +87,7 @@ async fn newest(makings: &Makings, begun: &Begun, line: &Line) -> Result<(Runnin
     }
     if log.head().await?.index > genesis.index && log.tail(genesis.index.next(), 1).await?.is_empty() {
         let why = "the log's first entries were removed, and there is no checkpoint to start from: start the other nodes, \
-         which store one from their local copies as long as they form a majority; see docs/recovery.md";
+         which store one from their local copies as long as they form a majority; see docs/how-to/recovery.md";
         return Err(LogError::Unavailable(why.into()).into());
     }
     let start = Start::at(genesis);

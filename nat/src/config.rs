@@ -8,12 +8,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::Ipv6Network;
 
-use crate::flow::{Ends, Transport};
+pub use crate::contract::MTU_BYTES;
+use crate::ends::{Ends, Transport};
 use crate::packet::{Datagram, Payload};
 use crate::{Config, Discard, DropReason, Options, Protocol, Revision, Rule};
-
-/// The guest's link carries packets up to this size, in bytes. It is also the default MTU.
-pub const MTU_BYTES: usize = 1500;
 
 /// The lowest MTU: what every IPv4 host must take (RFC 791), and every IPv6 link (RFC 8200 section 5).
 const MTU_BYTES_MIN: [u16; 2] = [576, 1280];
@@ -287,7 +285,7 @@ impl Settings {
     pub fn outside(&self, guest: &Ends) -> (IpAddr, Option<u16>) {
         let (usual, own) = (self.external_for(guest.local.address), guest.local.port);
         let leads_to = |address, port| {
-            let local = crate::flow::Endpoint { address, port };
+            let local = crate::ends::Endpoint { address, port };
             self.guest_port(&Ends { local, ..*guest }).ok()
         };
         let of_rule = |rule: &Rule| {

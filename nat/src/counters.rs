@@ -4,6 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::DropReason;
 
+/// No count of packets gets here in practice, and counting on from here cannot overflow.
+pub(crate) const COUNT_MAX: u64 = u64::MAX / 2;
+
 /// Drops by reason.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drops([u64; DropReason::ALL.len()]);

@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::flow::{Endpoint, Ends, Flow, Side, Transport};
 use crate::ledger::{self, Recent};
+use crate::names::Names;
 use crate::packet::Tuple;
 use crate::packet::fragment::{Fragment, Identity};
-use crate::view::Names;
 use crate::{AgreedTime, NodeId};
 
 /// Passages at once: a sixth of a second at the highest rate that a node admits by default.

@@ -10,8 +10,9 @@ use etherparse::EtherType;
 use serde::{Deserialize, Serialize};
 
 use crate::NodeId;
+use crate::counters::COUNT_MAX;
 use crate::packet::ethernet::{Frame, is_group};
-use crate::state::{COUNT_MAX, RestoreError, open, seal};
+use crate::state::{RestoreError, open, seal};
 
 /// "quorate L2".
 const MAGIC: [u8; 4] = *b"QNL2";

@@ -140,7 +140,7 @@ impl<K: Copy + Ord + Serialize, V: Clone + Serialize> Recent<K, V> {
     pub(crate) fn restore(&mut self, saved: Saved<K, V>) -> Option<()> {
         for (number, (key, value)) in saved {
             let is_new = self.entries.get(number).is_none() && self.numbers.insert(key, number).is_none();
-            (is_new && number <= crate::state::COUNT_MAX && self.entries.len() < self.room).then_some(())?;
+            (is_new && number <= crate::counters::COUNT_MAX && self.entries.len() < self.room).then_some(())?;
             self.entries.insert(number, (key, value));
         }
         Some(())

@@ -10,7 +10,7 @@
 //!                                                              gateway --> answer for the guest
 //! ```
 //!
-//! - `contract`: inputs and outputs;
+//! - `contract`, `options`, `translated`: inputs and outputs;
 //! - [`config`]: settings, checked;
 //! - [`rule`]: what the world may start, and how that is written;
 //! - [`packet`]: parsing and writing packets;
@@ -56,6 +56,7 @@ mod contract;
 pub mod cookies;
 pub mod counters;
 mod discard;
+mod ends;
 pub mod flow;
 mod fragments;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -63,6 +64,8 @@ pub mod fuzz;
 pub mod gateway;
 pub mod l2;
 mod ledger;
+mod names;
+mod options;
 pub mod packet;
 pub mod refusal;
 pub mod rule;
@@ -72,15 +75,18 @@ pub mod stations;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod testing;
 mod translate;
+mod translated;
 pub mod view;
 
 pub use config::ConfigError;
-pub use contract::*;
+pub use contract::{AgreedTime, Config, DropReason, Forward, NodeId, Protocol, Revision};
 pub use cookies::{Cookies, Judgement};
 pub use counters::Counters;
 pub use discard::Discard;
 pub use gateway::TimeRequest;
+pub use options::Options;
 pub use rule::Rule;
 pub use state::RestoreError;
 pub use translate::Nat;
+pub use translated::{PacketOut, Translated};
 pub use view::{Sender, View};

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::config::ConfigError;
-use crate::counters::Counters;
+use crate::counters::{COUNT_MAX, Counters};
 use crate::flow::forgotten::{self, Forgotten};
 use crate::flow::{Flow, Table, Transport};
 use crate::translate::chosen::Chosen;
@@ -27,8 +27,6 @@ pub(crate) const VERSION: u16 = 4;
 /// That of [`Revision::First`].
 const VERSION_FIRST: u16 = 3;
 const HEADER_BYTES: usize = 74;
-/// No count of packets gets here in practice, and counting on from here cannot overflow.
-pub(crate) const COUNT_MAX: u64 = u64::MAX / 2;
 
 /// Saved state that cannot be restored.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

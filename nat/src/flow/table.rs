@@ -19,7 +19,7 @@ use super::worth::Worth;
 use super::{Class, Endpoint, Ends, Flow, Progress, Proxied, Side, Transport};
 use crate::config::Settings;
 use crate::ledger::Ledger;
-use crate::view::{Answer, Names};
+use crate::names::{Answer, Names};
 use crate::{AgreedTime, DropReason, NodeId, Revision};
 
 /// Ports given out when the wanted one is taken: the dynamic ones (RFC 6335 section 6).

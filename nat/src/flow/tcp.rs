@@ -20,7 +20,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Side;
+use crate::ends::Side;
 use crate::packet::Segment;
 
 /// The first acknowledgment may cover this much data beyond the SYN (RFC 7413 puts data into the handshake).

@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use etherparse::EtherType;
 
-use crate::config::MTU_BYTES;
+use crate::contract::MTU_BYTES;
 use crate::packet::ethernet::Frame;
 use crate::packet::{Datagram, Payload, checksum, icmp, icmpv6, ipv4, ipv6};
 use crate::{AgreedTime, Config, DropReason};

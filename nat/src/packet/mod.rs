@@ -13,7 +13,7 @@ use std::net::IpAddr;
 
 use etherparse::{TcpHeaderSlice, UdpHeaderSlice};
 
-use crate::config::MTU_BYTES;
+use crate::contract::MTU_BYTES;
 use crate::{DropReason, Revision};
 use fragment::Fragment;
 

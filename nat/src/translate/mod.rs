@@ -19,7 +19,6 @@ use crate::flow::{Flow, Side, Table};
 use crate::fragments::Fragments;
 use crate::gateway::Gateway;
 use crate::packet::{Datagram, ethernet, tcp};
-use crate::view::{self, View};
 use crate::{AgreedTime, Config, Discard, DropReason, NodeId, Options, Revision, TimeRequest, Translated};
 
 mod change;
@@ -160,17 +159,6 @@ impl Nat {
     /// The settings.
     pub fn settings(&self) -> &Settings {
         &self.settings
-    }
-
-    /// A snapshot for the ingress filter.
-    pub fn view(&self) -> View {
-        View::of(self)
-    }
-
-    /// While this number is unchanged, a view that was made earlier from this value is still up to date. (This does not
-    /// hold for a value that was restored later.)
-    pub fn view_generation(&self) -> u64 {
-        view::generation(self)
     }
 
     fn revision(&self) -> Revision {

@@ -26,12 +26,14 @@ pub fn is_whole(answers: &[Option<Keeps>], is_patient: bool) -> bool {
         answers.iter().filter(has).count(),
         answers.contains(&Some(Keeps::Coming)),
     );
-    match (2 * have).cmp(&answers.len()) {
-        _ if have == 0 => false,
-        std::cmp::Ordering::Greater => true,
-        std::cmp::Ordering::Equal => !is_coming || !is_patient,
-        std::cmp::Ordering::Less => !is_coming && !answers.contains(&None),
-    }
+    let are_others_stopped = !is_coming && !answers.contains(&None);
+    is_enough(have, usize::from(is_coming && is_patient), answers.len()) || have > 0 && are_others_stopped
+}
+
+/// Whether `have` of `all` archives are enough: most of them, or half while no other one is `coming`. Votes follow the same rule.
+#[must_use]
+pub fn is_enough(have: usize, coming: usize, all: usize) -> bool {
+    have > 0 && (2 * have > all || 2 * have == all && coming == 0)
 }
 
 #[cfg(test)]

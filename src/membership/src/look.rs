@@ -208,6 +208,27 @@ impl View {
     }
 }
 
+impl Roster {
+    /// Makes it the successor of what `view` has: whoever was wanted or is a member there, and is not wanted here, has to leave.
+    pub fn succeed(&mut self, view: &View) {
+        for host in view.roster.iter().flat_map(|it| it.members.iter().chain(&it.removed)) {
+            if !self.members.contains(host) && !self.removed.contains(host) {
+                self.removed.push(host.clone());
+            }
+        }
+        for member in &view.members {
+            if self
+                .members
+                .iter()
+                .chain(&self.removed)
+                .all(|host| host.1 != member.address)
+            {
+                self.removed.push((member.address.to_string(), member.address));
+            }
+        }
+    }
+}
+
 /// A time in which a store has the same voters. The first one, with the founder alone, is the default.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Epoch {

@@ -4,8 +4,6 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::View;
-
 /// A member's name, and the address of its etcd for clients.
 pub type Host = (String, SocketAddr);
 
@@ -34,25 +32,6 @@ impl Roster {
         members.retain(|own| later.members.iter().chain(&later.removed).all(|it| it.0 != own.0));
         members.retain(|own| later.members.iter().all(|it| it.1 != own.1));
         self.members.extend(members);
-    }
-
-    /// Makes it the successor of what `view` has: whoever was wanted or is a member there, and is not wanted here, has to leave.
-    pub fn succeed(&mut self, view: &View) {
-        for host in view.roster.iter().flat_map(|it| it.members.iter().chain(&it.removed)) {
-            if !self.members.contains(host) && !self.removed.contains(host) {
-                self.removed.push(host.clone());
-            }
-        }
-        for member in &view.members {
-            if self
-                .members
-                .iter()
-                .chain(&self.removed)
-                .all(|host| host.1 != member.address)
-            {
-                self.removed.push((member.address.to_string(), member.address));
-            }
-        }
     }
 
     /// Gives the member called `name` this `address`, from `entry` on. Its node keeps its number, so only one host may run it.

@@ -9,20 +9,14 @@ use crate::copies::Holders;
 use crate::heartbeats::{Heartbeat, Heartbeats, Seen};
 use crate::postgres::url::{is_postgresql, shown};
 use crate::schema::{self, Migrated};
-use crate::{Content, Etcd, Header, Memory, Page, Place, Postgres, ReadableState, Sqlite, Store, StoredBlock};
+use crate::{
+    ChangeKey, Changes, Content, Etcd, Header, Memory, Missing, Page, Place, Postgres, ReadableState, Restore, Sqlite,
+    Store, StoredBlock,
+};
 
 /// How long a call keeps trying before it answers [`LogError::Unavailable`]: CockroachDB moves the leases of a dead node
 /// within 13 s at worst.
 pub const TIMEOUT: Duration = Duration::from_secs(20);
-
-/// What to do if the database does not contain the requested machine.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Missing {
-    /// Add it: a node starts a cluster.
-    Create,
-    /// Refuse and name those there are: somebody wants to look at a log.
-    Refuse,
-}
 
 /// One machine's log in whichever store its URL names.
 #[derive(Debug)]
@@ -186,8 +180,6 @@ macro_rules! each {
     };
 }
 
-pub(super) use each;
-
 impl Store for AnyLog {
     async fn begin(&self, header: &Header, base: Option<Index>) -> Result<bool, LogError> {
         each!(self, log => log.begin(header, base))
@@ -304,5 +296,49 @@ impl Log for AnyLog {
 
     async fn incarnate(&self, node: NodeId) -> Result<u64, LogError> {
         each!(self, log => log.incarnate(node))
+    }
+}
+
+impl Changes for AnyLog {
+    async fn changes(&self, after: ChangeKey, until: Index, limit: u32) -> Result<Vec<(Index, Place)>, LogError> {
+        each!(self, log => log.changes(after, until, limit))
+    }
+
+    async fn contents(&self, hashes: Vec<[u8; 32]>) -> Result<Vec<Content>, LogError> {
+        each!(self, log => log.contents(hashes))
+    }
+
+    async fn contents_at(&self, index: Index, places: Vec<Place>) -> Result<Vec<Content>, LogError> {
+        each!(self, log => log.contents_at(index, places))
+    }
+}
+
+impl Restore for AnyLog {
+    async fn raise_term(&self, term: Term) -> Result<(), LogError> {
+        each!(self, log => log.raise_term(term))
+    }
+
+    async fn raise_incarnation(&self, node: NodeId, incarnation: u64) -> Result<(), LogError> {
+        each!(self, log => log.raise_incarnation(node, incarnation))
+    }
+
+    async fn clear(&self) -> Result<(), LogError> {
+        each!(self, log => log.clear())
+    }
+
+    async fn clear_in(&self, term: Term) -> Result<(), LogError> {
+        each!(self, log => log.clear_in(term))
+    }
+
+    async fn clear_contents(&self) -> Result<(), LogError> {
+        each!(self, log => log.clear_contents())
+    }
+
+    async fn clear_contents_in(&self, term: Term) -> Result<(), LogError> {
+        each!(self, log => log.clear_contents_in(term))
+    }
+
+    async fn put_row(&self, row: Row) -> Result<(), LogError> {
+        each!(self, log => log.put_row(row))
     }
 }

@@ -5,9 +5,8 @@ use std::future::Future;
 
 use quorate_protocol::log::{Index, LogError};
 
-use super::any::each;
 use super::gathering::hashes;
-use super::{AnyLog, Content, Place, Store};
+use super::{Content, Place, Store};
 
 /// A position among all changes of blocks: the checkpoint, the space, and the block's number.
 pub type ChangeKey = (Index, i64, i64);
@@ -61,19 +60,5 @@ pub trait Changes: Store {
         places: Vec<Place>,
     ) -> impl Future<Output = Result<Vec<Content>, LogError>> + Send {
         self.contents(Vec::from_iter(hashes(&places)))
-    }
-}
-
-impl Changes for AnyLog {
-    async fn changes(&self, after: ChangeKey, until: Index, limit: u32) -> Result<Vec<(Index, Place)>, LogError> {
-        each!(self, log => log.changes(after, until, limit))
-    }
-
-    async fn contents(&self, hashes: Vec<[u8; 32]>) -> Result<Vec<Content>, LogError> {
-        each!(self, log => log.contents(hashes))
-    }
-
-    async fn contents_at(&self, index: Index, places: Vec<Place>) -> Result<Vec<Content>, LogError> {
-        each!(self, log => log.contents_at(index, places))
     }
 }

@@ -8,7 +8,7 @@ use quorate_protocol::log::{Index, LogError, NodeId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::removal::Page;
+use crate::page::Page;
 
 /// Longest description believed. A million translated flows take 100 MB, and a machine may have eight network cards: what was
 /// stored must load again.
@@ -230,6 +230,42 @@ pub fn contents(block: &StoredBlock) -> Result<Option<[u8; BLOCK_BYTES]>, String
         return Err("its contents do not match its hash".into());
     }
     Ok(Some(contents))
+}
+
+/// A checkpoint's entry and digest.
+pub(crate) type Named = (Index, [u8; 32]);
+
+/// A [`ReadableState`] with its devices as JSON text, which postcard can read.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Readable {
+    pub registers: Vec<(String, String)>,
+    pub devices: Vec<(String, String)>,
+    pub serial: Vec<Serial>,
+    pub frames: Vec<Frame>,
+}
+
+impl From<ReadableState> for Readable {
+    fn from(state: ReadableState) -> Readable {
+        let devices = state.devices.into_iter().map(|(name, it)| (name, it.to_string()));
+        Readable {
+            registers: state.registers,
+            devices: devices.collect(),
+            serial: state.serial,
+            frames: state.frames,
+        }
+    }
+}
+
+impl From<Readable> for ReadableState {
+    fn from(sent: Readable) -> ReadableState {
+        let device = |(name, text): (String, String)| (name, serde_json::from_str(&text).unwrap_or(text.into()));
+        ReadableState {
+            registers: sent.registers,
+            devices: sent.devices.into_iter().map(device).collect(),
+            serial: sent.serial,
+            frames: sent.frames,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -13,17 +13,20 @@ mod column;
 pub mod copies;
 mod damage;
 pub mod etcd;
+mod finding;
 mod gathering;
 pub mod heartbeats;
 pub mod member;
 pub mod memory;
 #[doc(hidden)]
 pub mod old;
+mod page;
 mod payloads;
 pub mod postgres;
 pub mod removal;
 mod restore;
 mod retention;
+mod rpc;
 pub mod schema;
 pub mod sqlite;
 mod survey;
@@ -32,7 +35,7 @@ pub mod transfer;
 
 #[doc(hidden)]
 pub use any::migrate_tables;
-pub use any::{AnyLog, Missing, TIMEOUT, hosts, migrate, open, remove};
+pub use any::{AnyLog, TIMEOUT, hosts, migrate, open, remove};
 pub use changes::{ChangeKey, ChangedBlocks, Changes};
 pub use check::{CheckReport, Damage, check, check_log};
 pub use checkpoints::{
@@ -41,14 +44,16 @@ pub use checkpoints::{
 };
 pub use damage::damage;
 pub use etcd::Etcd;
+pub use finding::{Finding, Verdict};
 pub use memory::Memory;
+pub use page::Page;
 pub use postgres::Postgres;
-pub use removal::{Page, Removal};
+pub use removal::Removal;
 pub use restore::Restore;
 pub use retention::Retention;
 pub use schema::{Migrated, SCHEMA_VERSION};
 pub use sqlite::Sqlite;
-pub use survey::{Finding, Verdict, survey};
+pub use survey::survey;
 
 use quorate_protocol::log::LogError;
 use quorate_protocol::log::rows::{before_hole, check_size, no_genesis};
@@ -61,6 +66,15 @@ pub use TIMEOUT as PATIENCE;
 /// years.
 #[doc(hidden)]
 pub const ERA_TERMS: u64 = 1_000_000_000;
+
+/// What to do if the database does not contain the requested machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Missing {
+    /// Add it: a node starts a cluster.
+    Create,
+    /// Refuse and name those there are: somebody wants to look at a log.
+    Refuse,
+}
 
 fn no_machine(name: &str, there_are: &[String]) -> LogError {
     LogError::Machine(match there_are {

@@ -16,7 +16,7 @@ use std::sync::{Mutex, PoisonError};
 use quorate_protocol::log::{ENTRY_BYTES_MAX, Index};
 use serde::{Deserialize, Serialize};
 
-use crate::etcd::keys::encode;
+use crate::rpc::encode;
 
 /// Beside the archive.
 pub(crate) const DIRECTORY: &str = "payloads";

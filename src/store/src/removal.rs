@@ -19,33 +19,12 @@ use std::time::{Duration, Instant};
 use quorate_protocol::log::{Index, LogError};
 
 use crate::checkpoints::Store;
+pub use crate::page::Page;
 
 /// Rows in a page, contents of up to 4 KiB; and of how many there is one entry, which may have megabytes, and one checkpoint.
 const ROWS_MAX: u32 = 1024;
 const ROWS_PER_ENTRY: u32 = 4;
 const ROWS_PER_CHECKPOINT: u32 = 64;
-
-/// The next data to remove, and the key from which to continue.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Page {
-    /// Checkpoints that are agreed on, but for their blocks, the oldest first.
-    Checkpoints,
-    /// Entries of the log, but the first, and what people read of them.
-    Entries {
-        /// The first one.
-        from: Index,
-    },
-    /// What blocks were before their changes.
-    Changes {
-        /// Begin behind the change of this index, space and block number.
-        after: (Index, i64, i64),
-    },
-    /// Contents that no block has.
-    Contents {
-        /// Begin behind the contents that were brought last at this index, and have this hash.
-        after: (Index, [u8; 32]),
-    },
-}
 
 /// Where each of them begins. There is no change and no checkpoint at index 0.
 const BEGINNING: [Page; 4] = [

@@ -4,9 +4,6 @@ use std::future::Future;
 
 use quorate_protocol::log::{Head, Lease, Log, LogError, NodeId, Row, Term};
 
-use super::AnyLog;
-use super::any::each;
-
 /// A log whose past can be put back.
 pub trait Restore: Log {
     /// From now on, the lease gives only terms above `term`.
@@ -40,35 +37,5 @@ async fn unless_later(
         cleared.await
     } else {
         Ok(())
-    }
-}
-
-impl Restore for AnyLog {
-    async fn raise_term(&self, term: Term) -> Result<(), LogError> {
-        each!(self, log => log.raise_term(term))
-    }
-
-    async fn raise_incarnation(&self, node: NodeId, incarnation: u64) -> Result<(), LogError> {
-        each!(self, log => log.raise_incarnation(node, incarnation))
-    }
-
-    async fn clear(&self) -> Result<(), LogError> {
-        each!(self, log => log.clear())
-    }
-
-    async fn clear_in(&self, term: Term) -> Result<(), LogError> {
-        each!(self, log => log.clear_in(term))
-    }
-
-    async fn clear_contents(&self) -> Result<(), LogError> {
-        each!(self, log => log.clear_contents())
-    }
-
-    async fn clear_contents_in(&self, term: Term) -> Result<(), LogError> {
-        each!(self, log => log.clear_contents_in(term))
-    }
-
-    async fn put_row(&self, row: Row) -> Result<(), LogError> {
-        each!(self, log => log.put_row(row))
     }
 }

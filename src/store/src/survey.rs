@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use quorate_protocol::log::{Entry, Index, Log, LogError, Row};
-use serde::Serialize;
 
 use crate::etcd::status;
+use crate::finding::{Finding, Verdict, megabytes};
 use crate::{AnyLog, Missing, Store, postgres};
 
 /// Entries by which the log's growth is told.
@@ -14,52 +14,6 @@ const SAMPLE: u32 = 256;
 const DAY_NS: f64 = 86_400e9;
 /// Thirty times the default interval.
 const CHECKPOINT_AGE_S_MAX: u64 = 300;
-
-/// How a finding is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Verdict {
-    /// As it should be.
-    Good,
-    /// It works, and may not be what you want.
-    Look,
-    /// Entries can be lost, or nodes cannot work.
-    Wrong,
-    /// It could not be found out.
-    Unknown,
-}
-
-/// One thing that was looked at.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Finding {
-    /// The subject of the check.
-    pub about: String,
-    /// The result.
-    pub found: String,
-    /// The severity of the result.
-    pub verdict: Verdict,
-    /// The fix: a command, or a document to read; empty if nothing needs to be done.
-    pub remedy: String,
-}
-
-impl Finding {
-    /// A finding. A good result needs no remedy.
-    #[must_use]
-    pub fn new(about: &str, found: impl Into<String>, verdict: Verdict, remedy: &str) -> Finding {
-        Finding {
-            about: about.to_owned(),
-            found: found.into(),
-            verdict,
-            remedy: if verdict == Verdict::Good { "" } else { remedy }.to_owned(),
-        }
-    }
-
-    /// All is well.
-    #[must_use]
-    pub fn good(about: &str, found: impl Into<String>) -> Finding {
-        Finding::new(about, found, Verdict::Good, "")
-    }
-}
 
 /// Checks the database at `url` from this host, and how fast the log of `machine` grows, if it exists.
 ///
@@ -132,13 +86,4 @@ async fn growth(log: &AnyLog) -> Result<Option<Finding>, LogError> {
     let found = format!("{found}; none was confirmed in the last {age_s} s");
     let remedy = "unless `every_s` in [checkpoint] explains that, run `quorate check`";
     Ok(Some(Finding::new("written", found, Verdict::Look, remedy)))
-}
-
-/// A size for people.
-pub(super) fn megabytes(bytes: f64) -> String {
-    match bytes / 1e6 {
-        many if many >= 10_000.0 => format!("{:.0} GB", many / 1e3),
-        few if few < 10.0 => format!("{few:.1} MB"),
-        some => format!("{some:.0} MB"),
-    }
 }

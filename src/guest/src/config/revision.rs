@@ -66,7 +66,7 @@ impl Revisions {
     /// The directory of the files that the settings name by their hash.
     #[must_use]
     pub fn fetched(&self) -> PathBuf {
-        self.0.with_extension("files")
+        self.0.with_extension(quorate_store::etcd::files::DIRECTORY_EXTENSION)
     }
 
     fn read(&self) -> Result<Option<Kept>, ConfigError> {

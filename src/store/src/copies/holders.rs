@@ -14,11 +14,11 @@ use tokio::time::timeout;
 
 use super::service::{METHOD, Question};
 use super::{Checkpoints, lacking_hosts};
-use crate::etcd::channel::{CallError, Channel, framed};
-use crate::etcd::keys::encode;
-use crate::etcd::service::{Named, Refusal};
-use crate::etcd::tls::Identity;
+use crate::checkpoints::Named;
 use crate::gathering::{Gathering, hashes, mend};
+use crate::rpc::channel::{CallError, Channel, framed};
+use crate::rpc::tls::Identity;
+use crate::rpc::{Refusal, encode};
 use crate::{ChangeKey, Content, Place, StoredBlock};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);

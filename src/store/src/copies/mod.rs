@@ -28,8 +28,8 @@ use quorate_protocol::log::Index;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::etcd::keys::encode;
-use crate::etcd::service::Readable;
+use crate::checkpoints::Readable;
+use crate::rpc::encode;
 use crate::{Content, Place, ReadableState};
 use index::Runs;
 

@@ -10,8 +10,9 @@ use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 
 use super::{Checkpoints, Holders};
-use crate::etcd::service::{Named, Refusal};
-use crate::etcd::serving::{HANDSHAKES_MAX, Worker, answer, serve};
+use crate::checkpoints::Named;
+use crate::rpc::Refusal;
+use crate::rpc::serving::{HANDSHAKES_MAX, Worker, answer, serve};
 use crate::{ChangeKey, Place};
 
 /// Has the version of the messages.

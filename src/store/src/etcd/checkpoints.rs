@@ -14,11 +14,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::keys::{self, Keys, Marker, decode, encode};
+use super::keys::{self, Keys, Marker, decode};
 use super::proto::Txn;
-use super::service::{Ask, Holding, Named, RETRY_AFTER, Refusal, is_too_old};
+use super::service::{Ask, Holding, RETRY_AFTER};
 use super::{Etcd, archives, is_enough};
+use crate::checkpoints::Named;
 use crate::gathering::{Gathering, hashes};
+use crate::rpc::{Refusal, encode, is_too_old};
 use crate::{
     AGREED, ChangeKey, Changes, Content, Header, Page, Place, ReadableState, STORING, Store, StoredBlock, WHOLE,
 };

@@ -15,11 +15,11 @@ use quorate_protocol::log::LogError;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::channel::{CallError, Channel};
 use super::proto::{EtcdStatus, Fields, Message, Origin, Outcome, Txn, after_prefix};
 use super::quorum::{identified, identity};
-use super::tls::Identity;
 use super::url::Url;
+use crate::rpc::channel::{CallError, Channel};
+use crate::rpc::tls::Identity;
 
 const TXN: &str = "etcdserverpb.KV/Txn";
 /// A request is late after this time.

@@ -17,8 +17,12 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::client::Client;
-use super::service::{RETRY_AFTER, Refusal, Request, request};
+use super::service::{RETRY_AFTER, Request, request};
+use crate::rpc::Refusal;
 
+/// A node keeps the files that it has fetched in `STATE_DIR/MACHINE.files`, where its member finds them.
+#[doc(hidden)]
+pub const DIRECTORY_EXTENSION: &str = "files";
 const PIECE_BYTES: u64 = 1 << 20;
 const ZSTD_LEVEL: i32 = 1;
 

@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::proto::Pair;
 use crate::payloads::Name;
+use crate::rpc::encode;
 
 /// The version of this layout, and of the messages between members.
 pub(crate) const FORMAT: u32 = 1;
@@ -139,10 +140,6 @@ impl Keys {
     pub(crate) fn piece(&self, meta: &Meta, number: usize) -> String {
         format!("{}{:032x}/{number:04x}", self.pieces(meta.index), meta.id)
     }
-}
-
-pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("numbers, texts and lists can be encoded")
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(pair: &Pair) -> Result<T, LogError> {

@@ -9,7 +9,6 @@
 //!
 //! This module is the client. `keys` has the layout of etcd, and `service` the requests to archives.
 
-pub(crate) mod channel;
 pub(crate) mod checkpoints;
 pub(crate) mod client;
 mod copies;
@@ -25,25 +24,25 @@ pub(crate) mod proto;
 pub(crate) mod quorum;
 pub(crate) mod reading;
 pub(crate) mod service;
-pub(crate) mod serving;
 #[doc(hidden)]
 pub mod standing;
 pub mod status;
-pub(crate) mod tls;
 pub mod url;
 
 use std::sync::Mutex;
 use std::time::Duration;
 
+pub(crate) use quorate_membership::keeping::is_enough;
 use quorate_protocol::log::LogError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use crate::heartbeats::Heartbeats;
+use crate::rpc::encode;
 use crate::{Missing, schema};
 use client::Client;
-use keys::{ARCHIVES, FORMAT, Keys, MACHINES, Marker, decode, encode};
+use keys::{ARCHIVES, FORMAT, Keys, MACHINES, Marker, decode};
 use proto::{Outcome, Txn};
 
 /// A node whose heartbeat is younger still runs.
@@ -236,9 +235,4 @@ pub(crate) async fn hand_over(client: &Client, member: usize) -> bool {
     let nodes = names(client, ARCHIVES, Duration::from_millis(500)).await;
     let nodes = nodes.unwrap_or_default();
     client.hand_over(member, |name| nodes.iter().any(|it| it == name)).await
-}
-
-/// Whether `have` of `all` archives are enough: most of them, or half while no other one is `coming`. Votes follow the same rule.
-pub(crate) fn is_enough(have: usize, coming: usize, all: usize) -> bool {
-    have > 0 && (2 * have > all || 2 * have == all && coming == 0)
 }

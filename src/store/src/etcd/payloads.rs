@@ -17,13 +17,14 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
 use super::Etcd;
-use super::channel::framed_parts;
 use super::client::Client;
-use super::keys::{EPOCH, GENERATION, Marker, encode, encode_checked};
+use super::keys::{EPOCH, GENERATION, Marker, encode_checked};
 use super::proto::Txn;
 use super::quorum::At;
-use super::service::{RETRY_AFTER, Refusal, Request, exchange, is_too_old};
+use super::service::{RETRY_AFTER, Request, exchange};
 use crate::payloads::{BYTES_MIN, Name};
+use crate::rpc::channel::framed_parts;
+use crate::rpc::{Refusal, encode, is_too_old};
 
 /// How long a member may take to store a payload.
 const STORED_WITHIN: Duration = Duration::from_secs(1);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quick_protobuf::{BytesReader, Writer};
 
-use super::channel::{CallError, framed};
+use crate::rpc::channel::{CallError, framed};
 
 const WRITES: &str = "a vector takes all bytes";
 /// Wire types of protobuf.

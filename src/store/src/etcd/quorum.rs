@@ -7,11 +7,11 @@ use quorate_membership::{Listed, View};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use super::channel::CallError;
 use super::client::Client;
 use super::keys::{self, EPOCH, GENERATION, PROVISIONAL, ROSTER, decode_checked};
 use super::proto::{Fields, Message, Outcome, Pair, Txn};
 use super::url::{Member, PORT_STEP};
+use crate::rpc::channel::CallError;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 

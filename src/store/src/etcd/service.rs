@@ -13,22 +13,20 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Etcd;
-use super::channel::framed;
 use super::client::Client;
-use super::keys::{Marker, encode};
+use super::keys::Marker;
+use crate::checkpoints::{Named, Readable};
 use crate::payloads::Name;
-use crate::{ChangeKey, Content, Frame, Header, Place, ReadableState, Serial};
+use crate::rpc::channel::framed;
+use crate::rpc::{Refusal, encode};
+use crate::{ChangeKey, Content, Header, Place};
 
 /// Has the version of the messages.
 pub(crate) const METHOD: &str = "quorate.Member1/Ask";
-pub(crate) const OTHER_VERSION: &str = "it runs another version of quorate";
 /// How long an archive may take to say what it holds.
 const HOLDING_WITHIN: Duration = Duration::from_millis(1500);
 /// Between two rounds of questions to all archives.
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(100);
-
-/// A checkpoint's entry and digest.
-pub(crate) type Named = (Index, [u8; 32]);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
@@ -42,7 +40,7 @@ pub(crate) enum Request {
         marker: Marker,
         ask: Box<Ask>,
     },
-    /// Returns a `Reported`. Release 0.2.0 refuses it with [`OTHER_VERSION`].
+    /// Returns a `Reported`. Release 0.2.0 refuses it with [`OTHER_VERSION`](crate::rpc::OTHER_VERSION).
     Report {
         machine: String,
         /// The member that asks.
@@ -50,7 +48,7 @@ pub(crate) enum Request {
     },
     /// Its bytes follow the request. Returns when they are on the disk of a member of this `generation`.
     PutPayload { generation: u64, name: Name },
-    /// Its bytes follow the answer. Release 0.2.0 refuses both with [`OTHER_VERSION`].
+    /// Its bytes follow the answer. Release 0.2.0 refuses both with [`OTHER_VERSION`](crate::rpc::OTHER_VERSION).
     GetPayload(Name),
     /// The member and its etcd stand still for the [`OUTAGE`](quorate_protocol::drill::OUTAGE) of a drill. Release 0.2.0 refuses it.
     Pause,
@@ -108,39 +106,6 @@ pub(crate) enum Ask {
     Checkpoints,
 }
 
-/// Why a member does not answer a request.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Refusal {
-    /// It does not have that.
-    Lacks,
-    /// It is fetching its first checkpoint, and has so many bytes of so many.
-    Fetching(u64, u64),
-    Failed(String),
-}
-
-/// Whether the member's version does not know the request.
-pub(crate) fn is_too_old<T>(answer: &Result<T, Refusal>) -> bool {
-    matches!(answer, Err(Refusal::Failed(why)) if why == OTHER_VERSION)
-}
-
-impl From<LogError> for Refusal {
-    fn from(error: LogError) -> Refusal {
-        Refusal::Failed(error.to_string())
-    }
-}
-
-impl std::fmt::Display for Refusal {
-    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Refusal::Lacks => to.write_str("it does not have that"),
-            Refusal::Fetching(has, of) => {
-                write!(to, "it has fetched {} of {} MiB of the checkpoint", has >> 20, of >> 20)
-            }
-            Refusal::Failed(why) => to.write_str(why),
-        }
-    }
-}
-
 /// What an archive has of a machine.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Holding {
@@ -170,39 +135,6 @@ pub(crate) struct StoredRow(pub Index, pub Term, pub u128, pub Vec<u8>);
 impl From<StoredRow> for Row {
     fn from(StoredRow(index, term, id, entry): StoredRow) -> Row {
         Row { index, term, id, entry }
-    }
-}
-
-/// A [`ReadableState`] with its devices as JSON text, which postcard can read.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Readable {
-    pub registers: Vec<(String, String)>,
-    pub devices: Vec<(String, String)>,
-    pub serial: Vec<Serial>,
-    pub frames: Vec<Frame>,
-}
-
-impl From<ReadableState> for Readable {
-    fn from(state: ReadableState) -> Readable {
-        let devices = state.devices.into_iter().map(|(name, it)| (name, it.to_string()));
-        Readable {
-            registers: state.registers,
-            devices: devices.collect(),
-            serial: state.serial,
-            frames: state.frames,
-        }
-    }
-}
-
-impl From<Readable> for ReadableState {
-    fn from(sent: Readable) -> ReadableState {
-        let device = |(name, text): (String, String)| (name, serde_json::from_str(&text).unwrap_or(text.into()));
-        ReadableState {
-            registers: sent.registers,
-            devices: sent.devices.into_iter().map(device).collect(),
-            serial: sent.serial,
-            frames: sent.frames,
-        }
     }
 }
 

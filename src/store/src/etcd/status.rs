@@ -12,8 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Etcd;
 use super::client::Client;
-use super::service::{OTHER_VERSION, Refusal, Request, is_too_old, request};
+use super::service::{Request, request};
 use super::standing::{BEHIND_ENTRIES, MOVED, finding, has_moved, standings, voters};
+use crate::rpc::{Refusal, is_too_old};
 use crate::{Finding, Verdict};
 
 const ANSWER_WITHIN: Duration = Duration::from_millis(1500);
@@ -113,7 +114,7 @@ async fn ask(
         from,
     };
     match request(client, member, &asked, ANSWER_WITHIN).await {
-        Err(Refusal::Failed(why)) if why == OTHER_VERSION => {
+        answer if is_too_old(&answer) => {
             let status: MemberStatus = request(client, member, &Request::Status { machine }, ANSWER_WITHIN).await?;
             Ok(Reported {
                 rank: Rank::new(status.generation, 0),

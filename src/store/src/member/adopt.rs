@@ -9,7 +9,7 @@ use tracing::info;
 
 use super::fetch::interrupted;
 use super::shelf::{Shelf, WAIT_MAX};
-use crate::etcd::service::Named;
+use crate::checkpoints::Named;
 use crate::transfer::{Upload, Whole, transfer};
 use crate::{Header, WHOLE};
 

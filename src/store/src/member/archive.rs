@@ -15,12 +15,12 @@ use super::payloads::Payloads;
 use super::shelf::Shelf;
 use super::{Board, LOOK_EVERY, confirm, follow};
 use crate::etcd::client::Client;
-use crate::etcd::keys::{ARCHIVES, GENERATION, MACHINES, Marker, encode};
+use crate::etcd::keys::{ARCHIVES, GENERATION, MACHINES, Marker};
 use crate::etcd::proto::{Outcome, Txn};
-use crate::etcd::service::Refusal;
 use crate::etcd::standing::ARCHIVE_FAILS;
 use crate::etcd::status::MemberStatus;
 use crate::etcd::{Etcd, machines};
+use crate::rpc::{Refusal, encode};
 use crate::{Missing, Restore, Sqlite};
 
 /// How long a call to etcd, to another archive or to the file is tried.

@@ -10,10 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{MemberError, Settings, io_error};
 use crate::copies::Checkpoints;
-use crate::etcd::keys::{checksum, encode};
-use crate::etcd::tls::Identity;
+use crate::etcd::keys::checksum;
 use crate::etcd::url::Url;
 use crate::payloads;
+use crate::rpc::encode;
+use crate::rpc::tls::Identity;
 
 /// With less free space, etcd's failures say nothing about its data.
 const ROOM_BYTES_MIN: u64 = 256 << 20;

@@ -8,7 +8,8 @@ use serde::de::DeserializeOwned;
 use tracing::info;
 
 use super::shelf::{END, Shelf};
-use crate::etcd::service::{Ask, Holding, Named, Readable};
+use crate::checkpoints::{Named, Readable};
+use crate::etcd::service::{Ask, Holding};
 use crate::transfer::{Changed, Lists, Stopped, Upload, transfer};
 use crate::{ChangeKey, Content, Header, Place, Store, WHOLE};
 

@@ -15,10 +15,12 @@ use tracing::warn;
 use super::LOOK_EVERY;
 use super::fetch::{Fetch, interrupted};
 use super::shelf::Shelf;
+use crate::checkpoints::Named;
 use crate::etcd::archives;
 use crate::etcd::reading::Extent;
-use crate::etcd::service::{Holding, Named, is_too_old};
+use crate::etcd::service::Holding;
 use crate::heartbeats::Heartbeats;
+use crate::rpc::is_too_old;
 use crate::{AGREED, Removal};
 
 /// While entries keep coming, they are archived this often: one commit then serves many.

@@ -45,8 +45,8 @@ use tracing::{debug, info, warn};
 
 use crate::etcd::client::Client;
 use crate::etcd::status::{MemberState, MemberStatus, Reported};
-use crate::etcd::tls::Identity;
 use crate::etcd::url::{self, Url};
+use crate::rpc::tls::Identity;
 use directory::Directory;
 use look::Looks;
 use process::Process;

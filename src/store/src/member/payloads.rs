@@ -20,9 +20,9 @@ use super::{Board, TIMEOUT, confirm};
 use crate::etcd::client::Client;
 use crate::etcd::keys::{MACHINES, Marker, decode};
 use crate::etcd::proto::{Outcome, Txn};
-use crate::etcd::service::Refusal;
 use crate::etcd::{Etcd, machines};
 use crate::payloads::{BYTES_MIN, Files, Name};
+use crate::rpc::Refusal;
 
 const SWEEP_EVERY: Duration = Duration::from_secs(2);
 /// While the archives lack so much, further entries go into etcd, which pauses the guest when it is full.

@@ -6,12 +6,13 @@ use quorate_protocol::log::{Index, Lease, Log, LogError, Term};
 use super::{Member, TIMEOUT, archive_file};
 use crate::etcd::checkpoints::State;
 use crate::etcd::client::unavailable;
-use crate::etcd::keys::{Keys, Marker, PROVISIONAL, ROSTER, encode, encode_checked};
+use crate::etcd::keys::{Keys, Marker, PROVISIONAL, ROSTER, encode_checked};
 use crate::etcd::log::put_whole;
 use crate::etcd::proto::Txn;
 use crate::etcd::quorum::At;
 use crate::etcd::{lease, updatable};
 use crate::heartbeats::Heartbeats;
+use crate::rpc::encode;
 use crate::{Missing, Sqlite, Store};
 
 /// Starts of a node that the archive may not have seen.

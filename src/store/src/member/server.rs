@@ -18,11 +18,12 @@ use super::archive::Archive;
 use super::payloads::{Payloads, Sweeper};
 use super::{Board, MemberError, Settings, archive_file};
 use crate::etcd::client::Client;
-use crate::etcd::files;
-use crate::etcd::service::{METHOD, Refusal, Request};
-use crate::etcd::serving::{HANDSHAKES_MAX, Worker, answer, serve};
+use crate::etcd::files::{self, DIRECTORY_EXTENSION};
+use crate::etcd::service::{METHOD, Request};
 use crate::etcd::status::Reported;
-use crate::etcd::tls::Identity;
+use crate::rpc::Refusal;
+use crate::rpc::serving::{HANDSHAKES_MAX, Worker, answer, serve};
+use crate::rpc::tls::Identity;
 
 /// After a failure to accept, which usually means that no more files can be opened.
 const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(100);
@@ -81,7 +82,12 @@ pub(super) fn start(
     let archive = |files| {
         (
             Archive::new(client.clone(), me, file, board.clone(), Arc::clone(&payloads)),
-            [files, settings.state_dir.join(format!("{}.files", settings.machine))],
+            [
+                files,
+                settings
+                    .state_dir
+                    .join(format!("{}.{DIRECTORY_EXTENSION}", settings.machine)),
+            ],
         )
     };
     let kept = settings.guest_files.clone().map(archive);

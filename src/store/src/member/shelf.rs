@@ -9,13 +9,14 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use super::payloads::Payloads;
-use crate::checkpoints::contents;
+use crate::checkpoints::{Named, contents};
 use crate::etcd::Etcd;
 use crate::etcd::keys::Marker;
-use crate::etcd::service::{Ask, Holding, Named, Refusal, StoredRow};
-use crate::etcd::serving::answer;
+use crate::etcd::service::{Ask, Holding, StoredRow};
 use crate::gathering::mend;
 use crate::payloads::Name;
+use crate::rpc::Refusal;
+use crate::rpc::serving::answer;
 use crate::{AGREED, Changes, Header, Place, Sqlite, Store, StoredBlock, WHOLE};
 
 /// How long a request waits for a checkpoint, or for the end of a fetch.

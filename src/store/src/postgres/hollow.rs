@@ -12,8 +12,8 @@ use super::changes::CHANGES;
 use super::checkpoint::CONFIRM_BASE;
 use super::paging::{Forms, delete_page};
 use super::{Params, Postgres, column, value};
+use crate::checkpoints::Named;
 use crate::copies::{Holders, Reach, STUB};
-use crate::etcd::service::Named;
 use crate::{ChangeKey, ChangedBlocks, Header, Page, ReadableState, Store, WHOLE};
 
 /// Between two rounds of questions to the nodes.

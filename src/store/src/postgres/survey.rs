@@ -18,8 +18,8 @@ use super::session::Session;
 use super::settings::Settings;
 use super::{SERVER, licence, value};
 use crate::SCHEMA_VERSION;
+use crate::finding::{Finding, Verdict, megabytes};
 use crate::schema::zones::ZONES;
-use crate::survey::{Finding, Verdict, megabytes};
 
 const VERSION_NUMBER: &str = "SELECT current_setting('server_version_num')::INT8";
 const TABLES: &str = "SELECT coalesce(max(version), 0)::INT8 FROM quorate_schema";

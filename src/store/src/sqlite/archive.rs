@@ -8,8 +8,8 @@ use quorate_protocol::log::{Index, LogError, Row};
 use rusqlite::{Connection, OpenFlags, OptionalExtension, Transaction, TransactionBehavior, params};
 
 use super::{Failure, Sqlite, call, column, connect, number, persist};
+use crate::checkpoints::{Named, Readable};
 use crate::etcd::keys::{FORMAT, Marker};
-use crate::etcd::service::{Named, Readable};
 use crate::{Content, Frame, Serial};
 
 /// For each machine: the marker that it had in etcd, and the entry from which the archive has its log.

@@ -7,9 +7,10 @@ use machine::state::parts::ZERO_BLOCK;
 use quorate_protocol::log::{Index, LogError};
 use rusqlite::{Connection, OptionalExtension, params};
 
+use super::restore::{CLEAR_BLOCKS, CLEAR_USES};
 use super::{Failure, Sqlite, call, column};
+use crate::checkpoints::Named;
 use crate::copies::{Checkpoints, Reader, STUB};
-use crate::etcd::service::Named;
 use crate::schema::pieces;
 use crate::{Content, Header, Place, Store};
 
@@ -23,9 +24,8 @@ const HAS_LEFTOVERS: &str = "SELECT coalesce((SELECT min(description = ?2) FROM 
     AND EXISTS (SELECT 1 FROM content WHERE machine = ?1)";
 /// A page each.
 const LEFTOVERS: [&str; 3] = [
-    "DELETE FROM block WHERE (machine, space, number, pos) IN
-        (SELECT machine, space, number, pos FROM block WHERE machine = ?1 LIMIT 4096)",
-    "DELETE FROM content_use WHERE machine = ?1 AND hash IN (SELECT hash FROM content_use WHERE machine = ?1 LIMIT 4096)",
+    CLEAR_BLOCKS,
+    CLEAR_USES,
     "DELETE FROM content WHERE rowid IN (SELECT rowid FROM content WHERE machine = ?1 LIMIT 2048)",
 ];
 /// Pages of the tables that the copy does not know are zero.

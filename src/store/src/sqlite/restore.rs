@@ -12,6 +12,9 @@ const RAISE_INCARNATION: &str = "INSERT INTO node (machine, node, incarnation) V
 const ROW_ADD: &str = "INSERT INTO log (machine, pos, term, id, entry) VALUES (?1, ?2, ?3, ?4, ?5)
     ON CONFLICT (machine, pos) DO NOTHING";
 const UNTIL_TERM: &str = "coalesce((SELECT term FROM lease WHERE machine = ?1), 0) <= ?2";
+pub(super) const CLEAR_BLOCKS: &str = "DELETE FROM block WHERE (machine, space, number, pos) IN
+        (SELECT machine, space, number, pos FROM block WHERE machine = ?1 LIMIT 4096)";
+pub(super) const CLEAR_USES: &str = "DELETE FROM content_use WHERE machine = ?1 AND hash IN (SELECT hash FROM content_use WHERE machine = ?1 LIMIT 4096)";
 /// A page each. Checkpoints first: without them nobody takes half of one for whole.
 const CLEAR: [&str; 7] = [
     "DELETE FROM checkpoint WHERE machine = ?1 AND pos IN (SELECT pos FROM checkpoint WHERE machine = ?1 LIMIT 64)",
@@ -20,11 +23,10 @@ const CLEAR: [&str; 7] = [
     "DELETE FROM device WHERE rowid IN (SELECT rowid FROM device WHERE machine = ?1 LIMIT 1024)",
     "DELETE FROM serial_output WHERE rowid IN (SELECT rowid FROM serial_output WHERE machine = ?1 LIMIT 1024)",
     "DELETE FROM frame WHERE rowid IN (SELECT rowid FROM frame WHERE machine = ?1 LIMIT 1024)",
-    "DELETE FROM block WHERE (machine, space, number, pos) IN
-        (SELECT machine, space, number, pos FROM block WHERE machine = ?1 LIMIT 4096)",
+    CLEAR_BLOCKS,
 ];
 const CLEAR_CONTENTS: [&str; 2] = [
-    "DELETE FROM content_use WHERE machine = ?1 AND hash IN (SELECT hash FROM content_use WHERE machine = ?1 LIMIT 4096)",
+    CLEAR_USES,
     "DELETE FROM content WHERE rowid IN (SELECT rowid FROM content WHERE machine = ?1 LIMIT 1024)",
 ];
 

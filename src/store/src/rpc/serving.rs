@@ -14,8 +14,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use super::channel::{CONNECTION_WINDOW, Messages, STREAM_WINDOW, framed, tune};
-use super::keys::encode;
-use super::service::{OTHER_VERSION, Refusal};
+use super::{OTHER_VERSION, Refusal, encode};
 
 /// Connections whose handshake is under way, and how long that may take. Strangers get no further.
 pub(crate) const HANDSHAKES_MAX: usize = 256;

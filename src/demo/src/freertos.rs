@@ -4,13 +4,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::cities::clients::{Clients, Seen};
+use super::city_clients::{Clients, Seen};
 use super::client::{Conversation, Pace, Transcript, get};
 use super::cluster::{self, Cluster};
 use super::report::{Digests, Outcome};
 use super::story::Story;
 use super::topology::{EXTERNAL, node};
-use super::{DemoError, Ending, Options, Victim, io_error, role, start, victim};
+use super::{DemoError, Ending, Options, Victim, io_error};
+use crate::nodes::{role, start, victim};
 
 /// The guest needs about a second to boot and take an address.
 const GUEST_TIMEOUT: Duration = Duration::from_secs(20);

@@ -14,7 +14,8 @@ use super::console::Console;
 use super::report::Digests;
 use super::story::Story;
 use super::topology::node;
-use super::{DemoError, Ending, Image, Options, Victim, io_error, role, start, victim};
+use super::{DemoError, Ending, Image, Options, Victim, io_error};
+use crate::nodes::{role, start, victim};
 
 /// A distribution's first boot on three nodes that share a few processors.
 const BOOT_TIMEOUT: Duration = Duration::from_secs(1800);

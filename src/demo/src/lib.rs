@@ -1,9 +1,10 @@
 //! `quorate demo`: one guest on three nodes of this host, a client that talks to it, and a node that dies meanwhile.
 //!
-//! [`supervise()`] runs in the host's namespaces and cleans up; [`run`] is the story, in a process and namespaces of its own.
+//! [`supervise()`] runs in the host's namespaces and cleans up; [`run()`] is the story, in a process and namespaces of its own.
 //! The topology and the cluster here are also what the end-to-end tests and the benchmarks run on.
 
 pub mod cities;
+mod city_clients;
 pub mod client;
 pub mod cluster;
 mod console;
@@ -12,11 +13,13 @@ pub mod doors;
 mod freertos;
 mod image;
 pub mod mail;
+mod nodes;
 mod office;
 pub mod postgres;
 mod relay;
 mod report;
 pub mod router;
+mod run;
 pub mod s3;
 mod services;
 pub mod ssh;
@@ -30,24 +33,15 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_host::clock;
-use quorate_host::lifetime;
 use quorate_protocol::log::LogError;
 
 use cities::Distances;
-use cluster::{Cluster, ClusterError, Spec};
+use cluster::ClusterError;
 use debian::DebianError;
-use story::Story;
-use topology::{isolate, node};
 
 pub use report::{Outcome, Tally};
+pub use run::run;
 pub use supervise::{Ended, supervise};
-
-/// Patience for the nodes to get ready: the engine starts in milliseconds, a first database connection in a second, and a
-/// guest's disk images are hashed.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// The same for an image of any length, which every node hashes and perhaps unpacks.
-const IMAGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Which node dies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -172,96 +166,6 @@ pub struct Ending {
     pub digests_equal: bool,
     /// The story's last line.
     pub verdict: String,
-}
-
-/// Run the demo. Must be called on the process's only thread when it is not root.
-///
-/// # Errors
-/// The cluster cannot be built, or the guest does not come up. A connection that breaks is not an error but an outcome.
-pub fn run(options: &Options) -> Result<Ending, DemoError> {
-    let story = Story::new(options.json);
-    isolate()?;
-    // After it: entering a user namespace may clear what the kernel was told.
-    lifetime::end_with(options.parent).map_err(io_error("tie this process to the one that started it"))?;
-    match &options.show {
-        Show::Freertos { firmware } => freertos::run(options, firmware, &story),
-        Show::Doors { firmware, intruder } => doors::run(options, firmware, intruder.as_deref(), &story),
-        Show::Ldap(machine) => services::run(options, machine, services::Kind::Ldap, &story),
-        Show::Office { description, workbench } => office::run(options, description, workbench, &story),
-        Show::Image(image) => image::run(options, image, &story),
-        Show::Mail(machine) => services::run(options, machine, services::Kind::Mail, &story),
-    }
-}
-
-/// Start the nodes and wait until they are ready. `guest`: the lines of `[guest]`; further lines: of `[network]`, and of the rest of
-/// cluster.toml.
-fn start(
-    options: &Options,
-    guest: String,
-    [network_extra, mut cluster_extra]: [String; 2],
-    story: &Story,
-) -> Result<Cluster, DemoError> {
-    let program = std::env::current_exe().map_err(io_error("find the program's own file"))?;
-    if let Some(Distances { between, database }) = &options.distances {
-        story.say(&format!(
-            "The nodes are connected by a simulated WAN with a round-trip time of {between:?}. A commit takes"
-        ));
-        let each = database.iter().enumerate();
-        let each: Vec<String> = each
-            .map(|(index, time)| format!("{time:?} from {}", node(index)))
-            .collect();
-        story.say(&format!("  {}, where the database has its leader", each.join(", ")));
-        cluster_extra += cities::clients::SETTINGS;
-    }
-    let spec = Spec {
-        program,
-        nodes: options.nodes,
-        // A database may hold logs of earlier demos.
-        machine: format!("demo-{:x}", clock::wall_ns() / 1_000_000),
-        store: options.store.clone(),
-        stores: Vec::new(),
-        guest,
-        network_extra,
-        mode: "nat",
-        egress: "ingress-owner",
-        cluster_extra,
-        node_extra: String::new(),
-        second_card: false,
-        own_addresses: false,
-        distances: options.distances.clone(),
-    };
-    let step = story.step("starting the nodes");
-    let cluster = Cluster::start(spec, &options.directory)?;
-    cluster.wait_ready(match options.show {
-        Show::Image(_) => IMAGE_TIMEOUT,
-        _ => START_TIMEOUT,
-    })?;
-    step.done(&format!(
-        "{} nodes ready, {} sequences the log",
-        options.nodes,
-        cluster.sequencer().map_or("no node".into(), node)
-    ));
-    Ok(cluster)
-}
-
-/// The node that is to die. A sequencer's host first gets the leader of the built-in store, too, which is the worst case.
-fn victim(kill: Victim, cluster: &Cluster) -> Option<usize> {
-    let sequencer = cluster.sequencer();
-    match kill {
-        // If that fails, the story says what the host has instead.
-        Victim::Sequencer => sequencer.inspect(|index| drop(cluster.lead_store(*index))),
-        Victim::Follower => cluster.running().into_iter().find(|&index| Some(index) != sequencer),
-        Victim::None => None,
-    }
-}
-
-/// What a victim is called.
-fn role(kill: Victim) -> &'static str {
-    if kill == Victim::Sequencer {
-        "sequencer"
-    } else {
-        "follower"
-    }
 }
 
 fn io_error(what: &'static str) -> impl FnOnce(io::Error) -> DemoError {

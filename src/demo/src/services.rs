@@ -17,7 +17,8 @@ use super::s3::S3;
 use super::story::Story;
 use super::topology::{EXTERNAL, node};
 use super::transactions::{Client, LDAP, MAIL, Said, Transcript};
-use super::{DemoError, Ending, Machine, Options, Victim, io_error, role, start, victim};
+use super::{DemoError, Ending, Machine, Options, Victim, io_error};
+use crate::nodes::{role, start, victim};
 
 /// A cold boot on three nodes that share a few processors.
 const BOOT_TIMEOUT: Duration = Duration::from_secs(300);

@@ -32,3 +32,6 @@ impl Dice {
         }
     }
 }
+
+/// Draws of faults that are left out, counted from 1.
+pub type Skip = std::collections::BTreeSet<u64>;

@@ -45,26 +45,16 @@ mod uploads;
 mod waits;
 mod world;
 
-use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::time::Instant;
 
-use dice::MS;
+use dice::{MS, Skip};
 use facts::Happened;
-use shorten::Skip;
+use shorten::Failure;
 use world::{Mutation, Violation, World};
 
 /// How long faults strike, and how often one is drawn at most.
 const FAULTS_NS: u64 = 6_000 * MS;
-
-/// A violation with what led to it.
-struct Failure {
-    seed: u64,
-    violation: Violation,
-    transcript: VecDeque<String>,
-    /// How often a fault was drawn.
-    draws: u64,
-}
 
 /// One run: faults, then calm in which the cluster must recover.
 fn run(seed: u64, mutation: Mutation, transcript: bool) -> Result<World, Box<Failure>> {

@@ -3,8 +3,7 @@
 use quorate_protocol::log::{Index, NodeId, Payload, Proposal, Step};
 use quorate_protocol::replica::Event;
 
-use crate::dice::MS;
-use crate::shorten::Skip;
+use crate::dice::{MS, Skip};
 use crate::world::{Mutation, Violation, World};
 use crate::{Failure, explain, faults, operator, progress, seeds};
 

@@ -10,15 +10,6 @@ use crate::world::{Consent, World};
 const RECOVERS_NS: u64 = 2_000 * MS;
 const ACCEPTS_NS: u64 = 10_000 * MS;
 
-#[derive(Default)]
-pub struct Operator {
-    /// Does nothing until then.
-    busy_until: u64,
-    /// How often `db recover` has written, and how often it was told to accept a loss.
-    pub recoveries: u64,
-    pub losses_accepted: u64,
-}
-
 /// Do one thing, if something is to be done.
 pub fn look(world: &mut World) {
     if world.now < world.operator.busy_until {

@@ -1,15 +1,22 @@
 //! A failing seed with as few faults as it takes: people read its transcript.
 
-use std::collections::BTreeSet;
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use crate::Failure;
+use crate::dice::Skip;
+use crate::world::Violation;
 
 /// Longer is nobody's patience.
 const TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Draws of faults that are left out, counted from 1.
-pub type Skip = BTreeSet<u64>;
+/// A violation with what led to it.
+pub struct Failure {
+    pub seed: u64,
+    pub violation: Violation,
+    pub transcript: VecDeque<String>,
+    /// How often a fault was drawn.
+    pub draws: u64,
+}
 
 /// Leaves out faults, half of them at first and then ever fewer at once, as long as `run` fails in the same way.
 pub fn shorten(failure: Failure, draws: u64, run: impl Fn(&Skip) -> Option<Failure>) -> (Skip, Failure) {

@@ -2,7 +2,6 @@
 //!
 //! The kernel's own delay (netem) is not everywhere, so threads hold the packets and bytes back.
 
-pub(super) mod clients;
 mod database;
 mod network;
 

@@ -17,7 +17,8 @@ use super::report::Digests;
 use super::story::Story;
 use super::topology::{EXTERNAL, node};
 use super::viewer::Viewer;
-use super::{DemoError, Ending, Options, Victim, io_error, role, services, start, victim};
+use super::{DemoError, Ending, Options, Victim, io_error, services};
+use crate::nodes::{role, start, victim};
 use report::{Compile, DIGITS, Day, WORDS};
 
 /// For a compiler on a busy host.

@@ -227,3 +227,13 @@ impl World {
         }
     }
 }
+
+/// What the operator remembers.
+#[derive(Default)]
+pub struct Operator {
+    /// Does nothing until then.
+    pub busy_until: u64,
+    /// How often `db recover` has written, and how often it was told to accept a loss.
+    pub recoveries: u64,
+    pub losses_accepted: u64,
+}

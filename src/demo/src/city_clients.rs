@@ -7,7 +7,7 @@ use comfy_table::Table;
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use serde_json::{Value, json};
 
-use super::Distances;
+use crate::cities::Distances;
 use crate::client::{Conversation, Pace, Transcript, connect_from};
 use crate::cluster::Cluster;
 use crate::report::milliseconds;

@@ -97,13 +97,26 @@ fn lines_files_and_functions_are_short_enough_to_read() {
     none_of(complaints);
 }
 
-/// What follows each `crate::` in `code`: one name, or all that a list in braces contains.
-fn names_in_crate(code: &str) -> impl Iterator<Item = &str> {
-    code.split("crate::").skip(1).flat_map(|path| {
-        let list = path.strip_prefix('{').and_then(|list| list.split(';').next());
-        let paths = list.map_or(vec![path], |list| list.split(',').collect());
-        paths.into_iter().filter_map(|path| words(path).next())
-    })
+/// What follows each `prefix` in `code`: one name, or the first name of each path in a list in braces.
+fn names_after<'a>(prefix: &str, code: &'a str) -> Vec<&'a str> {
+    let mut names = Vec::new();
+    for path in code.split(prefix).skip(1) {
+        if path.starts_with('*') {
+            names.push("*");
+            continue;
+        }
+        let mut depth = 0;
+        for part in path.split(',') {
+            if depth <= 1 && !part.trim_start().starts_with('}') {
+                names.extend(words(part).next());
+            }
+            if !path.starts_with('{') || part.contains(';') {
+                break;
+            }
+            depth = depth + part.matches('{').count() - part.matches('}').count();
+        }
+    }
+    names
 }
 
 fn words(code: &str) -> impl Iterator<Item = &str> {
@@ -111,50 +124,98 @@ fn words(code: &str) -> impl Iterator<Item = &str> {
         .filter(|word| !word.is_empty())
 }
 
-/// The module that `crate::name` belongs to: `name` itself, or the one from which the crate's `root` re-exports it.
+/// A file's code without its comments and its inline tests.
+fn code_of(file: &Path) -> String {
+    let text = fs::read_to_string(file).unwrap();
+    let (mut code, mut previous, mut is_test) = (String::new(), "", false);
+    for line in text.lines().filter(|line| !line.trim_start().starts_with("//")) {
+        is_test |= ["#[cfg(test)]", "#[test]"].contains(&previous) && line.ends_with('{');
+        if !is_test {
+            code.extend(["\n", line]);
+        }
+        is_test &= line != "}";
+        previous = line;
+    }
+    code
+}
+
+/// The name under which the items of `lib.rs` or `main.rs` count as one more module.
+const CRATE_ROOT: &str = "crate root";
+
+/// The module that `crate::name` belongs to: `name` itself, the crate's `root` if that defines it, or the one from which the
+/// root imports it.
 fn module_of<'a>(name: &'a str, root: &'a str) -> Option<&'a str> {
-    let exports = root.split("\npub use ").skip(1);
-    let mut exports = exports.filter_map(|export| export.split(';').next()?.split_once("::"));
-    let named = exports.clone().find(|(_, items)| words(items).any(|item| item == name));
+    const ITEMS: [&str; 7] = ["const", "enum", "fn", "static", "struct", "trait", "type"];
+    let defines =
+        |line: &str| (words(line).zip(words(line).skip(1))).any(|(kind, it)| ITEMS.contains(&kind) && it == name);
+    let imports = ["\npub use ", "\npub(crate) use ", "\nuse "]
+        .into_iter()
+        .flat_map(|start| root.split(start).skip(1));
+    let imports = imports.map(|import| import.trim_start_matches("crate::").trim_start_matches("self::"));
+    let mut imports = imports.filter_map(|import| import.split(';').next()?.split_once([':', ' ']));
+    let named = imports.clone().find(|(_, items)| words(items).any(|item| item == name));
     let is_module = name.starts_with(|c: char| c.is_ascii_lowercase());
     match named {
         _ if root.contains(&format!("mod {name};")) => Some(name),
+        _ if name == "*" || root.lines().any(|line| !line.starts_with(' ') && defines(line)) => Some(CRATE_ROOT),
         Some((module, _)) => Some(module),
         None if is_module => Some(name),
-        None => exports.find(|(_, items)| *items == "*").map(|(module, _)| module),
+        None => imports.find(|(_, items)| *items == ":*").map(|(module, _)| module),
     }
+}
+
+/// The modules that the items of a crate's `root` use. To declare or re-export a module is no use of it.
+fn used_by_root(root: &str) -> BTreeSet<String> {
+    let mut used = BTreeSet::new();
+    let mut is_import = false;
+    for line in root.lines() {
+        is_import |= words(line).take(3).any(|word| word == "use") && !line.starts_with(' ');
+        let is_item = |word: &&str| word.starts_with(char::is_uppercase) || line.contains(&format!("{word}("));
+        let names = words(line).filter(|word| !is_import && (line.contains(&format!("{word}::")) || is_item(word)));
+        used.extend(names.filter_map(|name| module_of(name, root)).map(str::to_owned));
+        is_import &= !line.ends_with(';');
+    }
+    used.retain(|module| root.contains(&format!("mod {module};")));
+    used
 }
 
 /// The modules of the crate in this directory, and the others that each uses.
 fn arrows(package: &str) -> BTreeMap<String, BTreeSet<String>> {
     let source = Path::new(ROOT).join(package).join("src");
-    let root = fs::read_to_string(source.join("lib.rs")).unwrap();
-    let mut arrows = BTreeMap::<String, BTreeSet<String>>::new();
+    let roots = ["lib.rs", "main.rs"].map(|root| source.join(root));
+    let root = code_of(roots.iter().find(|root| root.exists()).unwrap());
+    let mut arrows = BTreeMap::from([(CRATE_ROOT.to_owned(), used_by_root(&root))]);
     for file in files("rs").into_iter().filter(|file| file.starts_with(&source)) {
         let inside = file.strip_prefix(&source).unwrap().with_extension("");
-        let mut parts = inside
-            .components()
-            .map(|part| part.as_os_str().to_string_lossy().into_owned());
-        let room = parts.next().unwrap();
-        if room == "lib" || room == "main" || parts.any(|part| part == "test") {
+        let path: Vec<&str> = inside
+            .to_str()
+            .unwrap()
+            .split('/')
+            .filter(|part| *part != "mod")
+            .collect();
+        if !root.contains(&format!("mod {};", path[0])) || path.contains(&"test") {
             continue;
         }
-        let text = fs::read_to_string(&file).unwrap();
-        let code = text.split("#[cfg(test)]\nmod ").next().unwrap();
-        let code = code.lines().filter(|line| !line.trim_start().starts_with("//"));
-        let code = code.collect::<Vec<_>>().join(
-            "
-",
-        );
-        let used = arrows.entry(room.clone()).or_default();
-        for item in names_in_crate(&code) {
-            let module = module_of(item, &root);
-            let module = module.unwrap_or_else(|| panic!("{}: crate::{item} is in no module", name(&file)));
-            used.insert(module.to_owned());
+        let code = code_of(&file);
+        let used = arrows.entry(path[0].to_owned()).or_default();
+        for prefix in ["crate::", &"super::".repeat(path.len())] {
+            for item in names_after(prefix, &code) {
+                let module = module_of(item, &root);
+                let module = module.unwrap_or_else(|| panic!("{}: {prefix}{item} is in no module", name(&file)));
+                used.insert(module.to_owned());
+            }
         }
-        used.remove(&room);
+        used.remove(path[0]);
     }
     arrows
+}
+
+/// The directories of the workspace's crates.
+fn packages() -> Vec<String> {
+    let manifest = fs::read_to_string(Path::new(ROOT).join("Cargo.toml")).unwrap();
+    let (_, list) = manifest.split_once("\nmembers = [").unwrap();
+    let listed = list.split(']').next().unwrap().split('"').skip(1).step_by(2);
+    listed.chain(["."]).map(str::to_owned).collect()
 }
 
 #[test]
@@ -164,30 +225,44 @@ fn modules_use_only_lower_ones() {
         !arrows("src/guest")["state"].contains("files"),
         "the pure state uses no files"
     );
-    for package in [
-        "src/protocol",
-        "src/guest",
-        "src/node",
-        "machine",
-        "machine/diskimage",
-        "netbridge",
-    ] {
-        has_layers(arrows(package));
+    let mut complaints = Vec::new();
+    for package in packages() {
+        for (module, used) in circles(arrows(&package)) {
+            complaints.push(format!("{package}: {module} is in a circle: it uses {used:?}"));
+        }
+    }
+    none_of(complaints);
+}
+
+/// What remains of `arrows` without the modules above and below all circles.
+fn circles(mut arrows: BTreeMap<String, BTreeSet<String>>) -> BTreeMap<String, BTreeSet<String>> {
+    loop {
+        let before = arrows.clone();
+        arrows.retain(|module, used| {
+            used.retain(|other| before.contains_key(other));
+            !used.is_empty() && before.values().any(|used| used.contains(module))
+        });
+        if arrows == before {
+            return arrows;
+        }
     }
 }
 
-fn has_layers(mut above: BTreeMap<String, BTreeSet<String>>) {
-    let mut layer = 0;
-    while !above.is_empty() {
-        let free = above
-            .iter()
-            .filter(|(_, used)| used.iter().all(|room| !above.contains_key(room)));
-        let free: Vec<String> = free.map(|(room, _)| room.clone()).collect();
-        assert!(!free.is_empty(), "these use each other in a circle: {above:#?}");
-        println!("layer {layer}: {}", free.join(", "));
-        free.iter().for_each(|room| drop(above.remove(room)));
-        layer += 1;
-    }
+#[test]
+fn a_circle_through_the_root_of_a_crate_is_found() {
+    let root = "\nmod high;\nmod low;\npub use low::Low;\npub fn run() {\n    high::run();\n}";
+    assert_eq!(
+        names_after("super::", "use super::{low::{A, B}, run,\n};\nuse x;"),
+        ["low", "run"]
+    );
+    assert_eq!(module_of("Low", root), Some("low"));
+    assert_eq!(module_of("run", root), Some(CRATE_ROOT));
+    let arrows = BTreeMap::from([
+        (CRATE_ROOT.into(), used_by_root(root)),
+        ("high".into(), [CRATE_ROOT.into(), "low".into()].into()),
+        ("low".into(), [].into()),
+    ]);
+    assert!(circles(arrows).keys().eq([CRATE_ROOT, "high"]));
 }
 
 #[test]

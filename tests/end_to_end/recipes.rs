@@ -1,4 +1,5 @@
-//! The commands of docs/how-to/recipes.md in a PC guest, while a host is lost: a router with PPPoE, a SIP call, a serial device, and the watchdog.
+//! The commands of docs/how-to/recipes.md in a PC guest, while a host is lost: a router with PPPoE, a SIP call, a serial device,
+//! and the watchdog.
 
 use std::collections::BTreeSet;
 use std::io::Read;

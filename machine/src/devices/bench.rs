@@ -69,6 +69,17 @@ impl<D: Device> Bench<D> {
         rose
     }
 
+    /// Goes on with `new`, into which the device's state is restored.
+    pub(crate) fn restore_into(&mut self, mut new: D) {
+        new.restore(&self.device.save()).unwrap();
+        self.device = new;
+    }
+
+    /// Of the device's state and the memory.
+    pub(crate) fn digest(&self) -> blake3::Hash {
+        blake3::hash(&[&self.device.save()[..], &self.memory].concat())
+    }
+
     fn step(&mut self, step: &Step) -> u32 {
         match step {
             Step::Read(offset, size) => return self.read(*offset, *size),

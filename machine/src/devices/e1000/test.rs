@@ -85,6 +85,42 @@ fn jumbo_frames_leave_and_arrive_if_the_driver_takes_long_packets() {
     assert!(bench.memory[0x8000..].starts_with(&frame));
 }
 
+/// A jumbo frame leaves from two buffers, and another one waits until the ring has five. Returns the digest after each step.
+fn exchange_jumbo_frames(is_cut: bool) -> Vec<blake3::Hash> {
+    let new = || E1000::with_mtu(MAC, tso::Mtu::Jumbo);
+    let (mut bench, frame, mut digests) = (started(), vec![4; 9014], Vec::new());
+    let mut write = |bench: &mut Bench<E1000>, register, value| {
+        if is_cut {
+            bench.restore_into(new());
+        }
+        bench.write(register, 4, value);
+        digests.push(bench.digest());
+    };
+    bench.restore_into(new());
+    bench.memory[BUFFER..][..frame.len()].copy_from_slice(&frame);
+    describe(&mut bench, 0, [BUFFER, 0, 5000, 0]);
+    describe(&mut bench, 1, [BUFFER + 5000, 0, 0x0100_0000 | (frame.len() - 5000), 0]);
+    (1..=2).for_each(|tail| write(&mut bench, TX + TAIL, tail));
+    assert!(bench.emitted.frames.iter().map(|sent| &sent.bytes).eq([&frame]));
+
+    (0..7).for_each(|number| describe(&mut bench, number, [0x8000 + 2048 * number, 0, 0, 0]));
+    write(&mut bench, RCTL, ENABLED | 1 << 26 | 1 << 5);
+    bench.accept(DeviceInput::Frame(&frame));
+    for (tail, head) in [(4, 0), (5, 5), (7, 5)] {
+        write(&mut bench, RX + TAIL, tail);
+        assert_eq!(bench.read(RX + HEAD, 4), head);
+    }
+    assert!(bench.memory[0x8000..].starts_with(&frame));
+    digests
+}
+
+#[test]
+fn jumbo_frames_are_the_same_twice_and_when_restored() {
+    let first = exchange_jumbo_frames(false);
+    assert_eq!(exchange_jumbo_frames(false), first);
+    assert_eq!(exchange_jumbo_frames(true), first);
+}
+
 #[test]
 fn a_negotiation_outlasts_a_reset_of_the_mac() {
     let mut bench = started();

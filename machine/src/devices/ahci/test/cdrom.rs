@@ -85,3 +85,38 @@ fn the_tray_opens_unless_it_is_locked() {
     driver.device.reset();
     assert_eq!(driver.ask(&[TEST_UNIT_READY]), Ok(vec![]));
 }
+
+/// Reads the built-in drive while its CD changes. Returns the digest after each change and each command.
+fn change_cds(is_cut: bool) -> Vec<blake3::Hash> {
+    let mut driver = Driver::of(Ahci::built_in(&Disk::in_cd_drive(None)).unwrap());
+    let mut digests = Vec::new();
+    for (cd, expected) in [
+        (None, Err(NO_DISC)),
+        (Some(2), Err(MEDIUM_CHANGED)),
+        (Some(2), Ok(vec![2; 2048])),
+        (Some(1), Err(MEDIUM_CHANGED)),
+        (Some(1), Ok(vec![1; 2048])),
+        (None, Err(NO_DISC)),
+    ] {
+        let cd = cd.map(|byte| Disk::from_bytes(vec![byte; 4096 * usize::from(byte)], true).into_cd());
+        let disc = Disk::in_cd_drive(cd.as_ref());
+        let mut pause = |driver: &mut Driver| {
+            if is_cut {
+                driver.restore_into(Ahci::built_in(&disc).unwrap());
+            }
+            digests.push(driver.digest());
+        };
+        driver.device.enlarge(&disc);
+        pause(&mut driver);
+        assert_eq!(driver.ask(&[READ_10, 0, 0, 0, 0, 0, 0, 0, 1]), expected);
+        pause(&mut driver);
+    }
+    digests
+}
+
+#[test]
+fn a_change_of_the_cd_is_the_same_twice_and_when_restored() {
+    let first = change_cds(false);
+    assert_eq!(change_cds(false), first);
+    assert_eq!(change_cds(true), first);
+}

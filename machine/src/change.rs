@@ -28,9 +28,8 @@ impl Machine {
         if !macs.starts_with(&before.macs) || new.len() < old.len() || !are_kept {
             return Err(DefinitionError::Change);
         }
-        let cards = (before.macs.len()..macs.len()).map(|_| Added::Card);
-        let disks = (old.len()..new.len()).map(|_| Added::Disk);
-        after.added.extend(cards.chain(disks));
+        let added = Added::in_order(before.macs.len()..macs.len(), old.len()..new.len());
+        after.added.extend(added);
         definition::check_devices(board, &after)?;
         self.system.bus.change(before, &after);
         self.system.core.set_lines(self.system.bus.lines());

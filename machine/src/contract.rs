@@ -255,6 +255,12 @@ impl Added {
     pub fn count(self, added: &[Added]) -> usize {
         added.iter().filter(|kind| **kind == self).count()
     }
+
+    /// The order in which one change adds the NICs and the disks with these numbers.
+    #[doc(hidden)]
+    pub fn in_order(nics: std::ops::Range<usize>, disks: std::ops::Range<usize>) -> impl Iterator<Item = Added> {
+        nics.map(|_| Added::Card).chain(disks.map(|_| Added::Disk))
+    }
 }
 
 /// What a board leaves open, because not every guest has drivers for what others need.

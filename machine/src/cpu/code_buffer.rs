@@ -12,8 +12,10 @@ use crate::ram::ask_for;
 /// The buffer has room for all code that a guest can know, 1,536 bytes for each record of 16: it costs the guest nothing to run that
 /// again, so no host may have to translate it again. What is not used costs no memory.
 const PER_KNOWN_BYTE: u64 = 96;
+/// The least table of known code, in MiB.
+pub(super) const KNOWN_MIB_MIN: u64 = 2;
 /// The least buffer, of a small guest.
-pub const BYTES_MIN: u64 = PER_KNOWN_BYTE * (2 << 20);
+pub const BYTES_MIN: u64 = PER_KNOWN_BYTE * (KNOWN_MIB_MIN << 20);
 /// The engine does not use more.
 const BYTES_MAX: u64 = 1 << 30;
 /// One part in so many of the memory that this process may use. The guest's memory comes first, and blocks' descriptions need as

@@ -142,7 +142,7 @@ impl Wakers {
 fn known_code(memory: &[MemoryBlock]) -> MemoryBlock {
     let ram = memory.iter().filter(|block| block.writable).map(|block| block.bytes);
     let mib = match ram.max().unwrap_or(0) >> 20 {
-        ..=384 => 2,
+        ..=384 => code_buffer::KNOWN_MIB_MIN,
         385..=768 => 4,
         769.. => 8,
     };

@@ -53,7 +53,7 @@ pub fn all() -> Vec<Loop> {
             let name = format!("{code:?}{}", if has_memory { " with memory" } else { "" });
             loops.push(Loop {
                 name,
-                state: state_for(&bytes, loops.len()),
+                state: state_for(&bytes),
             });
         }
     }
@@ -215,7 +215,7 @@ fn has_large_operand(it: &Instruction) -> bool {
     matches!(it.memory_size(), Fxsave_512Byte | Fxsave64_512Byte | Xsave | Xsave64)
 }
 
-fn state_for(bytes: &[u8], number: usize) -> State {
+fn state_for(bytes: &[u8]) -> State {
     let it = decode(64, bytes, 0);
     let (mut state, mut registers) = (State([0; state::BYTES]), REGISTERS);
     registers[1] = if it.mnemonic() == Mnemonic::Xgetbv {
@@ -237,7 +237,7 @@ fn state_for(bytes: &[u8], number: usize) -> State {
     } else if (it.is_call_near_indirect() || it.is_jmp_near_indirect()) && it.op0_kind() == OpKind::Register {
         registers[3] = next;
     }
-    let own = [(13, number as u64), (14, END.start + 256), (15, ROUNDS)];
+    let own = [(14, END.start + 256), (15, ROUNDS)];
     for (number, value) in registers.into_iter().enumerate().chain(own) {
         state.set_register(number, value);
     }

@@ -295,9 +295,8 @@ impl DeviceConfig {
 
     /// The added devices of this guest when it has grown to so many `cards` and `disks`, as [`machine::Machine::change`] orders them.
     pub(crate) fn added_for(&self, cards: usize, disks: usize) -> Vec<Added> {
-        let cards = (self.cards.len()..cards).map(|_| Added::Card);
-        let disks = (self.disks.len()..disks).map(|_| Added::Disk);
-        self.added.iter().copied().chain(cards).chain(disks).collect()
+        let new = Added::in_order(self.cards.len()..cards, self.disks.len()..disks);
+        self.added.iter().copied().chain(new).collect()
     }
 
     pub(crate) fn macs(&self) -> Vec<[u8; 6]> {

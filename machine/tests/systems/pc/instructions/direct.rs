@@ -4,7 +4,7 @@
 //! precedes it.
 
 use iced_x86::{Code, FlowControl, Instruction, Mnemonic, OpKind, Register};
-use machine::{CpuModel, Disturbance, Flush, Machine};
+use machine::{CpuModel, Machine};
 
 use super::cases::{Case, is_x87};
 use super::encodings::{Encoded, Judge, encode};
@@ -12,7 +12,7 @@ use super::run::{CASES_MAX, in_guest, with_cases};
 use super::state::{self, END, MIDDLE};
 use super::table::{decode, is_advertised, table};
 use super::values::Values;
-use super::{program, setting};
+use super::{is_the_same_when_cut, program, setting};
 use crate::support::skip;
 
 const JUMP_TO_NEXT: [u8; 2] = [0xeb, 0];
@@ -227,18 +227,9 @@ fn direct_blocks_are_cut_and_restored() {
     let all = cases(1, &mut Values::for_model(CpuModel::V3, 7));
     let cases = Vec::from_iter(all.iter().step_by(all.len().div_ceil(CASES_MAX)));
     let definition = with_cases(&program, cases.iter().map(|case| &case.before));
-    let [mut calm, mut cut] = [(); 2].map(|()| Machine::new(&definition).unwrap());
+    let mut calm = Machine::new(&definition).unwrap();
     let expected = in_guest(&mut calm, cases.len(), |machine| drop(machine.save()));
-    let results = in_guest(&mut cut, cases.len(), |machine| {
-        *machine = Machine::restore(&definition, &machine.save()).unwrap();
-        machine.disturb(Some(Disturbance {
-            seed: 1,
-            stop_every: 300,
-            flush: Flush::Translations,
-        }));
-    });
-    assert!(results == expected);
-    assert_eq!(cut.digest(), calm.digest());
+    is_the_same_when_cut(&definition, cases.len(), &expected, &calm);
 }
 
 #[test]

@@ -331,9 +331,15 @@ fn is_the_same_on_all_hosts(model: CpuModel, test: &str) {
     if is_emulated() {
         return;
     }
-    let mut cut = Machine::new(&definition).unwrap();
-    let results = in_guest(&mut cut, cases.len(), |machine| {
-        *machine = Machine::restore(&definition, &machine.save()).unwrap();
+    is_the_same_when_cut(&definition, cases.len(), &expected, &calm);
+    is_printed_on_another_host(test, &found);
+}
+
+/// A machine that is restored and disturbed again and again ends like the `calm` one.
+fn is_the_same_when_cut(definition: &Definition, cases: usize, expected: &[state::State], calm: &Machine) {
+    let mut cut = Machine::new(definition).unwrap();
+    let results = in_guest(&mut cut, cases, |machine| {
+        *machine = Machine::restore(definition, &machine.save()).unwrap();
         machine.disturb(Some(Disturbance {
             seed: 1,
             stop_every: 300,
@@ -342,5 +348,4 @@ fn is_the_same_on_all_hosts(model: CpuModel, test: &str) {
     });
     assert!(results == expected);
     assert_eq!(cut.digest(), calm.digest());
-    is_printed_on_another_host(test, &found);
 }

@@ -218,7 +218,7 @@ fn story(index: u64, guest: &Guest, version: &Version, next: &DeviceConfig) -> O
     udp.write(&mut packet, b"hello").unwrap();
     let (ready, witnesses, nodes) = (vec![me], Vec::new(), 1);
     let (name, key) = ("alice".to_owned(), alice().public());
-    let switch = Step::Switch {
+    let cutover = Step::Switch {
         version: version.clone(),
         may_differ: false,
     };
@@ -286,7 +286,7 @@ fn story(index: u64, guest: &Guest, version: &Version, next: &DeviceConfig) -> O
             ),
             Payload::frame(packet),
         ],
-        9 => vec![order(2, Act::Upgrade(switch))],
+        9 => vec![order(2, Act::Upgrade(cutover))],
         10 => vec![order(3, Act::Press(Button::Reset))],
         _ => return None,
     })
@@ -329,7 +329,7 @@ fn record() {
         if guest
             .cluster_state()
             .requested()
-            .is_some_and(|snapshot| snapshot.index == last.index)
+            .is_some_and(|draft| draft.index == last.index)
         {
             writeln!(text, "description {}", to_text(&guest.describe())).unwrap();
             for (block, contents) in guest
@@ -361,7 +361,7 @@ fn record() {
     }
     assert_eq!(String::from_utf8_lossy(&printed), "beforeafter");
     assert_eq!(
-        (guest.cluster_state().stored(), guest.cluster_state().trial()),
+        (guest.cluster_state().stored(), guest.cluster_state().active_proposal()),
         (Some(Index(6)), None)
     );
     fs::write(format!("{FOLDER}/{version}.txt"), text).unwrap();

@@ -174,8 +174,8 @@ impl Bus {
             self.slots[index].unheard += 1;
             return true;
         }
-        let card = self.slots[index].kind;
-        self.accept(|kind| kind == card, DeviceInput::Frame(frame), at, memory)
+        let nic_kind = self.slots[index].kind;
+        self.accept(|kind| kind == nic_kind, DeviceInput::Frame(frame), at, memory)
     }
 
     /// See [`Device::room_for`].

@@ -300,11 +300,11 @@ pub(crate) fn check_devices(board: &Board, definition: &Definition) -> Result<()
     for (number, disk) in definition.disks.iter().enumerate() {
         disk.check().map_err(|error| DefinitionError::Disk { number, error })?;
     }
-    let (cards, disks) = (
+    let (nics, disks) = (
         Added::Card.count(&definition.added),
         Added::Disk.count(&definition.added),
     );
-    if cards + board.nics.start() > definition.macs.len() || disks > definition.fixed_disks().len() {
+    if nics + board.nics.start() > definition.macs.len() || disks > definition.fixed_disks().len() {
         return Err(DefinitionError::Added);
     }
     if let Some((found, max)) = board.lacks_slots(definition) {

@@ -29,7 +29,7 @@ use crate::cortexm::Lockup;
 use crate::cpu::cortex_a53::CortexA53;
 use crate::cpu::cortex_m0::CortexM0;
 use crate::cpu::group::Group;
-use crate::cpu::member::Member;
+use crate::cpu::vcpu::Vcpu;
 use crate::cpu::x86_64::X86_64;
 use crate::cpu::{BYTES_PER_TICK, MemoryBlock, Stop, host_bytes_min};
 use crate::defined::Defined;
@@ -107,7 +107,7 @@ impl Machine {
                 Architecture::CortexM0 => Processor::CortexM0(CortexM0::new(memory, &regions, mib)),
                 Architecture::CortexA53 if count > 1 => {
                     let all = CortexA53::several(count, memory, &regions, mib);
-                    several(Group::new(all.into_iter().map(Member::Arm64)))
+                    several(Group::new(all.into_iter().map(Vcpu::Arm64)))
                 }
                 Architecture::CortexA53 => Processor::CortexA53(CortexA53::new(memory, &regions, mib)),
                 Architecture::X86_64 if definition.options.pc.is_some() => {
@@ -118,7 +118,7 @@ impl Machine {
                     }
                     match count {
                         1 => Processor::X86_64(all.remove(0)),
-                        _ => several(Group::new(all.into_iter().map(Member::X86))),
+                        _ => several(Group::new(all.into_iter().map(Vcpu::X86))),
                     }
                 }
                 Architecture::X86_64 => Processor::X86_64(X86_64::new(memory, &regions, mib)),

@@ -4,7 +4,7 @@ use crate::core::{Core, MIXED};
 use crate::cortexm;
 use crate::cpu::cortex_a53::CortexA53;
 use crate::cpu::cortex_m0::CortexM0;
-use crate::cpu::member::Member;
+use crate::cpu::vcpu::Vcpu;
 use crate::cpu::x86_64::X86_64;
 use crate::cpu::{Control, Engine, Environment, MProfile, Register, Stop};
 use crate::smp::Processors;
@@ -173,7 +173,7 @@ impl Processor {
     /// Changes what each engine caches.
     pub fn flush(&mut self, flush: impl Fn(&mut Engine)) {
         match self {
-            Processor::Several(all) => all.group.all_mut().map(Member::engine_mut).for_each(flush),
+            Processor::Several(all) => all.group.all_mut().map(Vcpu::engine_mut).for_each(flush),
             _ => flush(self.engine_mut()),
         }
     }
@@ -181,7 +181,7 @@ impl Processor {
     /// Whether it is a PC's.
     pub fn is_x86(&self) -> bool {
         match self {
-            Processor::Several(all) => matches!(all.current(), Member::X86(_)),
+            Processor::Several(all) => matches!(all.current(), Vcpu::X86(_)),
             other => matches!(other, Processor::X86_64(_)),
         }
     }

@@ -38,7 +38,7 @@ const SLOW_PAUSE: u64 = 4;
 pub(crate) type Set = u8;
 
 /// The processors in `set`, ascending.
-pub(crate) fn members(set: Set) -> impl Iterator<Item = usize> + Clone {
+pub(crate) fn numbers_in(set: Set) -> impl Iterator<Item = usize> + Clone {
     let mut rest = set;
     std::iter::from_fn(move || {
         let lowest = (rest != 0).then(|| rest.trailing_zeros() as usize);
@@ -130,8 +130,8 @@ impl Schedule {
             self.shares_engine = false;
             return Some(self.phase);
         };
-        let later = members(among).filter(|&number| number > self.turn());
-        self.turn = later.chain(members(among)).next().expect("one is awake") as u8;
+        let later = numbers_in(among).filter(|&number| number > self.turn());
+        self.turn = later.chain(numbers_in(among)).next().expect("one is awake") as u8;
         self.blocked &= !(1 << self.turn);
         (self.left, self.calms, self.took) = (length, calms, false);
         None

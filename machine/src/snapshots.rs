@@ -10,11 +10,11 @@ use crate::{AgreedTime, Definition, Digest};
 
 /// A machine keeps so many snapshots at most.
 pub const SNAPSHOTS_MAX: usize = 32;
-/// The shelves of disk N are this one plus 2 N, and the next. Those before belong to the blocks of memory.
-pub(crate) const DISK_SHELVES: u16 = 256;
+/// The layers of disk N are this one plus 2 N, and the next. Those before belong to the blocks of memory.
+pub(crate) const DISK_LAYERS: u16 = 256;
 
-/// The id of a snapshot, and the number of one of its shelves.
-pub(crate) type Shelf = (u8, u16);
+/// The id of a snapshot, and the number of one of its layers.
+pub(crate) type LayerId = (u8, u16);
 
 /// A snapshot, for people.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,7 +68,7 @@ pub(crate) struct Listed {
 pub(crate) struct Snapshots {
     /// `None`: the machine has never had one.
     pub listed: Option<Listed>,
-    pub memory: BTreeMap<Shelf, Overlay>,
+    pub memory: BTreeMap<LayerId, Overlay>,
     /// Those of all shelves.
     pub slots: Arc<Slots>,
 }
@@ -83,14 +83,14 @@ impl Snapshots {
         }
     }
 
-    pub(crate) fn memory(&mut self, shelf: Shelf) -> &mut Overlay {
-        self.memory.entry(shelf).or_insert_with(|| Overlay::shelf(&self.slots))
+    pub(crate) fn memory(&mut self, layer: LayerId) -> &mut Overlay {
+        self.memory.entry(layer).or_insert_with(|| Overlay::layer(&self.slots))
     }
 
     pub(crate) fn forget_memory(&mut self, id: u8) {
-        for (_, shelf) in self.memory.range_mut((id, 0)..=(id, u16::MAX)) {
-            let numbers: Vec<u32> = shelf.blocks().map(|(number, _)| number).collect();
-            numbers.into_iter().for_each(|number| shelf.remove(number));
+        for (_, layer) in self.memory.range_mut((id, 0)..=(id, u16::MAX)) {
+            let numbers: Vec<u32> = layer.blocks().map(|(number, _)| number).collect();
+            numbers.into_iter().for_each(|number| layer.remove(number));
         }
     }
 }

@@ -197,9 +197,9 @@ mod test {
                     cookies.judge(&ack(client, sequence, cookie), NOW_S + 180),
                     Judgement::Refused
                 );
-                let stranger = Cookies::new([8; 32]);
+                let unknown_source = Cookies::new([8; 32]);
                 assert_eq!(
-                    stranger.judge(&ack(client, sequence, cookie), NOW_S),
+                    unknown_source.judge(&ack(client, sequence, cookie), NOW_S),
                     Judgement::Refused
                 );
             }

@@ -314,14 +314,14 @@ impl Gate {
         ) {
             return Err(Reason::NetworkLimit);
         }
-        let strangers = (standing == Standing::Stranger).then(|| networks.look_up("strangers", now_ns));
-        if let Some(Seen { recent, .. }) = &strangers
+        let unknown_sources = (standing == Standing::Stranger).then(|| networks.look_up("strangers", now_ns));
+        if let Some(Seen { recent, .. }) = &unknown_sources
             && !is_fair(recent.frames, recent.bytes)
         {
             return Err(Reason::StrangerLimit);
         }
-        if let Some(strangers) = &strangers {
-            networks.add(strangers, bytes as f64);
+        if let Some(unknown_sources) = &unknown_sources {
+            networks.add(unknown_sources, bytes as f64);
         }
         sources.add(&seen, bytes as f64);
         networks.add(&near, bytes as f64);

@@ -202,12 +202,12 @@ fn replay_ratio() -> f64 {
 fn eviction_s() -> f64 {
     let lab = debian("");
     let victim = lab.follower(None);
-    let witness = lab.sequencer();
+    let sequencer = lab.sequencer();
     flip_bits(lab.cluster.pid(victim).expect("it runs"));
     let start = Instant::now();
     lab.cluster
         .wait_for("the node to be put out", TIMEOUT, || {
-            lab.log(witness).contains("evicted")
+            lab.log(sequencer).contains("evicted")
         })
         .expect("it is found");
     start.elapsed().as_secs_f64()

@@ -85,7 +85,7 @@ impl Site {
         let setup = Setup {
             guest: GuestKind::Shell,
             mode: if is_routed { "l2" } else { "nat" },
-            second_card: is_routed,
+            second_nic: is_routed,
             ..setups::firmware()
         };
         let lab = Lab::start_nodes(&setup).expect("the benchmarks need root and PostgreSQL");

@@ -37,7 +37,7 @@ pub fn measure(figures: &mut Figures) {
         lab.cluster.wait_ready(TIMEOUT).expect("all nodes go on");
         times.push((began, tried, Instant::now()));
     }
-    let (copying, copied) = switch_with_differences(&lab);
+    let (copying, copied) = cutover_with_differences(&lab);
     assert!(client.alive(), "{:?}", client.finish());
     let transcript = client.finish();
     assert_eq!(transcript.broken(), None);
@@ -47,26 +47,26 @@ pub fn measure(figures: &mut Figures) {
         let meets = |(at, ms): &(Instant, f64)| *at >= from && *at <= to + Duration::from_secs_f64(ms / 1e3);
         transcript.done().filter(meets).map(|(_, ms)| ms).fold(0.0, f64::max)
     };
-    let switches: Vec<f64> = times.iter().map(|(_, tried, over)| longest_ms(*tried, *over)).collect();
-    let trials: Vec<f64> = times
+    let cutovers: Vec<f64> = times.iter().map(|(_, tried, over)| longest_ms(*tried, *over)).collect();
+    let shadow_runs: Vec<f64> = times
         .iter()
         .map(|(began, tried, _)| longest_ms(*began, *tried))
         .collect();
-    println!("  switches: {switches:.0?}\n  trials: {trials:.0?}");
-    figures.add("rounds_upgrade", switches.len() as f64);
-    figures.add("gap_upgrade_ms", switches.iter().copied().fold(0.0, f64::max));
-    figures.add("gap_upgrade_p50_ms", median(switches));
-    figures.add("gap_upgrade_trial_p50_ms", median(trials.clone()));
-    let longest = trials.into_iter().fold(0.0, f64::max);
+    println!("  switches: {cutovers:.0?}\n  trials: {shadow_runs:.0?}");
+    figures.add("rounds_upgrade", cutovers.len() as f64);
+    figures.add("gap_upgrade_ms", cutovers.iter().copied().fold(0.0, f64::max));
+    figures.add("gap_upgrade_p50_ms", median(cutovers));
+    figures.add("gap_upgrade_trial_p50_ms", median(shadow_runs.clone()));
+    let longest = shadow_runs.into_iter().fold(0.0, f64::max);
     figures.add("gap_upgrade_trial_ms", longest);
     let pause = longest_ms(copying, copied);
     figures.add("gap_upgrade_differs_ms", pause);
-    let trial_s = times.iter().map(|(began, tried, _)| (*tried - *began).as_secs_f64());
-    figures.add("upgrade_trial_s", trial_s.fold(0.0, f64::max));
+    let shadow_run_s = times.iter().map(|(began, tried, _)| (*tried - *began).as_secs_f64());
+    figures.add("upgrade_trial_s", shadow_run_s.fold(0.0, f64::max));
 }
 
 /// Damages all shadows, and switches all the same. Returns when that began and ended.
-fn switch_with_differences(lab: &Lab) -> (Instant, Instant) {
+fn cutover_with_differences(lab: &Lab) -> (Instant, Instant) {
     lab.prints(0, &["upgrade", "--try", "2.0"]);
     (0..3).for_each(|index| flip_bits(lab.shadow(index)));
     let all_differ = || lab.prints(0, &["status"]).matches("first difference").count() == 3;

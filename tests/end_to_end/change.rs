@@ -71,7 +71,7 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     lab.assert_digests_equal();
 }
 
-fn linux_gets_a_disk_and_a_card(kind: GuestKind, guest_extra: &'static str) {
+fn linux_gets_a_disk_and_a_nic(kind: GuestKind, guest_extra: &'static str) {
     let setup = Setup {
         guest: kind,
         guest_extra,
@@ -143,12 +143,12 @@ fn linux_gets_a_disk_and_a_card(kind: GuestKind, guest_extra: &'static str) {
 }
 
 #[test]
-fn linux_with_two_processors_gets_a_disk_and_a_card() {
-    linux_gets_a_disk_and_a_card(GuestKind::Shell, "cpus = 2\n");
+fn linux_with_two_processors_gets_a_disk_and_a_nic() {
+    linux_gets_a_disk_and_a_nic(GuestKind::Shell, "cpus = 2\n");
 }
 
 #[test]
 #[ignore = "make soak"]
-fn a_pc_gets_a_disk_and_a_card() {
-    linux_gets_a_disk_and_a_card(GuestKind::PcShell, "");
+fn a_pc_gets_a_disk_and_a_nic() {
+    linux_gets_a_disk_and_a_nic(GuestKind::PcShell, "");
 }

@@ -84,7 +84,7 @@ fn a_host_loses_its_power_under_an_ldap_connection_and_then_under_a_mail() {
     let setup = Setup::default_installation();
     setup.guest.settings();
     let Some(mut lab) = Lab::start(&setup) else { return };
-    harness::terminal::Terminal::open(&lab, lab.cluster.witness(None).unwrap()).wait("quorate: boot complete");
+    harness::terminal::Terminal::open(&lab, lab.cluster.console_node(None).unwrap()).wait("quorate: boot complete");
     let hardware = in_default_guest("nproc; /lib64/ld-linux-x86-64.so.2 --help | grep -c 'x86-64-v3 (supported'");
     assert_eq!(hardware, "2\n1\n", "two vCPUs with x86-64-v3");
     directory_outlives_a_host(&mut lab);

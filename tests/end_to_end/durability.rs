@@ -185,12 +185,12 @@ fn space_comes_back(lab: &Lab) {
     lab.prints(0, &["snapshot", "create", "large"]);
     in_default_guest("rm /srv/fio/large; sync; fstrim /srv/fio");
     (0..=KEPT).for_each(|_| lab.wait_for_checkpoint());
-    let with_snapshot = all();
+    let with_draft = all();
     lab.prints(0, &["snapshot", "delete", "large"]);
-    let is_back = || all().iter().zip(with_snapshot).all(|(now, before)| now + 300 <= before);
+    let is_back = || all().iter().zip(with_draft).all(|(now, before)| now + 300 <= before);
     lab.cluster.wait_for("the space", ROUND_WITHIN, is_back).unwrap();
     eprintln!(
-        "MB in the copies: {with_snapshot:?} with the snapshot, {:?} without",
+        "MB in the copies: {with_draft:?} with the snapshot, {:?} without",
         all()
     );
 }

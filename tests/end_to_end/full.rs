@@ -9,7 +9,7 @@ use harness::shell::sh;
 use crate::bulk;
 
 #[test]
-fn strangers_are_refused_before_the_database_is_full() {
+fn unknown_sources_are_refused_before_the_database_is_full() {
     let Some(lab) = Lab::start(&Setup {
         cluster_extra: "\n[checkpoint]\nevery_s = 0\nlog_max_mb = 2\n",
         ..Setup::on(StoreKind::Sqlite)
@@ -24,8 +24,8 @@ fn strangers_are_refused_before_the_database_is_full() {
             lab.log(entry).contains("refusing new clients")
         })
         .unwrap();
-    let stranger = TcpStream::connect_timeout(&guest(7), Duration::from_secs(2));
-    assert!(stranger.is_err(), "{stranger:?}");
+    let unknown_source = TcpStream::connect_timeout(&guest(7), Duration::from_secs(2));
+    assert!(unknown_source.is_err(), "{unknown_source:?}");
     let heard = conversation.echoes();
     lab.cluster
         .wait_for("the known client to go on", TIMEOUT, || {

@@ -276,13 +276,13 @@ fn a_node_with_another_cluster_key_stays_outside() {
     let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Postgres)) else {
         return;
     };
-    let stranger = lab.follower(None);
-    lab.prefer(lab.follower(Some(stranger)));
+    let unknown_source = lab.follower(None);
+    lab.prefer(lab.follower(Some(unknown_source)));
     let conversation = lab.converse();
     let sequencer = lab.sequencer();
     let term = lab.cluster.status(sequencer).unwrap().term;
-    lab.cluster.kill(stranger);
-    let directory = lab.cluster.node_directory(stranger);
+    lab.cluster.kill(unknown_source);
+    let directory = lab.cluster.node_directory(unknown_source);
     let key = fs::File::options()
         .write(true)
         .create_new(true)
@@ -296,7 +296,7 @@ fn a_node_with_another_cluster_key_stays_outside() {
     )
     .unwrap();
     let lines_before = (0..3).map(|index| lab.log(index).lines().count()).collect::<Vec<_>>();
-    lab.cluster.start_node(stranger).unwrap();
+    lab.cluster.start_node(unknown_source).unwrap();
     let started = Instant::now();
 
     // Everybody who dials or is dialed by it says so, once a minute; who dialed it while it died has said so for the first.
@@ -319,11 +319,11 @@ fn a_node_with_another_cluster_key_stays_outside() {
         })
         .unwrap();
     for index in 0..3 {
-        let addresses = if index == stranger { 2 } else { 1 };
+        let addresses = if index == unknown_source { 2 } else { 1 };
         let minutes = 1 + started.elapsed().as_secs() as usize / 60;
         assert!(complaints(index) <= addresses * minutes);
     }
-    let outside = lab.cluster.status(stranger).unwrap();
+    let outside = lab.cluster.status(unknown_source).unwrap();
     assert!(outside.peers.iter().all(|peer| !peer.link_up), "{outside:?}");
     assert_ne!(outside.readiness, quorate::replica::Readiness::Ready);
     let status = lab.cluster.status(sequencer).unwrap();
@@ -334,7 +334,7 @@ fn a_node_with_another_cluster_key_stays_outside() {
 }
 
 #[test]
-fn strangers_at_the_peer_port_get_nothing() {
+fn unknown_sources_at_the_peer_port_get_nothing() {
     let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
         return;
     };

@@ -43,11 +43,11 @@ fn micropython_boots_while_a_node_dies() {
 
 /// A slow host does this to a node of the demo.
 #[test]
-fn a_node_that_missed_the_boot_is_no_witness_of_it() {
+fn the_console_comes_from_a_node_that_saw_the_boot() {
     let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
         return;
     };
-    let (late, early) = (0, lab.cluster.witness(Some(0)).unwrap());
+    let (late, early) = (0, lab.cluster.console_node(Some(0)).unwrap());
     // The log names a checkpoint before the database marks it as agreed, so only the one before the newest is certain.
     let newest = |lab: &Lab| lab.cluster.status(late)?.checkpoint.map(|it| it.index);
     let mut seen = Some(lab.cluster.status(early).unwrap().started_after);
@@ -61,7 +61,7 @@ fn a_node_that_missed_the_boot_is_no_witness_of_it() {
     let started_after = |index| lab.cluster.status(index).unwrap().started_after;
     assert!(started_after(late) > started_after(early));
     let third = 3 - early - late;
-    assert_eq!(lab.cluster.witness(Some(third)), Some(early));
+    assert_eq!(lab.cluster.console_node(Some(third)), Some(early));
 }
 
 #[test]

@@ -5,7 +5,6 @@
 
 mod browser;
 mod bulk;
-mod cards;
 mod change;
 mod checkpoints;
 mod cities;
@@ -29,6 +28,7 @@ mod installer;
 mod leaving;
 mod moving;
 mod networks;
+mod nics;
 mod operator;
 mod paths;
 mod patroni;

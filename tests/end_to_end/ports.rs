@@ -56,7 +56,7 @@ fn a_further_mac_address_works_and_moves_with_the_speaker() {
         return;
     };
     lab.cluster.wait_ready(TIMEOUT).unwrap();
-    let mut shell = Terminal::open(&lab, lab.cluster.witness(None).unwrap());
+    let mut shell = Terminal::open(&lab, lab.cluster.console_node(None).unwrap());
     shell.wait_for("quorate# ", 5 * TIMEOUT);
     // Without IPv6 it sends nothing unasked.
     shell.type_in("echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6\r");

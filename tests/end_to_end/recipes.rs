@@ -69,7 +69,7 @@ fn bridged_pc() -> Setup {
 /// The guest's shell, when it has booted and all nodes are ready.
 fn booted(lab: &Lab) -> Terminal {
     lab.cluster.wait_ready(BOOT).unwrap();
-    let mut shell = Terminal::open(lab, lab.cluster.witness(None).unwrap());
+    let mut shell = Terminal::open(lab, lab.cluster.console_node(None).unwrap());
     shell.wait_for(PROMPT, BOOT);
     lab.cluster.wait_ready(BOOT).unwrap();
     shell
@@ -128,7 +128,7 @@ fn provider() -> Peer {
 #[ignore = "takes minutes: make soak"]
 fn a_router_keeps_its_pppoe_session_and_its_clients_connections() {
     let setup = Setup {
-        second_card: true,
+        second_nic: true,
         cluster_extra: "bridge = 'seg0'\nmodel = 'e1000'\n", // of the second NIC
         ..bridged_pc()
     };

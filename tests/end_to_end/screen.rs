@@ -165,9 +165,11 @@ fn people_use_screens_at_all_nodes_and_one_node_dies() {
     paint(&mut alice);
 
     let connect = |_| TcpStream::connect("127.0.0.1:5901").unwrap();
-    let mut strangers: Vec<_> = topology::inside(&node(1), || (0..40).map(connect).collect());
-    strangers[0].set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-    strangers[0].read_to_end(&mut Vec::new()).unwrap(); // it had to make room
+    let mut unauthenticated_clients: Vec<_> = topology::inside(&node(1), || (0..40).map(connect).collect());
+    unauthenticated_clients[0]
+        .set_read_timeout(Some(Duration::from_secs(30)))
+        .unwrap();
+    unauthenticated_clients[0].read_to_end(&mut Vec::new()).unwrap(); // it had to make room
 
     let desktop = Desktop::start(folder.path());
     let tiger = "xtigervncviewer -AlertOnFatalError=0 -ReconnectOnError=0 -MenuKey= -X509CA=ca.crt 127.0.0.1::5901";
@@ -213,9 +215,9 @@ fn only_an_operator_types(guest: GuestKind) {
         ..Setup::on(StoreKind::Sqlite)
     };
     let Some((lab, mut console)) = start(setup) else { return };
-    let mut stranger = sit_down(&lab, 1, 0);
-    assert!(stranger.title.contains("view only"), "{}", stranger.title);
-    stranger.type_in("echo intruder >/dev/console\n");
+    let mut unauthenticated = sit_down(&lab, 1, 0);
+    assert!(unauthenticated.title.contains("view only"), "{}", unauthenticated.title);
+    unauthenticated.type_in("echo intruder >/dev/console\n");
     let keyless = lab.quorate(1, &["screen", "--key", "none"]).output().unwrap();
     assert_eq!(keyless.status.code(), Some(77), "{keyless:?}");
 
@@ -238,7 +240,7 @@ fn only_an_operator_types(guest: GuestKind) {
     });
     operator.type_in("printf '\\033c%40s' X\n");
     drop(database);
-    stranger.wait_until(|screen| screen.has_letter(39) && !screen.has_letter(0));
+    unauthenticated.wait_until(|screen| screen.has_letter(39) && !screen.has_letter(0));
     assert!(!console.shows("intruder"));
     lab.assert_digests_equal();
 }

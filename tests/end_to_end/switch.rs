@@ -272,7 +272,7 @@ fn a_bridged_guest_gets_broadcasts_once_and_outlives_a_tap_that_leaves_its_bridg
 fn a_bridged_guest_gets_the_ipv6_multicast_of_a_group_that_it_joins() {
     let Some(lab) = bridged(GuestKind::Shell) else { return };
     lab.cluster.wait_ready(TIMEOUT).unwrap();
-    let mut shell = Terminal::open(&lab, lab.cluster.witness(None).unwrap());
+    let mut shell = Terminal::open(&lab, lab.cluster.console_node(None).unwrap());
     shell.wait_for("quorate# ", 5 * TIMEOUT);
     // Linux joins the group of all routers when it forwards. No host does.
     shell.type_in("echo 1 >/proc/sys/net/ipv6/conf/all/forwarding; ifconfig eth0 up\r");

@@ -147,10 +147,10 @@ fn handover_time(lab: &Lab, index: usize) -> Duration {
     Duration::from_millis(fields.split_whitespace().next().unwrap().parse().unwrap())
 }
 
-/// A handover commits once, and the nodes rightly withdraw their routes if a busy disk delays that. Every other switch must keep them.
+/// A handover commits once, and the nodes rightly withdraw their routes if a busy disk delays that. Every other cutover must keep them.
 #[test]
-fn a_switch_withdraws_no_route() {
-    const SWITCHES: usize = 6;
+fn a_cutover_withdraws_no_route() {
+    const CUTOVERS: usize = 6;
     let Some(lab) = start(StoreKind::Postgres, EVERY_SECOND) else {
         return;
     };
@@ -165,9 +165,9 @@ fn a_switch_withdraws_no_route() {
         assert!(!is_in_time || after == before, "{before:?}, then {after:?} in {took:?}");
         is_in_time
     };
-    let versions = ["2.0", "1.0"].repeat(2 * SWITCHES).into_iter();
-    let in_time = versions.filter(is_in_time).take(SWITCHES).count();
-    assert_eq!(in_time, SWITCHES, "most handovers took longer than {HANGS_AFTER:?}");
+    let versions = ["2.0", "1.0"].repeat(2 * CUTOVERS).into_iter();
+    let in_time = versions.filter(is_in_time).take(CUTOVERS).count();
+    assert_eq!(in_time, CUTOVERS, "most handovers took longer than {HANGS_AFTER:?}");
     let before = carrier_changes(1);
     lab.prints(1, &["node", "drain"]);
     assert!(carrier_changes(1) > before, "the counter shows a withdrawal");
@@ -241,10 +241,10 @@ fn a_version_that_fails_does_not_lose_the_machine() {
     survived(&lab, conversation);
 }
 
-/// Several appends are under way when the switch comes.
+/// Several appends are under way when the cutover comes.
 #[test]
 #[ignore = "make soak"]
-fn nodes_in_different_cities_switch() {
+fn nodes_in_different_cities_cut_over() {
     let version = Some("1.0");
     let Some(lab) = Lab::start(&Setup {
         version,
@@ -326,7 +326,7 @@ fn checkpoints_go_on_after_all_nodes_took_the_whole_state() {
 
 /// Node 2 is paused while another trial begins and ends, and then reads both at once.
 #[test]
-fn the_shadow_of_an_earlier_trial_does_not_take_over() {
+fn the_shadow_of_an_earlier_shadow_run_does_not_take_over() {
     let Some(mut lab) = start(StoreKind::Sqlite, NEVER) else {
         return;
     };
@@ -336,23 +336,27 @@ fn the_shadow_of_an_earlier_trial_does_not_take_over() {
     let differs = || lab.prints(0, &["status"]).contains("node2: the first difference");
     lab.cluster.wait_for("the difference", TIMEOUT, differs).unwrap();
     lab.cluster.pause(2);
-    let is_unlisted = || state(&lab, 0).trial.is_some_and(|trial| !trial.nodes[2].is_ready);
+    let is_unlisted = || {
+        state(&lab, 0)
+            .trial
+            .is_some_and(|shadow_run| !shadow_run.nodes[2].is_ready)
+    };
     lab.cluster
         .wait_for("node 2 to be unlisted", TIMEOUT, is_unlisted)
         .unwrap();
     lab.upgrade("3.0");
     lab.cluster.resume(2);
-    let has_switched = || {
+    let has_cut_over = || {
         let now = state(&lab, 2);
         now.process == Process::Running && now.version.is_some_and(|version| version.as_str() == "3.0")
     };
-    lab.cluster.wait_for("its switch", TIMEOUT, has_switched).unwrap();
+    lab.cluster.wait_for("its switch", TIMEOUT, has_cut_over).unwrap();
     let runs = lab.cluster.status(2).unwrap().version;
     assert!(runs.starts_with("3.0+"), "the log names 3.0, and node 2 runs {runs}");
 }
 
 #[test]
-fn settings_that_change_during_the_trial_end_it() {
+fn settings_that_change_during_the_shadow_run_end_it() {
     let Some(lab) = start(StoreKind::Sqlite, EVERY_SECOND) else {
         return;
     };
@@ -363,7 +367,7 @@ fn settings_that_change_during_the_trial_end_it() {
     let has_failed = || {
         state(&lab, 0)
             .trial
-            .is_some_and(|trial| trial.nodes[0].finding == Some(Finding::Failed))
+            .is_some_and(|shadow_run| shadow_run.nodes[0].finding == Some(Finding::Failed))
     };
     lab.cluster.wait_for("the trial to fail", TIMEOUT, has_failed).unwrap();
     assert!(lab.log(0).contains("the settings have changed"));
@@ -387,8 +391,8 @@ fn an_outage_of_the_database_is_no_failure_of_the_new_version() {
         lab.wait("the lock", || lab.sql(locks).trim() == "1");
         scope.spawn(|| lab.prints(0, &["upgrade", "2.0"]));
         // A node can be stopped meanwhile.
-        let (pid, switches) = (lab.cluster.pid(2).unwrap(), || lab.log(2).contains("switching"));
-        lab.cluster.wait_for("the switch", TIMEOUT, switches).unwrap();
+        let (pid, cutovers) = (lab.cluster.pid(2).unwrap(), || lab.log(2).contains("switching"));
+        lab.cluster.wait_for("the switch", TIMEOUT, cutovers).unwrap();
         kill(Pid::from_raw(pid.cast_signed()), Signal::SIGTERM).unwrap();
         lab.cluster.wait_for("its end", TIMEOUT, || has_ended(pid)).unwrap();
         assert!(!outage.is_finished());

@@ -166,7 +166,7 @@ fn only_a_valid_token_opens_the_console() {
     let Some((lab, browser)) = secrets.start(setup, true) else {
         return;
     };
-    strangers_get_only_the_page(&secrets);
+    unauthenticated_clients_get_only_the_page(&secrets);
     let without_key = lab.quorate(0, &["web", "token", "--key", "/nonexistent"]).output();
     assert_eq!(without_key.unwrap().status.code(), Some(77), "root is no operator");
 
@@ -345,7 +345,7 @@ fn time_travel_is_careful(lab: &Lab) {
     assert!(ask([none, none], u64::MAX).unwrap().contains("do not confirm it"));
 }
 
-fn strangers_get_only_the_page(secrets: &Secrets) {
+fn unauthenticated_clients_get_only_the_page(secrets: &Secrets) {
     let ask = |from: &str, path: &str, header: &str| {
         let mut curl = Command::new("curl");
         curl.args([

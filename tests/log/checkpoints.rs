@@ -8,7 +8,7 @@ mod recovery;
 use std::future::ready;
 
 use machine::state::parts::BLOCK_BYTES;
-use quorate::checkpoint::{Snapshot, is_base_lost, store_snapshot};
+use quorate::checkpoint::{Draft, is_base_lost, store_draft};
 use quorate::log::{Appended, Index, Log, LogError, NodeId};
 use quorate::store;
 use quorate::store::heartbeats::Heartbeats;
@@ -307,7 +307,7 @@ async fn late_writes_are_refused(place: &suite::Place) {
 /// The log counts a checkpoint as stored, and the database lost it: the next one contains everything, and follows an older one.
 async fn one_that_is_lost_is_replaced(place: &suite::Place) {
     let store = place.begun("lost").await;
-    let snapshot = |index, base: Option<u64>, blocks: &[(i64, u8)]| {
+    let draft = |index, base: Option<u64>, blocks: &[(i64, u8)]| {
         let filled = blocks.iter().filter(|(_, value)| *value != 0);
         let contents: Vec<u8> = filled.flat_map(|(_, value)| [*value; BLOCK_BYTES]).collect();
         let hash = |value: u8| match value {
@@ -319,7 +319,7 @@ async fn one_that_is_lost_is_replaced(place: &suite::Place) {
             number,
             hash: hash(value),
         });
-        Snapshot {
+        Draft {
             index: Index(index),
             at_ns: 1,
             digest: digest_of(index),
@@ -332,10 +332,10 @@ async fn one_that_is_lost_is_replaced(place: &suite::Place) {
             log_bytes: 0,
         }
     };
-    let save = async |snapshot: &Snapshot| {
-        let stored = store_snapshot(&store, NodeId(0), snapshot).await.unwrap();
+    let save = async |draft: &Draft| {
+        let stored = store_draft(&store, NodeId(0), draft).await.unwrap();
         if stored {
-            store.raise(snapshot.index, AGREED).await.unwrap();
+            store.raise(draft.index, AGREED).await.unwrap();
         }
         stored
     };
@@ -346,15 +346,15 @@ async fn one_that_is_lost_is_replaced(place: &suite::Place) {
             .map(|block| (block.place.number, block.data.map_or(0, first)))
             .collect::<Vec<_>>()
     };
-    assert!(save(&snapshot(10, None, &[(0, 1), (1, 2), (2, 3)])).await);
-    let on_a_lost_one = snapshot(30, Some(20), &[(0, 4)]);
+    assert!(save(&draft(10, None, &[(0, 1), (1, 2), (2, 3)])).await);
+    let on_a_lost_one = draft(30, Some(20), &[(0, 4)]);
     assert!(!save(&on_a_lost_one).await);
     assert_eq!(is_base_lost(&store, &on_a_lost_one).await, Ok(true));
-    assert!(save(&snapshot(40, None, &[(1, 2), (2, 5), (3, 6)])).await);
+    assert!(save(&draft(40, None, &[(1, 2), (2, 5), (3, 6)])).await);
     assert_eq!(holds(40).await, [(0, 0), (1, 2), (2, 5), (3, 6)]);
     assert_eq!(holds(10).await, [(0, 1), (1, 2), (2, 3)]);
     // One that others have left behind is not lost.
-    let late = snapshot(50, Some(10), &[(0, 7)]);
+    let late = draft(50, Some(10), &[(0, 7)]);
     assert!(!save(&late).await);
     assert_eq!(is_base_lost(&store, &late).await, Ok(false));
 }

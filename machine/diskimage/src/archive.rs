@@ -5,10 +5,10 @@ use std::io::{self, Read};
 
 use crate::contents::Reader;
 use crate::description::{self, TEXT_BYTES_MAX};
-use crate::{Appliance, Description, Drive, ImageError, Slice, sparse_member};
+use crate::{Appliance, Description, Drive, ImageError, Slice, sparse_file};
 
 /// An appliance has a description, a manifest, and a few disks.
-const MEMBERS_MAX: usize = 1024;
+const FILES_MAX: usize = 1024;
 const IMAGE_SUFFIXES: [&str; 8] = ["raw", "img", "qcow2", "vmdk", "vdi", "vhd", "vhdx", "iso"];
 /// The disk in an export of Incus or LXD.
 const INCUS_DISK: &str = "backup/virtual-machine.img";
@@ -16,8 +16,8 @@ const CUT_OFF: ImageError = ImageError::Damaged("the archive is cut off");
 
 /// A tar archive.
 pub struct Archive {
-    members: Vec<(String, Slice)>,
-    /// What that file says in full, with the names of `members`.
+    files: Vec<(String, Slice)>,
+    /// What that file says in full, with the names of `files`.
     ovf: Option<Description>,
     /// What its `.ovf` file says.
     pub appliance: Option<Appliance>,
@@ -67,24 +67,24 @@ impl Archive {
     /// It is damaged, or has too many files.
     pub fn read(file: Slice) -> Result<Archive, ImageError> {
         let mut tar = tar::Archive::new(Headers(Reader { file: &file, at: 0 }.take(TEXT_BYTES_MAX)));
-        let mut members = Vec::new();
+        let mut files = Vec::new();
         for (number, entry) in tar.entries_with_seek()?.enumerate() {
             let entry = entry.map_err(|_| ImageError::Damaged("a header of the archive is wrong or cut off"))?;
-            if number == MEMBERS_MAX {
+            if number == FILES_MAX {
                 return Err(ImageError::NotADisk {
                     what: "an archive of more than 1024 files",
                     fix: "extract the image with `tar xf`",
                 });
             }
-            members.extend(member(&file, entry)?);
+            files.extend(file_of(&file, entry)?);
         }
         let mut archive = Archive {
-            members,
+            files,
             ovf: None,
             appliance: None,
         };
         if let Some((name, file)) = archive
-            .members
+            .files
             .iter()
             .find(|(name, _)| name.to_ascii_lowercase().ends_with(".ovf"))
         {
@@ -136,7 +136,7 @@ impl Archive {
                 .take_while(|(one, other)| one == other)
                 .count()
         };
-        let names = || self.members.iter().map(|(name, _)| name);
+        let names = || self.files.iter().map(|(name, _)| name);
         let most = names().map(|name| common(name)).max().filter(|most| *most > 0)?;
         let best: Vec<&String> = names().filter(|name| common(name) == most).collect();
         let exact = [format!("{directory}{path}"), path.clone()]
@@ -156,7 +156,7 @@ impl Archive {
                 .iter()
                 .any(|it| name.to_ascii_lowercase().ends_with(it))
         };
-        let mut others = self.members.iter().filter(|(name, _)| is_other(name));
+        let mut others = self.files.iter().filter(|(name, _)| is_other(name));
         let mut read = self.ovf.clone();
         while let (None, Some((name, file))) = (&read, others.next()) {
             read = Description::read(file)?.map(|it| self.locate(it, name)).transpose()?;
@@ -167,7 +167,7 @@ impl Archive {
                 .splice(..0, self.images().iter().map(|name| Drive::of(name)));
         }
         if self
-            .members
+            .files
             .iter()
             .any(|(name, _)| name.starts_with("backup/virtual-machine-snapshots/"))
         {
@@ -188,7 +188,7 @@ impl Archive {
             Some(appliance) if !appliance.disks.is_empty() => appliance.disks.clone(),
             _ if self.has(INCUS_DISK) => vec![INCUS_DISK.to_owned()],
             _ => self
-                .members
+                .files
                 .iter()
                 .map(|(name, _)| name.clone())
                 .filter(is_image)
@@ -204,10 +204,7 @@ impl Archive {
     /// The file with this name.
     #[doc(hidden)]
     pub fn file(&self, wanted: &str) -> Option<&Slice> {
-        self.members
-            .iter()
-            .find(|(name, _)| name == wanted)
-            .map(|(_, file)| file)
+        self.files.iter().find(|(name, _)| name == wanted).map(|(_, file)| file)
     }
 
     /// The same. Every file is read in place, so `_keep` is not called.
@@ -224,13 +221,10 @@ impl Archive {
 }
 
 /// The name and the bytes of an `entry` of `archive`, if it is a file.
-fn member(archive: &Slice, mut entry: tar::Entry<'_, impl Read>) -> Result<Option<(String, Slice)>, ImageError> {
+fn file_of(archive: &Slice, mut entry: tar::Entry<'_, impl Read>) -> Result<Option<(String, Slice)>, ImageError> {
     let (name, kind) = (plain(&entry.path_bytes()), entry.header().entry_type());
     if kind.is_gnu_sparse() {
-        return Ok(Some((
-            name,
-            sparse_member::of_gnu(archive, entry.raw_header_position())?,
-        )));
+        return Ok(Some((name, sparse_file::of_gnu(archive, entry.raw_header_position())?)));
     }
     // macOS adds one for the attributes of each file.
     if !kind.is_file() || name.rsplit('/').next().is_some_and(|last| last.starts_with("._")) {
@@ -257,5 +251,5 @@ fn member(archive: &Slice, mut entry: tar::Entry<'_, impl Read>) -> Result<Optio
         .iter()
         .find(|(key, _)| key == "name")
         .map_or(name, |(_, name)| name.clone());
-    Ok(Some((name, sparse_member::of_pax(&sparse, &stored)?)))
+    Ok(Some((name, sparse_file::of_pax(&sparse, &stored)?)))
 }

@@ -20,7 +20,7 @@ mod identity;
 mod inspect;
 mod partitions;
 mod sparse;
-mod sparse_member;
+mod sparse_file;
 mod writer;
 
 pub use appliance::Appliance;

@@ -80,10 +80,10 @@ impl Model {
 
 /// The virtio devices of `definition`, in the order of their slots.
 pub(crate) fn occupants(definition: &Definition) -> Vec<Occupant> {
-    let (mut cards, mut disks) = (0..definition.macs.len(), 0..definition.fixed_disks().len());
-    let first_cards = cards.len().saturating_sub(Added::Card.count(&definition.added));
+    let (mut nics, mut disks) = (0..definition.macs.len(), 0..definition.fixed_disks().len());
+    let first_nics = nics.len().saturating_sub(Added::Card.count(&definition.added));
     let first_disks = disks.len().saturating_sub(Added::Disk.count(&definition.added));
-    let mut occupants: Vec<_> = cards.by_ref().take(first_cards).map(Occupant::Net).collect();
+    let mut occupants: Vec<_> = nics.by_ref().take(first_nics).map(Occupant::Net).collect();
     occupants.extend(disks.by_ref().take(first_disks).map(Occupant::Disk));
     let version_3 = definition.version_3();
     occupants.extend((!version_3.as_ref().is_some_and(|it| it.lacks_rng)).then_some(Occupant::Rng));
@@ -98,7 +98,7 @@ pub(crate) fn occupants(definition: &Definition) -> Vec<Occupant> {
         }
     }
     occupants.extend(definition.added.iter().filter_map(|kind| match kind {
-        Added::Card => cards.next().map(Occupant::Net),
+        Added::Card => nics.next().map(Occupant::Net),
         Added::Disk => disks.next().map(Occupant::Disk),
     }));
     occupants

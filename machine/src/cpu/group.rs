@@ -9,14 +9,14 @@
 #![allow(unsafe_code)]
 
 use super::handle::check;
-use super::member::Member;
+use super::vcpu::Vcpu;
 use super::{Control, Engine, Environment, HOLDERS_BASE, Stop};
 use std::cmp::Reverse;
 use unicorn_engine_sys as sys;
 
 /// The processors. Each begins with the engine of its own number.
 pub struct Group {
-    members: Vec<Option<Member>>,
+    vcpus: Vec<Option<Vcpu>>,
     /// How many of them are lent.
     lent: usize,
 }
@@ -39,17 +39,17 @@ pub struct Ran {
 /// A processor that is ready for a parallel run, on any thread.
 pub struct Lent {
     number: usize,
-    cpu: Member,
+    cpu: Vcpu,
 }
 
 const AWAY: &str = "processors are lent only for a parallel run";
 
 impl Group {
     /// The group of these processors, eight at most, which were made together.
-    pub fn new(members: impl Iterator<Item = Member>) -> Self {
-        let members: Vec<_> = members.collect();
-        let engines: Vec<_> = members.iter().map(|cpu| cpu.engine().handle.pointer()).collect();
-        let mut blocks = members[0].engine().handle.blocks().iter();
+    pub fn new(vcpus: impl Iterator<Item = Vcpu>) -> Self {
+        let vcpus: Vec<_> = vcpus.collect();
+        let engines: Vec<_> = vcpus.iter().map(|cpu| cpu.engine().handle.pointer()).collect();
+        let mut blocks = vcpus[0].engine().handle.blocks().iter();
         let holders = blocks.find(|(block, _)| block.base == HOLDERS_BASE);
         let (block, holders) = holders.expect("several engines have that block");
         // SAFETY: the engines are open, and have one memory. The block lives until the first is closed, and they leave before.
@@ -57,31 +57,31 @@ impl Group {
             sys::uc_smp_join(engines.as_ptr(), engines.len() as u32, holders.as_ptr(), block.bytes)
         });
         Group {
-            members: members.into_iter().map(Some).collect(),
+            vcpus: vcpus.into_iter().map(Some).collect(),
             lent: 0,
         }
     }
 
     /// All of them, by number.
-    pub fn all(&self) -> impl Iterator<Item = &Member> {
+    pub fn all(&self) -> impl Iterator<Item = &Vcpu> {
         assert_eq!(self.lent, 0, "{AWAY}");
-        self.members.iter().flatten()
+        self.vcpus.iter().flatten()
     }
 
     /// The same.
-    pub fn all_mut(&mut self) -> impl Iterator<Item = &mut Member> {
+    pub fn all_mut(&mut self) -> impl Iterator<Item = &mut Vcpu> {
         assert_eq!(self.lent, 0, "{AWAY}");
-        self.members.iter_mut().flatten()
+        self.vcpus.iter_mut().flatten()
     }
 
     /// Processor `number`.
-    pub fn get(&self, number: usize) -> &Member {
-        self.members[number].as_ref().filter(|_| self.lent == 0).expect(AWAY)
+    pub fn get(&self, number: usize) -> &Vcpu {
+        self.vcpus[number].as_ref().filter(|_| self.lent == 0).expect(AWAY)
     }
 
     /// The same.
-    pub fn get_mut(&mut self, number: usize) -> &mut Member {
-        self.members[number].as_mut().filter(|_| self.lent == 0).expect(AWAY)
+    pub fn get_mut(&mut self, number: usize) -> &mut Vcpu {
+        self.vcpus[number].as_mut().filter(|_| self.lent == 0).expect(AWAY)
     }
 
     /// The engine that owns the memory.
@@ -103,12 +103,12 @@ impl Group {
         let [a, b] = [one, other].map(|number| self.get(number).engine().handle.pointer());
         if one != other {
             let swap = match self.get(one) {
-                Member::Arm64(_) => sys::uc_smp_swap,
-                Member::X86(_) => sys::uc_x86_smp_swap,
+                Vcpu::Arm64(_) => sys::uc_smp_swap,
+                Vcpu::X86(_) => sys::uc_x86_smp_swap,
             };
             // SAFETY: these are two open engines, and neither runs.
             unsafe { swap(a, b) };
-            self.members.swap(one, other);
+            self.vcpus.swap(one, other);
         }
     }
 
@@ -122,12 +122,12 @@ impl Group {
     /// The number of each processor's engine, then the registers of one after the other.
     pub fn save_registers(&self) -> Vec<u64> {
         let engines = self.all().map(|cpu| cpu.engine().number.into());
-        engines.chain(self.all().flat_map(Member::save_registers)).collect()
+        engines.chain(self.all().flat_map(Vcpu::save_registers)).collect()
     }
 
     /// Writes back what [`Group::save_registers`] gave, before the first run.
     pub fn restore_registers(&mut self, values: &[u64]) -> Result<(), String> {
-        let count = self.members.len();
+        let count = self.vcpus.len();
         if values.len() <= count || !values.len().is_multiple_of(count) {
             return Err(format!("{} registers of {count} vCPUs", values.len()));
         }
@@ -147,14 +147,14 @@ impl Group {
 
     /// Takes processor `number` out, until [`Group::take_back`].
     pub fn lend(&mut self, number: usize) -> Lent {
-        let cpu = self.members[number].take().expect(AWAY);
+        let cpu = self.vcpus[number].take().expect(AWAY);
         self.lent += 1;
         Lent { number, cpu }
     }
 
     /// The reverse of [`Group::lend`].
     pub fn take_back(&mut self, lent: Lent) {
-        self.members[lent.number] = Some(lent.cpu);
+        self.vcpus[lent.number] = Some(lent.cpu);
         self.lent -= 1;
     }
 }
@@ -171,7 +171,7 @@ impl Lent {
     }
 }
 
-fn run(cpu: &mut Member, parallel: bool, environment: &mut dyn Environment) -> Ran {
+fn run(cpu: &mut Vcpu, parallel: bool, environment: &mut dyn Environment) -> Ran {
     let engine = cpu.engine().handle.pointer();
     // SAFETY: the engine is open and has joined. Unless the run is parallel, no other engine runs: see the invariant.
     unsafe { sys::uc_smp_begin(engine, parallel) };
@@ -190,13 +190,13 @@ fn run(cpu: &mut Member, parallel: bool, environment: &mut dyn Environment) -> R
 impl Drop for Group {
     fn drop(&mut self) {
         if self.lent != 0 {
-            return std::mem::forget(std::mem::take(&mut self.members)); // another thread may still use the memory
+            return std::mem::forget(std::mem::take(&mut self.vcpus)); // another thread may still use the memory
         }
         for cpu in self.all() {
             // SAFETY: the engine has joined, and never runs again.
             unsafe { sys::uc_smp_leave(cpu.engine().handle.pointer()) };
         }
-        self.members
+        self.vcpus
             .sort_by_key(|cpu| cpu.as_ref().map(|cpu| Reverse(cpu.engine().number))); // the memory goes last
     }
 }

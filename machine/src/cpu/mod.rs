@@ -19,8 +19,8 @@ pub(crate) mod group;
 mod handle;
 mod hooks;
 mod host;
-pub(crate) mod member;
 mod ports;
+pub(crate) mod vcpu;
 pub mod x86_64;
 
 pub use code_buffer::{BYTES_MIN as CODE_BUFFER_BYTES_MIN, host_bytes_min};

@@ -26,9 +26,9 @@ pub use helpers::Helper;
 
 use crate::core::Core;
 use crate::cpu::group::{Group, Ran};
-use crate::cpu::member::Member;
+use crate::cpu::vcpu::Vcpu;
 use crate::cpu::{Control, Stop};
-use crate::schedule::{Set, members};
+use crate::schedule::{Set, numbers_in};
 use crate::system::System;
 use helpers::Jobs;
 use job::{Clock, Job, Own};
@@ -71,12 +71,12 @@ impl Processors {
     }
 
     /// The processor that runs next, or ran last.
-    pub fn current(&self) -> &Member {
+    pub fn current(&self) -> &Vcpu {
         self.group.get(self.current)
     }
 
     /// The same.
-    pub fn current_mut(&mut self) -> &mut Member {
+    pub fn current_mut(&mut self) -> &mut Vcpu {
         self.group.get_mut(self.current)
     }
 
@@ -188,7 +188,7 @@ impl Processors {
 
     /// How many of these processors run a program.
     fn in_user_mode(&self, among: Set) -> usize {
-        let cpus = members(among).map(|number| self.group.get(number));
+        let cpus = numbers_in(among).map(|number| self.group.get(number));
         cpus.filter(|cpu| cpu.is_in_user_mode()).count()
     }
 
@@ -196,7 +196,7 @@ impl Processors {
         let (first, position, limit) = (self.current, self.position(), phase.limit.min(system.stop_at));
         // Whoever wants to stop in between gets the processors one after the other.
         let together = system.stop_at > phase.limit;
-        let others = members(phase.running).filter(|&number| together && number != first);
+        let others = numbers_in(phase.running).filter(|&number| together && number != first);
         for number in others.clone() {
             let job = self.job(system, number, phase.start, limit);
             self.jobs.post(number, job);
@@ -223,7 +223,7 @@ impl Processors {
             panic!("{why}");
         }
         self.last_run = self.position() - position;
-        match members(phase.running).next() {
+        match numbers_in(phase.running).next() {
             None => return self.end_phase(&mut system.core, &phase),
             Some(next) if next != first => self.select(next, phase.start),
             Some(_) => {}

@@ -163,10 +163,10 @@ impl Machine {
         let length = (bytes.len() - HEADER_BYTES) as u64;
         let digest = blake3::hash(&bytes[HEADER_BYTES..]);
         self.system.bus.disks().for_each(|disk| save_overlay(disk, &mut bytes));
-        for ((id, number), shelf) in self.filled_shelves() {
+        for ((id, number), layer) in self.filled_layers() {
             bytes.push(id);
             bytes.extend_from_slice(&number.to_le_bytes());
-            save_overlay(shelf, &mut bytes);
+            save_overlay(layer, &mut bytes);
         }
         let disks = (bytes.len() - HEADER_BYTES) as u64 - length;
         bytes[..8].copy_from_slice(&MAGIC);
@@ -293,7 +293,7 @@ impl Machine {
     /// All but the blocks of memory, disks and snapshots, which are loaded already.
     fn load_whole_description(&mut self, mut description: Description) -> Result<(), StateError> {
         let (listed, digest) = description.snapshots.take().unzip();
-        let is_whole = digest.map_or(self.filled_shelves().next().is_none(), |it| it == self.shelves_digest());
+        let is_whole = digest.map_or(self.filled_layers().next().is_none(), |it| it == self.layers_digest());
         if !is_whole || listed.as_ref().is_some_and(|listed| !listed.is_sound()) {
             return Err(StateError::Impossible(
                 "the snapshots differ from their description".into(),
@@ -343,7 +343,7 @@ impl Machine {
         let bytes = match (self.added(), &self.snapshots.listed) {
             ([], None) if is_first => postcard::to_stdvec(&description),
             (added, None) => postcard::to_stdvec(&(description, added)),
-            (added, Some(listed)) => postcard::to_stdvec(&(description, added, listed, self.shelves_digest())),
+            (added, Some(listed)) => postcard::to_stdvec(&(description, added, listed, self.layers_digest())),
         };
         let mut bytes = bytes.expect("plain data: postcard cannot refuse it");
         bytes.extend((!is_first).then_some(self.revision as u8));
@@ -424,7 +424,7 @@ impl Machine {
             saved = load_overlay(device, disk, saved)?;
         }
         while let [id, low, high, rest @ ..] = saved {
-            saved = load_overlay(SNAPSHOT, self.shelf((*id, u16::from_le_bytes([*low, *high])))?, rest)?;
+            saved = load_overlay(SNAPSHOT, self.layer((*id, u16::from_le_bytes([*low, *high])))?, rest)?;
         }
         if saved.is_empty() {
             Ok(())

@@ -11,7 +11,7 @@ use crate::cpu::{Engine, MemoryBlock};
 use crate::disk::{self, Contents, Overlay, Slot};
 use crate::machine::Machine;
 use crate::ram::{self, PAGE_BYTES};
-use crate::snapshots::{DISK_SHELVES, SNAPSHOTS_MAX, Shelf};
+use crate::snapshots::{DISK_LAYERS, LayerId, SNAPSHOTS_MAX};
 use crate::{Definition, Digest};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,7 +66,7 @@ pub struct Block<'a> {
 pub struct Mark {
     memory: Vec<ram::Mark>,
     disks: Vec<disk::Mark>,
-    shelves: BTreeMap<Shelf, disk::Mark>,
+    layers: BTreeMap<LayerId, disk::Mark>,
     disk_changes: u64,
     rebuilds: u32,
 }
@@ -93,11 +93,11 @@ impl Machine {
         let trees = self.cpu.engine_mut().current_trees();
         let memory = trees.iter_mut().map(|(_, tree)| tree.mark()).collect();
         let disk_changes = self.disk_changes();
-        let shelves = self.shelves_mut().map(|(key, shelf)| (key, shelf.mark())).collect();
+        let layers = self.layers_mut().map(|(key, layer)| (key, layer.mark())).collect();
         let disks = self.system.bus.disks_mut();
         Mark {
             rebuilds: self.rebuilds.count,
-            shelves,
+            layers,
             memory,
             disk_changes,
             disks: disks.map(|(_, disk)| disk.mark()).collect(),
@@ -126,7 +126,7 @@ impl Machine {
         let disks = disks.filter(|disk| Arc::ptr_eq(&disk.disk().slots, slots));
         disks.for_each(Overlay::spill_all);
         if Arc::ptr_eq(&self.snapshots.slots, slots) {
-            self.shelves_mut().for_each(|(_, shelf)| shelf.spill_all());
+            self.layers_mut().for_each(|(_, layer)| layer.spill_all());
         }
     }
 
@@ -145,7 +145,7 @@ impl Machine {
         let first = Mark {
             memory: vec![ram::Mark::FIRST; self.cpu.engine().blocks().count()],
             disks: Vec::new(),
-            shelves: BTreeMap::new(),
+            layers: BTreeMap::new(),
             disk_changes: 0,
             rebuilds: self.rebuilds.count,
         };
@@ -178,12 +178,12 @@ impl Machine {
             let marked = of_disk(number.into()).and_then(|mark| mark.disks.get(usize::from(number))); // not one that was added since
             changed_in(disk, (number, 0), marked)
         });
-        let snapshots = self.shelves().flat_map(move |((id, number), shelf)| {
-            let disk = number.checked_sub(DISK_SHELVES).map(|shelf| usize::from(shelf / 2));
+        let snapshots = self.layers().flat_map(move |((id, number), layer)| {
+            let disk = number.checked_sub(DISK_LAYERS).map(|layer| usize::from(layer / 2));
             let marked = disk
                 .map_or(mark, of_disk)
-                .and_then(|mark| mark.shelves.get(&(id, number)));
-            changed_in(shelf, (SNAPSHOT_SPACES + id, u64::from(number) << 32), marked)
+                .and_then(|mark| mark.layers.get(&(id, number)));
+            changed_in(layer, (SNAPSHOT_SPACES + id, u64::from(number) << 32), marked)
         });
         memory.chain(disks).chain(snapshots)
     }
@@ -308,9 +308,9 @@ impl Assembly {
         number: u64,
         put: impl FnOnce(&mut Overlay, u32) -> Result<(), disk::DiskError>,
     ) -> Result<(), StateError> {
-        if let (Some(id), Ok(shelf)) = (disk.checked_sub(SNAPSHOT_SPACES), u16::try_from(number >> 32)) {
-            let (device, shelf) = (SNAPSHOT, self.machine.shelf((id, shelf))?);
-            return put(shelf, number as u32).map_err(|error| StateError::Disk { device, error });
+        if let (Some(id), Ok(layer)) = (disk.checked_sub(SNAPSHOT_SPACES), u16::try_from(number >> 32)) {
+            let (device, layer) = (SNAPSHOT, self.machine.layer((id, layer))?);
+            return put(layer, number as u32).map_err(|error| StateError::Disk { device, error });
         }
         let place = self.machine.system.bus.disk_mut(usize::from(disk));
         let (Some((device, overlay)), Ok(number)) = (place, u32::try_from(number)) else {

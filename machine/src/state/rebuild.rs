@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::parts::{Block, REMOVED_BLOCK, SNAPSHOT_SPACES, Space, ZERO_BLOCK};
 use crate::rebuilds::Area;
-use crate::snapshots::DISK_SHELVES;
+use crate::snapshots::DISK_LAYERS;
 use crate::{DefinitionError, Input, Machine};
 
 impl Machine {
@@ -127,9 +127,9 @@ fn area(block: &Block<'_>) -> Area {
 fn is_lost(block: &Block<'_>, stays: impl Fn(usize) -> bool) -> bool {
     match area(block) {
         (None, _) => true,
-        (Some(SNAPSHOT_SPACES..), shelf) => {
-            let shelf = shelf.checked_sub(DISK_SHELVES.into());
-            shelf.is_some_and(|shelf| !stays(shelf as usize / 2))
+        (Some(SNAPSHOT_SPACES..), layer) => {
+            let layer = layer.checked_sub(DISK_LAYERS.into());
+            layer.is_some_and(|layer| !stays(layer as usize / 2))
         }
         (Some(disk), _) => !stays(disk.into()),
     }

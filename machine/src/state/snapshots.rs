@@ -10,7 +10,7 @@
 use super::{StateError, read_description};
 use crate::disk::Overlay;
 use crate::ram::PAGE_BYTES;
-use crate::snapshots::{Copying, DISK_SHELVES, SNAPSHOTS_MAX, Shelf, Snapshot, SnapshotInfo, Snapshots};
+use crate::snapshots::{Copying, DISK_LAYERS, LayerId, SNAPSHOTS_MAX, Snapshot, SnapshotInfo, Snapshots};
 use crate::{Activity, AgreedTime, Digest, Machine, SnapshotAction};
 
 /// A step copies so many pages, 8 MiB, and steps are so much agreed time apart.
@@ -25,11 +25,11 @@ impl Machine {
     pub fn snapshots(&self) -> Vec<SnapshotInfo> {
         let all = self.snapshots.listed.iter().flat_map(|listed| &listed.all);
         let info = |snapshot: &Snapshot| {
-            let shelves = self.shelves().filter(|((id, _), _)| *id == snapshot.id);
+            let layers = self.layers().filter(|((id, _), _)| *id == snapshot.id);
             SnapshotInfo {
                 name: snapshot.name.clone(),
                 created_ns: snapshot.created_ns,
-                bytes: shelves.map(|(_, shelf)| shelf.written_bytes()).sum(),
+                bytes: layers.map(|(_, layer)| layer.written_bytes()).sum(),
                 complete: !snapshot.description.is_empty(),
                 boots: snapshot.hardware != self.defined.hardware,
                 reverts: snapshot.reverts,
@@ -94,9 +94,9 @@ impl Machine {
         };
         self.clear_memory();
         let (engine, id) = (self.cpu.engine_mut(), snapshot.id);
-        for ((_, block), shelf) in self.snapshots.memory.range((id, 0)..=(id, u16::MAX)) {
+        for ((_, block), layer) in self.snapshots.memory.range((id, 0)..=(id, u16::MAX)) {
             let memory = engine.memory_mut(usize::from(*block));
-            for (page, contents) in shelf.blocks().filter_map(|(page, it)| Some((page as usize, it?))) {
+            for (page, contents) in layer.blocks().filter_map(|(page, it)| Some((page as usize, it?))) {
                 memory[page * PAGE_BYTES..][..PAGE_BYTES].copy_from_slice(&contents.bytes()[..]);
             }
         }
@@ -150,16 +150,16 @@ impl Machine {
             if block < first_block {
                 continue;
             }
-            let shelf = self.snapshots.memory((id, block));
+            let layer = self.snapshots.memory((id, block));
             let first = if block == first_block { first_page } else { 0 };
             let mut used = tree.used_from(first as usize).map(|page| page as u32).peekable();
-            let mut kept = shelf.first_block_from(first);
+            let mut kept = layer.first_block_from(first);
             while let Some(page) = used.peek().copied().into_iter().chain(kept).min() {
                 let hash = used.next_if_eq(&page).and_then(|_| tree.page_hash(page as usize));
                 if kept == Some(page) {
-                    kept = page.checked_add(1).and_then(|next| shelf.first_block_from(next));
+                    kept = page.checked_add(1).and_then(|next| layer.first_block_from(next));
                 }
-                if shelf.block_hash(page) == hash {
+                if layer.block_hash(page) == hash {
                     continue;
                 }
                 if pages_max == 0 {
@@ -168,64 +168,64 @@ impl Machine {
                 }
                 (pages_max, copying.pages) = (pages_max - 1, copying.pages.saturating_add(1));
                 match hash {
-                    Some(hash) => shelf.put_page(page, engine.page(*index, page as usize), *hash),
-                    None => shelf.remove(page),
+                    Some(hash) => layer.put_page(page, engine.page(*index, page as usize), *hash),
+                    None => layer.remove(page),
                 }
             }
         }
         true
     }
 
-    /// All shelves, also those without blocks.
-    pub(super) fn shelves(&self) -> impl Iterator<Item = (Shelf, &Overlay)> {
+    /// All layers, also those without blocks.
+    pub(super) fn layers(&self) -> impl Iterator<Item = (LayerId, &Overlay)> {
         let disks = (0..).zip(self.system.bus.disks());
         let undos = disks.flat_map(|(number, disk)| disk.undos().flat_map(move |undo| of_disk(number, undo)));
         self.snapshots
             .memory
             .iter()
-            .map(|(key, shelf)| (*key, shelf))
+            .map(|(key, layer)| (*key, layer))
             .chain(undos)
     }
 
     /// The same, to change them.
-    pub(super) fn shelves_mut(&mut self) -> impl Iterator<Item = (Shelf, &mut Overlay)> {
+    pub(super) fn layers_mut(&mut self) -> impl Iterator<Item = (LayerId, &mut Overlay)> {
         let disks = (0..).zip(self.system.bus.disks_mut());
         let undos = disks.flat_map(|(number, (_, disk))| disk.undos_mut().flat_map(move |undo| of_disk(number, undo)));
         let memory = self.snapshots.memory.iter_mut();
-        memory.map(|(key, shelf)| (*key, shelf)).chain(undos)
+        memory.map(|(key, layer)| (*key, layer)).chain(undos)
     }
 
-    /// One shelf, to fill it.
-    pub(super) fn shelf(&mut self, (id, number): Shelf) -> Result<&mut Overlay, StateError> {
-        let shelf = match number.checked_sub(DISK_SHELVES).map(usize::from) {
+    /// One layer, to fill it.
+    pub(super) fn layer(&mut self, (id, number): LayerId) -> Result<&mut Overlay, StateError> {
+        let layer = match number.checked_sub(DISK_LAYERS).map(usize::from) {
             _ if usize::from(id) >= SNAPSHOTS_MAX => None,
             None => Some(self.snapshots.memory((id, number))),
             Some(number) => self.system.bus.disk_mut(number / 2).and_then(|(_, disk)| {
-                let shelves = disk.undo_shelves(id, &self.snapshots.slots);
-                shelves.into_iter().nth(number % 2)
+                let layers = disk.undo_layers(id, &self.snapshots.slots);
+                layers.into_iter().nth(number % 2)
             }),
         };
-        shelf.ok_or_else(|| StateError::Impossible(format!("shelf {number} of snapshot {id}")))
+        layer.ok_or_else(|| StateError::Impossible(format!("shelf {number} of snapshot {id}")))
     }
 
-    /// The shelves that have blocks.
-    pub(super) fn filled_shelves(&self) -> impl Iterator<Item = (Shelf, &Overlay)> {
-        self.shelves().filter(|(_, shelf)| shelf.written_bytes() > 0)
+    /// The layers that have blocks.
+    pub(super) fn filled_layers(&self) -> impl Iterator<Item = (LayerId, &Overlay)> {
+        self.layers().filter(|(_, layer)| layer.written_bytes() > 0)
     }
 
     /// A hash over the blocks of all snapshots.
-    pub(super) fn shelves_digest(&self) -> Digest {
+    pub(super) fn layers_digest(&self) -> Digest {
         let mut hasher = blake3::Hasher::new();
-        for ((id, number), shelf) in self.filled_shelves() {
+        for ((id, number), layer) in self.filled_layers() {
             hasher
                 .update(&[id])
                 .update(&number.to_le_bytes())
-                .update(&shelf.digest());
+                .update(&layer.digest());
         }
         hasher.finalize().into()
     }
 }
 
-fn of_disk<T>(disk: u16, (id, shelves): (u8, [T; 2])) -> impl Iterator<Item = (Shelf, T)> {
-    (DISK_SHELVES + 2 * disk..).map(move |number| (id, number)).zip(shelves)
+fn of_disk<T>(disk: u16, (id, layers): (u8, [T; 2])) -> impl Iterator<Item = (LayerId, T)> {
+    (DISK_LAYERS + 2 * disk..).map(move |number| (id, number)).zip(layers)
 }

@@ -37,7 +37,7 @@ impl Forgotten {
             (Progress::Echo | Progress::Tcp(Phase::Closing | Phase::Refused { .. }), _) => return,
             (_, Worth::Established) => 0,
             (_, Worth::Stream | Worth::Finished) => 1,
-            (_, Worth::Stranger | Worth::Waiting) => 2,
+            (_, Worth::UnknownSource | Worth::Waiting) => 2,
         };
         self.0[kind].insert(guest, (world, flow.started));
     }

@@ -192,7 +192,7 @@ mod test {
     }
 
     #[test]
-    fn strangers_cannot_establish_blindly() {
+    fn unknown_sources_cannot_establish_blindly() {
         // Every answer a listening or half-open guest gives to segments with wrong numbers.
         for blind in [
             "w:A:9:9",

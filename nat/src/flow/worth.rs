@@ -11,7 +11,7 @@ pub(super) enum Worth {
     /// A connection that has ended, or a question that has its answer.
     Finished,
     /// The world began it, and the guest has not answered. The address may be forged.
-    Stranger,
+    UnknownSource,
     /// The guest waits for an answer, which cannot come in without the flow.
     Waiting,
     /// Datagrams that went on after the first answer: a tunnel, a call.
@@ -34,7 +34,7 @@ pub(super) enum Victims {
 impl Worth {
     pub(super) const ALL: [Worth; 5] = [
         Worth::Finished,
-        Worth::Stranger,
+        Worth::UnknownSource,
         Worth::Waiting,
         Worth::Stream,
         Worth::Established,
@@ -43,11 +43,11 @@ impl Worth {
     /// The first of these that has a flow makes room. If none has, an established connection does: it comes back with its next
     /// packet. So a flood displaces only itself, and the guest's questions stay unless they take half the table.
     pub(super) const DISPLACED: [Victims; 5] = [
-        Victims::Old(&[Worth::Finished, Worth::Stranger, Worth::Waiting]),
-        Victims::Beyond(Worth::Stranger, 8),
+        Victims::Old(&[Worth::Finished, Worth::UnknownSource, Worth::Waiting]),
+        Victims::Beyond(Worth::UnknownSource, 8),
         Victims::Any(&[Worth::Finished]),
         Victims::Beyond(Worth::Waiting, 2),
-        Victims::Any(&[Worth::Stream, Worth::Stranger]),
+        Victims::Any(&[Worth::Stream, Worth::UnknownSource]),
     ];
 
     pub(super) fn of(flow: &Flow) -> Worth {
@@ -58,7 +58,7 @@ impl Worth {
             (Progress::Tcp(Phase::Closing | Phase::Reset | Phase::Resumed | Phase::Refused { .. }), _) => {
                 Worth::Finished
             }
-            (_, Side::World) => Worth::Stranger,
+            (_, Side::World) => Worth::UnknownSource,
             (_, Side::Guest) => Worth::Waiting,
         }
     }

@@ -50,7 +50,7 @@ const CASES: &[(&str, Dialogue)] = &[
     ("every forwarded port", every_forwarded_port),
     ("every kind of source port", every_source_port),
     ("refused by the rules", refused),
-    ("strangers to a flow", strangers),
+    ("strangers to a flow", unknown_sources),
     ("wrong source address", wrong_source),
     ("one client port, two destinations", inbound_collision),
     ("two guest ports, one external port", outbound_collision),
@@ -333,7 +333,7 @@ fn refused(script: &mut Script) {
 }
 
 /// Only the address and port that the guest called may answer, and only to the address from which it called.
-fn strangers(script: &mut Script) {
+fn unknown_sources(script: &mut Script) {
     let (family, (peer, port)) = (script.family, peer(script));
     let external = family.external[0];
     script.open(Side::Guest, UDP, (family.guest[0], port), (peer, 7000));

@@ -161,19 +161,22 @@ fn passed_beside_invented(client_per_s: u64, flood_per_s: u64) -> u64 {
 
 /// Somebody floods with questions from invented addresses, to which nobody would answer.
 #[test]
-fn a_flood_of_strangers_takes_nothing_from_known_clients() {
+fn a_flood_of_unknown_sources_takes_nothing_from_known_clients() {
     let mut gate = Gate::new(limits(25_000, 20_000));
-    let (mut known, mut strangers) = (0, 0);
+    let (mut known, mut unknown_sources) = (0, 0);
     for us in 0..2_000_000_u64 {
         if us % 10 == 0 {
-            strangers += u64::from(gate.pass((us, us), Stranger, 60, us * 1000).is_ok());
+            unknown_sources += u64::from(gate.pass((us, us), Stranger, 60, us * 1000).is_ok());
         }
         if us % 100 == 0 {
             known += u64::from(gate.pass((1, 1), Known, 100, us * 1000).is_ok());
         }
     }
     assert_eq!(known, 20_000, "10,000 a second");
-    assert!((29_000..=33_000).contains(&strangers), "{strangers} of what is left");
+    assert!(
+        (29_000..=33_000).contains(&unknown_sources),
+        "{unknown_sources} of what is left"
+    );
     gate.set_queue_left(200);
     assert_eq!(
         gate.pass((2, 2), Stranger, 60, 3 * SECOND_NS),
@@ -183,18 +186,18 @@ fn a_flood_of_strangers_takes_nothing_from_known_clients() {
 }
 
 #[test]
-fn known_clients_do_not_shut_out_strangers() {
+fn known_clients_do_not_shut_out_unknown_sources() {
     let mut gate = Gate::new(limits(25_000, 20_000));
-    let mut strangers = 0;
+    let mut unknown_sources = 0;
     for us in 0..2_000_000_u64 {
         if us % 33 == 0 {
             let _ = gate.pass((us / 33 % 2, us / 33 % 2), Known, 60, us * 1000);
         }
         if us % 10_000 == 0 {
-            strangers += u64::from(gate.pass((us, us), Stranger, 60, us * 1000).is_ok());
+            unknown_sources += u64::from(gate.pass((us, us), Stranger, 60, us * 1000).is_ok());
         }
     }
-    assert_eq!(strangers, 200);
+    assert_eq!(unknown_sources, 200);
 }
 
 #[test]

@@ -413,9 +413,15 @@ impl Cluster {
     /// The node besides `victim` that has seen most of the guest's console. One that comes up late starts from a checkpoint, and
     /// misses the boot. Of three or more nodes, two at least have seen all: they voted for the first checkpoint.
     #[must_use]
-    pub fn witness(&self, victim: Option<usize>) -> Option<usize> {
+    pub fn console_node(&self, victim: Option<usize>) -> Option<usize> {
         let others = self.running().into_iter().filter(|&index| Some(index) != victim);
         others.min_by_key(|&index| self.status(index).map_or(u64::MAX, |status| status.started_after))
+    }
+
+    /// The former name of [`Self::console_node`].
+    #[must_use]
+    pub fn witness(&self, victim: Option<usize>) -> Option<usize> {
+        self.console_node(victim)
     }
 
     /// The node that sequences now, as it says itself.

@@ -58,8 +58,8 @@ pub(super) fn run(options: &Options, image: &Image, story: &Story) -> Result<End
     choices.for_each(|line| story.say(line.trim_start_matches("# ")));
     let mut cluster = start(options, image.guest.clone(), Default::default(), story)?;
     let victim = victim(options.kill, &cluster);
-    let witness = cluster.witness(victim).unwrap_or_default();
-    let console = Console::listen(&cluster.admin_socket(witness));
+    let console_node = cluster.console_node(victim).unwrap_or_default();
+    let console = Console::listen(&cluster.admin_socket(console_node));
     let console = console.map_err(|error| io_error("open the guest's console")(std::io::Error::other(error)))?;
     let (began, mut screen) = (Instant::now(), Screen::default());
     let (mut killed, mut spoke, mut news) = (None, None, Instant::now());
@@ -69,7 +69,7 @@ pub(super) fn run(options: &Options, image: &Image, story: &Story) -> Result<End
             spoke.get_or_insert(news);
         }
         let is_silent = news.elapsed() > image.silence;
-        let end = end(&cluster, witness, &screen, is_silent, began);
+        let end = end(&cluster, console_node, &screen, is_silent, began);
         let is_due = end.is_some() || spoke.is_some_and(|at: Instant| at.elapsed() > KILL_AFTER);
         if let (None, Some(index), true) = (&killed, victim, is_due) {
             killed = Some(kill(options, &mut cluster, index, story)?);
@@ -118,11 +118,11 @@ fn kill(
 }
 
 /// Whether the boot has ended. `is_silent`: the guest has said nothing for long.
-fn end(cluster: &Cluster, witness: usize, screen: &Screen, is_silent: bool, began: Instant) -> Option<End> {
+fn end(cluster: &Cluster, console_node: usize, screen: &Screen, is_silent: bool, began: Instant) -> Option<End> {
     if began.elapsed() > BOOT_TIMEOUT {
         return Some(End::Busy);
     }
-    let status = cluster.status(witness)?;
+    let status = cluster.status(console_node)?;
     if let Some(message) = status.crash {
         return Some(End::Crashed(message));
     }

@@ -14,7 +14,7 @@ use rusqlite::{Connection, OpenFlags, Transaction, TransactionBehavior, params};
 use tokio_postgres::types::{ToSql, Type};
 use uuid::Uuid;
 
-use super::postgres::lane::Lane;
+use super::postgres::connection;
 use super::postgres::settings::Settings;
 use super::postgres::value;
 use super::sqlite::{connect, persist};
@@ -55,7 +55,7 @@ pub struct OldStore {
 
 enum Link {
     Sqlite(Connection),
-    Postgres(Box<Lane>),
+    Postgres(Box<connection::Connection>),
 }
 
 /// A machine in an [`OldStore`].
@@ -85,10 +85,11 @@ impl OldStore {
                 Link::Sqlite(persist(until, || connect(Path::new(path), OpenFlags::empty()))?)
             }
             Some(("postgresql" | "postgres", _)) => {
-                let lane = Lane::new("convert", Settings::parse(url)?).answering_within(ANSWER);
-                lane.run(tokio::time::Instant::now() + time_limit, "SELECT 1", &[])
+                let connection = connection::Connection::new("convert", Settings::parse(url)?).answering_within(ANSWER);
+                connection
+                    .run(tokio::time::Instant::now() + time_limit, "SELECT 1", &[])
                     .await?;
-                Link::Postgres(Box::new(lane))
+                Link::Postgres(Box::new(connection))
             }
             _ => return Ok(None),
         };
@@ -216,8 +217,11 @@ impl OldStore {
                 }
                 Ok(())
             })?,
-            Link::Postgres(lane) => {
-                for row in self.run(lane, CONTENTS_POSTGRES, &[&machine.number, &hashes]).await? {
+            Link::Postgres(connection) => {
+                for row in self
+                    .run(connection, CONTENTS_POSTGRES, &[&machine.number, &hashes])
+                    .await?
+                {
                     found.insert(value(&row, 0)?, value(&row, 1)?);
                 }
             }
@@ -242,9 +246,9 @@ impl OldStore {
                 }
                 Ok(())
             }),
-            Link::Postgres(lane) => {
+            Link::Postgres(connection) => {
                 let names: [&(dyn ToSql + Sync); 4] = [&old.number, &kept, &old.name, &new];
-                self.run(lane, REPLACE_POSTGRES, &names).await.map(drop)
+                self.run(connection, REPLACE_POSTGRES, &names).await.map(drop)
             }
         }
     }
@@ -262,9 +266,9 @@ impl OldStore {
                 changes.execute_batch(&schema::revert::sqlite())?;
                 Ok(changes.commit()?)
             }),
-            Link::Postgres(lane) => {
+            Link::Postgres(connection) => {
                 for statement in schema::revert::POSTGRES {
-                    self.run(lane, statement, &[]).await?;
+                    self.run(connection, statement, &[]).await?;
                 }
                 Ok(())
             }
@@ -273,12 +277,12 @@ impl OldStore {
 
     async fn run(
         &self,
-        lane: &Lane,
+        connection: &connection::Connection,
         statement: &'static str,
         params: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<tokio_postgres::Row>, LogError> {
         let until = tokio::time::Instant::now() + self.time_limit;
-        Ok(lane.run(until, statement, params).await?.done()?.rows)
+        Ok(connection.run(until, statement, params).await?.done()?.rows)
     }
 
     /// Runs a statement that both databases understand. Its parameters first appear in the order of their numbers.
@@ -291,9 +295,9 @@ impl OldStore {
                 let rows = statement.query_map(rusqlite::params_from_iter(numbers), cells)?;
                 Ok(rows.collect::<Result<_, _>>()?)
             })?,
-            Link::Postgres(lane) => {
+            Link::Postgres(connection) => {
                 let params: Vec<&(dyn ToSql + Sync)> = numbers.iter().map(|number| number as _).collect();
-                let rows = self.run(lane, statement, &params).await?;
+                let rows = self.run(connection, statement, &params).await?;
                 let cells = |row: &tokio_postgres::Row| (0..row.len()).map(|at| cell(row, at)).collect();
                 rows.iter().map(cells).collect::<Result<_, _>>()?
             }

@@ -1,8 +1,8 @@
 //! The log in PostgreSQL or CockroachDB: the statements and what their answers mean.
 //!
-//! Every statement goes through `Lane::run`, which connects, retries and gives up. A store has lanes, each with its own
-//! connection, for the lease, reading, checkpoints and heartbeats, and a `Pool` of them for appends. So reading a long tail,
-//! storing a checkpoint or writing a heartbeat never delays an append or a renewal. Each lane runs one statement at a time.
+//! Every statement goes through `Connection::run`, which connects, retries and gives up. A store has a connection each
+//! for the lease, reading, checkpoints and heartbeats, and a `Pool` of them for appends. So reading a long tail,
+//! storing a checkpoint or writing a heartbeat never delays an append or a renewal. Each connection runs one statement at a time.
 //!
 //! The statements themselves contain the fence: APPEND builds its row from its base, an earlier row that must belong to the
 //! appender's term. So it is safe at READ COMMITTED and needs no transaction of several statements. If the result of an
@@ -17,6 +17,8 @@
 mod certificate;
 mod changes;
 mod checkpoint;
+#[doc(hidden)]
+pub mod connection;
 #[cfg(test)]
 mod dialect;
 mod environment;
@@ -24,7 +26,6 @@ mod fault;
 mod heartbeat;
 mod hollow;
 mod hosts;
-#[doc(hidden)]
 pub mod lane;
 mod licence;
 mod machines;
@@ -53,7 +54,7 @@ use uuid::Uuid;
 
 use crate::schema::{self, Migrated};
 use crate::{Missing, column};
-use lane::{Answer, Lane};
+use connection::{Answer, Connection};
 use pool::Pool;
 use settings::Settings;
 pub(super) use survey::survey;
@@ -144,13 +145,13 @@ pub struct Postgres {
     /// The position after the last row that was appended ahead. [`APPEND_NEXT`] would waste a round trip there.
     after_ahead: AtomicU64,
     /// The lease, the head, small things.
-    control: Lane,
+    control: Connection,
     /// Tails.
-    read: Lane,
+    read: Connection,
     /// Checkpoints.
-    checkpoint: Lane,
+    checkpoint: Connection,
     /// Heartbeats.
-    heartbeat: Lane,
+    heartbeat: Connection,
     /// Who has the blocks of hollow checkpoints.
     copies: Option<crate::copies::Reach>,
 }
@@ -163,19 +164,19 @@ impl Postgres {
     /// See [`LogError`]; `Unavailable` may be tried again.
     pub async fn open(url: &str, machine: &str, time_limit: Duration, missing: Missing) -> Result<Postgres, LogError> {
         let settings = Settings::parse(url)?;
-        let control = Lane::new("control", settings.clone()).hedged();
+        let control = Connection::new("control", settings.clone()).hedged();
         let until = Instant::now() + time_limit;
         let machine = find_machine(&control, until, machine, missing).await?;
-        let lane = |name| Lane::new(name, settings.clone());
+        let connection = |name| Connection::new(name, settings.clone());
         Ok(Postgres {
             machine,
             time_limit,
             appends: Pool::new(settings.clone(), &[APPEND, APPEND_NEXT, BARRIER]),
             after_ahead: AtomicU64::new(0),
             control,
-            read: lane("read").hedged(),
-            checkpoint: lane("checkpoint"),
-            heartbeat: lane("heartbeat").hedged(),
+            read: connection("read").hedged(),
+            checkpoint: connection("checkpoint"),
+            heartbeat: connection("heartbeat").hedged(),
             copies: None,
         })
     }
@@ -188,16 +189,22 @@ impl Postgres {
         let settings = Settings::parse(url)?;
         // A pooler shows only at the second login.
         let until = Instant::now() + time_limit;
-        Lane::new("migrate", settings.clone()).run(until, SERVER, &[]).await?;
-        let lane = Lane::new("migrate", settings).answering_within(CHANGE);
-        lane.run(until, SERVER, &[]).await?;
-        create(&lane, CHANGE, schema::VERSIONS_POSTGRES).await?;
-        let from = schema_version(&lane, Instant::now() + CHANGE).await?;
+        Connection::new("migrate", settings.clone())
+            .run(until, SERVER, &[])
+            .await?;
+        let connection = Connection::new("migrate", settings).answering_within(CHANGE);
+        connection.run(until, SERVER, &[]).await?;
+        create(&connection, CHANGE, schema::VERSIONS_POSTGRES).await?;
+        let from = schema_version(&connection, Instant::now() + CHANGE).await?;
         if from > schema::SCHEMA_VERSION {
             schema::usable(from)?;
         }
         if (schema::HEARTBEATS_SINCE..schema::SCHEMA_VERSION).contains(&from) {
-            let rows = lane.run(Instant::now() + CHANGE, RUNNING, &[]).await?.done()?.rows;
+            let rows = connection
+                .run(Instant::now() + CHANGE, RUNNING, &[])
+                .await?
+                .done()?
+                .rows;
             let names = rows.iter().map(|row| value::<String>(row, 0));
             schema::nobody_runs(&names.collect::<Result<Vec<_>, _>>()?)?;
         }
@@ -206,14 +213,15 @@ impl Postgres {
                 continue;
             }
             for statement in step.postgres {
-                create(&lane, CHANGE, statement).await?;
+                create(&connection, CHANGE, statement).await?;
             }
-            lane.run(Instant::now() + CHANGE, VERSION_ADD, &[&version])
+            connection
+                .run(Instant::now() + CHANGE, VERSION_ADD, &[&version])
                 .await?
                 .done()?;
         }
-        for zone in schema::zones::ZONES.iter().filter(|_| lane.is_cockroach()) {
-            if let Err(error) = create(&lane, CHANGE, zone.configure).await {
+        for zone in schema::zones::ZONES.iter().filter(|_| connection.is_cockroach()) {
+            if let Err(error) = create(&connection, CHANGE, zone.configure).await {
                 tracing::warn!("this database user may not run {}: {error}", zone.configure);
             }
         }
@@ -249,21 +257,21 @@ impl Postgres {
         let term = column::put("term", new.term.0)?;
         let (id, ahead) = (Uuid::from_u128(new.id), i64::from(ahead));
         let params: Params = &[&self.machine, &index, &term, &id, &new.entry.as_slice(), &ahead];
-        let lane = self.appends.lend(until).await?;
+        let connection = self.appends.lend(until).await?;
         if new.entry.len() >= session::LONG_ENTRY_BYTES
-            && !lane.is_cockroach()
-            && !lane.has_run(session::KEEP_MEMORY).await
+            && !connection.is_cockroach()
+            && !connection.has_run(session::KEEP_MEMORY).await
         {
-            lane.run(until, session::KEEP_MEMORY, &[]).await?;
+            connection.run(until, session::KEEP_MEMORY, &[]).await?;
         }
-        if let Answer::Done(done) = lane.run(until, statement, params).await? {
+        if let Answer::Done(done) = connection.run(until, statement, params).await? {
             return Ok(match done.affected {
                 0 => Appended::Fenced,
                 _ => Appended::Committed,
             });
         }
         let in_doubt = |what| LogError::Unavailable(format!("position {index} is taken, but its row {what}"));
-        let found = lane
+        let found = connection
             .run(until, OCCUPANT, &[&self.machine, &index, &ahead])
             .await?
             .done()?;
@@ -274,7 +282,7 @@ impl Postgres {
         if value::<Option<bool>>(found, 1)? != Some(true) {
             return Ok(Appended::Taken);
         }
-        match lane.run(until, REPLACE_VOID, params).await?.done()?.affected {
+        match connection.run(until, REPLACE_VOID, params).await?.done()?.affected {
             0 => Err(in_doubt("has just been replaced")), // perhaps by an attempt whose answer got lost
             _ => Ok(Appended::Committed),
         }
@@ -391,32 +399,32 @@ impl Log for Postgres {
     }
 }
 
-async fn schema_version(lane: &Lane, until: Instant) -> Result<u64, LogError> {
-    let rows = lane.run(until, VERSION, &[]).await?.done()?.rows;
+async fn schema_version(connection: &Connection, until: Instant) -> Result<u64, LogError> {
+    let rows = connection.run(until, VERSION, &[]).await?.done()?.rows;
     number(rows.first().expect("an aggregate has one row"), 0, "schema version")
 }
 
-async fn find_machine(lane: &Lane, until: Instant, name: &str, missing: Missing) -> Result<i64, LogError> {
-    schema::usable(schema_version(lane, until).await?)?;
+async fn find_machine(connection: &Connection, until: Instant, name: &str, missing: Missing) -> Result<i64, LogError> {
+    schema::usable(schema_version(connection, until).await?)?;
     for _ in 0..RACES_MAX {
-        let rows = lane.run(until, MACHINE, &[&name]).await?.done()?.rows;
+        let rows = connection.run(until, MACHINE, &[&name]).await?.done()?.rows;
         if let Some(row) = rows.first() {
             let number = value::<i64>(row, 0)?;
             // Who only looks may have no right to write; and the lease is there once a node has run.
             if missing == Missing::Create {
-                lane.run(until, LEASE_ADD, &[&number]).await?.done()?;
+                connection.run(until, LEASE_ADD, &[&number]).await?.done()?;
             }
             return Ok(number);
         }
         if missing == Missing::Refuse {
-            let rows = lane.run(until, MACHINES, &[]).await?.done()?.rows;
+            let rows = connection.run(until, MACHINES, &[]).await?.done()?.rows;
             let names = rows
                 .iter()
                 .map(|row| value::<String>(row, 0))
                 .collect::<Result<Vec<_>, _>>()?;
             return Err(crate::no_machine(name, &names));
         }
-        lane.run(until, MACHINE_ADD, &[&name]).await?; // a conflict: another node adds it, or another machine
+        connection.run(until, MACHINE_ADD, &[&name]).await?; // a conflict: another node adds it, or another machine
     }
     Err(LogError::Unavailable(format!(
         "machine {name} could not be added: too many machines are being added at the same time"
@@ -426,9 +434,9 @@ async fn find_machine(lane: &Lane, until: Instant, name: &str, missing: Missing)
 /// Run a CREATE ... IF NOT EXISTS, within `limit`. PostgreSQL answers a race between two of them with a conflict in its own
 /// catalogue.
 #[doc(hidden)]
-pub async fn create(lane: &Lane, limit: Duration, statement: &'static str) -> Result<(), LogError> {
+pub async fn create(connection: &Connection, limit: Duration, statement: &'static str) -> Result<(), LogError> {
     for _ in 0..RACES_MAX {
-        if let Answer::Done(_) = lane.run(Instant::now() + limit, statement, &[]).await? {
+        if let Answer::Done(_) = connection.run(Instant::now() + limit, statement, &[]).await? {
             return Ok(());
         }
     }

@@ -4,8 +4,8 @@ use std::net::Ipv4Addr;
 use std::process::Command;
 
 use machine::Definition;
-use quorate::checkpoint::store_snapshot;
-use quorate::checkpoint::{Record, Snapshot};
+use quorate::checkpoint::store_draft;
+use quorate::checkpoint::{Draft, Record};
 use quorate::guest::{Effect, Guest, NetworkConfig};
 use quorate::log::{AgreedTime, Appended, Entry, Grant, Index, Input, InputId, Log, NodeId, Payload, Term};
 use quorate::store::{AGREED, AnyLog, Store};
@@ -147,8 +147,8 @@ impl Run {
         self.entry(vec![Payload::Snapshot { uploader: NodeId(0) }]).await;
         let digest = self.guest.current_digest();
         let base = self.base.as_ref().map(|(index, mark)| (*index, mark));
-        let snapshot = Snapshot::take(&self.guest, digest, base, &mut self.record);
-        let stored = store_snapshot(&self.log, NodeId(0), &snapshot).await;
+        let draft = Draft::take(&self.guest, digest, base, &mut self.record);
+        let stored = store_draft(&self.log, NodeId(0), &draft).await;
         assert_eq!(stored, Ok(true));
         assert_eq!(self.log.raise(digest.index, AGREED).await, Ok(true));
         self.base = Some((digest.index, self.guest.mark()));

@@ -403,9 +403,9 @@ impl Lab {
     ) -> Duration {
         let echo = SocketAddr::new(address.parse().unwrap(), 7);
         let conversation = Conversation::start(echo, 256, Pace::WhenBack).unwrap();
-        let (host, card) = self.path();
+        let (host, nic) = self.path();
         let begun = Instant::now();
-        strike(self, host, card);
+        strike(self, host, nic);
         let (heard, until) = (conversation.echoes(), Instant::now() + TIMEOUT);
         while conversation.echoes() < heard + 200 {
             let lives = conversation.alive() && Instant::now() < until;

@@ -121,7 +121,7 @@ impl Lab {
             egress: setup.egress,
             cluster_extra: setup.cluster_extra.into(),
             node_extra: setup.node_extra.into(),
-            second_card: setup.second_card,
+            second_card: setup.second_nic,
             own_addresses: setup.own_addresses,
             distances: setup.distances.clone(),
         };
@@ -274,11 +274,11 @@ impl Lab {
     pub fn apply(&self) -> String {
         let first = self.cluster.running()[0];
         let said = self.prints(first, &["guest", "apply", "--wait", "120"]);
-        let has_switched = |index| {
+        let has_cut_over = |index| {
             let status = self.cluster.status(index).map(|status| status.upgrade);
             status.is_some_and(|status| status.trial.is_none() && status.process == Process::Running)
         };
-        self.wait("all to switch", || self.cluster.running().into_iter().all(has_switched));
+        self.wait("all to switch", || self.cluster.running().into_iter().all(has_cut_over));
         self.cluster.wait_ready(TIMEOUT).unwrap();
         said
     }
@@ -468,7 +468,7 @@ impl Drop for Lab {
 /// Hosts on one switch. The guest's second NIC gets another one.
 fn one_switch(setup: &Setup, attachment: Attachment) -> Result<Topology, topology::TopologyError> {
     let topology = switch::build(setup.nodes, attachment)?;
-    if setup.second_card {
+    if setup.second_nic {
         topology.add_second_taps()?;
         topology.join_segment(topology::SECOND_TAP)?;
     }

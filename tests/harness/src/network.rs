@@ -17,7 +17,7 @@ use crate::shell::sh;
 /// The hosts.
 pub const HOSTS: [&str; 3] = ["a", "b", "c"];
 /// Their cards, and the bridges these are plugged into.
-const CARDS: [(&str, &str); 3] = [("up1", "br1"), ("up2", "br2"), ("m0", "brm")];
+const NICS: [(&str, &str); 3] = [("up1", "br1"), ("up2", "br2"), ("m0", "brm")];
 
 /// How the hosts and the client are connected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,8 +40,8 @@ impl Layout {
         }
     }
 
-    fn cards(self) -> &'static [(&'static str, &'static str)] {
-        if self == Layout::Anycast { &CARDS } else { &CARDS[2..] }
+    fn nics(self) -> &'static [(&'static str, &'static str)] {
+        if self == Layout::Anycast { &NICS } else { &NICS[2..] }
     }
 }
 
@@ -96,7 +96,7 @@ pub fn build(folder: &Path) {
     for name in ["switch", "r1", "r2", "client"] {
         add_namespace(name);
     }
-    for (_, bridge) in CARDS {
+    for (_, bridge) in NICS {
         sh(&format!(
             "ip -n switch link add {bridge} type bridge; ip -n switch link set {bridge} up"
         ));
@@ -211,26 +211,26 @@ fn router(n: usize) -> String {
 pub fn add_host(host: &str) {
     let number = number(host);
     add_namespace(host);
-    for (card, bridge) in CARDS {
-        let (address, ipv6) = match card {
+    for (nic, bridge) in NICS {
+        let (address, ipv6) = match nic {
             "up1" => (format!("10.1.1.{number}"), format!("2001:db8:1:1::{number}")),
             "up2" => (format!("10.1.2.{number}"), format!("2001:db8:1:2::{number}")),
             _ => (format!("10.9.0.{number}"), format!("2001:db8:a::{number}")),
         };
         sh(&format!(
-            "ip -n {host} link add {card} type veth peer name {host}-{card} netns switch
-             ip -n {host} addr add {address}/24 dev {card}; ip -n {host} addr add {ipv6}/64 dev {card}
-             ip -n {host} link set {card} up
-             ip -n switch link set {host}-{card} master {bridge} up"
+            "ip -n {host} link add {nic} type veth peer name {host}-{nic} netns switch
+             ip -n {host} addr add {address}/24 dev {nic}; ip -n {host} addr add {ipv6}/64 dev {nic}
+             ip -n {host} link set {nic} up
+             ip -n switch link set {host}-{nic} master {bridge} up"
         ));
     }
 }
 
 /// Cut cables, or mend them. The host sees that its carrier is gone.
-pub fn set_cables(host: &str, cards: &[&str], up: bool) {
-    for card in cards {
+pub fn set_cables(host: &str, nics: &[&str], up: bool) {
+    for nic in nics {
         sh(&format!(
-            "ip -n switch link set {host}-{card} {}",
+            "ip -n switch link set {host}-{nic} {}",
             if up { "up" } else { "down" }
         ));
     }
@@ -238,9 +238,9 @@ pub fn set_cables(host: &str, cards: &[&str], up: bool) {
 
 /// Let nothing pass, or everything. Nobody's carrier changes.
 pub fn set_silent(layout: Layout, host: &str, silent: bool) {
-    for (card, _) in layout.cards() {
+    for (nic, _) in layout.nics() {
         let state = if silent { 0 } else { 3 };
-        sh(&format!("bridge -n switch link set dev {host}-{card} state {state}"));
+        sh(&format!("bridge -n switch link set dev {host}-{nic} state {state}"));
     }
 }
 
@@ -255,9 +255,9 @@ fn counters() -> Vec<((&'static str, &'static str), u64)> {
             .find_map(|line| line.trim().strip_prefix(&format!("{port}:")));
         line.map_or(0, |line| line.split_whitespace().nth(9).unwrap().parse().unwrap())
     };
-    let ports = HOSTS.iter().flat_map(|host| ["up1", "up2"].map(|card| (*host, card)));
+    let ports = HOSTS.iter().flat_map(|host| ["up1", "up2"].map(|nic| (*host, nic)));
     ports
-        .map(|(host, card)| ((host, card), sent(format!("{host}-{card}"))))
+        .map(|(host, nic)| ((host, nic), sent(format!("{host}-{nic}"))))
         .collect()
 }
 

@@ -1,7 +1,7 @@
 //! A toy guest: deterministic, with a state that everything it was fed changes, memory in blocks, work to do, timers and
 //! outputs. Like the real one it holds the roll and the translation, votes, and comes back from its description and blocks.
 
-use quorate_guest::checkpoint::Snapshot;
+use quorate_guest::checkpoint::Draft;
 use quorate_guest::state::{Effect, Output, VOTE_EVERY_NS};
 use quorate_protocol::log::{AgreedTime, Entry, Index, NodeId, Payload};
 use quorate_protocol::replica::Activity;
@@ -127,8 +127,8 @@ impl Guest {
             }
         }
         (self.registers.applied, self.registers.chain) = (entry.index, entry.chain.0);
-        let snapshots = turns.iter().any(|turn| matches!(turn, ClusterEvent::Snapshot(_)));
-        let votes = snapshots || begin.0 / VOTE_EVERY_NS != self.registers.time.0 / VOTE_EVERY_NS;
+        let takes_draft = turns.iter().any(|turn| matches!(turn, ClusterEvent::Snapshot(_)));
+        let votes = takes_draft || begin.0 / VOTE_EVERY_NS != self.registers.time.0 / VOTE_EVERY_NS;
         Ran {
             executed,
             activity: self.activity(),
@@ -215,7 +215,7 @@ impl Guest {
     }
 
     /// As the executor takes it: what changed after the entry at `base`.
-    pub fn snapshot(&self, base: Option<Index>) -> Snapshot {
+    pub fn draft(&self, base: Option<Index>) -> Draft {
         let (mut places, mut contents) = (Vec::new(), Vec::new());
         for (number, hash) in self.hashes().into_iter().enumerate() {
             let listed = match base {
@@ -234,7 +234,7 @@ impl Guest {
                 contents.extend(padded(&self.memory[number]));
             }
         }
-        Snapshot {
+        Draft {
             index: self.registers.applied,
             at_ns: self.registers.time.0,
             digest: self.digest(),

@@ -132,9 +132,9 @@ fn slow_nodes_that_serve_do_not_hand_the_leadership_to_and_fro() {
     }
 }
 
-/// As `of_two_nodes_the_one_without_uplink_is_a_witness`, for a node that is not listed because its heartbeat stands still.
+/// As `of_two_nodes_the_one_without_uplink_is_a_silent_node`, for a node that is not listed because its heartbeat stands still.
 #[test]
-fn of_two_nodes_the_one_whose_heartbeat_stands_still_is_a_witness() {
+fn of_two_nodes_the_one_whose_heartbeat_stands_still_is_a_silent_node() {
     let mut wrong = Vec::new();
     for seed in 0..8 {
         let mut world = settled(seed, 2);

@@ -49,7 +49,7 @@ fn one_cable_of_two_nodes_breaks() {
 
 /// One of two lost its uplink, nothing else. A bit of the other one turns over.
 #[test]
-fn of_two_nodes_the_one_without_uplink_is_a_witness() {
+fn of_two_nodes_the_one_without_uplink_is_a_silent_node() {
     for seed in 0..4 {
         let mut world = settled(seed, 2);
         let serves = world.sequencer().expect("one sequences");
@@ -66,7 +66,7 @@ fn of_two_nodes_the_one_without_uplink_is_a_witness() {
 
 /// Two of three are behind a router that died. They compute, see the log, and reach each other.
 #[test]
-fn of_three_nodes_the_two_without_uplink_are_witnesses() {
+fn of_three_nodes_the_two_without_uplink_are_silent_nodes() {
     for seed in 0..4 {
         let mut world = settled(seed, 3);
         let serves = world.sequencer().expect("one sequences");
@@ -153,7 +153,7 @@ fn a_fast_node_without_uplink_does_not_leave_the_serving_one_behind() {
 
 /// The host without uplink is the one that is dying: a bit of it turns over, and it is gone. Whoever is sound goes on.
 #[test]
-fn a_split_does_not_wait_for_a_witness_that_died() {
+fn a_split_does_not_wait_for_a_silent_node_that_died() {
     let mut stuck = Vec::new();
     for (seed, nodes, down) in (0..4).flat_map(|seed| [(seed, 2, 0), (seed, 3, 1)]) {
         let mut world = settled(seed, nodes);
@@ -162,14 +162,14 @@ fn a_split_does_not_wait_for_a_witness_that_died() {
         }
         run(&mut world, 3_000);
         let serves = world.sequencer().expect("one sequences");
-        let witness = others(&world, serves).into_iter().find(|node| node.0 >= down);
-        let witness = witness.expect("two are there");
-        world.set_edge(witness, false);
+        let silent_node = others(&world, serves).into_iter().find(|node| node.0 >= down);
+        let silent_node = silent_node.expect("two are there");
+        world.set_edge(silent_node, false);
         run(&mut world, 3_000);
-        world.flip(witness);
+        world.flip(silent_node);
         until_split(&mut world);
         for _ in 0..2_000 {
-            world.crash(witness, false); // as soon as it comes back
+            world.crash(silent_node, false); // as soon as it comes back
             run(&mut world, 1);
         }
         run(&mut world, 90_000); // a minute, and some more
@@ -185,7 +185,7 @@ fn a_split_does_not_wait_for_a_witness_that_died() {
 
 /// One of two lost its uplink, and died some seconds later. The other one stores its checkpoints, which take 100 s.
 #[test]
-fn a_witness_that_died_does_not_keep_checkpoints_from_counting() {
+fn a_silent_node_that_died_does_not_keep_checkpoints_from_counting() {
     let count = |seed, uplink_goes_first: bool| {
         let mut world = World::new(seed, 2, Mutation::None, true);
         world.log.heal();
@@ -216,9 +216,9 @@ fn a_witness_that_died_does_not_keep_checkpoints_from_counting() {
     }
 }
 
-/// As `of_two_nodes_the_one_without_uplink_is_a_witness`, but uplink and bit go within the same second.
+/// As `of_two_nodes_the_one_without_uplink_is_a_silent_node`, but uplink and bit go within the same second.
 #[test]
-fn a_node_is_a_witness_from_the_moment_it_loses_its_uplink() {
+fn a_node_is_a_silent_node_from_the_moment_it_loses_its_uplink() {
     let mut wrong = Vec::new();
     for seed in 0..8 {
         let mut world = settled(seed, 2);
@@ -236,30 +236,30 @@ fn a_node_is_a_witness_from_the_moment_it_loses_its_uplink() {
     );
 }
 
-/// The same shortly before a snapshot, and what the witness says takes 0.4 s. Then the wrong state is what both nodes start from.
+/// The same shortly before a snapshot, and what the silent node says takes 0.4 s. Then the wrong state is what both nodes start from.
 #[test]
-fn a_wrong_checkpoint_does_not_count_because_the_witness_is_late() {
+fn a_wrong_checkpoint_does_not_count_because_the_silent_node_is_late() {
     use quorate_store::Store;
 
     let mut wrong = Vec::new();
     for seed in 0..8 {
         let mut world = settled(seed, 2);
         let serves = world.sequencer().expect("one sequences");
-        let witness = others(&world, serves)[0];
+        let silent_node = others(&world, serves)[0];
         let requested = |world: &World| world.cluster_state.requested().map(|requested| requested.index);
         let last = requested(&world);
         while requested(&world) == last {
             run(&mut world, 1);
         }
         run(&mut world, 2_700); // the next one is due after three seconds
-        world.set_edge(witness, false);
+        world.set_edge(silent_node, false);
         run(&mut world, 20);
         world.flip(serves);
         for _ in 0..200 {
-            world.stall(witness, serves, 400 * MS);
+            world.stall(silent_node, serves, 400 * MS);
             run(&mut world, 5);
             let (Some(stored), Some((index, digest))) =
-                (world.cluster_state.stored(), world.cluster_state.vote(witness))
+                (world.cluster_state.stored(), world.cluster_state.vote(silent_node))
             else {
                 continue;
             };

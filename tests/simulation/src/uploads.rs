@@ -26,36 +26,32 @@ fn an_upload_that_gets_on_is_never_overtaken() {
         let mut world = with_disks(seed, [3, 1][(seed % 2) as usize], Mutation::None);
         assert!(until_stored(&mut world, 10_000), "seed {seed}");
         world.upload_call_ns = 15_000 * MS; // an upload has six calls
-        let (asked, begun) = (world.snapshots.len(), world.now);
+        let (asked, begun) = (world.drafts.len(), world.now);
         assert!(until_stored(&mut world, 100_000), "seed {seed}: it is not confirmed");
         assert!(world.now - begun > 60_000 * MS, "seed {seed}: the upload was not slow");
         assert_eq!(
             world.cluster_state.stored(),
-            Some(world.snapshots[asked]),
+            Some(world.drafts[asked]),
             "seed {seed}: it was overtaken"
         );
     }
 }
 
 #[test]
-fn the_vote_of_a_node_that_a_snapshot_leaves_behind_counts() {
+fn the_vote_of_a_node_that_a_draft_leaves_behind_counts() {
     for seed in seeds(3) {
         let mut world = with_disks(seed, 1, Mutation::None);
         assert!(until_stored(&mut world, 10_000), "seed {seed}");
-        world.snapshot_ns = 2_000 * MS;
-        let asked = world.snapshots.len();
-        while world.snapshots.len() == asked {
+        world.draft_ns = 2_000 * MS;
+        let asked = world.drafts.len();
+        while world.drafts.len() == asked {
             run(&mut world, 10);
         }
         run(&mut world, 1_900);
         let readiness = world.replica(NodeId(0)).expect("it runs").readiness();
         assert_eq!(readiness, Readiness::CatchingUp, "seed {seed}");
         assert!(until_stored(&mut world, 2_000), "seed {seed}: it is not confirmed");
-        assert_eq!(
-            world.cluster_state.stored(),
-            Some(world.snapshots[asked]),
-            "seed {seed}"
-        );
+        assert_eq!(world.cluster_state.stored(), Some(world.drafts[asked]), "seed {seed}");
     }
 }
 

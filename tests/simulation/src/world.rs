@@ -293,8 +293,8 @@ pub struct World {
     pub sessions: u8,
     /// Each call of an uploader takes so much longer.
     pub upload_call_ns: u64,
-    /// An executor needs so long for a snapshot.
-    pub snapshot_ns: u64,
+    /// An executor needs so long for a draft.
+    pub draft_ns: u64,
     /// This node's uploads are lost.
     pub cannot_store: Option<NodeId>,
     /// The first node does as if it did not hear what the second one offers.
@@ -312,7 +312,7 @@ pub struct World {
     /// (true time, node) of everybody who became sequencer.
     pub reigns: Vec<(u64, NodeId)>,
     /// The entries that asked for one.
-    pub snapshots: Vec<Index>,
+    pub drafts: Vec<Index>,
 }
 
 const TRANSCRIPT_LINES: usize = 150_000;
@@ -377,7 +377,7 @@ impl World {
             apart: Apart::default(),
             sessions: APPENDS_MAX,
             upload_call_ns: 0,
-            snapshot_ns: 0,
+            draft_ns: 0,
             cannot_store: None,
             leaves_out: None,
             votes_urgent,
@@ -388,7 +388,7 @@ impl World {
             longest_pause_ns: 0,
             committed_at: 0,
             reigns: Vec::new(),
-            snapshots: Vec::new(),
+            drafts: Vec::new(),
         };
         for node in world.nodes() {
             let after = world.dice.between(0, 30 * MS);
@@ -533,7 +533,7 @@ impl World {
             match &turn {
                 ClusterEvent::Agreed(index, digest) => self.judge(*index, *digest),
                 ClusterEvent::Stored(..) => self.happened.checkpoints += 1,
-                ClusterEvent::Snapshot(_) => self.snapshots.push(entry.index),
+                ClusterEvent::Snapshot(_) => self.drafts.push(entry.index),
                 ClusterEvent::Evicted(..) => self.happened.evictions += 1,
                 ClusterEvent::Split(_) => self.happened.splits += 1,
                 ClusterEvent::Readmitted(_) => self.happened.readmissions += 1,

@@ -63,7 +63,7 @@ impl Undo {
 
 impl Overlay {
     /// An overlay that is no disk, but only holds blocks of a snapshot.
-    pub(crate) fn shelf(slots: &Arc<Slots>) -> Overlay {
+    pub(crate) fn layer(slots: &Arc<Slots>) -> Overlay {
         let blank = Disk {
             image: Arc::new(Vec::new()),
             digest: [0; 32],
@@ -78,15 +78,15 @@ impl Overlay {
     pub(crate) fn keep_for(&mut self, newest: Option<u8>, slots: &Arc<Slots>) {
         self.past.newest = newest;
         if let Some(id) = newest {
-            self.undo_shelves(id, slots);
+            self.undo_layers(id, slots);
         }
     }
 
     /// The written and the unwritten blocks of snapshot `id`.
-    pub(crate) fn undo_shelves(&mut self, id: u8, slots: &Arc<Slots>) -> [&mut Overlay; 2] {
+    pub(crate) fn undo_layers(&mut self, id: u8, slots: &Arc<Slots>) -> [&mut Overlay; 2] {
         let undo = self.past.undos.entry(id).or_insert_with(|| Undo {
-            written: Overlay::shelf(slots),
-            unwritten: Overlay::shelf(slots),
+            written: Overlay::layer(slots),
+            unwritten: Overlay::layer(slots),
         });
         [&mut undo.written, &mut undo.unwritten]
     }
@@ -131,7 +131,7 @@ impl Overlay {
             return;
         };
         if let Some(older) = older {
-            self.undo_shelves(older, &undo.written.disk.slots);
+            self.undo_layers(older, &undo.written.disk.slots);
         }
         let mut older = older.and_then(|older| self.past.undos.get_mut(&older));
         for number in undo.numbers() {

@@ -31,7 +31,7 @@ use crate::boot::acpi::pc::POWER_LINE;
 use crate::boot::acpi::pc2::{HPET_REGISTERS, IO_APIC_REGISTERS, TIMER_INPUT};
 use crate::cpu::x86_64::X86_64;
 use crate::cpu::{GuestMemory, Region, Stop, Wakers};
-use crate::schedule::{Schedule, Set, members};
+use crate::schedule::{Schedule, Set, numbers_in};
 use crate::{AgreedTime, CpuCount, Cpus};
 use hotplug::Hotplug;
 use hpet::Hpet;
@@ -284,7 +284,7 @@ impl Chipset {
             IO_APIC => self.io_apic.write(offset, value),
             HPET => self.hpet.write(offset, value, now),
             _ => {
-                for number in members(self.hotplug.write(offset, value as u8)) {
+                for number in numbers_in(self.hotplug.write(offset, value as u8)) {
                     self.each[number] = Vcpu::new(number as u8, self.each.len() as u8);
                 }
             }
@@ -310,7 +310,7 @@ impl Chipset {
         let sender = self.current().number;
         let meant =
             self.those(|vcpu| vcpu.has_apic() && vcpu.apic.is_meant(message.destination, vcpu.number == sender));
-        let targets = members(meant & self.hotplug.present);
+        let targets = numbers_in(meant & self.hotplug.present);
         let enabled = targets.clone().filter(|&number| self.each[number].apic.is_enabled());
         let lowest = enabled.min_by_key(|&number| self.each[number].apic.task_priority);
         for number in targets {

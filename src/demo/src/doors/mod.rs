@@ -59,8 +59,8 @@ pub(super) fn run(
         cluster.topology.plug_door(number, number)?;
     }
     let victim = victim(options.kill, &cluster).zip(intruder);
-    let witness = cluster.witness(victim.map(|(index, _)| index));
-    let console = Console::listen(&cluster.admin_socket(witness.unwrap_or_default()));
+    let console_node = cluster.console_node(victim.map(|(index, _)| index));
+    let console = Console::listen(&cluster.admin_socket(console_node.unwrap_or_default()));
     let console = console.map_err(|error| io_error("open the guest's console")(io::Error::other(error)))?;
     let points: Vec<ControlPoint> = (0..doors.len())
         .map(ControlPoint::start)
@@ -248,7 +248,7 @@ impl Night<'_> {
         let digests = cluster.digests(&running)?;
         Ok(Doors {
             nodes: self.options.nodes,
-            strangers: console::count(&said, " open\r\n").saturating_sub(opened),
+            foreign_badges: console::count(&said, " open\r\n").saturating_sub(opened),
             doors,
             taken,
             kill_asked: self.options.kill != Victim::None,

@@ -54,7 +54,7 @@ pub(super) struct Doors {
     pub(super) nodes: usize,
     pub(super) doors: Vec<Door>,
     /// Badges of others that opened a door.
-    pub(super) strangers: u64,
+    pub(super) foreign_badges: u64,
     pub(super) taken: Option<Taken>,
     pub(super) kill_asked: bool,
     /// Of every node that runs in the end.
@@ -65,7 +65,7 @@ impl Doors {
     /// Doors that opened although their control point had not asked.
     fn broken_open(&self) -> u64 {
         let without = self.doors.iter().map(|door| door.opened.saturating_sub(door.asked));
-        self.strangers + without.sum::<u64>()
+        self.foreign_badges + without.sum::<u64>()
     }
 
     fn wrong(&self) -> Vec<String> {

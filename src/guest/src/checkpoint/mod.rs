@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   sequencer: Snapshot ---> every node, at the end of that entry: votes on the digest, marks memory and disks
-//!                           and copies the changes since the last stored checkpoint ([`Snapshot`]);
+//!                           and copies the changes since the last stored checkpoint ([`Draft`]);
 //!                           the uploader stores them in the background (`node::uploader`): header, contents, blocks, tables for people
 //!   uploader: Stored -----> agreed once more than half of the nodes have that digest: the next one builds on it
 //!   a node that starts ---> loads the newest agreed one ([`load`]) that the nodes vouched for in the log (`vouch`): checks
@@ -17,18 +17,22 @@
 //! 3. Everything that a retained checkpoint needs is kept: its blocks, their contents, and the log from its index on
 //!    ([`Removal`](quorate_store::Removal)).
 
+mod draft;
 pub mod evidence;
 pub mod load;
-mod snapshot;
 mod source;
 mod vouch;
 mod write;
 
+pub use draft::{Draft, Filled, Record};
 pub use load::{LoadError, Loaded};
 pub(crate) use quorate_store::copies::index::has_contents;
 pub(crate) use quorate_store::transfer::ZSTD_LEVEL;
-pub use snapshot::{Filled, Record, Snapshot};
 pub use vouch::Trust;
 #[doc(hidden)]
 pub use write::{cannot_follow, confirm_copies};
-pub use write::{is_base_lost, is_lost, retire, store_at_pace, store_snapshot};
+pub use write::{is_base_lost, is_lost, retire, store_at_pace, store_draft};
+
+// Names of release 0.2.0.
+pub use Draft as Snapshot;
+pub use store_draft as store_snapshot;

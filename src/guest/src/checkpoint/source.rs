@@ -6,20 +6,18 @@ use machine::state::parts::ZERO_BLOCK;
 use quorate_store::Place;
 use quorate_store::transfer::{Block, Read, Source};
 
-use super::snapshot::{Filled, Snapshot};
+use super::draft::{Draft, Filled};
 
 const PAGE_BLOCKS: usize = 1024;
 
 pub(super) struct Blocks<'a>(Box<dyn Iterator<Item = (Place, Filled<'a>)> + Send + Sync + 'a>);
 
 impl<'a> Blocks<'a> {
-    /// Those of `snapshot`, and further ones that are `cleared`.
-    pub(super) fn of(snapshot: &'a Snapshot, cleared: Vec<Place>) -> Blocks<'a> {
-        let zeroes = snapshot.places.iter().filter(|place| place.hash == ZERO_BLOCK).copied();
+    /// Those of `draft`, and further ones that are `cleared`.
+    pub(super) fn of(draft: &'a Draft, cleared: Vec<Place>) -> Blocks<'a> {
+        let zeroes = draft.places.iter().filter(|place| place.hash == ZERO_BLOCK).copied();
         let zeroes = zeroes.chain(cleared).map(|place| (place, Filled::Copied(&[])));
-        Blocks(Box::new(
-            snapshot.blocks().map(|(place, it)| (*place, it)).chain(zeroes),
-        ))
+        Blocks(Box::new(draft.blocks().map(|(place, it)| (*place, it)).chain(zeroes)))
     }
 }
 

@@ -51,9 +51,9 @@ pub async fn is_vouched(log: &impl Log, trust: Trust<'_>, index: Index, digest: 
                 return Ok(true);
             }
             // Votes come at once, or from a node that was away; after the next snapshot none counts.
-            let is_snapshot =
+            let is_draft =
                 |input: &Input| matches!(input.payload, Payload::Snapshot { .. }) && input.id.origin == entry.author;
-            if entry.index > index && entry.inputs.iter().any(is_snapshot) {
+            if entry.index > index && entry.inputs.iter().any(is_draft) {
                 break 'search;
             }
         }

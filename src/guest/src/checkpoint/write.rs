@@ -13,22 +13,22 @@ use quorate_store::checkpoints::{Header, Place, Store, WHOLE, space_of};
 use quorate_store::transfer::{Stopped, Upload, ZSTD_LEVEL, transfer};
 use quorate_store::{AnyLog, Removal, Retention};
 
-use super::snapshot::Snapshot;
+use super::draft::Draft;
 use super::source::Blocks;
 
 /// Blocks read at once, with their contents.
 const BLOCKS_READ: u32 = 512;
 
-/// Stores `snapshot`, as `me`. Returns false if another node stores a different one, or if the base of this snapshot is not
-/// the newest checkpoint (see [`is_base_lost`]). A snapshot that is already complete counts as stored: this node restarted
+/// Stores `draft`, as `me`. Returns false if another node stores a different one, or if the base of this draft is not
+/// the newest checkpoint (see [`is_base_lost`]). A draft that is already complete counts as stored: this node restarted
 /// before it could report that.
 ///
-/// A snapshot without a base contains everything, so it can follow any checkpoint.
+/// A draft without a base contains everything, so it can follow any checkpoint.
 ///
 /// # Errors
 /// The database.
-pub async fn store_snapshot(store: &impl Store, me: NodeId, snapshot: &Snapshot) -> Result<bool, LogError> {
-    store_at_pace(store, me, snapshot, tokio::time::sleep).await
+pub async fn store_draft(store: &impl Store, me: NodeId, draft: &Draft) -> Result<bool, LogError> {
+    store_at_pace(store, me, draft, tokio::time::sleep).await
 }
 
 /// The same, with pauses: `rest` waits for the time it is given.
@@ -38,68 +38,68 @@ pub async fn store_snapshot(store: &impl Store, me: NodeId, snapshot: &Snapshot)
 pub async fn store_at_pace<R: Future<Output = ()>>(
     store: &impl Store,
     me: NodeId,
-    snapshot: &Snapshot,
+    draft: &Draft,
     rest: impl Fn(Duration) -> R,
 ) -> Result<bool, LogError> {
-    let (base, cleared) = match snapshot.base {
+    let (base, cleared) = match draft.base {
         Some(base) if store.lacks_blocks(base).await? => return Ok(false),
         Some(base) => (Some(base), Vec::new()),
-        None => newest_before(store, snapshot, &rest).await?,
+        None => newest_before(store, draft, &rest).await?,
     };
-    let header = header(me, snapshot, cleared.len())?;
+    let header = header(me, draft, cleared.len())?;
     if !store.begin(&header, base).await? {
-        let there = store.header(snapshot.index).await?;
-        return Ok(there.is_some_and(|there| there.state >= WHOLE && there.digest == snapshot.digest));
+        let there = store.header(draft.index).await?;
+        return Ok(there.is_some_and(|there| there.state >= WHOLE && there.digest == draft.digest));
     }
     let mut upload = Upload {
         store,
-        index: snapshot.index,
-        digest: snapshot.digest,
+        index: draft.index,
+        digest: draft.digest,
         rest,
         done: drop::<u64>,
     };
-    match transfer(Blocks::of(snapshot, cleared), &mut upload).await {
+    match transfer(Blocks::of(draft, cleared), &mut upload).await {
         Err(Stopped::Target(error)) => return Err(error),
         Err(_) => return Ok(false),
         Ok(()) => {}
     }
-    store.put_readable(snapshot.index, snapshot.readable.clone()).await?;
-    store.raise(snapshot.index, WHOLE).await
+    store.put_readable(draft.index, draft.readable.clone()).await?;
+    store.raise(draft.index, WHOLE).await
 }
 
-/// The snapshot brings so many `further` blocks.
-fn header(uploader: NodeId, snapshot: &Snapshot, further: usize) -> Result<Header, LogError> {
-    let description = zstd::bulk::compress(&snapshot.description, ZSTD_LEVEL);
+/// The draft brings so many `further` blocks.
+fn header(uploader: NodeId, draft: &Draft, further: usize) -> Result<Header, LogError> {
+    let description = zstd::bulk::compress(&draft.description, ZSTD_LEVEL);
     Ok(Header {
-        index: snapshot.index,
+        index: draft.index,
         state: quorate_store::STORING,
         uploader,
-        at_ns: snapshot.at_ns,
-        digest: snapshot.digest,
+        at_ns: draft.at_ns,
+        digest: draft.digest,
         description: description.map_err(|error| LogError::Unavailable(format!("compression failed: {error}")))?,
-        blocks: (snapshot.places.len() + snapshot.lent.len() + further) as u64,
-        bytes: snapshot.bytes() + snapshot.log_bytes,
+        blocks: (draft.places.len() + draft.lent.len() + further) as u64,
+        bytes: draft.bytes() + draft.log_bytes,
     })
 }
 
-/// Like [`store_snapshot`] where each node keeps the blocks in its own copy.
+/// Like [`store_draft`] where each node keeps the blocks in its own copy.
 ///
 /// # Errors
 /// Too few hosts have it.
-pub async fn confirm_copies(store: &AnyLog, me: NodeId, snapshot: &Snapshot) -> Result<bool, LogError> {
-    let header = header(me, snapshot, 0)?;
-    store.confirm_copies((&header, &snapshot.readable), snapshot.base).await
+pub async fn confirm_copies(store: &AnyLog, me: NodeId, draft: &Draft) -> Result<bool, LogError> {
+    let header = header(me, draft, 0)?;
+    store.confirm_copies((&header, &draft.readable), draft.base).await
 }
 
-/// The newest agreed checkpoint before `snapshot`, which contains everything; and the places that hold something there but
-/// nothing in `snapshot`, as zeroes.
+/// The newest agreed checkpoint before `draft`, which contains everything; and the places that hold something there but
+/// nothing in `draft`, as zeroes.
 async fn newest_before<R: Future<Output = ()>>(
     store: &impl Store,
-    snapshot: &Snapshot,
+    draft: &Draft,
     rest: &impl Fn(Duration) -> R,
 ) -> Result<(Option<Index>, Vec<Place>), LogError> {
     let agreed = store.agreed().await?;
-    let before = agreed.iter().rev().find(|header| header.index < snapshot.index);
+    let before = agreed.iter().rev().find(|header| header.index < draft.index);
     let Some(base) = before.map(|header| header.index) else {
         return Ok((None, Vec::new()));
     };
@@ -108,7 +108,7 @@ async fn newest_before<R: Future<Output = ()>>(
     }
     // A block that was written to a disk stays among the written ones.
     let in_memory = |place: &Place| space_of(place.space) == Some(Space::Memory);
-    let brought = snapshot.places().filter(|place| in_memory(place));
+    let brought = draft.places().filter(|place| in_memory(place));
     let brought: BTreeSet<_> = brought.map(|place| place.number).collect();
     let (mut after, mut cleared) = (None, Vec::new());
     loop {
@@ -130,13 +130,13 @@ async fn newest_before<R: Future<Output = ()>>(
     }
 }
 
-/// Whether `snapshot` could not be stored because its base, which the log counts as stored, is not in the database: somebody
-/// deleted it, or the database lost it. Then only a snapshot without a base can be stored.
+/// Whether `draft` could not be stored because its base, which the log counts as stored, is not in the database: somebody
+/// deleted it, or the database lost it. Then only a draft without a base can be stored.
 ///
 /// # Errors
 /// The database.
-pub async fn is_base_lost(store: &impl Store, snapshot: &Snapshot) -> Result<bool, LogError> {
-    cannot_follow(store, snapshot.base, false).await
+pub async fn is_base_lost(store: &impl Store, draft: &Draft) -> Result<bool, LogError> {
+    cannot_follow(store, draft.base, false).await
 }
 
 /// Whether the next checkpoint cannot build on `base`. It needs the blocks of that in the store, unless its own stay `on_nodes`.

@@ -20,8 +20,8 @@ use super::apart::{self, Apart};
 use super::checkpoint::CheckpointTable;
 use super::error::Source;
 use super::guest::{self, Guest, GuestTable};
+use super::logged::{Hardware, Revised};
 use super::network::{self, Network, NetworkTable};
-use super::revision::{Hardware, Revised};
 use super::several::OneOrMore;
 use super::spelling::{NAME_RULE, is_name};
 use super::values::{Bounded, Release, Store};
@@ -32,7 +32,7 @@ use crate::config::ClusterKey;
 /// Every node has a link to every other one and checks every entry: far below this the database is the limit.
 const NODES_MAX: usize = 32;
 /// The boards have places for so many network cards.
-pub(super) const CARDS_MAX: usize = 8;
+pub(super) const NICS_MAX: usize = 8;
 /// A heartbeat that is late, and one that is lost, are no loss of the node.
 const HEARTBEATS_MISSED: u64 = 3;
 
@@ -209,12 +209,19 @@ impl Cluster {
     /// The id of the node called `name`.
     #[must_use]
     pub fn node_id(&self, name: &str) -> Option<NodeId> {
-        self.members().find(|(_, node)| node.name == name).map(|(id, _)| id)
+        self.current_nodes()
+            .find(|(_, node)| node.name == name)
+            .map(|(id, _)| id)
     }
 
     /// The nodes that were not removed.
-    pub fn members(&self) -> impl Iterator<Item = (NodeId, &ClusterNode)> + Clone {
+    pub fn current_nodes(&self) -> impl Iterator<Item = (NodeId, &ClusterNode)> + Clone {
         (0..).map(NodeId).zip(&self.nodes).filter(|(_, node)| !node.removed)
+    }
+
+    /// The former name of [`Self::current_nodes`].
+    pub fn members(&self) -> impl Iterator<Item = (NodeId, &ClusterNode)> + Clone {
+        self.current_nodes()
     }
 
     /// The others, ascending.
@@ -233,7 +240,7 @@ impl Cluster {
     /// The entry that put these settings into force; 0: none did.
     #[must_use]
     pub fn revised_at(&self) -> Index {
-        Index(self.revision.map_or(0, |revision| revision.entry))
+        Index(self.revision.map_or(0, |logged| logged.entry))
     }
 
     /// The settings of a node.
@@ -347,8 +354,8 @@ pub(super) fn resolve(source: &Source, file: ClusterFile) -> Result<Cluster, Con
     check_nodes(source, &file.node)?;
     let operators = resolve_operators(source, &file.operator)?;
     let machine = file.machine.into_inner();
-    if matches!(file.network.get_ref(), OneOrMore::More(networks) if !(1..=CARDS_MAX).contains(&networks.len())) {
-        let fix = format!("write 1 to {CARDS_MAX} networks as [[network]]");
+    if matches!(file.network.get_ref(), OneOrMore::More(networks) if !(1..=NICS_MAX).contains(&networks.len())) {
+        let fix = format!("write 1 to {NICS_MAX} networks as [[network]]");
         return Err(source.wrong(&file.network, "network", "too many NICs, or none", fix));
     }
     let networks = several::all(file.network);
@@ -444,8 +451,8 @@ pub(super) fn check_name(source: &Source, name: &Spanned<String>, key: &str) -> 
 }
 
 fn check_nodes(source: &Source, nodes: &Spanned<Vec<NodeTable>>) -> Result<(), ConfigError> {
-    let members = || nodes.get_ref().iter().filter(|node| !node.removed);
-    let count = members().count();
+    let current_nodes = || nodes.get_ref().iter().filter(|node| !node.removed);
+    let count = current_nodes().count();
     if nodes.get_ref().len() > PLACES_MAX.into() && count <= NODES_MAX {
         let what = format!("a machine can have only {PLACES_MAX} nodes in its life");
         return Err(source.wrong(
@@ -472,7 +479,7 @@ fn check_nodes(source: &Source, nodes: &Spanned<Vec<NodeTable>>) -> Result<(), C
     let (mut names, mut addresses) = (BTreeSet::new(), BTreeSet::new());
     let mut all = nodes.get_ref().iter();
     all.try_for_each(|node| check_name(source, &node.name, "node.name"))?;
-    for node in members() {
+    for node in current_nodes() {
         if !names.insert(node.name.get_ref()) {
             let what = format!("{:?} is listed twice", node.name.get_ref());
             return Err(source.wrong(&node.name, "node.name", what, "give every node its own name"));

@@ -9,7 +9,7 @@ use toml::{Table, Value};
 
 use super::cluster::{self, ClusterFile};
 use super::error::Source;
-use super::{Cluster, ConfigError, Revisions, SharedSettings};
+use super::{Cluster, ConfigError, LoggedSettings, SharedSettings};
 
 /// The settings of a node's cluster.
 pub(super) struct Found {
@@ -75,14 +75,14 @@ impl ClusterAt {
         if let Some(Value::Table(table)) = whole.remove("cluster").filter(|_| inside.is_some()) {
             whole = table;
         }
-        let revisions = Revisions::at(
+        let logged_settings = LoggedSettings::at(
             state_dir,
             whole.get("machine").and_then(Value::as_str).unwrap_or_default(),
         );
-        source.fetched = revisions.fetched();
+        source.fetched = logged_settings.fetched();
         let own = SharedSettings::of(whole.clone());
         let revised = match wanted {
-            Wanted::Newest => revisions.over(&own)?,
+            Wanted::Newest => logged_settings.over(&own)?,
             Wanted::These(shared) => Some(shared.clone()),
         };
         // The host's own file first: its mistakes have a line.

@@ -94,7 +94,7 @@ impl Config {
         keys: Keys,
         engine: &str,
     ) -> Result<PeersConfig, ConfigError> {
-        let nodes = self.cluster.members().map(|(id, node)| (id, node.peer)).collect();
+        let nodes = self.cluster.current_nodes().map(|(id, node)| (id, node.peer)).collect();
         Ok(PeersConfig {
             me: self.me,
             incarnation,

@@ -122,7 +122,7 @@ pub(super) struct Source {
     pub(super) path: PathBuf,
     text: String,
     /// The text is not that of the file alone, but has the log's settings.
-    is_revised: bool,
+    is_logged: bool,
     /// Where this host keeps the files that the settings name by their hash.
     pub(super) fetched: PathBuf,
 }
@@ -158,17 +158,17 @@ impl Source {
         Source {
             path: path.into(),
             text: text.to_owned(),
-            is_revised: false,
+            is_logged: false,
             fetched: PathBuf::new(),
         }
     }
 
     /// `text` in the place of this file's.
     pub(super) fn revised(&self, text: String) -> Source {
-        let is_revised = true;
+        let is_logged = true;
         Source {
             text,
-            is_revised,
+            is_logged,
             ..self.clone()
         }
     }
@@ -231,7 +231,7 @@ impl Source {
     }
 
     fn error(&self, span: Range<usize>, key: Option<String>, what: String, fix: String) -> ConfigError {
-        if self.is_revised {
+        if self.is_logged {
             let key = key.map(|key| format!("{key}: ")).unwrap_or_default();
             let what = format!(
                 "the cluster's settings, with those of {}: {key}{what}; {fix}",

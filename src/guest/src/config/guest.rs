@@ -246,17 +246,17 @@ fn check_disk_count(source: &Source, table: &GuestTable, version: u8) -> Result<
     Err(source.wrong(disk, "guest.disk", format!("{} disks", table.disks.len()), fix))
 }
 
-/// The station addresses of `cards` network cards: those that are given, and derived ones for the others.
+/// The station addresses of `nics` network cards: those that are given, and derived ones for the others.
 fn macs(
     source: &Source,
     given: Option<Spanned<OneOrMore<Mac>>>,
     machine: &str,
-    cards: usize,
+    nics: usize,
 ) -> Result<Vec<Mac>, ConfigError> {
     let mut macs = Vec::new();
     for mac in given.map(several::all).into_iter().flatten() {
         let address = *mac.get_ref();
-        if macs.len() == cards {
+        if macs.len() == nics {
             let what = format!("{address} is one MAC address more than the guest has NICs");
             return Err(source.wrong(&mac, "guest.mac", what, "remove it, or add a [[network]]"));
         }
@@ -266,7 +266,7 @@ fn macs(
         }
         macs.push(address);
     }
-    macs.extend((macs.len()..cards).map(|nic| Mac::derived_for(nic, "guest", machine, "")));
+    macs.extend((macs.len()..nics).map(|nic| Mac::derived_for(nic, "guest", machine, "")));
     Ok(macs)
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use serde::Deserialize;
 use toml::{Spanned, Table, Value};
 
-use super::cluster::CARDS_MAX;
+use super::cluster::NICS_MAX;
 use super::error::Source;
 use super::guest::{self, GuestTable};
 use super::{Cluster, ConfigError, SharedSettings, each_path};
@@ -62,7 +62,7 @@ fn checked(source: &Source) -> Result<Table, ConfigError> {
             (Some(Value::Table(keys)), None) => (keys, source.parse::<Headed>()?.guest),
             _ => (whole, Spanned::new(0..0, source.parse()?)),
         };
-    guest::resolve(source, typed, "machine", &[const { None }; CARDS_MAX])?;
+    guest::resolve(source, typed, "machine", &[const { None }; NICS_MAX])?;
     each_path(&mut keys, |path| {
         std::path::absolute(source.relative(path)).unwrap_or_default()
     });

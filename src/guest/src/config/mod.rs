@@ -19,13 +19,13 @@ mod error;
 pub mod guest;
 mod guest_file;
 mod key;
+mod logged;
 mod moved;
 mod network;
 pub mod node;
 mod paths;
 mod peers;
 mod port;
-mod revision;
 pub mod screen;
 mod several;
 mod shared;
@@ -48,6 +48,7 @@ pub(crate) use guest::DISKS_MAX;
 pub use guest::{Boot, BootDisk, Bus, Disk, Execution, Guest, Media, PC_CPU, PC_HARDWARE};
 pub use guest_file::{guest_keys, read_guest, read_table};
 pub use key::{check_secret, create_key_file, read_key_file, read_node_key, read_operator_key};
+pub use logged::{Hardware, LoggedSettings, Revised};
 pub use moved::Moves;
 #[cfg(test)]
 pub(crate) use network::QUALIFIED_RULES_MAX;
@@ -57,19 +58,21 @@ pub use node::{Config, Hooks, Limits, LogFormat, LogSettings, Metrics, NeedLinks
 #[doc(hidden)]
 pub use paths::path_text;
 pub use peers::{ClusterKey, PeersConfig};
-pub use revision::{Hardware, Revised, Revisions};
 pub use screen::Vnc;
 pub use shared::{Difference, LOCAL_KEYS, SharedSettings, by_hash, each_path, hash_in};
 pub use values::{Blake3, Bounded, Egress, Mac, NicModel, Release, Store};
 pub use web::Web;
 pub use witness::Witness;
 
+// Names of release 0.2.0.
+pub use LoggedSettings as Revisions;
+
 use cluster_at::Wanted;
 use error::Source;
 
 impl Config {
     /// Reads `node.toml` at `path` and the cluster file it names. The result has what the node has learned since: newer settings from
-    /// the log ([`Revisions`]), and another store ([`Moves`]).
+    /// the log ([`LoggedSettings`]), and another store ([`Moves`]).
     ///
     /// # Errors
     /// Names the file, the line and the key, and what to do.
@@ -99,7 +102,7 @@ impl Config {
     /// Also that they name a file which this host's settings do not.
     pub fn revised(&self, path: &Path, shared: &SharedSettings) -> Result<Config, ConfigError> {
         let config = Config::load_with(path, shared)?;
-        let first = self.revisions().first().unwrap_or_default();
+        let first = self.logged_settings().first().unwrap_or_default();
         let on_host = SharedSettings(shared.on_host(&config.own.0));
         on_host
             .check_paths(&[&config.own, &self.shared, &first])
@@ -108,8 +111,14 @@ impl Config {
 
     /// What this host keeps of the settings in the log.
     #[must_use]
-    pub fn revisions(&self) -> Revisions {
-        Revisions::at(&self.state_dir, &self.cluster.machine)
+    pub fn logged_settings(&self) -> LoggedSettings {
+        LoggedSettings::at(&self.state_dir, &self.cluster.machine)
+    }
+
+    /// The former name of [`Self::logged_settings`].
+    #[must_use]
+    pub fn revisions(&self) -> LoggedSettings {
+        self.logged_settings()
     }
 
     /// [`Config::load`] returns these settings from now on. The node has run with those `before`.
@@ -117,7 +126,7 @@ impl Config {
     /// # Errors
     /// The file cannot be written.
     pub fn keep(&self, before: &Config) -> std::io::Result<()> {
-        self.revisions().keep(&self.own, &before.shared, &self.shared)
+        self.logged_settings().keep(&self.own, &before.shared, &self.shared)
     }
 
     fn read(path: &Path, wanted: Wanted<'_>) -> Result<Config, ConfigError> {

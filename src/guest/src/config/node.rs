@@ -359,7 +359,7 @@ fn place(
         .filter(|(_, node)| node.name == *name.get_ref());
     let place = named.map(|(id, _)| id).filter(|id| usize::from(id.0) < known).last();
     place.or_else(|| cluster.node_id(name.get_ref())).ok_or_else(|| {
-        let names: Vec<&str> = cluster.members().map(|(_, node)| node.name.as_str()).collect();
+        let names: Vec<&str> = cluster.current_nodes().map(|(_, node)| node.name.as_str()).collect();
         let what = format!("{:?} is not a node of machine {:?}", name.get_ref(), cluster.machine);
         source.wrong(
             name,
@@ -400,12 +400,12 @@ fn resolve_taps(
 ) -> Result<Vec<Tap>, ConfigError> {
     let span = tables.span();
     let mut tables = several::all(tables);
-    let cards = cluster.networks.len();
+    let nics = cluster.networks.len();
     if cluster.revision.is_some() {
-        tables.truncate(cards); // the log may have removed a NIC
+        tables.truncate(nics); // the log may have removed a NIC
     }
-    if tables.len() != cards {
-        let what = format!("{} for the {cards} NICs of machine {:?}", tables.len(), cluster.machine);
+    if tables.len() != nics {
+        let what = format!("{} for the {nics} NICs of machine {:?}", tables.len(), cluster.machine);
         let fix = "add a [[tap]] for each [[network]] of cluster.toml, in the same order";
         return Err(source.wrong(&Spanned::new(span, ()), "tap", what, fix));
     }

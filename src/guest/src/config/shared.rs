@@ -8,10 +8,10 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use quorate_protocol::replica::cluster_state::Revision;
+use quorate_protocol::replica::cluster_state::SettingsEntry;
 use toml::{Table, Value};
 
-use super::revision::{Hardware, Revised};
+use super::logged::{Hardware, Revised};
 use super::{ConfigError, Store};
 
 /// Keys that each host has for itself.
@@ -73,9 +73,9 @@ impl SharedSettings {
     ///
     /// # Errors
     /// They are no TOML.
-    pub fn in_force(revision: &Revision) -> Result<SharedSettings, ConfigError> {
-        let settings: SharedSettings = revision.text.parse()?;
-        let entry = revision.entry.0;
+    pub fn in_force(logged: &SettingsEntry) -> Result<SharedSettings, ConfigError> {
+        let settings: SharedSettings = logged.text.parse()?;
+        let entry = logged.entry.0;
         let hardware = settings.revised().and_then(|revised| revised.hardware);
         let hardware = hardware.map(|hardware| match hardware.entry {
             0 => Hardware { entry, ..hardware },

@@ -227,7 +227,7 @@ const PLANT: &str = "\n[[network]]\nmode = \"l2\"\n";
 const PLANT_TAP: &str = "\n[[tap]]\nname = \"tap1\"\n";
 
 #[test]
-fn each_network_card_has_a_network_and_a_tap() {
+fn each_nic_has_a_network_and_a_tap() {
     let text = inline()
         .replace("[cluster.network]", "[[cluster.network]]")
         .replace("[tap]", "[[tap]]");

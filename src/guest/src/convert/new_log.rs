@@ -20,7 +20,7 @@ use quorate_protocol::log::{
 use quorate_store::{self as store, AGREED, Missing, Removal, Store};
 
 use super::{ConvertError, TIMEOUT};
-use crate::checkpoint::{Record, Snapshot, Trust, load, store_snapshot};
+use crate::checkpoint::{Draft, Record, Trust, load, store_draft};
 use crate::config::Cluster;
 use crate::config::ClusterKey;
 use crate::files::images::networks;
@@ -34,7 +34,7 @@ const CHECKPOINT: Index = Index(2);
 /// A log that is not stored yet.
 pub(super) struct NewLog {
     entries: [Entry; 4],
-    snapshot: Snapshot,
+    draft: Draft,
     keys: Vec<Keys>,
 }
 
@@ -76,7 +76,7 @@ impl NewLog {
         guest.apply(&first);
         guest.apply(&asking);
         let state = guest.current_digest();
-        let snapshot = Snapshot::take(&guest, state, None, &mut Record::default());
+        let draft = Draft::take(&guest, state, None, &mut Record::default());
         let (index, digest) = (state.index, state.digest);
         let vote = Payload::Digest { index, digest, nodes };
         let others = (1..nodes).map(|node| input(NodeId(node), 1, vote.clone()));
@@ -89,7 +89,7 @@ impl NewLog {
         assert_eq!(guest.cluster_state().stored(), Some(CHECKPOINT), "all nodes have voted");
         Ok(NewLog {
             entries: [genesis, first, asking, voting],
-            snapshot,
+            draft,
             keys,
         })
     }
@@ -102,11 +102,7 @@ impl NewLog {
         cluster: &Cluster,
         definition: &Definition,
     ) -> Result<(), ConvertError> {
-        let NewLog {
-            entries,
-            snapshot,
-            keys,
-        } = self;
+        let NewLog { entries, draft, keys } = self;
         let alone = |is_so: bool| match is_so {
             true => Ok(()),
             false => Err(LogError::Refused(format!(
@@ -122,8 +118,8 @@ impl NewLog {
         alone(log.take(Lease::default(), AUTHOR, 1, Duration::ZERO).await? == Some(TERM))?;
         alone(log.barrier(entries[1].to_row()).await? == Appended::Committed)?;
         alone(log.append(entries[2].to_row()).await? == Appended::Committed)?;
-        alone(store_snapshot(&log, AUTHOR, &snapshot).await?)?;
-        drop(snapshot);
+        alone(store_draft(&log, AUTHOR, &draft).await?)?;
+        drop(draft);
         alone(log.append(entries[3].to_row()).await? == Appended::Committed)?;
         alone(log.raise(CHECKPOINT, AGREED).await?)?;
         let no_rest = |_| std::future::ready(());

@@ -13,7 +13,7 @@ use quorate_store::{Place, space_number};
 use tracing::debug;
 
 use super::{LocalCopy, Taken};
-use crate::checkpoint::{Record, Snapshot};
+use crate::checkpoint::{Draft, Record};
 use crate::state::Guest;
 
 /// 32 MiB.
@@ -49,7 +49,7 @@ impl Ahead {
         }
     }
 
-    /// The snapshot of `guest` after `entry`; see [`Snapshot::take`].
+    /// The draft of `guest` after `entry`; see [`Draft::take`].
     pub fn take(
         &mut self,
         copy: &LocalCopy,
@@ -65,10 +65,10 @@ impl Ahead {
             let (hash, slot) = self.written.get(&place.number)?;
             (place.space == space_number(Space::Memory) && *hash == place.hash).then_some(slot)
         };
-        let snapshot = Snapshot::take_with(guest, digest, base, record, |place| {
+        let draft = Draft::take_with(guest, digest, base, record, |place| {
             in_file(place).map(|slot| slot.lend())
         });
-        let lent = snapshot
+        let lent = draft
             .lent
             .iter()
             .filter_map(|(place, _)| Some((place, Arc::clone(in_file(place)?))));
@@ -77,7 +77,7 @@ impl Ahead {
         self.written = lent.iter().map(again).collect();
         Taken {
             pages: lent.into_iter().map(|(place, slot)| (place.number, slot)).collect(),
-            snapshot: Arc::new(snapshot),
+            snapshot: Arc::new(draft),
             row: entry.to_row_again(),
             hold: Arc::new(copy.slots.hold()),
         }

@@ -14,7 +14,7 @@ use crate::config::{ClusterNode, Config, Store};
 pub fn holders(config: &Config) -> Option<Holders> {
     let cluster = &config.cluster;
     let others = cluster
-        .members()
+        .current_nodes()
         .filter(|(id, _)| *id != config.me)
         .map(|(_, node)| node);
     let holder = |node: &ClusterNode| Holder {

@@ -43,7 +43,7 @@ use quorate_protocol::log::{Index, Row};
 use quorate_store::copies::index::{self, Record, Runs};
 use quorate_store::{Header, Place};
 
-use crate::checkpoint::{Filled, Snapshot, ZSTD_LEVEL, has_contents};
+use crate::checkpoint::{Draft, Filled, ZSTD_LEVEL, has_contents};
 use crate::files::scratch::{ScratchFile, Shared};
 use history::History;
 
@@ -100,7 +100,7 @@ struct Prepared {
 #[derive(Clone)]
 pub struct Taken {
     /// The changes.
-    pub snapshot: Arc<Snapshot>,
+    pub snapshot: Arc<Draft>,
     /// Its entry.
     row: Row,
     /// Owners of the pages of memory that it has borrowed, by their numbers.
@@ -157,35 +157,35 @@ impl LocalCopy {
     /// The disk fails or is full. The checkpoint before stays then.
     pub fn keep(&self, taken: Taken) -> io::Result<()> {
         self.prepare(&taken)?;
-        let (snapshot, mut state) = (&*taken.snapshot, self.state());
+        let (draft, mut state) = (&*taken.snapshot, self.state());
         let Prepared { head, runs, own } = state.prepared.as_ref().expect("it was just prepared");
         self.directory.write_head(head)?;
         self.directory.remove_unused(&self.id, &head.runs);
         let (runs, own) = (runs.clone(), own.clone());
-        for place in snapshot.places() {
+        for place in draft.places() {
             state.own.remove(&index::key(place));
         }
-        if snapshot.base.is_none() {
+        if draft.base.is_none() {
             state.own.clear();
         }
         state.own.extend(own);
-        state.history.confirm(snapshot.index);
+        state.history.confirm(draft.index);
         (state.runs, state.hold, state.fetched, state.prepared) = (runs, Some(taken.hold), None, None);
-        self.index.store(snapshot.index.0, Ordering::Release);
+        self.index.store(draft.index.0, Ordering::Release);
         Ok(())
     }
 
     /// Puts the blocks of a snapshot on the disk, unless they are there. If this copy is listed, other hosts find them from now on.
     fn prepare(&self, taken: &Taken) -> io::Result<()> {
-        let (snapshot, mut state) = (&*taken.snapshot, self.state());
+        let (draft, mut state) = (&*taken.snapshot, self.state());
         if state
             .prepared
             .as_ref()
-            .is_none_or(|it| (it.head.index(), it.head.digest) != (snapshot.index, snapshot.digest))
+            .is_none_or(|it| (it.head.index(), it.head.digest) != (draft.index, draft.digest))
         {
             state.prepared = None;
             state.prepared = Some(self.write_blocks(taken, &state.runs)?);
-        } else if state.history.has(snapshot.index) {
+        } else if state.history.has(draft.index) {
             return Ok(());
         }
         let State { prepared, history, .. } = &mut *state;
@@ -194,16 +194,16 @@ impl LocalCopy {
         };
         // The second hold keeps the pages that were just written.
         let holds = vec![Arc::clone(&taken.hold), Arc::new(self.slots.hold())];
-        history.add(&self.directory, (&prepared.head, snapshot.readable.clone()), holds)
+        history.add(&self.directory, (&prepared.head, draft.readable.clone()), holds)
     }
 
     /// `runs`: those of an earlier checkpoint.
     fn write_blocks(&self, taken: &Taken, runs: &Runs) -> io::Result<Prepared> {
-        let snapshot = &*taken.snapshot;
-        let zeroes = snapshot.places.iter().filter(|place| !has_contents(place));
+        let draft = &*taken.snapshot;
+        let zeroes = draft.places.iter().filter(|place| !has_contents(place));
         let mut records: Vec<Record> = zeroes.map(|place| Record::of_zeroes(*place)).collect();
         let (mut copied, mut own) = (Vec::new(), BTreeMap::new());
-        for (place, filled) in snapshot.blocks().filter(|(place, _)| has_contents(place)) {
+        for (place, filled) in draft.blocks().filter(|(place, _)| has_contents(place)) {
             match filled {
                 Filled::Lent(lent) if let Some(slot) = lent.number_in(&self.slots) => {
                     records.push(self.record(*place, slot));
@@ -222,7 +222,7 @@ impl LocalCopy {
             own.insert(index::key(place), Arc::new(slot));
         }
         records.sort_unstable_by_key(Record::key);
-        let before = match snapshot.base {
+        let before = match draft.base {
             Some(_) => runs.clone(),
             None => {
                 // A host with an earlier checkpoint has to learn which pages have become zero.
@@ -240,8 +240,8 @@ impl LocalCopy {
             }
         };
         let runs = before.with(records, || self.directory.create_run(&self.id))?;
-        let description = zstd::bulk::compress(&snapshot.description, ZSTD_LEVEL)?;
-        let head = directory::Head::new(&self.id, &runs, snapshot.digest, description, taken.row.clone());
+        let description = zstd::bulk::compress(&draft.description, ZSTD_LEVEL)?;
+        let head = directory::Head::new(&self.id, &runs, draft.digest, description, taken.row.clone());
         self.file.sync().map(|()| Prepared { head, runs, own })
     }
 

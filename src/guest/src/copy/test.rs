@@ -17,7 +17,7 @@ use quorate_store::{AGREED, Memory, Store};
 use super::journal::{self, Journal};
 use super::load::Loader;
 use super::*;
-use crate::checkpoint::{Record, Trust, store_snapshot};
+use crate::checkpoint::{Record, Trust, store_draft};
 use crate::recovery::restore::{Plan, Writer};
 use crate::state::test::{Story, definition};
 use crate::state::{Guest, NetworkConfig};
@@ -117,8 +117,8 @@ impl Site {
         }
     }
 
-    /// A snapshot that the database gets, and confirms. The node's copy does not have it yet.
-    async fn snapshot(&mut self, node: &mut Node) -> (Taken, StateDigest) {
+    /// A draft that the database gets, and confirms. The node's copy does not have it yet.
+    async fn draft(&mut self, node: &mut Node) -> (Taken, StateDigest) {
         let uploader = NodeId(0);
         let entry = self.run(node, vec![Payload::Snapshot { uploader }]);
         let state = node.guest.current_digest();
@@ -126,7 +126,7 @@ impl Site {
         let at = (&mut node.guest, &entry);
         let taken = node.ahead.take(&node.copy, at, state, base, &mut Record::default());
         node.mark = Some((entry.index, node.guest.mark()));
-        assert!(store_snapshot(&self.store, uploader, &taken.snapshot).await.unwrap());
+        assert!(store_draft(&self.store, uploader, &taken.snapshot).await.unwrap());
         assert!(self.store.raise(entry.index, AGREED).await.unwrap());
         let StateDigest { index, digest } = state;
         self.run(
@@ -141,7 +141,7 @@ impl Site {
     }
 
     async fn checkpoint(&mut self, node: &mut Node) -> StateDigest {
-        let (taken, state) = self.snapshot(node).await;
+        let (taken, state) = self.draft(node).await;
         node.copy.keep(taken).unwrap();
         state
     }
@@ -212,14 +212,14 @@ async fn the_checkpoint_stays_whatever_the_guest_writes_afterwards() {
     let mut kept = None;
     for round in 0..12 {
         site.write(&mut node, round * 50..round * 50 + 200);
-        let (taken, state) = site.snapshot(&mut node).await;
+        let (taken, state) = site.draft(&mut node).await;
         kept = Some((state, all_of(&mut node).1));
         node.copy.keep(taken).unwrap();
     }
     assert!(site.files(".index").len() <= 5, "{:?}", site.directory.names());
     for _ in 0..5 {
         site.write(&mut node, 0..DISK_BLOCKS);
-        drop(site.snapshot(&mut node).await);
+        drop(site.draft(&mut node).await);
     }
     let blocks = fs::metadata(&site.files(".blocks")[0]).unwrap().len() / BLOCK_BYTES as u64;
     assert!(
@@ -242,7 +242,7 @@ async fn a_restart_fetches_only_what_has_changed() {
         .await
         .unwrap();
     site.write(&mut node, 0..100);
-    let (_, state) = site.snapshot(&mut node).await;
+    let (_, state) = site.draft(&mut node).await;
     let disk = all_of(&mut node).1;
     drop(node);
     // The database could not give the others.
@@ -312,14 +312,14 @@ async fn a_damaged_or_missing_copy_is_fetched_again() {
 }
 
 #[tokio::test]
-async fn a_snapshot_of_much_memory_copies_little() {
+async fn a_draft_of_much_memory_copies_little() {
     let (mut site, mut node) = Site::new().await;
     while node.guest.current_digest().index < Index(1000) && node.guest.changed_since(None).count() < 12_288 {
         site.run(&mut node, vec![]);
         node.guest.current_digest();
         node.ahead.look(&node.copy, &node.guest, None);
     }
-    let (taken, state) = site.snapshot(&mut node).await;
+    let (taken, state) = site.draft(&mut node).await;
     assert!(taken.snapshot.bytes() >= 48 << 20 && taken.snapshot.contents.len() <= 32 << 20);
     node.copy.keep(taken).unwrap();
     drop(node);

@@ -32,7 +32,7 @@ pub(super) fn disks(cluster: &Cluster) -> Result<(Vec<Disk>, Option<ConfigError>
             text.as_deref().unwrap_or(NOTHING).to_owned(),
         ),
     };
-    let disks = (0..=cluster.guest.macs.len()).map(|cards| volume(told, &user_data, &network(cluster, cards)));
+    let disks = (0..=cluster.guest.macs.len()).map(|nics| volume(told, &user_data, &network(cluster, nics)));
     let objection = check_user_data(&user_data).map_err(|what| unusable(path, what, "correct the text"));
     Ok((disks.collect::<Result<_, _>>()?, objection.err()))
 }
@@ -101,9 +101,9 @@ fn meta_data(told: &CloudInit, user_data: &str) -> String {
 }
 
 /// Every card gets its address by DHCP, as from the virtual gateway. On a segment as it is, there may be nobody who gives one.
-fn network(cluster: &Cluster, cards: usize) -> String {
+fn network(cluster: &Cluster, nics: usize) -> String {
     let mut text = "version: 2\nethernets:\n".to_owned();
-    for (number, (mac, network)) in cluster.guest.macs.iter().zip(&cluster.networks).take(cards).enumerate() {
+    for (number, (mac, network)) in cluster.guest.macs.iter().zip(&cluster.networks).take(nics).enumerate() {
         let _ = write!(
             text,
             "  eth{number}:\n    match: {{macaddress: {}}}\n    set-name: eth{number}\n    dhcp4: true\n",
@@ -125,9 +125,9 @@ fn quoted(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn disk(cluster: &Cluster, cards: usize) -> Result<Option<Disk>, ConfigError> {
+    fn disk(cluster: &Cluster, nics: usize) -> Result<Option<Disk>, ConfigError> {
         let (disks, objection) = disks(cluster)?;
-        objection.map_or(Ok(disks.get(cards).cloned()), Err)
+        objection.map_or(Ok(disks.get(nics).cloned()), Err)
     }
 
     #[test]

@@ -79,7 +79,7 @@ pub async fn offer(
 
 /// Makes it unless it exists. It belongs to the node's user, also if root runs a command.
 fn directory(config: &Config) -> Result<PathBuf, StoredError> {
-    let directory = config.revisions().fetched();
+    let directory = config.logged_settings().fetched();
     if !directory.exists() {
         let made = fs::create_dir_all(&directory).and_then(|()| hand_over(config, &directory));
         made.map_err(at(&directory))?;
@@ -110,7 +110,7 @@ fn hand_over(config: &Config, path: &Path) -> io::Result<File> {
 
 /// Makes the file in the directory `arriving` one of this host's, if it has the `hash` by which it is named.
 fn keep(config: &Config, arriving: &Path, hash: &str) -> Result<(), StoredError> {
-    let (arrived, path) = (arriving.join(hash), config.revisions().fetched().join(hash));
+    let (arrived, path) = (arriving.join(hash), config.logged_settings().fetched().join(hash));
     if hex::encode(GuestFile::read(&arrived).map_err(at(&arrived))?.digest) != hash {
         return Err(StoredError::Files(format!("another file has arrived as {hash}")));
     }
@@ -123,7 +123,7 @@ fn keep(config: &Config, arriving: &Path, hash: &str) -> Result<(), StoredError>
 /// # Errors
 /// The database lacks one, or it cannot be written.
 pub async fn fetch(config: &Config, mut progress: impl FnMut(u64)) -> Result<(), StoredError> {
-    let (directory, url) = (config.revisions().fetched(), config.cluster.store.url());
+    let (directory, url) = (config.logged_settings().fetched(), config.cluster.store.url());
     for hash in config.shared.hashes() {
         if directory.join(&hash).exists() {
             continue;
@@ -160,13 +160,13 @@ pub async fn fetch(config: &Config, mut progress: impl FnMut(u64)) -> Result<(),
 
 /// Removes this host's files but the `needed` ones, unless a command offers some. No fetch may be under way.
 pub fn remove_others(config: &Config, needed: &BTreeSet<String>) {
-    let Some(_lock) = File::open(config.revisions().fetched())
+    let Some(_lock) = File::open(config.logged_settings().fetched())
         .ok()
         .filter(|it| it.try_lock().is_ok())
     else {
         return;
     };
-    for entry in fs::read_dir(config.revisions().fetched())
+    for entry in fs::read_dir(config.logged_settings().fetched())
         .into_iter()
         .flatten()
         .flatten()

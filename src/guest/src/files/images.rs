@@ -183,11 +183,11 @@ impl GuestFiles {
         }
     }
 
-    /// Whether these files and `cluster` have all that a guest with this `outline` needs.
+    /// Whether these files and `cluster` have all that a guest with this `device_config` needs.
     #[must_use]
-    pub fn supplies(&self, cluster: &Cluster, outline: &DeviceConfig) -> bool {
-        outline
-            .check_supply(&self.device_config(cluster, Some(outline)))
+    pub fn supplies(&self, cluster: &Cluster, device_config: &DeviceConfig) -> bool {
+        device_config
+            .check_supply(&self.device_config(cluster, Some(device_config)))
             .is_ok()
     }
 
@@ -242,18 +242,17 @@ impl GuestFiles {
 
     /// The disks in the machine's order, and the devices that it did not begin with. The disk for cloud-init stays behind the first ones.
     fn disks(&self, cluster: &Cluster, known: Option<&DeviceConfig>) -> (Vec<Disk>, Vec<Added>) {
-        let (cards, disks) = (cluster.guest.macs.len(), cluster.guest.disk_count());
+        let (nics, disks) = (cluster.guest.macs.len(), cluster.guest.disk_count());
         let added = match (cluster.last_rebuild(), known) {
             (Some(hardware), _) => {
-                let cards = (hardware.nics.into()..cards).map(|_| Added::Card);
-                cards
-                    .chain((hardware.disks.into()..disks).map(|_| Added::Disk))
+                let nics = (hardware.nics.into()..nics).map(|_| Added::Card);
+                nics.chain((hardware.disks.into()..disks).map(|_| Added::Disk))
                     .collect()
             }
-            (None, Some(known)) => known.added_for(cards, disks),
+            (None, Some(known)) => known.added_for(nics, disks),
             (None, None) => self.saved.as_ref().map(Machine::added_in).unwrap_or_default(),
         };
-        let first_cards = cards.saturating_sub(Added::Card.count(&added));
+        let first_nics = nics.saturating_sub(Added::Card.count(&added));
         let first_disks = disks.saturating_sub(Added::Disk.count(&added));
         let mut disks: Vec<Disk> = self
             .disks
@@ -261,7 +260,7 @@ impl GuestFiles {
             .map(|opened| opened.for_guest(known).clone())
             .collect();
         let cd = disks.pop_if(|_| cluster.guest.cd().is_some());
-        if let Some(cloud_init) = self.cloud_init.get(first_cards) {
+        if let Some(cloud_init) = self.cloud_init.get(first_nics) {
             disks.insert(first_disks.saturating_sub(1), cloud_init.clone());
         }
         disks.extend(cd.map(Disk::into_cd));
@@ -332,28 +331,28 @@ fn macs(cluster: &Cluster) -> Vec<[u8; 6]> {
     cluster.guest.macs.iter().map(|mac| mac.0).collect()
 }
 
-/// Makes `cluster`, which supplies a guest with this `outline`, describe just this guest.
-pub fn narrow(cluster: &mut Cluster, outline: &DeviceConfig) {
-    let (guest, mut disks) = (&mut cluster.guest, outline.disks.clone());
-    let first_disks = disks.len() - Added::Disk.count(&outline.added);
+/// Makes `cluster`, which supplies a guest with this `device_config`, describe just this guest.
+pub fn narrow(cluster: &mut Cluster, device_config: &DeviceConfig) {
+    let (guest, mut disks) = (&mut cluster.guest, device_config.disks.clone());
+    let first_disks = disks.len() - Added::Disk.count(&device_config.added);
     if guest.cloud_init.is_some() && first_disks > 0 {
         disks.remove(first_disks - 1);
     }
-    let cd = guest.cd().filter(|_| outline.has_cd()).cloned();
+    let cd = guest.cd().filter(|_| device_config.has_cd()).cloned();
     guest.disks.truncate(disks.len());
     guest.disks.extend(cd);
     for (disk, own) in guest.disks.iter_mut().zip(disks) {
         disk.size_mb = own.bytes.is_multiple_of(1 << 20).then_some(own.bytes >> 20);
         disk.written_max_mb = (own.written_bytes_max != u64::MAX).then_some(own.written_bytes_max >> 20);
     }
-    guest.macs.truncate(outline.cards.len());
-    cluster.networks.truncate(outline.cards.len());
-    follow_networks(cluster, outline);
+    guest.macs.truncate(device_config.nics.len());
+    cluster.networks.truncate(device_config.nics.len());
+    follow_networks(cluster, device_config);
 }
 
-/// Gives the cards that the guest has the networks of its `outline`, whatever `cluster` says.
-pub fn follow_networks(cluster: &mut Cluster, outline: &DeviceConfig) {
-    for (network, own) in cluster.networks.iter_mut().zip(outline.networks()) {
+/// Gives the cards that the guest has the networks of its `device_config`, whatever `cluster` says.
+pub fn follow_networks(cluster: &mut Cluster, device_config: &DeviceConfig) {
+    for (network, own) in cluster.networks.iter_mut().zip(device_config.networks()) {
         if let Some((nat, options)) = own.translation() {
             (network.mode, network.options) = (Mode::Nat(nat.clone()), options.clone());
         }

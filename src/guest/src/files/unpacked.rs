@@ -82,13 +82,13 @@ pub(crate) fn archive(file: &Slice) -> Result<Option<Archive>, ImageError> {
         .transpose()
 }
 
-/// The image at `path`, or this `member` of the archive there.
-pub(crate) fn image(path: &Path, member: Option<&str>, directory: &Path) -> Result<Slice, ConfigError> {
+/// The image at `path`, or this `file_name` of the archive there.
+pub(crate) fn image(path: &Path, file_name: Option<&str>, directory: &Path) -> Result<Slice, ConfigError> {
     let (file, failed) = (file(path, directory)?, |error: ImageError| {
         unreadable_image(path, &error)
     });
     let Some(archive) = archive(&file).map_err(failed)? else {
-        return match member {
+        return match file_name {
             Some(_) => Err(unusable(
                 path,
                 "it is not an archive".into(),
@@ -98,7 +98,7 @@ pub(crate) fn image(path: &Path, member: Option<&str>, directory: &Path) -> Resu
         };
     };
     let images = archive.images();
-    let name = match (member, &images[..]) {
+    let name = match (file_name, &images[..]) {
         (Some(name), _) if archive.has(name) => name,
         (None, [only]) => only,
         (_, []) => {

@@ -135,8 +135,8 @@ fn make(
     let key_file = plan.folder.join("cluster.key");
     create_key_file(&key_file).map_err(file_error(&key_file))?;
     let mut cluster = cluster.clone();
-    if let Some(outline) = rebuilt.guest().present_device_config() {
-        narrow(&mut cluster, outline);
+    if let Some(device_config) = rebuilt.guest().present_device_config() {
+        narrow(&mut cluster, device_config);
     }
     let settings = settings(cluster, plan, saved, key_file)?;
     write(
@@ -242,10 +242,10 @@ fn cluster_text(settings: &Cluster, store: &str) -> Result<String, ForkError> {
     Ok(head + &toml::to_string(&table)?)
 }
 
-fn node_text(name: &str, cards: usize) -> String {
+fn node_text(name: &str, nics: usize) -> String {
     let mut text = format!("node = \"{NODE}\"\nstate_dir = \"{STATE}\"\n");
-    let table = if cards == 1 { "[tap]" } else { "[[tap]]" };
-    for nic in 0..cards {
+    let table = if nics == 1 { "[tap]" } else { "[[tap]]" };
+    for nic in 0..nics {
         let tap = tap_name(name, nic);
         text += &format!("\n{table}\nname = \"{tap}\" # nothing is bridged or routed to it\n");
     }
@@ -254,8 +254,8 @@ fn node_text(name: &str, cards: usize) -> String {
 
 /// Of network card `nic`. At most 15 bytes, and nobody else's.
 fn tap_name(name: &str, nic: usize) -> String {
-    let of_card = if nic == 0 { String::new() } else { nic.to_string() };
-    format!("fork{}{of_card}", &blake3::hash(name.as_bytes()).to_hex()[..8])
+    let of_nic = if nic == 0 { String::new() } else { nic.to_string() };
+    format!("fork{}{of_nic}", &blake3::hash(name.as_bytes()).to_hex()[..8])
 }
 
 /// A new file that only its owner reads: a guest's memory and a database's URL hold secrets.

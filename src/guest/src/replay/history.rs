@@ -6,7 +6,7 @@ use netbridge::pcapng::{Direction, InterfaceId, LinkType, Writer};
 use netbridge::tso;
 use quorate_protocol::log::{AgreedTime, Entry, Payload};
 
-use super::{ReplayError, Witness};
+use super::{ReplayError, ReplayObserver};
 use crate::config::{Cluster, Mode};
 use crate::state::{Effect, Outcome};
 
@@ -67,7 +67,7 @@ impl Console {
 /// file with different kinds of interfaces.
 pub struct Capture<W> {
     writer: Writer<W>,
-    cards: Vec<Interfaces>,
+    nics: Vec<Interfaces>,
     frames: u64,
 }
 
@@ -92,21 +92,21 @@ impl<W: Write> Capture<W> {
         let (machine, several) = (&cluster.machine, cluster.networks.len() > 1);
         let begin = || {
             let mut writer = Writer::new(out)?;
-            let mut cards = Vec::new();
+            let mut nics = Vec::new();
             for (nic, network) in cluster.networks.iter().enumerate() {
                 let number = if several { format!(" {nic}") } else { String::new() };
-                cards.push(Interfaces {
+                nics.push(Interfaces {
                     guest: writer.interface(&format!("{machine} guest{number}"), LinkType::Ethernet)?,
                     world: writer.interface(&format!("{machine} world{number}"), LinkType::Ethernet)?,
                     routed: matches!(network.mode, Mode::Nat(_)),
                 });
             }
-            Ok((writer, cards))
+            Ok((writer, nics))
         };
-        let (writer, cards) = begin().map_err(ReplayError::io("the capture"))?;
+        let (writer, nics) = begin().map_err(ReplayError::io("the capture"))?;
         Ok(Capture {
             writer,
-            cards,
+            nics,
             frames: 0,
         })
     }
@@ -147,7 +147,7 @@ impl<W: Write> Capture<W> {
         direction: Direction,
         comment: &str,
     ) -> Result<(), ReplayError> {
-        let Some(&Interfaces { world, routed, .. }) = self.cards.get(usize::from(nic)) else {
+        let Some(&Interfaces { world, routed, .. }) = self.nics.get(usize::from(nic)) else {
             return Ok(());
         };
         if !routed {
@@ -167,14 +167,14 @@ impl<W: Write> Capture<W> {
         direction: Direction,
         comment: &str,
     ) -> Result<(), ReplayError> {
-        match self.cards.get(usize::from(nic)) {
+        match self.nics.get(usize::from(nic)) {
             Some(&Interfaces { guest, .. }) => self.frame(guest, at, direction, bytes, comment),
             None => Ok(()),
         }
     }
 }
 
-impl<W: Write> Witness for Capture<W> {
+impl<W: Write> ReplayObserver for Capture<W> {
     fn machine(
         &mut self,
         entry: &Entry,
@@ -229,7 +229,7 @@ pub struct History {
     pub capture: Option<Capture<Box<dyn Write>>>,
 }
 
-impl Witness for History {
+impl ReplayObserver for History {
     fn machine(
         &mut self,
         entry: &Entry,

@@ -21,7 +21,7 @@ mod start;
 pub mod translate;
 
 pub use moment::{Moment, MomentError};
-pub use rebuilt::{Part, Rebuilt, Witness};
+pub use rebuilt::{Part, Rebuilt, ReplayObserver};
 pub use seeker::Seeker;
 pub use source::Source;
 pub use start::{Start, Wanted, begin};
@@ -37,6 +37,9 @@ use crate::state::GuestError;
 // Names of release 0.1.0.
 #[doc(hidden)]
 pub use Seeker as Traveller;
+
+// Names of release 0.2.0.
+pub use ReplayObserver as Witness;
 
 #[cfg(test)]
 mod test;

@@ -17,7 +17,7 @@ pub struct Rebuilt {
 }
 
 /// Sees everything that happens while entries are applied.
-pub trait Witness {
+pub trait ReplayObserver {
     /// `entry`, which began at `began`, gave the machine `fed`, and it emitted `outputs`.
     ///
     /// # Errors
@@ -38,7 +38,7 @@ pub trait Witness {
 }
 
 /// Nobody looks.
-impl Witness for () {
+impl ReplayObserver for () {
     fn machine(
         &mut self,
         _: &Entry,
@@ -75,18 +75,18 @@ impl Rebuilt {
         Rebuilt { guest, last }
     }
 
-    /// Applies the next entry, and shows `witness` what happens.
+    /// Applies the next entry, and shows `observer` what happens.
     ///
     /// # Errors
-    /// The entry does not follow the last one; or `witness` failed, and then the guest cannot be used any more.
-    pub fn apply(&mut self, entry: Entry, witness: &mut dyn Witness) -> Result<Outcome, ReplayError> {
+    /// The entry does not follow the last one; or `observer` failed, and then the guest cannot be used any more.
+    pub fn apply(&mut self, entry: Entry, observer: &mut dyn ReplayObserver) -> Result<Outcome, ReplayError> {
         self.check(&entry)?;
         let began = self.guest.time();
         let begun = self.guest.begin(&entry);
         let outputs = self.guest.machine_mut().apply(&begun.entry);
-        witness.machine(&entry, began, &begun.entry, &outputs)?;
+        observer.machine(&entry, began, &begun.entry, &outputs)?;
         let outcome = self.guest.finish(&entry, begun, outputs);
-        witness.outside(&entry, began, &outcome)?;
+        observer.outside(&entry, began, &outcome)?;
         self.last = entry;
         Ok(outcome)
     }
@@ -100,7 +100,7 @@ impl Rebuilt {
         &mut self,
         source: &mut Source,
         index: Index,
-        witness: &mut dyn Witness,
+        observer: &mut dyn ReplayObserver,
         mut progress: impl FnMut(Index),
     ) -> Result<(), ReplayError> {
         while self.index() < index {
@@ -108,7 +108,7 @@ impl Rebuilt {
                 let last = self.index();
                 return Err(ReplayError::Beyond { wanted: index, last });
             };
-            self.apply(entry, witness)?;
+            self.apply(entry, observer)?;
             progress(self.index());
         }
         Ok(())

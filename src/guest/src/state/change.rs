@@ -25,7 +25,7 @@ pub(super) struct DeviceConfigs {
 
 /// What the settings of this host have for a guest: no replicated state.
 pub(super) struct Supply {
-    outline: DeviceConfig,
+    device_config: DeviceConfig,
     disks: Vec<Disk>,
     /// The machine of a rebuild that is due.
     next: Option<Box<Machine>>,
@@ -71,7 +71,7 @@ impl DeviceConfigs {
     pub(super) fn take_in(&mut self, turns: &[ClusterEvent]) {
         for turn in turns {
             match turn {
-                ClusterEvent::Trial(outline) => self.tried.clone_from(outline),
+                ClusterEvent::Trial(device_config) => self.tried.clone_from(device_config),
                 ClusterEvent::Adopted => {
                     let tried = self.tried.as_ref().and_then(|tried| DeviceConfig::decode(tried).ok());
                     if let Some(mut next) = tried.filter(|next| self.is_rebuild(next)) {
@@ -84,7 +84,7 @@ impl DeviceConfigs {
                     let last = self.due.as_ref().unwrap_or(&self.present);
                     if let Some(mut next) = tried.filter(|next| last.changes_to(next).is_ok()) {
                         // No shadow has compared what the order says of this.
-                        next.added = self.present.added_for(next.cards.len(), next.disks.len());
+                        next.added = self.present.added_for(next.nics.len(), next.disks.len());
                         self.due = Some(next);
                     }
                 }
@@ -113,11 +113,11 @@ impl Fitted {
         };
         let present = &device_configs.present;
         let supply = Supply {
-            outline: present.beside(definition, networks),
+            device_config: present.beside(definition, networks),
             disks: definition.disks.clone(),
             next: None,
         };
-        present.check_supply(&supply.outline)?;
+        present.check_supply(&supply.device_config)?;
         fitted.definition.macs = present.macs();
         fitted.definition.disks = present.disks_over(&supply.disks);
         fitted.definition.added.clone_from(&present.added);
@@ -176,22 +176,31 @@ impl Guest {
     /// What the settings of this host say instead, if that differs from [`Guest::device_config`].
     #[must_use]
     pub fn other_settings(&self) -> Option<&DeviceConfig> {
-        let own = &self.changes.as_ref()?.supply.outline;
-        Some(own).filter(|own| self.device_config().is_some_and(|outline| !outline.says_the_same(own)))
+        let own = &self.changes.as_ref()?.supply.device_config;
+        Some(own).filter(|own| {
+            self.device_config()
+                .is_some_and(|device_config| !device_config.says_the_same(own))
+        })
     }
 
     /// Whether this host agrees to the outline on trial, if there is one: its settings say the same, and the guest can change so.
     #[must_use]
-    pub fn agrees_to_trial(&self) -> bool {
+    pub fn agrees_to_proposal(&self) -> bool {
         let Some(Changes { device_configs, supply }) = &self.changes else {
             return true;
         };
         let is_right = |tried: DeviceConfig| {
-            tried.says_the_same(&supply.outline)
+            tried.says_the_same(&supply.device_config)
                 && self.device_config().is_some_and(|last| last.changes_to(&tried).is_ok())
         };
         let tried = device_configs.tried.as_ref();
         tried.is_none_or(|tried| DeviceConfig::decode(tried).is_ok_and(is_right))
+    }
+
+    /// The former name of [`Self::agrees_to_proposal`].
+    #[must_use]
+    pub fn agrees_to_trial(&self) -> bool {
+        self.agrees_to_proposal()
     }
 
     /// Checks that this host has what the guest needs for the next entry. Only a switch changes that.
@@ -204,7 +213,7 @@ impl Guest {
         };
         match &device_configs.due {
             Some(due) if supply.next.is_none() && device_configs.is_rebuild(due) => Err(DeviceConfigError::Rebuilt),
-            Some(due) => due.check_supply(&supply.outline),
+            Some(due) => due.check_supply(&supply.device_config),
             None => Ok(()),
         }
     }

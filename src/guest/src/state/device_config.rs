@@ -15,7 +15,7 @@ use quorate_protocol::log::{EncodedDeviceConfig, Entry};
 use serde::{Deserialize, Serialize};
 
 use super::NetworkConfig;
-use super::card::{Card, PortSince};
+use super::nic::{Nic, PortSince};
 
 /// The first byte of an encoded outline; postcard follows. Only the second format has [`NetworkConfig::Translated`]. The first one
 /// is written where that is enough, so that the program of the first release still reads it.
@@ -33,7 +33,7 @@ pub struct DeviceConfig {
     /// The digest of the settings that cannot change.
     fixed: [u8; 32],
     pub(crate) disks: Vec<DiskConfig>,
-    pub(crate) cards: Vec<Card>,
+    pub(crate) nics: Vec<Nic>,
     /// As in [`Definition`].
     pub(crate) added: Vec<Added>,
     /// What is in a built-in CD drive.
@@ -42,15 +42,15 @@ pub struct DeviceConfig {
 
 /// The same as the log has it: a CD is the last disk, [with a quota of zero](Disk::into_cd). Only the third format has one.
 #[derive(Serialize, Deserialize)]
-struct Stored([u8; 32], Vec<DiskConfig>, Vec<Card>, Vec<Added>);
+struct Stored([u8; 32], Vec<DiskConfig>, Vec<Nic>, Vec<Added>);
 
 impl From<Stored> for DeviceConfig {
-    fn from(Stored(fixed, mut disks, cards, added): Stored) -> DeviceConfig {
+    fn from(Stored(fixed, mut disks, nics, added): Stored) -> DeviceConfig {
         let cd = disks.pop_if(|disk| disk.read_only && disk.written_bytes_max == 0);
         DeviceConfig {
             fixed,
             disks,
-            cards,
+            nics,
             added,
             cd,
         }
@@ -60,7 +60,7 @@ impl From<Stored> for DeviceConfig {
 impl From<DeviceConfig> for Stored {
     fn from(mut it: DeviceConfig) -> Stored {
         it.disks.extend(it.cd);
-        Stored(it.fixed, it.disks, it.cards, it.added)
+        Stored(it.fixed, it.disks, it.nics, it.added)
     }
 }
 
@@ -79,7 +79,7 @@ pub enum Part {
     /// A disk.
     Disk(usize),
     /// A network card.
-    Card(usize),
+    Nic(usize),
 }
 
 /// Why settings cannot serve a guest, or why it cannot change to them.
@@ -138,7 +138,7 @@ impl fmt::Display for Part {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Part::Disk(number) => write!(to, "disk {number}"),
-            Part::Card(number) => write!(to, "NIC {number}"),
+            Part::Nic(number) => write!(to, "NIC {number}"),
         }
     }
 }
@@ -174,13 +174,13 @@ impl DeviceConfig {
             bytes: disk.image.bytes(),
             written_bytes_max: disk.written_bytes_max,
         };
-        let cards = macs.iter().copied().zip(networks.iter().cloned());
-        let cards = cards.map(|(mac, network)| Card {
+        let nics = macs.iter().copied().zip(networks.iter().cloned());
+        let nics = nics.map(|(mac, network)| Nic {
             mac,
             network,
             port: None,
         });
-        Stored(fixed, disks.iter().map(disk).collect(), cards.collect(), added.to_vec()).into()
+        Stored(fixed, disks.iter().map(disk).collect(), nics.collect(), added.to_vec()).into()
     }
 
     /// The first one of a log. `None`: the log was begun without, and its guest never changes.
@@ -188,11 +188,11 @@ impl DeviceConfig {
     /// # Errors
     /// It cannot be read.
     pub fn first(genesis: &Entry) -> Result<Option<DeviceConfig>, DeviceConfigError> {
-        let outline = genesis
+        let device_config = genesis
             .inputs
             .iter()
             .find_map(|input| input.payload.step()?.device_config());
-        outline.map(DeviceConfig::decode).transpose()
+        device_config.map(DeviceConfig::decode).transpose()
     }
 
     /// For the log.
@@ -217,9 +217,9 @@ impl DeviceConfig {
     pub fn decode(encoded: &EncodedDeviceConfig) -> Result<DeviceConfig, DeviceConfigError> {
         let (format, rest) = encoded.as_bytes().split_first().ok_or(DeviceConfigError::Format)?;
         match (*format, postcard::take_from_bytes::<DeviceConfig>(rest)) {
-            (FORMAT_FIRST, Ok((outline, []))) if outline.has_first_format() => Ok(outline),
-            (FORMAT, Ok((outline, []))) if !outline.has_ports() => Ok(outline),
-            (FORMAT_PORTS, Ok((outline, []))) if outline.has_ports() => Ok(outline),
+            (FORMAT_FIRST, Ok((device_config, []))) if device_config.has_first_format() => Ok(device_config),
+            (FORMAT, Ok((device_config, []))) if !device_config.has_ports() => Ok(device_config),
+            (FORMAT_PORTS, Ok((device_config, []))) if device_config.has_ports() => Ok(device_config),
             _ => Err(DeviceConfigError::Format),
         }
     }
@@ -257,19 +257,19 @@ impl DeviceConfig {
     }
 
     fn port(&self) -> Option<PortSince> {
-        self.cards.iter().find_map(|card| card.port)
+        self.nics.iter().find_map(|nic| nic.port)
     }
 
     fn with_port(mut self, port: Option<PortSince>) -> DeviceConfig {
-        self.cards.iter_mut().for_each(|card| card.port = port);
+        self.nics.iter_mut().for_each(|nic| nic.port = port);
         self
     }
 
     /// What a program with only the first revision of the translation makes of the same settings.
     #[must_use]
     pub fn in_first_revision(mut self) -> DeviceConfig {
-        for card in &mut self.cards {
-            card.network = card.network.in_first_revision();
+        for nic in &mut self.nics {
+            nic.network = nic.network.in_first_revision();
         }
         self.with_port(None)
     }
@@ -277,30 +277,30 @@ impl DeviceConfig {
     /// Whether the settings that say this are those that `old` was made from, also by a program with an older translation.
     #[must_use]
     pub fn continues(&self, old: &DeviceConfig) -> bool {
-        let mut cards = self.cards.iter().zip(&old.cards);
-        (self.fixed, &self.disks, self.cd, self.cards.len()) == (old.fixed, &old.disks, old.cd, old.cards.len())
-            && cards.all(|(own, old)| own.mac == old.mac && own.network.continues(&old.network))
+        let mut nics = self.nics.iter().zip(&old.nics);
+        (self.fixed, &self.disks, self.cd, self.nics.len()) == (old.fixed, &old.disks, old.cd, old.nics.len())
+            && nics.all(|(own, old)| own.mac == old.mac && own.network.continues(&old.network))
     }
 
     /// The network of each card.
     pub fn networks(&self) -> impl Iterator<Item = &NetworkConfig> {
-        self.cards.iter().map(|card| &card.network)
+        self.nics.iter().map(|nic| &nic.network)
     }
 
     /// How many disks and cards it has.
     #[must_use]
     pub fn devices(&self) -> usize {
-        self.disks.len() + self.cards.len()
+        self.disks.len() + self.nics.len()
     }
 
-    /// The added devices of this guest when it has grown to so many `cards` and `disks`, as [`machine::Machine::change`] orders them.
-    pub(crate) fn added_for(&self, cards: usize, disks: usize) -> Vec<Added> {
-        let new = Added::in_order(self.cards.len()..cards, self.disks.len()..disks);
+    /// The added devices of this guest when it has grown to so many `nics` and `disks`, as [`machine::Machine::change`] orders them.
+    pub(crate) fn added_for(&self, nics: usize, disks: usize) -> Vec<Added> {
+        let new = Added::in_order(self.nics.len()..nics, self.disks.len()..disks);
         self.added.iter().copied().chain(new).collect()
     }
 
     pub(crate) fn macs(&self) -> Vec<[u8; 6]> {
-        self.cards.iter().map(|card| card.mac).collect()
+        self.nics.iter().map(|nic| nic.mac).collect()
     }
 
     /// Whether both describe the same guest, in whichever order it got its devices, and with or without ports.
@@ -330,15 +330,15 @@ impl DeviceConfig {
             return Err(DeviceConfigError::Fixed);
         }
         for (what, guest, settings) in [
-            ("NICs", self.cards.len(), settings.cards.len()),
+            ("NICs", self.nics.len(), settings.nics.len()),
             ("disks", self.disks.len(), settings.disks.len()),
         ] {
             if settings < guest {
                 return Err(DeviceConfigError::Lacks { what, guest, settings });
             }
         }
-        for (number, (own, other)) in self.cards.iter().zip(&settings.cards).enumerate() {
-            let part = Part::Card(number);
+        for (number, (own, other)) in self.nics.iter().zip(&settings.nics).enumerate() {
+            let part = Part::Nic(number);
             if own.mac != other.mac {
                 return Err(DeviceConfigError::Other(part, "mac"));
             }
@@ -383,9 +383,9 @@ impl DeviceConfig {
             lines
                 .extend(grown.map(|((key, old), (_, new))| format!("{part}: {key} from {} to {}", mib(old), mib(new))));
         }
-        for (number, new) in next.cards.iter().enumerate() {
-            let part = Part::Card(number);
-            let Some(old) = self.cards.get(number) else {
+        for (number, new) in next.nics.iter().enumerate() {
+            let part = Part::Nic(number);
+            let Some(old) = self.nics.get(number) else {
                 lines.push(format!("{part}: new, {}", crate::config::Mac(new.mac)));
                 continue;
             };

@@ -10,13 +10,13 @@
 //!
 //! Invariant: `applied` and `chain` belong to the last applied entry.
 
-mod card;
 mod change;
 mod device_config;
 mod error;
 mod inputs;
 mod network;
 mod network_config;
+mod nic;
 mod people;
 mod port;
 mod saved;
@@ -362,16 +362,16 @@ impl Guest {
         }
         self.note_outputs(&outcome.effects, &outputs.serial);
         // At a switch, too, some nodes may go on with a machine that was restored.
-        let snapshots = outcome
+        let takes_draft = outcome
             .turns
             .iter()
             .any(|turn| matches!(turn, ClusterEvent::Snapshot(_) | ClusterEvent::Switched));
-        if snapshots {
+        if takes_draft {
             self.machine.settle();
         }
         let reset = begun.entry.inputs.iter().any(inputs::restarts);
         let due = begun.began.0 / VOTE_EVERY_NS != self.machine.time().0 / VOTE_EVERY_NS;
-        outcome.vote = self.note_failure(entry.index, reset, outputs.failure) || snapshots || due;
+        outcome.vote = self.note_failure(entry.index, reset, outputs.failure) || takes_draft || due;
         (self.applied, self.chain) = (entry.index, entry.chain.0);
         (outcome.serial, outcome.executed) = (outputs.serial, outputs.executed.0);
         outcome.activity = activity(outputs.activity);

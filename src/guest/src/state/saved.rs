@@ -187,7 +187,7 @@ impl Guest {
         let name = self.cluster_state.version().map_or("", Version::as_str).as_bytes();
         let length = u8::try_from(name.len()).expect("names of versions are short");
         let head = |format| [&MAGIC[..], &[format, length], name].concat();
-        let has_settings = self.cluster_state.revision().is_some() || self.cluster_state.proposal().is_some();
+        let has_settings = self.cluster_state.settings_entry().is_some() || self.cluster_state.proposal().is_some();
         let head = match &self.changes {
             Some(Changes { device_configs, .. }) => {
                 let format = if device_configs.have_ports() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use machine::strict::{Hal, HalError, Operation, Resource, register_name};
 use quorate_protocol::log::LogError;
-use quorate_store::postgres::lane::{Done, Lane};
+use quorate_store::postgres::connection::{Connection, Done};
 use quorate_store::postgres::settings::Settings;
 use quorate_store::postgres::{create, value};
 use tokio::runtime::{Builder, Runtime};
@@ -44,7 +44,7 @@ const WORDS: &str = "SELECT address, value FROM strict_memory
 
 /// A guest's rows.
 pub(super) struct Postgres {
-    lane: Lane,
+    connection: Connection,
     run: i64,
     time_limit: Duration,
     /// Carries the connection; last, so that it outlives it.
@@ -56,13 +56,13 @@ impl Postgres {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| LogError::Unavailable(format!("the runtime cannot start: {error}")))?;
         let this = Postgres {
-            lane: Lane::new("strict", Settings::parse(url)?),
+            connection: Connection::new("strict", Settings::parse(url)?),
             run: new_run()?,
             time_limit,
             runtime,
         };
         for statement in TABLES {
-            this.runtime.block_on(create(&this.lane, time_limit, statement))?;
+            this.runtime.block_on(create(&this.connection, time_limit, statement))?;
         }
         for statement in FORGET {
             this.call(statement, &[&machine])?;
@@ -76,7 +76,11 @@ impl Postgres {
 
     /// One statement, committed.
     fn call(&self, statement: &'static str, params: &[&(dyn ToSql + Sync)]) -> Result<Done, LogError> {
-        let answer = async { self.lane.run(Instant::now() + self.time_limit, statement, params).await };
+        let answer = async {
+            self.connection
+                .run(Instant::now() + self.time_limit, statement, params)
+                .await
+        };
         self.runtime.block_on(answer)?.done()
     }
 

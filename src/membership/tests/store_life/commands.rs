@@ -203,8 +203,8 @@ impl World {
         }
         match action {
             Action::Wait | Action::AddKey(_) => Some(()),
-            Action::Remove(_) => self.revise(at, settings, name, None),
-            Action::Add { .. } => self.revise(at, settings, "", new),
+            Action::Remove(_) => self.change_settings(at, settings, name, None),
+            Action::Add { .. } => self.change_settings(at, settings, "", new),
             Action::Announce => {
                 let store = self.store_of(at)?;
                 let mut roster = self.etcds.read(store)?.view.roster.clone()?;
@@ -237,7 +237,7 @@ impl World {
     }
 
     /// Changes `settings` through the log, unless somebody else has done so.
-    fn revise(&mut self, at: usize, mut settings: Roster, leaving: &str, new: Option<Host>) -> Option<()> {
+    fn change_settings(&mut self, at: usize, mut settings: Roster, leaving: &str, new: Option<Host>) -> Option<()> {
         let logged = self.etcds.read(self.store_of(at)?)?;
         if logged.history.settings.entry > settings.entry || !self.has_majority(at, leaving) {
             return None;

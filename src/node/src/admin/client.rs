@@ -229,13 +229,13 @@ impl Client {
         self.stream(&Request::Console { order: None })
     }
 
-    /// The serial console for an operator, who writes with [`Input::order`]. `trial`: see
-    /// [`Session::trial`](quorate_protocol::log::order::Session::trial).
+    /// The serial console for an operator, who writes with [`Input::order`]. `dry_run`: see
+    /// [`Session::dry_run`](quorate_protocol::log::order::Session::dry_run).
     ///
     /// # Errors
     /// See [`Client::status`]; also if the operator's orders would not count.
-    pub fn console_of(self, trial: Order) -> Result<Stream, AdminError> {
-        let order = Some(Box::new(trial));
+    pub fn console_of(self, dry_run: Order) -> Result<Stream, AdminError> {
+        let order = Some(Box::new(dry_run));
         self.stream(&Request::Console { order })
     }
 

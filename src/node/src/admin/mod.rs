@@ -44,7 +44,10 @@ pub use protocol::{
 };
 pub use server::AdminServer;
 pub use settings::SettingsStatus;
-pub use upgrade::{Process, TrialStatus, TriedStatus, UpgradeStatus};
+pub use upgrade::{Process, ProposalStatus, TriedStatus, UpgradeStatus};
+
+// Names of release 0.2.0.
+pub use ProposalStatus as TrialStatus;
 
 use quorate_protocol::log::moving::MoveNotice;
 use quorate_protocol::log::{Index, Order, Payload};

@@ -284,14 +284,14 @@ async fn show<B: AdminBackend>(mut stream: BufReader<UnixStream>, seat: u8, back
     reply::<()>(stream.get_mut(), Err(Refusal(why))).await
 }
 
-/// `trial`: the client will send orders.
+/// `dry_run`: the client will send orders.
 async fn console<B: AdminBackend>(
     mut stream: BufReader<UnixStream>,
-    trial: Option<Box<Order>>,
+    dry_run: Option<Box<Order>>,
     backend: &B,
 ) -> io::Result<()> {
-    let is_signed = trial.is_some();
-    let accepted = match trial {
+    let is_signed = dry_run.is_some();
+    let accepted = match dry_run {
         Some(order) => backend.offer(Payload::Order(order)).await,
         None => Ok(()),
     };

@@ -180,7 +180,7 @@ fn several_consoles_see_the_history_and_everything_typed_at_one() {
 fn an_operator_types_in_orders() {
     let (index, chain) = (Index(7), Chain::default());
     let anchor = Anchor { index, chain };
-    let open = |path: &Path, session: &Session| Client::connect(path)?.console_of(session.trial(anchor));
+    let open = |path: &Path, session: &Session| Client::connect(path)?.console_of(session.dry_run(anchor));
     let typed = |bytes: &[u8]| Act::Type {
         port: 0,
         bytes: bytes.to_vec(),

@@ -13,7 +13,7 @@ pub struct UpgradeStatus {
     /// Its id. After an upgrade it is not the one that was started as the node.
     pub pid: u32,
     /// The version on trial.
-    pub trial: Option<TrialStatus>,
+    pub trial: Option<ProposalStatus>,
 }
 
 /// The part of a node's process in an upgrade.
@@ -33,7 +33,7 @@ pub enum Process {
 
 /// A trial.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TrialStatus {
+pub struct ProposalStatus {
     /// Of which version.
     pub version: Version,
     /// The entry that began it.

@@ -30,7 +30,7 @@ struct Place {
 }
 
 /// What is probed at one NIC.
-struct Card {
+struct ProbedNic {
     me: NodeId,
     tap: String,
     tag: Tag,
@@ -56,7 +56,7 @@ struct Post {
 }
 
 /// The probers of all NICs.
-pub(super) struct Probing(Vec<Card>);
+pub(super) struct Probing(Vec<ProbedNic>);
 
 /// What tells the probes of this NIC from all others.
 #[must_use]
@@ -73,7 +73,7 @@ impl Probing {
     /// Takes up the NICs that it does not know yet.
     pub(super) fn follow(&mut self, config: &Config) {
         let new = config.taps.iter().enumerate().skip(self.0.len());
-        self.0.extend(new.map(|(nic, tap)| Card {
+        self.0.extend(new.map(|(nic, tap)| ProbedNic {
             me: config.me,
             tap: tap.name.clone(),
             tag: probe_tag(config, nic),
@@ -87,38 +87,38 @@ impl Probing {
 
     /// Opens the interfaces with a `floating` IPv4 address, the TAPs' bridges, or those of `routers`. Returns whether there is any.
     pub(super) fn open(&mut self, floating: &[Floating], routers: &[Router], agreed: &[IpAddr]) -> io::Result<bool> {
-        for (nic, card) in self.0.iter_mut().enumerate() {
-            let place = floating_place(nic, floating, agreed).or_else(|| bridged_place(&card.tap));
+        for (nic, probed) in self.0.iter_mut().enumerate() {
+            let place = floating_place(nic, floating, agreed).or_else(|| bridged_place(&probed.tap));
             // A floating address looks like one of anycast to a host that has lost its own.
-            let is_routed = place.is_none() && !card.was_placed;
+            let is_routed = place.is_none() && !probed.was_placed;
             let routers: Vec<&Router> = routers.iter().filter(|it| is_routed && it.nic == nic).collect();
-            card.routers.open(&routers, card.tag)?;
-            card.was_routed |= !card.routers.is_empty();
-            if card.post.as_ref().map(|post| &post.place) == place.as_ref() {
+            probed.routers.open(&routers, probed.tag)?;
+            probed.was_routed |= !probed.routers.is_empty();
+            if probed.post.as_ref().map(|post| &post.place) == place.as_ref() {
                 continue;
             }
-            card.post = match place.map(|place| Post::open(place, card.tag)).transpose() {
+            probed.post = match place.map(|place| Post::open(place, probed.tag)).transpose() {
                 Err(error) if error.raw_os_error() == Some(libc::ENODEV) => None, // it was removed just now
                 post => post?,
             };
-            card.was_placed |= card.post.is_some();
+            probed.was_placed |= probed.post.is_some();
         }
-        Ok(self.0.iter().any(|card| card.post.is_some() || card.was_routed))
+        Ok(self.0.iter().any(|probed| probed.post.is_some() || probed.was_routed))
     }
 
     fn posts(&self) -> impl Iterator<Item = &Post> {
-        self.0.iter().filter_map(|card| card.post.as_ref())
+        self.0.iter().filter_map(|probed| probed.post.as_ref())
     }
 
     /// What to wait for.
     pub(super) fn descriptors(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
-        let routed = self.0.iter().flat_map(|card| card.routers.descriptors());
+        let routed = self.0.iter().flat_map(|probed| probed.routers.descriptors());
         self.posts().flat_map(|post| post.sockets.descriptors()).chain(routed)
     }
 
     /// When the next probe is due.
     pub(super) fn deadline(&self) -> Option<Mono> {
-        let routed = self.0.iter().filter_map(|card| card.routers.deadline());
+        let routed = self.0.iter().filter_map(|probed| probed.routers.deadline());
         self.posts()
             .filter_map(|post| post.prober.deadline())
             .chain(routed)
@@ -128,18 +128,19 @@ impl Probing {
     /// Reads the answers, and sends what is due by the `plan`.
     pub(super) fn turn(&mut self, plan: &Plan, now: Mono) -> BTreeMap<u8, Seen> {
         let mut findings = BTreeMap::new();
-        for (nic, card) in (0..)
+        for (nic, probed) in (0..)
             .zip(&mut self.0)
-            .filter(|(_, card)| card.was_placed || card.was_routed)
+            .filter(|(_, probed)| probed.was_placed || probed.was_routed)
         {
-            let seen = card.post.as_mut().map(|post| {
-                post.turn((card.me, nic), plan, now);
+            let seen = probed.post.as_mut().map(|post| {
+                post.turn((probed.me, nic), plan, now);
                 let Place { interface, floating } = &post.place;
-                post.prober.seen(floating.map_or(card.bridged_mac, |_| interface.mac.0))
+                post.prober
+                    .seen(floating.map_or(probed.bridged_mac, |_| interface.mac.0))
             });
             findings.insert(
                 nic,
-                seen.or_else(|| card.routers.turn(card.me, now)).unwrap_or_default(),
+                seen.or_else(|| probed.routers.turn(probed.me, now)).unwrap_or_default(),
             );
         }
         findings

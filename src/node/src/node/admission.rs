@@ -31,7 +31,7 @@ pub(super) struct Admission {
     /// Nothing comes in before the executor has reported one.
     pub view: Option<View>,
     /// Only those are served whom the guest knows already.
-    pub is_closed_to_strangers: bool,
+    pub is_closed_to_unknown_sources: bool,
     cookies: Cookies,
     /// Clients may have got cookies lately: who acknowledges one by then is believed.
     cookies_until: u64,
@@ -44,7 +44,7 @@ impl Admission {
     pub(super) fn new(cookies: Cookies) -> Admission {
         Admission {
             view: None,
-            is_closed_to_strangers: false,
+            is_closed_to_unknown_sources: false,
             cookies,
             cookies_until: 0,
             connects: Allowance::new(CONNECTS_PER_S),
@@ -61,7 +61,7 @@ impl Admission {
         let wait = || may_wait.then(|| view.part_of(packet).map(Verdict::Wait)).flatten();
         let sender = match view.judge(packet) {
             Ok(Sender::Known) => return Verdict::Admit(Standing::Known, None),
-            Ok(_) if self.is_closed_to_strangers => return wait().unwrap_or(Verdict::Drop("log-too-long", None)),
+            Ok(_) if self.is_closed_to_unknown_sources => return wait().unwrap_or(Verdict::Drop("log-too-long", None)),
             Ok(sender) => sender,
             Err(why @ (Discard::Plain(DropReason::NotForwarded) | Discard::SourceNotAllowed)) => {
                 return wait().unwrap_or_else(|| {

@@ -103,7 +103,7 @@ pub(super) struct Backend {
     capture: Capture,
     seats: Option<Seats>,
     /// The guest's. It stays the same as long as one process is the node.
-    outline: Option<EncodedDeviceConfig>,
+    device_config: Option<EncodedDeviceConfig>,
     speaking: watch::Sender<Speaking>,
     probes: Arc<Probes>,
 }
@@ -223,7 +223,7 @@ impl AdminBackend for Backend {
     }
 
     fn outline(&self) -> Option<EncodedDeviceConfig> {
-        self.outline.clone()
+        self.device_config.clone()
     }
 
     fn console(&self) -> &Feed {
@@ -264,7 +264,7 @@ impl Admin {
         config: &Config,
         capture: Capture,
         seats: Option<Seats>,
-        outline: Option<EncodedDeviceConfig>,
+        device_config: Option<EncodedDeviceConfig>,
         metrics: Option<(TcpListener, Durations)>,
         mut stopped: watch::Receiver<()>,
     ) -> Result<Admin, NodeError> {
@@ -282,7 +282,7 @@ impl Admin {
             console: Arc::clone(&console),
             capture,
             seats,
-            outline,
+            device_config,
             speaking: speaking.clone(),
             probes: Arc::clone(&probes),
         });
@@ -418,8 +418,8 @@ pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call
         Call::Standing(id, reply) => drop(reply.send(web::standing(node.replica.cluster_state(), &id))),
         Call::Offer(payload, reply) => {
             let allowed = allowed(node, &payload);
-            let is_trial = matches!(&payload, Payload::Order(order) if order.count == 0);
-            let offered = (allowed.is_ok() && !is_trial).then_some(Event::Local(payload));
+            let is_dry_run = matches!(&payload, Payload::Order(order) if order.count == 0);
+            let offered = (allowed.is_ok() && !is_dry_run).then_some(Event::Local(payload));
             drop(reply.send(allowed)); // the client hung up: nobody to tell
             return Ok(offered);
         }
@@ -468,8 +468,8 @@ pub(super) fn allowed<L: Log>(node: &Node<L>, payload: &Payload) -> Result<(), R
         }
         _ => {}
     }
-    node.may_switch(payload)?;
-    node.may_revise(payload)?;
+    node.may_cut_over(payload)?;
+    node.may_apply_settings(payload)?;
     match payload {
         Payload::Order(order) => node
             .replica

@@ -18,7 +18,7 @@ use super::{Node, Stop, watched};
 use crate::admin::CheckpointsStatus;
 
 /// A node that parts waits so long for a sequencer that parts, too, or until it is one itself.
-const SNAPSHOT_WITHIN: Duration = Duration::from_secs(3);
+const DRAFT_WITHIN: Duration = Duration::from_secs(3);
 /// Then for each sign that the checkpoint is being stored,
 const GETS_ON_WITHIN: Duration = Duration::from_secs(15);
 /// and at last for the votes of others.
@@ -87,8 +87,8 @@ impl<L: Log> Node<L> {
 impl<L: Log + Store + Heartbeats> Node<L> {
     /// Takes from the executor's `report` what is for checkpoints.
     pub(super) fn follow_checkpoints(&mut self, report: &mut Report) -> Result<(), Stop> {
-        if let (Some(snapshot), Some(uploader)) = (report.snapshot.take(), &self.uploader) {
-            uploader.store(snapshot);
+        if let (Some(draft), Some(uploader)) = (report.snapshot.take(), &self.uploader) {
+            uploader.store(draft);
         }
         match std::mem::replace(&mut self.checkpoints.written, report.written) == report.written {
             true => Ok(()),
@@ -97,8 +97,8 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     }
 
     /// A node that is catching up does not vote on the past. But a checkpoint waits for this vote.
-    pub(super) fn vote_on_snapshot(&mut self, index: Index, digest: [u8; 32]) -> Result<(), Stop> {
-        match self.replica.vote_on_snapshot(index, digest) {
+    pub(super) fn vote_on_draft(&mut self, index: Index, digest: [u8; 32]) -> Result<(), Stop> {
+        match self.replica.vote_on_draft(index, digest) {
             Some(vote) => self.handle(Event::Local(vote)),
             None => Ok(()),
         }
@@ -120,7 +120,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 ms,
             } => {
                 self.statistics.stored(index, blocks, ms);
-                self.vote_on_snapshot(index, digest)?; // in case the first vote was lost
+                self.vote_on_draft(index, digest)?; // in case the first vote was lost
                 self.handle(Event::Local(Payload::Stored { index, digest }))
             }
             Uploaded::GivenUp(_) => Ok(()), // said already; the sequencer asks for another one
@@ -156,7 +156,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             self.gets_on();
             return self.handle(Event::Part).map(|()| false);
         };
-        let (cluster_state, is_last) = (self.replica.cluster_state(), self.replica.is_snapshot_last());
+        let (cluster_state, is_last) = (self.replica.cluster_state(), self.replica.is_draft_last());
         if is_last && cluster_state.is_uploaded() {
             let counts = cluster_state.stored() == cluster_state.requested().map(|last| last.index);
             let may_count = 2 * cluster_state.present().count() >= usize::from(cluster_state.nodes());
@@ -164,7 +164,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             let has_all = self.replica.applied() == self.replica.committed();
             return Ok(!waits || has_all && (counts || !may_count));
         }
-        let gives_up = since.elapsed() > if is_last { GETS_ON_WITHIN } else { SNAPSHOT_WITHIN };
+        let gives_up = since.elapsed() > if is_last { GETS_ON_WITHIN } else { DRAFT_WITHIN };
         if gives_up && (is_last || cluster_state.present().all(|node| node == self.me)) {
             warn!("this node exits without a checkpoint of its last entry");
         }

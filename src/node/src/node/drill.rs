@@ -53,7 +53,7 @@ impl<L: Log> Node<L> {
         let all_serve = self.replica.readiness() == Readiness::Ready
             && self.drain.announces()
             && self.replica.peers(now).all(serves)
-            && self.replica.cluster_state().trial().is_none();
+            && self.replica.cluster_state().active_proposal().is_none();
         let others: Vec<Stance> = self.replica.peers(now).map(|it| self.peers.stance(it.node)).collect();
         let step = self.drill.drills.look(now, &others, all_serve);
         if std::mem::replace(&mut self.drill.told, self.drill.drills.stance()) != self.drill.told {

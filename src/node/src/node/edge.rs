@@ -267,8 +267,13 @@ impl Edge {
 
     /// Whether only those are served whom the guest knows already (not in mode `l2`: there nobody knows who that is). Returns
     /// whether this is new.
+    pub fn close_to_unknown_sources(&mut self, close: bool) -> bool {
+        std::mem::replace(&mut self.admission.is_closed_to_unknown_sources, close) != close
+    }
+
+    /// The former name of [`Self::close_to_unknown_sources`].
     pub fn close_to_strangers(&mut self, close: bool) -> bool {
-        std::mem::replace(&mut self.admission.is_closed_to_strangers, close) != close
+        self.close_to_unknown_sources(close)
     }
 
     /// The TAP whose carrier the routing daemon watches.

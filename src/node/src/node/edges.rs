@@ -114,10 +114,10 @@ impl Edges {
         }
     }
 
-    /// See [`Edge::close_to_strangers`].
-    pub(super) fn close_to_strangers(&mut self, close: bool) -> bool {
+    /// See [`Edge::close_to_unknown_sources`].
+    pub(super) fn close_to_unknown_sources(&mut self, close: bool) -> bool {
         let edges = self.edges.iter_mut();
-        edges.fold(false, |is_new, edge| is_new | edge.close_to_strangers(close))
+        edges.fold(false, |is_new, edge| is_new | edge.close_to_unknown_sources(close))
     }
 
     /// The TAPs whose carriers routing daemons watch.

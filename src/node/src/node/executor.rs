@@ -14,7 +14,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Instant;
 
 use machine::disk::Overlay;
-use quorate_guest::checkpoint::{Record, Snapshot};
+use quorate_guest::checkpoint::{Draft, Record};
 use quorate_guest::config::Release;
 use quorate_guest::state::{Effect, Outcome, Output, Stopped};
 use quorate_host::clock::mono_ns;
@@ -64,7 +64,7 @@ pub enum Command {
     /// The whole state as it is now: a node that was put out leaves it behind.
     Evidence {
         /// Where it goes.
-        reply: oneshot::Sender<Box<Snapshot>>,
+        reply: oneshot::Sender<Box<Draft>>,
     },
     /// The flows that come after this one, by NIC and id; at most a page.
     Flows {
@@ -126,7 +126,7 @@ pub struct Report {
     /// How long the guest stood still for a snapshot, ns, if the entry asked for one.
     pub snapshot_ns: Option<u64>,
     /// The state, if this node is to store it.
-    pub snapshot: Option<Arc<Snapshot>>,
+    pub snapshot: Option<Arc<Draft>>,
     /// This node was evicted because its state at this index differed from the majority's.
     pub differs: Option<Index>,
     /// The machine failed, and is off.
@@ -323,8 +323,8 @@ impl OwnDigests {
 
 /// What an entry says of the cluster, for the node; see [`Report`].
 struct Concluded {
-    snapshot: Option<Arc<Snapshot>>,
-    snapshot_ns: Option<u64>,
+    draft: Option<Arc<Draft>>,
+    draft_ns: Option<u64>,
     differs: Option<Index>,
 }
 
@@ -360,8 +360,8 @@ impl Work {
                 }
                 Command::Evidence { reply } => {
                     let digest = self.warm.guest.current_digest();
-                    let snapshot = Snapshot::take(&self.warm.guest, digest, None, &mut self.record);
-                    let _ = reply.send(Box::new(snapshot)); // the node gave up waiting
+                    let draft = Draft::take(&self.warm.guest, digest, None, &mut self.record);
+                    let _ = reply.send(Box::new(draft)); // the node gave up waiting
                 }
                 Command::Flows { after, reply } => drop(reply.send(Listed::of(&self.warm.guest, after))),
                 Command::SnapshotAll => self.warm.lose_base(),
@@ -402,11 +402,11 @@ impl Work {
         let vote = (outcome.vote || waits).then(|| self.warm.guest.current_digest());
         vote.into_iter().for_each(|vote| self.own.note(vote));
         let Concluded {
-            snapshot,
-            snapshot_ns,
+            draft,
+            draft_ns,
             differs,
         } = self.conclude(entry, &outcome.turns, vote, stands);
-        if vote.is_some() && snapshot_ns.is_none() {
+        if vote.is_some() && draft_ns.is_none() {
             self.warm.look_ahead();
         }
         let views = self.warm.guest.views_since(&self.views);
@@ -429,8 +429,8 @@ impl Work {
             received,
             views,
             vote,
-            snapshot_ns,
-            snapshot,
+            snapshot_ns: draft_ns,
+            snapshot: draft,
             differs,
             stopped: self.warm.guest.stopped().cloned(),
             disks: self.warm.guest.machine().disks().map(disk_status).collect(),
@@ -477,16 +477,14 @@ impl Work {
         vote: Option<StateDigest>,
         stands: Instant,
     ) -> Concluded {
-        let (mut snapshot, mut snapshot_ns) = (None, None);
+        let (mut draft, mut draft_ns) = (None, None);
         let (mut wrong, mut differs) = (None, None);
         for turn in turns {
             match turn {
                 ClusterEvent::Snapshot(uploader) => {
                     let digest = vote.expect("a snapshot is voted on");
-                    snapshot = self
-                        .warm
-                        .snapshot((entry, digest), *uploader == self.me, &mut self.record);
-                    snapshot_ns = Some(u64::try_from(stands.elapsed().as_nanos()).unwrap_or(u64::MAX));
+                    draft = self.warm.draft((entry, digest), *uploader == self.me, &mut self.record);
+                    draft_ns = Some(u64::try_from(stands.elapsed().as_nanos()).unwrap_or(u64::MAX));
                 }
                 ClusterEvent::Stored(index, _) => self.forget_before(*index),
                 // Others may agree before this node's vote is in the log.
@@ -507,8 +505,8 @@ impl Work {
             }
         }
         Concluded {
-            snapshot,
-            snapshot_ns,
+            draft,
+            draft_ns,
             differs,
         }
     }

@@ -99,12 +99,12 @@ pub(super) async fn check_place(log: &AnyLog, config: &Config) -> Result<(), Nod
 
 /// `None`: the store is another one, or the log has no settings.
 fn membership(cluster: &Cluster) -> Option<Membership> {
-    let (Store::Etcd(url), Some(revision)) = (&cluster.store, cluster.revision) else {
+    let (Store::Etcd(url), Some(logged)) = (&cluster.store, cluster.revision) else {
         return None;
     };
     let pair = |member: Member| (member.name, member.address);
     Some(Membership {
-        entry: revision.entry,
+        entry: logged.entry,
         members: url.members.iter().cloned().map(pair).collect(),
         removed: cluster
             .removed()

@@ -30,7 +30,6 @@ mod health;
 mod history;
 mod hook;
 pub mod log_id;
-mod makings;
 mod members;
 mod moving;
 mod network;
@@ -38,9 +37,10 @@ mod overview;
 mod reach;
 mod readiness;
 mod refused;
-mod revision;
 mod room;
 pub mod scheduling;
+mod settings_change;
+mod setup;
 mod start;
 mod statistics;
 mod transitions;
@@ -159,7 +159,7 @@ struct Node<L> {
     _responder: crate::lan::Beside,
     viewers: viewers::Viewers,
     upgrade: upgrade::Upgrade,
-    revisions: revision::Revisions,
+    settings_change: settings_change::SettingsChange,
     history: history::History,
     /// When the log last had an input for the guest.
     guest_input_at: std::time::Instant,
@@ -201,7 +201,7 @@ enum Stop {
     #[error("{0} runs a different build")]
     OtherBuild(String),
     #[error("the log has switched to another process")]
-    Switched,
+    Cutover,
     #[error(transparent)]
     Executor(#[from] ExecutorGone),
 }
@@ -412,7 +412,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         self.handle(Event::Applied(report.applied))?;
         self.note_checkpoint();
         match report.vote {
-            _ if report.is_switch => Err(Stop::Switched),
+            _ if report.is_switch => Err(Stop::Cutover),
             Some(vote) => self.vote(vote),
             None => Ok(()),
         }
@@ -423,7 +423,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         let split = self.replica.cluster_state().split();
         match self.votes.note(vote, self.replica.readiness(), split) {
             Some(vote) => self.handle(Event::Local(vote)),
-            None => self.vote_on_snapshot(vote.index, vote.digest),
+            None => self.vote_on_draft(vote.index, vote.digest),
         }
     }
 
@@ -497,7 +497,8 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         self.look_at_move();
         web::look(self);
         self.look_at_upgrade()?;
-        self.log.write_as_before(self.replica.cluster_state().trial().is_some());
+        self.log
+            .write_as_before(self.replica.cluster_state().active_proposal().is_some());
         let sessions = self.log.keep_sessions(self.replica.sessions_wanted());
         if std::mem::replace(&mut self.sessions, sessions) != sessions {
             self.handle(Event::Sessions(sessions))?;
@@ -511,7 +512,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     fn look_at_log(&mut self) {
         let bytes = self.replica.cluster_state().uncovered_bytes();
         let close = self.admin.config().cluster.checkpoint.is_log_too_long(bytes);
-        if self.edges.close_to_strangers(close) {
+        if self.edges.close_to_unknown_sources(close) {
             let log_mb = bytes / 1_000_000;
             match close {
                 true => error!(

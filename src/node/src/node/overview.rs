@@ -88,8 +88,8 @@ pub(super) fn status<L: Log>(node: &Node<L>) -> Status {
 fn snapshots(statistics: &Statistics) -> SnapshotStatus {
     let (stored, stored_blocks, stored_ms) = statistics.stored.unwrap_or_default();
     SnapshotStatus {
-        pause_p50_us: statistics.snapshot_ns.percentile_us(50).unwrap_or_default(),
-        pause_max_us: statistics.snapshot_ns.percentile_us(100).unwrap_or_default(),
+        pause_p50_us: statistics.draft_ns.percentile_us(50).unwrap_or_default(),
+        pause_max_us: statistics.draft_ns.percentile_us(100).unwrap_or_default(),
         stored: stored.0,
         stored_blocks,
         stored_ms,

@@ -36,7 +36,7 @@ pub(super) struct Reach {
 impl Reach {
     pub(super) fn new(config: &Config) -> Reach {
         let store = quorate_store::hosts(&config.cluster.store.url());
-        let nodes = config.cluster.members().map(|(_, node)| node.peer.ip());
+        let nodes = config.cluster.current_nodes().map(|(_, node)| node.peer.ip());
         let all = nodes.chain(store.iter().filter_map(|host| host.parse().ok()));
         let ipv4 = |address| match address {
             IpAddr::V4(address) => Some(address).filter(|address| !address.is_loopback()),

@@ -47,7 +47,7 @@ impl<L: Log> Node<L> {
     /// The guest's memory and that of all hosts, if the guest can grow.
     pub(super) fn memory(&self) -> Option<MemoryStatus> {
         let mut memory = self.statistics.memory.clone()?;
-        for (id, _) in self.admin.config().cluster.members() {
+        for (id, _) in self.admin.config().cluster.current_nodes() {
             let said = self.rooms.said.get(&id).filter(|(at, _)| at.elapsed() < COUNTS);
             memory.hosts.push(HostStatus {
                 node: self.admin.node_name(id).into_owned(),

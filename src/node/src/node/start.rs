@@ -3,11 +3,11 @@
 
 mod beginning;
 mod behind;
-mod cards;
 mod loading;
+mod nics;
 mod others;
 mod parts;
-mod revising;
+mod settings;
 mod succession;
 
 use std::io;
@@ -29,8 +29,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{error, info, warn};
 
 use super::checkpoints::Checkpoints;
-use super::makings::Makings;
-use super::revision::Revisions;
+use super::settings_change::SettingsChange;
+use super::setup::NodeSetup;
 use super::statistics::Statistics;
 use super::upgrade::{Inherited, Launch, Leaving, Line, Predecessor, Upgrade};
 use super::viewers::Viewers;
@@ -41,7 +41,7 @@ use crate::node::egress::Sent;
 use crate::node::executor::{Command, RunningGuest};
 use crate::node::refused;
 use behind::Waited;
-use cards::{hosts, open_edges};
+use nics::{hosts, open_edges};
 use others::{check_order, wait_for_one_build};
 use parts::{copier, executor, gate, listen_for_metrics, peers, uploader, way_out};
 use succession::Handed;
@@ -94,14 +94,14 @@ async fn serve(
     }
     check_hooks(&config.hooks)?;
     config.cluster.web.as_ref().map(crate::web::acceptor).transpose()?;
-    let mut makings = tokio::select! {
+    let mut setup = tokio::select! {
         Some(_) = shutdown.recv() => return Ok(None),
-        makings = patiently(async || Makings::open(config.clone(), &[]).await) => makings?,
+        setup = patiently(async || NodeSetup::open(config.clone(), &[]).await) => setup?,
     };
     let (mut before, mut again, mut drain) = (None, false, drain::Drain::new());
     let mut left = None;
     let mut next = match predecessor {
-        Some(predecessor) => Some(succession::succeed(&makings, predecessor).await?),
+        Some(predecessor) => Some(succession::succeed(&setup, predecessor).await?),
         None => None,
     };
     loop {
@@ -109,13 +109,13 @@ async fn serve(
             Some(prepared) => prepared,
             None => tokio::select! {
                 Some(_) = shutdown.recv() => return Ok(None),
-                prepared = prepare(&mut makings, line, again, left.take()) => match prepared? {
+                prepared = prepare(&mut setup, line, again, left.take()) => match prepared? {
                     Some(prepared) => prepared,
                     None => return Ok(None),
                 },
             },
         };
-        let (ended, drained) = run_once(&mut makings, prepared, line, drain, shutdown).await?;
+        let (ended, drained) = run_once(&mut setup, prepared, line, drain, shutdown).await?;
         let Some(drained) = drained else {
             return Ok(None);
         };
@@ -149,41 +149,41 @@ async fn serve(
 /// Opens the TAPs, and gets the guest. `again`: this process has been the node before, and has perhaps `left` one. `None`: the node
 /// was removed.
 async fn prepare(
-    makings: &mut Makings,
+    setup: &mut NodeSetup,
     line: &Line,
     again: bool,
     left: Option<Left>,
 ) -> Result<Option<Prepared>, NodeError> {
-    if makings.is_removed() {
+    if setup.is_removed() {
         return Ok(None);
     }
-    let mut taps = open_taps(&makings.config, &makings.config.taps, again).await?;
-    let waited = behind::until_whole(makings, left.as_ref().is_some_and(|left| left.may_mend)).await?;
+    let mut taps = open_taps(&setup.config, &setup.config.taps, again).await?;
+    let waited = behind::until_whole(setup, left.as_ref().is_some_and(|left| left.may_mend)).await?;
     let warm = left.filter(|left| match waited {
         Waited::Yes => true,
         Waited::No | Waited::Moved(_) => !left.is_doubted,
         Waited::InVain => false,
     });
     if let Waited::Moved(store) = waited {
-        makings.config.cluster.use_store(store);
+        setup.config.cluster.use_store(store);
     }
-    let mut begun = patiently(async || begin(makings).await).await?;
-    let mut built = match loading::resume((&makings.config, warm.map(|left| left.warm)), &begun, line).await? {
+    let mut begun = patiently(async || begin(setup).await).await?;
+    let mut built = match loading::resume((&setup.config, warm.map(|left| left.warm)), &begun, line).await? {
         Some(built) => built,
-        None => makings.load(&begun, line).await?,
+        None => setup.load(&begun, line).await?,
     };
-    if makings.revise((&mut built.0, &begun.genesis), line, None).await? {
-        if makings.is_removed() {
+    if setup.apply_settings((&mut built.0, &begun.genesis), line, None).await? {
+        if setup.is_removed() {
             return Ok(None);
         }
-        begun = patiently(async || begin(makings).await).await?;
+        begun = patiently(async || begin(setup).await).await?;
     }
-    if taps.len() != makings.config.taps.len() {
+    if taps.len() != setup.config.taps.len() {
         let open = taps.into_iter().flat_map(|taps| [Some(taps.guest), taps.announcing]);
-        taps = succession::retake_taps(&makings.config, open.flatten().collect()).await?;
+        taps = succession::retake_taps(&setup.config, open.flatten().collect()).await?;
     }
-    patiently(async || makings.follow(&begun.log, &begun.genesis, &built.0.guest).await).await?;
-    super::waiting::for_addresses(&makings.config).await;
+    patiently(async || setup.follow(&begun.log, &begun.genesis, &built.0.guest).await).await?;
+    super::waiting::for_addresses(&setup.config).await;
     let inherited = None;
     Ok(Some(Prepared {
         begun,
@@ -244,9 +244,9 @@ async fn open_taps(
         ..Options::default()
     };
     let open = |name: &str| Tap::open(name, options);
-    let open_both = |of_card: &quorate_guest::config::Tap| {
-        let guest = open(&of_card.name)?;
-        let announcing = of_card.announce.as_deref().map(open).transpose()?;
+    let open_both = |of_nic: &quorate_guest::config::Tap| {
+        let guest = open(&of_nic.name)?;
+        let announcing = of_nic.announce.as_deref().map(open).transpose()?;
         Ok(Taps { guest, announcing })
     };
     loop {
@@ -288,7 +288,7 @@ struct Prepared {
 
 /// From opening everything to the end of the main loop. All that was opened is closed then. Without a drain, the process ends.
 async fn run_once(
-    makings: &mut Makings,
+    setup: &mut NodeSetup,
     prepared: Prepared,
     line: &mut Line,
     drain: drain::Drain,
@@ -300,10 +300,10 @@ async fn run_once(
         taps,
         inherited,
     } = prepared;
-    let config = &agreed_settings(&makings.config, &built.0.guest)?;
+    let config = &agreed_settings(&setup.config, &built.0.guest)?;
     let (stop, stopped) = watch::channel(());
     let genesis = begun.genesis.clone();
-    let mut node = open((config, makings), begun, built, taps, stopped, line).await?;
+    let mut node = open((config, setup), begun, built, taps, stopped, line).await?;
     node.drain = inherited
         .as_ref()
         .map_or(drain, |inherited| drain::Drain::inherited(inherited.duties));
@@ -323,12 +323,12 @@ async fn run_once(
     if !matches!(result, Err(Stop::Fatal(_) | Stop::Executor(_))) {
         node.upgrade.release_predecessor();
     }
-    let leaving = matches!(result, Err(Stop::Switched)).then(|| node.leave());
+    let leaving = matches!(result, Err(Stop::Cutover)).then(|| node.leave());
     let drain = std::mem::replace(&mut node.drain, drain::Drain::new()).resumed();
     match leaving {
         Some(Ok(leaving)) if drain.is_some() => {
             let ended = tokio::select! {
-                ended = switch(makings, (node, stop), (leaving, &genesis), line) => ended?,
+                ended = cut_over(setup, (node, stop), (leaving, &genesis), line) => ended?,
                 Some(_) = async { tokio::time::sleep(HANDOVER_MAX).await; shutdown.recv().await } => Ended::Told,
             };
             return Ok((ended, drain));
@@ -352,7 +352,7 @@ async fn run_once(
 /// What follows from the `result` of a main loop, whose guest is `warm`.
 fn ended(result: Result<(), Stop>, warm: Option<Box<RunningGuest>>) -> Result<Ended, NodeError> {
     match result {
-        Ok(()) | Err(Stop::Switched) => Ok(Ended::Told),
+        Ok(()) | Err(Stop::Cutover) => Ok(Ended::Told),
         Err(Stop::Reload(cause)) => Ok(Ended::Reload(cause, warm)),
         Err(Stop::Missing(why)) => Ok(Ended::Missing(why, warm)),
         Err(Stop::Tap) => Ok(Ended::TapGone),
@@ -365,20 +365,20 @@ fn ended(result: Result<(), Stop>, warm: Option<Box<RunningGuest>>) -> Result<En
     }
 }
 
-/// Goes on after the switch that `node` has executed: to other settings, or to another process.
-async fn switch(
-    makings: &mut Makings,
+/// Goes on after the cutover that `node` has executed: to other settings, or to another process.
+async fn cut_over(
+    setup: &mut NodeSetup,
     node: (Node<AnyLog>, watch::Sender<()>),
     (leaving, genesis): (Leaving, &Entry),
     line: &mut Line,
 ) -> Result<Ended, NodeError> {
-    let revision = leaving.warm.guest.cluster_state().revision();
-    if revision.is_none_or(|revision| revision.entry != leaving.end.index) {
-        return succession::hand_over(makings, node, leaving, line)
+    let logged = leaving.warm.guest.cluster_state().settings_entry();
+    if logged.is_none_or(|logged| logged.entry != leaving.end.index) {
+        return succession::hand_over(setup, node, leaving, line)
             .await
             .map(Ended::Handed);
     }
-    let prepared = revising::switch(makings, node, (leaving, genesis), line).await?;
+    let prepared = settings::cut_over(setup, node, (leaving, genesis), line).await?;
     Ok(prepared.map_or(Ended::Told, |prepared| Ended::Handed(Handed::Back(Box::new(prepared)))))
 }
 
@@ -386,8 +386,8 @@ async fn switch(
 fn agreed_settings(config: &Config, guest: &Guest) -> Result<Config, GuestError> {
     guest.check_supply()?;
     let mut config = config.clone();
-    if let (Some(outline), Some(own)) = (guest.device_config(), guest.other_settings()) {
-        match own.continues(outline) {
+    if let (Some(device_config), Some(own)) = (guest.device_config(), guest.other_settings()) {
+        match own.continues(device_config) {
             true => warn!(
                 "the machine uses an older NAT version, which drops IP fragments: `quorate guest apply` updates it"
             ),
@@ -396,7 +396,7 @@ fn agreed_settings(config: &Config, guest: &Guest) -> Result<Config, GuestError>
                  log. `quorate guest apply --dry-run` compares them"
             ),
         }
-        follow_networks(&mut config.cluster, outline);
+        follow_networks(&mut config.cluster, device_config);
     }
     Ok(config)
 }
@@ -409,8 +409,8 @@ async fn leave_evidence(config: &Config, node: &mut Node<AnyLog>, index: Index) 
     }
     let name = evidence::name(&config.cluster.machine, &config.node, index);
     let kept = async {
-        let snapshot = answer.await.ok()?;
-        Some(evidence::keep(&config.cluster.store.url(), &name, config.me, &snapshot).await)
+        let draft = answer.await.ok()?;
+        Some(evidence::keep(&config.cluster.store.url(), &name, config.me, &draft).await)
     };
     match tokio::time::timeout(EVIDENCE_WITHIN, kept).await {
         Ok(Some(Ok(()))) => info!(name, "this node's state was saved in the database"),
@@ -453,13 +453,13 @@ async fn patiently<T>(attempt: impl AsyncFn() -> Result<T, NodeError>) -> Result
 }
 
 /// Reach the database, and count this start.
-async fn begin(makings: &Makings) -> Result<Begun, NodeError> {
-    let (config, (log, genesis, keys)) = (&makings.config, makings.reach().await?);
+async fn begin(setup: &NodeSetup) -> Result<Begun, NodeError> {
+    let (config, (log, genesis, keys)) = (&setup.config, setup.reach().await?);
     super::members::check_place(&log, config).await?;
     check_order(config, &log).await?;
     wait_for_one_build(config, &log).await?;
     // A database that was restored may have counted fewer starts.
-    let reached = Reached::read(&makings.directory);
+    let reached = Reached::read(&setup.directory);
     if let Some(reached) = reached {
         log.raise_incarnation(config.me, reached.incarnation).await?;
     }
@@ -480,7 +480,7 @@ fn trust<'a>(config: &Config, keys: &'a Keys) -> Trust<'a> {
 }
 
 async fn open(
-    (config, makings): (&Config, &Makings),
+    (config, setup): (&Config, &NodeSetup),
     begun: Begun,
     (mut warm, start): (RunningGuest, Start),
     taps: Vec<Taps>,
@@ -493,8 +493,8 @@ async fn open(
     let (gate, sent) = (gate(config), Arc::new(Sent::default()));
     let egress = way_out(config, &edges, &gate, &sent);
     let viewers = Viewers::start(config, warm.guest.cluster_state()).await?;
-    let outline = warm.guest.device_config().map(DeviceConfig::encode);
-    let revisions = Revisions::new(makings, line.settings_file(), genesis, &warm.guest);
+    let device_config = warm.guest.device_config().map(DeviceConfig::encode);
+    let settings_change = SettingsChange::new(setup, line.settings_file(), genesis, &warm.guest);
     let copier = Some(copier(config, &mut warm, &start.end, incarnation)?);
     let checkpoints = Checkpoints::new(warm.stored_at());
     let (uploader, uploads) = uploader(config, &warm)?;
@@ -502,17 +502,17 @@ async fn open(
     let (peers, peer_events) = peers(config, incarnation, genesis, &begun.keys, stopped.clone()).await?;
     let statistics = Statistics::default();
     let metrics = listen_for_metrics(config, &statistics).await?;
-    let admin = backend::Admin::start(config, capture, viewers.seats(), outline, metrics, stopped)?;
+    let admin = backend::Admin::start(config, capture, viewers.seats(), device_config, metrics, stopped)?;
     let replica = replica(config, (incarnation, begun.keys), &start, begun.reached)?;
     let responder = Beside::start(config.clone()).map_err(io_error("start the responder's thread".into()))?;
     let watched = Watched::new(edges.announcing());
-    let log = Arc::new(begun.log);
+    let (log, logged) = (Arc::new(begun.log), replica.cluster_state().settings_entry());
     Ok(Node {
         me: config.me,
         incarnation,
         started_after: start.end.index,
         moving: super::moving::Moving::new(config, genesis),
-        members: super::members::Members::start(&log, config, replica.cluster_state().revision().map(|it| it.entry)),
+        members: super::members::Members::start(&log, config, logged.map(|it| it.entry)),
         log,
         sessions: 1,
         answers: Default::default(),
@@ -544,7 +544,7 @@ async fn open(
         _responder: responder,
         viewers,
         upgrade: Upgrade::new(line.clone()),
-        revisions,
+        settings_change,
         history: Default::default(),
         guest_input_at: std::time::Instant::now(),
         look_due: Default::default(),

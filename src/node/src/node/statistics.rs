@@ -84,8 +84,8 @@ pub(super) struct Statistics {
     pub drops: BTreeMap<&'static str, u64>,
     /// Addresses that the guest has used though they are not its own.
     wrong_sources: BTreeSet<IpAddr>,
-    /// How long the guest stood still for snapshots, in nanoseconds.
-    pub snapshot_ns: Samples,
+    /// How long the guest stood still for drafts, in nanoseconds.
+    pub draft_ns: Samples,
     /// The last checkpoint this node stored: at which entry, how many blocks, in how many milliseconds.
     pub stored: Option<(Index, u64, u64)>,
     /// The same durations for monitoring systems, since the start.
@@ -157,7 +157,7 @@ impl Statistics {
         self.memory.clone_from(&report.memory);
         observe(&self.durations.entry, report.applied.ran_ns);
         if let Some(ns) = report.snapshot_ns {
-            self.snapshot_ns.record(ns);
+            self.draft_ns.record(ns);
             observe(&self.durations.snapshot, ns);
         }
     }

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use quorate_guest::checkpoint::{Snapshot, cannot_follow, confirm_copies, retire, store_at_pace};
+use quorate_guest::checkpoint::{Draft, cannot_follow, confirm_copies, retire, store_at_pace};
 use quorate_protocol::log::{Index, LogError, NodeId};
 use quorate_protocol::replica::CHECKPOINT_BYTES;
 use quorate_store::checkpoints::{AGREED, Store};
@@ -129,8 +129,8 @@ enum Job {
 
 #[derive(Default)]
 struct Shared {
-    /// The snapshot to be stored next.
-    next: Mutex<Option<Arc<Snapshot>>>,
+    /// The draft to be stored next.
+    next: Mutex<Option<Arc<Draft>>>,
     /// There are no pauses.
     hurries: AtomicBool,
     /// Each node has the blocks in its copy, and the store needs none.
@@ -139,7 +139,7 @@ struct Shared {
 }
 
 impl Shared {
-    fn next(&self) -> MutexGuard<'_, Option<Arc<Snapshot>>> {
+    fn next(&self) -> MutexGuard<'_, Option<Arc<Draft>>> {
         self.next.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -200,9 +200,9 @@ impl Uploader {
         self
     }
 
-    /// Store `snapshot`. False: it takes the place of an earlier one that has not been begun.
-    pub fn store(&self, snapshot: impl Into<Arc<Snapshot>>) -> bool {
-        let earlier = self.shared.next().replace(snapshot.into());
+    /// Store `draft`. False: it takes the place of an earlier one that has not been begun.
+    pub fn store(&self, draft: impl Into<Arc<Draft>>) -> bool {
+        let earlier = self.shared.next().replace(draft.into());
         self.try_send(Job::Store); // if the queue is full, the thread looks after its next job
         earlier.is_none()
     }
@@ -248,13 +248,13 @@ async fn work(target: &Target, mut queue: mpsc::Receiver<Job>, shared: &Shared, 
             },
             Err(TryRecvError::Disconnected) => return,
         };
-        let snapshot = matches!(job, Some(Job::Store)).then(|| shared.next().take()).flatten();
+        let draft = matches!(job, Some(Job::Store)).then(|| shared.next().take()).flatten();
         let store = match opened((target, shared), &mut store).await {
             Ok(store) => store,
             Err(error) => {
                 warn!(%error, "no checkpoint: the database cannot be opened");
-                if let Some(snapshot) = snapshot {
-                    report(Uploaded::GivenUp(snapshot.index));
+                if let Some(draft) = draft {
+                    report(Uploaded::GivenUp(draft.index));
                 }
                 clearing.evicted = None;
                 continue;
@@ -262,10 +262,10 @@ async fn work(target: &Target, mut queue: mpsc::Receiver<Job>, shared: &Shared, 
         };
         match job {
             Some(Job::Store) => {
-                if let Some(snapshot) = snapshot {
+                if let Some(draft) = draft {
                     clearing.catch_up(store, target.retention, shared, report).await;
                     let begun = Instant::now();
-                    report(store_logged(store, target.me, &snapshot, shared, report).await);
+                    report(store_logged(store, target.me, &draft, shared, report).await);
                     clearing.share = begun.elapsed();
                 }
             }
@@ -298,14 +298,14 @@ async fn opened<'a>(
 async fn store_logged(
     store: &AnyLog,
     me: NodeId,
-    snapshot: &Snapshot,
+    draft: &Draft,
     shared: &Shared,
     report: &impl Fn(Uploaded),
 ) -> Uploaded {
-    let (index, begun) = (snapshot.index, Instant::now());
-    let (blocks, bytes) = (snapshot.places().count(), snapshot.bytes());
+    let (index, begun) = (draft.index, Instant::now());
+    let (blocks, bytes) = (draft.places().count(), draft.bytes());
     let ms = || begun.elapsed().as_millis();
-    let is_urgent = snapshot.disk_bytes() >= CHECKPOINT_BYTES && !store.has_one_writer();
+    let is_urgent = draft.disk_bytes() >= CHECKPOINT_BYTES && !store.has_one_writer();
     let said_at = Cell::new(begun);
     let rest = |took: Duration| {
         if said_at.get().elapsed() >= SAY_EVERY {
@@ -328,8 +328,8 @@ async fn store_logged(
     };
     let stores = async {
         match shared.is_on_nodes {
-            true => confirm_copies(store, me, snapshot).await,
-            false => store_at_pace(store, me, snapshot, rest).await,
+            true => confirm_copies(store, me, draft).await,
+            false => store_at_pace(store, me, draft, rest).await,
         }
     };
     let stored = tokio::select! {
@@ -341,12 +341,12 @@ async fn store_logged(
             debug!(entry = index.0, blocks, bytes, ms = ms(), "checkpoint stored");
             Uploaded::Whole {
                 index,
-                digest: snapshot.digest,
+                digest: draft.digest,
                 blocks: blocks as u64,
                 ms: u64::try_from(ms()).unwrap_or(u64::MAX),
             }
         }
-        Ok(false) if cannot_follow(store, snapshot.base, shared.is_on_nodes).await == Ok(true) => {
+        Ok(false) if cannot_follow(store, draft.base, shared.is_on_nodes).await == Ok(true) => {
             Uploaded::BaseLost(index)
         }
         Ok(false) => {

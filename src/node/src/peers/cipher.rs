@@ -80,13 +80,13 @@ mod tests {
     #[test]
     fn only_the_peer_opens_what_is_unchanged() {
         for has_aes in [false, quorate_host::tls::processor_fits()] {
-            let ((a, b), (_, stranger)) = (session_with(has_aes), session_with(has_aes));
+            let ((a, b), (_, unknown_source)) = (session_with(has_aes), session_with(has_aes));
             for (from, to) in [(&a, &b), (&b, &a)] {
                 let mut sealed = Vec::new();
                 from.seal(5, b"a message", &mut sealed);
                 assert!(!sealed.starts_with(b"a message"));
                 assert_eq!(to.open(5, &mut sealed.clone()), Some(&b"a message"[..]));
-                for (cipher, nonce) in [(to, 6), (to, 5 | 1 << 63), (from, 5), (&stranger, 5)] {
+                for (cipher, nonce) in [(to, 6), (to, 5 | 1 << 63), (from, 5), (&unknown_source, 5)] {
                     assert_eq!(cipher.open(nonce, &mut sealed.clone()), None);
                 }
                 for at in 0..sealed.len() {

@@ -34,7 +34,7 @@ const STABLE_AFTER: Duration = Duration::from_secs(1);
 /// Connections from the nodes' own addresses, and from anywhere else, that may be unauthenticated at the same time.
 /// Two pools: strangers must not be able to keep the nodes out.
 const PENDING_NODES_MAX: usize = 32;
-const PENDING_STRANGERS_MAX: usize = 16;
+const PENDING_UNKNOWN_SOURCES_MAX: usize = 16;
 /// Data unacknowledged for this long, or keepalives unanswered for about as long, end the connection.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(2);
 /// Pause after a failed `accept` (out of file descriptors).
@@ -282,7 +282,7 @@ async fn listen(
 ) {
     let nodes: Vec<IpAddr> = shared.peers.values().map(|peer| peer.address.ip()).collect();
     let pending_nodes = Arc::new(Semaphore::new(PENDING_NODES_MAX));
-    let pending_strangers = Arc::new(Semaphore::new(PENDING_STRANGERS_MAX));
+    let pending_unknown_sources = Arc::new(Semaphore::new(PENDING_UNKNOWN_SOURCES_MAX));
     let mut tasks = JoinSet::new();
     loop {
         let accepted = listener.accept().await;
@@ -298,7 +298,7 @@ async fn listen(
         let pending = if nodes.contains(&address.ip()) {
             &pending_nodes
         } else {
-            &pending_strangers
+            &pending_unknown_sources
         };
         let Ok(permit) = Arc::clone(pending).try_acquire_owned() else {
             count(&shared.counters.connections_refused);

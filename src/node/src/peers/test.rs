@@ -326,9 +326,9 @@ async fn another_key_or_machine_gets_no_link() {
         (|config| config.key = ClusterKey([8; 32])) as fn(&mut PeersConfig),
         |config| config.machine = "window".to_owned(),
     ] {
-        for stranger in [0, 1] {
+        for unknown_source in [0, 1] {
             let mut configs = cluster(2);
-            change(&mut configs[stranger]);
+            change(&mut configs[unknown_source]);
             let mut a = Node::start(configs[0].clone()).await;
             let mut b = Node::start(configs[1].clone()).await;
             until("failed handshakes", || {
@@ -400,7 +400,7 @@ async fn a_peer_that_does_not_read_loses_its_link_and_nobody_waits() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strangers_are_turned_away_and_disturb_nobody() {
+async fn unknown_sources_are_turned_away_and_disturb_nobody() {
     let (mut a, mut b, configs) = pair().await;
     let target = configs[1].listen;
     let mut rng = StdRng::seed_from_u64(1);
@@ -434,7 +434,7 @@ async fn strangers_are_turned_away_and_disturb_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn slow_strangers_are_bounded_in_time_and_number() {
+async fn slow_unknown_sources_are_bounded_in_time_and_number() {
     let configs = cluster(2);
     let b = Node::start(configs[1].clone()).await;
     let mut slow = Vec::new();

@@ -27,7 +27,7 @@ const VIEWERS_MAX: usize = 32;
 /// Threads that encode for all of them.
 const ENCODERS_MAX: usize = 2;
 /// Connections to a port that have not given the password yet.
-const STRANGERS_MAX: usize = 32;
+const UNAUTHENTICATED_CLIENTS_MAX: usize = 32;
 /// Pause after each connection to a port, which limits guesses and work for strangers, and after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 /// A viewer's host is asked so often whether it is there, and is gone after so long a silence. Until then its keys stay down.
@@ -118,12 +118,12 @@ impl Door {
     }
 
     async fn serve_port(self, listener: TcpListener, tls: Tls) {
-        let mut strangers = VecDeque::new();
+        let mut unauthenticated_clients = VecDeque::new();
         loop {
             if let Ok((stream, from)) = listener.accept().await {
                 let greeting = tokio::spawn(self.clone().greet(stream, from, tls.clone()));
-                strangers.push_back((sender(from.ip()), greeting.abort_handle()));
-                make_room(&mut strangers);
+                unauthenticated_clients.push_back((sender(from.ip()), greeting.abort_handle()));
+                make_room(&mut unauthenticated_clients);
             }
             sleep(ACCEPT_PAUSE).await;
         }
@@ -174,14 +174,19 @@ pub fn sender(address: IpAddr) -> IpAddr {
 }
 
 /// If there are too many strangers, the address with the most loses its oldest connection. So idle connections shut nobody out.
-fn make_room(strangers: &mut VecDeque<(IpAddr, AbortHandle)>) {
-    strangers.retain(|(_, task)| !task.is_finished());
-    if strangers.len() > STRANGERS_MAX {
-        let count = |address| strangers.iter().filter(|(from, _)| *from == address).count();
-        let oldest = (0..strangers.len())
+fn make_room(unauthenticated_clients: &mut VecDeque<(IpAddr, AbortHandle)>) {
+    unauthenticated_clients.retain(|(_, task)| !task.is_finished());
+    if unauthenticated_clients.len() > UNAUTHENTICATED_CLIENTS_MAX {
+        let count = |address| {
+            unauthenticated_clients
+                .iter()
+                .filter(|(from, _)| *from == address)
+                .count()
+        };
+        let oldest = (0..unauthenticated_clients.len())
             .rev()
-            .max_by_key(|place| count(strangers[*place].0));
-        if let Some((_, task)) = oldest.and_then(|place| strangers.remove(place)) {
+            .max_by_key(|place| count(unauthenticated_clients[*place].0));
+        if let Some((_, task)) = oldest.and_then(|place| unauthenticated_clients.remove(place)) {
             task.abort();
         }
     }

@@ -30,10 +30,10 @@ use super::{Host, Site, console, page, past, screen};
 use crate::screen::sender;
 
 /// Connections that have not logged in: of everybody, and from one address.
-const STRANGERS_MAX: usize = 256;
-const STRANGERS_OF_ADDRESS_MAX: usize = 16;
+const UNAUTHENTICATED_CLIENTS_MAX: usize = 256;
+const UNAUTHENTICATED_OF_ADDRESS_MAX: usize = 16;
 /// They have so long to load the page or to log in.
-const STRANGER_MAX: Duration = Duration::from_secs(15);
+const UNAUTHENTICATED_TIME_MAX: Duration = Duration::from_secs(15);
 /// Pause after each stranger, so that handshakes take a small part of a processor; and after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(5);
 /// Threads that encode screens, however many people watch.
@@ -74,15 +74,15 @@ pub(super) fn run<H: Host>(
 }
 
 async fn accept<H: Host>(listener: &TcpListener, site: &Arc<Site<H>>) -> Infallible {
-    let strangers = Places::new(STRANGERS_MAX, STRANGERS_OF_ADDRESS_MAX);
+    let unauthenticated_clients = Places::new(UNAUTHENTICATED_CLIENTS_MAX, UNAUTHENTICATED_OF_ADDRESS_MAX);
     loop {
         if let Ok((stream, from)) = listener.accept().await {
-            let Some(place) = strangers.take(sender(from.ip())) else {
+            let Some(place) = unauthenticated_clients.take(sender(from.ip())) else {
                 continue;
             };
             let site = Arc::clone(site);
             tokio::spawn(async move {
-                let admitted = timeout(STRANGER_MAX, stranger(stream, from.ip(), &site)).await;
+                let admitted = timeout(UNAUTHENTICATED_TIME_MAX, unauthenticated(stream, from.ip(), &site)).await;
                 drop(place);
                 if let Ok(Some((socket, web_user))) = admitted {
                     visit(socket, &web_user, &site).await;
@@ -94,7 +94,7 @@ async fn accept<H: Host>(listener: &TcpListener, site: &Arc<Site<H>>) -> Infalli
 }
 
 /// From the first byte to the login; `None`: the connection has ended before.
-async fn stranger<H: Host>(stream: TcpStream, from: IpAddr, site: &Site<H>) -> Option<(Socket, WebUser)> {
+async fn unauthenticated<H: Host>(stream: TcpStream, from: IpAddr, site: &Site<H>) -> Option<(Socket, WebUser)> {
     stream.set_nodelay(true).ok()?;
     let probes = TcpKeepalive::new()
         .with_time(SILENCE_MAX / 3)

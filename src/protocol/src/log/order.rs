@@ -182,9 +182,15 @@ impl Session {
 
     /// An order to do nothing, which a node checks and does not offer.
     #[must_use]
-    pub fn trial(&self, anchor: Anchor) -> Order {
+    pub fn dry_run(&self, anchor: Anchor) -> Order {
         let (port, bytes) = (0, Vec::new());
         self.order(0, anchor, Act::Type { port, bytes })
+    }
+
+    /// The former name of [`Self::dry_run`].
+    #[must_use]
+    pub fn trial(&self, anchor: Anchor) -> Order {
+        self.dry_run(anchor)
     }
 
     /// The next order.
@@ -234,7 +240,7 @@ mod tests {
         let mut session = Session::new("alice".into(), key, 99);
         let bytes = b"open".to_vec();
         let order = session.sign(Anchor { index, chain }, Act::Type { port: 0, bytes });
-        assert!(order.is_signed_by(&public) && session.trial(order.anchor).is_signed_by(&public));
+        assert!(order.is_signed_by(&public) && session.dry_run(order.anchor).is_signed_by(&public));
         assert!(!order.is_signed_by(&NodeKey::new([8; 32]).public()));
         let changes: [&dyn Fn(&mut Order); 6] = [
             &|order| order.operator = "bob".into(),

@@ -1,9 +1,9 @@
 //! What the parts of a replica may read of each other when they decide something.
 
 use super::cluster_state::ClusterState;
+use super::failure_detector::Peers;
 use super::follower::Follower;
 use super::holder::Holder;
-use super::membership::Peers;
 use super::pace::Work;
 use super::{Mono, Readiness, Settings, grants, ns};
 use crate::log::NodeId;

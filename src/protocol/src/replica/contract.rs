@@ -328,7 +328,7 @@ impl Readiness {
     /// Whether the node executes current entries, and so votes on its state.
     #[must_use]
     pub fn votes(self) -> bool {
-        matches!(self, Readiness::Ready | Readiness::Unlisted) || self.is_witness()
+        matches!(self, Readiness::Ready | Readiness::Unlisted) || self.is_silent_node()
     }
 
     /// Whether the node may send outputs, if the log lists it. A node that is being drained still sends its pending
@@ -340,8 +340,14 @@ impl Readiness {
 
     /// Whether the node executes current entries but accepts no new traffic.
     #[must_use]
-    pub fn is_witness(self) -> bool {
+    pub fn is_silent_node(self) -> bool {
         matches!(self, Readiness::EdgeUnfit | Readiness::Draining)
+    }
+
+    /// The former name of [`Self::is_silent_node`].
+    #[must_use]
+    pub fn is_witness(self) -> bool {
+        self.is_silent_node()
     }
 
     /// Whether the node is present and executes entries. During a split, no node can do more.

@@ -160,8 +160,8 @@ pub struct Follower {
     past: Option<Index>,
     /// The end of the log was read once.
     end_read: bool,
-    /// The end is a switch: what follows is for another process, and may have a format that this one cannot read.
-    is_switched: bool,
+    /// The end is a cutover: what follows is for another process, and may have a format that this one cannot read.
+    has_cut_over: bool,
 }
 
 impl Follower {
@@ -191,7 +191,7 @@ impl Follower {
             keeps_up: false,
             past: None,
             end_read: false,
-            is_switched: false,
+            has_cut_over: false,
         }
     }
 
@@ -201,10 +201,10 @@ impl Follower {
         &self.end
     }
 
-    /// Whether the log ends here for this process, because its end is a switch to another.
+    /// Whether the log ends here for this process, because its end is a cutover to another.
     #[must_use]
-    pub fn is_switched(&self) -> bool {
-        self.is_switched
+    pub fn has_cut_over(&self) -> bool {
+        self.has_cut_over
     }
 
     /// The newest entry applied.
@@ -263,7 +263,7 @@ impl Follower {
     /// How many rows to ask the store for.
     #[must_use]
     pub fn room(&self) -> u32 {
-        if self.waiting_bytes > WAITING_BYTES_MAX || self.is_switched {
+        if self.waiting_bytes > WAITING_BYTES_MAX || self.has_cut_over {
             return 0;
         }
         let room = WAITING_MAX.saturating_sub(self.waiting.len());
@@ -364,7 +364,7 @@ impl Follower {
         if entry.index <= self.end.index {
             return self.compare(entry.index, entry.id).map(|()| false);
         }
-        if self.is_switched {
+        if self.has_cut_over {
             return Ok(false);
         }
         self.push(Arc::clone(entry), bytes)?;
@@ -446,7 +446,7 @@ impl Follower {
     /// The stashed row that comes next, once there is one; drops those the log has passed.
     fn unstash(&mut self) -> Option<Row> {
         while let Some(first) = self.stash.first_entry() {
-            if *first.key() > self.end.index.next() || self.is_switched {
+            if *first.key() > self.end.index.next() || self.has_cut_over {
                 return None;
             }
             let row = first.remove();
@@ -497,7 +497,7 @@ impl Follower {
             .map_err(|error| FollowError::Entry { index, error })?;
         let turns = self.cluster_state.take_in(&entry);
         let turns = turns.map_err(|input| FollowError::Input { index, input })?;
-        self.is_switched = turns.contains(&ClusterEvent::Switched);
+        self.has_cut_over = turns.contains(&ClusterEvent::Switched);
         self.turns.extend(turns);
         self.ahead_ticks += entry.grant.ticks;
         self.waiting_bytes += bytes;

@@ -32,12 +32,14 @@ mod condition;
 mod confirmation;
 mod context;
 mod contract;
+mod cutover;
 mod distance;
+mod drafts;
+mod failure_detector;
 mod fair;
 mod follower;
 pub mod grants;
 mod holder;
-mod membership;
 mod offers;
 mod pace;
 mod peers;
@@ -55,11 +57,9 @@ mod roster;
 mod schedule;
 mod sequencer;
 mod silence;
-mod snapshots;
 mod sparse;
 mod status;
 mod stored;
-mod switch;
 mod tenure;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod test;
@@ -69,9 +69,9 @@ mod votes;
 pub use bandwidth::Bandwidth;
 pub use commit_notice::Abridged;
 pub use contract::*;
+pub use failure_detector::{PeerStatus, PeerView};
 pub use fair::flow_of;
 pub use follower::{FollowError, Start};
-pub use membership::{PeerStatus, PeerView};
 pub use throttle::CHECKPOINT_BYTES;
 pub use votes::Votes;
 
@@ -84,9 +84,10 @@ use censorship::Censorship;
 use condition::{Condition, Standing};
 use confirmation::Confirmation;
 use context::context;
+use drafts::Drafts;
+use failure_detector::Peers;
 use follower::Follower;
 use holder::Holder;
-use membership::Peers;
 use offers::Offers;
 use pace::{Latency, Work};
 use placement::Locality;
@@ -96,7 +97,6 @@ use requests::{Kind, Requests};
 use roles::RoleState;
 use roster::Roster;
 use schedule::Schedule;
-use snapshots::Snapshots;
 use status::{Reports, STATUS_EVERY_NS};
 use stored::Stored;
 use tenure::Tenure;
@@ -128,7 +128,7 @@ pub struct Replica {
     kept: Kept,
     stored: Stored,
     censorship: Censorship,
-    snapshots: Snapshots,
+    drafts: Drafts,
     schedule: Schedule,
 }
 
@@ -159,7 +159,7 @@ impl Replica {
             kept: Kept::default(),
             stored: Stored::default(),
             censorship: Censorship::default(),
-            snapshots: Snapshots::new(start.end.index),
+            drafts: Drafts::new(start.end.index),
             schedule: Schedule::new(),
             settings,
         }
@@ -212,11 +212,11 @@ impl Replica {
             Event::Wrote(took_ns) => self.locality.note_write(took_ns),
             Event::Sessions(count) => self.requests.set_sessions(count),
             Event::Storing(index) => {
-                self.snapshots.note_storing(context!(self), self.settings.me, index);
+                self.drafts.note_storing(context!(self), self.settings.me, index);
                 self.send_all(&PeerMessage::Storing(index), actions);
             }
-            Event::Written(written) => self.snapshots.note_written(written),
-            Event::Part => self.snapshots.part(),
+            Event::Written(written) => self.drafts.note_written(written),
+            Event::Part => self.drafts.part(),
             Event::Applied(applied) => match self.follower.applied_one(applied.index) {
                 Ok(()) => self.work.note(applied, self.rate(), self.now.mono),
                 Err(what) => self.fatal(what, actions),
@@ -330,29 +330,47 @@ impl Replica {
         self.locality.write_us()
     }
 
-    /// Whether the guest has not run since the newest snapshot.
+    /// Whether the guest has not run since the newest draft.
+    #[must_use]
+    pub fn is_draft_last(&self) -> bool {
+        self.drafts.is_last(self.cluster_state())
+    }
+
+    /// The former name of [`Self::is_draft_last`].
     #[must_use]
     pub fn is_snapshot_last(&self) -> bool {
-        self.snapshots.is_last(self.cluster_state())
+        self.is_draft_last()
     }
 
-    /// This node's vote on the snapshot at `index`, if a checkpoint still waits for that. A node that is catching up casts no other votes,
-    /// and taking a large snapshot is enough to fall behind.
+    /// This node's vote on the draft at `index`, if a checkpoint still waits for that. A node that is catching up casts no other votes,
+    /// and taking a large draft is enough to fall behind.
+    #[must_use]
+    pub fn vote_on_draft(&self, index: Index, digest: [u8; 32]) -> Option<Payload> {
+        drafts::vote(self.cluster_state(), index, digest)
+    }
+
+    /// The former name of [`Self::vote_on_draft`].
     #[must_use]
     pub fn vote_on_snapshot(&self, index: Index, digest: [u8; 32]) -> Option<Payload> {
-        snapshots::vote(self.cluster_state(), index, digest)
+        self.vote_on_draft(index, digest)
     }
 
-    /// The newest entry, if it is a switch.
+    /// The newest entry, if it is a cutover.
+    #[must_use]
+    pub fn cutover_at(&self) -> Option<&Entry> {
+        self.follower.has_cut_over().then(|| self.follower.end())
+    }
+
+    /// The former name of [`Self::cutover_at`].
     #[must_use]
     pub fn switched_at(&self) -> Option<&Entry> {
-        self.follower.is_switched().then(|| self.follower.end())
+        self.cutover_at()
     }
 
     /// Takes this node's inputs that are not in the log and that its successor should offer. A client would otherwise wait for its
     /// retransmission timer, and a checkpoint for a vote.
     pub fn leave_inputs(&mut self) -> Vec<Payload> {
-        self.offers.take_all().filter(switch::is_inherited).collect()
+        self.offers.take_all().filter(cutover::is_inherited).collect()
     }
 
     /// All that is due now, in order.
@@ -401,10 +419,10 @@ impl Replica {
                 _ => {}
             }
             match (&turn, self.follower.cluster_state().requested()) {
-                (ClusterEvent::Snapshot(_), _) => self.snapshots.note_requested(),
+                (ClusterEvent::Snapshot(_), _) => self.drafts.note_requested(),
                 (ClusterEvent::Stored(index, uploader), Some(requested)) => {
                     let took_ns = self.follower.end().grant.until.0.saturating_sub(requested.at.0);
-                    self.snapshots.note_stored(took_ns);
+                    self.drafts.note_stored(took_ns);
                     if *uploader == self.settings.me {
                         actions.push(Action::Stored(*index));
                     }

@@ -220,9 +220,9 @@ impl Offers {
         self.waits(|payload| matches!(payload, Payload::Membership { .. }))
     }
 
-    /// Whether a request for a snapshot waits.
+    /// Whether a request for a draft waits.
     #[must_use]
-    pub fn snapshot_waits(&self) -> bool {
+    pub fn draft_waits(&self) -> bool {
         self.waits(|payload| matches!(payload, Payload::Snapshot { .. }))
     }
 

@@ -66,7 +66,7 @@ impl Replica {
             PeerMessage::Abridged(abridged) => self.rung_abridged(node, &abridged, actions),
             PeerMessage::Bare { index, term } => self.rung_bare(node, index, term),
             PeerMessage::Room(_) | PeerMessage::Move(_) | PeerMessage::MoveChecked { .. } | PeerMessage::Moved(_) => {}
-            PeerMessage::Storing(index) => self.snapshots.note_storing(context!(self), node, index),
+            PeerMessage::Storing(index) => self.drafts.note_storing(context!(self), node, index),
             PeerMessage::Status {
                 applied,
                 known,
@@ -132,7 +132,7 @@ impl Replica {
                 );
             }
             self.offers.log_moved(self.now.mono);
-            self.snapshots.committed(entry);
+            self.drafts.committed(entry);
             for input in &entry.inputs {
                 self.offers.observe(&input.payload, self.now.mono);
                 match self.offers.acknowledge(input.id, self.now.mono) {

@@ -6,7 +6,7 @@ use super::pace::Share;
 use super::pipeline::{Pending, Pipeline};
 use super::roles::RoleState;
 use super::sequencer::{Due, Outlook};
-use super::{Action, Activity, Mono, PeerMessage, Readiness, Replica, grants, ns, switch};
+use super::{Action, Activity, Mono, PeerMessage, Readiness, Replica, cutover, grants, ns};
 use crate::log::{Entry, Index, Input, NodeId, Offer, OfferSignature, Payload, Term};
 
 impl Replica {
@@ -14,7 +14,7 @@ impl Replica {
     pub(super) fn rate(&self) -> u64 {
         // This node is not waited for as one that catches up: it would hand over.
         let readiness = match self.condition.own() {
-            witness if witness.is_witness() => witness,
+            silent if silent.is_silent_node() => silent,
             _ => Readiness::Ready,
         };
         let own = (readiness, self.work.ticks_per_s());
@@ -75,10 +75,9 @@ impl Replica {
         self.roster
             .propose(context, is_sequencer, &mut self.offers, &mut self.schedule);
         if is_sequencer {
-            self.snapshots.propose(context, &mut self.offers);
+            self.drafts.propose(context, &mut self.offers);
         }
-        self.snapshots
-            .propose_disk_pause(context, is_sequencer, &mut self.offers);
+        self.drafts.propose_disk_pause(context, is_sequencer, &mut self.offers);
         self.propose_real_time();
         self.state_operators();
     }
@@ -116,7 +115,7 @@ impl Replica {
 
     /// Offer what waits to the sequencer, a peer or this node.
     pub(super) fn offer(&mut self, actions: &mut Vec<Action>) {
-        let may_offer = |(term, _): &(Term, NodeId)| switch::may_offer_in(context!(self), &self.confirmation, *term);
+        let may_offer = |(term, _): &(Term, NodeId)| cutover::may_offer_in(context!(self), &self.confirmation, *term);
         let Some((_, node)) = self.holder.sequencer().filter(may_offer) else {
             return;
         };
@@ -185,10 +184,10 @@ impl Replica {
 
     /// As a sequencer: append the next entry if it is due, and repeat those in doubt.
     pub(super) fn sequence(&mut self, actions: &mut Vec<Action>) {
-        if self.follower.is_switched() {
+        if self.follower.has_cut_over() {
             return;
         }
-        while !switch::may_be_switching(context!(self), &self.role_state) && self.build_entry() {}
+        while !cutover::may_be_cutting_over(context!(self), &self.role_state) && self.build_entry() {}
         self.ask_pending(actions);
     }
 
@@ -242,7 +241,7 @@ impl Replica {
             self.schedule.wake(room_at);
             return None;
         }
-        let frozen = self.snapshots.is_parting() || pipeline.ends_in_split(end.index, self.follower.cluster_state());
+        let frozen = self.drafts.is_parting() || pipeline.ends_in_split(end.index, self.follower.cluster_state());
         let (until, until_max) = (
             pipeline.newest().unwrap_or(end).grant.until,
             pipeline.until_max(end.grant.until),

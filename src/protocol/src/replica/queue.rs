@@ -13,7 +13,7 @@ use super::offers::ON_OFFER_BYTES_MAX;
 
 /// The offers of one node, oldest first.
 #[derive(Debug)]
-struct Lane {
+struct NodeQueue {
     origin: NodeId,
     offers: VecDeque<Offer>,
     bytes: usize,
@@ -22,7 +22,7 @@ struct Lane {
 
 /// The lanes that hold something, whose turn it is first. There are no more than nodes, and each is bounded.
 #[derive(Debug, Default)]
-pub struct Queue(VecDeque<Lane>);
+pub struct Queue(VecDeque<NodeQueue>);
 
 impl Queue {
     /// Nothing waits.
@@ -34,22 +34,22 @@ impl Queue {
     /// Of all that waits.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.0.iter().map(|lane| lane.bytes).sum()
+        self.0.iter().map(|of_node| of_node.bytes).sum()
     }
 
     /// Whether there is room. There always is for what a node has on offer, unless inputs of its previous process still
     /// wait.
     #[must_use]
     pub fn has_room(&self, origin: NodeId, offer: &Offer) -> bool {
-        let lane = self.0.iter().find(|lane| lane.origin == origin);
-        lane.map_or(0, |lane| lane.bytes) + offer.encoded_bytes_max() <= ON_OFFER_BYTES_MAX
+        let of_node = self.0.iter().find(|of_node| of_node.origin == origin);
+        of_node.map_or(0, |of_node| of_node.bytes) + offer.encoded_bytes_max() <= ON_OFFER_BYTES_MAX
     }
 
     /// Add the next offer of its node.
     pub fn push(&mut self, origin: NodeId, offer: Offer) {
-        let position = self.0.iter().position(|lane| lane.origin == origin);
+        let position = self.0.iter().position(|of_node| of_node.origin == origin);
         let position = position.unwrap_or_else(|| {
-            self.0.push_back(Lane {
+            self.0.push_back(NodeQueue {
                 origin,
                 offers: VecDeque::new(),
                 bytes: 0,
@@ -57,22 +57,22 @@ impl Queue {
             });
             self.0.len() - 1
         });
-        let lane = &mut self.0[position];
-        lane.bytes += offer.encoded_bytes_max();
-        lane.control += control_inputs(&offer);
-        lane.offers.push_back(offer);
+        let of_node = &mut self.0[position];
+        of_node.bytes += offer.encoded_bytes_max();
+        of_node.control += control_inputs(&offer);
+        of_node.offers.push_back(offer);
     }
 
     /// Take the next offer, if that is wanted.
     pub fn pop_if(&mut self, wanted: impl FnOnce(&Offer) -> bool) -> Option<Offer> {
-        let position = self.0.iter().position(|lane| lane.control > 0).unwrap_or(0);
-        let lane = self.0.get_mut(position)?;
-        let offer = lane.offers.pop_front_if(|offer| wanted(offer))?;
-        lane.bytes -= offer.encoded_bytes_max();
-        lane.control -= control_inputs(&offer);
-        let lane = self.0.remove(position).expect("it was there");
-        if !lane.offers.is_empty() {
-            self.0.push_back(lane);
+        let position = self.0.iter().position(|of_node| of_node.control > 0).unwrap_or(0);
+        let of_node = self.0.get_mut(position)?;
+        let offer = of_node.offers.pop_front_if(|offer| wanted(offer))?;
+        of_node.bytes -= offer.encoded_bytes_max();
+        of_node.control -= control_inputs(&offer);
+        let of_node = self.0.remove(position).expect("it was there");
+        if !of_node.offers.is_empty() {
+            self.0.push_back(of_node);
         }
         Some(offer)
     }
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_brings_its_lane_forward() {
+    fn a_vote_brings_its_queue_forward() {
         let mut queue = Queue::default();
         (1..=3).for_each(|sequence| push(&mut queue, frame(0, sequence)));
         push(&mut queue, frame(1, 1));

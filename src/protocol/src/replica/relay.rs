@@ -3,7 +3,7 @@
 //! Each node lists its links in its status. A relayed message counts as a message of its original sender, who signs it: the
 //! relaying node can only withhold it. One hop is enough: if no node has a link to both, more than a single link is broken.
 
-use super::membership::Peers;
+use super::failure_detector::Peers;
 use super::{Action, PeerMessage, Settings};
 use crate::log::NodeId;
 use crate::log::signing::Relayed;

@@ -155,7 +155,7 @@ impl Replica {
     pub(super) fn review_part(&mut self) {
         let duties = Duties {
             is_draining: self.condition.is_draining(),
-            is_parting: self.snapshots.is_parting(),
+            is_parting: self.drafts.is_parting(),
         };
         if let Some(cause) = self
             .tenure
@@ -193,7 +193,7 @@ impl Replica {
         let believed = lost.filter(|(node, at)| {
             voted_out.is_some()
                 || *node != self.settings.me
-                    && !self.condition.own().is_witness()
+                    && !self.condition.own().is_silent_node()
                     && !self.peers.all_silent(now, *node, *at)
                     && !self.peers.is_heard(self.holder.term(), now)
         });

@@ -49,15 +49,15 @@ impl Roster {
     pub fn membership(&self, context: Context<'_>) -> Payload {
         let ready = self.ready(context);
         let in_office = |node: &NodeId| !ready.contains(node) && !context.cluster_state().is_evicted(*node);
-        let mut witnesses = context.peers.voting(context.now);
-        if context.readiness.is_witness() {
-            witnesses.push(context.settings.me);
-            witnesses.sort_unstable();
+        let mut silent_nodes = context.peers.voting(context.now);
+        if context.readiness.is_silent_node() {
+            silent_nodes.push(context.settings.me);
+            silent_nodes.sort_unstable();
         }
-        witnesses.retain(in_office);
+        silent_nodes.retain(in_office);
         Payload::Membership {
             ready,
-            witnesses,
+            witnesses: silent_nodes,
             nodes: context.nodes(),
         }
     }

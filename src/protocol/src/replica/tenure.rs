@@ -187,9 +187,9 @@ impl Tenure {
     ) -> bool {
         let now = context.now;
         let one_may = is_anybody(context, |readiness| {
-            !readiness.is_witness() && readiness != Readiness::Evicted
+            !readiness.is_silent_node() && readiness != Readiness::Evicted
         });
-        let serves = !context.readiness.is_witness() || is_parting;
+        let serves = !context.readiness.is_silent_node() || is_parting;
         let alone = !serves && context.peers.ready(now, false).is_empty() && one_may;
         let time_limit_ns = context.lease_ns() << self.stuck_lately(now).min(STUCK_DOUBLED_MAX);
         let RoleState::Sequencer(own) = role else {

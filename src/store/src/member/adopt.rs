@@ -7,8 +7,8 @@ use quorate_protocol::log::{Index, LogError};
 use tokio::time::{sleep, timeout};
 use tracing::info;
 
+use super::archived::{ArchivedMachine, WAIT_MAX};
 use super::fetch::interrupted;
-use super::shelf::{Shelf, WAIT_MAX};
 use crate::checkpoints::Named;
 use crate::transfer::{Upload, Whole, transfer};
 use crate::{Header, WHOLE};
@@ -16,7 +16,7 @@ use crate::{Header, WHOLE};
 /// How often the copy is looked at while a checkpoint is expected there.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-impl Shelf {
+impl ArchivedMachine {
     fn is_in_copy(&self, (index, digest): Named) -> bool {
         let copy = self.file.copy();
         copy.0.file_stem().is_some_and(|name| name == self.store.machine()) && copy.open(index, Some(digest)).is_some()

@@ -1,4 +1,4 @@
-//! A member's archive: one SQLite file that follows all machines in etcd, each as a [`Shelf`].
+//! A member's archive: one SQLite file that follows all machines in etcd, each as an [`ArchivedMachine`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -11,8 +11,8 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::warn;
 
+use super::archived::ArchivedMachine;
 use super::payloads::Payloads;
-use super::shelf::Shelf;
 use super::{Board, LOOK_EVERY, confirm, follow};
 use crate::etcd::client::Client;
 use crate::etcd::keys::{ARCHIVES, GENERATION, MACHINES, Marker};
@@ -33,7 +33,7 @@ pub(super) struct Archive {
     path: PathBuf,
     board: Board,
     payloads: Arc<Payloads>,
-    shelves: Mutex<BTreeMap<String, Arc<Shelf>>>,
+    machines: Mutex<BTreeMap<String, Arc<ArchivedMachine>>>,
     /// The tasks that fill each shelf. Whoever replaces a shelf holds this lock.
     followers: tokio::sync::Mutex<BTreeMap<String, JoinSet<()>>>,
     /// Why the file cannot be used.
@@ -52,7 +52,7 @@ impl Archive {
             path,
             board,
             payloads,
-            shelves: Mutex::default(),
+            machines: Mutex::default(),
             followers: tokio::sync::Mutex::default(),
             fault: Mutex::default(),
         })
@@ -115,9 +115,9 @@ impl Archive {
 
     /// The entries of `machine` that it has, or none if its file cannot be used. `None`: it cannot say yet.
     pub(super) async fn span(&self, machine: &str, marker: Marker) -> Option<Range<u64>> {
-        let shelf = lock(&self.shelves).get(machine).cloned();
-        match shelf.filter(|shelf| shelf.marker == marker) {
-            Some(shelf) => shelf.file.span().await.ok(),
+        let archived = lock(&self.machines).get(machine).cloned();
+        match archived.filter(|archived| archived.marker == marker) {
+            Some(archived) => archived.file.span().await.ok(),
             None => lock(&self.fault).as_ref().map(|_| 0..0),
         }
     }
@@ -131,9 +131,9 @@ impl Archive {
     }
 
     /// The shelf of `machine`, for a client that has read this `marker`.
-    pub(super) async fn shelf(&self, machine: &str, marker: Marker) -> Result<Arc<Shelf>, Refusal> {
+    pub(super) async fn archived(&self, machine: &str, marker: Marker) -> Result<Arc<ArchivedMachine>, Refusal> {
         let current = || {
-            lock(&self.shelves)
+            lock(&self.machines)
                 .get(machine)
                 .filter(|it| it.marker == marker)
                 .cloned()
@@ -155,8 +155,8 @@ impl Archive {
             Err(LogError::Machine(_)) => None,
             Err(error) => return Err(error),
         };
-        let before = lock(&self.shelves).get(machine).cloned();
-        if before.as_ref().is_some_and(|shelf| Some(shelf.marker) == marker) {
+        let before = lock(&self.machines).get(machine).cloned();
+        if before.as_ref().is_some_and(|archived| Some(archived.marker) == marker) {
             return Ok(());
         }
         // The followers may not have applied the leader's last write yet.
@@ -164,11 +164,11 @@ impl Archive {
             sleep(APPLIED_WITHIN).await;
             self.confirm(&store, marker).await?;
         }
-        lock(&self.shelves).remove(machine);
+        lock(&self.machines).remove(machine);
         followers.remove(machine).unwrap_or_default().shutdown().await;
         // The same handle, because it runs what was asked of it before in order.
         let (file, _writing) = match &before {
-            Some(shelf) => (Arc::clone(&shelf.file), Some(shelf.writing.lock().await)),
+            Some(archived) => (Arc::clone(&archived.file), Some(archived.writing.lock().await)),
             None => (
                 Arc::new(Sqlite::open(&self.path, machine, TIMEOUT, Missing::Create).await?),
                 None,
@@ -187,19 +187,20 @@ impl Archive {
             .filter(|(own, _)| *own == marker)
             .map_or(Index(1), |(_, first)| first);
         file.set_origin(marker, first).await?;
-        let shelf = Arc::new(Shelf::open(store, self.me, (file, Arc::clone(&self.payloads)), marker, first).await?);
+        let archived =
+            Arc::new(ArchivedMachine::open(store, self.me, (file, Arc::clone(&self.payloads)), marker, first).await?);
         let tasks = followers.entry(machine.to_owned()).or_default();
-        tasks.spawn(follow::log(Arc::clone(&shelf)));
-        tasks.spawn(follow::checkpoints(Arc::clone(&shelf)));
-        lock(&self.shelves).insert(machine.to_owned(), shelf);
+        tasks.spawn(follow::log(Arc::clone(&archived)));
+        tasks.spawn(follow::checkpoints(Arc::clone(&archived)));
+        lock(&self.machines).insert(machine.to_owned(), archived);
         Ok(())
     }
 
     /// Adds to `status` what the archive has of `machine`.
     pub(super) fn describe(&self, machine: &str, status: &mut MemberStatus) {
-        let holding = lock(&self.shelves)
+        let holding = lock(&self.machines)
             .get(machine)
-            .map(|shelf| shelf.holding.borrow().clone());
+            .map(|archived| archived.holding.borrow().clone());
         let holding = holding.unwrap_or_default();
         (status.archived, status.checkpoint) = (holding.last.0, holding.checkpoint.map(|(index, _)| index.0));
         let fetching = holding.fetching.filter(|_| holding.checkpoint.is_none());

@@ -7,7 +7,7 @@ use quorate_protocol::log::{Index, LogError};
 use serde::de::DeserializeOwned;
 use tracing::info;
 
-use super::shelf::{END, Shelf};
+use super::archived::{ArchivedMachine, END};
 use crate::checkpoints::{Named, Readable};
 use crate::etcd::service::{Ask, Holding};
 use crate::transfer::{Changed, Lists, Stopped, Upload, transfer};
@@ -22,7 +22,7 @@ pub(super) fn interrupted(why: &str) -> LogError {
 /// A checkpoint in the archive of the member `source`.
 #[derive(Clone, Copy)]
 pub(super) struct Fetch<'a> {
-    pub shelf: &'a Shelf,
+    pub archived: &'a ArchivedMachine,
     pub source: usize,
     pub named: Named,
 }
@@ -41,9 +41,9 @@ impl Lists for Fetch<'_> {
 
 impl Fetch<'_> {
     async fn ask<T: DeserializeOwned>(&self, ask: Ask) -> Result<T, LogError> {
-        let Shelf {
+        let ArchivedMachine {
             store, marker, holding, ..
-        } = self.shelf;
+        } = self.archived;
         let answer = store.ask(self.source, *marker, ask).await;
         let name = store.client().name(self.source);
         let answer = answer.map_err(|refusal| interrupted(&format!("the archive of {name}: {refusal}")))?;
@@ -56,24 +56,24 @@ impl Fetch<'_> {
     pub(super) async fn run(self, base: Option<Index>) -> Result<(), LogError> {
         let damaged = |what| interrupted(&format!("the other archive is damaged: {what}"));
         let stopped = |why: Stopped<_, _>| why.into_error(damaged, interrupted("the checkpoint was replaced"));
-        let (shelf, (index, digest), store) = (self.shelf, self.named, &*self.shelf.file);
+        let (archived, (index, digest), store) = (self.archived, self.named, &*self.archived.file);
         let header: Header = self.ask(Ask::Header(self.named)).await?;
-        shelf
+        archived
             .holding
             .send_modify(|it| it.fetching = Some((index, 0, header.bytes)));
         let changed = Changed::since(self, base).await?;
         let blocks = changed.count;
-        Stopped::unless(shelf.restart(&Header { blocks, ..header }, base).await).map_err(stopped)?;
+        Stopped::unless(archived.restart(&Header { blocks, ..header }, base).await).map_err(stopped)?;
         let (mut has, of, mut said_at) = (0, blocks * BLOCK_BYTES as u64, Instant::now());
         let done = |blocks: u64| {
             has += blocks * BLOCK_BYTES as u64;
-            shelf.holding.send_modify(|it| it.fetching = Some((index, has, of)));
+            archived.holding.send_modify(|it| it.fetching = Some((index, has, of)));
             if said_at.elapsed() >= SAY_EVERY {
                 said_at = Instant::now();
                 info!(entry = index.0, mib = has >> 20, of = of >> 20, "fetching a checkpoint");
             }
         };
-        let rest = |_: Duration| shelf.note_step();
+        let rest = |_: Duration| archived.note_step();
         let mut upload = Upload {
             store,
             index,
@@ -85,7 +85,7 @@ impl Fetch<'_> {
         let (of, since) = (self.named, base.unwrap_or_default());
         let readable: Readable = self.ask(Ask::Readable { of, since }).await?;
         store.put_readable(index, readable.into()).await?;
-        let is_whole = shelf.finish(index).await? && store.newest(WHOLE, END).await? == Some(self.named);
+        let is_whole = archived.finish(index).await? && store.newest(WHOLE, END).await? == Some(self.named);
         Stopped::unless(Ok(is_whole)).map_err(stopped)
     }
 }

@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::LOOK_EVERY;
+use super::archived::ArchivedMachine;
 use super::fetch::{Fetch, interrupted};
-use super::shelf::Shelf;
 use crate::checkpoints::Named;
 use crate::etcd::archives;
 use crate::etcd::reading::Extent;
@@ -30,20 +30,20 @@ const HEARTBEATS_EVERY: Duration = Duration::from_secs(1);
 const PAGES_AT_ONCE: usize = 8;
 
 /// Follows the log.
-pub(super) async fn log(shelf: Arc<Shelf>) {
+pub(super) async fn log(archived: Arc<ArchivedMachine>) {
     let (mut is_idle, mut beaten_at) = (false, Instant::now() - HEARTBEATS_EVERY);
     loop {
         let changed = match is_idle {
-            true => Some(shelf.store.client().watch(&shelf.store.keys().data).await),
+            true => Some(archived.store.client().watch(&archived.store.keys().data).await),
             false => None,
         };
-        let archived = shelf.archive_rows().await;
-        is_idle = archived == Ok(false);
-        if archived == Ok(true) && beaten_at.elapsed() >= HEARTBEATS_EVERY {
+        let copied = archived.archive_rows().await;
+        is_idle = copied == Ok(false);
+        if copied == Ok(true) && beaten_at.elapsed() >= HEARTBEATS_EVERY {
             beaten_at = Instant::now();
-            let _ = shelf.copy_heartbeats().await; // they are for people, and for a recovery
+            let _ = archived.copy_heartbeats().await; // they are for people, and for a recovery
         }
-        shelf.note(Holding::LOG, archived.err()).await;
+        archived.note(Holding::LOG, copied.err()).await;
         if let Some(changed) = changed.filter(|_| is_idle) {
             changed.await;
         }
@@ -52,31 +52,31 @@ pub(super) async fn log(shelf: Arc<Shelf>) {
 }
 
 /// Follows the checkpoints, and removes those that etcd has given up.
-pub(super) async fn checkpoints(shelf: Arc<Shelf>) {
+pub(super) async fn checkpoints(archived: Arc<ArchivedMachine>) {
     let mut removal = Removal::default();
     loop {
-        let changed = shelf
+        let changed = archived
             .store
             .client()
-            .watch(&shelf.store.keys().named("checkpoint/"))
+            .watch(&archived.store.keys().named("checkpoint/"))
             .await;
         let mut expected = Vec::new();
         let done = async {
-            Ok::<_, LogError>(!shelf.fetch_next(&mut expected).await? & shelf.remove_old(&mut removal).await?)
+            Ok::<_, LogError>(!archived.fetch_next(&mut expected).await? & archived.remove_old(&mut removal).await?)
         }
         .await;
         let is_done = done == Ok(true);
-        shelf.note(Holding::CHECKPOINTS, done.err()).await;
+        archived.note(Holding::CHECKPOINTS, done.err()).await;
         if is_done {
             tokio::select! {
                 () = changed => {}
-                () = shelf.until_in_copy(&expected) => {}
+                () = archived.until_in_copy(&expected) => {}
             }
         }
     }
 }
 
-impl Shelf {
+impl ArchivedMachine {
     /// Notes how a round has ended, and rests after a failure.
     async fn note(&self, kind: usize, failure: Option<LogError>) {
         let fault = failure
@@ -224,7 +224,7 @@ impl Shelf {
 
     /// Fetches a checkpoint from the tables of another archive. Returns false if it is hollow there.
     async fn fetch(&self, named: Named, base: Option<Index>) -> Result<bool, LogError> {
-        let (shelf, mut failure, mut is_hollow) = (self, None, self.is_hollow(base).await?);
+        let (archived, mut failure, mut is_hollow) = (self, None, self.is_hollow(base).await?);
         for source in archives(self.store.client(), super::TIMEOUT).await? {
             if source == self.me {
                 continue;
@@ -233,7 +233,13 @@ impl Shelf {
             is_hollow |= keeps == Ok(Keeps::InCopy);
             if keeps == Ok(Keeps::InTables) || is_too_old(&keeps) {
                 self.fill(base).await?;
-                let fetched = Fetch { shelf, source, named }.run(base).await;
+                let fetched = Fetch {
+                    archived,
+                    source,
+                    named,
+                }
+                .run(base)
+                .await;
                 self.holding.send_modify(|holding| holding.fetching = None);
                 match fetched {
                     Ok(()) => return Ok(true),

@@ -17,6 +17,7 @@
 
 mod adopt;
 mod archive;
+mod archived;
 mod confirm;
 mod directory;
 mod disk;
@@ -27,7 +28,6 @@ mod payloads;
 mod process;
 mod seed;
 mod server;
-mod shelf;
 mod steps;
 mod upkeep;
 

@@ -173,7 +173,7 @@ impl Service {
             }
             (Request::Archive { machine, marker, ask }, Some((archive, _))) => {
                 let archive = Arc::clone(archive);
-                let answered = async move { archive.shelf(&machine, marker).await?.answer(*ask).await };
+                let answered = async move { archive.archived(&machine, marker).await?.answer(*ask).await };
                 self.background.spawn(answered).await.map_err(failed)?
             }
         }

@@ -4,7 +4,7 @@
 use quorate_protocol::log::LogError;
 use tokio::time::Instant;
 
-use super::lane::Lane;
+use super::connection::Connection;
 use super::paging::{Forms, Pace, delete_page};
 use super::settings::Settings;
 use super::{CHANGE, Params, Postgres, find_machine, schema, value};
@@ -68,50 +68,62 @@ impl Postgres {
         name: &str,
         time_limit: std::time::Duration,
     ) -> Result<Vec<String>, LogError> {
-        let lane = Lane::new("remove", Settings::parse(url)?).answering_within(CHANGE);
-        find_machine(&lane, Instant::now() + time_limit, name, Missing::Refuse).await?;
+        let connection = Connection::new("remove", Settings::parse(url)?).answering_within(CHANGE);
+        find_machine(&connection, Instant::now() + time_limit, name, Missing::Refuse).await?;
         let (mut machines, mut names) = (Vec::new(), Vec::new());
-        for row in ask(&lane, NAMES, &[&name]).await? {
+        for row in ask(&connection, NAMES, &[&name]).await? {
             let machine = value::<i64>(&row, 0)?;
-            let running = ask(&lane, RUNNING, &[&machine]).await?;
+            let running = ask(&connection, RUNNING, &[&machine]).await?;
             let running = running.iter().map(|row| value::<String>(row, 0));
             schema::nobody_runs_it(&running.collect::<Result<Vec<_>, _>>()?)?;
             machines.push(machine);
             names.push(value::<String>(&row, 1)?);
         }
         for machine in machines {
-            clear(&lane, machine).await?;
+            clear(&connection, machine).await?;
         }
         Ok(names)
     }
 }
 
-async fn ask(lane: &Lane, statement: &'static str, params: Params<'_>) -> Result<Vec<tokio_postgres::Row>, LogError> {
-    let answer = lane.run(Instant::now() + CHANGE, statement, params).await?;
+async fn ask(
+    connection: &Connection,
+    statement: &'static str,
+    params: Params<'_>,
+) -> Result<Vec<tokio_postgres::Row>, LogError> {
+    let answer = connection.run(Instant::now() + CHANGE, statement, params).await?;
     Ok(answer.done()?.rows)
 }
 
 /// Removes a page, and returns the key of its last row.
 async fn last_of(
-    lane: &Lane,
+    connection: &Connection,
     pace: &mut Pace,
     forms: Forms,
     params: Params<'_>,
 ) -> Result<Option<tokio_postgres::Row>, LogError> {
-    Ok(pace.page(lane, CHANGE, lane.form(forms), params).await?.pop())
+    Ok(pace
+        .page(connection, CHANGE, connection.form(forms), params)
+        .await?
+        .pop())
 }
 
 /// Removes all blocks, and the checkpoints and entries from position `first` on, until the lease has a later `term`.
-pub(super) async fn clear_history(lane: &Lane, machine: i64, first: i64, term: i64) -> Result<(), LogError> {
+pub(super) async fn clear_history(
+    connection: &Connection,
+    machine: i64,
+    first: i64,
+    term: i64,
+) -> Result<(), LogError> {
     for (forms, rows_max) in BY_POSITION {
         let (mut pace, mut from) = (Pace::up_to(rows_max), first);
-        while let Some(last) = last_of(lane, &mut pace, forms, &[&machine, &from, &term]).await? {
+        while let Some(last) = last_of(connection, &mut pace, forms, &[&machine, &from, &term]).await? {
             from = value(&last, 0)?;
         }
     }
     let (mut pace, mut after) = (Pace::up_to(ROWS_MAX), (i64::MIN, 0_i64, 0_i64));
     while let Some(last) = last_of(
-        lane,
+        connection,
         &mut pace,
         BLOCKS,
         &[&machine, &after.0, &after.1, &after.2, &term],
@@ -123,21 +135,21 @@ pub(super) async fn clear_history(lane: &Lane, machine: i64, first: i64, term: i
     Ok(())
 }
 
-pub(super) async fn clear_contents(lane: &Lane, machine: i64, term: i64) -> Result<(), LogError> {
+pub(super) async fn clear_contents(connection: &Connection, machine: i64, term: i64) -> Result<(), LogError> {
     for forms in BY_HASH {
         let (mut pace, mut after) = (Pace::up_to(ROWS_MAX), Vec::<u8>::new());
-        while let Some(last) = last_of(lane, &mut pace, forms, &[&machine, &after, &term]).await? {
+        while let Some(last) = last_of(connection, &mut pace, forms, &[&machine, &after, &term]).await? {
             after = value(&last, 0)?;
         }
     }
     Ok(())
 }
 
-async fn clear(lane: &Lane, machine: i64) -> Result<(), LogError> {
-    clear_history(lane, machine, 0, i64::MAX).await?;
-    clear_contents(lane, machine, i64::MAX).await?;
+async fn clear(connection: &Connection, machine: i64) -> Result<(), LogError> {
+    clear_history(connection, machine, 0, i64::MAX).await?;
+    clear_contents(connection, machine, i64::MAX).await?;
     for statement in REST {
-        ask(lane, statement, &[&machine]).await?;
+        ask(connection, statement, &[&machine]).await?;
     }
     Ok(())
 }

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use tokio_postgres::Row;
 
 use super::Params;
-use super::lane::Lane;
+use super::connection::Connection;
 
 /// Pages grow while they are faster than the first, and shrink while they are slower than the second. A statement is given up after 5 s.
 const QUICK: Duration = Duration::from_millis(100);
@@ -90,7 +90,7 @@ impl Pace {
     /// `Unavailable` if no page succeeds within `time_limit`; others at once.
     pub(super) async fn page(
         &mut self,
-        lane: &Lane,
+        connection: &Connection,
         time_limit: Duration,
         statement: &'static str,
         params: Params<'_>,
@@ -100,7 +100,7 @@ impl Pace {
             let (begun, rows) = (Instant::now(), self.rows);
             let mut params = params.to_vec();
             params.push(&rows);
-            match lane.run_once(until, statement, &params).await {
+            match connection.run_once(until, statement, &params).await {
                 Ok(done) => {
                     self.rows = match begun.elapsed() {
                         took if took < QUICK => (rows * 4).min(self.rows_max),

@@ -14,8 +14,8 @@ use quorate_protocol::log::LogError;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
+use super::connection::Connection;
 use super::hosts::LOGIN;
-use super::lane::Lane;
 use super::settings::Settings;
 
 /// Lanes that nobody wanted for so long are closed.
@@ -36,13 +36,13 @@ struct Shared {
     statements: &'static [&'static str],
     /// It is fair, so the oldest row goes first.
     free: Semaphore,
-    lanes: Mutex<Lanes>,
+    connections: Mutex<Connections>,
 }
 
 #[derive(Debug)]
-struct Lanes {
+struct Connections {
     /// The one that was used last is last.
-    idle: Vec<Lane>,
+    idle: Vec<Connection>,
     /// Idle and lent ones.
     count: u8,
     connecting: u8,
@@ -55,7 +55,7 @@ struct Lanes {
 /// A lane for one append; it goes back when this is dropped.
 pub(super) struct Lent<'a> {
     pool: &'a Shared,
-    lane: Option<Lane>,
+    connection: Option<Connection>,
     /// Its host when it was lent.
     host: Option<usize>,
 }
@@ -63,8 +63,8 @@ pub(super) struct Lent<'a> {
 impl Pool {
     /// With one lane, which connects when it is needed.
     pub(super) fn new(settings: Settings, statements: &'static [&'static str]) -> Pool {
-        let lanes = Lanes {
-            idle: vec![lane(&settings)],
+        let connections = Connections {
+            idle: vec![connection(&settings)],
             count: 1,
             connecting: 0,
             connect_at: Instant::now(),
@@ -75,7 +75,7 @@ impl Pool {
             settings,
             statements,
             free: Semaphore::new(1),
-            lanes: Mutex::new(lanes),
+            connections: Mutex::new(connections),
         }))
     }
 
@@ -89,99 +89,108 @@ impl Pool {
             return Err(LogError::Unavailable(why.to_owned()));
         };
         permit.forget();
-        let mut lane = self.0.lanes().idle.pop().expect("there is one for each permit");
+        let mut connection = self.0.connections().idle.pop().expect("there is one for each permit");
         Ok(Lent {
             pool: &self.0,
-            host: lane.host(),
-            lane: Some(lane),
+            host: connection.host(),
+            connection: Some(connection),
         })
     }
 
     /// See [`Log::keep_sessions`](quorate_protocol::log::Log::keep_sessions).
     pub(super) fn keep(&self, wanted: u8) -> u8 {
-        let (now, mut lanes) = (Instant::now(), self.0.lanes());
-        if wanted >= lanes.count {
-            lanes.wanted_at = now;
-        } else if now.duration_since(lanes.wanted_at) > UNWANTED_MAX {
-            self.0.close(&mut lanes, wanted, |_| true);
+        let (now, mut connections) = (Instant::now(), self.0.connections());
+        if wanted >= connections.count {
+            connections.wanted_at = now;
+        } else if now.duration_since(connections.wanted_at) > UNWANTED_MAX {
+            self.0.close(&mut connections, wanted, |_| true);
         }
-        self.0.close(&mut lanes, 1, |lane| lane.host().is_none());
+        self.0
+            .close(&mut connections, 1, |connection| connection.host().is_none());
         // A follower's lane is connected, too: it may have to write a barrier at any time.
-        let is_cold = lanes.count == 1 && lanes.idle.first_mut().is_some_and(|lane| lane.host().is_none());
-        let connected = lanes.count - u8::from(is_cold);
+        let is_cold = connections.count == 1
+            && connections
+                .idle
+                .first_mut()
+                .is_some_and(|connection| connection.host().is_none());
+        let connected = connections.count - u8::from(is_cold);
         // After a failure one lane tries first.
-        let wanted = if lanes.pause > PAUSES.0 {
+        let wanted = if connections.pause > PAUSES.0 {
             wanted.min(connected + 1)
         } else {
             wanted
         };
-        while now >= lanes.connect_at && connected + lanes.connecting < wanted {
-            let spare = if connected + lanes.connecting == 0 { 0 } else { SPARE };
-            lanes.connecting += 1;
+        while now >= connections.connect_at && connected + connections.connecting < wanted {
+            let spare = if connected + connections.connecting == 0 {
+                0
+            } else {
+                SPARE
+            };
+            connections.connecting += 1;
             tokio::spawn(Arc::clone(&self.0).connect(spare));
         }
-        lanes.count
+        connections.count
     }
 }
 
 impl Shared {
-    fn lanes(&self) -> MutexGuard<'_, Lanes> {
-        self.lanes.lock().expect("no panic while it is held")
+    fn connections(&self) -> MutexGuard<'_, Connections> {
+        self.connections.lock().expect("no panic while it is held")
     }
 
     async fn connect(self: Arc<Shared>, spare: u8) {
-        let lane = lane(&self.settings)
+        let connection = connection(&self.settings)
             .connected(Instant::now() + LOGIN, self.statements, spare)
             .await;
-        let (now, mut lanes) = (Instant::now(), self.lanes());
-        lanes.connecting -= 1;
-        match lane {
-            Some(lane) => {
-                lanes.idle.push(lane);
-                lanes.count += 1;
-                lanes.pause = PAUSES.0;
+        let (now, mut connections) = (Instant::now(), self.connections());
+        connections.connecting -= 1;
+        match connection {
+            Some(connection) => {
+                connections.idle.push(connection);
+                connections.count += 1;
+                connections.pause = PAUSES.0;
                 self.free.add_permits(1);
             }
-            None if now >= lanes.connect_at => {
-                lanes.connect_at = now + lanes.pause;
-                lanes.pause = (2 * lanes.pause).min(PAUSES.1);
+            None if now >= connections.connect_at => {
+                connections.connect_at = now + connections.pause;
+                connections.pause = (2 * connections.pause).min(PAUSES.1);
             }
             None => {} // it failed together with another one
         }
     }
 
-    /// Closes idle lanes that are `unfit`, while there are more than `least`.
-    fn close(&self, lanes: &mut Lanes, least: u8, unfit: impl Fn(&mut Lane) -> bool) {
-        let Lanes { idle, count, .. } = lanes;
-        idle.retain_mut(|lane| {
-            let closes = *count > least.max(1) && unfit(lane) && self.free.forget_permits(1) == 1;
+    /// Closes idle connections that are `unfit`, while there are more than `least`.
+    fn close(&self, connections: &mut Connections, least: u8, unfit: impl Fn(&mut Connection) -> bool) {
+        let Connections { idle, count, .. } = connections;
+        idle.retain_mut(|connection| {
+            let closes = *count > least.max(1) && unfit(connection) && self.free.forget_permits(1) == 1;
             *count -= u8::from(closes);
             !closes
         });
     }
 }
 
-fn lane(settings: &Settings) -> Lane {
-    Lane::new("append", settings.clone()).hedged()
+fn connection(settings: &Settings) -> Connection {
+    Connection::new("append", settings.clone()).hedged()
 }
 
 impl Deref for Lent<'_> {
-    type Target = Lane;
+    type Target = Connection;
 
-    fn deref(&self) -> &Lane {
-        self.lane.as_ref().expect("it is taken only when this is dropped")
+    fn deref(&self) -> &Connection {
+        self.connection.as_ref().expect("it is taken only when this is dropped")
     }
 }
 
 impl Drop for Lent<'_> {
     fn drop(&mut self) {
-        let mut lane = self.lane.take().expect("this is dropped once");
-        let mut lanes = self.pool.lanes();
+        let mut connection = self.connection.take().expect("this is dropped once");
+        let mut connections = self.pool.connections();
         // It left its host. Each of the others would find out why by itself, while the log waits.
-        if self.host.is_some() && lane.host() != self.host {
-            self.pool.close(&mut lanes, 1, |other| other.host() == self.host);
+        if self.host.is_some() && connection.host() != self.host {
+            self.pool.close(&mut connections, 1, |other| other.host() == self.host);
         }
-        lanes.idle.push(lane);
+        connections.idle.push(connection);
         self.pool.free.add_permits(1);
     }
 }

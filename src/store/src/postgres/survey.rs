@@ -11,9 +11,9 @@ use tokio::time::Instant;
 use tokio_postgres::Row;
 use tokio_postgres::config::SslMode;
 
+use super::connection::Connection;
 use super::fault::{Fault, classify};
 use super::hosts::Host;
-use super::lane::Lane;
 use super::session::Session;
 use super::settings::Settings;
 use super::{SERVER, licence, value};
@@ -64,7 +64,7 @@ pub(crate) async fn survey(url: &str, time_limit: Duration) -> Result<Vec<Findin
     }
     let several = settings.hosts.len() > 1;
     let database = Database {
-        lane: Lane::new("survey", settings.clone()),
+        connection: Connection::new("survey", settings.clone()),
         time_limit,
     };
     let server = database.ask(SERVER).await?;
@@ -165,14 +165,14 @@ async fn look_at_licence(settings: &Settings) -> Finding {
 }
 
 struct Database {
-    lane: Lane,
+    connection: Connection,
     time_limit: Duration,
 }
 
 impl Database {
     async fn ask(&self, statement: &'static str) -> Result<Vec<Row>, LogError> {
         let until = Instant::now() + self.time_limit;
-        Ok(self.lane.run(until, statement, &[]).await?.done()?.rows)
+        Ok(self.connection.run(until, statement, &[]).await?.done()?.rows)
     }
 
     /// What `statement` says, judged by `judge`; whatever goes wrong is the finding.

@@ -12,9 +12,9 @@
 //! - `log`: the agreed sequence; its rows are immutable. Position 0 is genesis, term 0. The last row is never deleted: an
 //!   append is built from it. Behind it there may be void rows: see `pipeline`.
 
-mod cards;
 mod checkpoints;
 mod heartbeats;
+mod nics;
 pub(super) mod pieces;
 mod pipeline;
 mod removal;
@@ -40,7 +40,7 @@ pub(super) const STEPS: &[Step] = &[
     checkpoints::STEP,
     heartbeats::STEP,
     removal::STEP,
-    cards::STEP,
+    nics::STEP,
     pipeline::STEP,
 ];
 

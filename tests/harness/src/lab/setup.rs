@@ -47,7 +47,7 @@ pub struct Setup {
     /// Further lines of every node.toml.
     pub node_extra: &'static str,
     /// The guest has a second network card, on a segment of its own as it is.
-    pub second_card: bool,
+    pub second_nic: bool,
     /// Every node has an external address of its own, too.
     pub own_addresses: bool,
     /// Start with every node's wire to the database cut (PostgreSQL only).
@@ -80,7 +80,7 @@ impl Setup {
             egress: "ingress-owner",
             cluster_extra: "",
             node_extra: "",
-            second_card: false,
+            second_nic: false,
             own_addresses: false,
             database_down: false,
             direct: false,

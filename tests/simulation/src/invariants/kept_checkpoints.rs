@@ -20,19 +20,19 @@ pub struct KeptCheckpoints {
 }
 
 impl KeptCheckpoints {
-    fn look(&mut self, snapshot: &Holdings) -> Result<(), String> {
-        if let Some(index) = snapshot.stored.filter(|index| Some(*index) > self.lost_until) {
+    fn look(&mut self, holdings: &Holdings) -> Result<(), String> {
+        if let Some(index) = holdings.stored.filter(|index| Some(*index) > self.lost_until) {
             return Err(format!("the log counts {} as stored, and it is not there", index.0));
         }
-        if let Some(oldest) = snapshot.retired {
+        if let Some(oldest) = holdings.retired {
             self.agreed.retain(|index| *index >= oldest);
         }
-        let there: BTreeSet<Index> = snapshot.checkpoints.iter().map(|checkpoint| checkpoint.index).collect();
+        let there: BTreeSet<Index> = holdings.checkpoints.iter().map(|checkpoint| checkpoint.index).collect();
         if let Some(missing) = self.agreed.difference(&there).next() {
             return Err(format!("{} is gone", missing.0));
         }
         self.agreed = there;
-        for Checkpoint { index, hashes, .. } in &snapshot.checkpoints {
+        for Checkpoint { index, hashes, .. } in &holdings.checkpoints {
             if hashes.is_none() || *hashes != self.right.get(index).copied() {
                 return Err(format!("{} has other contents than the nodes had", index.0));
             }
@@ -63,7 +63,7 @@ impl Invariant for KeptCheckpoints {
                 self.agreed.clear();
                 self.lost_until = Some(*end);
             }
-            Fact::Store(snapshot) => return self.look(snapshot),
+            Fact::Store(holdings) => return self.look(holdings),
             _ => {}
         }
         Ok(())

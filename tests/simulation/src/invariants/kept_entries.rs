@@ -12,11 +12,11 @@ impl Invariant for KeptEntries {
     }
 
     fn observe(&mut self, fact: &Fact) -> Result<(), String> {
-        let Fact::Store(snapshot) = fact else { return Ok(()) };
-        if !snapshot.genesis {
+        let Fact::Store(holdings) = fact else { return Ok(()) };
+        if !holdings.genesis {
             return Err("the first entry is gone".into());
         }
-        match snapshot.checkpoints.iter().find(|checkpoint| !checkpoint.followed) {
+        match holdings.checkpoints.iter().find(|checkpoint| !checkpoint.followed) {
             Some(checkpoint) => Err(format!("nothing can go on from {}", checkpoint.index.0)),
             None => Ok(()),
         }

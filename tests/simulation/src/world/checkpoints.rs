@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
-use quorate_guest::checkpoint::{Snapshot, is_base_lost, retire, store_at_pace};
+use quorate_guest::checkpoint::{Draft, is_base_lost, retire, store_at_pace};
 use quorate_protocol::log::{Entry, Index, Log, LogError, NodeId, Payload};
 use quorate_protocol::replica::cluster_state::ClusterEvent;
 use quorate_protocol::replica::{Event, Start};
@@ -31,7 +31,7 @@ const SAY_EVERY_NS: u64 = 1_000 * MS;
 
 /// What an uploader has to do.
 pub enum Job {
-    Store(Box<Snapshot>),
+    Store(Box<Draft>),
     /// The log counts it as stored: write that down, and perhaps remove what is old, but not what shows how the states at
     /// these entries were wrong.
     Agree(Index, Option<Vec<Index>>),
@@ -101,7 +101,7 @@ impl Uploader {
                     let base = stored.filter(|stored| self.marks.contains(stored));
                     if *uploader == me && (self.base_lost || base == stored) {
                         let base = base.filter(|_| !self.base_lost);
-                        jobs.push(Job::Store(Box::new(guest.snapshot(base))));
+                        jobs.push(Job::Store(Box::new(guest.draft(base))));
                     }
                     self.marks.insert(guest.applied());
                     while self.marks.len() > MARKS_MAX {
@@ -220,7 +220,7 @@ impl World {
             self.note(|| format!("node {} stored the checkpoint at {}: {whole:?}", node.0, index.0));
             if *whole == Ok(true) {
                 let replica = self.replica(node).filter(|_| !paused);
-                if let Some(vote) = replica.and_then(|replica| replica.vote_on_snapshot(*index, *digest)) {
+                if let Some(vote) = replica.and_then(|replica| replica.vote_on_draft(*index, *digest)) {
                     self.vote(node, vote);
                 }
                 let payload = Payload::Stored {
@@ -353,12 +353,12 @@ fn begin(
     removal: Arc<Mutex<Removal>>,
 ) -> Pin<Box<dyn Future<Output = Done> + Send>> {
     match job {
-        Job::Store(snapshot) => Box::pin(async move {
-            let whole = store_at_pace(&store, me, &snapshot, |_| ready(())).await;
+        Job::Store(draft) => Box::pin(async move {
+            let whole = store_at_pace(&store, me, &draft, |_| ready(())).await;
             Done::Stored {
-                index: snapshot.index,
-                digest: snapshot.digest,
-                base_lost: whole == Ok(false) && is_base_lost(&store, &snapshot).await == Ok(true),
+                index: draft.index,
+                digest: draft.digest,
+                base_lost: whole == Ok(false) && is_base_lost(&store, &draft).await == Ok(true),
                 whole,
             }
         }),

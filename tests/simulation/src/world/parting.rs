@@ -9,7 +9,7 @@ use crate::dice::MS;
 use crate::fake_log::now_or_never;
 
 const LOOK_EVERY_NS: u64 = 10 * MS;
-const SNAPSHOT_WITHIN_NS: u64 = 3_000 * MS;
+const DRAFT_WITHIN_NS: u64 = 3_000 * MS;
 const GETS_ON_WITHIN_NS: u64 = 15_000 * MS;
 const VOTES_WITHIN_NS: u64 = 1_000 * MS;
 
@@ -64,13 +64,13 @@ impl World {
             return false;
         };
         let replica = self.replica(node).expect("it runs");
-        let (cluster_state, is_last) = (replica.cluster_state(), replica.is_snapshot_last());
+        let (cluster_state, is_last) = (replica.cluster_state(), replica.is_draft_last());
         if is_last && cluster_state.is_uploaded() {
             let counts = cluster_state.stored() == cluster_state.requested().map(|last| last.index);
             let may_count = 2 * cluster_state.present().count() >= usize::from(cluster_state.nodes());
             let waits = self.now - *parting.uploaded_at.get_or_insert(self.now) < VOTES_WITHIN_NS;
             return !waits || replica.applied() == replica.committed() && (counts || !may_count);
         }
-        self.now - since > if is_last { GETS_ON_WITHIN_NS } else { SNAPSHOT_WITHIN_NS }
+        self.now - since > if is_last { GETS_ON_WITHIN_NS } else { DRAFT_WITHIN_NS }
     }
 }

@@ -8,8 +8,8 @@ use super::World;
 use crate::facts::Fact;
 
 fn places_in(cluster_state: &ClusterState) -> Option<u16> {
-    let revision = cluster_state.revision()?;
-    Some(revision.text.parse().expect("the operator writes a number"))
+    let settings_entry = cluster_state.settings_entry()?;
+    Some(settings_entry.text.parse().expect("the operator writes a number"))
 }
 
 impl World {
@@ -52,31 +52,32 @@ impl World {
         Some(host.places).filter(|_| !cluster_state.removed().contains(&node))
     }
 
-    /// As `node::revision`: a node agrees to the settings on trial. One that they remove drains itself first.
+    /// As `node::settings_change`: a node agrees to the settings on trial. One that they remove drains itself first.
     pub fn check_settings(&mut self, node: NodeId) {
         let replica = self.replica(node).filter(|replica| replica.readiness().votes());
         let Some(state) = replica.map(|replica| replica.cluster_state()) else {
             return;
         };
-        let (Some(trial), Some(proposal), None) = (state.trial(), state.proposal(), state.finding(node)) else {
+        let (Some(active), Some(proposal), None) = (state.active_proposal(), state.proposal(), state.finding(node))
+        else {
             return;
         };
         if proposal.removed.contains(&node) && state.ready().contains(&node) {
             return self.drain(node, true);
         }
-        let (since, finding) = (trial.since, Finding::Same(trial.since));
+        let (since, finding) = (active.since, Finding::Same(active.since));
         self.tell(node, Event::Local(Payload::Tried { since, finding }));
     }
 
     /// As `start::revising`: the main loop ends, and another one goes on with the same guest.
-    pub(super) fn switch(&mut self, node: NodeId) {
+    pub(super) fn cut_over(&mut self, node: NodeId) {
         let Some(process) = &self.host(node).process else {
             return;
         };
         let (guest, uploader, flipped) = (process.guest.clone(), process.uploader.resumed(), process.flipped);
         let (own, at) = (process.own.clone(), guest.time());
         let start = Start {
-            end: process.replica.switched_at().expect("it has read the switch").clone(),
+            end: process.replica.cutover_at().expect("it has read the switch").clone(),
             roll: guest.cluster_state().clone(),
         };
         self.crash(node, false);

@@ -435,7 +435,7 @@ impl World {
 
     pub(super) fn run(&mut self, node: NodeId) {
         let diverges = self.mutation == Mutation::Diverges && node == NodeId(1);
-        let (retires, snapshot_ns) = (self.dice.one_in(2), self.snapshot_ns);
+        let (retires, draft_ns) = (self.dice.one_in(2), self.draft_ns);
         let host = self.host(node);
         let (life, speed) = (host.life, host.speed / host.shared);
         let Some(process) = &mut host.process else { return };
@@ -449,8 +449,8 @@ impl World {
         process.edge.begin(&entry, received);
         let mut ran = process.guest.apply(&entry, u8::from(diverges && entry.index.0 > 20));
         let takes_ns = |ticks: u64| 2 * US + ticks * 1000 / (speed / 1_000_000);
-        let snapshots = ran.turns.iter().any(|turn| matches!(turn, ClusterEvent::Snapshot(_)));
-        let ran_ns = takes_ns(ran.executed) + u64::from(snapshots) * snapshot_ns;
+        let takes_draft = ran.turns.iter().any(|turn| matches!(turn, ClusterEvent::Snapshot(_)));
+        let ran_ns = takes_ns(ran.executed) + u64::from(takes_draft) * draft_ns;
         let Process {
             uploader, guest, own, ..
         } = process;
@@ -512,7 +512,7 @@ impl World {
             self.note_vote(node, StateDigest { index, digest });
         }
         if ran.turns.contains(&ClusterEvent::Switched) {
-            return self.switch(node);
+            return self.cut_over(node);
         }
         self.run(node);
     }
@@ -524,7 +524,7 @@ impl World {
         };
         let split = process.replica.cluster_state().split();
         let vote = process.votes.note(digest, process.replica.readiness(), split);
-        if let Some(vote) = vote.or_else(|| process.replica.vote_on_snapshot(digest.index, digest.digest)) {
+        if let Some(vote) = vote.or_else(|| process.replica.vote_on_draft(digest.index, digest.digest)) {
             self.vote(node, vote);
         }
     }

@@ -177,7 +177,7 @@ impl World {
                     .raise_incarnation(node, guest.cluster_state().marks().incarnation(node))
                     .await?;
             }
-            let is_whole = store_at_pace(&store, node, &guest.snapshot(None), |_| ready(())).await?;
+            let is_whole = store_at_pace(&store, node, &guest.draft(None), |_| ready(())).await?;
             assert!(
                 is_whole && store.raise(guest.applied(), AGREED).await?,
                 "nobody else writes"

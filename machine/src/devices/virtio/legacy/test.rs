@@ -12,13 +12,13 @@ const SIZE: u32 = 8;
 const AVAILABLE: usize = 0x1080;
 const USED: usize = 0x1100;
 
-fn card() -> Legacy<Net> {
+fn nic() -> Legacy<Net> {
     Legacy::new(Net::new([2, 0, 0, 0, 0, 1]))
 }
 
 /// A network card up to the point where OpenBSD's driver begins to use it: it is not told that the driver is ready.
 fn bench(features: u32) -> Bench<Legacy<Net>> {
-    let mut bench = Bench::new(card(), AgreedTime(1_000_000_000));
+    let mut bench = Bench::new(nic(), AgreedTime(1_000_000_000));
     bench.memory = vec![0; 0x4000];
     bench.write(GUEST_PAGE_SIZE, 4, 0x200);
     for status in [0, 1, 3] {
@@ -48,7 +48,7 @@ fn send(bench: &mut Bench<Legacy<Net>>, bytes: &[u8]) -> Option<Vec<u8>> {
 
 #[test]
 fn it_says_what_it_is() {
-    let mut bench = Bench::new(card(), AgreedTime(0));
+    let mut bench = Bench::new(nic(), AgreedTime(0));
     assert_eq!([0, 4, 8].map(|offset| bench.read(offset, 4)), [0x7472_6976, 1, 1]);
     let mut features = [0, 1].map(|half| {
         bench.write(DEVICE_FEATURES_SEL, 4, half);
@@ -126,17 +126,17 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     #[test]
     fn restored_copies_stay_equal(memory in prop::collection::vec(0..5u8, 4096), steps in steps()) {
-        same_with_memory(card, AgreedTime(0), &memory, &steps);
+        same_with_memory(nic, AgreedTime(0), &memory, &steps);
         same_with_memory(|| Legacy::new(Rng::new([1; 32])), AgreedTime(0), &memory, &steps);
     }
 
     #[test]
     fn hostile_states_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..60), steps in steps()) {
-        survives(card(), &[&[VERSION], &bytes[..]].concat(), &steps);
+        survives(nic(), &[&[VERSION], &bytes[..]].concat(), &steps);
         // A sound state behind a layout from anywhere.
         let layout = Layout { page_bytes: bytes.len() as u32, aligns: vec![bytes.iter().map(|b| u32::from(*b)).sum(), 0] };
         let state = encode_state(VERSION, &(layout, bench(0).device.mmio.save()));
-        prop_assert!(card().restore(&state).is_ok());
-        survives(card(), &state, &steps);
+        prop_assert!(nic().restore(&state).is_ok());
+        survives(nic(), &state, &steps);
     }
 }

@@ -107,7 +107,7 @@ impl Controlled {
                 }
                 self.settings.disabled = GUEST_OFFLOADS & !wanted;
                 // The driver may no longer take the large segments that wait.
-                let waiting = std::mem::take(&mut self.net.card.waiting);
+                let waiting = std::mem::take(&mut self.net.nic.waiting);
                 waiting
                     .iter()
                     .for_each(|frame| self.net.queue(frame, features & !self.settings.disabled));

@@ -73,20 +73,20 @@ const WAITING_BYTES_MAX: usize = 4 << 20;
 pub struct Net {
     config: [u8; CONFIG_BYTES],
     mtu: Mtu,
-    card: Card,
+    nic: Nic,
     /// Frames that waited at a reset. It is no state.
     cleared: u64,
 }
 
 /// What changes. Every field is state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Card {
+struct Nic {
     /// Frames that wait for a buffer, the oldest first.
     waiting: VecDeque<Vec<u8>>,
     counters: Counters,
 }
 
-impl Card {
+impl Nic {
     /// Lets a frame wait for a buffer; false: there is no room, and it is lost.
     fn queue(&mut self, frame: Vec<u8>) -> bool {
         let bytes: usize = self.waiting.iter().map(Vec::len).sum();
@@ -176,18 +176,18 @@ impl Net {
         Net {
             config,
             mtu: Mtu::Standard,
-            card: Card::default(),
+            nic: Nic::default(),
             cleared: 0,
         }
     }
 
     /// Frames lost.
     pub fn counters(&self) -> Counters {
-        self.card.counters
+        self.nic.counters
     }
 
     fn transmit(&mut self, chain: &Chain, features: u64, cx: &mut Context<'_>) -> Result<Served, QueueError> {
-        let counters = &mut self.card.counters;
+        let counters = &mut self.nic.counters;
         let header_bytes = header::length(features);
         let length = chain.readable_bytes().checked_sub(header_bytes as u64);
         let length = length.and_then(|length| usize::try_from(length).ok());
@@ -227,21 +227,21 @@ impl Net {
         match self.mtu.large_segment(frame) {
             Some(segment) if !takes(&segment, features) && !segment.has_one_part(frame) => {
                 // What finds no room is not even cut.
-                let _ = segment.parts(frame).all(|part| self.card.queue(tso::as_one_part(part)));
+                let _ = segment.parts(frame).all(|part| self.nic.queue(tso::as_one_part(part)));
             }
-            _ => drop(self.card.queue(frame.to_vec())),
+            _ => drop(self.nic.queue(frame.to_vec())),
         }
     }
 
     /// Called only while a frame waits.
     fn receive(&mut self, chain: &Chain, features: u64, cx: &mut Context<'_>) -> Result<Served, QueueError> {
-        let Some(mut frame) = self.card.waiting.pop_front() else {
+        let Some(mut frame) = self.nic.waiting.pop_front() else {
             return Ok(Served::default());
         };
         let header_bytes = header::length(features);
         let length = header_bytes + frame.len();
         if chain.writable_bytes() < length as u64 {
-            let counters = &mut self.card.counters;
+            let counters = &mut self.nic.counters;
             counters.rx_buffer = counters.rx_buffer.saturating_add(1);
             return Ok(Served::default());
         }
@@ -279,12 +279,12 @@ impl VirtioDevice for Net {
     }
 
     fn wants(&self, queue: usize) -> bool {
-        queue == TRANSMIT || !self.card.waiting.is_empty()
+        queue == TRANSMIT || !self.nic.waiting.is_empty()
     }
 
     fn room_wanted(&self, queue: usize, features: u64) -> u64 {
         let merges = queue == RECEIVE && features & FEATURE_MRG_RXBUF != 0;
-        let next = self.card.waiting.front().filter(|_| merges);
+        let next = self.nic.waiting.front().filter(|_| merges);
         next.map_or(0, |frame| (HEADER_BYTES + frame.len()) as u64)
     }
 
@@ -308,14 +308,14 @@ impl VirtioDevice for Net {
         };
         match features {
             Some(features) => self.queue(frame, features),
-            None => self.card.counters.rx_down = self.card.counters.rx_down.saturating_add(1),
+            None => self.nic.counters.rx_down = self.nic.counters.rx_down.saturating_add(1),
         }
         Some(RECEIVE)
     }
 
     fn room_for(&self, frames: Offered<'_, '_>, features: u64) -> usize {
         let queue = Queue {
-            waiting: &self.card.waiting,
+            waiting: &self.nic.waiting,
             frames_max: WAITING_FRAMES_MAX,
             bytes_max: WAITING_BYTES_MAX,
             mtu: self.mtu,
@@ -324,27 +324,27 @@ impl VirtioDevice for Net {
     }
 
     fn losses(&self) -> Losses {
-        let counted = self.card.counters;
+        let counted = self.nic.counters;
         let down = counted.rx_down.saturating_add(self.cleared);
         let unsendable = counted.tx_length.saturating_add(counted.tx_offload);
         [down, counted.rx_full, 0, counted.rx_buffer, unsendable]
     }
 
     fn reset(&mut self) {
-        self.cleared += self.card.waiting.len() as u64;
-        self.card.waiting.clear();
+        self.cleared += self.nic.waiting.len() as u64;
+        self.nic.waiting.clear();
     }
 
     fn save(&self) -> Vec<u8> {
-        state::save(&self.card)
+        state::save(&self.nic)
     }
 
     fn describe(&self) -> serde_json::Value {
-        name_state(&self.card)
+        name_state(&self.nic)
     }
 
     fn restore(&mut self, saved: &[u8]) -> Result<(), DeviceStateError> {
-        self.card = state::restore(saved, self.mtu)?;
+        self.nic = state::restore(saved, self.mtu)?;
         Ok(())
     }
 }

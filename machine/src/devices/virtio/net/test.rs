@@ -24,7 +24,7 @@ fn header(flags: u8, kind: u8, headers: u8, part_bytes: u16, start: u8, buffers:
 }
 
 /// As a driver leaves it: with the sum of the pseudo header in place of the checksum.
-fn left_to_the_card(ipv6: bool, payload: usize) -> (Vec<u8>, Vec<u8>) {
+fn left_to_the_nic(ipv6: bool, payload: usize) -> (Vec<u8>, Vec<u8>) {
     let (whole, mut frame) = large(ipv6, payload, 100);
     let segment = LargeSegment::parse_any(&frame).unwrap();
     let at = segment.header_at + tso::CHECKSUM_AT;
@@ -34,10 +34,10 @@ fn left_to_the_card(ipv6: bool, payload: usize) -> (Vec<u8>, Vec<u8>) {
 }
 
 #[test]
-fn checksums_are_the_cards_work() {
+fn checksums_are_the_nics_work() {
     for (ipv6, start) in [(false, 34), (true, 54)] {
         let mut driver = Driver::new(Net::new(MAC));
-        let (whole, frame) = left_to_the_card(ipv6, 1000);
+        let (whole, frame) = left_to_the_nic(ipv6, 1000);
         driver.request(TRANSMIT, &[Out(&header(1, 0, 0, 0, start, 0)), Out(&frame)]);
         let sent = driver.emitted.frames.pop().unwrap().bytes;
         assert_eq!(sent, whole);
@@ -56,7 +56,7 @@ fn checksums_are_the_cards_work() {
 fn a_large_segment_passes_whole_over_several_buffers() {
     for (ipv6, kind, start) in [(false, 0x81, 34), (true, 0x84, 54)] {
         let mut driver = Driver::new(Net::new(MAC));
-        let (_, frame) = left_to_the_card(ipv6, 5000);
+        let (_, frame) = left_to_the_nic(ipv6, 5000);
         driver.request(
             TRANSMIT,
             &[Out(&header(1, kind, start + 20, 1000, start, 0)), Out(&frame)],
@@ -100,7 +100,7 @@ fn a_large_segment_is_cut_for_a_driver_that_takes_none() {
     }
     // A short one is cut on its way out.
     let mut driver = Driver::new(Net::new(MAC));
-    let (_, frame) = left_to_the_card(false, 1200);
+    let (_, frame) = left_to_the_nic(false, 1200);
     driver.request(TRANSMIT, &[Out(&header(1, 0x81, 54, 500, 34, 0)), Out(&frame)]);
     let lengths: Vec<_> = driver.emitted.frames.iter().map(|frame| frame.bytes.len()).collect();
     assert_eq!(lengths, [554, 554, 254]);
@@ -108,7 +108,7 @@ fn a_large_segment_is_cut_for_a_driver_that_takes_none() {
 
 #[test]
 fn what_was_not_agreed_on_or_cannot_be_does_not_leave() {
-    let (_, frame) = left_to_the_card(false, 5000);
+    let (_, frame) = left_to_the_nic(false, 5000);
     let mut without = Driver::with_features(Net::new(MAC), !FEATURE_HOST_TSO4);
     without.request(TRANSMIT, &[Out(&header(1, 0x81, 54, 1000, 34, 0)), Out(&frame)]);
     assert_eq!(without.device.device().counters().tx_length, 1);
@@ -265,11 +265,11 @@ fn frames_nobody_can_take_are_counted() {
 #[test]
 fn impossible_states_are_refused() {
     for (count, length) in [(WAITING_FRAMES_MAX + 1, 60), (1, 13), (1, 1519)] {
-        let card = Card {
+        let nic = Nic {
             waiting: vec![frame(length); count].into(),
             counters: Counters::default(),
         };
-        let refused = Net::new(MAC).restore(&state::save(&card));
+        let refused = Net::new(MAC).restore(&state::save(&nic));
         assert!(matches!(refused, Err(DeviceStateError::Impossible(_))), "{refused:?}");
     }
 }

@@ -178,7 +178,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
-    fn network_cards_stay_equal(steps in steps()) {
+    fn nics_stay_equal(steps in steps()) {
         stay_equal(&steps, &net)?;
         stay_equal(&steps, &controlled)?;
     }

@@ -13,7 +13,7 @@ use quorate_store as store;
 use quorate_store::Missing;
 use quorate_store::checkpoints::{AGREED, Store};
 
-use crate::checkpoint::{Snapshot, store_snapshot};
+use crate::checkpoint::{Draft, store_draft};
 
 /// How long the database is tried.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -25,15 +25,15 @@ pub fn name(machine: &str, node: &str, index: Index) -> String {
     format!("{machine}/evicted/{node}/{}", index.0)
 }
 
-/// Stores `snapshot`, the whole state of an evicted node, unless the database already contains evidence: a node that
+/// Stores `draft`, the whole state of an evicted node, unless the database already contains evidence: a node that
 /// restarts after its eviction has a correct state but is still evicted.
 ///
 /// # Errors
 /// The database.
-pub async fn keep(url: &str, name: &str, me: NodeId, snapshot: &Snapshot) -> Result<(), LogError> {
+pub async fn keep(url: &str, name: &str, me: NodeId, draft: &Draft) -> Result<(), LogError> {
     let store = store::open(url, name, TIMEOUT, Missing::Create).await?;
-    if store.agreed().await?.is_empty() && store_snapshot(&store, me, snapshot).await? {
-        store.raise(snapshot.index, AGREED).await?;
+    if store.agreed().await?.is_empty() && store_draft(&store, me, draft).await? {
+        store.raise(draft.index, AGREED).await?;
     }
     Ok(())
 }

@@ -163,8 +163,8 @@ pub(super) fn resolve(
     })
 }
 
-fn bits(members: impl DoubleEndedIterator<Item = bool>) -> u8 {
-    members.rfold(0, |set, is_member| set << 1 | u8::from(is_member))
+fn bits(flags: impl DoubleEndedIterator<Item = bool>) -> u8 {
+    flags.rfold(0, |set, is_set| set << 1 | u8::from(is_set))
 }
 
 /// The derived one has the form of a random one (RFC 9562 5.4), and is the same for the same name for ever.

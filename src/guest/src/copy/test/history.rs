@@ -52,7 +52,7 @@ async fn earlier_checkpoints_outlast_writes_and_restarts_and_then_give_their_spa
     let (mut site, mut node) = listed().await;
     for round in 0..14 {
         site.write(&mut node, round * 20..round * 20 + 1000);
-        let (taken, digest) = site.snapshot(&mut node).await;
+        let (taken, digest) = site.draft(&mut node).await;
         let state = (digest, all_of(&mut node).1);
         node.copy.prepare(&taken).unwrap();
         // The power fails before or after the node learns of the confirmation.
@@ -111,7 +111,7 @@ async fn share(is_page_first: bool) {
     assert_eq!(in_memory, on_disk);
     // Only the store has the checkpoint in which the block has changed.
     site.write(&mut node, 0..1);
-    let state = (site.snapshot(&mut node).await.1, all_of(&mut node).1);
+    let state = (site.draft(&mut node).await.1, all_of(&mut node).1);
     drop(node);
     let mut node = site.start(&site.store).await.unwrap();
     assert_eq!(all_of(&mut node), state);
@@ -131,7 +131,7 @@ async fn a_fetch_goes_on_where_it_has_stopped_also_for_a_later_checkpoint() {
     let StateDigest { index, digest } = site.checkpoint(&mut node).await;
     site.write(&mut node, 10..20);
     site.write(&mut node, 2000..2010);
-    let state = (site.snapshot(&mut node).await.1, all_of(&mut node).1);
+    let state = (site.draft(&mut node).await.1, all_of(&mut node).1);
     drop(node);
     site.directory.forget_checkpoint().unwrap();
 
@@ -154,9 +154,9 @@ async fn changes_of_a_checkpoint_that_is_removed_meanwhile_are_not_fetched_again
     let (mut site, mut node) = Site::new().await;
     site.checkpoint(&mut node).await;
     site.write(&mut node, 0..DISK_BLOCKS);
-    let first = site.snapshot(&mut node).await.1.index;
+    let first = site.draft(&mut node).await.1.index;
     site.write(&mut node, 10..20);
-    let last = site.snapshot(&mut node).await.1;
+    let last = site.draft(&mut node).await.1;
     drop(node);
     let loader = Loader {
         directory: &site.directory,

@@ -29,14 +29,14 @@ external = ["203.0.113.10"]
 forward = ["udp/7"]
 "#;
 const DISK: &str = "[[guest.disk]]\nimage = \"two\"\n";
-const CARD: &str = "[[network]]\nmode = \"l2\"\n";
+const NIC: &str = "[[network]]\nmode = \"l2\"\n";
 
 /// A longer first disk, another port, a disk and a card more.
 fn second() -> String {
     let text = FIRST
         .replace("written_max_mb = 2", "size_mb = 3")
         .replace("udp/7", "udp/9");
-    text + DISK + CARD
+    text + DISK + NIC
 }
 
 /// A host with these settings.
@@ -101,22 +101,26 @@ fn datagram(port: u16) -> (u16, Payload) {
     (0, Payload::frame(packet))
 }
 
-/// Three entries: the trial of `outline`, which ends with `then`; the nodes' findings; the switch.
-fn switch(story: &mut Story, outline: EncodedDeviceConfig, then: Option<Step>) -> [Entry; 3] {
+/// Three entries: the proposal of `device_config`, which ends with `then`; the nodes' findings; the cutover.
+fn cutover(story: &mut Story, device_config: EncodedDeviceConfig, then: Option<Step>) -> [Entry; 3] {
     let (version, ready, witnesses) = (version(), vec![NodeId(0)], vec![]);
     let listed = Payload::Membership {
         ready,
         witnesses,
         nodes: 3,
     };
-    let steps = std::iter::once(Step::Change { version, outline }).chain(then);
+    let steps = std::iter::once(Step::Change {
+        version,
+        outline: device_config,
+    })
+    .chain(then);
     let steps = steps.map(|step| (2, Payload::Upgrade(step)));
-    let trial = story.entry(std::iter::once((0, listed)).chain(steps).collect());
-    let (since, finding) = (trial.index, Finding::Same(Index(0)));
+    let proposal = story.entry(std::iter::once((0, listed)).chain(steps).collect());
+    let (since, finding) = (proposal.index, Finding::Same(Index(0)));
     let found = story.entry([0, 1].map(|node| (node, Payload::Tried { since, finding })).into());
     let (version, may_differ) = (self::version(), false);
-    let switch = Payload::Upgrade(Step::Switch { version, may_differ });
-    [trial, found, story.entry(vec![(2, switch)])]
+    let cutover = Payload::Upgrade(Step::Switch { version, may_differ });
+    [proposal, found, story.entry(vec![(2, cutover)])]
 }
 
 fn lengths(guest: &Guest) -> Vec<u64> {
@@ -136,7 +140,7 @@ fn a_change_is_the_same_twice_and_after_every_cut() {
     assert!(lines.starts_with(expected), "{lines}");
 
     let mut log = vec![story.entry(vec![datagram(7), datagram(9), datagram(9)])];
-    log.extend(switch(&mut story, wanted.encode(), None));
+    log.extend(cutover(&mut story, wanted.encode(), None));
     log.push(story.entry(vec![datagram(7), datagram(9), datagram(9)]));
     let mut seen = Vec::new();
     for entry in &log {
@@ -152,15 +156,15 @@ fn a_change_is_the_same_twice_and_after_every_cut() {
         seen.push((
             dropped,
             lengths(&whole).len(),
-            behind.agrees_to_trial(),
-            whole.agrees_to_trial(),
+            behind.agrees_to_proposal(),
+            whole.agrees_to_proposal(),
         ));
     }
-    let on_trial = (0, 2, false, true);
+    let proposed = (0, 2, false, true);
     let expected = [
         (2, 2, true, true),
-        on_trial,
-        on_trial,
+        proposed,
+        proposed,
         (0, 2, true, true),
         (1, 3, true, true),
     ];
@@ -201,7 +205,7 @@ fn a_machine_of_the_first_revision_takes_its_flows_into_the_second() {
         (0, Payload::frame([&header.to_bytes()[..], &payload[..8]].concat()))
     };
     let mut log = vec![story.entry(vec![datagram(7), fragment()])];
-    log.extend(switch(&mut story, wanted.encode(), None));
+    log.extend(cutover(&mut story, wanted.encode(), None));
     log.extend([story.entry(vec![]), story.entry(vec![fragment()])]);
     let mut seen = Vec::new();
     for entry in &log {
@@ -224,7 +228,7 @@ fn a_saved_machine_begins_another_log_with_narrowed_settings() {
     let (old, new) = (Host::new(FIRST), Host::new(&second()));
     let mut story = old.begin();
     let mut guest = new.guest(&story.last);
-    let mut log = Vec::from(switch(&mut story, new.wants(&guest).encode(), None));
+    let mut log = Vec::from(cutover(&mut story, new.wants(&guest).encode(), None));
     log.push(story.entry(vec![]));
     for entry in &log {
         guest.apply(entry);
@@ -249,7 +253,7 @@ fn what_a_running_guest_cannot_do_is_refused_by_name() {
     };
     for (from, to, why) in [
         (DISK, "", "3 disks, the settings only 2"),
-        (CARD, "", "2 NICs, the settings only 1"),
+        (NIC, "", "2 NICs, the settings only 1"),
         (
             "\"one\"",
             "\"two\"",
@@ -274,35 +278,35 @@ fn what_a_running_guest_cannot_do_is_refused_by_name() {
     }
 }
 
-/// Most nodes would have to lie for such a switch.
+/// Most nodes would have to lie for such a cutover.
 #[test]
-fn a_switch_to_what_cannot_be_changes_nothing() {
+fn a_cutover_to_what_cannot_be_changes_nothing() {
     let (old, new) = (Host::new(FIRST), Host::new(&second()));
     let mut story = old.begin();
     let mut guest = new.guest(&story.last);
     let (first, wanted) = (guest.device_config().cloned(), new.wants(&guest));
     let with = |change: fn(&mut DeviceConfig)| {
-        let mut outline = wanted.clone();
-        change(&mut outline);
-        (outline.encode(), None)
+        let mut device_config = wanted.clone();
+        change(&mut device_config);
+        (device_config.encode(), None)
     };
-    let no_flows = |outline: &mut DeviceConfig| match &mut outline.cards[0].network {
+    let no_flows = |device_config: &mut DeviceConfig| match &mut device_config.nics[0].network {
         NetworkConfig::Translated(nat, _) => nat.flows_max = 0,
         _ => unreachable!(),
     };
-    for (outline, then) in [
+    for (device_config, then) in [
         (vec![1, 2, 3].try_into().unwrap(), None),
         (wanted.encode(), Some(Step::Try(version()))),
-        with(|outline| outline.disks.clear()),
-        with(|outline| outline.disks[2].bytes = 7),
-        with(|outline| outline.disks[0].bytes = u64::MAX),
+        with(|device_config| device_config.disks.clear()),
+        with(|device_config| device_config.disks[2].bytes = 7),
+        with(|device_config| device_config.disks[0].bytes = u64::MAX),
         with(no_flows),
     ] {
-        let [trial, found, switch] = switch(&mut story, outline, then.clone());
-        guest.apply(&trial);
-        assert_eq!(guest.agrees_to_trial(), then.is_some());
+        let [proposal, found, cutover] = cutover(&mut story, device_config, then.clone());
+        guest.apply(&proposal);
+        assert_eq!(guest.agrees_to_proposal(), then.is_some());
         guest.apply(&found);
-        assert!(guest.apply(&switch).turns.contains(&ClusterEvent::Switched));
+        assert!(guest.apply(&cutover).turns.contains(&ClusterEvent::Switched));
         guest.apply(&story.entry(vec![]));
         assert_eq!((guest.device_config(), lengths(&guest).len()), (first.as_ref(), 2));
     }
@@ -310,15 +314,17 @@ fn a_switch_to_what_cannot_be_changes_nothing() {
 
 /// A node that damages a checkpoint makes all shadows differ, before they have compared the outline with their settings.
 #[test]
-fn a_switch_that_may_differ_keeps_the_outline() {
+fn a_cutover_that_may_differ_keeps_the_device_config() {
     let (old, new) = (Host::new(FIRST), Host::new(&second()));
     let mut story = old.begin();
     let mut guest = old.guest(&story.last);
-    let [trial, found, _] = switch(&mut story, new.wants(&guest).encode(), None);
+    let [proposal, found, _] = cutover(&mut story, new.wants(&guest).encode(), None);
     story.last = found.clone();
     let (version, may_differ) = (version(), true);
     let forced = story.entry(vec![(2, Payload::Upgrade(Step::Switch { version, may_differ }))]);
-    let turns = [trial, found, forced].map(|entry| guest.apply(&entry).turns).concat();
+    let turns = [proposal, found, forced]
+        .map(|entry| guest.apply(&entry).turns)
+        .concat();
     assert!(turns.contains(&ClusterEvent::Switched));
     assert_eq!((guest.other_settings(), guest.check_supply()), (None, Ok(())));
 }
@@ -330,7 +336,7 @@ fn the_order_does_not_say_which_devices_are_added() {
     let mut guest = new.guest(&story.last);
     let (wanted, mut padded) = (new.wants(&guest), new.wants(&guest));
     padded.added = vec![machine::Added::Disk; 40_000];
-    for entry in switch(&mut story, padded.encode(), None) {
+    for entry in cutover(&mut story, padded.encode(), None) {
         guest.apply(&entry);
     }
     assert_eq!(guest.device_config(), Some(&wanted));
@@ -338,11 +344,11 @@ fn the_order_does_not_say_which_devices_are_added() {
 
 /// Commit 3d90b67 began machines without ports.
 #[test]
-fn a_machine_gets_ports_only_by_a_switch_and_keeps_its_filter() {
+fn a_machine_gets_ports_only_by_a_cutover_and_keeps_its_filter() {
     let host = Host::new(FIRST);
     let new = host.files.device_config(&host.cluster, None);
     let mut old = new.clone();
-    old.cards[0].port = None;
+    old.nics[0].port = None;
     let genesis = Entry::begin(host.begin().last.config.unwrap(), AgreedTime(0), 1).outlining(version(), old.encode());
     let (mut whole, mut cut) = (host.guest(&genesis), host.guest(&genesis));
     assert_eq!((host.wants(&whole), whole.other_settings()), (old.clone(), None));
@@ -352,7 +358,7 @@ fn a_machine_gets_ports_only_by_a_switch_and_keeps_its_filter() {
 
     let mut story = Story { last, offered: 0 };
     let mut log = vec![story.entry(vec![datagram(7)])];
-    log.extend(switch(&mut story, wanted.encode(), None));
+    log.extend(cutover(&mut story, wanted.encode(), None));
     log.push(story.entry(vec![datagram(7)]));
     let mut seen = Vec::new();
     for entry in &log {
@@ -366,10 +372,10 @@ fn a_machine_gets_ports_only_by_a_switch_and_keeps_its_filter() {
 }
 
 #[test]
-fn the_largest_outline_fits_into_the_log() {
+fn the_largest_device_config_fits_into_the_log() {
     let host = Host::new(FIRST);
-    let mut outline = host.files.device_config(&host.cluster, None);
-    let NetworkConfig::Translated(nat, options) = &mut outline.cards[0].network else {
+    let mut device_config = host.files.device_config(&host.cluster, None);
+    let NetworkConfig::Translated(nat, options) = &mut device_config.nics[0].network else {
         unreachable!()
     };
     let (protocol, ports) = (nat::Protocol::Udp, (u16::MAX, u16::MAX));
@@ -380,11 +386,12 @@ fn the_largest_outline_fits_into_the_log() {
     let longest = format!("udp/65535:65534 to {address} from {address}").parse().unwrap();
     options.rules = vec![longest; crate::config::QUALIFIED_RULES_MAX / 8];
     options.external_ipv6 = address.parse().ok();
-    (outline.cards, outline.disks) = (vec![outline.cards[0].clone(); 8], vec![outline.disks[0]; 7]);
-    let first = Entry::genesis([0; 32], AgreedTime(0)).outlining(version(), outline.encode());
+    (device_config.nics, device_config.disks) =
+        (vec![device_config.nics[0].clone(); 8], vec![device_config.disks[0]; 7]);
+    let first = Entry::genesis([0; 32], AgreedTime(0)).outlining(version(), device_config.encode());
     assert_eq!(
         DeviceConfig::first(&Entry::decode(&first.to_row()).unwrap()),
-        Ok(Some(outline))
+        Ok(Some(device_config))
     );
 }
 
@@ -398,14 +405,14 @@ fn a_pc_gets_the_second_revision_with_its_ports() {
             .replace("kernel = \"kernel\"", "firmware = \"rom\""),
     );
     let mut old = host.files.device_config(&host.cluster, None);
-    old.cards[0].port = None;
+    old.nics[0].port = None;
     assert_eq!(host.guest(&host.begin().last).machine().revision(), Second);
     let genesis = Entry::begin(host.begin().last.config.unwrap(), AgreedTime(0), 1).outlining(version(), old.encode());
     let (mut whole, mut cut) = (host.guest(&genesis), host.guest(&genesis));
     let (last, mut seen) = (genesis.clone(), Vec::new());
     let mut story = Story { last, offered: 0 };
-    let switch = switch(&mut story, old.with_ports().encode(), None);
-    for entry in switch.iter().chain([&story.entry(vec![])]) {
+    let cutover = cutover(&mut story, old.with_ports().encode(), None);
+    for entry in cutover.iter().chain([&story.entry(vec![])]) {
         whole.apply(entry);
         cut.apply(entry);
         cut = host.load(&genesis, &mut cut).unwrap();

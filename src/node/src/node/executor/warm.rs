@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 
 use machine::Definition;
 use machine::state::parts::{BLOCK_BYTES, Mark};
-use quorate_guest::checkpoint::{Record, Snapshot};
+use quorate_guest::checkpoint::{Draft, Record};
 use quorate_guest::copy::{Ahead, Keeping, LocalCopy, Taken};
 use quorate_guest::files::helpers;
 use quorate_guest::state::{Effect, Guest, GuestError, NetworkConfig, Outcome};
@@ -146,13 +146,13 @@ impl RunningGuest {
         }
     }
 
-    /// `entry` asks every node for its state, which has this `digest`. Returns the snapshot if it `is_mine` to store, and can be.
-    pub(super) fn snapshot(
+    /// `entry` asks every node for its state, which has this `digest`. Returns the draft if it `is_mine` to store, and can be.
+    pub(super) fn draft(
         &mut self,
         (entry, digest): (&Entry, StateDigest),
         is_mine: bool,
         record: &mut Record,
-    ) -> Option<Arc<Snapshot>> {
+    ) -> Option<Arc<Draft>> {
         let stored = self.guest.cluster_state().stored();
         let base = stored.filter(|stored| self.marks.contains_key(stored) && !self.base_lost);
         // Without a mark where the last one is, this node leaves it to others: everything is a lot.
@@ -160,8 +160,8 @@ impl RunningGuest {
         let is_newer = stored < self.marks.keys().next().copied();
         let uploads = is_mine && (self.base_lost || is_newer || base.is_some() == stored.is_some());
         let marked = |index: Index| (index, &self.marks[&index]);
-        let snapshot = match &self.copy {
-            None => uploads.then(|| Arc::new(Snapshot::take(&self.guest, digest, base.map(marked), record))),
+        let draft = match &self.copy {
+            None => uploads.then(|| Arc::new(Draft::take(&self.guest, digest, base.map(marked), record))),
             Some(copy) => {
                 // One snapshot serves both: what changed since an earlier mark includes what changed since a later one.
                 let base = if uploads { base } else { self.kept() };
@@ -173,7 +173,7 @@ impl RunningGuest {
         self.uploads = uploads;
         self.mark();
         self.prepare();
-        snapshot
+        draft
     }
 
     /// See [`Keeping::prepare`].
@@ -183,8 +183,8 @@ impl RunningGuest {
         }
     }
 
-    /// The snapshot that this node was storing when its last main loop ended.
-    pub(in crate::node) fn unfinished(&self) -> Option<Arc<Snapshot>> {
+    /// The draft that this node was storing when its last main loop ended.
+    pub(in crate::node) fn unfinished(&self) -> Option<Arc<Draft>> {
         let taken = self.taken.as_ref().filter(|_| self.uploads)?;
         Some(Arc::clone(&taken.snapshot))
     }

@@ -10,13 +10,13 @@ use quorate_store::{AnyLog, Missing};
 use tracing::warn;
 
 use super::{TIMEOUT, io_error, random_id};
-use crate::node::makings::Makings;
+use crate::node::setup::NodeSetup;
 use crate::node::{NodeError, build, log_id};
 
 /// Rows in one read.
 const PAGE: u32 = 256;
 
-impl Makings {
+impl NodeSetup {
     /// Reaches the database, and reads the first entry. Only a node that never followed a log may write it.
     pub(super) async fn reach(&self) -> Result<(AnyLog, Entry, Keys), NodeError> {
         let _ = build::name(); // reads the whole program: not in the main loop
@@ -72,12 +72,12 @@ impl Makings {
         if log_id::read(&file).is_ok_and(|known| known.is_some()) {
             return Ok(());
         }
-        if let (Some(outline), Some(own)) = (guest.device_config(), guest.other_settings())
+        if let (Some(device_config), Some(own)) = (guest.device_config(), guest.other_settings())
             && self.config.cluster.revised_at() <= guest.applied()
-            && !own.continues(outline)
+            && !own.continues(device_config)
             && !is_proposed(log, guest.applied(), own).await?
         {
-            let changes = outline
+            let changes = device_config
                 .changes_to(own)
                 .map_or_else(|error| error.to_string(), |lines| lines.join("; "));
             let what = format!("a new node must have the settings of the log, but these would change {changes}");
@@ -98,8 +98,8 @@ async fn is_proposed(log: &AnyLog, mut last: Index, wanted: &DeviceConfig) -> Re
         let rows = log.tail(last.next(), PAGE).await?;
         let entries = rows.iter().filter_map(|row| Entry::decode(row).ok());
         let mut inputs = entries.flat_map(|entry| entry.inputs);
-        let outline = |input: Input| DeviceConfig::decode(input.payload.step()?.device_config()?).ok();
-        if inputs.any(|input| outline(input).is_some_and(|proposed| proposed.says_the_same(wanted))) {
+        let device_config = |input: Input| DeviceConfig::decode(input.payload.step()?.device_config()?).ok();
+        if inputs.any(|input| device_config(input).is_some_and(|proposed| proposed.says_the_same(wanted))) {
             return Ok(true);
         }
         match rows.last() {

@@ -22,7 +22,7 @@ use crate::admin::{
     Refusal, Status,
 };
 use crate::metrics;
-use crate::node::makings::Makings;
+use crate::node::setup::NodeSetup;
 use crate::node::statistics::Statistics;
 use crate::node::{NodeError, build, log_id, moving, waiting, watched};
 use crate::peers::{PeerEvent, PeersHandle};
@@ -47,14 +47,14 @@ pub(super) enum Waited {
 
 /// Returns when the node may follow the database. `may_mend`: the node was running, and the database never lacked the machine. Then a few
 /// missing entries mean that it has failed over; otherwise somebody has restored it, and has to say what shall happen.
-pub(super) async fn until_whole(makings: &Makings, mut may_mend: bool) -> Result<Waited, NodeError> {
-    let (config, directory) = (&makings.config, &makings.directory);
+pub(super) async fn until_whole(setup: &NodeSetup, mut may_mend: bool) -> Result<Waited, NodeError> {
+    let (config, directory) = (&setup.config, &setup.directory);
     let Some(reached) = Reached::read(directory) else {
         return Ok(Waited::No);
     };
     let genesis = match directory.genesis() {
         Some(genesis) => genesis,
-        None => patiently(async || makings.reach().await).await?.1,
+        None => patiently(async || setup.reach().await).await?.1,
     };
     let (url, machine) = (config.cluster.store.url(), &config.cluster.machine);
     let file = log_id::file(&config.state_dir, machine);
@@ -86,7 +86,7 @@ pub(super) async fn until_whole(makings: &Makings, mut may_mend: bool) -> Result
         may_mend &= !matches!(found, Ok(Found::Nothing(_) | Found::Log(_, Standing::Recovering)));
         let room = match &mut room {
             Some(room) => room,
-            none => none.insert(Room::open(makings, &genesis, &reached).await?),
+            none => none.insert(Room::open(setup, &genesis, &reached).await?),
         };
         room.say(lacks);
         if room.is_astray(matches!(found, Ok(Found::Nothing(_)))) && Moves::of(config).next().is_none() {
@@ -112,7 +112,7 @@ pub(super) async fn until_whole(makings: &Makings, mut may_mend: bool) -> Result
         info!("the node follows the database again");
     }
     if waited == Waited::InVain {
-        give_up(&makings.directory, &genesis, &reached)?;
+        give_up(&setup.directory, &genesis, &reached)?;
     }
     Ok(waited)
 }
@@ -136,8 +136,8 @@ struct Room {
 }
 
 impl Room {
-    async fn open(makings: &Makings, genesis: &Entry, reached: &Reached) -> Result<Room, NodeError> {
-        let (config, (stop, stopped)) = (&makings.config, watch::channel(()));
+    async fn open(setup: &NodeSetup, genesis: &Entry, reached: &Reached) -> Result<Room, NodeError> {
+        let (config, (stop, stopped)) = (&setup.config, watch::channel(()));
         super::succession::turn().await; // the tasks of a main loop that has just ended close their sockets
         waiting::for_addresses(config).await;
         let status = watch::Sender::new(Status {
@@ -171,7 +171,7 @@ impl Room {
         let talk = Talk {
             config: config.clone(),
             log: genesis.chain.0,
-            kept: Plan::best(&makings.directory, genesis, None).last.index,
+            kept: Plan::best(&setup.directory, genesis, None).last.index,
             status: status.clone(),
             peers,
             heard: BTreeMap::new(),
@@ -267,7 +267,7 @@ impl Talk {
         self.peers
             .broadcast(&PeerMessage::waiting(readiness, self.kept, reached));
         let (mut peers, mut nodes) = (Vec::new(), Vec::new());
-        for (id, node) in self.config.cluster.members() {
+        for (id, node) in self.config.cluster.current_nodes() {
             let is_me = id == self.config.me;
             let heard = self
                 .heard

@@ -13,7 +13,7 @@ use super::{Begun, patiently, trust};
 use crate::node::NodeError;
 use crate::node::build::replace_former;
 use crate::node::executor::RunningGuest;
-use crate::node::makings::Makings;
+use crate::node::setup::NodeSetup;
 use crate::node::upgrade::Line;
 use crate::node::upgrade::former::{self, Runner, Verdict};
 
@@ -47,11 +47,11 @@ pub(super) async fn resume(
 
 /// The guest as it is at the newest checkpoint, or after `genesis`. If the log names another version there, this process becomes that
 /// version's program instead.
-pub(super) async fn build(makings: &Makings, begun: &Begun, line: &Line) -> Result<(RunningGuest, Start), NodeError> {
+pub(super) async fn build(setup: &NodeSetup, begun: &Begun, line: &Line) -> Result<(RunningGuest, Start), NodeError> {
     let Begun { log, keys, genesis, .. } = begun;
-    let runner = former::runner(log, trust(&makings.config, keys), genesis).await?;
+    let runner = former::runner(log, trust(&setup.config, keys), genesis).await?;
     replace_former(!matches!(runner, Runner::Named));
-    let built = newest(makings, begun, line).await?;
+    let built = newest(setup, begun, line).await?;
     if !former::has_computed(log, &built.1).await? {
         return Ok(built);
     }
@@ -59,12 +59,12 @@ pub(super) async fn build(makings: &Makings, begun: &Begun, line: &Line) -> Resu
         (Runner::Unknown, Verdict::Harmless(_) | Verdict::Doubtful(_)) => replace_former(false),
         (_, verdict) => verdict.go_on()?,
     }
-    newest(makings, begun, line).await
+    newest(setup, begun, line).await
 }
 
-async fn newest(makings: &Makings, begun: &Begun, line: &Line) -> Result<(RunningGuest, Start), NodeError> {
-    let (Makings { files, directory, .. }, Begun { log, genesis, .. }) = (makings, begun);
-    let (cluster, trust) = (&makings.config.cluster, trust(&makings.config, &begun.keys));
+async fn newest(setup: &NodeSetup, begun: &Begun, line: &Line) -> Result<(RunningGuest, Start), NodeError> {
+    let (NodeSetup { files, directory, .. }, Begun { log, genesis, .. }) = (setup, begun);
+    let (cluster, trust) = (&setup.config.cluster, trust(&setup.config, &begun.keys));
     if line.chooses() {
         line.run_as(load::version(log, trust).await?.as_ref())?;
     }
@@ -80,7 +80,7 @@ async fn newest(makings: &Makings, begun: &Begun, line: &Line) -> Result<(Runnin
     if let Some((Loaded { guest, start }, copy)) = loader.newest().await? {
         line.run_as(start.roll.version())?;
         let mut warm = RunningGuest::with_copy(guest, copy);
-        if cannot_follow(log, Some(start.end.index), makings.config.keeps_blocks_on_nodes()).await? {
+        if cannot_follow(log, Some(start.end.index), setup.config.keeps_blocks_on_nodes()).await? {
             warm.lose_base();
         }
         return Ok((warm, start));

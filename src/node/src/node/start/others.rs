@@ -40,7 +40,7 @@ pub(super) async fn wait_for_one_build(config: &Config, log: &AnyLog) -> Result<
         let mut rows = log.heartbeats().await?;
         rows.retain(|seen| {
             let node = seen.heartbeat.node;
-            let is_another = node != config.me && config.cluster.members().any(|(id, _)| id == node);
+            let is_another = node != config.me && config.cluster.current_nodes().any(|(id, _)| id == node);
             is_another && program::differs(program::name(), &seen.heartbeat.version)
         });
         Ok::<_, NodeError>(rows)

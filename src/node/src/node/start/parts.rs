@@ -10,8 +10,8 @@ use quorate_store::copies::Service;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
-use super::cards::policy;
 use super::io_error;
+use super::nics::policy;
 use crate::metrics::Durations;
 use crate::node::edges::Edges;
 use crate::node::egress::{Egress, Gate, Sent};
@@ -44,8 +44,8 @@ pub(super) fn uploader(
     };
     let uploader = Uploader::start_as((target, holders(config)), config.keeps_blocks_on_nodes(), report);
     let uploader = uploader.map_err(io_error("start the checkpoints' thread".into()))?;
-    if let Some(snapshot) = warm.unfinished() {
-        uploader.store(snapshot);
+    if let Some(draft) = warm.unfinished() {
+        uploader.store(draft);
     }
     Ok((Some(uploader), uploads))
 }

@@ -12,7 +12,7 @@ use quorate_store::AnyLog;
 use tokio::sync::watch;
 use tracing::{error, info};
 
-use super::{Begun, DATABASE_RETRY, Makings, Prepared, Taps, begin, open_taps, patiently, trust};
+use super::{Begun, DATABASE_RETRY, NodeSetup, Prepared, Taps, begin, open_taps, patiently, trust};
 use crate::node::upgrade::{Inherited, Leaving, Line, Origin, Predecessor, Successor};
 use crate::node::{Node, NodeError, build};
 
@@ -28,17 +28,17 @@ pub(super) enum Handed {
 }
 
 /// As a successor: from the shadow to the moment at which the predecessor has closed its sockets.
-pub(super) async fn succeed(makings: &Makings, predecessor: Predecessor) -> Result<Prepared, NodeError> {
-    let Makings { config, files, .. } = makings;
-    let (log, genesis, keys) = quietly(async || makings.reach().await).await?;
+pub(super) async fn succeed(setup: &NodeSetup, predecessor: Predecessor) -> Result<Prepared, NodeError> {
+    let NodeSetup { config, files, .. } = setup;
+    let (log, genesis, keys) = quietly(async || setup.reach().await).await?;
     files.check(&config.cluster, &genesis)?;
     // Now, so that the trial fails if they are missing. They have no carrier until the switch.
-    let (kept, new) = config.taps.split_at(predecessor.cards(config)?);
+    let (kept, new) = config.taps.split_at(predecessor.nics(config)?);
     let new_taps = open_taps(config, new, false).await?;
     let origin = Origin {
         config,
         log: &log,
-        directory: &makings.directory,
+        directory: &setup.directory,
         trust: trust(config, &keys),
         genesis: &genesis,
         definition: files.definition(&config.cluster, &genesis),
@@ -78,20 +78,20 @@ async fn quietly<T>(attempt: impl AsyncFn() -> Result<T, NodeError>) -> Result<T
     }
 }
 
-fn adopt(cards: &[quorate_guest::config::Tap], inherited: &mut Inherited) -> Result<Vec<Taps>, NodeError> {
+fn adopt(nics: &[quorate_guest::config::Tap], inherited: &mut Inherited) -> Result<Vec<Taps>, NodeError> {
     let mut descriptors = inherited.taps.drain(..);
     let mut next = |name: &str| Tap::adopt(name, descriptors.next().expect("one was taken for each name"));
-    let both = |of_card: &quorate_guest::config::Tap| {
-        let guest = next(&of_card.name)?;
-        let announcing = of_card.announce.as_deref().map(&mut next).transpose()?;
+    let both = |of_nic: &quorate_guest::config::Tap| {
+        let guest = next(&of_nic.name)?;
+        let announcing = of_nic.announce.as_deref().map(&mut next).transpose()?;
         Ok(Taps { guest, announcing })
     };
-    cards.iter().map(both).collect()
+    nics.iter().map(both).collect()
 }
 
 /// As the old process: closes `node`, whose sockets end with `stop`, and lets the version that the log names take over.
 pub(super) async fn hand_over(
-    makings: &Makings,
+    setup: &NodeSetup,
     (mut node, stop): (Node<AnyLog>, watch::Sender<()>),
     mut leaving: Leaving,
     line: &mut Line,
@@ -103,7 +103,7 @@ pub(super) async fn hand_over(
     let program = build::installed(&version)?;
     let successor = match node.upgrade.successor(&program) {
         Some(shadow) => Ok(shadow),
-        None => Successor::start(&program, line, &makings.config, None),
+        None => Successor::start(&program, line, &setup.config, None),
     };
     let digest = leaving.warm.guest.current_digest().digest;
     let successor = successor.and_then(|successor| successor.go(&leaving.end, digest).map(|()| successor));
@@ -121,14 +121,14 @@ pub(super) async fn hand_over(
         Err(error) => {
             if let Err(lack) = leaving.warm.guest.check_supply() {
                 // Settings that were edited since this process started may have it.
-                return Err(match line.has_settings(&makings.config) {
+                return Err(match line.has_settings(&setup.config) {
                     true => GuestError::from(lack).into(),
                     false => NodeError::Outgrown(lack),
                 });
             }
             error!(%version, %error, "the new version has failed to take over: this program continues as a fallback; roll back");
             line.stands_in_for = Some(version);
-            Ok(Handed::Back(Box::new(stand_in(makings, leaving).await?)))
+            Ok(Handed::Back(Box::new(stand_in(setup, leaving).await?)))
         }
     }
 }
@@ -160,10 +160,10 @@ pub(super) async fn turn() {
 }
 
 /// This process goes on after the switch that it has executed.
-pub(super) async fn stand_in(makings: &Makings, mut leaving: Leaving) -> Result<Prepared, NodeError> {
+pub(super) async fn stand_in(setup: &NodeSetup, mut leaving: Leaving) -> Result<Prepared, NodeError> {
     let confirmed_at = clock::mono_ns();
-    let begun = patiently(async || begin(makings).await).await?;
-    let taps = retake_taps(&makings.config, std::mem::take(&mut leaving.taps)).await?;
+    let begun = patiently(async || begin(setup).await).await?;
+    let taps = retake_taps(&setup.config, std::mem::take(&mut leaving.taps)).await?;
     let inherited = Inherited {
         duties: leaving.duties(),
         inputs: leaving.inputs,
@@ -183,9 +183,9 @@ pub(super) async fn stand_in(makings: &Makings, mut leaving: Leaving) -> Result<
 /// The TAPs of `config`. It keeps those that are `open`, and closes the others among them.
 pub(super) async fn retake_taps(config: &Config, mut open: Vec<Tap>) -> Result<Vec<Taps>, NodeError> {
     let mut all = Vec::new();
-    for of_card in &config.taps {
+    for of_nic in &config.taps {
         let mut take = |name: &str| Some(open.swap_remove(open.iter().position(|tap| tap.name() == name)?));
-        match (take(&of_card.name), of_card.announce.as_deref().map(take)) {
+        match (take(&of_nic.name), of_nic.announce.as_deref().map(take)) {
             (Some(guest), None) => all.push(Taps {
                 guest,
                 announcing: None,
@@ -193,7 +193,7 @@ pub(super) async fn retake_taps(config: &Config, mut open: Vec<Tap>) -> Result<V
             (Some(guest), Some(announcing @ Some(_))) => all.push(Taps { guest, announcing }),
             partly => {
                 drop(partly);
-                all.extend(open_taps(config, std::slice::from_ref(of_card), false).await?);
+                all.extend(open_taps(config, std::slice::from_ref(of_nic), false).await?);
             }
         }
     }

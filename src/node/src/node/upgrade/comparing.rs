@@ -28,8 +28,8 @@ pub(super) struct Shadow {
     thread: JoinHandle<RunningGuest>,
     pub end: Entry,
     cluster_state: ClusterState,
-    trial: Index,
-    pub is_at_switch: bool,
+    shadow_since: Index,
+    pub is_at_cutover: bool,
 }
 
 /// How the shadow's digests compare with the votes.
@@ -50,7 +50,7 @@ pub(super) struct Compared {
 }
 
 impl Shadow {
-    pub fn start(mut warm: RunningGuest, end: Entry, trial: Index) -> io::Result<Shadow> {
+    pub fn start(mut warm: RunningGuest, end: Entry, shadow_since: Index) -> io::Result<Shadow> {
         let ((pages, mut queue), (tell, compared)) = (mpsc::channel::<Vec<Entry>>(1), mpsc::channel(1));
         let cluster_state = warm.guest.cluster_state().clone();
         let mut state = Compared {
@@ -66,7 +66,7 @@ impl Shadow {
             let mut own = BTreeMap::new();
             while let Some(page) = queue.blocking_recv() {
                 page.iter()
-                    .for_each(|entry| state.apply(&mut warm, entry, &mut own, trial));
+                    .for_each(|entry| state.apply(&mut warm, entry, &mut own, shadow_since));
                 let _ = tell.blocking_send(state); // nobody waits any more
             }
             warm
@@ -77,8 +77,8 @@ impl Shadow {
             thread,
             end,
             cluster_state,
-            trial,
-            is_at_switch: false,
+            shadow_since,
+            is_at_cutover: false,
         })
     }
 
@@ -93,10 +93,10 @@ impl Shadow {
             let turns = self.cluster_state.take_in(&entry);
             let turns = turns.map_err(|input| damaged(format!("input {input} out of order")))?;
             // The checkpoint may be from before an earlier switch.
-            self.is_at_switch = entry.index > self.trial && turns.contains(&ClusterEvent::Switched);
+            self.is_at_cutover = entry.index > self.shadow_since && turns.contains(&ClusterEvent::Switched);
             page.push(entry.clone());
             self.end = entry;
-            if self.is_at_switch {
+            if self.is_at_cutover {
                 break;
             }
         }
@@ -114,7 +114,7 @@ impl Shadow {
     /// The guest after the switch `end`, if it has this `digest` there.
     pub async fn finish(mut self, origin: &Origin<'_>, end: &Entry, digest: [u8; 32]) -> Option<RunningGuest> {
         let catch_up = async {
-            while !self.is_at_switch {
+            while !self.is_at_cutover {
                 let rows = tail(origin.log, self.end.index.next(), PAGE).await?;
                 self.execute(&rows, origin.trust.keys).await?;
             }
@@ -137,13 +137,19 @@ impl Shadow {
 
 impl Compared {
     /// `own`: the shadow's digests on which the nodes have not agreed yet.
-    fn apply(&mut self, warm: &mut RunningGuest, entry: &Entry, own: &mut BTreeMap<Index, [u8; 32]>, trial: Index) {
+    fn apply(
+        &mut self,
+        warm: &mut RunningGuest,
+        entry: &Entry,
+        own: &mut BTreeMap<Index, [u8; 32]>,
+        shadow_since: Index,
+    ) {
         self.agrees &= warm.guest.check_supply().is_ok();
         if !self.agrees {
             return;
         }
         let outcome = warm.guest.apply(entry);
-        self.agrees = entry.index < trial || warm.guest.agrees_to_trial();
+        self.agrees = entry.index < shadow_since || warm.guest.agrees_to_proposal();
         let is_frame = |input: &Input| matches!(input.payload, Payload::Frame { .. });
         if entry.inputs.iter().any(is_frame) {
             self.frame_at = Some(entry.index);
@@ -161,7 +167,7 @@ impl Compared {
                 ClusterEvent::Stored(index, _) => warm.forget_before(index),
                 ClusterEvent::Agreed(index, digest) | ClusterEvent::Unopposed(index, digest) => {
                     if let Some(own) = own.remove(&index) {
-                        self.count(index, own == digest, trial);
+                        self.count(index, own == digest, shadow_since);
                     }
                 }
                 _ => {}
@@ -169,13 +175,13 @@ impl Compared {
         }
     }
 
-    fn count(&mut self, index: Index, is_equal: bool, trial: Index) {
+    fn count(&mut self, index: Index, is_equal: bool, shadow_since: Index) {
         self.newest = self.newest.max(Some((index, is_equal)));
         match self.differs_at {
             Some(_) => {}
             None if is_equal => {
                 self.after = self.after.max(index);
-                self.equal += u32::from(index >= trial);
+                self.equal += u32::from(index >= shadow_since);
             }
             None => self.differs_at = Some(index),
         }

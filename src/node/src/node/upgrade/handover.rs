@@ -65,7 +65,7 @@ impl Successor {
         program: &Path,
         line: &Line,
         config: &Config,
-        trial: Option<Index>,
+        shadow_since: Option<Index>,
     ) -> io::Result<Successor> {
         let (ours, theirs) = UnixStream::pair()?;
         let mut command = line.launch.command(program);
@@ -81,7 +81,7 @@ impl Successor {
         };
         successor.link.wait_at_most(WORD_MAX)?;
         let taps = Some(super::names_of(&config.taps));
-        successor.link.say(&Word::Begin { trial, taps })?;
+        successor.link.say(&Word::Begin { shadow_since, taps })?;
         successor.link.give(line.lifeline.as_fd())?;
         Ok(successor)
     }

@@ -37,7 +37,8 @@ const FRAME_BYTES_MAX: usize = 256 << 20;
 pub(super) enum Word {
     /// Run in the shadow for the trial that began at this entry; `None`: the switch is here already.
     Begin {
-        trial: Option<Index>,
+        #[serde(rename = "trial")]
+        shadow_since: Option<Index>,
         /// The names of the TAPs that it will give, in their order. `None`: those of the successor's settings.
         #[serde(default)]
         taps: Option<Vec<String>>,

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use netbridge::Tap;
 use quorate_protocol::log::{Finding, Index, Log, Payload, Step, Version};
-use quorate_protocol::replica::cluster_state::{Obstacle, Trial};
+use quorate_protocol::replica::cluster_state::{ActiveProposal, Obstacle};
 use quorate_protocol::replica::{Event, Readiness};
 use quorate_store::Store;
 use quorate_store::heartbeats::Heartbeats;
@@ -27,7 +27,7 @@ use tracing::{info, warn};
 
 use super::executor::ExecutorGone;
 use super::{Node, Stop, build, free_bytes};
-use crate::admin::{Process, Refusal, TrialStatus, TriedStatus, UpgradeStatus};
+use crate::admin::{Process, ProposalStatus, Refusal, TriedStatus, UpgradeStatus};
 
 pub(super) use handover::{Leaving, Successor};
 pub(super) use link::Duties;
@@ -65,7 +65,7 @@ pub(super) struct Inherited {
 pub(super) struct Upgrade {
     line: Line,
     /// The trial that the node takes part in: its first entry, and the shadow or why there is none.
-    trial: Option<(Index, Result<Successor, Finding>)>,
+    shadow_run: Option<(Index, Result<Successor, Finding>)>,
     started_at: Option<Instant>,
     said_at: Option<Instant>,
     /// When this process took over, until the grace is over; and whether the node was ready before.
@@ -77,7 +77,7 @@ impl Upgrade {
     pub(super) fn new(line: Line) -> Upgrade {
         Upgrade {
             line,
-            trial: None,
+            shadow_run: None,
             started_at: None,
             said_at: None,
             grace: None,
@@ -102,14 +102,14 @@ impl Upgrade {
 
     /// The shadow, if it can take over at once. A node that was behind may have one of an earlier trial, and of another `program`.
     pub(super) fn successor(&mut self, program: &Path) -> Option<Successor> {
-        let shadow = self.trial.take()?.1.ok();
+        let shadow = self.shadow_run.take()?.1.ok();
         shadow.filter(|shadow| shadow.runs(program) && shadow.is_waiting())
     }
 }
 
-/// The names of the TAPs of `cards`, in the order in which they are handed over.
-fn names_of(cards: &[quorate_guest::config::Tap]) -> Vec<String> {
-    let both = cards.iter().flat_map(|card| [Some(&card.name), card.announce.as_ref()]);
+/// The names of `taps`, in the order in which they are handed over.
+fn names_of(taps: &[quorate_guest::config::Tap]) -> Vec<String> {
+    let both = taps.iter().flat_map(|tap| [Some(&tap.name), tap.announce.as_ref()]);
     both.flatten().cloned().collect()
 }
 
@@ -133,13 +133,13 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             self.upgrade.release_predecessor();
             self.readiness(self.replica.readiness());
         }
-        if self.replica.switched_at().is_some() {
+        if self.replica.cutover_at().is_some() {
             return Ok(());
         }
         let state = self.replica.cluster_state();
-        let (trial, of_settings) = (state.trial().cloned(), state.proposal().is_some());
-        let since = trial.as_ref().map(|trial| trial.since);
-        self.upgrade.trial.take_if(|(begun, _)| Some(*begun) != since);
+        let (proposal, of_settings) = (state.active_proposal().cloned(), state.proposal().is_some());
+        let since = proposal.as_ref().map(|proposal| proposal.since);
+        self.upgrade.shadow_run.take_if(|(begun, _)| Some(*begun) != since);
         // A node that catches up reads of trials that are over.
         if !self.replica.readiness().votes() {
             return Ok(());
@@ -147,12 +147,12 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         if !of_settings {
             self.rest_from_settings()?;
         }
-        let Some(trial) = trial else { return Ok(()) };
+        let Some(proposal) = proposal else { return Ok(()) };
         let finding = match of_settings {
-            true => Some(self.try_settings(trial.since)?),
-            false => self.try_version(&trial),
+            true => Some(self.try_settings(proposal.since)?),
+            false => self.try_version(&proposal),
         };
-        let (since, Some(finding)) = (trial.since, finding) else {
+        let (since, Some(finding)) = (proposal.since, finding) else {
             return Ok(());
         };
         let is_due = self.upgrade.said_at.is_none_or(|at| at.elapsed() >= SAY_EVERY);
@@ -163,13 +163,13 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         self.handle(Event::Local(Payload::Tried { since, finding }))
     }
 
-    /// What the shadow of `trial` has found; `None`: it cannot be started yet.
-    fn try_version(&mut self, trial: &Trial) -> Option<Finding> {
-        if self.upgrade.trial.is_none() && self.upgrade.started_at.is_none_or(|at| at.elapsed() >= START_EVERY) {
+    /// What the shadow of `proposal` has found; `None`: it cannot be started yet.
+    fn try_version(&mut self, proposal: &ActiveProposal) -> Option<Finding> {
+        if self.upgrade.shadow_run.is_none() && self.upgrade.started_at.is_none_or(|at| at.elapsed() >= START_EVERY) {
             self.upgrade.started_at = Some(Instant::now());
-            self.upgrade.trial = Some((trial.since, self.start_shadow(&trial.version, trial.since)));
+            self.upgrade.shadow_run = Some((proposal.since, self.start_shadow(&proposal.version, proposal.since)));
         }
-        let (_, shadow) = self.upgrade.trial.as_mut()?;
+        let (_, shadow) = self.upgrade.shadow_run.as_mut()?;
         let finding = shadow.as_mut().map_or_else(|why| *why, Successor::finding);
         if finding == Finding::Failed {
             *shadow = Err(finding);
@@ -196,7 +196,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     /// After the executor has reported the switch: takes all that the next process needs.
     pub(super) fn leave(&mut self) -> Result<Leaving, Stop> {
         let since = Instant::now();
-        let end = self.replica.switched_at().cloned();
+        let end = self.replica.cutover_at().cloned();
         let end = end.expect("the replica and the guest have the same roll");
         let copy = |tap: &Tap| {
             let descriptor = tap.as_fd().try_clone_to_owned();
@@ -216,12 +216,12 @@ impl<L: Log + Store + Heartbeats> Node<L> {
 }
 
 impl<L: Log> Node<L> {
-    /// Whether `payload` would count, if it is a switch.
-    pub(super) fn may_switch(&self, payload: &Payload) -> Result<(), Refusal> {
+    /// Whether `payload` would count, if it is a cutover.
+    pub(super) fn may_cut_over(&self, payload: &Payload) -> Result<(), Refusal> {
         let Some(Step::Switch { version, may_differ }) = payload.step() else {
             return Ok(());
         };
-        let obstacle = self.replica.cluster_state().may_switch(version, *may_differ);
+        let obstacle = self.replica.cluster_state().may_cut_over(version, *may_differ);
         obstacle.map_err(|obstacle| self.refusal(obstacle))
     }
 
@@ -241,12 +241,12 @@ impl<L: Log> Node<L> {
         let cluster_state = self.replica.cluster_state();
         let stands_in_for = self.upgrade.line.stands_in_for.as_ref();
         let process = match () {
-            () if self.replica.switched_at().is_some() => Process::Leaving,
+            () if self.replica.cutover_at().is_some() => Process::Leaving,
             () if stands_in_for.is_some() && stands_in_for == cluster_state.version() => Process::StandsIn,
             () if self.upgrade.grace.is_some() => Process::Arriving,
             () => Process::Running,
         };
-        let nodes = self.admin.config().cluster.members();
+        let nodes = self.admin.config().cluster.current_nodes();
         let tried = nodes.map(|(id, node)| TriedStatus {
             node: node.name.clone(),
             is_ready: cluster_state.ready().contains(&id),
@@ -256,9 +256,9 @@ impl<L: Log> Node<L> {
             version: cluster_state.version().cloned(),
             process,
             pid: std::process::id(),
-            trial: cluster_state.trial().map(|trial| TrialStatus {
-                version: trial.version.clone(),
-                since: trial.since.0,
+            trial: cluster_state.active_proposal().map(|proposal| ProposalStatus {
+                version: proposal.version.clone(),
+                since: proposal.since.0,
                 of_settings: cluster_state.proposal().is_some(),
                 nodes: tried.collect(),
             }),

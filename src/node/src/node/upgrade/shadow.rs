@@ -111,10 +111,10 @@ impl Predecessor {
     pub(in crate::node) async fn shadow(&self, origin: &Origin<'_>) -> Result<(RunningGuest, Start), NodeError> {
         let mut told = self.listen().map_err(of_link)?;
         let (mut shadow, mut go) = (None, None);
-        if let Some(trial) = self.trial {
+        if let Some(shadow_since) = self.shadow_since {
             let oom_score = std::fs::read(OOM_SCORE);
             let _ = std::fs::write(OOM_SCORE, "1000"); // best effort: if memory runs out, the shadow goes first
-            shadow = self.begin(origin, trial).await?;
+            shadow = self.begin(origin, shadow_since).await?;
             if let Some(running) = &mut shadow {
                 go = self.follow(running, origin, &mut told).await?;
             }
@@ -148,25 +148,25 @@ impl Predecessor {
     }
 
     /// For how many of the first cards of `config` the node has the TAPs.
-    pub(in crate::node) fn cards(&self, config: &Config) -> Result<usize, NodeError> {
+    pub(in crate::node) fn nics(&self, config: &Config) -> Result<usize, NodeError> {
         let Some(given) = &self.taps else {
             return Ok(config.taps.len());
         };
         // It may have more: of a card that the guest has not got, and that was taken out of the settings again.
-        let is_given = |cards: &usize| given.starts_with(&names_of(&config.taps[..*cards]));
-        let cards = (0..=config.taps.len()).rfind(is_given).unwrap_or_default();
-        match cards == config.taps.len() || names_of(&config.taps[..cards]) == *given {
-            true => Ok(cards),
+        let is_given = |nics: &usize| given.starts_with(&names_of(&config.taps[..*nics]));
+        let nics = (0..=config.taps.len()).rfind(is_given).unwrap_or_default();
+        match nics == config.taps.len() || names_of(&config.taps[..nics]) == *given {
+            true => Ok(nics),
             false => Err(of_link(io::Error::other(format!(
                 "node.toml must name the TAPs {given:?} first: only a restart of the node changes them"
             )))),
         }
     }
 
-    /// Says that this process has all it needs, and takes the node's work with the TAPs of these `cards`. `confirmed_at`: when it last
+    /// Says that this process has all it needs, and takes the node's work with the TAPs of these `nics`. `confirmed_at`: when it last
     /// asked the database.
-    pub(in crate::node) fn take_over(self, cards: &[Tap], confirmed_at: u64) -> Result<Inherited, NodeError> {
-        let taps = self.taps.unwrap_or_else(|| names_of(cards)).len();
+    pub(in crate::node) fn take_over(self, nics: &[Tap], confirmed_at: u64) -> Result<Inherited, NodeError> {
+        let taps = self.taps.unwrap_or_else(|| names_of(nics)).len();
         let link = self.link;
         link.say(&Word::Has).map_err(of_link)?;
         let duties = match link.hear().map_err(of_link)? {
@@ -201,7 +201,7 @@ impl Predecessor {
     }
 
     /// `None`: this version computes another digest of the checkpoint.
-    async fn begin(&self, origin: &Origin<'_>, trial: Index) -> Result<Option<Shadow>, NodeError> {
+    async fn begin(&self, origin: &Origin<'_>, shadow_since: Index) -> Result<Option<Shadow>, NodeError> {
         let loaded = politely(|| origin.load()).map_err(of_link)??;
         origin.rehearse().await;
         let (guest, copy, end) = match loaded {
@@ -221,7 +221,7 @@ impl Predecessor {
                 (guest, copy, origin.genesis.clone())
             }
         };
-        Shadow::start(RunningGuest::with_copy(guest, copy), end, trial)
+        Shadow::start(RunningGuest::with_copy(guest, copy), end, shadow_since)
             .map(Some)
             .map_err(of_link)
     }
@@ -235,7 +235,7 @@ impl Predecessor {
     ) -> Result<Option<Go>, NodeError> {
         let first = shadow.end.index;
         let (mut said, mut kept_up_at, mut pause) = ((Finding::Behind, Instant::now()), None, Duration::ZERO);
-        while !shadow.is_at_switch {
+        while !shadow.is_at_cutover {
             let began = Instant::now() + pause;
             let read = async {
                 tokio::time::sleep(pause).await;

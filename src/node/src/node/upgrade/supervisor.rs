@@ -64,7 +64,7 @@ pub(in crate::node) struct Line {
 #[derive(Debug)]
 pub(in crate::node) struct Predecessor {
     pub(super) link: Link,
-    pub(super) trial: Option<Index>,
+    pub(super) shadow_since: Option<Index>,
     pub(super) taps: Option<Vec<String>>,
     pub(super) settings_file: PathBuf,
 }
@@ -83,8 +83,8 @@ impl Line {
             let link = Link(io::stdin().as_fd().try_clone_to_owned()?.into());
             // Or hooks would inherit the link.
             nix::unistd::dup2_stdin(std::fs::File::open("/dev/null")?)?;
-            let (trial, taps) = match link.hear()? {
-                Word::Begin { trial, taps } => (trial, taps),
+            let (shadow_since, taps) = match link.hear()? {
+                Word::Begin { shadow_since, taps } => (shadow_since, taps),
                 word => return Err(unexpected(&word)),
             };
             let lifeline = Arc::new(UnixStream::from(link.take()?));
@@ -95,7 +95,7 @@ impl Line {
                 None,
                 Some(Predecessor {
                     link,
-                    trial,
+                    shadow_since,
                     taps,
                     settings_file,
                 }),

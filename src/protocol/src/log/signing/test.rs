@@ -93,10 +93,13 @@ fn an_entry_of_somebody_else_does_not_count() {
     let mut unsigned = entry();
     unsigned.signatures = None;
     assert_eq!(keys(1).check_entry(&unsigned), Err(SignatureError::Missing));
-    let mut stranger = entry();
-    let offers = signatures(&mut stranger).offers.clone();
-    keys(2).sign_entry(&mut stranger, offers);
-    assert_eq!(keys(1).check_entry(&stranger), Err(SignatureError::Wrong(NodeId(0))));
+    let mut unknown_signer = entry();
+    let offers = signatures(&mut unknown_signer).offers.clone();
+    keys(2).sign_entry(&mut unknown_signer, offers);
+    assert_eq!(
+        keys(1).check_entry(&unknown_signer),
+        Err(SignatureError::Wrong(NodeId(0)))
+    );
     let genesis = Entry::genesis([0; 32], AgreedTime(1));
     let mut unlisted = Entry::by(NodeId(3), &genesis, (Term(1), 5), vec![], Grant::default());
     keys(0).sign_entry(&mut unlisted, vec![]);

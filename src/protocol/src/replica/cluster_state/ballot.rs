@@ -91,15 +91,15 @@ impl Ballot {
         self.votes.iter().rev().filter_map(of_node)
     }
 
-    /// The result of the votes on `index`, if `members` are the nodes that should vote, in a cluster of this many nodes.
+    /// The result of the votes on `index`, if `voters` are the nodes that should vote, in a cluster of this many nodes.
     #[must_use]
-    pub fn verdict(&self, index: Index, members: &[NodeId], nodes: u16) -> Verdict {
-        self.verdict_of(index, members, nodes, |_| true)
+    pub fn verdict(&self, index: Index, voters: &[NodeId], nodes: u16) -> Verdict {
+        self.verdict_of(index, voters, nodes, |_| true)
     }
 
     /// The same, but only votes of nodes that `count`.
     #[must_use]
-    pub fn verdict_of(&self, index: Index, members: &[NodeId], nodes: u16, count: impl Fn(NodeId) -> bool) -> Verdict {
+    pub fn verdict_of(&self, index: Index, voters: &[NodeId], nodes: u16, count: impl Fn(NodeId) -> bool) -> Verdict {
         let votes = self.votes.get(&index).into_iter().flatten();
         let votes: BTreeMap<NodeId, Digest> = votes
             .filter(|(node, _)| count(**node))
@@ -108,7 +108,7 @@ impl Ballot {
         if votes.is_empty() {
             return Verdict::Open;
         }
-        let electorate: BTreeSet<NodeId> = members.iter().chain(votes.keys()).copied().collect();
+        let electorate: BTreeSet<NodeId> = voters.iter().chain(votes.keys()).copied().collect();
         let nodes = usize::from(nodes).max(electorate.len());
         let mut counts: BTreeMap<Digest, usize> = BTreeMap::new();
         votes
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn more_than_half_decide() {
-        let verdict = |votes: &[(u16, u8)], members| ballot(votes).verdict(Index(5), &nodes(members), members);
+        let verdict = |votes: &[(u16, u8)], voters| ballot(votes).verdict(Index(5), &nodes(voters), voters);
         assert_eq!(verdict(&[(0, 1)], 1), agreed(1, &[]), "alone");
         assert_eq!(verdict(&[(0, 1)], 3), Verdict::Open);
         assert_eq!(verdict(&[(0, 1), (2, 1)], 3), agreed(1, &[]));
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn who_is_away_counts() {
-        let verdict = |votes: &[(u16, u8)], members, all| ballot(votes).verdict(Index(5), &nodes(members), all);
+        let verdict = |votes: &[(u16, u8)], voters, all| ballot(votes).verdict(Index(5), &nodes(voters), all);
         let unopposed = Verdict::Unopposed([1; 32]);
         assert_eq!(verdict(&[(0, 1)], 1, 3), unopposed, "alone");
         assert_eq!(verdict(&[(0, 1), (1, 1)], 2, 5), unopposed);
@@ -220,7 +220,7 @@ mod tests {
     proptest! {
         /// Whatever was voted, later votes never give the majority to another digest, and a majority is never a minority.
         #[test]
-        fn a_majority_stays(votes in prop::collection::vec((0_u16..7, 0_u8..3), 0..7), members in 1_u16..7) {
+        fn a_majority_stays(votes in prop::collection::vec((0_u16..7, 0_u8..3), 0..7), voters in 1_u16..7) {
             let mut counted = Ballot::default();
             let mut before = None;
             let mut voted = BTreeSet::new();
@@ -229,7 +229,7 @@ mod tests {
                     continue;
                 }
                 counted.vote(NodeId(node), Index(1), [digest; 32], None);
-                if let Verdict::Agreed { digest, wrong } = counted.verdict(Index(1), &nodes(members), 7) {
+                if let Verdict::Agreed { digest, wrong } = counted.verdict(Index(1), &nodes(voters), 7) {
                     prop_assert!(before.is_none_or(|before| before == digest));
                     prop_assert!(wrong.len() < voted.len() - wrong.len());
                     before = Some(digest);

@@ -29,16 +29,20 @@ pub use checkpoints::Requested;
 pub use events::{AuditAction, ClusterEvent};
 pub use marks::{Marks, Place};
 pub use operators::{Ignored, Operators};
-pub use settings::Revision;
+pub use settings::SettingsEntry;
 use split::Doubt;
 pub use tally::Agreement;
 use versions::Versions;
-pub use versions::{Obstacle, Trial};
+pub use versions::{ActiveProposal, Obstacle};
 pub use web_users::WebUsers;
 
 // Names of release 0.1.0.
 #[doc(hidden)]
 pub use self::{AuditAction as Deed, ClusterEvent as Turn, ClusterState as Roll, WebUsers as Visitors};
+
+// Names of release 0.2.0.
+pub use ActiveProposal as Trial;
+pub use SettingsEntry as Revision;
 
 /// The state of the cluster according to the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +50,7 @@ pub struct ClusterState {
     marks: Marks,
     ready: Vec<NodeId>,
     /// Who computes and votes, and lets nothing out.
-    witnesses: Vec<NodeId>,
+    silent_nodes: Vec<NodeId>,
     /// How many nodes there are, ready or not, as most of them say: a state counts by most of them. 0: nobody said so yet.
     nodes: u16,
     /// What the last membership said of that, and in which entry it was.
@@ -128,18 +132,21 @@ impl ClusterState {
             Payload::Membership { .. } if self.listed_at == Some(entry.index) => {}
             Payload::Membership {
                 ready,
-                witnesses,
+                witnesses: silent_nodes,
                 nodes,
             } => {
                 (self.leader, self.listed_at) = (Some(origin), Some(entry.index));
-                self.list(ready, witnesses, *nodes);
+                self.list(ready, silent_nodes, *nodes);
                 turns.push(self.membership());
                 // Whoever left is not waited for any more.
                 self.count(turns);
             }
             // One in each entry: a node copies its state for it.
             Payload::Snapshot { .. } if self.requested.is_some_and(|requested| requested.index == entry.index) => {}
-            Payload::Snapshot { .. } if self.revision().is_some_and(|revision| revision.entry == entry.index) => {}
+            Payload::Snapshot { .. }
+                if self
+                    .settings_entry()
+                    .is_some_and(|settings_entry| settings_entry.entry == entry.index) => {}
             Payload::Snapshot { uploader } => self.request(entry, *uploader, turns),
             Payload::Digest { index, digest, nodes }
                 if *index < entry.index && !self.is_doubted(origin, input.id.incarnation) =>
@@ -148,7 +155,10 @@ impl ClusterState {
                 let requested = self.requested.map(|requested| requested.index);
                 self.ballot.vote(origin, *index, *digest, requested);
                 // A late vote has the number of nodes of the former settings.
-                if self.revision().is_none_or(|revision| revision.entry < *index) {
+                if self
+                    .settings_entry()
+                    .is_none_or(|settings_entry| settings_entry.entry < *index)
+                {
                     self.counted.insert(origin, (*nodes, self.now));
                 }
                 self.count_one(*index, turns);
@@ -170,14 +180,14 @@ impl ClusterState {
     }
 
     /// The sequencer says who is there, and how many nodes there are.
-    fn list(&mut self, ready: &[NodeId], witnesses: &[NodeId], nodes: u16) {
+    fn list(&mut self, ready: &[NodeId], silent_nodes: &[NodeId], nodes: u16) {
         // Later, only votes change it: a sequencer that lies could otherwise decide alone what the right state is.
         if self.nodes == 0 {
             self.nodes = nodes;
         }
         self.listed_nodes = nodes;
         let in_office = |all: &[NodeId]| all.iter().copied().filter(|node| !self.is_evicted(*node)).collect();
-        (self.ready, self.witnesses) = (in_office(ready), in_office(witnesses));
+        (self.ready, self.silent_nodes) = (in_office(ready), in_office(silent_nodes));
     }
 
     fn membership(&self) -> ClusterEvent {
@@ -202,7 +212,7 @@ impl ClusterState {
     /// The nodes that execute entries and vote: those that send outputs, and those that lack an uplink or are being
     /// drained.
     pub fn present(&self) -> impl Iterator<Item = NodeId> {
-        self.ready.iter().chain(&self.witnesses).copied()
+        self.ready.iter().chain(&self.silent_nodes).copied()
     }
 
     /// The last membership, as an input that would repeat it.
@@ -210,7 +220,7 @@ impl ClusterState {
     pub fn listed(&self) -> Payload {
         Payload::Membership {
             ready: self.ready.clone(),
-            witnesses: self.witnesses.clone(),
+            witnesses: self.silent_nodes.clone(),
             nodes: self.listed_nodes,
         }
     }

@@ -11,7 +11,7 @@ use crate::log::{Index, NodeId, Proposal};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LoggedSettings {
-    revision: Option<Revision>,
+    settings_entry: Option<SettingsEntry>,
     /// The settings on trial.
     pub proposed: Option<Proposal>,
     /// Ascending.
@@ -20,7 +20,7 @@ pub(super) struct LoggedSettings {
 
 /// Settings that the log has put into force.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Revision {
+pub struct SettingsEntry {
     /// They hold after this entry.
     pub entry: Index,
     /// As in the [`Proposal`].
@@ -30,8 +30,14 @@ pub struct Revision {
 impl ClusterState {
     /// The settings in force; `None`: they are only in the hosts' files.
     #[must_use]
-    pub fn revision(&self) -> Option<&Revision> {
-        self.versions.settings.revision.as_ref()
+    pub fn settings_entry(&self) -> Option<&SettingsEntry> {
+        self.versions.settings.settings_entry.as_ref()
+    }
+
+    /// The former name of [`Self::settings_entry`].
+    #[must_use]
+    pub fn revision(&self) -> Option<&SettingsEntry> {
+        self.settings_entry()
     }
 
     /// The settings on trial.
@@ -63,7 +69,11 @@ impl ClusterState {
     /// # Errors
     /// It cannot.
     pub fn check_proposal(&self, proposal: &Proposal) -> Result<Option<NodeId>, Obstacle> {
-        if proposal.after != self.revision().map_or(Index(0), |revision| revision.entry) {
+        if proposal.after
+            != self
+                .settings_entry()
+                .map_or(Index(0), |settings_entry| settings_entry.entry)
+        {
             return Err(Obstacle::Outdated);
         }
         let (before, after) = (self.removed(), &proposal.removed);
@@ -87,7 +97,7 @@ impl ClusterState {
     pub fn may_adopt(&self, since: Index) -> Result<(), Obstacle> {
         let proposal = self
             .proposal()
-            .filter(|_| self.trial().is_some_and(|trial| trial.since == since));
+            .filter(|_| self.active_proposal().is_some_and(|active| active.since == since));
         let leaving = self.check_proposal(proposal.ok_or(Obstacle::Outdated)?)?;
         self.is_backed(false, leaving)
     }
@@ -109,14 +119,14 @@ impl ClusterState {
             self.operators.forget(*node);
         }
         self.ready.retain(|node| !removed.contains(node));
-        self.witnesses.retain(|node| !removed.contains(node));
+        self.silent_nodes.retain(|node| !removed.contains(node));
         self.nodes = places - removed.len() as u16;
         // What the nodes have said of their number is outdated.
         self.counted.clear();
         self.settled = self.settled.max(Some(index));
-        self.versions.trial = None;
+        self.versions.active = None;
         self.versions.settings.removed = removed;
-        self.versions.settings.revision = Some(Revision { entry: index, text });
+        self.versions.settings.settings_entry = Some(SettingsEntry { entry: index, text });
         turns.extend([self.membership(), ClusterEvent::Adopted, ClusterEvent::Switched]);
     }
 }

@@ -42,8 +42,8 @@ impl ClusterState {
                     self.evicted.insert(node, index);
                     self.ballot.strike(node);
                     self.counted.remove(&node);
-                    self.ready.retain(|member| *member != node);
-                    self.witnesses.retain(|member| *member != node);
+                    self.ready.retain(|other| *other != node);
+                    self.silent_nodes.retain(|other| *other != node);
                     turns.extend([ClusterEvent::Evicted(node, index), self.membership()]);
                 }
             }

@@ -179,7 +179,7 @@ fn a_node_alone_does_not_know_whether_it_is_right() {
 }
 
 #[test]
-fn a_snapshot_counts_as_stored_when_more_than_half_have_its_digest() {
+fn a_draft_counts_as_stored_when_more_than_half_have_its_digest() {
     let mut log = Log::new();
     log.ready(&[0, 1, 2]);
     assert_eq!(
@@ -214,7 +214,7 @@ fn a_snapshot_counts_as_stored_when_more_than_half_have_its_digest() {
 
 /// A node copies its state for each, and a lying node could ask for thousands at once.
 #[test]
-fn an_entry_asks_for_one_snapshot_at_most() {
+fn an_entry_asks_for_one_draft_at_most() {
     let mut log = Log::new();
     log.ready(&[0, 1, 2]);
     let asks = |origin, uploader| {
@@ -272,7 +272,7 @@ fn what_is_older_than_an_agreement_is_no_split() {
 
 /// Whoever stores the second removes the first from the database.
 #[test]
-fn a_snapshot_that_was_given_up_does_not_count_any_more() {
+fn a_draft_that_was_given_up_does_not_count_any_more() {
     let mut log = Log::new();
     log.ready(&[0, 1]);
     let stored = |index: u64| Payload::Stored {

@@ -16,7 +16,7 @@ use crate::log::{Entry, Finding, Index, InputId, NodeId, Payload, Proposal, Step
 #[serde(from = "Encoded", into = "Encoded")]
 pub(super) struct Versions {
     running: Option<Version>,
-    pub trial: Option<Trial>,
+    pub active: Option<ActiveProposal>,
     pub settings: LoggedSettings,
 }
 
@@ -26,20 +26,20 @@ type Encoded = (Option<Version>, Rest);
 #[derive(Serialize, Deserialize)]
 enum Rest {
     Nothing,
-    Trial(Trial),
-    WithSettings(Option<Trial>, Box<LoggedSettings>),
+    ActiveProposal(ActiveProposal),
+    WithSettings(Option<ActiveProposal>, Box<LoggedSettings>),
 }
 
 impl From<Encoded> for Versions {
     fn from((running, rest): Encoded) -> Versions {
-        let (trial, settings) = match rest {
+        let (active, settings) = match rest {
             Rest::Nothing => Default::default(),
-            Rest::Trial(trial) => (Some(trial), LoggedSettings::default()),
-            Rest::WithSettings(trial, settings) => (trial, *settings),
+            Rest::ActiveProposal(active) => (Some(active), LoggedSettings::default()),
+            Rest::WithSettings(active, settings) => (active, *settings),
         };
         Versions {
             running,
-            trial,
+            active,
             settings,
         }
     }
@@ -49,20 +49,20 @@ impl From<Versions> for Encoded {
     fn from(
         Versions {
             running,
-            trial,
+            active,
             settings,
         }: Versions,
     ) -> Encoded {
         match settings == LoggedSettings::default() {
-            true => (running, trial.map_or(Rest::Nothing, Rest::Trial)),
-            false => (running, Rest::WithSettings(trial, Box::new(settings))),
+            true => (running, active.map_or(Rest::Nothing, Rest::ActiveProposal)),
+            false => (running, Rest::WithSettings(active, Box::new(settings))),
         }
     }
 }
 
 /// A version that the nodes run in the shadow.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Trial {
+pub struct ActiveProposal {
     /// Which.
     pub version: Version,
     /// The entry that began the trial.
@@ -114,30 +114,42 @@ impl ClusterState {
 
     /// The version on trial.
     #[must_use]
-    pub fn trial(&self) -> Option<&Trial> {
-        self.versions.trial.as_ref()
+    pub fn active_proposal(&self) -> Option<&ActiveProposal> {
+        self.versions.active.as_ref()
+    }
+
+    /// The former name of [`Self::active_proposal`].
+    #[must_use]
+    pub fn trial(&self) -> Option<&ActiveProposal> {
+        self.active_proposal()
     }
 
     /// What the present process of `node` has found in the trial.
     #[must_use]
     pub fn finding(&self, node: NodeId) -> Option<Finding> {
-        let (incarnation, finding) = self.trial()?.findings.get(&node)?;
+        let (incarnation, finding) = self.active_proposal()?.findings.get(&node)?;
         (*incarnation == self.marks.incarnation(node) && !self.is_evicted(node)).then_some(*finding)
     }
 
-    /// Whether a switch to `version` would count now.
+    /// Whether a cutover to `version` would count now.
     ///
     /// # Errors
     /// It would not.
-    pub fn may_switch(&self, version: &Version, may_differ: bool) -> Result<(), Obstacle> {
-        let is_tried = self.proposal().is_none() && self.trial().is_some_and(|trial| trial.version == *version);
+    pub fn may_cut_over(&self, version: &Version, may_differ: bool) -> Result<(), Obstacle> {
+        let is_tried =
+            self.proposal().is_none() && self.active_proposal().is_some_and(|active| active.version == *version);
         is_tried.then_some(()).ok_or(Obstacle::Untried)?;
         self.is_backed(may_differ, None)
     }
 
+    /// The former name of [`Self::may_cut_over`].
+    pub fn may_switch(&self, version: &Version, may_differ: bool) -> Result<(), Obstacle> {
+        self.may_cut_over(version, may_differ)
+    }
+
     /// Whether all ready nodes have succeeded in the trial, and more than half of the nodes besides the one that is `leaving`.
     pub(super) fn is_backed(&self, may_differ: bool, leaving: Option<NodeId>) -> Result<(), Obstacle> {
-        let trial = self.trial().ok_or(Obstacle::Untried)?;
+        let active = self.active_proposal().ok_or(Obstacle::Untried)?;
         if self.split.is_some() {
             return Err(Obstacle::Split);
         }
@@ -150,7 +162,7 @@ impl ClusterState {
             return Err(Obstacle::Node(*node, self.finding(*node)));
         }
         // A sequencer that lies may list only itself.
-        let staying = trial.findings.keys().filter(|node| Some(**node) != leaving);
+        let staying = active.findings.keys().filter(|node| Some(**node) != leaving);
         let nodes = usize::from(self.nodes).saturating_sub(leaving.iter().len());
         match nodes > 0 && 2 * staying.filter(can).count() > nodes {
             true => Ok(()),
@@ -161,18 +173,20 @@ impl ClusterState {
     /// A step in the entry at `index`, of somebody who may take it.
     pub(super) fn step(&mut self, step: &Step, index: Index, turns: &mut Vec<ClusterEvent>) {
         match step {
-            Step::Try(version) | Step::Change { version, .. } => self.begin_trial(step, version.clone(), index, turns),
+            Step::Try(version) | Step::Change { version, .. } => {
+                self.begin_proposal(step, version.clone(), index, turns)
+            }
             Step::Propose(_) => {
                 let unnamed = || "0".parse().expect("it is a digit");
-                self.begin_trial(step, self.version().cloned().unwrap_or_else(unnamed), index, turns);
+                self.begin_proposal(step, self.version().cloned().unwrap_or_else(unnamed), index, turns);
             }
             Step::Adopt { since } => self.adopt(*since, index, turns),
             Step::Cancel => {
                 turns.push(ClusterEvent::Trial(None));
-                (self.versions.trial, self.versions.settings.proposed) = (None, None);
+                (self.versions.active, self.versions.settings.proposed) = (None, None);
             }
-            Step::Switch { version, may_differ } if self.may_switch(version, *may_differ).is_ok() => {
-                (self.versions.running, self.versions.trial) = (Some(version.clone()), None);
+            Step::Switch { version, may_differ } if self.may_cut_over(version, *may_differ).is_ok() => {
+                (self.versions.running, self.versions.active) = (Some(version.clone()), None);
                 // No process that sees later entries could compute an earlier state again, so a split about one would never end.
                 self.settled = self.settled.max(Some(index));
                 // A shadow that differs has not compared the outline with its host's settings.
@@ -183,10 +197,10 @@ impl ClusterState {
         }
     }
 
-    fn begin_trial(&mut self, step: &Step, version: Version, since: Index, turns: &mut Vec<ClusterEvent>) {
+    fn begin_proposal(&mut self, step: &Step, version: Version, since: Index, turns: &mut Vec<ClusterEvent>) {
         turns.push(ClusterEvent::Trial(step.device_config().cloned()));
         let findings = BTreeMap::new();
-        self.versions.trial = Some(Trial {
+        self.versions.active = Some(ActiveProposal {
             version,
             since,
             findings,
@@ -199,8 +213,8 @@ impl ClusterState {
 
     /// The input `id` says what its node found in the trial that began at `since`.
     pub(super) fn tried(&mut self, id: InputId, since: Index, finding: Finding) {
-        if let Some(trial) = self.versions.trial.as_mut().filter(|trial| trial.since == since) {
-            trial.findings.insert(id.origin, (id.incarnation, finding));
+        if let Some(active) = self.versions.active.as_mut().filter(|active| active.since == since) {
+            active.findings.insert(id.origin, (id.incarnation, finding));
         }
     }
 }

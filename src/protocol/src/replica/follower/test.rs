@@ -131,7 +131,7 @@ proptest! {
 
 /// The next version may write rows that this one cannot read.
 #[test]
-fn nothing_is_taken_in_after_a_switch() {
+fn nothing_is_taken_in_after_a_cutover() {
     use crate::log::{Finding, Step, Version};
     let (version, may_differ): (Version, _) = ("2".parse().expect("a version"), false);
     let (ready, witnesses, nodes) = (vec![NodeId(0)], Vec::new(), 1);
@@ -154,14 +154,14 @@ fn nothing_is_taken_in_after_a_switch() {
         Input { id, payload }
     });
     let genesis = &chain_of(0)[0];
-    let switch = Entry::after(genesis, Term(1), 1, inputs.collect(), genesis.grant);
-    let next = Entry::after(&switch, Term(1), 2, Vec::new(), genesis.grant);
+    let cutover = Entry::after(genesis, Term(1), 1, inputs.collect(), genesis.grant);
+    let next = Entry::after(&cutover, Term(1), 2, Vec::new(), genesis.grant);
     let mut follower = Follower::new(&Start::at(genesis), None);
     assert_eq!(follower.take_in(next.to_row()), Ok(vec![]));
-    assert_eq!(indices(&follower.take_in(switch.to_row()).expect("it fits")), [1]);
+    assert_eq!(indices(&follower.take_in(cutover.to_row()).expect("it fits")), [1]);
     let mut unreadable = next.to_row();
     unreadable.entry[4] += 1;
     assert_eq!(follower.take_in(unreadable), Ok(vec![]));
     assert_eq!(follower.take_in_own(&Arc::new(next), 0), Ok(false));
-    assert!(follower.is_switched() && !follower.wants_reading() && follower.end().index == Index(1));
+    assert!(follower.has_cut_over() && !follower.wants_reading() && follower.end().index == Index(1));
 }

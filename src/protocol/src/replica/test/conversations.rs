@@ -154,14 +154,14 @@ fn said() -> impl Strategy<Value = Said> {
 
 proptest! {
     #[test]
-    fn a_sequencer_goes_on_whatever_members_say(
+    fn a_sequencer_goes_on_whatever_nodes_say(
         words in prop::collection::vec(said(), 1..40),
     ) {
         listen(0, words);
     }
 
     #[test]
-    fn a_follower_goes_on_whatever_members_say(
+    fn a_follower_goes_on_whatever_nodes_say(
         words in prop::collection::vec(said(), 1..40),
     ) {
         listen(1, words);

@@ -131,11 +131,11 @@ fn payloads(entries: &[Entry]) -> Vec<Payload> {
 }
 
 #[test]
-fn a_sequencer_that_parts_asks_for_one_snapshot_and_lets_no_time_pass() {
+fn a_sequencer_that_parts_asks_for_one_draft_and_lets_no_time_pass() {
     let mut node = with_checkpoints();
     let before = entries_of(&mut node, 200, frame(1));
     let until = before.last().unwrap().grant.until;
-    assert!(!node.replica.is_snapshot_last());
+    assert!(!node.replica.is_draft_last());
     let after = entries_of(&mut node, 500, Event::Part);
     assert_eq!(payloads(&after), [Payload::Snapshot { uploader: NodeId(0) }]);
     assert!(
@@ -143,7 +143,7 @@ fn a_sequencer_that_parts_asks_for_one_snapshot_and_lets_no_time_pass() {
             .iter()
             .all(|entry| (entry.grant.ticks, entry.grant.until) == (0, until))
     );
-    assert!(node.replica.is_snapshot_last());
+    assert!(node.replica.is_draft_last());
 }
 
 #[test]

@@ -6,14 +6,14 @@ mod commit_notices;
 #[cfg(test)]
 mod conversations;
 #[cfg(test)]
+mod cutover;
+#[cfg(test)]
 mod lies;
 #[cfg(test)]
 mod losses;
 mod node;
 #[cfg(test)]
 mod orders;
-#[cfg(test)]
-mod switch;
 mod words;
 
 pub use words::fuzz_conversation;

@@ -92,7 +92,7 @@ fn an_order_counts_once_in_its_place_and_for_two_minutes() {
     assert_eq!(log.operators.take_in(&orders[0]), Ok(()));
     assert_eq!(log.operators.take_in(&orders[0]), Err(Ignored::Misplaced));
     assert_eq!(
-        log.operators.take_in(&alice.trial(log.anchor())),
+        log.operators.take_in(&alice.dry_run(log.anchor())),
         Err(Ignored::Misplaced)
     );
     log.pass(100);
@@ -100,8 +100,8 @@ fn an_order_counts_once_in_its_place_and_for_two_minutes() {
     log.pass(30);
     assert_eq!(log.operators.take_in(&orders[2]), Err(Ignored::Expired));
     assert_eq!(log.operators.check(&orders[2]), Err(Ignored::Expired));
-    let stranger = Session::new("alice".to_owned(), key(2), 3).sign(log.anchor(), Act::Press(Button::Reset));
-    assert_eq!(log.operators.take_in(&stranger), Err(Ignored::Forged));
+    let unknown_signer = Session::new("alice".to_owned(), key(2), 3).sign(log.anchor(), Act::Press(Button::Reset));
+    assert_eq!(log.operators.take_in(&unknown_signer), Err(Ignored::Forged));
 }
 
 /// A session is forgotten only when none of its orders can be repeated; one that goes on later than others is not.

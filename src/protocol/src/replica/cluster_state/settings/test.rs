@@ -56,7 +56,7 @@ impl Log {
     /// Returns the step that would adopt them.
     fn propose(&mut self, (places, removed): (u16, &[u16]), backers: &[u16]) -> Payload {
         let proposal = Proposal {
-            after: self.state.revision().map_or(Index(0), |it| it.entry),
+            after: self.state.settings_entry().map_or(Index(0), |it| it.entry),
             text: format!("{places} {removed:?}"),
             outline: None,
             places,
@@ -72,7 +72,7 @@ impl Log {
 
     fn change(&mut self, nodes: (u16, &[u16]), backers: &[u16]) -> Result<u16, Obstacle> {
         let adopt = self.propose(nodes, backers);
-        let verdict = self.state.may_adopt(self.state.trial().unwrap().since);
+        let verdict = self.state.may_adopt(self.state.active_proposal().unwrap().since);
         assert_eq!(
             self.append(0, vec![adopt]).contains(&ClusterEvent::Adopted),
             verdict.is_ok()
@@ -135,17 +135,17 @@ fn the_survivor_of_two_removes_the_other_and_then_decides_alone() {
 }
 
 #[test]
-fn settings_are_no_version_and_no_checkpoint_is_at_their_switch() {
+fn settings_are_no_version_and_no_checkpoint_is_at_their_cutover() {
     let mut log = Log::new(1, &[0]);
-    let (adopt, snapshot) = (log.propose((1, &[]), &[0]), Payload::Snapshot { uploader: NodeId(0) });
+    let (adopt, draft) = (log.propose((1, &[]), &[0]), Payload::Snapshot { uploader: NodeId(0) });
     assert_eq!(
-        log.state.may_switch(&"0".parse().unwrap(), false),
+        log.state.may_cut_over(&"0".parse().unwrap(), false),
         Err(Obstacle::Untried)
     );
-    let turns = log.append(0, vec![snapshot.clone(), adopt.clone()]);
+    let turns = log.append(0, vec![draft.clone(), adopt.clone()]);
     assert_eq!(turns, [ClusterEvent::Snapshot(NodeId(0))]);
     assert_eq!(
-        log.append(0, vec![adopt.clone(), snapshot]).last(),
+        log.append(0, vec![adopt.clone(), draft]).last(),
         Some(&ClusterEvent::Switched)
     );
     assert_eq!(log.append(0, vec![adopt]), []);

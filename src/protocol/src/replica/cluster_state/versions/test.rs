@@ -18,7 +18,7 @@ fn version(name: &str) -> Version {
     name.parse().unwrap()
 }
 
-fn switch(name: &str, may_differ: bool) -> Step {
+fn cutover(name: &str, may_differ: bool) -> Step {
     let version = version(name);
     Step::Switch { version, may_differ }
 }
@@ -66,21 +66,21 @@ impl Log {
     }
 
     fn find(&mut self, nodes: &[u16], finding: Finding) {
-        let since = self.cluster_state.trial().unwrap().since;
+        let since = self.cluster_state.active_proposal().unwrap().since;
         for node in nodes {
             self.say(*node, Payload::Tried { since, finding });
         }
     }
 
     fn refuses(&mut self, name: &str, obstacle: Obstacle) {
-        assert_eq!(self.cluster_state.may_switch(&version(name), false), Err(obstacle));
-        assert!(!self.say(0, Payload::Upgrade(switch(name, false))));
+        assert_eq!(self.cluster_state.may_cut_over(&version(name), false), Err(obstacle));
+        assert!(!self.say(0, Payload::Upgrade(cutover(name, false))));
         assert_eq!(self.cluster_state.version(), Some(&version("1")));
     }
 }
 
 #[test]
-fn a_switch_needs_every_ready_node() {
+fn a_cutover_needs_every_ready_node() {
     let mut log = Log::new();
     log.refuses("2", Obstacle::Untried);
     log.say(1, Payload::Upgrade(Step::Try(version("2"))));
@@ -98,22 +98,22 @@ fn a_switch_needs_every_ready_node() {
         log.find(&[2], finding);
         log.refuses("2", Obstacle::Node(NodeId(2), Some(finding)));
         assert_eq!(
-            log.cluster_state.may_switch(&version("2"), true).is_ok(),
+            log.cluster_state.may_cut_over(&version("2"), true).is_ok(),
             finding == differs
         );
     }
     log.find(&[2], SAME);
     log.refuses("3", Obstacle::Untried);
-    assert!(log.say(2, Payload::Upgrade(switch("2", false))));
+    assert!(log.say(2, Payload::Upgrade(cutover("2", false))));
     assert_eq!(
-        (log.cluster_state.version(), log.cluster_state.trial()),
+        (log.cluster_state.version(), log.cluster_state.active_proposal()),
         (Some(&version("2")), None)
     );
-    assert!(!log.say(2, Payload::Upgrade(switch("2", false))), "once");
+    assert!(!log.say(2, Payload::Upgrade(cutover("2", false))), "once");
 }
 
 #[test]
-fn a_sequencer_that_lists_only_itself_cannot_switch() {
+fn a_sequencer_that_lists_only_itself_cannot_cut_over() {
     let mut log = Log::new();
     log.say(0, Payload::Upgrade(Step::Try(version("666"))));
     log.list(&[0]);
@@ -121,11 +121,11 @@ fn a_sequencer_that_lists_only_itself_cannot_switch() {
     log.find(&[1, 2], Finding::Missing);
     log.refuses("666", Obstacle::TooFew);
     log.find(&[1], SAME);
-    assert!(log.say(0, Payload::Upgrade(switch("666", false))));
+    assert!(log.say(0, Payload::Upgrade(cutover("666", false))));
 }
 
 #[test]
-fn a_finding_ends_with_its_trial_and_with_its_process() {
+fn a_finding_ends_with_its_proposal_and_with_its_process() {
     let mut log = Log::new();
     log.say(0, Payload::Upgrade(Step::Try(version("3"))));
     let since = log.last.index;
@@ -149,7 +149,7 @@ fn with_operators_only_orders_count() {
     let (name, public) = ("alice".to_owned(), key.public());
     log.say(0, Payload::Operators(vec![Operator { name, key: public }]));
     log.say(0, Payload::Upgrade(Step::Try(version("2"))));
-    assert_eq!(log.cluster_state.trial(), None);
+    assert_eq!(log.cluster_state.active_proposal(), None);
     let (mut session, anchor) = (
         Session::new("alice".into(), key, 1),
         log.cluster_state.operators().anchor().unwrap(),
@@ -157,13 +157,13 @@ fn with_operators_only_orders_count() {
     let mut order = |step| Payload::Order(Box::new(session.sign(anchor, Act::Upgrade(step))));
     log.say(0, order(Step::Try(version("2"))));
     log.find(&[0, 1, 2], SAME);
-    assert!(!log.say(0, Payload::Upgrade(switch("2", false))));
-    assert!(log.say(0, order(switch("2", false))));
+    assert!(!log.say(0, Payload::Upgrade(cutover("2", false))));
+    assert!(log.say(0, order(cutover("2", false))));
 }
 
-/// No process after a switch knows a digest from before it, so nobody could ever end such a split.
+/// No process after a cutover knows a digest from before it, so nobody could ever end such a split.
 #[test]
-fn no_split_is_about_an_entry_before_a_switch() {
+fn no_split_is_about_an_entry_before_a_cutover() {
     let mut log = Log::new();
     log.list(&[0, 1]); // node 2 is away
     log.say(0, Payload::Upgrade(Step::Try(version("2"))));
@@ -175,7 +175,7 @@ fn no_split_is_about_an_entry_before_a_switch() {
         nodes: 3,
     };
     log.say(0, vote(1));
-    assert!(log.say(0, Payload::Upgrade(switch("2", false))));
+    assert!(log.say(0, Payload::Upgrade(cutover("2", false))));
     log.say(1, vote(2)); // late: inherited by its successor, or held back on purpose
     assert_eq!(log.cluster_state.split(), None);
 }

@@ -25,7 +25,7 @@ pub(super) const WAIT_MAX: Duration = Duration::from_secs(1);
 const LIMIT_MAX: u32 = 16 * 1024;
 pub(super) const END: Index = Index(u64::MAX);
 
-pub(super) struct Shelf {
+pub(super) struct ArchivedMachine {
     pub store: Etcd,
     /// This member's position.
     pub me: usize,
@@ -44,14 +44,14 @@ fn is_sound(hash: [u8; 32], data: Option<&Vec<u8>>) -> bool {
     contents(&StoredBlock { place, data }).is_ok()
 }
 
-impl Shelf {
+impl ArchivedMachine {
     pub(super) async fn open(
         store: Etcd,
         me: usize,
         (file, payloads): (Arc<Sqlite>, Arc<Payloads>),
         marker: Marker,
         first: Index,
-    ) -> Result<Shelf, LogError> {
+    ) -> Result<ArchivedMachine, LogError> {
         let head = match file.head().await {
             Err(error) if error.is_missing() => Index(0),
             head => head?.index,
@@ -62,7 +62,7 @@ impl Shelf {
             checkpoint: file.newest(WHOLE, END).await?,
             ..Holding::default()
         };
-        Ok(Shelf {
+        Ok(ArchivedMachine {
             store,
             me,
             file,

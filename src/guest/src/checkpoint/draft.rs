@@ -1,5 +1,5 @@
-//! A snapshot: the state at an index, copied while the guest is paused. It contains only the changes since the last stored
-//! snapshot. What the guest wrote to its disks and is not in memory is not copied, but lent.
+//! A draft: the state at an index, copied while the guest is paused. It contains only the changes since the last stored
+//! draft. What the guest wrote to its disks and is not in memory is not copied, but lent.
 
 use std::borrow::Cow;
 
@@ -90,7 +90,7 @@ impl Record {
 
 /// The state at an index, without the parts that an earlier checkpoint already contains.
 #[derive(Debug, Clone)]
-pub struct Snapshot {
+pub struct Draft {
     /// At the end of this entry.
     pub index: Index,
     /// Agreed time there, ns.
@@ -113,11 +113,11 @@ pub struct Snapshot {
     pub log_bytes: u64,
 }
 
-impl Snapshot {
-    /// Takes a snapshot of `guest`, whose digest was just computed; `base`: a checkpoint and the mark that was taken there.
+impl Draft {
+    /// Takes a draft of `guest`, whose digest was just computed; `base`: a checkpoint and the mark that was taken there.
     #[must_use]
-    pub fn take(guest: &Guest, digest: StateDigest, base: Option<(Index, &Mark)>, record: &mut Record) -> Snapshot {
-        Snapshot::take_with(guest, digest, base, record, |_| None)
+    pub fn take(guest: &Guest, digest: StateDigest, base: Option<(Index, &Mark)>, record: &mut Record) -> Draft {
+        Draft::take_with(guest, digest, base, record, |_| None)
     }
 
     /// The same, but a block in memory is not copied if `elsewhere` can lend its contents.
@@ -127,7 +127,7 @@ impl Snapshot {
         base: Option<(Index, &Mark)>,
         record: &mut Record,
         elsewhere: impl Fn(&Place) -> Option<Lent>,
-    ) -> Snapshot {
+    ) -> Draft {
         let (mut places, mut contents, mut lent) = (Vec::new(), Vec::new(), Vec::new());
         for block in guest.changed_since(base.map(|(_, mark)| mark)) {
             let place = Place {
@@ -148,7 +148,7 @@ impl Snapshot {
             }
         }
         record.shorten();
-        Snapshot {
+        Draft {
             index: digest.index,
             at_ns: guest.time().0,
             digest: digest.digest,

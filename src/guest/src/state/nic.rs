@@ -6,8 +6,8 @@ use super::NetworkConfig;
 use crate::config::{all_external, shown_rules};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "StoredCard", into = "StoredCard")]
-pub(crate) struct Card {
+#[serde(from = "StoredNic", into = "StoredNic")]
+pub(crate) struct Nic {
     pub(super) mac: [u8; 6],
     pub(crate) network: NetworkConfig,
     /// `None`: it has no [`Port`](super::Port). The settings do not say this, so it is the same for all NICs, and never taken away.
@@ -23,7 +23,7 @@ pub(super) enum PortSince {
 }
 
 #[derive(Serialize, Deserialize)]
-struct StoredCard([u8; 6], StoredNetwork);
+struct StoredNic([u8; 6], StoredNetwork);
 
 /// The first variants are those of [`NetworkConfig`], so a NIC without a port is written as it always was.
 #[derive(Serialize, Deserialize)]
@@ -34,31 +34,31 @@ enum StoredNetwork {
     WithPort(PortSince, NetworkConfig),
 }
 
-impl From<Card> for StoredCard {
-    fn from(Card { mac, network, port }: Card) -> StoredCard {
+impl From<Nic> for StoredNic {
+    fn from(Nic { mac, network, port }: Nic) -> StoredNic {
         let network = match (port, network) {
             (Some(since), network) => StoredNetwork::WithPort(since, network),
             (None, NetworkConfig::Nat(config)) => StoredNetwork::Nat(config),
             (None, NetworkConfig::L2) => StoredNetwork::L2,
             (None, NetworkConfig::Translated(config, options)) => StoredNetwork::Translated(config, options),
         };
-        StoredCard(mac, network)
+        StoredNic(mac, network)
     }
 }
 
-impl From<StoredCard> for Card {
-    fn from(StoredCard(mac, network): StoredCard) -> Card {
+impl From<StoredNic> for Nic {
+    fn from(StoredNic(mac, network): StoredNic) -> Nic {
         let (port, network) = match network {
             StoredNetwork::WithPort(since, network) => (Some(since), network),
             StoredNetwork::Nat(config) => (None, NetworkConfig::Nat(config)),
             StoredNetwork::L2 => (None, NetworkConfig::L2),
             StoredNetwork::Translated(config, options) => (None, NetworkConfig::Translated(config, options)),
         };
-        Card { mac, network, port }
+        Nic { mac, network, port }
     }
 }
 
-impl Card {
+impl Nic {
     /// What the guest knows of its link. It would not learn of a change.
     pub(super) fn link(&self) -> Option<impl PartialEq> {
         let (nat, _) = self.network.translation()?;

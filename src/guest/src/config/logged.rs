@@ -54,13 +54,13 @@ struct Kept {
 
 /// One machine's settings from the log, on this host.
 #[derive(Debug, Clone)]
-pub struct Revisions(PathBuf);
+pub struct LoggedSettings(PathBuf);
 
-impl Revisions {
+impl LoggedSettings {
     /// No file is read.
     #[must_use]
-    pub fn at(state_dir: &Path, machine: &str) -> Revisions {
-        Revisions(state_dir.join(format!("{machine}.settings")))
+    pub fn at(state_dir: &Path, machine: &str) -> LoggedSettings {
+        LoggedSettings(state_dir.join(format!("{machine}.settings")))
     }
 
     /// The directory of the files that the settings name by their hash.
@@ -178,7 +178,7 @@ impl Cluster {
         if let Store::Etcd(Url { members, .. }) = &mut store {
             let has_left = |name: &str| self.nodes.iter().any(|node| node.name == name) && self.node_id(name).is_none();
             members.retain(|member| !has_left(&member.name));
-            for (_, node) in self.members().filter(|(_, node)| node.store_member) {
+            for (_, node) in self.current_nodes().filter(|(_, node)| node.store_member) {
                 members.retain(|member| member.name != node.name);
                 members.push(node.member());
             }

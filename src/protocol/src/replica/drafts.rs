@@ -1,6 +1,6 @@
-//! When the sequencer asks for a snapshot, and who stores it.
+//! When the sequencer asks for a draft, and who stores it.
 //!
-//! Only the newest snapshot can become a checkpoint. So the sequencer asks for no other one while its uploader gets on.
+//! Only the newest draft can become a checkpoint. So the sequencer asks for no other one while its uploader gets on.
 
 use std::collections::BTreeSet;
 
@@ -21,9 +21,9 @@ const UPLOADER_LOST_NS: u64 = 1_000_000_000;
 /// An upload gets on if its node has said so within so many nanoseconds.
 const GETS_ON_NS: u64 = 20_000_000_000;
 
-/// What a node knows of snapshots beside the roll.
+/// What a node knows of drafts beside the roll.
 #[derive(Debug)]
-pub(super) struct Snapshots {
+pub(super) struct Drafts {
     /// How many there were since one was stored.
     unstored: u32,
     /// From the newest stored one to the entry that says so, in agreed time.
@@ -39,10 +39,10 @@ pub(super) struct Snapshots {
     throttle: Throttle,
 }
 
-impl Snapshots {
+impl Drafts {
     /// Of a node that starts after the entry at `start`.
-    pub fn new(start: Index) -> Snapshots {
-        Snapshots {
+    pub fn new(start: Index) -> Drafts {
+        Drafts {
             unstored: 0,
             took_ns: 0,
             is_parting: false,
@@ -112,7 +112,7 @@ impl Snapshots {
             return;
         };
         let (me, cluster_state) = (context.settings.me, context.cluster_state());
-        if cluster_state.split().is_some() || offers.snapshot_waits() {
+        if cluster_state.split().is_some() || offers.draft_waits() {
             return;
         }
         let unstored = cluster_state

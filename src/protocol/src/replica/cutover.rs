@@ -1,4 +1,4 @@
-//! The end of a replica at a switch of versions. It takes in no later entry and appends none; its successor goes on from there.
+//! The end of a replica at a cutover. It takes in no later entry and appends none; its successor goes on from there.
 
 use super::confirmation::Confirmation;
 use super::context::Context;
@@ -9,9 +9,9 @@ use crate::log::{Payload, Step, Term};
 /// Packets may still reach a node for so long after it lost its readiness, in nanoseconds. It offers them even without the store.
 const ROUTE_STAYS_NS: u64 = 250_000_000;
 
-/// Whether an entry that is under way may be a switch. None must follow it: the inputs in it would be offered again.
-pub(super) fn may_be_switching(context: Context<'_>, role: &RoleState) -> bool {
-    let (RoleState::Sequencer(own), Some(_)) = (role, context.cluster_state().trial()) else {
+/// Whether an entry that is under way may be a cutover. None must follow it: the inputs in it would be offered again.
+pub(super) fn may_be_cutting_over(context: Context<'_>, role: &RoleState) -> bool {
+    let (RoleState::Sequencer(own), Some(_)) = (role, context.cluster_state().active_proposal()) else {
         return false;
     };
     let mut inputs = own
@@ -28,8 +28,8 @@ pub(super) fn may_be_switching(context: Context<'_>, role: &RoleState) -> bool {
 pub(super) fn may_offer_in(context: Context<'_>, confirmation: &Confirmation, term: Term) -> bool {
     // A trial takes some votes, so none has begun and ended since the store last confirmed the log.
     let is_recent = confirmation.is_within(ns(context.settings.confirm_max) + ROUTE_STAYS_NS, context.now);
-    let is_switch_far = is_recent && context.cluster_state().trial().is_none();
-    !context.follower.is_switched() && (is_switch_far || term <= context.follower.end().term)
+    let is_cutover_far = is_recent && context.cluster_state().active_proposal().is_none();
+    !context.follower.has_cut_over() && (is_cutover_far || term <= context.follower.end().term)
 }
 
 /// Whether the successor should offer this input, which is not in the log.

@@ -28,7 +28,7 @@ fn proposal(world: &mut World) -> Proposal {
     }
     removed.sort_unstable();
     Proposal {
-        after: world.cluster_state.revision().map_or(Index(0), |it| it.entry),
+        after: world.cluster_state.settings_entry().map_or(Index(0), |it| it.entry),
         text: places.to_string(),
         outline: None,
         places,
@@ -43,7 +43,7 @@ fn operate(world: &mut World) {
     }
     let state = &world.cluster_state;
     let is_sound = state.proposal().is_some_and(|it| state.check_proposal(it).is_ok());
-    let step = match state.trial().map(|trial| trial.since) {
+    let step = match state.active_proposal().map(|active| active.since) {
         Some(since) if is_sound || world.dice.one_in(2) => Step::Adopt { since },
         _ if world.dice.one_in(3) => Step::Propose(Box::new(proposal(world))),
         _ => return,

@@ -1,4 +1,4 @@
-//! A guest with two network cards: one behind the translation, one on a segment as it is, where it speaks in a VLAN.
+//! A guest with two NICs: one behind the translation, one on a segment as it is, where it speaks in a VLAN.
 
 use std::net::Ipv4Addr;
 use std::process::Command;
@@ -114,10 +114,10 @@ fn arp(operation: u8, to: Mac) -> Vec<u8> {
 }
 
 #[test]
-fn two_network_cards_and_a_vlan() {
+fn two_nics_and_a_vlan() {
     let setup = Setup {
         guest: GuestKind::Shell,
-        second_card: true,
+        second_nic: true,
         cluster_extra: "[checkpoint]\nevery_s = 2\n",
         ..Setup::on(StoreKind::Sqlite)
     };

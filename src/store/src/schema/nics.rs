@@ -1,4 +1,4 @@
-//! Which network card a frame in `frame` crossed, for guests with several.
+//! Which NIC a frame in `frame` crossed, for guests with several.
 
 use super::Step;
 

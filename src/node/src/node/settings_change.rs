@@ -1,4 +1,4 @@
-//! A node's part in the trial of other settings: it checks them on a thread, and says in the log whether it can run with them.
+//! A node's part in a proposal of other settings: it checks them on a thread, and says in the log whether it can run with them.
 //!
 //! At their switch the main loop ends, and this process opens everything again (`start/revising.rs`).
 
@@ -15,30 +15,30 @@ use quorate_store::Store;
 use quorate_store::heartbeats::Heartbeats;
 use tracing::{info, warn};
 
-use super::makings::Makings;
 use super::scheduling::yield_to_others;
+use super::setup::NodeSetup;
 use super::{Node, NodeError, Stop, check_hooks};
 use crate::admin::{Refusal, Service, SettingsStatus};
 
 /// What the node runs with.
 #[derive(Clone)]
 struct Present {
-    makings: Makings,
+    setup: NodeSetup,
     /// Its node.toml.
     file: PathBuf,
     genesis: Entry,
-    outline: Option<DeviceConfig>,
+    device_config: Option<DeviceConfig>,
 }
 
 /// Settings with which the node can run.
 struct Checked {
-    makings: Makings,
+    setup: NodeSetup,
     /// The machine is made anew, so the guest must be off.
     is_rebuild: bool,
 }
 
 /// The main loop's state.
-pub(super) struct Revisions {
+pub(super) struct SettingsChange {
     present: Present,
     /// The check that is under way, and the entry that began its trial. It may outlast the trial.
     checking: Option<(Index, JoinHandle<Result<Checked, Finding>>)>,
@@ -49,15 +49,15 @@ pub(super) struct Revisions {
     is_tidy: bool,
 }
 
-impl Revisions {
-    pub(super) fn new(makings: &Makings, file: &Path, genesis: &Entry, guest: &Guest) -> Revisions {
+impl SettingsChange {
+    pub(super) fn new(setup: &NodeSetup, file: &Path, genesis: &Entry, guest: &Guest) -> SettingsChange {
         let present = Present {
-            makings: makings.clone(),
+            setup: setup.clone(),
             file: file.to_owned(),
             genesis: genesis.clone(),
-            outline: guest.device_config().cloned(),
+            device_config: guest.device_config().cloned(),
         };
-        Revisions {
+        SettingsChange {
             present,
             checking: None,
             checked: None,
@@ -67,8 +67,8 @@ impl Revisions {
     }
 
     /// The files of the settings that were on trial last, opened.
-    pub(super) fn take_checked(&mut self) -> Option<Makings> {
-        Some(self.checked.take()?.1.ok()?.makings)
+    pub(super) fn take_checked(&mut self) -> Option<NodeSetup> {
+        Some(self.checked.take()?.1.ok()?.setup)
     }
 
     /// The result for the trial that began at `since`; `None`: there is none yet.
@@ -107,7 +107,7 @@ impl Present {
 
     /// `None`: the host's own file says something else, and it takes settings from nowhere else.
     async fn check(&self, proposal: &Proposal) -> Result<Option<Checked>, NodeError> {
-        let (before, shared) = (&self.makings.config, proposal.text.parse::<SharedSettings>()?);
+        let (before, shared) = (&self.setup.config, proposal.text.parse::<SharedSettings>()?);
         let config = before.revised(&self.file, &shared)?;
         if !config.settings_from_log && !is_own(&self.file, &config)? {
             return Ok(None);
@@ -119,19 +119,19 @@ impl Present {
         if !config.cluster.node(config.me).removed {
             check_host(before, &config, &self.genesis)?;
         }
-        let makings = Makings::open(config, &[&self.makings]).await?;
-        let (cluster, files) = (&makings.config.cluster, &makings.files);
+        let setup = NodeSetup::open(config, &[&self.setup]).await?;
+        let (cluster, files) = (&setup.config.cluster, &setup.files);
         let wanted = proposal.outline.as_ref().map(DeviceConfig::decode).transpose();
-        let is_rebuild = match (&self.outline, wanted.map_err(GuestError::from)?) {
+        let is_rebuild = match (&self.device_config, wanted.map_err(GuestError::from)?) {
             (None, None) => files.check(cluster, &self.genesis).map(|()| false)?,
-            (Some(present), Some(wanted)) if *present == wanted && makings.supplies(Some(present)) => false,
+            (Some(present), Some(wanted)) if *present == wanted && setup.supplies(Some(present)) => false,
             (Some(present), Some(wanted)) if wanted.says_the_same(&files.device_config(cluster, Some(present))) => {
                 present.kept_in(&wanted).map_err(GuestError::from)?;
                 present.changes_to(&wanted).is_err()
             }
             _ => return Err(misfit("a file of the guest has other contents on this host").into()),
         };
-        Ok(Some(Checked { makings, is_rebuild }))
+        Ok(Some(Checked { setup, is_rebuild }))
     }
 }
 
@@ -147,7 +147,7 @@ fn is_own(file: &Path, config: &Config) -> Result<bool, NodeError> {
         Config::load_with(file, &own)?.cluster.guest,
         config.cluster.guest.clone(),
     );
-    let fetched = config.revisions().fetched();
+    let fetched = config.logged_settings().fetched();
     let is_alike = |(own, other): (&mut PathBuf, &mut PathBuf)| match other.strip_prefix(&fetched) {
         Ok(hash) if own != other => GuestFile::read(own).is_ok_and(|file| hash == Path::new(&hex::encode(file.digest))),
         _ => own == other,
@@ -215,7 +215,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         let is_off = self.statistics.activity == Some(Activity::Stopped);
         // The guest's last stop or start may be among the entries that are not executed yet.
         let lags = self.replica.applied() < since;
-        let finding = match self.revisions.result(since, proposal) {
+        let finding = match self.settings_change.result(since, proposal) {
             None => Finding::Behind,
             Some(Err(finding)) => *finding,
             Some(Ok(checked)) if checked.is_rebuild && lags => Finding::Behind,
@@ -225,7 +225,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         if !is_removed || finding != Finding::Same(since) {
             return self.stay().map(|()| finding);
         }
-        if self.drain.service() == Service::In && !std::mem::replace(&mut self.revisions.is_leaving, true) {
+        if self.drain.service() == Service::In && !std::mem::replace(&mut self.settings_change.is_leaving, true) {
             info!("the settings on trial remove this node");
             self.drain(None, false)?;
         }
@@ -238,12 +238,12 @@ impl<L: Log + Store + Heartbeats> Node<L> {
 
     /// No settings are on trial.
     pub(super) fn rest_from_settings(&mut self) -> Result<(), Stop> {
-        let (revisions, state) = (&mut self.revisions, self.replica.cluster_state());
-        revisions.checked = None;
-        revisions.checking.take_if(|(_, thread)| thread.is_finished());
-        let is_stored = state.stored() > state.revision().map(|revision| revision.entry);
-        if is_stored && revisions.checking.is_none() && !std::mem::replace(&mut revisions.is_tidy, true) {
-            let config = revisions.present.makings.config.clone();
+        let (settings_change, state) = (&mut self.settings_change, self.replica.cluster_state());
+        settings_change.checked = None;
+        settings_change.checking.take_if(|(_, thread)| thread.is_finished());
+        let is_stored = state.stored() > state.settings_entry().map(|logged| logged.entry);
+        if is_stored && settings_change.checking.is_none() && !std::mem::replace(&mut settings_change.is_tidy, true) {
+            let config = settings_change.present.setup.config.clone();
             let needed = config.shared.hashes().into_iter().chain(config.own.hashes()).collect();
             // As a check, so that no other one fetches meanwhile.
             let tidy = move || {
@@ -251,13 +251,13 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 Err(Finding::Failed)
             };
             let thread = std::thread::Builder::new().name("settings".into()).spawn(tidy);
-            revisions.checking = thread.ok().map(|thread| (Index(0), thread));
+            settings_change.checking = thread.ok().map(|thread| (Index(0), thread));
         }
         self.stay()
     }
 
     fn stay(&mut self) -> Result<(), Stop> {
-        match std::mem::take(&mut self.revisions.is_leaving) {
+        match std::mem::take(&mut self.settings_change.is_leaving) {
             true => self.undrain(),
             false => Ok(()),
         }
@@ -266,7 +266,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
 
 impl<L: Log> Node<L> {
     /// Whether `payload` would count, if it is about settings.
-    pub(super) fn may_revise(&self, payload: &Payload) -> Result<(), Refusal> {
+    pub(super) fn may_apply_settings(&self, payload: &Payload) -> Result<(), Refusal> {
         let state = self.replica.cluster_state();
         match payload.step() {
             Some(Step::Propose(proposal)) => {
@@ -281,15 +281,15 @@ impl<L: Log> Node<L> {
 
     pub(super) fn settings_status(&self) -> Result<SettingsStatus, Refusal> {
         let (state, config) = (self.replica.cluster_state(), self.admin.config());
-        let revision = state.revision().map(|revision| revision.entry);
-        if !self.replica.readiness().votes() || self.replica.switched_at().is_some() {
+        let logged = state.settings_entry().map(|logged| logged.entry);
+        if !self.replica.readiness().votes() || self.replica.cutover_at().is_some() {
             return Err(Refusal("it does not follow the log at the moment".into()));
         }
         let name = |node: &ClusterNode| (!node.removed).then(|| node.name.clone());
         Ok(SettingsStatus {
             text: config.shared.to_string(),
-            revision: revision.unwrap_or_default().0,
-            is_stored: state.stored() > revision,
+            revision: logged.unwrap_or_default().0,
+            is_stored: state.stored() > logged,
             nodes: config.cluster.nodes.iter().map(name).collect(),
         })
     }

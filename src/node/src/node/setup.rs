@@ -14,7 +14,7 @@ use super::NodeError;
 
 /// What a node is made from.
 #[derive(Clone)]
-pub(super) struct Makings {
+pub(super) struct NodeSetup {
     pub config: Config,
     pub files: Arc<GuestFiles>,
     /// Of the node's copy of the machine.
@@ -23,19 +23,19 @@ pub(super) struct Makings {
     pub is_saved_other: bool,
 }
 
-impl Makings {
+impl NodeSetup {
     /// Before anything else is touched: a wrong file is found at once. Only files that this host has yet to fetch need the database.
     /// Those of `known` makings are not read again.
-    pub(super) async fn open(config: Config, known: &[&Makings]) -> Result<Makings, NodeError> {
+    pub(super) async fn open(config: Config, known: &[&NodeSetup]) -> Result<NodeSetup, NodeError> {
         let cluster = &config.cluster;
-        let is_alike = |other: &&&Makings| {
+        let is_alike = |other: &&&NodeSetup| {
             let other = &other.config.cluster;
             (&other.guest, &other.networks) == (&cluster.guest, &cluster.networks)
         };
         if let Some(other) = known.iter().find(is_alike) {
-            return Ok(Makings {
+            return Ok(NodeSetup {
                 config,
-                ..Makings::clone(other)
+                ..NodeSetup::clone(other)
             });
         }
         fetched::fetch(&config, |_| ()).await?;
@@ -44,7 +44,7 @@ impl Makings {
             Err(GuestError::MachineState(StateError::OtherDefinition)) => true,
             checked => checked.map(|()| false)?,
         };
-        Ok(Makings {
+        Ok(NodeSetup {
             directory: Directory::of(&config.state_dir, &cluster.machine),
             config,
             files: Arc::new(files),
@@ -52,9 +52,9 @@ impl Makings {
         })
     }
 
-    /// Whether they have all that a guest with this `outline` needs.
-    pub(super) fn supplies(&self, outline: Option<&DeviceConfig>) -> bool {
-        outline.is_none_or(|outline| self.files.supplies(&self.config.cluster, outline))
+    /// Whether they have all that a guest with this `device_config` needs.
+    pub(super) fn supplies(&self, device_config: Option<&DeviceConfig>) -> bool {
+        device_config.is_none_or(|device_config| self.files.supplies(&self.config.cluster, device_config))
     }
 }
 

@@ -51,8 +51,8 @@ pub(super) fn open_edges(
             None => ingress,
         });
     }
-    let cards = (0..).zip(taps).zip(ingresses).zip(captures);
-    let edges = cards.map(|(((nic, taps), ingress), capture)| {
+    let nics = (0..).zip(taps).zip(ingresses).zip(captures);
+    let edges = nics.map(|(((nic, taps), ingress), capture)| {
         let tap = &config.taps[nic];
         let refused = Refused::new(tap.refuse.clone(), tap.reach.clone(), Arc::clone(known));
         let name_servers = config.cluster.networks[nic].translation().map(|nat| nat.dns.clone());

@@ -1,10 +1,10 @@
-//! One of several processors, of either architecture that can have several.
+//! One of several vCPUs, of either architecture that can have several.
 
 use super::cortex_a53::CortexA53;
 use super::x86_64::X86_64;
 use super::{Engine, Environment, Stop};
 
-pub enum Member {
+pub enum Vcpu {
     Arm64(CortexA53),
     X86(X86_64),
 }
@@ -12,26 +12,24 @@ pub enum Member {
 const MIXED: &str = "the processors and what surrounds them were made from one board";
 
 macro_rules! either {
-    ($member:expr, $cpu:ident => $call:expr) => {
-        match $member {
-            Member::Arm64($cpu) => $call,
-            Member::X86($cpu) => $call,
+    ($vcpu:expr, $cpu:ident => $call:expr) => {
+        match $vcpu {
+            Vcpu::Arm64($cpu) => $call,
+            Vcpu::X86($cpu) => $call,
         }
     };
 }
 
-impl Member {
+impl Vcpu {
     pub fn arm64(&mut self) -> &mut CortexA53 {
-        let Member::Arm64(cpu) = self else {
+        let Vcpu::Arm64(cpu) = self else {
             unreachable!("{MIXED}")
         };
         cpu
     }
 
     pub fn x86(&mut self) -> &mut X86_64 {
-        let Member::X86(cpu) = self else {
-            unreachable!("{MIXED}")
-        };
+        let Vcpu::X86(cpu) = self else { unreachable!("{MIXED}") };
         cpu
     }
 

@@ -1,4 +1,4 @@
-//! Gives a node the settings of its place in the log: when it starts, and at the switch to other settings.
+//! Gives a node the settings of its place in the log: when it starts, and at the cutover to other settings.
 
 use std::time::Instant;
 
@@ -16,18 +16,23 @@ use tracing::{info, warn};
 use super::succession::{close, stand_in};
 use super::{Begun, Prepared, loading, patiently, trust};
 use crate::node::executor::RunningGuest;
-use crate::node::makings::Makings;
+use crate::node::setup::NodeSetup;
 use crate::node::upgrade::{Leaving, Line};
 use crate::node::{Node, NodeError, watched};
 
-impl Makings {
+impl NodeSetup {
     /// These with other `shared` settings. `tried`: makings whose files may be the right ones.
-    async fn with(&self, shared: &SharedSettings, line: &Line, tried: Option<&Makings>) -> Result<Makings, NodeError> {
+    async fn with(
+        &self,
+        shared: &SharedSettings,
+        line: &Line,
+        tried: Option<&NodeSetup>,
+    ) -> Result<NodeSetup, NodeError> {
         let mut config = self.config.revised(line.settings_file(), shared)?;
         // Only a restart or a move changes the store.
         config.cluster.use_store(self.config.cluster.store.clone());
-        let known: Vec<&Makings> = [self].into_iter().chain(tried).collect();
-        patiently(async || Makings::open(config.clone(), &known).await).await
+        let known: Vec<&NodeSetup> = [self].into_iter().chain(tried).collect();
+        patiently(async || NodeSetup::open(config.clone(), &known).await).await
     }
 
     /// The guest of the newest checkpoint. A newer one with other hardware may be confirmed while it is loaded.
@@ -49,20 +54,20 @@ impl Makings {
     async fn fit_checkpoint(&mut self, begun: &Begun, line: &Line) -> Result<(), NodeError> {
         let trust = trust(&self.config, &begun.keys);
         let description = patiently(async || Ok(newest_description(&self.directory, &begun.log, trust).await?)).await?;
-        let (outline, revision) = match &description {
+        let (device_config, logged) = match &description {
             Some(description) => (
                 Guest::device_config_in(description).unwrap_or_default(),
                 Guest::cluster_state_in(description)
                     .ok()
-                    .and_then(|state| state.revision().cloned()),
+                    .and_then(|state| state.settings_entry().cloned()),
             ),
             None => (DeviceConfig::first(&begun.genesis).unwrap_or_default(), None),
         };
-        if revision.is_none() && self.config.cluster.revision.is_none() || self.supplies(outline.as_ref()) {
+        if logged.is_none() && self.config.cluster.revision.is_none() || self.supplies(device_config.as_ref()) {
             return Ok(());
         }
-        let of_then = revision.as_ref().map(SharedSettings::in_force).transpose()?;
-        let of_then = of_then.or_else(|| self.config.revisions().first());
+        let of_then = logged.as_ref().map(SharedSettings::in_force).transpose()?;
+        let of_then = of_then.or_else(|| self.config.logged_settings().first());
         let of_then = of_then.ok_or(GuestError::from(DeviceConfigError::Fixed))?;
         warn!("the newest checkpoint has other hardware than this host's settings: using that of the checkpoint");
         *self = self
@@ -72,23 +77,23 @@ impl Makings {
     }
 
     /// Takes the settings of `warm` if they are newer, and its hardware in any case. Returns whether anything has changed.
-    pub(super) async fn revise(
+    pub(super) async fn apply_settings(
         &mut self,
         (warm, genesis): (&mut RunningGuest, &Entry),
         line: &Line,
-        tried: Option<&Makings>,
+        tried: Option<&NodeSetup>,
     ) -> Result<bool, NodeError> {
-        let Some(revision) = warm.guest.cluster_state().revision() else {
+        let Some(in_force) = warm.guest.cluster_state().settings_entry() else {
             return Ok(false);
         };
-        let logged = SharedSettings::in_force(revision)?;
+        let logged = SharedSettings::in_force(in_force)?;
         // Settings without this node's number are from before it was added, whatever its file says. A removed node may have its name there.
         let nodes = logged
             .0
             .get("node")
             .and_then(|nodes| nodes.as_array())
             .map_or(0, Vec::len);
-        let is_newer = revision.entry > self.config.cluster.revised_at() && usize::from(self.config.me.0) < nodes;
+        let is_newer = in_force.entry > self.config.cluster.revised_at() && usize::from(self.config.me.0) < nodes;
         let shared = match is_newer {
             true => logged,
             false if self.supplies(warm.guest.device_config()) => self.config.shared.clone(),
@@ -96,16 +101,16 @@ impl Makings {
         };
         let is_changed = shared != self.config.shared;
         if is_changed {
-            let revised = self.with(&shared, line, tried).await?;
-            if is_newer && let Err(error) = revised.config.keep(&self.config) {
+            let next = self.with(&shared, line, tried).await?;
+            if is_newer && let Err(error) = next.config.keep(&self.config) {
                 warn!(%error, "the new settings cannot be written into state_dir: commands on this host do not see them");
             }
-            *self = revised;
+            *self = next;
         }
         let cluster = &self.config.cluster;
-        if let Some(outline) = warm.guest.device_config() {
-            outline
-                .check_supply(&self.files.device_config(cluster, Some(outline)))
+        if let Some(device_config) = warm.guest.device_config() {
+            device_config
+                .check_supply(&self.files.device_config(cluster, Some(device_config)))
                 .map_err(GuestError::from)?;
         }
         warm.resupply(&self.files.definition(cluster, genesis), &networks(cluster))?;
@@ -123,14 +128,14 @@ impl Makings {
     }
 }
 
-/// Closes `node`, which has executed the switch to other settings, and prepares it again with those. `None`: they remove it.
-pub(super) async fn switch(
-    makings: &mut Makings,
+/// Closes `node`, which has executed the cutover to other settings, and prepares it again with those. `None`: they remove it.
+pub(super) async fn cut_over(
+    setup: &mut NodeSetup,
     (mut node, stop): (Node<AnyLog>, watch::Sender<()>),
     (mut leaving, genesis): (Leaving, &Entry),
     line: &Line,
 ) -> Result<Option<Prepared>, NodeError> {
-    let (begun, tried) = (Instant::now(), node.revisions.take_checked());
+    let (begun, tried) = (Instant::now(), node.settings_change.take_checked());
     node.ring_last().await;
     // The next one stores its snapshot again.
     let uploader = node.uploader.take().map(|uploader| uploader.give_up());
@@ -138,20 +143,20 @@ pub(super) async fn switch(
     node.copier.take().into_iter().for_each(Copier::close);
     let (is_database, was_on_nodes) = (
         matches!(*node.log, AnyLog::Postgres(_)),
-        makings.config.keeps_blocks_on_nodes(),
+        setup.config.keeps_blocks_on_nodes(),
     );
     close(node, stop, &mut leaving).await;
-    makings
-        .revise((&mut leaving.warm, genesis), line, tried.as_ref())
+    setup
+        .apply_settings((&mut leaving.warm, genesis), line, tried.as_ref())
         .await?;
-    if is_database && was_on_nodes && !makings.config.keeps_blocks_on_nodes() {
+    if is_database && was_on_nodes && !setup.config.keeps_blocks_on_nodes() {
         leaving.warm.lose_base();
     }
-    if makings.is_removed() {
+    if setup.is_removed() {
         return Ok(None);
     }
     let entry = leaving.end.index.0;
-    let prepared = stand_in(makings, leaving).await?;
+    let prepared = stand_in(setup, leaving).await?;
     info!(
         entry,
         ms = begun.elapsed().as_millis(),

@@ -4,7 +4,7 @@
 //! back when the guest or the board's reset closes the tray.
 
 use crate::devices::pace::REQUEST_BYTES_MAX;
-use crate::disk::{NO_CD, Overlay};
+use crate::disk::{Disk, NO_CD, Overlay};
 use serde::{Deserialize, Serialize};
 
 /// A command.
@@ -73,6 +73,15 @@ pub(super) struct Cdrom {
 pub(super) enum Reply {
     Bytes(Vec<u8>),
     Disc { offset: u64, length: u64 },
+}
+
+/// Puts `disk` in the place of `disc`. Returns whether it is another one.
+pub(crate) fn replace_disc(disc: &mut Overlay, disk: &Disk) -> bool {
+    let is_another = disk != disc.disk();
+    if is_another {
+        *disc = Overlay::new(disk).expect("the definition's disks were checked");
+    }
+    is_another
 }
 
 impl Cdrom {

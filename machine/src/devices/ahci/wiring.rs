@@ -5,6 +5,7 @@ use super::drive::{Drive, Protocol};
 use super::fis::{Answer, Request, status};
 use super::registers::{Effect, Registers, interrupt};
 use crate::cpu::NoMemory;
+use crate::devices::mmc::replace_disc;
 use crate::devices::pace::Pace;
 use crate::devices::pci::header::bar;
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, decode_state, encode_state, name_state};
@@ -276,8 +277,7 @@ impl Device for Ahci {
     fn enlarge(&mut self, disk: &Disk) {
         if !self.is_built_in {
             self.overlay.enlarge(disk);
-        } else if disk != self.overlay.disk() {
-            self.overlay = Overlay::new(disk).expect("the definition's disks were checked");
+        } else if replace_disc(&mut self.overlay, disk) {
             self.state.drive.change(&self.overlay);
         }
     }

@@ -10,7 +10,7 @@ use super::chain::{Chain, Writer};
 use super::error::QueueError;
 use super::{Served, VirtioDevice};
 use crate::Digest;
-use crate::devices::mmc::{Cdrom, Packet, Reply, Sense, sense_data};
+use crate::devices::mmc::{Cdrom, Packet, Reply, Sense, replace_disc, sense_data};
 use crate::devices::{Context, DeviceStateError, decode_state, encode_state, name_state};
 use crate::disk::{Disk, DiskError, Overlay};
 
@@ -180,8 +180,7 @@ impl VirtioDevice for Scsi {
     }
 
     fn enlarge(&mut self, disk: &Disk) {
-        if disk != self.disc.disk() {
-            self.disc = Overlay::new(disk).expect("the definition's disks were checked");
+        if replace_disc(&mut self.disc, disk) {
             self.drive.change(&self.disc);
         }
     }

@@ -27,7 +27,7 @@ pub enum DefinitionError {
         board: &'static str,
     },
     /// The board has another number of network cards.
-    #[error("the board has {min} to {max} NICs, the definition gives {found} MAC addresses")]
+    #[error("the board has {min} to {max} NICs, but the guest is configured with {found} MAC addresses")]
     Macs {
         /// Cards it has at least.
         min: usize,
@@ -37,7 +37,7 @@ pub enum DefinitionError {
         found: usize,
     },
     /// The board takes fewer disks.
-    #[error("the board has at most {max} disks, the definition gives {found}")]
+    #[error("the board has at most {max} disks, but the guest is configured with {found}")]
     Disks {
         /// Disks it can have.
         max: usize,
@@ -61,7 +61,7 @@ pub enum DefinitionError {
         known: &'static [Transport],
     },
     /// The board does not take that many processors.
-    #[error("the board has 1 to {max} vCPUs, the definition says {} of {}", found.boot, found.max)]
+    #[error("the board has 1 to {max} vCPUs, but the guest is configured with {} of {}", found.boot, found.max)]
     Cpus {
         /// What it can have.
         max: u8,
@@ -81,7 +81,9 @@ pub enum DefinitionError {
     #[error("{0}")]
     Pc(&'static str),
     /// The board does not take that much RAM, or that little.
-    #[error("the board has {min} to {max} bytes of RAM in steps of {RAM_STEP_BYTES}, the definition says {found}")]
+    #[error(
+        "the board has {min} to {max} bytes of RAM in steps of {RAM_STEP_BYTES}, but the guest is configured with {found}"
+    )]
     Ram {
         /// What it has at least.
         min: u64,
@@ -99,7 +101,7 @@ pub enum DefinitionError {
         found: u64,
     },
     /// The board has no room for all virtio devices.
-    #[error("the board has {max} slots for virtio devices, the definition needs {found}")]
+    #[error("the board has {max} slots for virtio devices, but the guest needs {found}")]
     Slots {
         /// Slots it has.
         max: usize,
@@ -107,7 +109,7 @@ pub enum DefinitionError {
         found: usize,
     },
     /// More devices were added than there are.
-    #[error("the definition names more added NICs or disks than it has")]
+    #[error("more NICs or disks are listed as added than the guest has")]
     Added,
     /// The guest would lose something that it uses.
     #[error("a running machine cannot remove a NIC or disk, shrink a disk, replace its image or lower its quota")]

@@ -391,8 +391,8 @@ fn an_outage_of_the_database_is_no_failure_of_the_new_version() {
         lab.wait("the lock", || lab.sql(locks).trim() == "1");
         scope.spawn(|| lab.prints(0, &["upgrade", "2.0"]));
         // A node can be stopped meanwhile.
-        let (pid, cutovers) = (lab.cluster.pid(2).unwrap(), || lab.log(2).contains("switching"));
-        lab.cluster.wait_for("the switch", TIMEOUT, cutovers).unwrap();
+        let (pid, cuts_over) = (lab.cluster.pid(2).unwrap(), || lab.log(2).contains("cutting over"));
+        lab.cluster.wait_for("the switch", TIMEOUT, cuts_over).unwrap();
         kill(Pid::from_raw(pid.cast_signed()), Signal::SIGTERM).unwrap();
         lab.cluster.wait_for("its end", TIMEOUT, || has_ended(pid)).unwrap();
         assert!(!outage.is_finished());

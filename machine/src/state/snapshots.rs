@@ -205,7 +205,7 @@ impl Machine {
                 layers.into_iter().nth(number % 2)
             }),
         };
-        layer.ok_or_else(|| StateError::Impossible(format!("shelf {number} of snapshot {id}")))
+        layer.ok_or_else(|| StateError::Impossible(format!("layer {number} of snapshot {id}")))
     }
 
     /// The layers that have blocks.

@@ -176,9 +176,9 @@ async fn choose(
         if is_vouched(log, trust, *index, *digest).await? {
             return Ok(Some(*index));
         }
-        let what = "the votes of the nodes with the keys in cluster.toml do not confirm it: somebody else stored it, or keys were \
-                    replaced (list the old ones, too), or this node is new (name the node that invited it as invited_by), or \
-                    the votes were lost with a database (docs/how-to/recovery.md)";
+        let what = "the votes of the nodes with the keys in cluster.toml do not confirm it. If keys were replaced, list the old \
+                    ones, too. If this node is new, set invited_by to the node that invited it. If the database has lost \
+                    entries, see docs/how-to/recovery.md. Otherwise somebody else has stored this checkpoint";
         let (index, what) = (*index, what.to_owned());
         let error = LoadError::Damaged { index, what };
         warn!(%error, "skipping a checkpoint");

@@ -70,7 +70,7 @@ pub fn describe(entry: &Entry, before: Option<AgreedTime>) -> Described {
 fn describe_input(input: &Input) -> DescribedInput {
     let (kind, bytes, detail) = match &input.payload {
         Payload::Frame { nic: 0, bytes, .. } => ("frame", bytes.len(), String::new()),
-        Payload::Frame { nic, bytes, .. } => ("frame", bytes.len(), format!("network card {nic}")),
+        Payload::Frame { nic, bytes, .. } => ("frame", bytes.len(), format!("NIC {nic}")),
         Payload::Serial { port, bytes } => (
             "serial",
             bytes.len(),
@@ -97,7 +97,7 @@ fn describe_input(input: &Input) -> DescribedInput {
             let ready = if ready.is_empty() { "nobody".into() } else { list(ready) };
             let mut detail = format!("ready: {ready} of {nodes}");
             if !witnesses.is_empty() {
-                detail += &format!("; witnesses: {}", list(witnesses));
+                detail += &format!("; silent nodes: {}", list(witnesses));
             }
             ("membership", 0, detail)
         }

@@ -95,7 +95,7 @@ fn meaning(payload: &Payload, nodes: &[String]) -> String {
         }
         Payload::Snapshot { uploader } => {
             let uploader = called(*uploader, nodes);
-            format!("every node takes a snapshot of its state; {uploader} stores it as a checkpoint")
+            format!("every node takes a draft of its state; {uploader} stores it as a checkpoint")
         }
         Payload::Digest { index, digest, .. } => {
             format!(

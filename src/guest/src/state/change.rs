@@ -233,7 +233,7 @@ impl Guest {
         };
         let wanted = device_configs.due.as_ref().unwrap_or(&device_configs.present);
         let fitted = Fitted::new(definition, networks, Some(DeviceConfigs::first(wanted.clone())))?;
-        *supply = fitted.changes.expect("it was given an outline").supply;
+        *supply = fitted.changes.expect("it was given a device configuration").supply;
         if device_configs.is_rebuild(wanted) {
             Networks::new(&fitted.networks)?;
             // The first digest asks the kernel for more than a confined thread may.
@@ -259,7 +259,7 @@ impl Guest {
     }
 
     fn change_devices(&mut self) {
-        self.check_supply().expect("who goes on after a switch has checked it");
+        self.check_supply().expect("who goes on after a cutover has checked it");
         let Some(Changes { device_configs, supply }) = &mut self.changes else {
             return;
         };

@@ -59,7 +59,7 @@ fn text(status: Status, durations: &Durations) -> String {
         ("entry_duration", "Time to execute one entry", &durations.entry),
         (
             "capture_duration",
-            "Time that the guest was paused for a snapshot",
+            "Time that the guest was paused for the draft of a checkpoint",
             &durations.snapshot,
         ),
     ] {

@@ -373,7 +373,7 @@ impl Admin {
         if self.ignored_at.is_none_or(|at| at.elapsed() >= IGNORED_EVERY) {
             self.ignored_at = Some(Instant::now());
             let node = self.node_name(origin);
-            warn!(%node, %why, "ignored an input that needs an operator's signature; if nobody typed on that node, check it");
+            warn!(%node, %why, "ignored an input without a valid operator's signature; unless an operator sent it, that node may be compromised");
         }
     }
 

@@ -55,7 +55,7 @@ impl Edges {
             let received = self.edges[nic].receive(now, queue_left_permille, &mut left);
             *frames_left -= turn - left;
             if let Some(Received { bytes, proved }) = received {
-                let nic = u8::try_from(nic).expect("a board has a few network cards");
+                let nic = u8::try_from(nic).expect("a board has a few NICs");
                 return Some(Payload::Frame { nic, proved, bytes });
             }
             // Its turn may be over before it has nothing more.

@@ -67,7 +67,7 @@ pub enum NodeError {
     #[error("the last agreed checkpoint is from before the last upgrade, and needs version {0}")]
     StartAgain(Version),
     /// A process cannot stand in for a successor if the switch brings a disk or a card.
-    #[error("this process cannot continue after the switch: {0}")]
+    #[error("this process cannot continue after the cutover: {0}")]
     Outgrown(DeviceConfigError),
     /// A shadow has read its settings when it started.
     #[error("the settings have changed since the shadow run started")]

@@ -482,7 +482,7 @@ impl Work {
         for turn in turns {
             match turn {
                 ClusterEvent::Snapshot(uploader) => {
-                    let digest = vote.expect("a snapshot is voted on");
+                    let digest = vote.expect("a draft is voted on");
                     draft = self.warm.draft((entry, digest), *uploader == self.me, &mut self.record);
                     draft_ns = Some(u64::try_from(stands.elapsed().as_nanos()).unwrap_or(u64::MAX));
                 }

@@ -200,7 +200,7 @@ enum Stop {
     CopyRemoved,
     #[error("{0} runs a different build")]
     OtherBuild(String),
-    #[error("the log has switched to another process")]
+    #[error("the log has cut over to another process")]
     Cutover,
     #[error(transparent)]
     Executor(#[from] ExecutorGone),

@@ -99,7 +99,7 @@ impl Present {
             Ok(Some(checked)) => Ok(checked),
             Ok(None) => Err(Finding::Declined),
             Err(error) => {
-                warn!(%error, "this node cannot run with the settings on trial");
+                warn!(%error, "this node cannot run with the proposed settings");
                 Err(Finding::Failed)
             }
         }
@@ -226,7 +226,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             return self.stay().map(|()| finding);
         }
         if self.drain.service() == Service::In && !std::mem::replace(&mut self.settings_change.is_leaving, true) {
-            info!("the settings on trial remove this node");
+            info!("the proposed settings remove this node");
             self.drain(None, false)?;
         }
         Ok(match self.drain.service() {

@@ -76,7 +76,7 @@ impl Watched {
             dropped |= guarded.beat(tap, now);
         }
         if dropped {
-            warn!("this process was unresponsive for a while: its watchdog dropped the carrier");
+            warn!("this process was unresponsive for a while: its guard dropped the carrier");
         }
         dropped
     }
@@ -100,7 +100,7 @@ impl Guarded {
                 self.guard = None;
                 if now.duration_since(self.at) >= GUARD_AGAIN {
                     if !std::mem::replace(&mut self.is_told, true) {
-                        warn!("the watchdog has exited: restarting it");
+                        warn!("the guard has exited: restarting it");
                     }
                     self.at = now;
                     self.guard = start_guard(tap);
@@ -118,7 +118,7 @@ fn start_guard(tap: &Tap) -> Option<Guard> {
     let guard = Guard::start(command, tap);
     guard
         .inspect_err(
-            |error| warn!(%error, "the watchdog cannot start: if this process hangs, its host still receives traffic"),
+            |error| warn!(%error, "the guard cannot start: if this process hangs, its host still receives traffic"),
         )
         .ok()
 }

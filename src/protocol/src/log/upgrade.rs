@@ -164,7 +164,7 @@ impl fmt::Display for Step {
             Step::Propose(_) => to.write_str("proposes other settings"),
             Step::Adopt { since } => write!(to, "puts the settings of entry {} into force", since.0),
             Step::Cancel => to.write_str("cancels the shadow run"),
-            Step::Switch { version, .. } => write!(to, "switches to version {version}"),
+            Step::Switch { version, .. } => write!(to, "cuts over to version {version}"),
         }
     }
 }

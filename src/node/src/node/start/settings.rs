@@ -160,7 +160,7 @@ pub(super) async fn cut_over(
     info!(
         entry,
         ms = begun.elapsed().as_millis(),
-        "the node has switched to other settings"
+        "the node has cut over to other settings"
     );
     Ok(Some(prepared))
 }

@@ -97,8 +97,8 @@ pub(super) async fn hand_over(
     line: &mut Line,
 ) -> Result<Handed, NodeError> {
     let version = leaving.warm.guest.cluster_state().version().cloned();
-    let version = version.expect("a switch names a version");
-    info!(%version, entry = leaving.end.index.0, "switching versions");
+    let version = version.expect("a cutover names a version");
+    info!(%version, entry = leaving.end.index.0, "cutting over to another version");
     node.ring_last().await;
     let program = build::installed(&version)?;
     let successor = match node.upgrade.successor(&program) {

@@ -121,14 +121,14 @@ impl Shadow {
             Ok::<(), NodeError>(())
         };
         if !matches!(tokio::time::timeout(CATCH_UP_MAX, catch_up).await, Ok(Ok(()))) {
-            warn!("the shadow process has not reached the switch");
+            warn!("the shadow process has not reached the cutover");
             return None;
         }
         drop(self.pages);
         let mut warm = self.thread.join().ok()?;
         let own = warm.guest.current_digest();
         if (own.index, own.digest) != (end.index, digest) {
-            warn!("the shadow process has a different state at the switch");
+            warn!("the shadow process has a different state at the cutover");
             return None;
         }
         Some(warm)

@@ -305,7 +305,7 @@ impl Predecessor {
         }
         let guest = assembly.finish()?;
         if (guest.applied(), guest.chain()) != (end.index, end.chain.0) {
-            return Err(broken("the received state differs from the state at the switch"));
+            return Err(broken("the received state differs from the state at the cutover"));
         }
         let (copy_ms, warm) = (began.elapsed().as_millis(), RunningGuest::with_copy(guest, copy));
         let hash_ms = began.elapsed().as_millis() - copy_ms;

@@ -81,7 +81,7 @@ pub enum Obstacle {
     #[error("the nodes' states differ and none has a majority")]
     Split,
     /// A ready node has found something else than it should, or nothing yet.
-    #[error("a ready node cannot switch")]
+    #[error("a ready node cannot cut over")]
     Node(NodeId, Option<Finding>),
     /// The others could not go on by themselves.
     #[error("the shadow run has not succeeded on a majority of the nodes")]

@@ -25,7 +25,7 @@ pub(super) struct NodeSetup {
 
 impl NodeSetup {
     /// Before anything else is touched: a wrong file is found at once. Only files that this host has yet to fetch need the database.
-    /// Those of `known` makings are not read again.
+    /// Those of `known` setups are not read again.
     pub(super) async fn open(config: Config, known: &[&NodeSetup]) -> Result<NodeSetup, NodeError> {
         let cluster = &config.cluster;
         let is_alike = |other: &&&NodeSetup| {

@@ -1,4 +1,4 @@
-//! What the log says of the cluster's settings. It only carries their text; nodes read it (`config/revision.rs` of the guest's crate).
+//! What the log says of the cluster's settings. It only carries their text; nodes read it (`config/logged.rs` of the guest's crate).
 
 use serde::{Deserialize, Serialize};
 

@@ -21,7 +21,7 @@ use crate::node::upgrade::{Leaving, Line};
 use crate::node::{Node, NodeError, watched};
 
 impl NodeSetup {
-    /// These with other `shared` settings. `tried`: makings whose files may be the right ones.
+    /// These with other `shared` settings. `tried`: a setup whose files may be the right ones.
     async fn with(
         &self,
         shared: &SharedSettings,

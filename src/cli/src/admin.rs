@@ -7,12 +7,14 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use quorate_guest::config::Config;
+use quorate_guest::state::DeviceConfig;
 use quorate_node::admin::{AdminError, Client};
 use quorate_protocol::log::{Act, Button};
 
 use super::operator::OperatorArgs;
-use super::seconds;
-use super::{Exit, Failure, print};
+use super::{Exit, Failure};
+use crate::output::print;
+use crate::waiting::seconds;
 
 const LOOK_EVERY: Duration = Duration::from_millis(25);
 /// A node that has just started, switched or fallen behind follows the log again within this time.
@@ -196,4 +198,13 @@ pub(super) fn capture(
             written => written.map_err(failed)?,
         }
     }
+}
+
+/// The disks and NICs of the guest, as the node at `socket` says.
+pub(super) fn device_config(socket: &Path) -> Result<Option<DeviceConfig>, Failure> {
+    let encoded = match Client::connect(socket)?.device_config() {
+        Err(error) if error.is_unknown_request() => None, // a program from before device configurations
+        answer => answer?,
+    };
+    Ok(encoded.as_ref().map(DeviceConfig::decode).transpose()?)
 }

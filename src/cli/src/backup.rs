@@ -20,9 +20,8 @@ use quorate_node::admin::{self, NodeState};
 use quorate_node::node::scheduling::yield_to_others;
 use serde::Serialize;
 
-use super::init::progress;
-use super::status::print_json;
-use super::{Exit, Failure, print};
+use super::{Exit, Failure};
+use crate::output::{print, print_json, progress};
 
 const CHECKPOINT_WITHIN: Duration = Duration::from_secs(30);
 

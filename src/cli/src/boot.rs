@@ -58,7 +58,7 @@ pub(super) fn boot(arguments: &BootArgs) -> Result<(), Failure> {
         ));
     }
     let digest = hex::encode(solo.guest().machine_digest());
-    super::print(
+    crate::output::print(
         format!(
             "{}: {} bytes, saved after {executed} instructions, digest {digest}\n",
             arguments.file.display(),

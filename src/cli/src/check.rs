@@ -2,35 +2,33 @@
 //! to do.
 
 mod members;
+mod network;
 mod paths;
 pub(super) mod recovery;
 mod segment;
 mod service;
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use netbridge::LinkWatch;
 use nix::sys::statvfs::statvfs;
-use nix::unistd::{Uid, User};
-use quorate_guest::config::{Config, Disk, Mode, all_external, routed_prefix};
+use quorate_guest::config::{Config, Disk};
 use quorate_guest::files::disks;
 use quorate_node::admin::{self, Status};
-use quorate_node::lan;
 use quorate_node::metrics::kibibytes;
 use quorate_protocol::log::{Entry, Index, LogError};
 use quorate_protocol::replica::Readiness;
 use quorate_store::{self as store, Finding, Missing, Verdict};
 
-use super::log::{findings_table, wrong};
-use super::seconds;
-use super::status::print_json;
 use super::verdict::{Past, judge};
-use super::{Exit, Failure, print, runtime};
-use crate::install::{USER, clear_host};
+use super::{Exit, Failure};
+use crate::fate::{REMOVED, fate};
+use crate::install::clear_host;
+use crate::output::{findings_table, print, print_json, wrong};
+use crate::waiting::{runtime, seconds};
 
 /// A peer in the same country answers within this time.
 const DIAL_MAX: Duration = Duration::from_secs(2);
@@ -52,27 +50,15 @@ pub(super) struct CheckArgs {
     pub(super) json: bool,
 }
 
-/// Fails if the built-in store knows that this host has no node any more.
-pub(super) fn refuse_if_gone(config: &Config, time_limit: Duration) -> Result<(), Failure> {
-    members::fate(config, time_limit).map_or(Ok(()), |fate| {
-        let fix = format!("clear this host:\n{}", clear_host(&config.cluster.machine));
-        Err(Failure::unchanged(
-            Exit::Config,
-            format!("node {} {fate}", config.node),
-            fix,
-        ))
-    })
-}
-
 pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<(), Failure> {
     let (status, paths) = match admin::Client::connect(&config.admin.socket).and_then(admin::Client::status_with_paths)
     {
         Ok((status, paths)) => (Ok(status), paths),
         Err(error) => (Err(error), Vec::new()),
     };
-    let removed = config.cluster.node(config.me).removed.then_some(members::REMOVED);
+    let removed = config.cluster.node(config.me).removed.then_some(REMOVED);
     let serves = status.as_ref().is_ok_and(|status| status.readiness.votes());
-    if let Some(found) = removed.or_else(|| (!serves).then(|| members::fate(config, arguments.time_limit))?) {
+    if let Some(found) = removed.or_else(|| (!serves).then(|| fate(config, arguments.time_limit))?) {
         let found = format!("node {} {found}", config.node);
         let fix = format!("clear this host:\n{}", clear_host(&config.cluster.machine));
         if arguments.json {
@@ -81,7 +67,7 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
         return Err(Failure::new(Exit::Config, found, fix));
     }
     let status = status.as_ref();
-    let mut findings = vec![node(status)];
+    let mut findings = vec![node(config, status)];
     if status.is_err() {
         findings.extend(service::failure(config));
     }
@@ -92,34 +78,22 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
     let needs_recovery = standing.as_ref().is_some_and(|it| it.verdict == Verdict::Wrong);
     findings.extend(standing);
     findings.extend(super::moving::unfinished(file));
-    findings.extend(interfaces(config));
+    findings.extend(network::interfaces(config));
     if !paths::is_cut_off(config, &paths) {
-        findings.extend(ways_to_guest(config, status.ok()));
+        findings.extend(network::ways_to_guest(config, status.ok()));
     }
     let is_ready = status.is_ok_and(|status| admin::NodeState::from(status.readiness) == admin::NodeState::Ready);
     findings.extend(paths::probes(config, &paths, is_ready));
     findings.extend(status.iter().flat_map(|_| paths::firewall(config)));
     findings.extend(room(config, status.is_ok()));
     findings.extend(config.cluster.guest.cpu.map(processor));
-    findings.extend(database(config, arguments.time_limit));
+    findings.extend(database(config, arguments.time_limit, needs_recovery));
     findings.extend(members::set_aside(config));
     findings.extend(members::second_copy(config));
     findings.extend(peers(config, status.ok()));
     status
         .iter()
         .for_each(|status| members::judge_hosts(&mut findings, config, status));
-    for Finding { remedy, .. } in &mut findings {
-        *remedy = remedy.replace("@MACHINE", &format!("@{}", config.cluster.machine));
-        if remedy == super::recover::ADVICE
-            && let Some(advice) = super::moving::if_interrupted(config)
-        {
-            *remedy = format!("{advice}; otherwise {remedy}");
-        }
-        // A recovery creates the tables, too.
-        if needs_recovery && remedy.contains("db migrate") {
-            *remedy = "run `quorate db recover` first".to_owned();
-        }
-    }
     if arguments.json {
         print_json(&findings)?;
     } else {
@@ -135,11 +109,12 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
     }
 }
 
-fn node(status: Result<&Status, &admin::AdminError>) -> Finding {
+fn node(config: &Config, status: Result<&Status, &admin::AdminError>) -> Finding {
+    let machine = &config.cluster.machine;
     match status {
         Ok(status) if status.readiness == Readiness::DatabaseBehind => {
             let found = admin::NodeState::DatabaseBehind.to_string();
-            Finding::new("node", found, Verdict::Wrong, super::recover::ADVICE)
+            Finding::new("node", found, Verdict::Wrong, &recovery::advice(config))
         }
         Ok(status) => {
             let state = admin::NodeState::from(status.readiness);
@@ -159,7 +134,7 @@ fn node(status: Result<&Status, &admin::AdminError>) -> Finding {
             "node",
             error.to_string(),
             Verdict::Look,
-            "run `systemctl start quorate@MACHINE`, and read `journalctl -u quorate@MACHINE`",
+            &format!("run `systemctl start quorate@{machine}`, and read `journalctl -u quorate@{machine}`"),
         ),
     }
 }
@@ -176,206 +151,6 @@ fn processor(model: machine::CpuModel) -> Finding {
         Verdict::Look,
         "use a newer host; if this host is a virtual machine, give it the CPU type \"host\"",
     )
-}
-
-/// The TAPs, their bridges, and the uplinks.
-fn interfaces(config: &Config) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    let names = config
-        .taps
-        .iter()
-        .flat_map(|tap| [Some(&tap.name), tap.announce.as_ref()]);
-    findings.extend(names.flatten().map(|name| tap(name)));
-    if let Ok(watch) = LinkWatch::new() {
-        let cards = config.taps.iter().zip(&config.cluster.networks);
-        let transparent = cards.filter(|(_, network)| network.mode == Mode::L2);
-        findings.extend(transparent.map(|(tap, _)| segment::bridge(tap, &watch)));
-        for link in config.taps.iter().flat_map(|tap| &tap.watch_links) {
-            let about = format!("uplink {link}");
-            findings.push(match watch.is_up(link) {
-                Ok(true) => Finding::good(&about, "has a carrier"),
-                Ok(false) => Finding::new(
-                    &about,
-                    "has no carrier",
-                    Verdict::Wrong,
-                    "check the cable and the switch, or run `ip link set dev UPLINK up`",
-                ),
-                Err(error) => Finding::new(
-                    &about,
-                    error.to_string(),
-                    Verdict::Wrong,
-                    "correct tap.watch_links in node.toml",
-                ),
-            });
-        }
-    }
-    findings
-}
-
-/// How clients find this host, and how their packets get from there to the guest.
-fn ways_to_guest(config: &Config, status: Option<&Status>) -> Vec<Finding> {
-    let (mut findings, floating) = (Vec::new(), lan::floating(config));
-    for (nic, nat) in config.cluster.translated() {
-        let (tap, options) = (&config.taps[nic].name, &config.cluster.networks[nic].options);
-        if lan::is_bridged(tap) {
-            findings.push(Finding::good(
-                &format!("bridge of {tap}"),
-                "the nodes answer ARP there themselves",
-            ));
-            continue;
-        }
-        let has_carrier = LinkWatch::new().and_then(|watch| watch.is_up(tap)).unwrap_or(false);
-        for address in all_external(nat, options) {
-            let floats = floating
-                .iter()
-                .find(|floating| floating.claim.addresses.contains(&address));
-            // Without a carrier, the host takes a floating address for a neighbour's.
-            findings.extend((floats.is_none() || has_carrier).then(|| route(address, tap)));
-            findings.extend(match (floats, address) {
-                (Some(floating), _) => Some(segment::floating(config, floating, address, status)),
-                (None, IpAddr::V4(address)) => Some(announcement(address)),
-                (None, IpAddr::V6(_)) => None,
-            });
-        }
-        let is_near = |address: IpAddr| {
-            lan::interfaces()
-                .iter()
-                .any(|own| own.name != *tap && own.is_near(address))
-        };
-        if let Some(prefix) = routed_prefix(nat, options).filter(|prefix| is_near(prefix.ip().into())) {
-            let found = "is this host's own network, but the guest claims every address of a prefix";
-            let remedy = "remove `prefix`, and add one free address of this network to `external`";
-            findings.push(Finding::new(&format!("prefix {prefix}"), found, Verdict::Wrong, remedy));
-        }
-    }
-    if config.cluster.translated().next().is_none() {
-        return findings;
-    }
-    let forwards = std::fs::read_to_string("/proc/sys/net/ipv4/ip_forward").is_ok_and(|value| value.trim() == "1");
-    let verdict = if forwards { Verdict::Good } else { Verdict::Wrong };
-    let found = if forwards {
-        "forwards packets"
-    } else {
-        "does not forward packets"
-    };
-    findings.push(Finding::new(
-        "this host",
-        found,
-        verdict,
-        "`systemctl reload quorate-tap@MACHINE`, or sysctl net.ipv4.ip_forward=1",
-    ));
-    findings
-}
-
-fn tap(name: &str) -> Finding {
-    let about = format!("TAP {name}");
-    let read = |what: &str| std::fs::read_to_string(Path::new("/sys/class/net").join(name).join(what)).ok();
-    let Some(owner) = read("owner") else {
-        let found = if read("ifindex").is_some() {
-            "is not a TAP"
-        } else {
-            "does not exist"
-        };
-        return Finding::new(
-            &about,
-            found,
-            Verdict::Wrong,
-            "`systemctl reload quorate-tap@MACHINE` creates it",
-        );
-    };
-    if LinkWatch::new().is_ok_and(|watch| !watch.is_enabled(name)) {
-        let remedy = "`systemctl reload quorate-tap@MACHINE` brings it up";
-        return Finding::new(&about, "is down", Verdict::Wrong, remedy);
-    }
-    let owner = owner.trim().parse().ok().map(Uid::from_raw);
-    let owner = owner
-        .and_then(|owner| User::from_uid(owner).ok().flatten())
-        .map(|user| user.name);
-    match owner {
-        Some(owner) if owner == USER => Finding::good(&about, "exists"),
-        other => {
-            let found = format!("belongs to {}", other.unwrap_or_else(|| "nobody".to_owned()));
-            Finding::new(
-                &about,
-                found,
-                Verdict::Look,
-                "the TAP must belong to the user that runs the node",
-            )
-        }
-    }
-}
-
-/// Whether the host's kernel sends packets for the guest to its TAP.
-fn route(address: IpAddr, tap: &str) -> Finding {
-    let about = format!("route to {address}");
-    let output = Command::new("ip").args(["route", "get", &address.to_string()]).output();
-    let found = output.map(|output| {
-        String::from_utf8_lossy(&output.stdout)
-            .lines()
-            .next()
-            .unwrap_or_default()
-            .trim()
-            .to_owned()
-    });
-    match found {
-        Ok(route) if route.contains(&format!("dev {tap} ")) => Finding::good(&about, format!("through {tap}")),
-        Ok(route) => Finding::new(
-            &about,
-            route,
-            Verdict::Wrong,
-            "`systemctl reload quorate-tap@MACHINE` sets it",
-        ),
-        Err(error) => Finding::new(&about, format!("ip: {error}"), Verdict::Unknown, "install iproute2"),
-    }
-}
-
-/// Whether the routing daemon of this host tells routers of `address`.
-fn announcement(address: Ipv4Addr) -> Finding {
-    let about = format!("announcement of {address}");
-    let told = told_by_bird(address).map(|told| ("BIRD", told));
-    let Some((daemon, told)) = told.or_else(|| Some(("FRR", told_by_frr(address)?))) else {
-        let found = "it is in no network of this host, and neither BIRD nor FRR answers here";
-        let remedy = "start your routing daemon, or route it to the hosts otherwise; or choose a free address of the hosts' own network";
-        return Finding::new(&about, found, Verdict::Look, remedy);
-    };
-    match told.as_slice() {
-        [] => Finding::new(
-            &about,
-            format!("{daemon} does not announce {address}/32"),
-            Verdict::Look,
-            "normal while this node is out of service; otherwise compare your settings with /usr/share/doc/quorate/examples",
-        ),
-        told => Finding::good(&about, format!("{daemon} announces it to {}", told.join(", "))),
-    }
-}
-
-/// Its protocols that export a route to `address`.
-fn told_by_bird(address: Ipv4Addr) -> Option<Vec<String>> {
-    let protocols = output("birdc", &["-r", "show", "protocols"])?;
-    // NAME PROTO TABLE STATE ...: those that talk to others have no table of their own
-    let speaks = |line: &str| {
-        let mut words = line.split_whitespace();
-        let name = words.next()?;
-        let speaks = ["BGP", "OSPF", "RIP", "Babel"].contains(&words.next()?);
-        speaks.then(|| name.to_owned())
-    };
-    let protocols: Vec<String> = protocols.lines().filter_map(speaks).collect();
-    let exports = |name: &String| {
-        let routes = output("birdc", &["-r", "show", "route", "export", name]).unwrap_or_default();
-        let network = format!("{address}/32");
-        routes
-            .lines()
-            .any(|line| line.split_whitespace().next() == Some(&network))
-    };
-    (!protocols.is_empty()).then(|| protocols.into_iter().filter(exports).collect())
-}
-
-/// Its BGP neighbours that were told of `address`.
-fn told_by_frr(address: Ipv4Addr) -> Option<Vec<String>> {
-    let question = format!("show bgp ipv4 unicast {address}/32 json");
-    let answer: serde_json::Value = serde_json::from_str(&output("vtysh", &["-c", &question])?).ok()?;
-    let told = answer["advertisedTo"].as_object();
-    Some(told.into_iter().flat_map(|told| told.keys().cloned()).collect())
 }
 
 /// What a program prints, if it is there and succeeds.
@@ -447,7 +222,7 @@ fn written_mib(disks: &[Disk]) -> u64 {
 }
 
 /// The database, the clock beside it, and whether this host has the same guest as the others.
-fn database(config: &Config, time_limit: Duration) -> Vec<Finding> {
+fn database(config: &Config, time_limit: Duration, needs_recovery: bool) -> Vec<Finding> {
     let cluster = &config.cluster;
     let runtime = match runtime() {
         Ok(runtime) => runtime,
@@ -457,8 +232,12 @@ fn database(config: &Config, time_limit: Duration) -> Vec<Finding> {
     let mut findings = match surveyed {
         Ok(findings) => findings,
         Err(error) => {
-            let failure = Failure::from(error);
-            return vec![Finding::new("database", failure.what(), Verdict::Wrong, failure.fix())];
+            return vec![Finding::new(
+                "database",
+                error.to_string(),
+                Verdict::Wrong,
+                &remedy(error, needs_recovery),
+            )];
         }
     };
     let genesis = runtime.block_on(async {
@@ -467,12 +246,23 @@ fn database(config: &Config, time_limit: Duration) -> Vec<Finding> {
         let genesis = rows.first().map(Entry::decode).transpose();
         genesis.map_err(|error| error.at(Index(0)))
     });
-    findings.push(guest(config, genesis));
+    if needs_recovery && matches!(genesis, Err(LogError::Schema(_))) {
+        // The line of the guest says that the tables are missing, and the recovery creates them.
+        findings.retain(|finding| finding.about != "tables");
+    }
+    findings.push(guest(config, genesis, needs_recovery));
     findings
 }
 
+fn remedy(error: LogError, needs_recovery: bool) -> String {
+    match error {
+        LogError::Schema(_) if needs_recovery => "run `quorate db recover` first".to_owned(),
+        error => Failure::from(error).fix().to_owned(),
+    }
+}
+
 /// `genesis`: the first entry, if there is one.
-fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>) -> Finding {
+fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>, needs_recovery: bool) -> Finding {
     let files = match judge(
         &config.cluster,
         if let Ok(Some(_)) = genesis {
@@ -493,7 +283,7 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>) -> Finding {
                 LogError::Damaged { .. } | LogError::Schema(_) => Verdict::Wrong,
                 _ => Verdict::Unknown,
             };
-            return Finding::new("guest", found, verdict, Failure::from(error).fix());
+            return Finding::new("guest", found, verdict, &remedy(error, needs_recovery));
         }
     };
     let Some(genesis) = genesis else {
@@ -502,7 +292,7 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>) -> Finding {
     if let Err(error) = files.check(&config.cluster, &genesis) {
         return Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix());
     }
-    let present = super::apply::device_config(config).ok().flatten();
+    let present = super::admin::device_config(&config.admin.socket).ok().flatten();
     let lacks_ports = present.as_ref().is_some_and(|it| !it.has_ports());
     match present.map(|present| present.changes_to(&files.device_config(&config.cluster, Some(&present)))) {
         Some(Err(error)) => Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix()),

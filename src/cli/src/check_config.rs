@@ -8,7 +8,8 @@ use quorate_node::screen::Tls;
 use quorate_node::web;
 
 use super::verdict::{Past, judge};
-use super::{Exit, Failure, print};
+use super::{Exit, Failure};
+use crate::output::print;
 
 /// Prints the settings as they are used, the digest that must be equal on all nodes with what goes into it,
 /// and what the engine uses of this host's processor, which may differ.

@@ -13,8 +13,9 @@ use quorate_protocol::log::Act;
 
 use super::admin::SocketArgs;
 use super::operator::{OperatorArgs, Signer};
-use super::seconds;
-use super::{Exit, Failure, print};
+use super::{Exit, Failure};
+use crate::output::print;
+use crate::waiting::seconds;
 
 /// Ctrl-]: what telnet and virsh use; guests hardly ever need it.
 const ESCAPE: u8 = 0x1d;

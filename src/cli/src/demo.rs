@@ -15,7 +15,8 @@ use quorate_demo::debian::DebianError;
 use quorate_demo::{self as demo, DemoError, Ended, Image, Machine, Options, Show, Victim};
 use quorate_guest::import::{self, Devices, Import};
 
-use super::{Exit, Failure, seconds};
+use super::{Exit, Failure};
+use crate::waiting::seconds;
 
 /// Which guest to show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -10,8 +10,9 @@ use quorate_guest::replay::{Source, Wanted, begin};
 use quorate_protocol::log::Index;
 use serde::Serialize;
 
-use super::seconds;
-use super::{Exit, Failure, print};
+use super::{Exit, Failure};
+use crate::output::print;
+use crate::waiting::seconds;
 
 /// Whose state.
 #[derive(Debug, Args)]

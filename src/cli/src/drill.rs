@@ -20,8 +20,9 @@ use quorate_store::etcd::status::MemberState;
 use serde::Serialize;
 use tokio::runtime::Runtime;
 
-use super::status::print_json;
-use super::{Exit, Failure, print, runtime};
+use super::{Exit, Failure};
+use crate::output::{print, print_json};
+use crate::waiting::runtime;
 use target::{Target, describe, refuse_stranger};
 
 const LOOK_EVERY: Duration = Duration::from_millis(20);

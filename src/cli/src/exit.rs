@@ -5,6 +5,7 @@ use std::io;
 use std::process::{ExitCode, ExitStatus};
 
 use quorate_guest::config::ConfigError;
+use quorate_guest::state::DeviceConfigError;
 use quorate_node::admin::AdminError;
 use quorate_protocol::log::LogError;
 
@@ -227,5 +228,11 @@ impl From<AdminError> for Failure {
             AdminError::Refused(_) => Failure::new(Exit::Temporary, what, ""),
             AdminError::Malformed(_) => Failure::new(Exit::Data, what, "use the same version as the node"),
         }
+    }
+}
+
+impl From<DeviceConfigError> for Failure {
+    fn from(error: DeviceConfigError) -> Failure {
+        Failure::new(Exit::Config, error.to_string(), error.fix())
     }
 }

@@ -16,10 +16,10 @@ use quorate_guest::replay::history::History;
 use quorate_guest::replay::{Moment, Source, Wanted, begin, show};
 use serde::Serialize;
 
-use super::init::progress;
 use super::install::at;
-use super::status::print_json;
-use super::{Exit, Failure, print, seconds};
+use super::{Exit, Failure};
+use crate::output::{print, print_json, progress};
+use crate::waiting::seconds;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -59,7 +59,7 @@ struct Exported {
 
 #[derive(Debug, Serialize)]
 struct Image {
-    #[serde(serialize_with = "super::status::lossy")]
+    #[serde(serialize_with = "crate::output::lossy")]
     file: PathBuf,
     /// As the guest sees it.
     bytes: u64,

@@ -4,9 +4,9 @@ use clap::Args;
 use quorate_guest::config::Config;
 use quorate_node::admin::{Client, FlowStatus};
 
+use super::Failure;
 use super::admin::SocketArgs;
-use super::status::print_json;
-use super::{Failure, print};
+use crate::output::{print, print_json};
 
 /// Arguments of `flows`.
 #[derive(Debug, Args)]

@@ -9,7 +9,8 @@ use quorate_guest::files::unpacked;
 use quorate_guest::import::{self, Devices, Import, Obstacle, Source};
 
 use super::verdict::{Past, judge};
-use super::{Exit, Failure, print};
+use super::{Exit, Failure};
+use crate::output::print;
 
 /// What to look at.
 #[derive(Debug, Args)]

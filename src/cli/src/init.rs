@@ -12,7 +12,6 @@ use std::process::Command;
 use std::time::Duration;
 
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 use quorate_guest::config::{Cluster, Config, ConfigError, Store, spelling};
 use quorate_guest::files::images::GuestFiles;
@@ -25,10 +24,11 @@ use quorate_store::postgres::settings::Settings;
 use quorate_store::postgres::url;
 use toml::Table;
 
-use super::seconds;
 use super::verdict::{Past, judge};
-use super::{Exit, Failure, print, runtime};
+use super::{Exit, Failure};
 use crate::install::{self, InstallError, Invitation, InvitationError, MachineSpec, NewNode, Prepared, Secret, files};
+use crate::output::{print, progress};
+use crate::waiting::{runtime, seconds};
 
 /// An invitation has some kilobytes.
 const LINE_BYTES_MAX: u64 = 1 << 20;
@@ -506,17 +506,6 @@ pub(super) fn store_and_secrets(
         secrets.push((name, bytes));
     }
     Ok((store, secrets))
-}
-
-/// `bytes`: 0 if it is not known how many there are.
-pub(super) fn progress(what: &'static str, bytes: u64) -> ProgressBar {
-    let bar = if bytes == 0 {
-        ProgressBar::new_spinner()
-    } else {
-        ProgressBar::new(bytes)
-    };
-    let style = ProgressStyle::with_template("{msg}: {bytes} {bytes_per_sec}").expect("a template of this file");
-    bar.with_style(style).with_message(what)
 }
 
 impl From<InvitationError> for Failure {

@@ -5,18 +5,19 @@
 //! the others to the admin socket or the log.
 
 mod admin;
-mod apply;
 mod backup;
 mod boot;
 mod check;
 mod check_config;
 mod config;
 mod console;
+mod db;
 pub mod demo;
 mod diff;
 mod drill;
 mod exit;
 mod export;
+mod fate;
 mod flows;
 mod import;
 mod init;
@@ -30,6 +31,7 @@ mod migrate;
 mod moving;
 mod node;
 mod operator;
+mod output;
 mod power;
 mod recover;
 mod replay;
@@ -43,6 +45,7 @@ mod strict;
 mod tap;
 mod upgrade;
 mod verdict;
+mod waiting;
 mod web;
 
 use std::ffi::OsString;
@@ -50,17 +53,17 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use std::time::Duration;
-
 use clap::{CommandFactory, Parser, Subcommand};
 use netbridge::guard;
 
 pub use exit::{Exit, Failure};
 
-use quorate_guest::config::{Config, create_key_file, read_node_key};
+use quorate_guest::config::{Config, read_node_key};
 use quorate_node::node::HANGS_AFTER;
 
 use crate::install::SETTINGS;
+use crate::operator::new_key;
+use crate::output::print;
 
 /// Runs one virtual machine on several hosts at once, so that it survives the loss of a host.
 #[derive(Debug, Parser)]
@@ -138,7 +141,7 @@ enum Command {
     Sql(sql::SqlArgs),
     /// Check and maintain the database
     #[command(subcommand)]
-    Db(log::DbCommand),
+    Db(db::DbCommand),
     /// Generate a secret key for the cluster, a node or an operator
     #[command(subcommand)]
     Key(KeyCommand),
@@ -197,8 +200,8 @@ enum GuestCommand {
     Shutdown(admin::ButtonArgs),
     /// Change the memory or the number of vCPUs of the running guest
     Set(resize::SetArgs),
-    /// Apply the disks, NICs and limits in the settings to the running machine
-    Apply(apply::ApplyArgs),
+    /// Put this host's files into force, as `quorate config apply` does, and give an older machine the newest NAT and ports
+    Apply(config::apply::ApplyArgs),
     /// Insert a CD, or eject it
     Cdrom(config::cdrom::CdromArgs),
 }
@@ -230,13 +233,6 @@ fn key(command: KeyCommand) -> Result<(), Failure> {
         }
         KeyCommand::Operator(arguments) => operator::new_operator(&arguments),
     }
-}
-
-fn new_key(file: &Path) -> Result<(), Failure> {
-    create_key_file(file).map_err(|error| {
-        let what = format!("{}: {error}", file.display());
-        Failure::io(&error, what, "name a new file in a writable directory")
-    })
 }
 
 /// The program: parses, does it, prints a failure, and says how it ended.
@@ -313,8 +309,8 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Upgrade(arguments) => upgrade::upgrade(&arguments, config),
         Command::Replay(arguments) => replay::replay(&arguments, config),
         Command::Log(command) => log::log(&command, config),
-        Command::Db(log::DbCommand::Move(_)) if let Some(witness) = witness()? => Err(moving::on_witness(&witness)),
-        Command::Db(command) => log::db(&command, file(), config),
+        Command::Db(db::DbCommand::Move(_)) if let Some(witness) = witness()? => Err(moving::on_witness(&witness)),
+        Command::Db(command) => db::db(&command, file(), config),
         Command::Sql(arguments) => sql::sql(&arguments, &config()?),
         Command::Key(command) => key(command),
         Command::Import(arguments) => import::import(&arguments),
@@ -351,7 +347,7 @@ fn guest(command: GuestCommand, file: impl Fn() -> Result<PathBuf, Failure>) -> 
         GuestCommand::Export(arguments) => export::export(&arguments, &config()?),
         GuestCommand::Shutdown(arguments) => admin::shutdown(&arguments, config),
         GuestCommand::Set(arguments) => resize::set(&arguments, config),
-        GuestCommand::Apply(arguments) => apply::apply(&arguments, file()?),
+        GuestCommand::Apply(arguments) => config::apply::apply(&arguments, file()?),
         GuestCommand::Cdrom(arguments) => config::cdrom::cdrom(&arguments, file),
     }
 }
@@ -386,45 +382,4 @@ fn settings(config: Option<&Path>, machine: Option<&str>) -> Result<PathBuf, Fai
             Err(Failure::new(Exit::Usage, what, "name one of them with --machine"))
         }
     }
-}
-
-/// Writes to standard output. A reader that went away (`quorate status | head`) is no failure.
-fn print(bytes: &[u8]) -> Result<(), Failure> {
-    let mut stdout = io::stdout().lock();
-    written(stdout.write_all(bytes).and_then(|()| stdout.flush()))
-}
-
-/// It is no failure if nobody reads the standard output any more.
-fn written(result: io::Result<()>) -> Result<(), Failure> {
-    match result {
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(Failure::io(
-            &error,
-            format!("standard output: {error}"),
-            "check where the output goes",
-        )),
-        _ => Ok(()),
-    }
-}
-
-/// A runtime of one thread for commands that talk to the database.
-fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| {
-            Failure::io(
-                &error,
-                format!("the runtime cannot start: {error}"),
-                "check the limit of open files",
-            )
-        })
-}
-
-/// A time in seconds, as `2` or `0.5`, or with its unit.
-fn seconds(text: &str) -> Result<Duration, String> {
-    let Ok(seconds) = text.parse::<f64>() else {
-        let time = humantime::parse_duration(&text.to_ascii_lowercase());
-        return time.map_err(|_| "not a number of seconds, or a time such as 90s or 5min".to_owned());
-    };
-    Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string())
 }

@@ -10,8 +10,8 @@ use quorate_node::admin::{self, AdminError, NodeState};
 use serde::Serialize;
 
 use super::install::SETTINGS;
-use super::status::print_json;
-use super::{Failure, power, print};
+use super::{Failure, power};
+use crate::output::{print, print_json};
 
 /// Arguments of `list`.
 #[derive(Debug, Args)]
@@ -31,7 +31,7 @@ struct Listed {
     state: String,
     nodes_ready: Option<usize>,
     nodes: Option<usize>,
-    #[serde(serialize_with = "super::status::lossy")]
+    #[serde(serialize_with = "crate::output::lossy")]
     settings: PathBuf,
     #[serde(skip_serializing_if = "Option::is_none")]
     tolerance: Option<Tolerance>,

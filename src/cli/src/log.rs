@@ -1,23 +1,21 @@
-//! `quorate log` and `quorate db`: straight to the database, with or without a running node.
+//! `quorate log`: straight to the database, with or without a running node.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use comfy_table::{ContentArrangement, Table};
 use indicatif::ProgressBar;
 use quorate_guest::config::{Cluster, Config};
 use quorate_guest::copy::holders;
-use quorate_guest::explain::{describe, explain, rfc3339};
+use quorate_guest::explain::{describe, explain};
 use quorate_protocol::log::signing::PublicKeys;
 use quorate_protocol::log::{AgreedTime, CodecError, Entry, Index, Log, LogError, Row};
 use quorate_store::copies::Holders;
-use quorate_store::{self as store, AnyLog, CheckReport, Finding, Missing, Verdict};
+use quorate_store::{self as store, AnyLog, CheckReport, Finding, Missing};
 use serde::Serialize;
 
-use super::migrate::{MigrateArgs, migrate};
-use super::seconds;
-use super::{Exit, Failure, print, runtime};
+use super::{Exit, Failure};
+use crate::output::print;
+use crate::waiting::{runtime, seconds};
 
 /// Rows read at once.
 const PAGE: u32 = 256;
@@ -74,48 +72,16 @@ pub(super) enum LogCommand {
     },
 }
 
-#[derive(Debug, Subcommand)]
-pub(super) enum DbCommand {
-    /// Create the tables or upgrade them to this version, and convert a machine of an earlier release
-    Migrate(MigrateArgs),
-    /// Delete a machine permanently: its log, its checkpoints and the saved states of evicted nodes. Stop its nodes first
-    Remove {
-        /// The machine's name
-        name: String,
-        /// Delete the machine; without this option, only show what would be deleted
-        #[arg(long)]
-        yes: bool,
-        /// The database [default: from the settings]
-        #[arg(long, value_name = "URL")]
-        store: Option<String>,
-        /// Timeout for reaching the database
-        #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
-        time_limit: Duration,
-    },
-    /// Move the running machine to another store, with its connections
-    Move(super::moving::MoveArgs),
-    /// Restore the nodes' newest state to an empty, outdated or different database
-    Recover(super::recover::RecoverArgs),
-    /// Check whether the database is suitable for quorate, and verify the log as `log verify` does
-    Check {
-        #[command(flatten)]
-        store: StoreArgs,
-        /// Print the report as JSON
-        #[arg(long)]
-        json: bool,
-    },
-}
-
 /// A log to be opened.
 pub(super) struct Target {
-    url: String,
+    pub(super) url: String,
     pub(super) machine: String,
     /// Names of its nodes, where the settings are known.
     nodes: Vec<String>,
     /// Their public keys, where they are known.
     keys: Option<PublicKeys>,
-    holders: Option<Holders>,
-    time_limit: Duration,
+    pub(super) holders: Option<Holders>,
+    pub(super) time_limit: Duration,
 }
 
 impl StoreArgs {
@@ -188,126 +154,6 @@ pub(super) fn log(command: &LogCommand, config: impl FnOnce() -> Result<Config, 
         }
         LogCommand::Verify { store, json } => verify(&store.target(config)?, *json, None),
     }
-}
-
-pub(super) fn db(
-    command: &DbCommand,
-    settings: Result<PathBuf, Failure>,
-    config: impl FnOnce() -> Result<Config, Failure>,
-) -> Result<(), Failure> {
-    match command {
-        DbCommand::Migrate(arguments) => migrate(arguments, settings),
-        DbCommand::Remove {
-            name,
-            yes,
-            store,
-            time_limit,
-        } => {
-            let url = match store {
-                Some(url) => url.clone(),
-                None => config()?.cluster.store.url(),
-            };
-            if *yes {
-                let removed = runtime()?.block_on(store::remove(&url, name, *time_limit))?;
-                return print(format!("removed: {}\n", removed.join(", ")).as_bytes());
-            }
-            let last = runtime()?.block_on(last_entry(&url, name, *time_limit))?;
-            let text = format!("{name} would be removed permanently: its log ends with {last}\n");
-            print(text.as_bytes())?;
-            Err(Failure::new(
-                Exit::Usage,
-                "nothing was removed",
-                "add --yes to remove it",
-            ))
-        }
-        DbCommand::Move(arguments) => super::moving::run(arguments, &settings?, &config()?),
-        DbCommand::Recover(arguments) => super::recover::recover(arguments, &config()?),
-        DbCommand::Check { store, json } => {
-            let config = (!store.is_named()).then(config).transpose()?;
-            let target = Target {
-                holders: config.as_ref().and_then(holders),
-                ..store.target_of(config.as_ref().map(|config| &config.cluster))?
-            };
-            check(&target, config.as_ref(), *json)
-        }
-    }
-}
-
-/// The row with which `log` ends.
-pub(super) async fn last_row(log: &impl Log) -> Result<Row, LogError> {
-    let index = log.head().await?.index;
-    let what = "it is missing".to_owned();
-    log.tail(index, 1).await?.pop().ok_or(LogError::Damaged { index, what })
-}
-
-/// The last entry, in words.
-async fn last_entry(url: &str, machine: &str, time_limit: Duration) -> Result<String, LogError> {
-    let log = store::open(url, machine, time_limit, Missing::Refuse).await?;
-    let row = last_row(&log).await?;
-    let index = row.index;
-    match Entry::decode(&row) {
-        Ok(last) => Ok(format!("entry {}, at {}", index.0, rfc3339(last.grant.until))),
-        Err(CodecError::FirstFormat) => Ok(format!("entry {}, in the format of an earlier release", index.0)),
-        Err(error) => Err(error.at(index)),
-    }
-}
-
-/// A table of what an operator must know, and then the log.
-fn check(target: &Target, config: Option<&Config>, json: bool) -> Result<(), Failure> {
-    let mut findings = runtime()?.block_on(store::survey(&target.url, &target.machine, target.time_limit))?;
-    let standing = config.and_then(|config| super::check::recovery::standing(config, target.time_limit));
-    let lacks = standing.as_ref().filter(|found| found.verdict == Verdict::Wrong);
-    let lacks = lacks.map(|found| Failure::new(Exit::Config, &found.found, &found.remedy));
-    findings.extend(standing);
-    if !json {
-        print(format!("{}\n", findings_table(&findings)).as_bytes())?;
-    }
-    match runtime()?.block_on(target.open()) {
-        Err(error)
-            if error.is_missing()
-                && let Some(lacks) = lacks =>
-        {
-            return Err(lacks);
-        }
-        Err(LogError::Machine(what)) if !json => {
-            print(format!("{what}: the first `quorate run` creates it\n").as_bytes())?
-        }
-        _ => verify(target, json, Some(&findings))?,
-    }
-    match wrong(&findings) {
-        0 => Ok(()),
-        count => Err(Failure::new(
-            Exit::Config,
-            format!("{count} checks of the database failed"),
-            "see the table, and docs/how-to/database.md",
-        )),
-    }
-}
-
-/// A line for each.
-pub(super) fn findings_table(findings: &[Finding]) -> String {
-    let mut table = Table::new();
-    table.load_style(comfy_table::presets::NOTHING);
-    table.set_content_arrangement(ContentArrangement::Dynamic);
-    table.set_header(["WHAT", "FOUND", "VERDICT", "WHAT HELPS"]);
-    for finding in findings {
-        let verdict = match finding.verdict {
-            Verdict::Good => "good",
-            Verdict::Look => "warning",
-            Verdict::Wrong => "WRONG",
-            Verdict::Unknown => "unknown",
-        };
-        table.add_row([&finding.about, &finding.found, verdict, &finding.remedy]);
-    }
-    format!("{}\n", table.trim_fmt())
-}
-
-/// How many findings an operator must do something about.
-pub(super) fn wrong(findings: &[Finding]) -> usize {
-    findings
-        .iter()
-        .filter(|finding| finding.verdict == Verdict::Wrong)
-        .count()
 }
 
 async fn tail(target: &Target, lines: u32, follow: bool, json: bool) -> Result<(), Failure> {
@@ -405,7 +251,7 @@ struct Report<'a> {
     database: Option<&'a [Finding]>,
 }
 
-fn verify(target: &Target, json: bool, database: Option<&[Finding]>) -> Result<(), Failure> {
+pub(super) fn verify(target: &Target, json: bool, database: Option<&[Finding]>) -> Result<(), Failure> {
     let progress = ProgressBar::new_spinner();
     let show = |report: &CheckReport| {
         progress.set_message(format!("{} entries are sound", report.entries));

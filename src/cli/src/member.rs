@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use clap::Args;
 use comfy_table::Table;
-use quorate_guest::config::{Config, LogSettings, Moves, Store, Witness};
+use quorate_guest::config::{Config, LogSettings, Store, Witness};
 use quorate_host::lifetime::end_with;
 use quorate_membership::tolerance::{Tolerance, tolerance};
 use quorate_node::node::scheduling::yield_to_others;
 use quorate_protocol::log::LogError;
 use quorate_store::etcd::standing::{has_moved, standings};
 use quorate_store::etcd::status::{self, MemberStatus};
-use quorate_store::etcd::url::Url;
 use quorate_store::member::{self, MemberError, Settings, archive_file};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::log::{findings_table, wrong};
-use super::status::print_json;
-use super::{Exit, Failure, logging, print, runtime};
+use super::{Exit, Failure, logging};
 use crate::install::{SETTINGS, guest_folder};
+use crate::moving::store_of;
+use crate::output::{findings_table, print, print_json, wrong};
+use crate::waiting::runtime;
 
 /// How to run.
 #[derive(Debug, Args)]
@@ -90,16 +90,6 @@ pub(super) fn run(file: &Path, arguments: &MemberArgs) -> Result<(), Failure> {
             ended => Ok(ended?),
         }
     })
-}
-
-/// The store that this node's member serves. `quorate db move` begins one before the machine is in it.
-pub(super) fn store_of(config: &Config) -> Option<Url> {
-    let moves = Moves::of(config);
-    let announced = moves.next().and_then(|notice| moves.store(&notice).ok());
-    match (config.cluster.store.clone(), announced) {
-        (Store::Etcd(url), _) | (_, Some(Store::Etcd(url))) => Some(url),
-        _ => None,
-    }
 }
 
 fn of_node(config: Config) -> Result<(Settings, LogSettings), Failure> {

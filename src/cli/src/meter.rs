@@ -11,7 +11,7 @@ const BAR_AFTER: Duration = Duration::from_millis(300);
 const LINE_EVERY: Duration = Duration::from_secs(5);
 
 pub(crate) fn show(work: String) -> Meter {
-    let bar = crate::init::progress("", 0)
+    let bar = crate::output::progress("", 0)
         .with_message(work)
         .with_finish(ProgressFinish::AndClear);
     let next_line = Cell::new(LINE_EVERY);

@@ -9,7 +9,9 @@ use quorate_guest::convert::{Choices, ConvertError, End, Kept, Old, Prepared};
 use quorate_node::node::NodeError;
 use quorate_store::{self as store, Migrated, SCHEMA_VERSION};
 
-use super::{Exit, Failure, print, runtime, seconds};
+use super::{Exit, Failure};
+use crate::output::print;
+use crate::waiting::{runtime, seconds};
 
 #[derive(Debug, Args)]
 pub(super) struct MigrateArgs {

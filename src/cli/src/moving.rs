@@ -19,13 +19,14 @@ use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
-use super::init::{built_in, node, progress};
+use super::init::{built_in, node};
 use super::operator::OperatorArgs;
-use super::status::print_json;
-use super::{Exit, Failure, print, runtime, seconds};
+use super::{Exit, Failure};
+use crate::output::{print, print_json, progress};
+use crate::waiting::{runtime, seconds};
 use target::Target;
 
-pub(super) use finish::{if_interrupted, on_witness, replace_file, unfinished};
+pub(super) use finish::{if_interrupted, on_witness, replace_file, store_of, unfinished};
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 

@@ -11,8 +11,9 @@ use quorate_protocol::log::{Act, NodeId};
 use super::admin::SocketArgs;
 use super::config::nodes::{self, NewNodeArgs, RemoveArgs};
 use super::operator::OperatorArgs;
-use super::status::{print_json, show_nodes};
-use super::{Exit, Failure, print};
+use super::status::show_nodes;
+use super::{Exit, Failure};
+use crate::output::{print, print_json};
 
 /// How often a node that drains is asked how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(50);

@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use quorate_guest::config::read_operator_key;
+use quorate_guest::config::{create_key_file, read_operator_key};
 use quorate_node::admin::{Authority, Client};
 use quorate_protocol::log::order::{OPERATOR_BYTES_MAX, Session};
 use quorate_protocol::log::signing::NodeKey;
 use quorate_protocol::log::{Act, Anchor, Operator, Order};
 
-use super::{Exit, Failure, new_key, print};
+use super::{Exit, Failure};
+use crate::output::print;
 
 /// An anchor is used for so long: a small part of the time in which it counts.
 const ANCHOR_MAX: Duration = Duration::from_secs(20);
@@ -153,4 +154,11 @@ pub(super) fn new_operator(arguments: &NewOperatorArgs) -> Result<(), Failure> {
     }
     let key = read_operator_key(&file)?.public();
     print(format!("[[operator]]\nname = \"{name}\"\nkey = \"{key}\"\n").as_bytes())
+}
+
+pub(crate) fn new_key(file: &Path) -> Result<(), Failure> {
+    create_key_file(file).map_err(|error| {
+        let what = format!("{}: {error}", file.display());
+        Failure::io(&error, what, "name a new file in a writable directory")
+    })
 }

@@ -10,8 +10,9 @@ use quorate_node::admin::{self, AdminError, Status};
 use quorate_protocol::log::Button;
 
 use super::admin::{ButtonArgs, ask_soon};
-use super::status::print_json;
-use super::{Exit, Failure, print, seconds};
+use super::{Exit, Failure};
+use crate::output::{print, print_json};
+use crate::waiting::seconds;
 
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 const TELL_AFTER: Duration = Duration::from_secs(3);

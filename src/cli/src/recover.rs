@@ -16,17 +16,16 @@ use quorate_guest::explain::rfc3339;
 use quorate_guest::recovery::restore::{Plan, RestoreError, Writer};
 use quorate_guest::recovery::{self, Found, Standing};
 use quorate_node::admin::{self, PeerStatus, unword};
-use quorate_protocol::log::{Entry, Index, Log, LogError, Payload};
+use quorate_protocol::log::{Entry, Index, Log, LogError, Payload, Row};
 use quorate_protocol::replica::Readiness;
 use quorate_store::heartbeats::Heartbeats;
 use quorate_store::{self as store, AnyLog, Missing, Store};
 use serde::Serialize;
 
-use super::init::progress;
-use super::log::last_row;
-use super::status::print_json;
-use super::{Exit, Failure, print, runtime, seconds};
+use super::{Exit, Failure};
 use crate::install::{self, files, files::GuestFile};
+use crate::output::{print, print_json, progress};
+use crate::waiting::{runtime, seconds};
 
 /// What to do about a database that lacks entries.
 pub(super) const ADVICE: &str =
@@ -117,7 +116,7 @@ pub(super) fn recover(arguments: &RecoverArgs, config: &Config) -> Result<(), Fa
         reached,
     };
     if !own.serves && arguments.store.is_none() {
-        super::check::refuse_if_gone(config, FORMER_TIMEOUT.min(arguments.time_limit))?;
+        crate::fate::refuse_if_gone(config, FORMER_TIMEOUT.min(arguments.time_limit))?;
     }
     let recovered = runtime()?.block_on(own.recover())?;
     match (&recovered, arguments.json) {
@@ -517,4 +516,11 @@ impl From<RestoreError> for Failure {
             RestoreError::Contended => Failure::new(Exit::Temporary, what, "run the command again, on one host only"),
         }
     }
+}
+
+/// The row with which `log` ends.
+pub(super) async fn last_row(log: &impl Log) -> Result<Row, LogError> {
+    let index = log.head().await?.index;
+    let what = "it is missing".to_owned();
+    log.tail(index, 1).await?.pop().ok_or(LogError::Damaged { index, what })
 }

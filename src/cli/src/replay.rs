@@ -16,8 +16,9 @@ use quorate_guest::replay::history::{Capture, Console, History};
 use quorate_guest::replay::{Moment, Rebuilt, ReplayError, Source, Wanted, begin};
 use quorate_protocol::log::Index;
 
-use super::seconds;
-use super::{Exit, Failure, print};
+use super::{Exit, Failure};
+use crate::output::print;
+use crate::waiting::seconds;
 use output::{NewFile, Range};
 
 /// Most nodes' names appear in file names, SQL and metrics.

@@ -16,7 +16,9 @@ use quorate_protocol::log::{Act, Size};
 use super::admin::SocketArgs;
 use super::check::MEMORY_MIB;
 use super::operator::OperatorArgs;
-use super::{Exit, Failure, print, seconds};
+use super::{Exit, Failure};
+use crate::output::print;
+use crate::waiting::seconds;
 
 /// How often the command asks whether the guest has followed.
 const LOOK_EVERY: Duration = Duration::from_millis(50);

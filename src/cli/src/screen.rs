@@ -13,7 +13,9 @@ use tokio::sync::mpsc;
 
 use super::admin::SocketArgs;
 use super::operator::{OperatorArgs, Signer};
-use super::{Exit, Failure, print, runtime};
+use super::{Exit, Failure};
+use crate::output::print;
+use crate::waiting::runtime;
 
 /// Arguments of `screen`.
 #[derive(Debug, Args)]

@@ -12,9 +12,9 @@ use quorate_node::admin::Client;
 use quorate_protocol::log::{Act, AgreedTime, SnapshotCommand, SnapshotName, SnapshotVerb};
 
 use super::admin::{ButtonArgs, ask_soon};
-use super::init::progress;
-use super::status::print_json;
-use super::{Exit, Failure, print, seconds};
+use super::{Exit, Failure};
+use crate::output::{print, print_json, progress};
+use crate::waiting::seconds;
 
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 

@@ -8,7 +8,8 @@ use quorate_guest::config::{Config, Store};
 use quorate_store::member::archive_file;
 use quorate_store::sqlite::query::{QueryError, query};
 
-use crate::{Exit, Failure, written};
+use crate::output::written;
+use crate::{Exit, Failure};
 
 /// What to ask.
 #[derive(Debug, Args)]

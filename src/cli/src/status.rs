@@ -20,7 +20,8 @@ use serde::Serialize;
 
 use super::admin::SocketArgs;
 use super::log::StoreArgs;
-use super::{Exit, Failure, print};
+use super::{Exit, Failure};
+use crate::output::{print, print_json};
 
 /// Arguments of `status`.
 #[derive(Debug, Args)]
@@ -106,23 +107,6 @@ fn show_paths(paths: &[PathStatus]) -> String {
         }
     };
     paths.iter().map(line).collect()
-}
-
-pub(super) fn print_json(value: &impl Serialize) -> Result<(), Failure> {
-    let json = serde_json::to_string_pretty(value);
-    let json = json.map_err(|error| {
-        Failure::new(
-            Exit::Data,
-            format!("the result is no JSON: {error}"),
-            "leave out --json",
-        )
-    })?;
-    print(format!("{json}\n").as_bytes())
-}
-
-/// JSON has only UTF-8.
-pub(super) fn lossy<S: serde::Serializer>(path: &std::path::Path, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_str(&path.to_string_lossy())
 }
 
 /// A status for people.

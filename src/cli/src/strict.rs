@@ -10,8 +10,9 @@ use quorate_guest::files::images::GuestFiles;
 use quorate_guest::strict;
 use quorate_guest::strict::compare::{Checkpoint, CompareError, Comparison};
 
-use super::seconds;
-use super::{Exit, Failure, print};
+use super::{Exit, Failure};
+use crate::output::print;
+use crate::waiting::seconds;
 
 /// Entries of a millisecond in which a guest that waits executes nothing, before the command gives up.
 const IDLE_ENTRIES_MAX: u32 = 60_000;

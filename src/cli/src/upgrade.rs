@@ -14,7 +14,9 @@ use quorate_protocol::log::{Act, Finding, Step, Version};
 
 use super::admin::SocketArgs;
 use super::operator::OperatorArgs;
-use super::{Exit, Failure, print, seconds};
+use super::{Exit, Failure};
+use crate::output::print;
+use crate::waiting::seconds;
 
 /// How often the command asks how far the nodes are.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -45,21 +47,13 @@ pub(super) struct UpgradeArgs {
     operator: OperatorArgs,
 }
 
-/// What the operator wants: it decides the advice.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
-    Version,
-    Settings,
-}
-
-/// One run of a command that gives such orders.
-pub(super) struct Upgrade<'a> {
-    pub socket: PathBuf,
-    pub version: Version,
-    pub purpose: Purpose,
-    pub operator: &'a OperatorArgs,
+/// One run of the command.
+struct Upgrade<'a> {
+    socket: PathBuf,
+    version: Version,
+    operator: &'a OperatorArgs,
     /// For each step.
-    pub wait: Duration,
+    wait: Duration,
 }
 
 pub(super) fn upgrade(
@@ -70,7 +64,6 @@ pub(super) fn upgrade(
     let upgrade = Upgrade {
         socket: arguments.socket.path(config)?,
         version: version.clone(),
-        purpose: Purpose::Version,
         operator: &arguments.operator,
         wait: arguments.wait,
     };
@@ -81,7 +74,7 @@ pub(super) fn upgrade(
         upgrade.cancel()?;
         "no shadow run is in progress now\n".to_owned()
     } else if arguments.try_it {
-        upgrade.try_it(Step::Try(version.clone()))?;
+        upgrade.try_it()?;
         format!("`quorate upgrade {version}` switches to it\n")
     } else {
         upgrade.switch(arguments.may_differ)?;
@@ -100,7 +93,7 @@ impl Upgrade<'_> {
         if !BEFORE_PORTS.contains(&self.version.as_str()) {
             return Ok(());
         }
-        if super::apply::device_config_at(&self.socket)?.is_some_and(|it| it.has_ports()) {
+        if super::admin::device_config(&self.socket)?.is_some_and(|it| it.has_ports()) {
             return Err(Failure::new(
                 Exit::Data,
                 format!("this machine has ports, which version {} cannot read", self.version),
@@ -115,11 +108,6 @@ impl Upgrade<'_> {
         let order = signer.map(|mut signer| signer.sign(Act::Upgrade(step.clone())));
         let is_switch = matches!(step, Step::Switch { .. });
         match Client::connect(&self.socket)?.upgrade(step, order) {
-            Err(AdminError::Refused(why)) if is_switch && self.purpose == Purpose::Settings => Err(Failure::new(
-                Exit::Temporary,
-                format!("nothing has changed: {why}"),
-                "see `quorate status`: more than half of all nodes must run; then run this command again",
-            )),
             Err(AdminError::Refused(why)) if is_switch => Err(Failure::new(
                 Exit::Temporary,
                 format!("no switch to version {}: {why}", self.version),
@@ -147,16 +135,16 @@ impl Upgrade<'_> {
         }
     }
 
-    pub(super) fn cancel(&self) -> Result<(), Failure> {
+    fn cancel(&self) -> Result<(), Failure> {
         self.order(Step::Cancel)?;
         self.wait_until("the shadow run has not stopped", |status| status.trial.is_none())
             .map(drop)
     }
 
-    /// Begins a trial with `step`, and prints what the nodes find.
-    pub(super) fn try_it(&self, step: Step) -> Result<(), Failure> {
+    /// Begins a shadow run, and prints what the nodes find.
+    fn try_it(&self) -> Result<(), Failure> {
         let before = status(&self.socket)?.trial.map(|trial| trial.since);
-        self.order(step)?;
+        self.order(Step::Try(self.version.clone()))?;
         let is_decided = |trial: &TrialStatus| {
             let mut ready = trial.nodes.iter().filter(|node| node.is_ready).peekable();
             let all_know =
@@ -187,14 +175,6 @@ impl Upgrade<'_> {
                 let fix = "copy cluster.toml and new images to every host, and try again";
                 return Some(Failure::new(Exit::Config, what, fix));
             }
-            Finding::Failed if self.purpose == Purpose::Settings => {
-                let what = "a node cannot run with the settings on its host";
-                return Some(Failure::new(
-                    Exit::Config,
-                    what,
-                    "run `quorate check` there, or read its log",
-                ));
-            }
             Finding::Missing => (
                 Exit::Config,
                 "is not installed on every ready node",
@@ -219,7 +199,7 @@ impl Upgrade<'_> {
         Some(Failure::new(exit, format!("version {} {what}", self.version), fix))
     }
 
-    pub(super) fn switch(&self, may_differ: bool) -> Result<(), Failure> {
+    fn switch(&self, may_differ: bool) -> Result<(), Failure> {
         let version = self.version.clone();
         self.order(Step::Switch { version, may_differ })?;
         let is_over = |status: &UpgradeStatus| {

@@ -22,7 +22,8 @@ use quorate_protocol::log::signing::NodeKey;
 
 use super::admin::SocketArgs;
 use super::operator::{OperatorArgs, name_or_user};
-use super::{Exit, Failure, print};
+use super::{Exit, Failure};
+use crate::output::print;
 
 /// A token that somebody lost must end by itself.
 const VALID_MAX: Duration = Duration::from_secs(30 * 86_400);

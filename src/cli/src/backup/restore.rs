@@ -22,10 +22,11 @@ use toml::{Table, Value};
 
 use super::settings::{CLUSTER, GUEST, SECRETS};
 use super::{BackupError, chosen};
-use crate::init::{self, built_in, progress, start_services};
+use crate::init::{self, built_in, start_services};
 use crate::install::{Invitation, Prepared, SETTINGS, Secret, at};
-use crate::status::print_json;
-use crate::{Exit, Failure, print, runtime, seconds};
+use crate::output::{print, print_json, progress};
+use crate::waiting::{runtime, seconds};
+use crate::{Exit, Failure};
 
 const UNFINISHED: &str = "restoring";
 /// A node of the original accepts a connection within this time.

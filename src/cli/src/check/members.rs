@@ -1,15 +1,11 @@
 //! What only the built-in store can say about this host and the others.
 
-use std::time::Duration;
-
 use quorate_guest::config::{Config, Store};
 use quorate_node::admin::Status;
 use quorate_store::etcd::{standing, status};
-use quorate_store::{Etcd, Finding, Missing, Verdict, member};
+use quorate_store::{Finding, Verdict, member};
 
-use crate::runtime;
-
-pub(super) const REMOVED: &str = "was removed from the cluster";
+use crate::waiting::runtime;
 
 /// The store's own line knows nothing of the nodes, and the node has asked the members some seconds ago.
 pub(super) fn judge_hosts(findings: &mut [Finding], config: &Config, status: &Status) {
@@ -34,23 +30,6 @@ pub(super) fn judge_hosts(findings: &mut [Finding], config: &Config, status: &St
     {
         *line = whole;
     }
-}
-
-/// What has become of this host's node, if the store knows more than the host's own settings.
-pub(super) fn fate(config: &Config, time_limit: Duration) -> Option<&'static str> {
-    let (url, machine) = (config.cluster.store.url(), &config.cluster.machine);
-    let ask = async {
-        let store = Etcd::open(&url, machine, time_limit, Missing::Refuse).await.ok()?;
-        match store.has_moved(&config.node).await.ok()? {
-            true => Some("runs on another host now"),
-            false => store
-                .has_removed(&config.node, config.cluster.revised_at().0)
-                .await
-                .ok()?
-                .then_some(REMOVED),
-        }
-    };
-    matches!(config.cluster.store, Store::Etcd(_)).then(|| runtime().ok()?.block_on(ask))?
 }
 
 pub(super) fn set_aside(config: &Config) -> Option<Finding> {

@@ -14,9 +14,10 @@ const BR_NETFILTER: &str = "br_netfilter passes the bridge's packets to the fire
 
 /// One finding for each NIC at which this node is probed. `paths`: of all nodes.
 pub(super) fn probes(config: &Config, paths: &[PathStatus], is_ready: bool) -> Vec<Finding> {
+    let machine = &config.cluster.machine;
     let finding = |(nic, Tap { name: tap, .. }): (u8, &Tap)| {
         let (about, is_routed) = (format!("path to {tap}"), bypass::leads_probes(tap));
-        let finding = |found: &str, verdict, remedy| Some(Finding::new(&about, found, verdict, remedy));
+        let finding = |found: &str, verdict, remedy: &str| Some(Finding::new(&about, found, verdict, remedy));
         let own = paths.iter().find(|path| path.node == config.node && path.nic == nic);
         let routers = "check the links to the routers, and that these return packets from this host to its own address";
         match own.map(|own| (own.hop, own.reached)) {
@@ -47,7 +48,7 @@ pub(super) fn probes(config: &Config, paths: &[PathStatus], is_ready: bool) -> V
             None if is_routed && is_ready => finding(
                 "this host sends no probes any more, so a broken path would go unnoticed",
                 Verdict::Look,
-                "`systemctl start quorate-lan@MACHINE`",
+                &format!("`systemctl start quorate-lan@{machine}`"),
             ),
             _ => None,
         }
@@ -87,6 +88,7 @@ fn remedy(hop: Hop, tap: &str) -> &'static str {
 
 /// Whether the guest's packets pass the firewall by. With anycast that depends on the host's routes, and is no fault if they do not.
 pub(super) fn firewall(config: &Config) -> Vec<Finding> {
+    let machine = &config.cluster.machine;
     let floating = floating(config);
     let taps = config.taps.iter().enumerate();
     let finding = |(nic, tap): (usize, &Tap)| {
@@ -100,7 +102,9 @@ pub(super) fn firewall(config: &Config) -> Vec<Finding> {
                 &about,
                 "the guest's packets pass the host's forwarding rules and its connection tracking",
                 Verdict::Look,
-                "if the host has a firewall, install nftables, and read `journalctl -u quorate-lan@MACHINE`",
+                &format!(
+                    "if the host has a firewall, install nftables, and read `journalctl -u quorate-lan@{machine}`"
+                ),
             )
         })
     };

@@ -9,8 +9,8 @@ use quorate_node::admin::Status;
 use quorate_store::{Finding, Verdict};
 
 use crate::recover::{ADVICE, NO_BLOCKS};
-use crate::runtime;
 use crate::status::show_checkpoints;
+use crate::waiting::runtime;
 
 pub(super) fn checkpoint(status: &Status) -> Option<Finding> {
     let verdict = match status.checkpoints?.is_overdue() {
@@ -47,7 +47,12 @@ pub(crate) fn standing(config: &Config, time_limit: Duration) -> Option<Finding>
         Found::OtherLog => return None,
     };
     Some(match lacks {
-        Some(what) => Finding::new("entries", what, Verdict::Wrong, ADVICE),
+        Some(what) => Finding::new("entries", what, Verdict::Wrong, &advice(config)),
         None => Finding::good("entries", "the database has every entry that this node has executed"),
     })
+}
+
+/// What to do about a database that lacks entries. A move closes its former store, which looks the same.
+pub(super) fn advice(config: &Config) -> String {
+    crate::moving::if_interrupted(config).map_or(ADVICE.to_owned(), |advice| format!("{advice}; otherwise {ADVICE}"))
 }

@@ -11,14 +11,16 @@ use quorate_store::{Finding, Verdict};
 
 /// Asks the network who has a floating `address`. A host does not hear its own answer.
 pub(super) fn floating(config: &Config, floating: &Floating, address: IpAddr, status: Option<&Status>) -> Finding {
+    let machine = &config.cluster.machine;
     let (about, interface) = (format!("floating address {address}"), &floating.interface);
     let found = |found: String, verdict, remedy| Finding::new(&about, found, verdict, remedy);
     let name = &interface.name;
     // Without its log, a node neither answers nor knows who does.
     let status = status.filter(|status| status.store_available && status.behind.is_none());
     if status.is_some_and(|status| !status.edge.responder) {
-        let remedy =
-            "`systemctl start quorate-lan@MACHINE`; without systemd, run `quorate lan` as root beside the node";
+        let remedy = &format!(
+            "`systemctl start quorate-lan@{machine}`; without systemd, run `quorate lan` as root beside the node"
+        );
         return found(
             format!("this host cannot answer for it on {name}"),
             Verdict::Wrong,
@@ -69,12 +71,12 @@ pub(super) fn floating(config: &Config, floating: &Floating, address: IpAddr, st
 }
 
 /// Whether a TAP of mode `l2` leads anywhere.
-pub(super) fn bridge(tap: &Tap, watch: &LinkWatch) -> Finding {
+pub(super) fn bridge(machine: &str, tap: &Tap, watch: &LinkWatch) -> Finding {
     let about = format!("bridge of {}", tap.name);
     let (found, remedy) = match (bridge_of(&tap.name), &tap.bridge) {
         (Some(bridge), Some(wanted)) if bridge != *wanted => (
             format!("the TAP is in {bridge}, not in {wanted}"),
-            "`systemctl reload quorate-tap@MACHINE` moves it",
+            format!("`systemctl reload quorate-tap@{machine}` moves it"),
         ),
         (Some(bridge), _) => return Finding::good(&about, format!("the TAP is in {bridge}")),
         (None, None) if watch.has_address(&tap.name) => {
@@ -82,12 +84,12 @@ pub(super) fn bridge(tap: &Tap, watch: &LinkWatch) -> Finding {
         }
         (None, None) => (
             "the TAP is in no bridge that is up, so this node is not ready".to_owned(),
-            "set bridge = \"br0\" in [tap] of node.toml, and run `systemctl reload quorate-tap@MACHINE`",
+            format!("set bridge = \"br0\" in [tap] of node.toml, and run `systemctl reload quorate-tap@{machine}`"),
         ),
         (None, Some(wanted)) => (
             format!("the TAP is not in {wanted}, or {wanted} is down, so this node is not ready"),
-            "create the bridge and bring it up, then run `systemctl reload quorate-tap@MACHINE`",
+            format!("create the bridge and bring it up, then run `systemctl reload quorate-tap@{machine}`"),
         ),
     };
-    Finding::new(&about, found, Verdict::Wrong, remedy)
+    Finding::new(&about, found, Verdict::Wrong, &remedy)
 }

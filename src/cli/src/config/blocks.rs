@@ -3,7 +3,8 @@
 use quorate_guest::config::{Config, Difference, SharedSettings, Store};
 use quorate_store::etcd::status;
 
-use crate::{Exit, Failure, runtime};
+use crate::waiting::runtime;
+use crate::{Exit, Failure};
 
 /// Refuses to leave the blocks on the nodes while a member may not know that. Returns a note if a key is set that this store ignores.
 pub(super) fn check(config: &Config, wanted: &SharedSettings, changes: &[Difference]) -> Result<&'static str, Failure> {

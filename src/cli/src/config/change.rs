@@ -13,10 +13,10 @@ use serde::Serialize;
 
 use super::guest::{self, Host, Planned};
 use crate::admin::{SocketArgs, ask_soon};
-use crate::init::progress;
 use crate::operator::OperatorArgs;
-use crate::status::print_json;
-use crate::{Exit, Failure, print, seconds};
+use crate::output::{print, print_json, progress};
+use crate::waiting::seconds;
+use crate::{Exit, Failure};
 
 const LOOK_EVERY: Duration = Duration::from_millis(25);
 /// An order that has not counted after this time is given again.
@@ -44,6 +44,30 @@ pub(crate) struct ChangeArgs {
     pub operator: OperatorArgs,
 }
 
+impl ChangeArgs {
+    /// The defaults, for a short form that has other options.
+    pub(crate) fn by(operator: &OperatorArgs) -> ChangeArgs {
+        ChangeArgs {
+            dry_run: false,
+            wait: Duration::from_secs(300),
+            json: false,
+            socket: SocketArgs::default(),
+            operator: operator.clone(),
+        }
+    }
+}
+
+/// What a command brings up to date.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// The keys that differ from those that the node runs with.
+    Keys,
+    /// Also disks and NICs that differ from the log's. A node that has started with an edited file has their keys already.
+    Devices,
+    /// Also the revisions and the ports. The nodes read their own files again even if nothing differs.
+    Everything,
+}
+
 /// What has changed.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Changed {
@@ -67,8 +91,7 @@ pub(crate) struct Change<'a> {
     revision: u64,
     /// Writable disks may be removed or replaced.
     pub discards: bool,
-    /// NICs without a port get one.
-    pub opens_ports: bool,
+    pub scope: Scope,
 }
 
 /// What the node that serves `socket` runs with.
@@ -97,7 +120,7 @@ impl<'a> Change<'a> {
             present,
             revision,
             discards,
-            opens_ports: false,
+            scope: Scope::Keys,
         })
     }
 
@@ -150,7 +173,8 @@ impl<'a> Change<'a> {
             rebuilt: planned.is_rebuild,
             ..Changed::default()
         };
-        if self.opens_ports && Client::connect(&self.socket)?.knows_ports()? {
+        changed.changes.extend(planned.unapplied.take());
+        if self.scope == Scope::Everything && Client::connect(&self.socket)?.knows_ports()? {
             changed.changes.extend(planned.open_ports()?);
         }
         let proposal = self.proposal(&planned.settings, &planned.cluster, planned.outline.clone())?;
@@ -167,7 +191,7 @@ impl<'a> Change<'a> {
             .as_ref()
             .map(|host| host.send(&planned, &status))
             .transpose()?;
-        if changed.changes.is_empty() {
+        if changed.changes.is_empty() && self.scope != Scope::Everything {
             return Ok(changed);
         }
         if let Some(trial) = status.upgrade.trial.filter(|trial| !trial.of_settings) {
@@ -266,9 +290,8 @@ impl<'a> Change<'a> {
             })
             .map_err(|error| match error {
                 AdminError::Refused(why) => {
-                    let lacks_most = |now: Status| 2 * now.nodes.iter().filter(|it| super::follows(it.state)).count() <= now.nodes.len();
                     let is_revised = || settings(&self.socket).is_ok_and(|now| now.revision != self.revision);
-                    let fix = match self.status().is_ok_and(lacks_most) {
+                    let fix = match self.status().is_ok_and(|now| !super::most_follow(&now)) {
                         _ if why == Obstacle::Outdated.to_string() || is_revised() => {
                             "start again from the new settings, so that you do not undo the other change"
                         }

@@ -12,7 +12,8 @@ use quorate_store::etcd::url::{PORT_STEP, SCHEME};
 
 use super::change::Change;
 use super::minority;
-use crate::{Exit, Failure, runtime};
+use crate::waiting::runtime;
+use crate::{Exit, Failure};
 
 /// What the members say. On a host they are asked now, which also works after its own node has left. It is empty with another store.
 fn members(change: &Change<'_>) -> Result<Vec<MemberStatus>, Failure> {

@@ -2,22 +2,35 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use quorate_guest::config::{Cluster, Config, Difference, Hardware, Revised, SharedSettings, by_hash, hash_in};
+use quorate_guest::config::{
+    Cluster, Config, Difference, Hardware, Revised, SharedSettings, all_external, by_hash, hash_in,
+};
 use quorate_guest::files::fetched;
 use quorate_guest::files::images::GuestFiles;
 use quorate_guest::files::stored::GuestFile;
-use quorate_guest::state::{DeviceConfig, DeviceConfigError};
+use quorate_guest::state::{DeviceConfig, DeviceConfigError, NetworkConfig};
 use quorate_node::admin::{Client, Status};
+use quorate_node::lan::{Floating, floating};
 use quorate_protocol::log::EncodedDeviceConfig;
 use toml::Value;
 
-use super::change::Change;
-use crate::init::progress;
+use super::change::{Change, Scope};
+use crate::init::network::check_free;
 use crate::install::{InstallError, at};
+use crate::output::progress;
 use crate::verdict::{Past, judge};
-use crate::{Exit, Failure, apply, runtime};
+use crate::waiting::runtime;
+use crate::{Exit, Failure};
+
+/// How a Linux guest finds a new device.
+const RESCAN: &str = "the guest finds new devices when it boots, or when it scans its bus; in Linux:\n  \
+    echo 1 > /sys/bus/pci/rescan   # on a PC, or with virtio = \"pci\"\n  \
+    cd /sys/bus/platform; for d in devices/*virtio*; do echo ${d#*/} > drivers_probe; done   # otherwise\n";
+const WITH_PORTS: &str =
+    "with ports, a PC gets the faster revision 2 of its processor; this machine then cannot go back to version 0.2.0\n";
 
 /// The host on which the command runs.
 pub(crate) struct Host {
@@ -36,6 +49,8 @@ pub(super) struct Planned {
     pub loses_files: bool,
     /// The files that are new, by their hashes.
     files: BTreeMap<String, GuestFile>,
+    /// How disks and NICs change although no key does.
+    pub unapplied: Option<Difference>,
     /// Lines for people.
     pub notes: String,
     /// Why they cannot be put into force now.
@@ -61,15 +76,28 @@ pub(super) fn plan(
         is_rebuild: false,
         loses_files: false,
         files: BTreeMap::new(),
+        unapplied: None,
         notes: String::new(),
         refusal: None,
         settings: wanted,
         cluster,
     };
-    if (&before.guest, &before.networks) == (&planned.cluster.guest, &planned.cluster.networks) {
-        return Ok(planned);
+    let has_same_keys = (&before.guest, &before.networks) == (&planned.cluster.guest, &planned.cluster.networks);
+    if !has_same_keys || change.scope != Scope::Keys && planned.outline.is_some() {
+        plan_devices(change, (socket, status), (&before, has_same_keys), &mut planned)?;
+        planned.name_by_hash(is_new)?;
     }
-    check_board(&before, &planned.cluster)?;
+    Ok(planned)
+}
+
+/// Compares the guest of the `planned` settings with that of the log. `before`: the settings that the node runs with.
+fn plan_devices(
+    change: &Change<'_>,
+    (socket, status): (&Path, &Status),
+    (before, has_same_keys): (&Cluster, bool),
+    planned: &mut Planned,
+) -> Result<(), Failure> {
+    check_board(before, &planned.cluster)?;
     let Some(host) = &change.host else {
         let what = "a change of [guest] or [network] needs the guest's files";
         return Err(Failure::new(
@@ -88,27 +116,59 @@ pub(super) fn plan(
     };
     let config = Config::load_with(&host.file, &planned.settings)?;
     let files = judge(&config.cluster, Past::Known(&present))?;
-    apply::check_new_addresses(&config, &present)?;
+    check_new_addresses(&config, &present)?;
     let next = files.device_config(&config.cluster, Some(&present));
+    if has_same_keys && change.scope == Scope::Devices && (next.says_the_same(&present) || next.continues(&present)) {
+        return Ok(());
+    }
     planned.outline = Some(next.encode());
     match present.changes_to(&next) {
-        Ok(_) => {
+        Ok(lines) => {
+            if has_same_keys {
+                planned.unapplied = (!lines.is_empty()).then(|| Difference {
+                    key: "the disks and NICs".to_owned(),
+                    before: None,
+                    after: Some(lines.join("; ")),
+                });
+            } else if change.scope == Scope::Everything {
+                planned.notes.extend(lines.iter().flat_map(|line| [line, "\n"]));
+            }
             if next.devices() > present.devices() && status.activity != "stopped" {
-                planned.notes += apply::RESCAN;
+                planned.notes += RESCAN;
             }
             if present.loses_cd_in(&next) {
-                planned.lose_cd(&before);
+                planned.lose_cd(before);
             }
+        }
+        // `guest apply` has this exit code for a machine that is set up by files.
+        Err(why)
+            if has_same_keys
+                || change.scope == Scope::Everything && before.revision.is_none() && status.activity != "stopped" =>
+        {
+            return Err(why.into());
         }
         Err(why) => {
             let lost = planned.rebuild(host, &present, files)?;
-            let lost: Vec<String> = lost.iter().map(|disk| disk_name(&before, &present, *disk)).collect();
-            planned.note_rebuild(&before, &lost);
-            planned.refusal = refusal(change, &planned, (socket, status), (&why, &lost))?;
+            let lost: Vec<String> = lost.iter().map(|disk| disk_name(before, &present, *disk)).collect();
+            planned.note_rebuild(before, &lost);
+            planned.refusal = refusal(change, planned, (socket, status), (&why, &lost))?;
         }
     }
-    planned.name_by_hash(is_new)?;
-    Ok(planned)
+    Ok(())
+}
+
+/// A new floating address must be free, as for `quorate init`.
+fn check_new_addresses(config: &Config, present: &DeviceConfig) -> Result<(), Failure> {
+    let translations = present.networks().filter_map(NetworkConfig::translation);
+    let old: Vec<IpAddr> = translations
+        .flat_map(|(nat, options)| all_external(nat, options))
+        .collect();
+    let nodes: Vec<IpAddr> = config.cluster.nodes.iter().map(|node| node.peer.ip()).collect();
+    for Floating { interface, claim, .. } in floating(config) {
+        let mut new = claim.addresses.into_iter().filter(|address| !old.contains(address));
+        new.try_for_each(|address| check_free("network.external:", address, &interface, &nodes))?;
+    }
+    Ok(())
 }
 
 fn check_board(before: &Cluster, after: &Cluster) -> Result<(), Failure> {
@@ -142,7 +202,7 @@ impl Planned {
             return Ok(None);
         };
         self.outline = Some(outline.encode());
-        self.notes += apply::WITH_PORTS;
+        self.notes += WITH_PORTS;
         Ok(Some(Difference {
             key: "the ports of the NICs".to_owned(),
             before: None,

@@ -16,7 +16,8 @@ use toml::Table;
 use super::guest::Host;
 use super::nodes::{with, with_key};
 use crate::install::{at, cluster_table};
-use crate::{Exit, Failure, moving, runtime};
+use crate::waiting::runtime;
+use crate::{Exit, Failure, moving};
 
 fn member_at(peer: SocketAddr) -> SocketAddr {
     SocketAddr::new(peer.ip(), peer.port().saturating_add(PORT_STEP))

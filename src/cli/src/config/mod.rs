@@ -1,5 +1,6 @@
 //! `quorate config`: the cluster's settings, changed in one place.
 
+pub(super) mod apply;
 mod blocks;
 pub(super) mod cdrom;
 pub(super) mod change;
@@ -14,13 +15,13 @@ use std::process::Command;
 
 use clap::{Args, Subcommand};
 use quorate_guest::config::{Config, LOCAL_KEYS, SharedSettings};
-use quorate_node::admin::NodeState;
+use quorate_node::admin::{NodeState, Status};
 
 use crate::admin::SocketArgs;
 use crate::install::{self, at};
-use crate::status::print_json;
-use crate::{Exit, Failure, print};
-use change::{Change, ChangeArgs};
+use crate::output::{print, print_json};
+use crate::{Exit, Failure};
+use change::{Change, ChangeArgs, Scope};
 
 const HEADING: &str = "# The settings of all hosts. A file that you name here is copied to them.\n\n";
 
@@ -57,9 +58,14 @@ pub(super) struct EditArgs {
     change: ChangeArgs,
 }
 
-/// Whether a node in this state takes part in a trial.
+/// Whether a node in this state checks proposals.
 fn follows(state: NodeState) -> bool {
     matches!(state, NodeState::Ready | NodeState::Draining | NodeState::EdgeUnfit)
+}
+
+/// Whether enough nodes do so for a change.
+fn most_follow(status: &Status) -> bool {
+    2 * status.nodes.iter().filter(|node| follows(node.state)).count() > status.nodes.len()
 }
 
 /// `node_file`: this host's node.toml.
@@ -81,13 +87,14 @@ pub(super) fn config(command: &ConfigCommand, node_file: impl Fn() -> Result<Pat
     match file {
         Some(Some(file)) if file == Path::new("-") => apply(&mut change, Path::new("/dev/stdin"), Path::new("")),
         Some(Some(file)) => apply(&mut change, file, file.parent().unwrap_or(Path::new(""))),
-        Some(None) => apply_own(&mut change),
+        Some(None) => apply_own(&mut change, Scope::Devices),
         None => edit(&mut change),
     }
 }
 
 /// Puts into force what this host's files say.
-pub(super) fn apply_own(change: &mut Change<'_>) -> Result<(), Failure> {
+fn apply_own(change: &mut Change<'_>, scope: Scope) -> Result<(), Failure> {
+    change.scope = scope;
     let Some(host) = &change.host else {
         return Err(Failure::new(
             Exit::Usage,

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::Args;
 use quorate_guest::config::{Cluster, ClusterNode, Config, SharedSettings, Store, read_node_key, spelling};
@@ -18,8 +17,8 @@ use super::{facts, minority};
 use crate::init::{self, built_in};
 use crate::install::{self, Invitation, Secret, at, clear_host};
 use crate::operator::OperatorArgs;
-use crate::status::print_json;
-use crate::{Exit, Failure, print};
+use crate::output::{print, print_json};
+use crate::{Exit, Failure};
 
 /// Arguments of `node add` and `node replace`.
 #[derive(Debug, Args)]
@@ -369,16 +368,12 @@ fn add_key(
     key: PublicKey,
 ) -> Result<String, Failure> {
     let status = admin::client::status(&config.admin.socket).ok();
-    let following = status
-        .iter()
-        .flat_map(|status| &status.nodes)
-        .filter(|node| super::follows(node.state));
     let has_settings = || {
         admin::Client::connect(&config.admin.socket)
             .and_then(admin::Client::settings)
             .is_ok()
     };
-    let is_possible = 2 * following.count() > config.cluster.members().count() && has_settings();
+    let is_possible = status.as_ref().is_some_and(super::most_follow) && has_settings();
     if config.cluster.revision.is_none() && !(is_possible && config.settings_from_log) {
         return init::add_key_in_file(file, config, &arguments.node, key);
     }
@@ -387,11 +382,8 @@ fn add_key(
         return minority::write(file, config, &settings, &arguments.node);
     }
     let quiet = ChangeArgs {
-        dry_run: false,
-        wait: Duration::from_secs(300),
         json: true,
-        socket: Default::default(),
-        operator: OperatorArgs::with(arguments.operator_key.clone()),
+        ..ChangeArgs::by(&OperatorArgs::with(arguments.operator_key.clone()))
     };
     let mut change = Change::begin(&quiet, || Ok(file.to_owned()))?;
     let node = change.present.check()?.nodes.get(usize::from(id.0)).cloned();

@@ -12,9 +12,11 @@ use quorate_store::etcd::status::survey;
 use quorate_store::etcd::url::{Member, PORT_STEP, Url};
 use quorate_store::member::{archive_file, version};
 
-use super::{progress, start_services};
+use super::start_services;
 use crate::install::{self, Invitation, Prepared, SETTINGS, STATE};
-use crate::{Exit, Failure, print, runtime};
+use crate::output::{print, progress};
+use crate::waiting::runtime;
+use crate::{Exit, Failure};
 
 /// The secret with the store's key.
 pub(crate) const KEY: &str = "store.key";

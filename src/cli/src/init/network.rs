@@ -208,8 +208,8 @@ fn own_name_servers(has_ipv6: bool) -> Vec<IpAddr> {
     servers.retain(|server| has_ipv6 || server.is_ipv4());
     if servers.is_empty() {
         eprintln!(
-            "this host has no name server that the guest can reach, so the guest gets none: write `dns` into [network] of \
-             cluster.toml later, and run `quorate guest apply`"
+            "this host has no name server that the guest can reach, so the guest gets none: add `dns` to [network] later, \
+             with `quorate config edit`"
         );
     }
     servers

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use quorate_guest::config::{Config, Moves, Store, Witness};
 use quorate_protocol::log::moving::MoveNotice;
 use quorate_store::etcd::status;
+use quorate_store::etcd::url::Url;
 use quorate_store::member::left_over;
 use quorate_store::{Finding, Verdict};
 use serde::Deserialize;
@@ -15,8 +16,9 @@ use toml::{Spanned, Value};
 
 use crate::init::{built_in, has_systemd, start_services, systemctl};
 use crate::install::{InstallError, SETTINGS, at, cluster_table};
-use crate::status::print_json;
-use crate::{Exit, Failure, print, runtime};
+use crate::output::{print, print_json};
+use crate::waiting::runtime;
+use crate::{Exit, Failure};
 
 const SECRETS: &str = "secrets";
 
@@ -101,10 +103,7 @@ pub(super) fn finish(file: &Path, json: bool) -> Result<(), Failure> {
 /// Stops a member that is left over, and starts this host's member if the store has one. Returns what to tell.
 fn fit_member(file: &Path, config: &Config) -> Result<String, Failure> {
     let (machine, mut text) = (&config.cluster.machine, String::new());
-    let (unit, own) = (
-        format!("quorate-store@{machine}.service"),
-        crate::member::store_of(config),
-    );
+    let (unit, own) = (format!("quorate-store@{machine}.service"), store_of(config));
     let has_moved = Moves::of(config).that_led_to(&config.cluster.store).is_some();
     if let Some(files) = left_over(&config.state_dir, machine, own.as_ref()).filter(|_| has_moved) {
         if is_packaged(file) {
@@ -181,4 +180,14 @@ pub(crate) fn replace_file(file: &Path, text: &str, like: &Path) -> Result<(), I
         fs::File::open(directory)?.sync_all()
     };
     write().map_err(at(file))
+}
+
+/// The store that this node's member serves. `quorate db move` begins one before the machine is in it.
+pub(crate) fn store_of(config: &Config) -> Option<Url> {
+    let moves = Moves::of(config);
+    let announced = moves.next().and_then(|notice| moves.store(&notice).ok());
+    match (config.cluster.store.clone(), announced) {
+        (Store::Etcd(url), _) | (_, Some(Store::Etcd(url))) => Some(url),
+        _ => None,
+    }
 }

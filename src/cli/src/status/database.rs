@@ -11,8 +11,10 @@ use quorate_protocol::log::LogError;
 use quorate_store::Store as _;
 use quorate_store::heartbeats::{Heartbeats as _, Seen};
 
-use super::{StatusArgs, print_json, show_checkpoint, show_evicted, show_nodes, show_split};
-use crate::{Failure, print, runtime};
+use super::{StatusArgs, show_checkpoint, show_evicted, show_nodes, show_split};
+use crate::Failure;
+use crate::output::{print, print_json};
+use crate::waiting::runtime;
 
 pub(super) fn from_database(
     arguments: &StatusArgs,

@@ -1,0 +1,47 @@
+//! `quorate guest apply`: a short form of a change of the settings.
+
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use clap::Args;
+use quorate_guest::config::Config;
+use quorate_host::build;
+use quorate_node::admin::Client;
+
+use super::apply_own;
+use super::change::{Change, ChangeArgs, Scope};
+use crate::Failure;
+use crate::operator::OperatorArgs;
+use crate::waiting::seconds;
+
+/// Arguments of `guest apply`.
+#[derive(Debug, Args)]
+pub(crate) struct ApplyArgs {
+    /// Only print the difference
+    #[arg(long)]
+    dry_run: bool,
+    /// Timeout for each step of the nodes
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "300")]
+    wait: Duration,
+    #[command(flatten)]
+    operator: OperatorArgs,
+}
+
+/// `file`: the node's settings.
+pub(crate) fn apply(arguments: &ApplyArgs, file: PathBuf) -> Result<(), Failure> {
+    let settings = Client::connect(&Config::load(&file)?.admin.socket)?.settings();
+    let former = build::former_program();
+    let is_other = former.canonicalize().ok() != std::env::current_exe().ok();
+    if is_other && settings.is_err_and(|error| error.is_unknown_request()) {
+        // Nodes of 0.1.0 take no proposal, but their own program can change them. Without it, the next step asks for an upgrade.
+        let _ = Command::new(former).args(std::env::args_os().skip(1)).exec();
+    }
+    let arguments = ChangeArgs {
+        dry_run: arguments.dry_run,
+        wait: arguments.wait,
+        ..ChangeArgs::by(&arguments.operator)
+    };
+    apply_own(&mut Change::begin(&arguments, || Ok(file))?, Scope::Everything)
+}

@@ -1,0 +1,82 @@
+//! What commands print: text, JSON, findings and progress.
+
+use std::io::{self, Write};
+
+use comfy_table::{ContentArrangement, Table};
+use indicatif::{ProgressBar, ProgressStyle};
+use quorate_store::{Finding, Verdict};
+use serde::Serialize;
+
+use crate::{Exit, Failure};
+
+/// Writes to standard output. A reader that went away (`quorate status | head`) is no failure.
+pub(crate) fn print(bytes: &[u8]) -> Result<(), Failure> {
+    let mut stdout = io::stdout().lock();
+    written(stdout.write_all(bytes).and_then(|()| stdout.flush()))
+}
+
+/// It is no failure if nobody reads the standard output any more.
+pub(crate) fn written(result: io::Result<()>) -> Result<(), Failure> {
+    match result {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(Failure::io(
+            &error,
+            format!("standard output: {error}"),
+            "check where the output goes",
+        )),
+        _ => Ok(()),
+    }
+}
+
+pub(crate) fn print_json(value: &impl Serialize) -> Result<(), Failure> {
+    let json = serde_json::to_string_pretty(value);
+    let json = json.map_err(|error| {
+        Failure::new(
+            Exit::Data,
+            format!("the result is no JSON: {error}"),
+            "leave out --json",
+        )
+    })?;
+    print(format!("{json}\n").as_bytes())
+}
+
+/// JSON has only UTF-8.
+pub(crate) fn lossy<S: serde::Serializer>(path: &std::path::Path, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_str(&path.to_string_lossy())
+}
+
+/// A line for each.
+pub(crate) fn findings_table(findings: &[Finding]) -> String {
+    let mut table = Table::new();
+    table.load_style(comfy_table::presets::NOTHING);
+    table.set_content_arrangement(ContentArrangement::Dynamic);
+    table.set_header(["WHAT", "FOUND", "VERDICT", "WHAT HELPS"]);
+    for finding in findings {
+        let verdict = match finding.verdict {
+            Verdict::Good => "good",
+            Verdict::Look => "warning",
+            Verdict::Wrong => "WRONG",
+            Verdict::Unknown => "unknown",
+        };
+        table.add_row([&finding.about, &finding.found, verdict, &finding.remedy]);
+    }
+    format!("{}\n", table.trim_fmt())
+}
+
+/// How many findings an operator must do something about.
+pub(crate) fn wrong(findings: &[Finding]) -> usize {
+    findings
+        .iter()
+        .filter(|finding| finding.verdict == Verdict::Wrong)
+        .count()
+}
+
+/// `bytes`: 0 if it is not known how many there are.
+pub(crate) fn progress(what: &'static str, bytes: u64) -> ProgressBar {
+    let bar = if bytes == 0 {
+        ProgressBar::new_spinner()
+    } else {
+        ProgressBar::new(bytes)
+    };
+    let style = ProgressStyle::with_template("{msg}: {bytes} {bytes_per_sec}").expect("a template of this file");
+    bar.with_style(style).with_message(what)
+}

@@ -50,7 +50,7 @@ pub(super) fn console(
     };
     let client = Client::connect(&socket)?;
     let mut stream = match &hand {
-        Hand::Signs(signer) => client.console_of(signer.trial())?,
+        Hand::Signs(signer) => client.console_of(signer.greeting())?,
         Hand::Plain | Hand::Still => client.console()?,
     };
     let input = stream.input().map_err(failed)?;

@@ -284,7 +284,7 @@ fn obstacle(status: &Status, paths: &[PathStatus]) -> Option<String> {
         None if status.nodes.len() < 2 => "the machine has only one node".to_owned(),
         None if !status.store_available => "the store is not available".to_owned(),
         None if let Some(it) = tolerance.filter(|it| it.spare_hosts < 1 || !it.reasons.is_empty()) => it.summary,
-        None if status.upgrade.trial.is_some() => "another version, or other settings, are on trial".to_owned(),
+        None if status.upgrade.trial.is_some() => "an upgrade or a change of settings is under way".to_owned(),
         None => format!(
             "no probe reaches node {}",
             paths.iter().find(|path| path.reached == Some(false))?.node

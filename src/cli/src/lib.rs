@@ -130,7 +130,7 @@ enum Command {
     Backup(backup::BackupArgs),
     /// Make this host the first node of a machine that goes on from a backup, and print an invitation for each other host
     Restore(Box<backup::restore::RestoreArgs>),
-    /// Try another version of quorate on the running machine, or switch to it without a pause
+    /// Try another version of quorate on the running machine, or cut over to it without a pause
     Upgrade(upgrade::UpgradeArgs),
     /// Rebuild the machine's state at a point in time from the log; works without a running node
     Replay(Box<replay::ReplayArgs>),
@@ -180,7 +180,7 @@ enum Command {
         /// The directory
         folder: PathBuf,
     },
-    /// Watchdog: drop a node's carrier if the node hangs; the node starts this process
+    /// Drop a node's carrier if the node hangs; the node starts this process
     #[command(hide = true)]
     Guard,
 }

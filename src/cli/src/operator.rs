@@ -101,7 +101,7 @@ impl OperatorArgs {
 
 impl Signer {
     /// See [`Session::trial`].
-    pub(super) fn trial(&self) -> Order {
+    pub(super) fn greeting(&self) -> Order {
         self.session.trial(self.anchor)
     }
 

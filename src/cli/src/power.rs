@@ -66,7 +66,7 @@ fn is_off_soon(socket: &Path) -> Result<bool, Failure> {
 
 impl PowerArgs {
     /// Presses `button` unless the guest is already as it `shall_be_off`. Returns whether it has.
-    fn switch(&self, socket: &Path, button: Button, shall_be_off: bool) -> Result<bool, Failure> {
+    fn set_power(&self, socket: &Path, button: Button, shall_be_off: bool) -> Result<bool, Failure> {
         if is_off_soon(socket)? == shall_be_off {
             return Ok(false);
         }
@@ -103,13 +103,13 @@ impl PowerArgs {
 
 pub(super) fn start(arguments: &PowerArgs, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
     let socket = arguments.button.socket.path(config)?;
-    arguments.tell("running", arguments.switch(&socket, Button::Reset, false)?)
+    arguments.tell("running", arguments.set_power(&socket, Button::Reset, false)?)
 }
 
 pub(super) fn stop(arguments: &StopArgs, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
     let (power, socket) = (&arguments.power, arguments.power.button.socket.path(config)?);
     let button = if arguments.force { Button::Off } else { Button::Power };
-    power.tell("off", power.switch(&socket, button, true)?)
+    power.tell("off", power.set_power(&socket, button, true)?)
 }
 
 pub(super) fn reboot(arguments: &PowerArgs, config: impl Fn() -> Result<Config, Failure>) -> Result<(), Failure> {
@@ -120,8 +120,8 @@ pub(super) fn reboot(arguments: &PowerArgs, config: impl Fn() -> Result<Config, 
     if board.is_some_and(|board| !board.has_power_button()) && !is_off_soon(&socket)? {
         arguments.button.press_at(&socket, Button::Reset)?;
     } else {
-        arguments.switch(&socket, Button::Power, true)?;
-        arguments.switch(&socket, Button::Reset, false)?;
+        arguments.set_power(&socket, Button::Power, true)?;
+        arguments.set_power(&socket, Button::Reset, false)?;
     }
     arguments.tell("running", true)
 }

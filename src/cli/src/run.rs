@@ -21,7 +21,7 @@ pub(super) struct RunArgs {
     /// Exit when this parent process exits: for nodes of a demo or a test
     #[arg(long, hide = true, value_name = "PID")]
     parent: Option<u32>,
-    /// Take over from the node that started this process, at a switch of versions
+    /// Take over from the node that started this process, at a cutover
     #[arg(long, hide = true)]
     successor: bool,
     /// How many versions this process has already run as
@@ -110,7 +110,7 @@ impl From<NodeError> for Failure {
             NodeError::FormerEngine { .. } => Failure::new(
                 Exit::Config,
                 what,
-                "install the program of commit d552e9f there, start the nodes, and switch with `quorate upgrade --allow-divergence`",
+                "install the program of commit d552e9f there, start the nodes, and run `quorate upgrade --allow-divergence`",
             ),
             NodeError::StartAgain(_) => Failure::new(Exit::Temporary, what, "start the node again"),
             NodeError::SettingsChanged => Failure::new(Exit::Config, what, "start the shadow run again"),

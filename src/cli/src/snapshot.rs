@@ -1,7 +1,7 @@
 //! `quorate snapshot`: each command goes into the log, and waits until this node's machine has carried it out.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use comfy_table::Table;
@@ -14,9 +14,7 @@ use quorate_protocol::log::{Act, AgreedTime, SnapshotCommand, SnapshotName, Snap
 use super::admin::{ButtonArgs, ask_soon};
 use super::{Exit, Failure};
 use crate::output::{print, print_json, progress};
-use crate::waiting::seconds;
-
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+use crate::waiting::{poll, seconds};
 
 /// What `quorate snapshot` can do.
 #[derive(Debug, Subcommand)]
@@ -133,23 +131,18 @@ fn wait(
     arguments: &ChangeArgs,
     is_done: impl Fn(Option<&SnapshotInfo>) -> bool,
 ) -> Result<Option<SnapshotInfo>, Failure> {
-    let (begun, name, progress) = (Instant::now(), arguments.name.as_str(), progress("snapshot", 0));
-    while begun.elapsed() <= arguments.wait {
+    let (name, progress) = (arguments.name.as_str(), progress("snapshot", 0));
+    let done = poll(arguments.wait, || {
         // The node falls behind during a long revert.
-        if let Ok(all) = Client::connect(socket).and_then(Client::snapshots) {
-            let now = all.into_iter().find(|it| it.name == name);
-            if is_done(now.as_ref()) {
-                progress.finish_and_clear();
-                return Ok(now);
-            }
-            progress.set_position(now.map_or(0, |it| it.bytes));
-        }
-        std::thread::sleep(LOOK_EVERY);
-    }
+        let all = Client::connect(socket).and_then(Client::snapshots).ok()?;
+        let now = all.into_iter().find(|it| it.name == name);
+        progress.set_position(now.as_ref().map_or(0, |it| it.bytes));
+        is_done(now.as_ref()).then_some(now)
+    });
     progress.finish_and_clear();
     let what = format!("the command is not done after {} s", arguments.wait.as_secs());
     let fix = "it may still take effect: see `quorate snapshot list` and `quorate status`";
-    Err(Failure::new(Exit::Temporary, what, fix))
+    done.ok_or_else(|| Failure::new(Exit::Temporary, what, fix))
 }
 
 fn list(all: &[SnapshotInfo], json: bool) -> Result<(), Failure> {

@@ -272,20 +272,20 @@ fn show_changes(status: &Status, row: &mut impl FnMut(&str, String)) {
             format!("version {version} failed to take over, and this program runs as a fallback: roll back"),
         );
     }
-    if let Some(trial) = status.upgrade.trial.as_ref().filter(|trial| trial.of_settings) {
+    if let Some(proposed) = status.upgrade.trial.as_ref().filter(|proposed| proposed.of_settings) {
         row(
             "settings",
             format!(
-                "others are on trial since entry {}; `quorate upgrade --cancel` ends that",
-                trial.since
+                "others are proposed since entry {}; `quorate upgrade --cancel` ends that",
+                proposed.since
             ),
         );
-    } else if let Some(trial) = &status.upgrade.trial {
+    } else if let Some(shadow_run) = &status.upgrade.trial {
         row(
             "shadow run",
-            format!("version {} since entry {}", trial.version, trial.since),
+            format!("version {} since entry {}", shadow_run.version, shadow_run.since),
         );
-        trial.nodes.iter().for_each(|node| row("", node.to_string()));
+        shadow_run.nodes.iter().for_each(|node| row("", node.to_string()));
     }
 }
 

@@ -1,6 +1,6 @@
-//! `quorate upgrade`: tries another version of the program on the running machine, and switches to it.
+//! `quorate upgrade`: tries another version of the program on the running machine, and cuts over to it.
 //!
-//! The command gives orders, and watches a node's status. Whether a switch counts is decided by the log, on all nodes alike.
+//! The command gives orders, and watches a node's status. Whether a cutover counts is decided by the log, on all nodes alike.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -29,13 +29,13 @@ pub(super) struct UpgradeArgs {
     /// The version; an older one rolls back [default: that of this program]
     #[arg(id = "to", value_name = "VERSION")]
     version: Option<Version>,
-    /// Do not switch: start a shadow run of the version on every node, and print the results
+    /// Do not cut over: start a shadow run of the version on every node, and print the results
     #[arg(long = "try")]
     try_it: bool,
     /// Cancel the shadow run
     #[arg(long, conflicts_with_all = ["to", "try_it", "may_differ"])]
     cancel: bool,
-    /// Switch even if the version computes different states; the guest is paused while its memory is copied
+    /// Cut over even if the version computes different states; the guest is paused while its memory is copied
     #[arg(long = "allow-divergence", alias = "may-differ", conflicts_with = "try_it")]
     may_differ: bool,
     /// Timeout for the nodes to respond
@@ -75,9 +75,9 @@ pub(super) fn upgrade(
         "no shadow run is in progress now\n".to_owned()
     } else if arguments.try_it {
         upgrade.try_it()?;
-        format!("`quorate upgrade {version}` switches to it\n")
+        format!("`quorate upgrade {version}` cuts over to it\n")
     } else {
-        upgrade.switch(arguments.may_differ)?;
+        upgrade.cut_over(arguments.may_differ)?;
         format!("the machine runs version {version}\n")
     };
     print(said.as_bytes())
@@ -106,11 +106,11 @@ impl Upgrade<'_> {
     fn order(&self, step: Step) -> Result<(), Failure> {
         let signer = self.operator.signer(&self.socket)?;
         let order = signer.map(|mut signer| signer.sign(Act::Upgrade(step.clone())));
-        let is_switch = matches!(step, Step::Switch { .. });
+        let is_cutover = matches!(step, Step::Switch { .. });
         match Client::connect(&self.socket)?.upgrade(step, order) {
-            Err(AdminError::Refused(why)) if is_switch => Err(Failure::new(
+            Err(AdminError::Refused(why)) if is_cutover => Err(Failure::new(
                 Exit::Temporary,
-                format!("no switch to version {}: {why}", self.version),
+                format!("no cutover to version {}: {why}", self.version),
                 match status(&self.socket) {
                     Ok(now) if now.trial.is_none() && now.version.as_ref() == Some(&self.version) => {
                         "the machine already runs this version: install a newer package first".to_owned()
@@ -143,17 +143,17 @@ impl Upgrade<'_> {
 
     /// Begins a shadow run, and prints what the nodes find.
     fn try_it(&self) -> Result<(), Failure> {
-        let before = status(&self.socket)?.trial.map(|trial| trial.since);
+        let before = status(&self.socket)?.trial.map(|shadow_run| shadow_run.since);
         self.order(Step::Try(self.version.clone()))?;
-        let is_decided = |trial: &TrialStatus| {
-            let mut ready = trial.nodes.iter().filter(|node| node.is_ready).peekable();
+        let is_decided = |shadow_run: &TrialStatus| {
+            let mut ready = shadow_run.nodes.iter().filter(|node| node.is_ready).peekable();
             let all_know =
                 ready.peek().is_some() && ready.all(|node| node.finding.is_some_and(|it| it != Finding::Behind));
-            Some(trial.since) > before && trial.version == self.version && all_know
+            Some(shadow_run.since) > before && shadow_run.version == self.version && all_know
         };
         let otherwise = "the shadow run continues, but it has not caught up on all ready nodes";
         let status = self.wait_until(otherwise, |status| status.trial.as_ref().is_some_and(is_decided))?;
-        let nodes = status.trial.map(|trial| trial.nodes).unwrap_or_default();
+        let nodes = status.trial.map(|shadow_run| shadow_run.nodes).unwrap_or_default();
         let mut text = String::new();
         nodes.iter().for_each(|node| _ = writeln!(text, "{node}"));
         print(text.as_bytes())?;
@@ -193,27 +193,27 @@ impl Upgrade<'_> {
             Finding::Differs { .. } => (
                 Exit::Divergence,
                 "diverges from the running version",
-                "if its changelog announces that, switch with --allow-divergence; otherwise run `quorate upgrade --cancel`",
+                "if its changelog announces that, cut over with --allow-divergence; otherwise run `quorate upgrade --cancel`",
             ),
         };
         Some(Failure::new(exit, format!("version {} {what}", self.version), fix))
     }
 
-    fn switch(&self, may_differ: bool) -> Result<(), Failure> {
+    fn cut_over(&self, may_differ: bool) -> Result<(), Failure> {
         let version = self.version.clone();
         self.order(Step::Switch { version, may_differ })?;
         let is_over = |status: &UpgradeStatus| {
             status.trial.is_none() && matches!(status.process, Process::Running | Process::StandsIn)
         };
         let status = self.wait_until(
-            "the switch was not committed: a node's shadow process may have failed or fallen behind",
+            "the cutover was not committed: a node's shadow process may have failed or fallen behind",
             is_over,
         )?;
         let version = &self.version;
         match status.process {
             _ if status.version.as_ref() != Some(version) => Err(Failure::new(
                 Exit::Temporary,
-                "the shadow run was cancelled before the switch",
+                "the shadow run was cancelled before the cutover",
                 "see `quorate status`",
             )),
             Process::StandsIn => Err(Failure::new(

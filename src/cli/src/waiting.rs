@@ -1,8 +1,21 @@
-//! What commands need to wait: a runtime for the database, and timeouts as people write them.
+//! What commands need to wait: polling, a runtime for the database, and timeouts as people write them.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::Failure;
+
+const POLL_EVERY: Duration = Duration::from_millis(25);
+
+/// Calls `look` until it finds something, at least once. `None`: the `timeout` is over.
+pub(crate) fn poll<T>(timeout: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
+    let begun = Instant::now();
+    loop {
+        match look() {
+            None if begun.elapsed() < timeout => std::thread::sleep(POLL_EVERY),
+            found => return found,
+        }
+    }
+}
 
 /// A runtime of one thread for commands that talk to the database.
 pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {

@@ -260,9 +260,9 @@ fn renew_nodes(
             former_address(arguments, text("name")?, text("peer")?)?,
         );
         if !arguments.force && TcpStream::connect_timeout(&former, ANSWERS_WITHIN).is_ok() {
-            let what = format!("nothing was changed: the original still runs; node {name} answers at {former}");
+            let what = format!("the original still runs; node {name} answers at {former}");
             let fix = "two machines must not have one address: stop and disable all its nodes; if that is no node, add --force";
-            return Err(Failure::new(Exit::Temporary, what, fix));
+            return Err(Failure::unchanged(Exit::Temporary, what, fix));
         }
         let address = arguments.nodes.iter().find(|it| it.0 == name).map_or(former, |it| it.1);
         let (secret, key) = init::node_key()?;

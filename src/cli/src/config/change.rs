@@ -1,4 +1,4 @@
-//! Puts other settings into force: proposes them, waits until the nodes have checked them, and orders the switch.
+//! Puts other settings into force: proposes them, waits until the nodes have checked them, and orders the cutover.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -15,10 +15,9 @@ use super::guest::{self, Host, Planned};
 use crate::admin::{SocketArgs, ask_soon};
 use crate::operator::OperatorArgs;
 use crate::output::{print, print_json, progress};
-use crate::waiting::seconds;
+use crate::waiting::{poll, seconds};
 use crate::{Exit, Failure};
 
-const LOOK_EVERY: Duration = Duration::from_millis(25);
 /// An order that has not counted after this time is given again.
 const REPEAT_AFTER: Duration = Duration::from_secs(3);
 /// On busy hosts, most nodes may be not ready for a moment.
@@ -88,7 +87,8 @@ pub(crate) struct Change<'a> {
     pub host: Option<Host>,
     /// The settings that the node runs with.
     pub present: SharedSettings,
-    revision: u64,
+    /// The entry that has put them into force; 0: they are only in files.
+    entry: u64,
     /// Writable disks may be removed or replaced.
     pub discards: bool,
     pub scope: Scope,
@@ -118,7 +118,7 @@ impl<'a> Change<'a> {
             socket,
             host,
             present,
-            revision,
+            entry: revision,
             discards,
             scope: Scope::Keys,
         })
@@ -128,7 +128,7 @@ impl<'a> Change<'a> {
     pub(super) fn refresh(&mut self) -> Result<bool, Failure> {
         let now = settings(&self.socket)?;
         self.present = now.text.parse()?;
-        Ok(std::mem::replace(&mut self.revision, now.revision) != now.revision)
+        Ok(std::mem::replace(&mut self.entry, now.revision) != now.revision)
     }
 
     pub(super) fn status(&self) -> Result<Status, Failure> {
@@ -177,7 +177,7 @@ impl<'a> Change<'a> {
         if self.scope == Scope::Everything && Client::connect(&self.socket)?.knows_ports()? {
             changed.changes.extend(planned.open_ports()?);
         }
-        let proposal = self.proposal(&planned.settings, &planned.cluster, planned.outline.clone())?;
+        let proposal = self.proposal(&planned.settings, &planned.cluster, planned.device_config.clone())?;
         self.say(&(show(&changed.changes) + &planned.notes))?;
         if let Some(host) = &self.host {
             self.say(super::blocks::check(&host.config, &planned.settings, &changed.changes)?)?;
@@ -194,8 +194,8 @@ impl<'a> Change<'a> {
         if changed.changes.is_empty() && self.scope != Scope::Everything {
             return Ok(changed);
         }
-        if let Some(trial) = status.upgrade.trial.filter(|trial| !trial.of_settings) {
-            let what = format!("a shadow run of version {} is in progress", trial.version);
+        if let Some(proposed) = status.upgrade.trial.filter(|proposed| !proposed.of_settings) {
+            let what = format!("a shadow run of version {} is in progress", proposed.version);
             let fix = "wait until it finishes, or cancel it with `quorate upgrade --cancel`";
             return Err(Failure::new(Exit::Temporary, what, fix));
         }
@@ -207,7 +207,7 @@ impl<'a> Change<'a> {
         &self,
         wanted: &SharedSettings,
         cluster: &Cluster,
-        outline: Option<EncodedDeviceConfig>,
+        device_config: Option<EncodedDeviceConfig>,
     ) -> Result<Proposal, Failure> {
         let before = self.present.check()?;
         let mut pairs = before.nodes.iter().zip(&cluster.nodes);
@@ -231,9 +231,9 @@ impl<'a> Change<'a> {
             return Err(Failure::new(Exit::Config, what, fix));
         }
         Ok(Proposal {
-            after: Index(self.revision),
+            after: Index(self.entry),
             text: wanted.to_string(),
-            outline,
+            outline: device_config,
             places: u16::try_from(cluster.nodes.len()).expect("the settings bound their number"),
             removed: cluster.removed(),
         })
@@ -242,24 +242,24 @@ impl<'a> Change<'a> {
     fn put_into_force(&mut self, proposal: Proposal, planned: &Planned, changed: &mut Changed) -> Result<(), Failure> {
         let own = self.status()?.node;
         let is_own_removed = planned.cluster.node_id(&own).is_none();
-        if let Some(trial) = self.propose(proposal)? {
+        if let Some(proposed) = self.propose(proposal)? {
             let adopted = self
-                .judge(&trial, &changed.changes)
-                .and_then(|()| self.adopt(Index(trial.since), is_own_removed));
-            let is_open = |status: Status| status.upgrade.trial.is_some_and(|now| now.since == trial.since);
+                .judge(&proposed, &changed.changes)
+                .and_then(|()| self.adopt(Index(proposed.since), is_own_removed));
+            let is_open = |status: Status| status.upgrade.trial.is_some_and(|now| now.since == proposed.since);
             if adopted.is_err() && admin::client::status(&self.socket).is_ok_and(is_open) {
                 let _ = self.order(Step::Cancel); // the first failure is the one to tell
             }
-            (changed.entry, changed.nodes) = (Some(adopted?), trial.nodes);
+            (changed.entry, changed.nodes) = (Some(adopted?), proposed.nodes);
         }
         let before = std::mem::replace(&mut self.present, planned.settings.clone());
         if is_own_removed && changed.entry.is_some() {
             return Ok(());
         }
         self.refresh()?;
-        changed.entry.get_or_insert(self.revision);
+        changed.entry.get_or_insert(self.entry);
         if !self.present.differences(&planned.settings).is_empty() {
-            let what = "somebody else has changed the settings at the same time, or has ended the trial";
+            let what = "somebody else has changed the settings at the same time, or has cancelled the proposal";
             let fix = "see `quorate config show`; if your change is still needed, run this command again";
             return Err(Failure::new(Exit::Temporary, what, fix));
         }
@@ -280,17 +280,17 @@ impl<'a> Change<'a> {
     fn order(&self, step: Step) -> Result<(), Failure> {
         let signer = self.arguments.operator.signer(&self.socket)?;
         let order = signer.map(|mut signer| signer.sign(Act::Upgrade(step.clone())));
-        // A node ends its main loop at the switch, and may do so before it has answered.
-        let may_switch = matches!(step, Step::Adopt { .. });
+        // A node ends its main loop at the cutover, and may do so before it has answered.
+        let may_cut_over = matches!(step, Step::Adopt { .. });
         Client::connect(&self.socket)?
             .upgrade(step, order)
             .or_else(|error| match error {
-                AdminError::Refused(why) if may_switch && why == admin::STOPPING => Ok(()),
+                AdminError::Refused(why) if may_cut_over && why == admin::STOPPING => Ok(()),
                 error => Err(error),
             })
             .map_err(|error| match error {
                 AdminError::Refused(why) => {
-                    let is_revised = || settings(&self.socket).is_ok_and(|now| now.revision != self.revision);
+                    let is_revised = || settings(&self.socket).is_ok_and(|now| now.revision != self.entry);
                     let fix = match self.status().is_ok_and(|now| !super::most_follow(&now)) {
                         _ if why == Obstacle::Outdated.to_string() || is_revised() => {
                             "start again from the new settings, so that you do not undo the other change"
@@ -298,22 +298,19 @@ impl<'a> Change<'a> {
                         true => "see `quorate status`: more than half of the nodes must run; remove or replace dead nodes first",
                         false => "see `quorate status`: another change may be under way",
                     };
-                    Failure::new(Exit::Temporary, format!("nothing was changed: {why}"), fix)
+                    Failure::unchanged(Exit::Temporary, why, fix)
                 }
                 error => error.into(),
             })
     }
 
     pub(super) fn wait<T>(&self, what: &'static str, mut look: impl FnMut() -> Option<T>) -> Result<T, Failure> {
-        let (begun, progress) = (Instant::now(), progress(what, 0));
+        let progress = progress(what, 0);
         progress.set_style(indicatif::ProgressStyle::default_spinner());
-        let found = loop {
-            match look() {
-                None if begun.elapsed() < self.arguments.wait => std::thread::sleep(LOOK_EVERY),
-                found => break found,
-            }
+        let found = poll(self.arguments.wait, || {
             progress.tick();
-        };
+            look()
+        });
         progress.finish_and_clear();
         let what = format!("timeout after {} s of {what}", self.arguments.wait.as_secs());
         found.ok_or_else(|| {
@@ -344,7 +341,7 @@ impl<'a> Change<'a> {
     }
 
     /// Returns when all ready nodes, and those that are about to leave, have checked `proposal`. `None`: another command has ended the
-    /// trial, and may have put this proposal into force.
+    /// proposal, and may have put it into force.
     fn propose(&self, proposal: Proposal) -> Result<Option<TrialStatus>, Failure> {
         let (before, begun, mut has_begun) = (self.status()?.committed, Instant::now(), false);
         self.order(Step::Propose(Box::new(proposal)))?;
@@ -362,29 +359,29 @@ impl<'a> Change<'a> {
             let is_open = |node: &TriedStatus| {
                 (node.is_ready || follows(&node.node)) && node.finding.is_none_or(|it| it == Finding::Behind)
             };
-            let Some(trial) = status.upgrade.trial.clone() else {
+            let Some(proposed) = status.upgrade.trial.clone() else {
                 let runs = matches!(status.upgrade.process, Process::Running | Process::StandsIn);
                 let now = Client::connect(&self.socket).and_then(Client::settings).ok()?;
-                return (runs && (has_begun || now.revision != self.revision)).then_some(Ok(None));
+                return (runs && (has_begun || now.revision != self.entry)).then_some(Ok(None));
             };
-            has_begun |= trial.since > before;
-            let answers = trial.nodes.iter().filter(|node| node.finding.is_some()).count();
-            let is_early = 2 * answers < trial.nodes.len() && begun.elapsed() < MOST_ANSWER_WITHIN;
-            let is_over = !is_early && !trial.nodes.iter().any(is_open);
-            (trial.of_settings && trial.since > before && is_over).then_some(Ok(Some(trial)))
+            has_begun |= proposed.since > before;
+            let answers = proposed.nodes.iter().filter(|node| node.finding.is_some()).count();
+            let is_early = 2 * answers < proposed.nodes.len() && begun.elapsed() < MOST_ANSWER_WITHIN;
+            let is_over = !is_early && !proposed.nodes.iter().any(is_open);
+            (proposed.of_settings && proposed.since > before && is_over).then_some(Ok(Some(proposed)))
         };
         self.wait("waiting for the nodes to check the settings", checked)?
     }
 
     /// Prints what the nodes have found, and refuses if one cannot go on.
-    fn judge(&self, trial: &TrialStatus, changes: &[Difference]) -> Result<(), Failure> {
+    fn judge(&self, proposed: &TrialStatus, changes: &[Difference]) -> Result<(), Failure> {
         let has_secret = |change: &Difference| change.after.as_ref().is_some_and(|it| it.contains("secrets/"));
         let unfit = match changes.iter().any(has_secret) {
             true => NEW_SECRET,
             false => "that node's log says why: `journalctl -u 'quorate@*'` on its host",
         };
         let (mut text, mut failure) = (String::new(), None);
-        for TriedStatus { node, finding, .. } in &trial.nodes {
+        for TriedStatus { node, finding, .. } in &proposed.nodes {
             let (found, fix) = match finding {
                 None | Some(Finding::Behind) => ("away; it takes the settings when it is back", None),
                 Some(Finding::Same(_)) => ("checked", None),
@@ -398,44 +395,44 @@ impl<'a> Change<'a> {
                 Some(_) => ("it cannot run with these settings", Some(unfit)),
             };
             let _ = writeln!(text, "{node}: {found}");
-            let what = format!("nothing was changed: node {node} refuses: {found}");
-            failure = failure.or(fix.map(|fix| Failure::new(Exit::Config, what, fix)));
+            let what = format!("node {node} refuses: {found}");
+            failure = failure.or(fix.map(|fix| Failure::unchanged(Exit::Config, what, fix)));
         }
         self.say(&text)?;
         failure.map_or(Ok(()), Err)
     }
 
-    /// Returns the entry of the switch when this node has executed it. A node that `ends` there cannot say which one it was.
+    /// Returns the entry of the cutover when this node has executed it. A node that `ends` there cannot say which one it was.
     fn adopt(&self, since: Index, ends: bool) -> Result<u64, Failure> {
         self.order(Step::Adopt { since })?;
         let mut ordered_at = Instant::now();
-        let switched = || match admin::client::status(&self.socket) {
+        let is_adopted = || match admin::client::status(&self.socket) {
             Err(AdminError::NotRunning(_)) if ends => {
                 let kept = self.host.as_ref().and_then(|host| Config::load(&host.file).ok());
                 Some(Ok(kept
                     .map_or(since, |config| config.cluster.revised_at().max(since))
                     .0))
             }
-            Ok(Status { upgrade, .. }) if upgrade.trial.as_ref().is_some_and(|trial| trial.since == since.0) => {
+            Ok(Status { upgrade, .. }) if upgrade.trial.as_ref().is_some_and(|proposed| proposed.since == since.0) => {
                 let is_due = ordered_at.elapsed() > REPEAT_AFTER;
                 is_due.then(|| ordered_at = Instant::now())?;
                 self.order(Step::Adopt { since }).err().map(Err)
             }
             Ok(Status { upgrade, .. }) if matches!(upgrade.process, Process::Running | Process::StandsIn) => {
-                let revision = Client::connect(&self.socket).and_then(Client::settings).ok()?.revision;
+                let entry = Client::connect(&self.socket).and_then(Client::settings).ok()?.revision;
                 let lost = || {
-                    Failure::new(
+                    Failure::unchanged(
                         Exit::Temporary,
-                        "nothing was changed: somebody else has ended the trial",
+                        "somebody else has cancelled the proposal",
                         "run this command again",
                     )
                 };
-                Some(Some(revision).filter(|entry| *entry > since.0).ok_or_else(lost))
+                Some(Some(entry).filter(|entry| *entry > since.0).ok_or_else(lost))
             }
             Ok(_) => None,
             Err(error) => self.if_removed(&error).map(Err),
         };
-        self.wait("waiting for the switch", switched)?
+        self.wait("waiting for the cutover", is_adopted)?
     }
 }
 

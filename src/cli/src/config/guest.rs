@@ -43,7 +43,7 @@ pub(crate) struct Host {
 pub(super) struct Planned {
     pub settings: SharedSettings,
     pub cluster: Cluster,
-    pub outline: Option<EncodedDeviceConfig>,
+    pub device_config: Option<EncodedDeviceConfig>,
     pub is_rebuild: bool,
     /// The guest loses files that the entries before need.
     pub loses_files: bool,
@@ -72,7 +72,7 @@ pub(super) fn plan(
     });
     let (before, cluster) = (change.present.check()?, wanted.check()?);
     let mut planned = Planned {
-        outline: Client::connect(socket)?.device_config()?,
+        device_config: Client::connect(socket)?.device_config()?,
         is_rebuild: false,
         loses_files: false,
         files: BTreeMap::new(),
@@ -83,7 +83,7 @@ pub(super) fn plan(
         cluster,
     };
     let has_same_keys = (&before.guest, &before.networks) == (&planned.cluster.guest, &planned.cluster.networks);
-    if !has_same_keys || change.scope != Scope::Keys && planned.outline.is_some() {
+    if !has_same_keys || change.scope != Scope::Keys && planned.device_config.is_some() {
         plan_devices(change, (socket, status), (&before, has_same_keys), &mut planned)?;
         planned.name_by_hash(is_new)?;
     }
@@ -106,7 +106,7 @@ fn plan_devices(
             "run this command on a node's host, without --socket",
         ));
     };
-    let Some(present) = planned.outline.as_ref().map(DeviceConfig::decode).transpose()? else {
+    let Some(present) = planned.device_config.as_ref().map(DeviceConfig::decode).transpose()? else {
         let what = "the version that created this machine could not change [guest] or [network]";
         return Err(Failure::new(
             Exit::Config,
@@ -121,7 +121,7 @@ fn plan_devices(
     if has_same_keys && change.scope == Scope::Devices && (next.says_the_same(&present) || next.continues(&present)) {
         return Ok(());
     }
-    planned.outline = Some(next.encode());
+    planned.device_config = Some(next.encode());
     match present.changes_to(&next) {
         Ok(lines) => {
             if has_same_keys {
@@ -197,11 +197,11 @@ fn disk_name(settings: &Cluster, present: &DeviceConfig, number: usize) -> Strin
 impl Planned {
     /// The guest's NICs get ports. Returns that change, unless they have them.
     pub(super) fn open_ports(&mut self) -> Result<Option<Difference>, Failure> {
-        let outline = self.outline.as_ref().map(DeviceConfig::decode).transpose()?;
-        let Some(outline) = outline.filter(|it| !it.has_ports()).map(DeviceConfig::with_ports) else {
+        let device_config = self.device_config.as_ref().map(DeviceConfig::decode).transpose()?;
+        let Some(device_config) = device_config.filter(|it| !it.has_ports()).map(DeviceConfig::with_ports) else {
             return Ok(None);
         };
-        self.outline = Some(outline.encode());
+        self.device_config = Some(device_config.encode());
         self.notes += WITH_PORTS;
         Ok(Some(Difference {
             key: "the ports of the NICs".to_owned(),
@@ -254,7 +254,7 @@ impl Planned {
         }
         let next = files.device_config(&cluster, Some(present));
         let lost = present.lost_in(&next)?;
-        (self.outline, self.is_rebuild, self.loses_files) = (Some(next.encode()), true, true);
+        (self.device_config, self.is_rebuild, self.loses_files) = (Some(next.encode()), true, true);
         Ok(lost)
     }
 
@@ -283,9 +283,9 @@ impl Planned {
 }
 
 fn lacks_checkpoints(before: &Cluster, after: &Cluster) -> Option<Failure> {
-    let what = "nothing was changed: a change of hardware needs checkpoints";
+    let what = "a change of hardware needs checkpoints";
     let lacks = before.checkpoint.every().and(after.checkpoint.every()).is_none();
-    lacks.then(|| Failure::new(Exit::Config, what, "first set every_s in [checkpoint]"))
+    lacks.then(|| Failure::unchanged(Exit::Config, what, "first set every_s in [checkpoint]"))
 }
 
 /// Why the machine cannot be made anew now. `why`: a running guest cannot take the change. `lost`: its disks that do not stay.
@@ -295,8 +295,7 @@ fn refusal(
     (socket, status): (&Path, &Status),
     (why, lost): (&DeviceConfigError, &[String]),
 ) -> Result<Option<Failure>, Failure> {
-    let refuse =
-        |exit, what: String, fix: &str| Ok(Some(Failure::new(exit, format!("nothing was changed: {what}"), fix)));
+    let refuse = |exit, what: String, fix: &str| Ok(Some(Failure::unchanged(exit, what, fix)));
     if status.activity != "stopped" {
         let keys = change
             .present

@@ -9,19 +9,16 @@ use std::path::{Path, PathBuf};
 use quorate_guest::config::{Config, Difference, SharedSettings, Store};
 use quorate_protocol::log::signing::PublicKey;
 use quorate_store::etcd::membership::Membership;
-use quorate_store::etcd::url::{PORT_STEP, Url};
+use quorate_store::etcd::url::Url;
 use quorate_store::{self as store, AnyLog, Missing};
 use toml::Table;
 
 use super::guest::Host;
 use super::nodes::{with, with_key};
+use crate::init::built_in::member_at;
 use crate::install::{at, cluster_table};
 use crate::waiting::runtime;
 use crate::{Exit, Failure, moving};
-
-fn member_at(peer: SocketAddr) -> SocketAddr {
-    SocketAddr::new(peer.ip(), peer.port().saturating_add(PORT_STEP))
-}
 
 /// Tells the store's members that the one called `name` is on the host of `peer` now.
 pub(super) fn announce(config: &Config, name: &str, peer: SocketAddr) -> Result<(), Failure> {

@@ -142,9 +142,9 @@ fn edit(change: &mut Change<'_>) -> Result<(), Failure> {
         .arg(&file)
         .status();
     if !status.is_ok_and(|status| status.success()) {
-        return Err(Failure::new(
+        return Err(Failure::unchanged(
             Exit::Usage,
-            "nothing was changed: the editor has failed",
+            "the editor has failed",
             "set EDITOR, or use `quorate config apply FILE`",
         ));
     }

@@ -23,11 +23,16 @@ pub(crate) const KEY: &str = "store.key";
 /// The service of a member, and its command.
 pub(crate) const SERVICE: (&str, &str) = ("quorate-store", "store");
 
+/// The address of the member on a host that has, or would have, a node at `peer`.
+pub(crate) fn member_at(peer: SocketAddr) -> SocketAddr {
+    SocketAddr::new(peer.ip(), peer.port().saturating_add(PORT_STEP))
+}
+
 /// The URL of a new store on these hosts. Each member's ports follow from the node's.
 pub(crate) fn url(nodes: &[(String, SocketAddr)], witness: Option<&(String, SocketAddr)>) -> Result<String, Failure> {
     let member = |(name, peer): &(String, SocketAddr)| Member {
         name: name.clone(),
-        address: SocketAddr::new(peer.ip(), peer.port().saturating_add(PORT_STEP)),
+        address: member_at(*peer),
     };
     let url = Url {
         members: nodes.iter().take(NODE_MEMBERS_MAX).chain(witness).map(member).collect(),

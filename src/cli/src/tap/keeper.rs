@@ -144,11 +144,11 @@ fn mend_ways(config: &Config, floating: &[Floating], (before, now): (&[IpAddr], 
 
 /// Whether all is there that [`lead_to_guest`] makes.
 fn leads_to_guest(tap: &str, to: IpNetwork) -> bool {
-    let (family, switch) = if to.is_ipv4() {
+    let (family, forwarding) = if to.is_ipv4() {
         ("-4", FORWARDS_IPV4)
     } else {
         ("-6", FORWARDS_IPV6)
     };
     let has = |what: &str| super::lists(&format!("{family} {what} show to {to} table {}", table(tap)));
-    std::fs::read(switch).is_ok_and(|value| value.starts_with(b"1")) && has("rule") && has("route")
+    std::fs::read(forwarding).is_ok_and(|value| value.starts_with(b"1")) && has("rule") && has("route")
 }

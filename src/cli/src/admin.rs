@@ -21,7 +21,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(25);
 const FOLLOWS_WITHIN: Duration = Duration::from_secs(10);
 
 /// Which node to ask.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub(super) struct SocketArgs {
     /// The node's admin socket [default: from the settings]
     #[arg(long, value_name = "PATH")]

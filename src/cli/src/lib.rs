@@ -35,7 +35,6 @@ mod output;
 mod power;
 mod recover;
 mod replay;
-mod resize;
 mod run;
 mod screen;
 mod snapshot;
@@ -198,8 +197,10 @@ enum GuestCommand {
     Export(export::ExportArgs),
     /// Press the guest's power button: a guest that handles it shuts down
     Shutdown(admin::ButtonArgs),
-    /// Change the memory or the number of vCPUs of the running guest
-    Set(resize::SetArgs),
+    /// Change the memory or the number of vCPUs
+    Set(config::set::SetArgs),
+    /// Grow a disk
+    Resize(config::resize::ResizeArgs),
     /// Put this host's files into force, as `quorate config apply` does, and give an older machine the newest NAT and ports
     Apply(config::apply::ApplyArgs),
     /// Insert a CD, or eject it
@@ -346,7 +347,8 @@ fn guest(command: GuestCommand, file: impl Fn() -> Result<PathBuf, Failure>) -> 
         GuestCommand::Reboot(arguments) => power::reboot(&arguments, config),
         GuestCommand::Export(arguments) => export::export(&arguments, &config()?),
         GuestCommand::Shutdown(arguments) => admin::shutdown(&arguments, config),
-        GuestCommand::Set(arguments) => resize::set(&arguments, config),
+        GuestCommand::Set(arguments) => config::set::set(&arguments, file),
+        GuestCommand::Resize(arguments) => config::resize::resize(&arguments, file),
         GuestCommand::Apply(arguments) => config::apply::apply(&arguments, file()?),
         GuestCommand::Cdrom(arguments) => config::cdrom::cdrom(&arguments, file),
     }

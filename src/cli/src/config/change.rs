@@ -131,6 +131,13 @@ impl<'a> Change<'a> {
         Ok(std::mem::replace(&mut self.entry, now.revision) != now.revision)
     }
 
+    /// This host, for a change that reads the guest's files.
+    pub(super) fn host_with_files(&self) -> Result<&Host, Failure> {
+        let what = "a change of [guest] or [network] needs the guest's files";
+        let fix = "run this command on a node's host, without --socket";
+        self.host.as_ref().ok_or_else(|| Failure::new(Exit::Usage, what, fix))
+    }
+
     pub(super) fn status(&self) -> Result<Status, Failure> {
         Ok(admin::client::status(&self.socket)?)
     }

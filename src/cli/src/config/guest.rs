@@ -98,14 +98,7 @@ fn plan_devices(
     planned: &mut Planned,
 ) -> Result<(), Failure> {
     check_board(before, &planned.cluster)?;
-    let Some(host) = &change.host else {
-        let what = "a change of [guest] or [network] needs the guest's files";
-        return Err(Failure::new(
-            Exit::Usage,
-            what,
-            "run this command on a node's host, without --socket",
-        ));
-    };
+    let host = change.host_with_files()?;
     let Some(present) = planned.device_config.as_ref().map(DeviceConfig::decode).transpose()? else {
         let what = "the version that created this machine could not change [guest] or [network]";
         return Err(Failure::new(

@@ -8,6 +8,8 @@ mod facts;
 pub(super) mod guest;
 mod minority;
 pub(super) mod nodes;
+pub(super) mod resize;
+pub(super) mod set;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,9 +1,9 @@
-//! `quorate guest set`: changes the size of the running guest.
+//! `quorate guest set`: a short form of a change of `ram_mb` and `cpus` in the settings.
 //!
-//! The command checks the size against a node's status, gives the order, and watches the status until the guest has followed. The
-//! checks are for the operator. The machine itself drops a size that it cannot have, on all nodes alike.
+//! A size that the guest can hot-plug needs no other settings. It is an input, like a press of the power button: the command checks it
+//! against a node's status, and watches the status until the guest has followed. The machine itself drops a size that it cannot have.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::{ArgGroup, Args};
@@ -12,13 +12,15 @@ use machine::devices::virtio::mem::BLOCK_BYTES;
 use quorate_guest::config::{Config, spelling};
 use quorate_node::admin::{Client, MemoryStatus, Status};
 use quorate_protocol::log::{Act, Size};
+use toml::Value;
 
-use super::admin::SocketArgs;
-use super::check::MEMORY_MIB;
-use super::operator::OperatorArgs;
-use super::{Exit, Failure};
+use super::change::{Change, ChangeArgs};
+use crate::admin::SocketArgs;
+use crate::check::MEMORY_MIB;
+use crate::operator::OperatorArgs;
 use crate::output::print;
 use crate::waiting::seconds;
+use crate::{Exit, Failure};
 
 /// How often the command asks whether the guest has followed.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -27,11 +29,11 @@ const NOT_REACHED: &str = "the request has not reached the guest yet, or a later
 /// Arguments of `guest set`.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("size").required(true).multiple(true)))]
-pub(super) struct SetArgs {
-    /// The guest's total memory, as in 768M or 2G: from ram_mb to ram_max_mb of its settings
+pub(crate) struct SetArgs {
+    /// The guest's total memory, as in 768M or 2G; while it runs, from ram_mb to ram_max_mb of its settings
     #[arg(long, value_name = "SIZE", value_parser = mebibytes, group = "size")]
     ram: Option<u32>,
-    /// The guest's total number of vCPUs: from 1 to cpus_max of its settings
+    /// The guest's total number of vCPUs; while it runs, from 1 to cpus_max of its settings
     #[arg(long, value_name = "COUNT", group = "size")]
     cpus: Option<u8>,
     /// Continue even if a host lacks memory or does not answer
@@ -46,27 +48,55 @@ pub(super) struct SetArgs {
     operator: OperatorArgs,
 }
 
-pub(super) fn set(arguments: &SetArgs, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
-    let socket = arguments.socket.path(config)?;
+pub(crate) fn set(arguments: &SetArgs, node_file: impl Fn() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
+    let socket = arguments.socket.path(|| Ok(Config::load(&node_file()?)?))?;
+    let status = Client::connect(&socket)?.status()?;
+    let plugs_ram = |mib: u32| {
+        status
+            .memory
+            .as_ref()
+            .is_some_and(|it| check_ram(it, u64::from(mib) << 20, true).is_ok())
+    };
+    let plugs_cpus = |count| status.cpus.is_some_and(|it| check_cpus(it, count).is_ok());
+    match status.activity != "stopped" || arguments.ram.is_none_or(plugs_ram) && arguments.cpus.is_none_or(plugs_cpus) {
+        true => hot_plug(arguments, &socket),
+        false => propose(arguments, node_file),
+    }
+}
+
+fn propose(arguments: &SetArgs, node_file: impl FnOnce() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
+    let mut options = ChangeArgs::by(&arguments.operator);
+    (options.socket, options.wait) = (arguments.socket.clone(), options.wait.max(arguments.wait));
+    let mut change = Change::begin(&options, node_file)?;
+    let mut wanted = change.present.clone();
+    if let Some(Value::Table(guest)) = wanted.0.get_mut("guest") {
+        guest.extend(arguments.ram.map(|mib| ("ram_mb".to_owned(), mib.into())));
+        guest.extend(arguments.cpus.map(|count| ("cpus".to_owned(), count.into())));
+    }
+    let changed = change.make(wanted, Path::new(""))?;
+    change.tell(&changed)
+}
+
+fn hot_plug(arguments: &SetArgs, socket: &Path) -> Result<(), Failure> {
     let size = Size {
         ram_mb: arguments.ram,
         cpus: arguments.cpus,
     };
     let ram_bytes = size.ram_mb.map(|mb| u64::from(mb) << 20);
     if let Some(bytes) = ram_bytes {
-        check_ram(&memory(&socket)?, bytes, arguments.force)?;
+        check_ram(&memory(socket)?, bytes, arguments.force)?;
     }
     if let Some(count) = size.cpus {
-        check_cpus(cpus(&socket)?, count)?;
+        check_cpus(cpus(socket)?, count)?;
     }
-    let signer = arguments.operator.signer(&socket)?;
+    let signer = arguments.operator.signer(socket)?;
     let order = signer.map(|mut signer| signer.sign(Act::Resize(size)));
-    Client::connect(&socket)?.resize(size, order)?;
+    Client::connect(socket)?.resize(size, order)?;
     if let Some(bytes) = ram_bytes {
-        wait_for_ram(&socket, bytes, arguments.wait)?;
+        wait_for_ram(socket, bytes, arguments.wait)?;
     }
     if let Some(count) = size.cpus {
-        wait_for_cpus(&socket, count, arguments.wait)?;
+        wait_for_cpus(socket, count, arguments.wait)?;
     }
     Ok(())
 }
@@ -99,9 +129,9 @@ fn cannot_change(status: &Status, what: &str, key: &str) -> Failure {
         ),
         _ => Failure::new(
             Exit::Config,
-            format!("the {what} of this guest cannot change"),
+            format!("the {what} of this guest cannot change while it runs"),
             format!(
-                "{key} must be set in [guest], and its board must allow that; `quorate config edit` sets it while the guest is off"
+                "run `quorate guest stop` first; for hot-plug, {key} must be set in [guest], and its board must allow that"
             ),
         ),
     }

@@ -60,7 +60,7 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
     let serves = status.as_ref().is_ok_and(|status| status.readiness.votes());
     if let Some(found) = removed.or_else(|| (!serves).then(|| fate(config, arguments.time_limit))?) {
         let found = format!("node {} {found}", config.node);
-        let fix = format!("clear this host:\n{}", clear_host(&config.cluster.machine));
+        let fix = clear_host(&config.cluster.machine);
         if arguments.json {
             print_json(&[Finding::new("node", found.clone(), Verdict::Wrong, &fix)])?;
         }

@@ -31,7 +31,7 @@ pub(crate) fn fate(config: &Config, time_limit: Duration) -> Option<&'static str
 /// Fails if the built-in store knows that this host has no node any more.
 pub(crate) fn refuse_if_gone(config: &Config, time_limit: Duration) -> Result<(), Failure> {
     fate(config, time_limit).map_or(Ok(()), |fate| {
-        let fix = format!("clear this host:\n{}", clear_host(&config.cluster.machine));
+        let fix = clear_host(&config.cluster.machine);
         Err(Failure::unchanged(
             Exit::Config,
             format!("node {} {fate}", config.node),

@@ -275,9 +275,8 @@ pub(super) fn join(arguments: &JoinArgs) -> Result<(), Failure> {
     }
     let prepared = Prepared::new(&invitation).map_err(|error| match error {
         InstallError::Exists(_) => {
-            let commands = install::clear_host(&invitation.machine);
-            let fix =
-                format!("if its node was removed or replaced (see `quorate list`), clear this host first:\n{commands}");
+            let clear = install::clear_host(&invitation.machine);
+            let fix = format!("if its node was removed or replaced (see `quorate list`), first {clear}");
             Failure::new(Exit::Config, error.to_string(), fix)
         }
         other => other.into(),
@@ -523,10 +522,9 @@ impl From<InstallError> for Failure {
         let what = error.to_string();
         match error {
             InstallError::Exists(folder) => {
+                let name = folder.file_name().unwrap_or_default().display();
                 let fix = format!(
-                    "choose another name; to set up this machine again, stop its nodes, run `quorate db remove` for NAME or NAME/files, \
-                     and remove {}",
-                    folder.display()
+                    "choose another name; or delete that machine, with `quorate destroy {name}` on each of its hosts"
                 );
                 Failure::new(Exit::Config, what, fix)
             }

@@ -34,6 +34,7 @@ mod operator;
 mod output;
 mod power;
 mod recover;
+mod removal;
 mod replay;
 mod run;
 mod screen;
@@ -86,6 +87,10 @@ enum Command {
     Join(init::JoinArgs),
     /// Print an invitation for a node, with a new key for it
     Invite(config::nodes::InviteArgs),
+    /// Take this host out of a machine that goes on, and remove all that it has of it
+    Leave(removal::LeaveArgs),
+    /// Delete a machine with all its data; run this on each of its hosts
+    Destroy(removal::DestroyArgs),
     /// List the machines of this host
     List(list::ListArgs),
     /// Check everything that a node needs: host, database, other nodes
@@ -270,12 +275,15 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
     let file = || settings(cli.config.as_deref(), cli.machine.as_deref());
     let config = || Config::load(&file()?).map_err(Failure::from);
     let of_service = || Config::load(&file()?).map_err(Failure::of_service);
+    let named = (cli.config.is_some() || cli.machine.is_some()).then(file);
     let witness = || file().map_or(Ok(None), |file| member::witness(&file));
     match cli.command {
         Command::Run(arguments) => run::run(&file()?, &arguments),
         Command::Store(arguments) => member::run(&file()?, &arguments),
         Command::Init(arguments) => init::init(&arguments),
         Command::Join(arguments) => init::join(&arguments),
+        Command::Leave(arguments) => removal::leave(&arguments, &file()?),
+        Command::Destroy(arguments) => removal::destroy(&arguments, named.transpose()?.as_deref()),
         Command::Invite(arguments) => config::nodes::invite(&arguments, &file()?),
         Command::Config(command) => config::config(&command, file),
         Command::Check(arguments) if let Some(witness) = witness()? => member::report(&witness, arguments.json, true),
@@ -284,7 +292,8 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Drill(arguments) => drill::drill(&arguments, config),
         Command::Uplinks => tap::uplinks(&of_service()?),
         Command::Lan => tap::lan(config),
-        Command::Tap { remove } => tap::tap(&of_service()?, remove),
+        Command::Tap { remove: false } => tap::create(&of_service()?),
+        Command::Tap { remove: true } => tap::remove(&of_service()?),
         Command::Demo(arguments) => demo::run(&arguments),
         Command::Status(arguments)
             if arguments.is_of_this_host()
@@ -301,8 +310,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Capture(arguments) => admin::capture(&arguments, config),
         Command::Flows(arguments) => flows::flows(&arguments, config),
         Command::Reset(arguments) => admin::reset(&arguments, config),
-        Command::List(arguments) if cli.config.is_none() && cli.machine.is_none() => list::list(&arguments, None),
-        Command::List(arguments) => list::list(&arguments, Some(&file()?)),
+        Command::List(arguments) => list::list(&arguments, named.transpose()?.as_deref()),
         Command::Snapshot(command) => snapshot::snapshot(&command, config),
         Command::Backup(arguments) => backup::backup(&arguments, file),
         Command::Restore(arguments) => backup::restore::restore(&arguments),
@@ -323,14 +331,18 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
             let what = format!("{}: {error}", folder.display());
             Failure::io(&error, what, "name a writable directory")
         }),
-        Command::Guard => guard::watch(HANGS_AFTER).map_err(|error| {
-            Failure::io(
-                &error,
-                format!("guard: {error}"),
-                "do not run this command: `quorate run` does it",
-            )
-        }),
+        Command::Guard => run_guard(),
     }
+}
+
+fn run_guard() -> Result<(), Failure> {
+    guard::watch(HANGS_AFTER).map_err(|error| {
+        Failure::io(
+            &error,
+            format!("guard: {error}"),
+            "do not run this command: `quorate run` does it",
+        )
+    })
 }
 
 fn completions(shell: clap_complete::Shell) -> Result<(), Failure> {

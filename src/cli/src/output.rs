@@ -1,6 +1,6 @@
-//! What commands print: text, JSON, findings and progress.
+//! What commands print: text, JSON, findings, progress and questions.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 
 use comfy_table::{ContentArrangement, Table};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -79,4 +79,13 @@ pub(crate) fn progress(what: &'static str, bytes: u64) -> ProgressBar {
     };
     let style = ProgressStyle::with_template("{msg}: {bytes} {bytes_per_sec}").expect("a template of this file");
     bar.with_style(style).with_message(what)
+}
+
+/// Asks at the terminal, and returns the line that is typed. `None`: there is no terminal.
+pub(crate) fn ask(question: &str) -> Option<String> {
+    io::stdin().is_terminal().then(|| {
+        eprint!("{question}");
+        let line = io::stdin().lines().next().and_then(Result::ok);
+        line.unwrap_or_default().trim().to_owned()
+    })
 }

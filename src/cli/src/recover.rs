@@ -33,7 +33,7 @@ pub(super) const ADVICE: &str =
 /// What to do if no node sends the blocks of the newest checkpoint.
 pub(super) const NO_BLOCKS: &str = "start the other nodes; if they are lost, stop all nodes, and run `quorate db recover --replace` on a host that has a copy";
 /// A node whose heartbeat is younger still runs.
-const RUNS_MS: u64 = 10_000;
+pub(super) const RUNS_MS: u64 = 10_000;
 /// How long the database of the settings is tried when another one is named: it is probably gone.
 const FORMER_TIMEOUT: Duration = Duration::from_secs(2);
 

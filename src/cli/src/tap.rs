@@ -38,22 +38,24 @@ const TAP_MTU_BYTES: RangeInclusive<u32> = 1500..=65_521;
 const FORWARDS_IPV4: &str = "/proc/sys/net/ipv4/ip_forward";
 const FORWARDS_IPV6: &str = "/proc/sys/net/ipv6/conf/all/forwarding";
 
-pub(super) fn tap(config: &Config, remove: bool) -> Result<(), Failure> {
-    let names = config
+/// The names of the node's TAPs, also of those that only announce.
+pub(super) fn names(config: &Config) -> impl Iterator<Item = &String> {
+    config
         .taps
         .iter()
-        .flat_map(|tap| [Some(&tap.name), tap.announce.as_ref()]);
-    for name in names.flatten() {
-        let is_there = Path::new("/sys/class/net").join(name).exists();
-        match (is_there, remove) {
-            (true, true) => ip(&format!("link del dev {name}"))?,
-            (false, true) => {}
-            (false, false) => {
-                ip(&format!("tuntap add dev {name} mode tap user {USER} group {USER}"))?;
-                start(name)?;
-            }
-            (true, false) => start(name)?,
+        .flat_map(|tap| [&tap.name].into_iter().chain(&tap.announce))
+}
+
+pub(super) fn exists(interface: &str) -> bool {
+    Path::new("/sys/class/net").join(interface).exists()
+}
+
+pub(super) fn create(config: &Config) -> Result<(), Failure> {
+    for name in names(config) {
+        if !exists(name) {
+            ip(&format!("tuntap add dev {name} mode tap user {USER} group {USER}"))?;
         }
+        start(name)?;
     }
     for (nic, nat) in config.cluster.translated() {
         let prefix = routed_prefix(nat, &config.cluster.networks[nic].options).map(IpNetwork::V6);
@@ -61,25 +63,51 @@ pub(super) fn tap(config: &Config, remove: bool) -> Result<(), Failure> {
             .into_iter()
             .map(IpNetwork::from)
             .chain(prefix);
-        all.try_for_each(|to| lead_to_guest(&config.taps[nic].name, to, remove))?;
+        all.try_for_each(|to| lead_to_guest(&config.taps[nic].name, to, false))?;
     }
-    if remove {
-        for Tap { name, .. } in &config.taps {
-            let _ = bypass::apply(name, ""); // a host without nft has no such table
-            bridged::forget(name);
-        }
-    } else {
-        // The bridge may come later than the network: `quorate lan` tries again.
-        config
-            .taps
-            .iter()
-            .filter_map(|tap| join_bridge(tap).err())
-            .for_each(|failure| warn(&failure));
-        lan::floating(config)
-            .iter()
-            .for_each(|floating| step_aside(config, floating));
-    }
+    // The bridge may come later than the network: `quorate lan` tries again.
+    config
+        .taps
+        .iter()
+        .filter_map(|tap| join_bridge(tap).err())
+        .for_each(|failure| warn(&failure));
+    lan::floating(config)
+        .iter()
+        .for_each(|floating| step_aside(config, floating));
     Ok(())
+}
+
+/// Removes what the services have set up. The host goes on forwarding packets, because somebody else may need that.
+pub(super) fn remove(config: &Config) -> Result<(), Failure> {
+    for uplink in &config.uplinks {
+        for address in &uplink.external {
+            lead("-4", &format!("from {address}/32"), None, PROVIDERS)?;
+        }
+        let table = table_of(uplink);
+        if !lists(&format!("-4 rule show table {table}")) {
+            clear_table(table);
+        }
+    }
+    names(config).try_for_each(|name| remove_one(name))
+}
+
+/// Removes a TAP and all rules for it, also those of addresses that the settings do not name any more.
+pub(super) fn remove_one(tap: &str) -> Result<(), Failure> {
+    let _ = bypass::apply(tap, ""); // a host without nft has no such table
+    bridged::forget(tap);
+    clear_table(table(tap));
+    // A machine may be named like one of the host's own interfaces.
+    match Path::new("/sys/class/net").join(tap).join("tun_flags").exists() {
+        true => ip(&format!("link del dev {tap}")),
+        false => Ok(()),
+    }
+}
+
+fn clear_table(table: u32) {
+    for family in ["-4", "-6"] {
+        while ip(&format!("{family} rule del table {table}")).is_ok() {}
+        let _ = ip(&format!("{family} route flush table {table}")); // it never had a route
+    }
 }
 
 /// Puts a TAP into its bridge, if it has one and is not there.

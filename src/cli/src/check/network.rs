@@ -17,12 +17,7 @@ use crate::install::USER;
 /// The TAPs, their bridges, and the uplinks.
 pub(super) fn interfaces(config: &Config) -> Vec<Finding> {
     let machine = &config.cluster.machine;
-    let mut findings = Vec::new();
-    let names = config
-        .taps
-        .iter()
-        .flat_map(|tap| [Some(&tap.name), tap.announce.as_ref()]);
-    findings.extend(names.flatten().map(|name| tap(machine, name)));
+    let mut findings: Vec<Finding> = crate::tap::names(config).map(|name| tap(machine, name)).collect();
     if let Ok(watch) = LinkWatch::new() {
         let nics = config.taps.iter().zip(&config.cluster.networks);
         let transparent = nics.filter(|(_, network)| network.mode == Mode::L2);

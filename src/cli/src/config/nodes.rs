@@ -15,7 +15,7 @@ use toml::{Table, Value};
 use super::change::{Change, ChangeArgs, Changed};
 use super::{facts, minority};
 use crate::init::{self, built_in};
-use crate::install::{self, Invitation, Secret, at, clear_host};
+use crate::install::{self, Invitation, Secret, at};
 use crate::operator::OperatorArgs;
 use crate::output::{print, print_json};
 use crate::{Exit, Failure};
@@ -166,20 +166,19 @@ fn wait_until_out(change: &mut Change<'_>, command: &mut Command) -> Result<(Res
 
 pub(crate) fn remove(arguments: &RemoveArgs, file: impl FnOnce() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
     let (mut change, name) = (Change::begin(&arguments.change, file)?, &arguments.name);
-    let changed = carry_out(&mut change, Command::new(name, Wish::Remove), None)?.changed;
+    let changed = take_out(&mut change, name)?;
     match change.arguments {
         ChangeArgs { json: true, .. } => print_json(&changed),
         ChangeArgs { dry_run: true, .. } => Ok(()),
         _ => change.say(&format!(
-            "{name} is removed. If its host still exists, run there:\n{}\n",
-            clear_host(
-                &change
-                    .host
-                    .as_ref()
-                    .map_or("NAME".into(), |host| host.config.cluster.machine.clone())
-            )
+            "{name} is removed. If its host still exists, run `quorate leave` there.\n"
         )),
     }
+}
+
+/// Removes the node called `name`, and returns when its member has left the store.
+pub(crate) fn take_out(change: &mut Change<'_>, name: &str) -> Result<Changed, Failure> {
+    Ok(carry_out(change, Command::new(name, Wish::Remove), None)?.changed)
 }
 
 /// `node add`, or (`replaces`) `node replace`.

@@ -99,7 +99,7 @@ pub(crate) fn check_first_host(config: &Config, url: &Url) -> Result<(), Failure
         return Err(Failure::new(
             Exit::Config,
             what,
-            "if you do not need it, disable its quorate-store@.service and remove that directory",
+            format!("if you do not need it, run `quorate destroy {}`", cluster.machine),
         ));
     }
     Ok(())
@@ -181,7 +181,7 @@ pub(super) fn is_of_witness(invitation: &Invitation) -> bool {
 
 /// What to do on a witness that is not needed any more.
 pub(crate) fn retire_witness(machine: &str) -> String {
-    format!("run `systemctl disable --now quorate-store@{machine}; rm -r {SETTINGS}/{machine} {STATE}/{machine}`")
+    format!("run `quorate leave --force --machine {machine}`")
 }
 
 pub(super) fn join_as_witness(invitation: &Invitation, no_start: bool) -> Result<(), Failure> {

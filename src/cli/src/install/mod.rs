@@ -56,12 +56,9 @@ pub fn guest_folder(machine: &str) -> PathBuf {
     Path::new(STATE).join(format!("{machine}.guest"))
 }
 
-/// The commands that remove all of a machine from one host.
+/// What to do on a host that has no part in `machine` any more.
 pub(crate) fn clear_host(machine: &str) -> String {
-    format!(
-        "  systemctl disable --now quorate@{machine} quorate-store@{machine}; systemctl stop quorate-lan@{machine} quorate-tap@{machine}\n  \
-         quorate --machine {machine} tap --remove; rm -r {SETTINGS}/{machine} {STATE}/{machine} {STATE}/{machine}.guest"
-    )
+    format!("clear this host with `quorate leave --machine {machine}`")
 }
 
 /// Why nothing was installed.

@@ -6,12 +6,14 @@ pub(super) mod network;
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Read};
-use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use clap::Args;
+use nix::ifaddrs::getifaddrs;
+use nix::sys::socket::SockaddrStorage;
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 use quorate_guest::config::{Cluster, Config, ConfigError, Store, spelling};
 use quorate_guest::files::images::GuestFiles;
@@ -80,8 +82,37 @@ pub(super) struct StartArgs {
 pub(super) struct JoinArgs {
     /// The invitation that `quorate init` printed for this host [default: read it from standard input, unseen by other users]
     invitation: Option<String>,
+    /// Join although this host does not have the invited address yet; the node waits for it
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     start: StartArgs,
+}
+
+impl JoinArgs {
+    /// Refuses the invitation of the host called `name` unless this one has its `address`.
+    fn check_address(&self, name: &str, address: IpAddr) -> Result<(), Failure> {
+        if self.force || is_own(address) {
+            return Ok(());
+        }
+        let what = format!("this invitation is for {name} at {address}, which is no address of this host");
+        let fix = format!(
+            "paste this host's invitation; if the address is wrong, run `quorate node replace {name}=ADDRESS` on another host; if this \
+             host gets it later, add --force"
+        );
+        Err(Failure::unchanged(Exit::Usage, what, fix))
+    }
+}
+
+/// Whether this host has `address`. With `ip_nonlocal_bind`, as keepalived needs it, any address could be bound.
+fn is_own(address: IpAddr) -> bool {
+    let has = |own: SockaddrStorage| match address {
+        IpAddr::V4(address) => own.as_sockaddr_in().is_some_and(|it| it.ip() == address),
+        IpAddr::V6(address) => own.as_sockaddr_in6().is_some_and(|it| it.ip() == address),
+    };
+    address.is_loopback()
+        || address.is_unspecified()
+        || getifaddrs().into_iter().flatten().filter_map(|it| it.address).any(has)
 }
 
 /// A name becomes that of files and interfaces, so it is checked before anything else.
@@ -271,7 +302,7 @@ pub(super) fn join(arguments: &JoinArgs) -> Result<(), Failure> {
     };
     let invitation: Invitation = text.trim_start_matches('\u{feff}').parse()?;
     if built_in::is_of_witness(&invitation) {
-        return built_in::join_as_witness(&invitation, arguments.start.no_start);
+        return built_in::join_as_witness(&invitation, arguments);
     }
     let prepared = Prepared::new(&invitation).map_err(|error| match error {
         InstallError::Exists(_) => {
@@ -281,13 +312,7 @@ pub(super) fn join(arguments: &JoinArgs) -> Result<(), Failure> {
         }
         other => other.into(),
     })?;
-    let (node, address) = (&invitation.node, prepared.config.listen.ip());
-    if UdpSocket::bind((address, 0)).is_err() {
-        eprintln!(
-            "warning: this host does not have the address {address} of node {node}, so the node will wait for it; if the address is \
-             wrong, run `quorate node replace {node}=ADDRESS` on another host, and join again"
-        );
-    }
+    arguments.check_address(&invitation.node, prepared.config.listen.ip())?;
     if let Store::Etcd(url) = &prepared.config.cluster.store {
         built_in::check_host(url, &prepared.config.node)?;
         built_in::check_version(url, &prepared.config.node, &invitation.machine)?;
@@ -400,9 +425,7 @@ pub(super) fn this_node(nodes: &[(String, SocketAddr)], named: Option<&String>) 
             )),
         };
     }
-    // Only an address of this host can be bound.
-    let is_here = |(_, address): &&(String, SocketAddr)| UdpSocket::bind((address.ip(), 0)).is_ok();
-    let here = nodes.iter().find(is_here);
+    let here = nodes.iter().find(|(_, address)| is_own(address.ip()));
     if let Some((name, address)) = here
         && TcpListener::bind(address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
     {

@@ -12,7 +12,7 @@ use quorate_store::etcd::status::survey;
 use quorate_store::etcd::url::{Member, PORT_STEP, Url};
 use quorate_store::member::{archive_file, version};
 
-use super::start_services;
+use super::{JoinArgs, start_services};
 use crate::install::{self, Invitation, Prepared, SETTINGS, STATE};
 use crate::output::{print, progress};
 use crate::waiting::runtime;
@@ -184,7 +184,7 @@ pub(crate) fn retire_witness(machine: &str) -> String {
     format!("run `quorate leave --force --machine {machine}`")
 }
 
-pub(super) fn join_as_witness(invitation: &Invitation, no_start: bool) -> Result<(), Failure> {
+pub(super) fn join_as_witness(invitation: &Invitation, arguments: &JoinArgs) -> Result<(), Failure> {
     let machine = &invitation.machine;
     if Path::new(SETTINGS).join(machine).join(Witness::FILE).exists() {
         let what = format!("this host is already a witness of {machine}");
@@ -192,8 +192,11 @@ pub(super) fn join_as_witness(invitation: &Invitation, no_start: bool) -> Result
         return Err(Failure::new(Exit::Config, what, fix));
     }
     let (staged, witness) = install::stage_witness(invitation)?;
+    if let Some(at) = witness.store.position(&witness.name) {
+        arguments.check_address(&witness.name, witness.store.members[at].address.ip())?;
+    }
     check_host(&witness.store, &witness.name)?;
     check_version(&witness.store, &witness.name, machine)?;
     print(format!("{}: settings of witness {}\n", staged.finish()?.display(), witness.name).as_bytes())?;
-    print(start_services(&witness.machine, &[SERVICE], no_start)?.as_bytes())
+    print(start_services(&witness.machine, &[SERVICE], arguments.start.no_start)?.as_bytes())
 }

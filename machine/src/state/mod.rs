@@ -23,6 +23,7 @@ pub mod old;
 pub mod parts;
 mod rebuild;
 mod snapshots;
+mod transplant;
 
 use crate::core::Core;
 use crate::cpu::{ENGINE_ID, Engine, MProfile, MemoryBlock, Register};

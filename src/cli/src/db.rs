@@ -96,7 +96,11 @@ async fn last_entry(url: &str, machine: &str, time_limit: Duration) -> Result<St
     let row = last_row(&log).await?;
     let index = row.index;
     match Entry::decode(&row) {
-        Ok(last) => Ok(format!("entry {}, at {}", index.0, rfc3339(last.grant.until))),
+        Ok(last) => Ok(format!(
+            "entry {}, at {} by the guest's clock",
+            index.0,
+            rfc3339(last.grant.until)
+        )),
         Err(CodecError::FirstFormat) => Ok(format!("entry {}, in the format of an earlier release", index.0)),
         Err(error) => Err(error.at(index)),
     }

@@ -186,7 +186,7 @@ pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
         lines += built_in::explain(url);
     }
     print(lines.as_bytes())?;
-    arguments.network.tell_of_anycast();
+    network::tell_of_anycast(&arguments.network.external);
     begin(prepared, &arguments.start)
 }
 

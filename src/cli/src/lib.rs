@@ -132,7 +132,7 @@ enum Command {
     Snapshot(snapshot::Command),
     /// Back up the running machine into a directory; list and verify backups
     Backup(backup::BackupArgs),
-    /// Make this host the first node of a machine that goes on from a backup, and print an invitation for each other host
+    /// Let a machine go on from a backup, with this host as its first node; or try a backup beside the original
     Restore(Box<backup::restore::RestoreArgs>),
     /// Try another version of quorate on the running machine, or cut over to it without a pause
     Upgrade(upgrade::UpgradeArgs),

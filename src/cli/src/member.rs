@@ -200,9 +200,8 @@ impl From<MemberError> for Failure {
     fn from(error: MemberError) -> Failure {
         let what = error.to_string();
         match error {
-            MemberError::Settings(_) | MemberError::Removed => {
-                Failure::new(Exit::Config, what, "see docs/how-to/store.md")
-            }
+            MemberError::Removed => Failure::new(Exit::Config, what, "`quorate leave` clears this host"),
+            MemberError::Settings(_) => Failure::new(Exit::Config, what, "see docs/how-to/store.md"),
             MemberError::Io { error, .. } => {
                 Failure::io(&error, what, "check state_dir, and the store's ports on this host")
             }

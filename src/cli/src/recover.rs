@@ -422,7 +422,8 @@ impl Own<'_> {
             true => "now set `store` to this database on every host, and restart the nodes",
             false => "running nodes resume automatically",
         };
-        let mut text = format!("the machine resumes after entry {entry}, of {time}\n{lost}\n{next}\n");
+        let mut text =
+            format!("the machine resumes after entry {entry}, of {time} by the guest's clock\n{lost}\n{next}\n");
         if recovered.is_unverifiable {
             let copy = self.directory.path().display();
             text += &format!("the votes for the checkpoint are lost: copy {copy} to each host that has no copy\n");

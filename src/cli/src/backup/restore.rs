@@ -2,35 +2,40 @@
 //!
 //! The invitations are printed last, because a node that found the store empty would begin a new machine there. Until then they are in a
 //! file beside the settings, by which a repeated command knows that it only has to write the store.
+//!
+//! A machine's name and addresses are in its log. So one that gets others, as `elsewhere` says, begins a new log.
+
+mod elsewhere;
+mod plan;
 
 use std::fs;
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
+use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use quorate_guest::backup::{Backups, Item, Manifest};
-use quorate_guest::config::spelling;
+use quorate_guest::backup::{Backups, Item, Manifest, RenewError};
 use quorate_guest::config::{Config, Store};
 use quorate_guest::explain::rfc3339;
 use quorate_node::node::log_id;
-use quorate_protocol::log::LogError;
+use quorate_protocol::log::signing::NodeKey;
+use quorate_protocol::log::{Index, LogError};
 use quorate_store::heartbeats::Heartbeats;
-use quorate_store::{self as store, Missing};
+use quorate_store::{self as store, AnyLog, Missing};
 use serde::{Deserialize, Serialize};
-use toml::{Table, Value};
 
-use super::settings::{CLUSTER, GUEST, SECRETS};
+use super::settings::GUEST;
 use super::{BackupError, chosen};
 use crate::init::{self, built_in, start_services};
-use crate::install::{Invitation, Prepared, SETTINGS, Secret, at};
+use crate::install::{Invitation, Prepared, SETTINGS, at};
 use crate::output::{print, print_json, progress};
 use crate::waiting::{runtime, seconds};
 use crate::{Exit, Failure};
+use elsewhere::ElsewhereArgs;
+use plan::{original, plan, settings};
 
 const UNFINISHED: &str = "restoring";
-/// A node of the original accepts a connection within this time.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 
 /// What to restore, and on which hosts.
 #[derive(Debug, Args)]
@@ -39,6 +44,8 @@ pub(crate) struct RestoreArgs {
     directory: PathBuf,
     /// The backup, as `quorate backup list` names it [default: the newest]
     name: Option<String>,
+    #[command(flatten)]
+    elsewhere: ElsewhereArgs,
     /// A node's new peer address, as in a=192.0.2.1; may be repeated [default: its former address]
     #[arg(long = "node", value_name = "NAME=ADDRESS", value_parser = init::node)]
     nodes: Vec<(String, SocketAddr)>,
@@ -62,7 +69,17 @@ pub(crate) struct RestoreArgs {
     json: bool,
 }
 
-/// What the file [`UNFINISHED`] has, and what is printed.
+/// What the file [`UNFINISHED`] has.
+#[derive(Debug, Serialize, Deserialize)]
+struct Begun {
+    #[serde(flatten)]
+    restored: Restored,
+    /// The secret keys of all nodes, if the machine begins a new log.
+    #[serde(default)]
+    signers: Vec<[u8; 32]>,
+}
+
+/// What is printed.
 #[derive(Debug, Serialize, Deserialize)]
 struct Restored {
     backup: String,
@@ -85,73 +102,116 @@ pub(crate) fn restore(arguments: &RestoreArgs) -> Result<(), Failure> {
         .pop()
         .unwrap_or_default();
     let manifest = backups.manifest(&name)?;
-    let (machine, directory) = (&manifest.machine, Path::new(SETTINGS).join(&manifest.machine));
+    let machine = arguments.elsewhere.machine(&manifest.machine)?;
+    let (directory, is_copy) = (Path::new(SETTINGS).join(machine), *machine != manifest.machine);
     let unfinished = directory.join(UNFINISHED);
     let begun = fs::read(&unfinished)
         .ok()
-        .and_then(|bytes| serde_json::from_slice::<Restored>(&bytes).ok());
-    let restored = match begun.filter(|begun| begun.backup == name) {
+        .and_then(|bytes| serde_json::from_slice::<Begun>(&bytes).ok());
+    let Begun { restored, signers } = match begun.filter(|begun| begun.restored.backup == name) {
         Some(begun) => begun,
         None => install(arguments, &backups, (&name, &manifest))?,
     };
     let config = Config::load(&directory.join("node.toml"))?;
+    arguments.elsewhere.check_begun(&config.cluster)?;
+    let busy = || {
+        Failure::new(
+            Exit::Temporary,
+            format!("another command is writing {machine}"),
+            "wait until it has ended",
+        )
+    };
+    let lock = fs::File::open(&unfinished).map_err(at(&unfinished))?;
+    lock.try_lock().map_err(|_| busy())?;
     let (url, time_limit) = (config.cluster.store.url(), arguments.time_limit);
     if matches!(config.cluster.store, Store::Etcd(_)) {
         eprint!("{}", start_services(machine, &[built_in::SERVICE], false)?);
     }
     let progress = progress("writing the machine into the store", 0);
     let written = runtime()?.block_on(async {
-        let store = crate::recover::create(&url, machine, time_limit).await?;
-        backups.restore(&manifest, &store, |bytes| progress.inc(bytes)).await?;
+        let wrote = |bytes| progress.inc(bytes);
+        if signers.is_empty() {
+            let store = crate::recover::create(&url, machine, time_limit).await?;
+            backups.restore(&manifest, &store, wrote).await?;
+        } else {
+            let original = original(&settings(&backups, &manifest, machine)?)?;
+            let (store, signers) = (
+                emptied(&url, machine, time_limit).await?,
+                signers.into_iter().map(NodeKey::new),
+            );
+            backups
+                .restore_as((&manifest, &original), (&config, signers.collect()), &store, wrote)
+                .await?;
+        }
         progress.finish_and_clear();
         crate::recover::send_files(&config, &url, time_limit).await
     });
     progress.finish_and_clear();
     written.map_err(|failure| {
         let fix = format!(
-            "{}; then run the command again, or remove {} to begin anew",
-            failure.fix(),
-            directory.display()
+            "{}; then run the command again, or begin anew after `quorate destroy {machine}`",
+            failure.fix()
         );
         Failure::new(failure.exit, failure.what(), fix)
     })?;
+    if is_copy {
+        hand_over(&config.state_dir).map_err(at(&config.state_dir))?;
+    }
     match arguments.json {
         true => print_json(&restored),
-        false => print(show(&restored).as_bytes()),
+        false => print(show(&restored, is_copy).as_bytes()),
     }?;
     fs::remove_file(&unfinished).map_err(at(&unfinished))?;
     eprint!("{}", start_services(machine, &[("quorate", "run")], false)?);
     Ok(())
 }
 
-/// Writes this host's settings and the guest's files.
-fn install(
-    arguments: &RestoreArgs,
-    backups: &Backups,
-    (name, manifest): (&str, &Manifest),
-) -> Result<Restored, Failure> {
-    let cluster = manifest
-        .files
-        .iter()
-        .find(|item| item.name == CLUSTER)
-        .ok_or_else(unreadable)?;
-    let mut cluster: Table = toml::from_slice(&backups.read(cluster)?).map_err(|_| unreadable())?;
-    let (nodes, keys) = renew_nodes(&mut cluster, manifest, arguments)?;
-    let here = init::this_node(&nodes, arguments.this.as_ref())?;
-    let (store, mut secrets) = init::store_and_secrets(arguments.store.as_deref(), &nodes, arguments.witness.as_ref())?;
-    for (name, item) in below(manifest, SECRETS) {
-        secrets.retain(|(other, _)| other != name);
-        secrets.push((name.to_owned(), backups.read(item)?));
+/// A new log cannot go on where an interrupted command has left another one.
+async fn emptied(url: &str, machine: &str, time_limit: Duration) -> Result<AnyLog, Failure> {
+    let store = crate::recover::create(url, machine, time_limit).await?;
+    if !store.heartbeats().await?.is_empty() {
+        return Err(BackupError::Occupied.into());
     }
-    cluster.insert("store".to_owned(), store.into());
+    if store.read_range(Index(0), 1).await?.is_empty() {
+        return Ok(store);
+    }
+    drop(store);
+    store::remove(url, machine, time_limit).await?;
+    Ok(crate::recover::create(url, machine, time_limit).await?)
+}
+
+/// Gives the store's files to the owner of `state_dir`. SQLite may still be removing those that it needed while it was open.
+fn hand_over(state_dir: &Path) -> std::io::Result<()> {
+    let owner = state_dir.metadata()?;
+    for entry in fs::read_dir(state_dir)? {
+        match lchown(entry?.path(), Some(owner.uid()), Some(owner.gid())) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            changed => changed?,
+        }
+    }
+    Ok(())
+}
+
+/// Writes this host's settings and the guest's files.
+fn install(arguments: &RestoreArgs, backups: &Backups, (name, manifest): (&str, &Manifest)) -> Result<Begun, Failure> {
+    let machine = arguments.elsewhere.machine(&manifest.machine)?;
+    let planned = plan(arguments, backups, manifest, machine)?;
+    let (nodes, keys, secrets) = (&planned.nodes, &planned.keys, &planned.secrets);
+    let here = init::this_node(nodes, arguments.this.as_ref())?;
     let invitation = |node: &str| Invitation {
-        machine: manifest.machine.clone(),
+        machine: machine.clone(),
         node: node.to_owned(),
         from: here.clone(),
-        cluster: cluster.to_string(),
+        cluster: planned.cluster.to_string(),
         secrets: secrets
             .iter()
-            .chain(nodes.iter().zip(&keys).filter(|(it, _)| it.0 == node).map(|it| it.1))
+            .chain(
+                nodes
+                    .iter()
+                    .zip(keys)
+                    .filter(|(it, _)| it.0 == node)
+                    .map(|(_, key)| &key.0),
+            )
             .cloned()
             .collect(),
     };
@@ -172,7 +232,8 @@ fn install(
                     .map(|it| (built_in::of_witness(&invitation(&it.0), url), it.1)),
             );
         }
-        store => check_empty(store, &manifest.machine, arguments.time_limit)?,
+        _ if *machine != manifest.machine => elsewhere::confine(&prepared)?,
+        store => check_empty(store, machine, arguments.time_limit)?,
     }
     extract_guest(backups, manifest, &prepared)?;
     let invited = |(invitation, address): (Invitation, SocketAddr)| Invited {
@@ -182,13 +243,13 @@ fn install(
     };
     let restored = Restored {
         backup: name.to_owned(),
-        machine: manifest.machine.clone(),
+        machine: machine.clone(),
         entry: manifest.entry.0,
         time: rfc3339(manifest.time),
         invitations: others.into_iter().map(invited).collect(),
     };
-    activate(prepared, &restored)?;
-    Ok(restored)
+    let signers = keys.iter().filter(|_| planned.has_new_log).map(|key| key.1).collect();
+    activate(prepared, Begun { restored, signers })
 }
 
 /// The items whose names are `prefix` and the name of a file.
@@ -210,79 +271,17 @@ fn extract_guest(backups: &Backups, manifest: &Manifest, prepared: &Prepared) ->
     Ok(())
 }
 
-fn activate(prepared: Prepared, restored: &Restored) -> Result<(), Failure> {
+fn activate(prepared: Prepared, begun: Begun) -> Result<Begun, Failure> {
     prepared.add_private(
         UNFINISHED,
-        &serde_json::to_vec(restored).expect("texts and numbers can be encoded"),
+        &serde_json::to_vec(&begun).expect("texts and numbers can be encoded"),
     )?;
     if matches!(prepared.config.cluster.store, Store::Etcd(_)) {
         prepared.found_store()?;
     }
-    let log = log_id::file(&prepared.config.state_dir, &restored.machine);
+    let log = log_id::file(&prepared.config.state_dir, &begun.restored.machine);
     log_id::forget(&log).map_err(at(&log))?;
-    Ok(prepared.finish().map(drop)?)
-}
-
-fn unreadable() -> Failure {
-    Failure::new(
-        Exit::Data,
-        "the settings in the backup cannot be read",
-        "use another backup",
-    )
-}
-
-type Nodes = Vec<(String, SocketAddr)>;
-
-/// Gives each node in `cluster` its new address, and a new key beside those that have signed the backup. Returns names and addresses,
-/// and the secret keys.
-fn renew_nodes(
-    cluster: &mut Table,
-    manifest: &Manifest,
-    arguments: &RestoreArgs,
-) -> Result<(Nodes, Vec<Secret>), Failure> {
-    let (mut nodes, mut secrets) = (Nodes::new(), Vec::new());
-    let tables = cluster
-        .get_mut("node")
-        .and_then(Value::as_array_mut)
-        .ok_or_else(unreadable)?;
-    for (node, old_keys) in tables.iter_mut().filter_map(Value::as_table_mut).zip(&manifest.keys) {
-        node.remove("store_member"); // the new store's URL names its members
-        if node.get("removed") == Some(&Value::Boolean(true)) {
-            node.insert(
-                "key".to_owned(),
-                old_keys.iter().map(ToString::to_string).collect::<Vec<_>>().into(),
-            );
-            continue;
-        }
-        let text = |key: &str| node.get(key).and_then(Value::as_str).ok_or_else(unreadable);
-        let (name, former): (String, SocketAddr) = (
-            text("name")?.to_owned(),
-            former_address(arguments, text("name")?, text("peer")?)?,
-        );
-        if !arguments.force && TcpStream::connect_timeout(&former, ANSWERS_WITHIN).is_ok() {
-            let what = format!("the original still runs; node {name} answers at {former}");
-            let fix = "two machines must not have one address: stop and disable all its nodes; if that is no node, add --force";
-            return Err(Failure::unchanged(Exit::Temporary, what, fix));
-        }
-        let address = arguments.nodes.iter().find(|it| it.0 == name).map_or(former, |it| it.1);
-        let (secret, key) = init::node_key()?;
-        let keys: Vec<String> = old_keys.iter().chain([&key]).map(ToString::to_string).collect();
-        node.extend([
-            ("peer".to_owned(), address.to_string().into()),
-            ("key".to_owned(), keys.into()),
-        ]);
-        nodes.push((name, address));
-        secrets.push(secret);
-    }
-    let names: Vec<&str> = nodes.iter().map(|(name, _)| name.as_str()).collect();
-    if let Some((other, _)) = arguments.nodes.iter().find(|(name, _)| !names.contains(&name.as_str())) {
-        let (what, fix) = (
-            format!("--node: the machine has no node {other}"),
-            format!("use {}", names.join(", ")),
-        );
-        return Err(Failure::new(Exit::Usage, what, fix));
-    }
-    Ok((nodes, secrets))
+    Ok(prepared.finish().map(|_| begun)?)
 }
 
 /// Refuses a database that cannot be reached, or in which a node has run a machine of this name.
@@ -300,21 +299,33 @@ fn check_empty(store: &Store, machine: &str, time_limit: Duration) -> Result<(),
     }
 }
 
-fn show(restored: &Restored) -> String {
+fn show(restored: &Restored, is_copy: bool) -> String {
     let Restored {
-        machine, entry, time, ..
+        machine, entry, backup, ..
     } = restored;
-    let mut text = format!("{machine} goes on after entry {entry}, of {time}\n");
+    let mut text = format!("{machine} goes on after entry {entry}, from backup {backup}\n");
+    if is_copy {
+        return format!(
+            "{text}It runs on this host alone, and cannot start connections to your network.\n\
+             While this host has several machines, commands need --machine. `quorate destroy {machine}` removes this one.\n"
+        );
+    }
     for invited in &restored.invitations {
         text += &init::explain_line(&invited.node, &invited.invitation, invited.address.ip());
     }
-    text + "\nKeep the hosts of the original off: they would run a second machine with the same addresses.\n"
+    text + "\nKeep the hosts of the original off: they would run a second machine.\n"
 }
 
-/// The address of a node in the backup. Its host's name may be gone with the host.
-fn former_address(arguments: &RestoreArgs, name: &str, peer: &str) -> Result<SocketAddr, Failure> {
-    let given = arguments.nodes.iter().find(|node| node.0 == name).map(|node| node.1);
-    let fix = format!("give it an address with --node {name}=ADDRESS");
-    spelling::address(peer, spelling::PEER_PORT)
-        .or_else(|what| given.ok_or(Failure::new(Exit::Config, format!("node {name}: {what}"), fix)))
+impl From<RenewError> for Failure {
+    fn from(error: RenewError) -> Failure {
+        match error {
+            RenewError::Backup(error) => error.into(),
+            RenewError::Config(error) => error.into(),
+            other => Failure::new(
+                Exit::Data,
+                other.to_string(),
+                "use the version that ran the machine, or another backup",
+            ),
+        }
+    }
 }

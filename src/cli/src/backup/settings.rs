@@ -13,8 +13,8 @@ use crate::{Exit, Failure};
 pub(super) const CLUSTER: &str = "cluster.toml";
 pub(super) const SECRETS: &str = "secrets/";
 pub(super) const GUEST: &str = "guest/";
-/// Only for people: a restored host gets the settings of a new one.
-const NODE: &str = "node.toml";
+/// A restored host gets the settings of a new one instead.
+pub(super) const NODE: &str = "node.toml";
 
 type Named<T> = Vec<(String, T)>;
 

@@ -22,7 +22,7 @@ pub(super) struct NetworkArgs {
         value_parser = address,
         required_unless_present = "bridge"
     )]
-    external: Vec<IpAddr>,
+    pub(super) external: Vec<IpAddr>,
     /// Instead of --external: attach the guest to this bridge, which must exist on every host, without NAT. Repeat it for each further NIC
     #[arg(long, value_name = "BRIDGE", conflicts_with_all = ["external", "prefix", "forward", "dns", "mtu"])]
     bridge: Vec<String>,
@@ -123,17 +123,6 @@ impl NetworkArgs {
         })
     }
 
-    /// A mistyped floating address is a valid anycast address, so the user must hear which kind it is.
-    pub(super) fn tell_of_anycast(&self) {
-        let interfaces = interfaces();
-        let is_far = |address: &&IpAddr| !interfaces.iter().any(|interface| interface.is_near(**address));
-        for address in self.external.iter().filter(is_far) {
-            eprintln!(
-                "{address} is in no network of this host, so your routers must route it to the hosts: see network.md"
-            );
-        }
-    }
-
     /// What the settings would refuse, too, but in the words of a file that does not exist yet.
     fn check_usage(&self) -> Result<(), Failure> {
         let wrong = |what: String, fix| Err(Failure::new(Exit::Usage, what, fix));
@@ -153,14 +142,14 @@ impl NetworkArgs {
     }
 }
 
-fn address(text: &str) -> Result<IpAddr, &'static str> {
+pub(crate) fn address(text: &str) -> Result<IpAddr, &'static str> {
     text.trim().parse().map_err(|_| match text.contains('/') {
         true => "write the address without a prefix length",
         false => "this is not an IP address",
     })
 }
 
-fn check_bridge(name: &str) -> Result<(), Failure> {
+pub(crate) fn check_bridge(name: &str) -> Result<(), Failure> {
     let what = match netbridge::LinkWatch::new().and_then(|watch| watch.driver(name)) {
         Ok(driver) if driver == "bridge" => return Ok(()),
         Ok(_) => format!("--bridge {name}: this interface is not a Linux bridge"),
@@ -233,4 +222,15 @@ fn free_network(interfaces: &[Interface], taken: &[IpAddr]) -> Ipv4Network {
                 .any(|interface| interface.is_near(network.ip().into()))
     };
     std::iter::once(usual).chain(others).find(is_free).unwrap_or(usual)
+}
+
+/// A mistyped floating address is a valid anycast address, so the user must hear which kind it is.
+pub(crate) fn tell_of_anycast(external: &[IpAddr]) {
+    let interfaces = interfaces();
+    let is_far = |address: &&IpAddr| !interfaces.iter().any(|interface| interface.is_near(**address));
+    for address in external.iter().filter(is_far) {
+        eprintln!(
+            "{address} is in no network of this host, so your routers must route it to the hosts: see network.md"
+        );
+    }
 }

@@ -216,6 +216,11 @@ impl Prepared {
         write(&file, &[], 0o644)
     }
 
+    /// Where node.toml is until the settings are active.
+    pub(crate) fn node_file(&self) -> PathBuf {
+        self.staged.folder.path().join("node.toml")
+    }
+
     /// Puts a file that only root may read beside the settings.
     pub(crate) fn add_private(&self, name: &str, bytes: &[u8]) -> Result<(), InstallError> {
         write(&self.staged.folder.path().join(name), bytes, 0o600)

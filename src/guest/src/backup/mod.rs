@@ -15,6 +15,7 @@
 mod chunked;
 mod chunks;
 mod manifest;
+mod renew;
 mod restore;
 mod take;
 
@@ -28,6 +29,8 @@ use quorate_protocol::log::LogError;
 
 use chunks::{CHUNK_BYTES, Chunks};
 pub use manifest::{Item, Manifest};
+#[doc(hidden)]
+pub use renew::RenewError;
 pub use take::{Origin, Taken};
 
 const ENDING: &str = ".backup";

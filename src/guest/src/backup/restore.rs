@@ -63,7 +63,7 @@ impl Backups {
     }
 
     /// The log of `manifest`. It ends early if a chunk is damaged.
-    fn entries<'a>(&'a self, manifest: &'a Manifest) -> impl Iterator<Item = Entry> + 'a {
+    pub(super) fn entries<'a>(&'a self, manifest: &'a Manifest) -> impl Iterator<Item = Entry> + 'a {
         let mut bytes = self.pieces(&manifest.log).map_while(Result::ok).flatten();
         std::iter::from_fn(move || {
             let length = u32::from_le_bytes([bytes.next()?, bytes.next()?, bytes.next()?, bytes.next()?]);
@@ -74,7 +74,7 @@ impl Backups {
     }
 
     /// The first entry, the entry from which the log goes on without a gap, and the last one.
-    fn ends(&self, manifest: &Manifest) -> Result<[Entry; 3], BackupError> {
+    pub(super) fn ends(&self, manifest: &Manifest) -> Result<[Entry; 3], BackupError> {
         let incomplete = |what: String| damaged(&self.path, format!("the log of the backup {what}"));
         let (mut entries, keys) = (self.entries(manifest), PublicKeys(manifest.keys.clone()));
         let genesis = entries.next().ok_or_else(|| incomplete("is missing".into()))?;

@@ -311,7 +311,11 @@ pub(crate) async fn take_all(
 }
 
 /// Puts a block where it belongs.
-fn put(assembly: &mut GuestAssembly, (place, bytes): (Place, Option<Vec<u8>>), index: Index) -> Result<(), LoadError> {
+pub(crate) fn put(
+    assembly: &mut GuestAssembly,
+    (place, bytes): (Place, Option<Vec<u8>>),
+    index: Index,
+) -> Result<(), LoadError> {
     let damaged = |what: &str| LoadError::Damaged {
         index,
         what: format!("block {} of space {}: {what}", place.number, place.space),

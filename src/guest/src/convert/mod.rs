@@ -38,7 +38,7 @@ use crate::config::{Config, ConfigError};
 use crate::files::images::GuestFiles;
 use crate::state::GuestError;
 pub use entry::Tail;
-use new_log::NewLog;
+pub(crate) use new_log::NewLog;
 use program::OldProgram;
 
 /// Why a machine is not converted.

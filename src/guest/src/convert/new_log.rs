@@ -1,4 +1,4 @@
-//! Begins a log with a converted machine. It looks like any log whose beginning was removed:
+//! Begins a log with a converted or restored machine. It looks like any log whose beginning was removed:
 //!
 //! ```text
 //!   0  the first entry, as a node would write it
@@ -17,7 +17,7 @@ use quorate_protocol::log::signing::{NodeKey, PublicKeys};
 use quorate_protocol::log::{
     Appended, Entry, Grant, Index, Input, InputId, Keys, Lease, Log, LogError, NodeId, OfferSignature, Payload, Term,
 };
-use quorate_store::{self as store, AGREED, Missing, Removal, Store};
+use quorate_store::{self as store, AGREED, AnyLog, Missing, Removal, Store};
 
 use super::{ConvertError, TIMEOUT};
 use crate::checkpoint::{Draft, Record, Trust, load, store_draft};
@@ -32,7 +32,7 @@ const TERM: Term = Term(1);
 const CHECKPOINT: Index = Index(2);
 
 /// A log that is not stored yet.
-pub(super) struct NewLog {
+pub(crate) struct NewLog {
     entries: [Entry; 4],
     draft: Draft,
     keys: Vec<Keys>,
@@ -102,6 +102,13 @@ impl NewLog {
         cluster: &Cluster,
         definition: &Definition,
     ) -> Result<(), ConvertError> {
+        let log = store::open(url, name, TIMEOUT, Missing::Create).await?;
+        self.write(&log, cluster, definition).await
+    }
+
+    /// The same into a `log` that is empty.
+    pub async fn write(self, log: &AnyLog, cluster: &Cluster, definition: &Definition) -> Result<(), ConvertError> {
+        let name = &cluster.machine;
         let NewLog { entries, draft, keys } = self;
         let alone = |is_so: bool| match is_so {
             true => Ok(()),
@@ -109,7 +116,6 @@ impl NewLog {
                 "another program writes to the machine {name:?}"
             ))),
         };
-        let log = store::open(url, name, TIMEOUT, Missing::Create).await?;
         let genesis = entries[0].to_row();
         alone(log.genesis(genesis.clone()).await? == genesis)?;
         for node in &keys {
@@ -118,17 +124,17 @@ impl NewLog {
         alone(log.take(Lease::default(), AUTHOR, 1, Duration::ZERO).await? == Some(TERM))?;
         alone(log.barrier(entries[1].to_row()).await? == Appended::Committed)?;
         alone(log.append(entries[2].to_row()).await? == Appended::Committed)?;
-        alone(store_draft(&log, AUTHOR, &draft).await?)?;
+        alone(store_draft(log, AUTHOR, &draft).await?)?;
         drop(draft);
         alone(log.append(entries[3].to_row()).await? == Appended::Committed)?;
         alone(log.raise(CHECKPOINT, AGREED).await?)?;
         let no_rest = |_| std::future::ready(());
-        Removal::default().run(&log, CHECKPOINT, usize::MAX, no_rest).await?;
+        Removal::default().run(log, CHECKPOINT, usize::MAX, no_rest).await?;
         let trust = Trust {
             keys: &keys[0],
             inviter: None,
         };
-        let loaded = load::newest(&log, definition, &networks(cluster), None, Some(trust)).await?;
+        let loaded = load::newest(log, definition, &networks(cluster), None, Some(trust)).await?;
         Ok(alone(loaded.is_some())?)
     }
 }

@@ -24,7 +24,7 @@ const ECHOES: u64 = 1000;
 const RAM_MB: f64 = 512.0;
 const KEEP_MB: f64 = 10_000.0;
 
-/// The table in docs/reference/guests.md: MB of disk space and of memory, for a guest that has written so many MB.
+/// The table in docs/reference/sizing.md: MB of disk space and of memory, for a guest that has written so many MB.
 fn sizing(written_mb: f64) -> [f64; 2] {
     [
         written_mb + 2.0 * RAM_MB + 1000.0 + KEEP_MB + 3000.0,

@@ -1,4 +1,4 @@
-//! Several processors in one deterministic machine (docs/how-to/processors.md).
+//! Several processors in one deterministic machine (docs/how-to/resize.md).
 //!
 //! All processors share one axis of positions, and so one clock. The axis is cut into turns and phases:
 //!

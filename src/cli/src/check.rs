@@ -319,7 +319,7 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>, needs_recove
 fn peers(config: &Config, status: Option<&Status>) -> Vec<Finding> {
     let others = config
         .cluster
-        .members()
+        .current_nodes()
         .map(|(_, node)| node)
         .filter(|node| node.name != config.node);
     let look = |node: &quorate_guest::config::ClusterNode| {

@@ -50,7 +50,7 @@ pub(super) fn console(
     };
     let client = Client::connect(&socket)?;
     let mut stream = match &hand {
-        Hand::Signs(signer) => client.console_of(signer.greeting())?,
+        Hand::Signs(signer) => client.console_of(signer.dry_run())?,
         Hand::Plain | Hand::Still => client.console()?,
     };
     let input = stream.input().map_err(failed)?;

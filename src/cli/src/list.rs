@@ -58,7 +58,7 @@ fn describe(file: &Path, listed: &mut Listed) -> Result<(), Failure> {
     (listed.machine, listed.node, listed.nodes) = (
         config.cluster.machine.clone(),
         config.node,
-        Some(config.cluster.members().count()),
+        Some(config.cluster.current_nodes().count()),
     );
     match admin::client::status(&config.admin.socket) {
         Err(AdminError::NotRunning(_)) if is_removed => listed.state = "removed".to_owned(),

@@ -227,7 +227,7 @@ async fn absent(config: &Config, store: &Store, expected: &[String], time_limit:
             .map_or(Vec::new(), |it| it.nodes);
         let serves = |name: &String| nodes.iter().any(|it| it.node == *name && it.state == NodeState::Ready);
         if expected.iter().all(serves) || begun.elapsed() > time_limit {
-            let all = config.cluster.members().map(|(_, node)| node.name.clone());
+            let all = config.cluster.current_nodes().map(|(_, node)| node.name.clone());
             return all.filter(|name| !serves(name)).collect();
         }
         sleep(LOOK_EVERY).await;
@@ -246,7 +246,7 @@ fn show(Moved { store, entry, absent }: &Moved, file: &Path, config: &Config, ar
             absent.join(", ")
         );
     }
-    if store.starts_with(store::etcd::url::SCHEME) && config.cluster.members().count() > 1 {
+    if store.starts_with(store::etcd::url::SCHEME) && config.cluster.current_nodes().count() > 1 {
         text += "until the next step, the store is on this host alone\n";
     }
     text += "now run `quorate db move --finish` on each node's host, one after the other\n";

@@ -101,8 +101,8 @@ impl OperatorArgs {
 
 impl Signer {
     /// See [`Session::trial`].
-    pub(super) fn greeting(&self) -> Order {
-        self.session.trial(self.anchor)
+    pub(super) fn dry_run(&self) -> Order {
+        self.session.dry_run(self.anchor)
     }
 
     /// The next order.

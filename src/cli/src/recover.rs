@@ -274,7 +274,7 @@ impl Own<'_> {
 
     /// Whether the journal has the votes with which a node without a copy can verify the checkpoint of `plan`.
     fn has_votes(&self, plan: &Plan) -> bool {
-        let (index, nodes) = (plan.first.index, self.config.cluster.members().count());
+        let (index, nodes) = (plan.first.index, self.config.cluster.current_nodes().count());
         let votes = recovery::following(&plan.first, journal::entries(&self.directory)).flat_map(|entry| entry.inputs);
         let votes = votes.filter(|input| matches!(input.payload, Payload::Digest { index: at, .. } if at == index));
         nodes == 1 || 2 * votes.map(|input| input.id.origin).collect::<BTreeSet<_>>().len() >= nodes
@@ -297,7 +297,7 @@ impl Own<'_> {
             );
         }
         let heard = self.heard();
-        for (id, node) in self.config.cluster.members() {
+        for (id, node) in self.config.cluster.current_nodes() {
             let (name, served) = (&node.name, plan.ready.as_ref().is_none_or(|ready| ready.contains(&id)));
             match heard.iter().find(|peer| peer.node == *name).and_then(|peer| peer.known) {
                 Some(known) if known > last.index.0.max(reached.index.0) => {
@@ -341,7 +341,7 @@ impl Own<'_> {
             return Ok(());
         }
         let hears_all =
-            self.peers.iter().filter(|peer| peer.link_up).count() + 1 == self.config.cluster.members().count();
+            self.peers.iter().filter(|peer| peer.link_up).count() + 1 == self.config.cluster.current_nodes().count();
         let fix = match (self.arguments.from_database, hears_all) {
             (true, _) => "add --accept-data-loss; or omit --from-database to keep the nodes' state",
             (false, true) => "run the command on the other hosts; if none of them loses less, add --accept-data-loss",

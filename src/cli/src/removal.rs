@@ -103,7 +103,7 @@ pub(super) fn destroy(arguments: &DestroyArgs, named: Option<&Path>) -> Result<(
 }
 
 fn other_hosts(config: &Config) -> Vec<String> {
-    let nodes = config.cluster.members().filter(|(id, _)| *id != config.me);
+    let nodes = config.cluster.current_nodes().filter(|(id, _)| *id != config.me);
     let all = nodes.map(|(_, node)| node.member()).chain(config.cluster.witnesses());
     all.map(|it| format!("{} ({})", it.name, it.address.ip())).collect()
 }
@@ -184,7 +184,7 @@ fn is_listed(config: &Config) -> Result<bool, Failure> {
     if cluster.node(config.me).removed {
         return check_member_is_out(config).map(|()| false);
     }
-    if cluster.members().count() == 1 {
+    if cluster.current_nodes().count() == 1 {
         let fix = format!(
             "add another host first; `quorate destroy {}` deletes the machine",
             cluster.machine

@@ -79,7 +79,7 @@ async fn join(
 
 /// Signs all that is sent to the result, and gives it to the node as a console does.
 fn signing(mut signer: Signer, socket: &Path) -> Result<mpsc::Sender<SeatInput>, Failure> {
-    let mut console = Client::connect(socket)?.console_of(signer.greeting())?;
+    let mut console = Client::connect(socket)?.console_of(signer.dry_run())?;
     let failed = |error| Failure::new(Exit::Temporary, format!("screen: {error}"), "connect again");
     let mut orders = console.input().map_err(failed)?;
     let (to, mut inputs) = mpsc::channel(1);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use quorate_guest::config::Config;
 use quorate_host::build;
-use quorate_node::admin::{AdminError, Client, Process, TrialStatus, UpgradeStatus};
+use quorate_node::admin::{AdminError, Client, Process, ProposalStatus, UpgradeStatus};
 use quorate_protocol::log::{Act, Finding, Step, Version};
 
 use super::admin::SocketArgs;
@@ -145,7 +145,7 @@ impl Upgrade<'_> {
     fn try_it(&self) -> Result<(), Failure> {
         let before = status(&self.socket)?.trial.map(|shadow_run| shadow_run.since);
         self.order(Step::Try(self.version.clone()))?;
-        let is_decided = |shadow_run: &TrialStatus| {
+        let is_decided = |shadow_run: &ProposalStatus| {
             let mut ready = shadow_run.nodes.iter().filter(|node| node.is_ready).peekable();
             let all_know =
                 ready.peek().is_some() && ready.all(|node| node.finding.is_some_and(|it| it != Finding::Behind));

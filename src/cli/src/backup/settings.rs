@@ -21,7 +21,7 @@ type Named<T> = Vec<(String, T)>;
 /// What a backup has of the settings in `file`: short texts, and the guest's files.
 pub(super) fn gather(file: &Path, config: &Config) -> Result<(Named<Vec<u8>>, Named<PathBuf>), Failure> {
     let (cluster_file, own) = install::cluster_table(file)?;
-    let (mut cluster, fetched) = (config.shared.on_host(&own), config.revisions().fetched());
+    let (mut cluster, fetched) = (config.shared.on_host(&own), config.logged_settings().fetched());
     let mut texts = vec![(NODE.to_owned(), fs::read(file).map_err(at(file))?)];
     let mut secrets = vec![(None, "key_file", "cluster.key", &config.cluster.key_file)];
     if let Some(web) = &config.cluster.web {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use quorate_guest::config::{Cluster, Config, Difference, Revised, SharedSettings};
-use quorate_node::admin::{self, AdminError, Client, Process, SettingsStatus, Status, TrialStatus, TriedStatus};
+use quorate_node::admin::{self, AdminError, Client, Process, ProposalStatus, SettingsStatus, Status, TriedStatus};
 use quorate_protocol::log::{Act, EncodedDeviceConfig, Finding, Index, Proposal, Step};
 use quorate_protocol::replica::cluster_state::Obstacle;
 use serde::Serialize;
@@ -349,7 +349,7 @@ impl<'a> Change<'a> {
 
     /// Returns when all ready nodes, and those that are about to leave, have checked `proposal`. `None`: another command has ended the
     /// proposal, and may have put it into force.
-    fn propose(&self, proposal: Proposal) -> Result<Option<TrialStatus>, Failure> {
+    fn propose(&self, proposal: Proposal) -> Result<Option<ProposalStatus>, Failure> {
         let (before, begun, mut has_begun) = (self.status()?.committed, Instant::now(), false);
         self.order(Step::Propose(Box::new(proposal)))?;
         let checked = || {
@@ -381,7 +381,7 @@ impl<'a> Change<'a> {
     }
 
     /// Prints what the nodes have found, and refuses if one cannot go on.
-    fn judge(&self, proposed: &TrialStatus, changes: &[Difference]) -> Result<(), Failure> {
+    fn judge(&self, proposed: &ProposalStatus, changes: &[Difference]) -> Result<(), Failure> {
         let has_secret = |change: &Difference| change.after.as_ref().is_some_and(|it| it.contains("secrets/"));
         let unfit = match changes.iter().any(has_secret) {
             true => NEW_SECRET,

@@ -70,7 +70,7 @@ pub(super) fn explain(refusal: Refusal, name: &str, cluster: &Cluster) -> Failur
     let later = |why: String, fix: &str| Failure::unchanged(Exit::Temporary, why, fix);
     match refusal {
         Refusal::Unknown => {
-            let names: Vec<&str> = cluster.members().map(|(_, node)| node.name.as_str()).collect();
+            let names: Vec<&str> = cluster.current_nodes().map(|(_, node)| node.name.as_str()).collect();
             let fix = format!("use one of {}", names.join(", "));
             usage(format!("{name} is not a node of this cluster"), &fix)
         }

@@ -345,7 +345,7 @@ impl Host {
     /// Lets the nodes get the files of `planned`: the new ones, and those that the store has lost by a move or a recovery. The files stay
     /// while the returned locks are held. Nodes of release 0.2.0, which the `status` shows, look only in the store.
     pub(super) fn send(&self, planned: &Planned, status: &Status) -> Result<Vec<File>, Failure> {
-        let (runtime, directory, mut locks) = (runtime()?, self.config.revisions().fetched(), Vec::new());
+        let (runtime, directory, mut locks) = (runtime()?, self.config.logged_settings().fetched(), Vec::new());
         for hash in planned.settings.hashes() {
             if !status.version.starts_with("0.2.") {
                 let new = planned.files.get(&hash);

@@ -327,7 +327,7 @@ pub(crate) fn invite(arguments: &InviteArgs, file: &Path) -> Result<(), Failure>
         return print(init::explain_line(name, &line, url.members[at].address.ip()).as_bytes());
     }
     let Some(id) = id.filter(|id| *id != config.me) else {
-        let others = config.cluster.members().filter(|(id, _)| *id != config.me);
+        let others = config.cluster.current_nodes().filter(|(id, _)| *id != config.me);
         let names: Vec<&str> = others.map(|(_, node)| node.name.as_str()).collect();
         let what = format!("{name} is not another node of {}", config.cluster.machine);
         return Err(Failure::new(

@@ -27,7 +27,7 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use nix::unistd::User;
-use quorate_guest::config::{Config, ConfigError, Disk, Revisions, Witness, read_table};
+use quorate_guest::config::{Config, ConfigError, Disk, LoggedSettings, Witness, read_table};
 use quorate_guest::files::{disks, progress, unpacked};
 use toml::{Table, Value};
 
@@ -127,7 +127,9 @@ impl Staged {
         lock.try_lock().map_err(|_| InstallError::Busy)?;
         remove_leftovers(Path::new(SETTINGS));
         let state_dir = Path::new(STATE).join(&machine);
-        Revisions::at(&state_dir, &machine).forget().map_err(at(&state_dir))?;
+        LoggedSettings::at(&state_dir, &machine)
+            .forget()
+            .map_err(at(&state_dir))?;
         let folder = tempfile::Builder::new().prefix(UNFINISHED).tempdir_in(SETTINGS);
         let folder = folder.map_err(at(Path::new(SETTINGS)))?;
         let (root, group) = (folder.path(), Some(user.gid.as_raw()));

@@ -79,7 +79,7 @@ impl Target {
     fn built_in(witness: Option<&(String, SocketAddr)>, file: &Path, config: &Config) -> Result<Target, Failure> {
         let nodes: Vec<_> = config
             .cluster
-            .members()
+            .current_nodes()
             .map(|(_, it)| (it.name.clone(), it.peer))
             .collect();
         let store = Store::try_from(built_in::url(&nodes, witness)?).map_err(usage)?;

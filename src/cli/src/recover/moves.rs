@@ -17,7 +17,11 @@ const ANSWERS_WITHIN: Duration = Duration::from_millis(500);
 impl Own<'_> {
     /// One that listens at its address.
     fn other_node(&self) -> Option<&str> {
-        let mut others = self.config.cluster.members().filter(|(id, _)| *id != self.config.me);
+        let mut others = self
+            .config
+            .cluster
+            .current_nodes()
+            .filter(|(id, _)| *id != self.config.me);
         let found = others.find(|(_, node)| TcpStream::connect_timeout(&node.peer, ANSWERS_WITHIN).is_ok());
         found.map(|(_, node)| node.name.as_str())
     }

@@ -121,7 +121,7 @@ impl NodeSetup {
     pub(super) fn is_removed(&self) -> bool {
         let is_removed = self.config.cluster.node(self.config.me).removed;
         if is_removed {
-            info!("this node was removed from the cluster, and ends; docs/how-to/nodes.md says how to clear its host");
+            info!("this node was removed from the cluster, and ends; `quorate leave` clears its host");
             watched::is_ready(); // systemd restarts a service that ends before that
         }
         is_removed

@@ -428,7 +428,7 @@ impl Work {
             wrong_source: outcome.wrong_source,
             received,
             views,
-            vote,
+            vote: vote.filter(|_| !self.warm.crashes.abstains(entry.index)),
             snapshot_ns: draft_ns,
             snapshot: draft,
             differs,
@@ -478,7 +478,7 @@ impl Work {
         stands: Instant,
     ) -> Concluded {
         let (mut draft, mut draft_ns) = (None, None);
-        let (mut wrong, mut differs) = (None, None);
+        let (mut wrong, mut differs) = (None, self.warm.crashes.outlived_at(entry));
         for turn in turns {
             match turn {
                 ClusterEvent::Snapshot(uploader) => {
@@ -492,7 +492,7 @@ impl Work {
                     match self.own.is(*index, *digest) {
                         Some(true) => self.release(*index),
                         // Its vote must not stop a node whose engine has not crashed.
-                        Some(false) if self.warm.crashes.has_given_up => differs = Some(*index),
+                        Some(false) if self.warm.crashes.has_given_up() => differs = Some(*index),
                         Some(false) => wrong = Some(*index),
                         None => {}
                     }

@@ -2,18 +2,33 @@
 //!
 //! After one crash it uses portable code, until it is started again behind that entry. After a second crash in the same entry, the
 //! machine fails there. Each node decides that alone, and the votes show whether the others have done the same.
+//!
+//! Of two nodes, the vote of one that has given up would leave the other one without a majority for good. So such a node abstains at
+//! first. All that have given up abstain on the same entries, so a vote on one of these is that of a node whose guest still runs.
 
 use std::fs::{self, File};
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::Path;
 
-use quorate_guest::state::Care;
+use quorate_guest::state::{Care, VOTE_EVERY_NS};
 use quorate_host::crash::{Crash, Watch};
-use quorate_protocol::log::{Entry, Index};
+use quorate_protocol::log::{AgreedTime, Entry, Index, Payload};
 use tracing::{error, warn};
 
 /// Far more than there can be between two checkpoints.
 const KEPT_MAX: usize = 256;
+
+/// In agreed time.
+const ABSTAINS_NS: u64 = 3 * VOTE_EVERY_NS;
+
+/// The entries on which a node that has given up does not vote.
+#[derive(Debug)]
+struct Abstention {
+    /// So far.
+    entries: RangeInclusive<Index>,
+    until: AgreedTime,
+}
 
 /// Those that lie ahead of a guest.
 #[derive(Debug, Default)]
@@ -21,7 +36,7 @@ pub(in crate::node) struct Crashes {
     ahead: Vec<Crash>,
     pub(super) watch: Option<Watch>,
     /// This process has let the machine fail.
-    pub(super) has_given_up: bool,
+    abstention: Option<Abstention>,
 }
 
 impl Crashes {
@@ -44,7 +59,7 @@ impl Crashes {
         Crashes {
             ahead,
             watch: watch.inspect_err(failed).ok(),
-            has_given_up: false,
+            abstention: None,
         }
     }
 
@@ -58,9 +73,33 @@ impl Crashes {
                 entry = entry.index.0,
                 "the CPU engine has crashed twice in this entry: the guest is stopped there"
             );
-            self.has_given_up = true;
+            self.abstention = Some(Abstention {
+                entries: entry.index..=entry.index,
+                until: AgreedTime(entry.grant.until.0.saturating_add(ABSTAINS_NS)),
+            });
+        }
+        if let Some(Abstention { entries, .. }) = self.abstention.as_mut().filter(|it| entry.grant.until <= it.until) {
+            *entries = *entries.start()..=entry.index;
         }
         care
+    }
+
+    pub(super) fn has_given_up(&self) -> bool {
+        self.abstention.is_some()
+    }
+
+    /// Whether this node keeps its vote on the entry at `index` to itself.
+    pub(super) fn abstains(&self, index: Index) -> bool {
+        self.abstention.as_ref().is_some_and(|it| it.entries.contains(&index))
+    }
+
+    /// The index of a vote in `entry` that shows that another node has not given up.
+    pub(super) fn outlived_at(&self, entry: &Entry) -> Option<Index> {
+        self.abstention.as_ref()?;
+        entry.inputs.iter().find_map(|input| match input.payload {
+            Payload::Digest { index, .. } if self.abstains(index) => Some(index),
+            _ => None,
+        })
     }
 }
 
@@ -108,6 +147,42 @@ mod tests {
         ];
         assert_eq!([0, 1, 2, 3, 4].map(|count| care(&all[..count], 9, 7)), expected);
         assert_eq!(care(&all, 10, 7), Care::Portable);
+    }
+
+    #[test]
+    fn a_node_that_has_given_up_abstains_and_yields_to_one_that_votes() {
+        use quorate_protocol::log::{Input, InputId, NodeId};
+        let entry = |index, voted| {
+            let mut entry = Entry::genesis([0; 32], AgreedTime(index * VOTE_EVERY_NS));
+            (entry.index, entry.chain.0) = (Index(index), [0; 32]);
+            let id = InputId {
+                origin: NodeId(1),
+                incarnation: 1,
+                sequence: index,
+            };
+            entry.inputs = vec![Input {
+                id,
+                payload: Payload::Digest {
+                    index: Index(voted),
+                    digest: [1; 32],
+                    nodes: 2,
+                },
+            }];
+            entry
+        };
+        let mut crashes = Crashes {
+            ahead: vec![Crash::parse("5 0 0").unwrap(); 2],
+            ..Crashes::default()
+        };
+        let abstained = (1..12).filter(|index| {
+            crashes.begin(&entry(*index, 0));
+            crashes.abstains(Index(*index))
+        });
+        assert_eq!(abstained.collect::<Vec<_>>(), [5, 6, 7, 8]);
+        assert_eq!(
+            [4, 5, 8, 9].map(|voted| crashes.outlived_at(&entry(12, voted))),
+            [None, Some(Index(5)), Some(Index(8)), None]
+        );
     }
 
     #[test]

@@ -19,6 +19,7 @@ use quorate_guest::config::{Config, Disk};
 use quorate_guest::files::disks;
 use quorate_node::admin::{self, Status};
 use quorate_node::metrics::kibibytes;
+use quorate_node::web::certificate::SelfSigned;
 use quorate_protocol::log::{Entry, Index, LogError};
 use quorate_protocol::replica::Readiness;
 use quorate_store::{self as store, Finding, Missing, Verdict};
@@ -90,6 +91,7 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
     findings.extend(database(config, arguments.time_limit, needs_recovery));
     findings.extend(members::set_aside(config));
     findings.extend(members::second_copy(config));
+    findings.extend(certificate(config));
     findings.extend(peers(config, status.ok()));
     status
         .iter()
@@ -137,6 +139,12 @@ fn node(config: &Config, status: Result<&Status, &admin::AdminError>) -> Finding
             &format!("run `systemctl start quorate@{machine}`, and read `journalctl -u quorate@{machine}`"),
         ),
     }
+}
+
+/// What a browser must show for the certificate that this node has made.
+fn certificate(config: &Config) -> Option<Finding> {
+    let fingerprint = SelfSigned::of(config, config.cluster.web.as_ref()?)?.fingerprint()?;
+    Some(Finding::good("console's certificate", format!("SHA-256 {fingerprint}")))
 }
 
 /// Whether this host's processor has the instructions of the guest's `model`.

@@ -17,7 +17,8 @@ pub(super) fn check_config(config: &Config) -> Result<(), Failure> {
     config.cluster.key()?;
     check_hooks(&config.hooks)?;
     config.vnc.as_ref().map(Tls::load).transpose()?;
-    config.cluster.web.as_ref().map(web::acceptor).transpose()?;
+    let named = config.cluster.web.as_ref().filter(|web| web.names_certificate());
+    named.map(web::acceptor).transpose()?;
     let files = judge(&config.cluster, Past::of(config))?;
     let digest = config.cluster.digest(files.hashes());
     let settings = toml::to_string(config)

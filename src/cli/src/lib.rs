@@ -113,7 +113,7 @@ enum Command {
     Console(console::ConsoleArgs),
     /// Connect a VNC viewer on this computer to the guest's screen, optionally as an operator
     Screen(screen::ScreenArgs),
-    /// Issue tokens for the browser console, or print its page
+    /// Turn the browser console on, issue tokens for it, or print its page
     #[command(subcommand)]
     Web(web::WebCommand),
     /// Print the machine's digest and the entry it belongs to
@@ -305,7 +305,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Node(command) => node::node(&command, file),
         Command::Screen(arguments) => screen::screen(&arguments, config),
         Command::Console(arguments) => console::console(&arguments, config),
-        Command::Web(command) => web::web(&command, cli.machine.as_deref(), config),
+        Command::Web(command) => web::web(&command, cli.machine.as_deref(), file),
         Command::Digest(arguments) => admin::digest(&arguments, config),
         Command::Capture(arguments) => admin::capture(&arguments, config),
         Command::Flows(arguments) => flows::flows(&arguments, config),

@@ -1,6 +1,7 @@
-//! `quorate web`: tokens for the browser console, and its page as a file.
+//! `quorate web`: turns the browser console on, and prints its tokens and its page.
 
 use std::io::{self, Write};
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
@@ -19,10 +20,12 @@ use quorate_node::web::{page, token};
 use quorate_protocol::log::AgreedTime;
 use quorate_protocol::log::pass::{Rights, Terms};
 use quorate_protocol::log::signing::NodeKey;
+use toml::{Table, Value};
 
 use super::admin::SocketArgs;
 use super::operator::{OperatorArgs, name_or_user};
 use super::{Exit, Failure};
+use crate::config::change::{Change, ChangeArgs};
 use crate::output::print;
 
 /// A token that somebody lost must end by itself.
@@ -35,6 +38,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// What `quorate web` can do.
 #[derive(Debug, Subcommand)]
 pub(super) enum WebCommand {
+    /// Turn the console on for all hosts, and print its addresses and a token with all rights
+    Enable(EnableArgs),
     /// Print a login token that is valid on every node; treat it like a password
     Token(TokenArgs),
     /// Print the page, to open it as a file: then no node can change it to steal your token
@@ -49,8 +54,18 @@ pub(super) enum WebCommand {
     },
 }
 
-/// Arguments of `web token`.
+/// Arguments of `web enable`.
 #[derive(Debug, Args)]
+pub(super) struct EnableArgs {
+    /// The port on each node's address [default: 8443]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1024..))]
+    port: Option<u16>,
+    #[command(flatten)]
+    token: TokenArgs,
+}
+
+/// Arguments of `web token`.
+#[derive(Debug, Clone, Args)]
 pub(super) struct TokenArgs {
     /// The token's user; the log records this name with each keystroke [default: your user name]
     #[arg(long)]
@@ -98,9 +113,18 @@ fn validity(text: &str) -> Result<Duration, String> {
 pub(super) fn web(
     command: &WebCommand,
     machine: Option<&str>,
-    config: impl Fn() -> Result<Config, Failure>,
+    file: impl Fn() -> Result<PathBuf, Failure>,
 ) -> Result<(), Failure> {
+    let config = || Ok(Config::load(&file()?)?);
     match command {
+        WebCommand::Enable(EnableArgs { port, token }) => {
+            enable(*port, token, &file)?;
+            let mut token = token.clone();
+            if token.allow.is_empty() && !token.view_only {
+                token.allow = vec!["power".to_owned(), "snapshots".to_owned()];
+            }
+            new_token(&token, machine, config)
+        }
         WebCommand::Token(arguments) => new_token(arguments, machine, config),
         WebCommand::Past { ram_bytes, disk_bytes } => past(&config()?, *ram_bytes, *disk_bytes),
         WebCommand::Page(socket) => {
@@ -110,12 +134,48 @@ pub(super) fn web(
     }
 }
 
+/// A short form of a change of the settings. Standard output is left to the token.
+fn enable(
+    port: Option<u16>,
+    token: &TokenArgs,
+    file: impl FnOnce() -> Result<PathBuf, Failure>,
+) -> Result<(), Failure> {
+    let quiet = ChangeArgs {
+        json: true,
+        socket: token.socket.clone(),
+        ..ChangeArgs::by(&token.operator)
+    };
+    let mut change = Change::begin(&quiet, file)?;
+    let mut wanted = change.present.clone();
+    if let Value::Table(web) = wanted.0.entry("web").or_insert(Table::new().into()) {
+        web.extend(port.map(|port| ("port".to_owned(), i64::from(port).into())));
+    }
+    let names_certificate = wanted.check()?.web.is_some_and(|web| web.names_certificate());
+    change
+        .make(wanted, Path::new(""))
+        .map_err(|failure| match failure.exit {
+            Exit::Config => Failure::new(
+                failure.exit,
+                failure.what(),
+                format!("if its port is in use, name another with --port; {}", failure.fix()),
+            ),
+            _ => failure,
+        })?;
+    if !names_certificate {
+        eprintln!(
+            "The console is on. Open each of its addresses once and accept the certificate, so that the page can move between hosts.\n\
+             `quorate check` on a host shows the fingerprint of its certificate.\n"
+        );
+    }
+    Ok(())
+}
+
 fn no_page() -> Failure {
     Failure::new(Exit::Config, page::MISSING, page::HOW_TO_BUILD)
 }
 
 fn served(site: Option<WebSite>) -> Result<WebSite, Failure> {
-    let fix = "add [web] to cluster.toml on every host (see web.md), and restart the nodes one at a time";
+    let fix = "`quorate web enable` turns it on";
     let site = site.ok_or_else(|| Failure::new(Exit::Config, "the node serves no browser console", fix))?;
     site.has_page.then_some(site).ok_or_else(no_page)
 }

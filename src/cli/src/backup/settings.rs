@@ -24,7 +24,7 @@ pub(super) fn gather(file: &Path, config: &Config) -> Result<(Named<Vec<u8>>, Na
     let (mut cluster, fetched) = (config.shared.on_host(&own), config.logged_settings().fetched());
     let mut texts = vec![(NODE.to_owned(), fs::read(file).map_err(at(file))?)];
     let mut secrets = vec![(None, "key_file", "cluster.key", &config.cluster.key_file)];
-    if let Some(web) = &config.cluster.web {
+    if let Some(web) = config.cluster.web.as_ref().filter(|web| web.names_certificate()) {
         secrets.push((Some("web"), "certificate", "web.crt", &web.certificate));
         secrets.push((Some("web"), "key_file", "web.key", &web.key_file));
     }

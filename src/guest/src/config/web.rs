@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::num::NonZeroU16;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use quorate_protocol::log::Pass;
 use serde::{Deserialize, Serialize};
@@ -20,9 +20,11 @@ pub(super) const PORT: u16 = 8443;
 /// Settings of the browser console, checked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Web {
-    /// This host's certificate chain.
+    /// This host's certificate chain. It is empty if the node makes a certificate itself.
+    #[serde(skip_serializing_if = "is_empty")]
     pub certificate: PathBuf,
     /// Its secret key.
+    #[serde(skip_serializing_if = "is_empty")]
     pub key_file: PathBuf,
     /// How far back people may look, in seconds of agreed time.
     pub past_s: Bounded<0, 86_400>,
@@ -45,7 +47,18 @@ pub struct WebNode {
     pub url: String,
 }
 
+fn is_empty(path: &Path) -> bool {
+    path.as_os_str().is_empty()
+}
+
 impl Web {
+    /// Whether the settings name a certificate and its key.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn names_certificate(&self) -> bool {
+        !is_empty(&self.certificate)
+    }
+
     /// The URL of every node, by name.
     #[must_use]
     pub fn urls(&self) -> BTreeMap<String, String> {
@@ -58,8 +71,8 @@ impl Web {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct WebTable {
-    certificate: PathBuf,
-    key_file: PathBuf,
+    certificate: Option<PathBuf>,
+    key_file: Option<PathBuf>,
     port: Option<Bounded<1, 65_535>>,
     #[serde(alias = "history_s")]
     past_s: Option<Bounded<0, 86_400>>,
@@ -132,9 +145,17 @@ pub(super) fn resolve(source: &Source, at: &Spanned<WebTable>, all: &[ClusterNod
         };
         nodes.insert(name.clone(), WebNode { listen, url });
     }
+    let (certificate, key_file) = match (&table.certificate, &table.key_file) {
+        (Some(certificate), Some(key_file)) => (source.secret(certificate), source.secret(key_file)),
+        (None, None) => Default::default(),
+        _ => {
+            let fix = "name both; without them, each node makes a certificate itself";
+            return Err(source.wrong(at, "web", "only one of certificate and key_file is named", fix));
+        }
+    };
     Ok(Web {
-        certificate: source.secret(&table.certificate),
-        key_file: source.secret(&table.key_file),
+        certificate,
+        key_file,
         past_s: table.past_s.unwrap_or(Bounded::new(600)),
         revoked: table.revoked.iter().map(|id| id.get_ref().clone()).collect(),
         nodes,

@@ -183,7 +183,9 @@ fn check_successor(before: &Cluster, after: &Cluster, proposal: &Proposal) -> Re
 fn check_host(before: &Config, config: &Config, genesis: &Entry) -> Result<(), NodeError> {
     config.keys(genesis.chain.0)?;
     check_hooks(&config.hooks)?;
-    config.cluster.web.as_ref().map(crate::web::acceptor).transpose()?;
+    if let Some(web) = &config.cluster.web {
+        crate::web::acceptor_of(config, web)?;
+    }
     let sockets = |config: &Config| {
         let web = config.cluster.web.as_ref().and_then(|web| web.nodes.get(&config.node));
         [Some(config.listen), web.map(|it| it.listen), config.metrics.listen]

@@ -93,7 +93,8 @@ async fn serve(
         }
     }
     check_hooks(&config.hooks)?;
-    config.cluster.web.as_ref().map(crate::web::acceptor).transpose()?;
+    let named = config.cluster.web.as_ref().filter(|web| web.names_certificate());
+    named.map(crate::web::acceptor).transpose()?;
     let mut setup = tokio::select! {
         Some(_) = shutdown.recv() => return Ok(None),
         setup = patiently(async || NodeSetup::open(config.clone(), &[]).await) => setup?,

@@ -56,7 +56,7 @@ pub(super) async fn for_mounts(config: &Config) {
             .flatten()
             .cloned(),
     );
-    if let Some(web) = &config.cluster.web {
+    if let Some(web) = config.cluster.web.as_ref().filter(|web| web.names_certificate()) {
         files.extend([&web.certificate, &web.key_file].map(PathBuf::clone));
     }
     if let Some(vnc) = &config.vnc {

@@ -6,6 +6,8 @@
 //! All this runs on a thread of its own, so that no handshake delays the main loop. It knows the node only as a [`Host`].
 
 mod allowance;
+#[doc(hidden)]
+pub mod certificate;
 mod console;
 mod login;
 pub mod page;
@@ -27,6 +29,7 @@ use bytes::Bytes;
 use quorate_guest::config::{Config, ConfigError, Web};
 use quorate_protocol::log::{AgreedTime, Anchor, Chain, Index, Operator, Payload};
 pub use tls::acceptor;
+pub(crate) use tls::acceptor_of;
 use tokio::sync::oneshot;
 use tokio_rustls::TlsAcceptor;
 
@@ -113,7 +116,7 @@ impl Server {
         let site = Arc::new(Site {
             host,
             settings: settings.clone(),
-            tls: acceptor(settings)?,
+            tls: acceptor_of(config, settings)?,
             page: page::for_nodes(&settings.urls()).map(Bytes::from),
             door: login::Door::new(config, settings)?,
             allowances: allowance::Allowances::default(),

@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
-use quorate_guest::config::{ConfigError, Web};
+use quorate_guest::config::{Config, ConfigError, Web};
+use quorate_host::tls::processor_fits;
 use tokio_rustls::TlsAcceptor;
+
+use super::certificate::SelfSigned;
 
 /// Reads this host's certificate and key.
 ///
@@ -12,4 +15,24 @@ use tokio_rustls::TlsAcceptor;
 pub fn acceptor(web: &Web) -> Result<TlsAcceptor, ConfigError> {
     let config = crate::tls::server("web", &web.certificate, &web.key_file, &[&rustls::version::TLS13])?;
     Ok(Arc::new(config).into())
+}
+
+/// The same for the node of `config`, which makes a certificate if it needs one and has none that it can use.
+pub(crate) fn acceptor_of(config: &Config, web: &Web) -> Result<TlsAcceptor, ConfigError> {
+    let Some(own) = SelfSigned::of(config, web) else {
+        return acceptor(web);
+    };
+    let web = Web {
+        certificate: own.file.clone(),
+        key_file: own.key_file(),
+        ..web.clone()
+    };
+    if processor_fits() && acceptor(&web).is_err() {
+        own.make().map_err(|error| ConfigError::Read {
+            file: own.file,
+            error,
+            fix: "the node makes this certificate: check that it can write state_dir",
+        })?;
+    }
+    acceptor(&web)
 }

@@ -1,0 +1,125 @@
+//! The certificate that a node makes for itself. It is kept in `state_dir`, because browsers remember which one their user has accepted.
+//!
+//! Each node signs its own, and its key never leaves the host. An authority for all nodes would be less to accept, but any host could
+//! then pass for any site in that browser. The key is one of P-256: browsers take no Ed25519 in TLS.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use graviola::hashing::{Hash, Sha256};
+use graviola::signing::ecdsa::{P256, SigningKey};
+use quorate_guest::config::{Config, Web};
+use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, date_time_ymd};
+
+/// More than a key or a signature of P-256 takes as DER.
+const DER_BYTES_MAX: usize = 256;
+/// They make a line of 64 characters (RFC 7468, section 2).
+const PEM_LINE_BYTES: usize = 48;
+
+/// One node's certificate, which may not exist yet.
+pub struct SelfSigned {
+    /// As PEM.
+    pub file: PathBuf,
+    /// The name or address in the node's URL.
+    host: String,
+}
+
+struct Key {
+    secret: SigningKey<P256>,
+    public: Vec<u8>,
+}
+
+impl rcgen::PublicKeyData for Key {
+    fn der_bytes(&self) -> &[u8] {
+        &self.public
+    }
+
+    fn algorithm(&self) -> &'static rcgen::SignatureAlgorithm {
+        &rcgen::PKCS_ECDSA_P256_SHA256
+    }
+}
+
+impl rcgen::SigningKey for Key {
+    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
+        let mut buffer = [0; DER_BYTES_MAX];
+        let signature = self.secret.sign_asn1::<Sha256>(&[message], &mut buffer);
+        signature.map(<[u8]>::to_vec).map_err(|_| rcgen::Error::RemoteKeyError)
+    }
+}
+
+impl SelfSigned {
+    /// That of the node of `config`; `None`: it needs none. A node that gets another address gets another file.
+    #[must_use]
+    pub fn of(config: &Config, web: &Web) -> Option<SelfSigned> {
+        let node = web.nodes.get(&config.node).filter(|_| !web.names_certificate())?;
+        let host = node
+            .url
+            .parse::<hyper::Uri>()
+            .ok()?
+            .host()?
+            .trim_matches(['[', ']'])
+            .to_owned();
+        let name = format!(
+            "{}.web-{}.crt",
+            config.cluster.machine,
+            &blake3::hash(host.as_bytes()).to_hex()[..8]
+        );
+        Some(SelfSigned {
+            file: config.state_dir.join(name),
+            host,
+        })
+    }
+
+    pub(super) fn key_file(&self) -> PathBuf {
+        self.file.with_extension("key")
+    }
+
+    /// Its SHA-256, which browsers show; `None`: it cannot be read.
+    #[must_use]
+    pub fn fingerprint(&self) -> Option<String> {
+        let all = quorate_host::tls::certificates(&self.file).ok()?;
+        Some(hex::encode(Sha256::hash(all.first()?)))
+    }
+
+    /// Writes it and its key. It never expires: nobody would be there to renew it.
+    pub(super) fn make(&self) -> io::Result<()> {
+        let secret = SigningKey::<P256>::generate().map_err(io::Error::other)?;
+        let key = Key {
+            public: secret.private_key.public_key_uncompressed().to_vec(),
+            secret,
+        };
+        let mut params = CertificateParams::new([self.host.clone()]).map_err(io::Error::other)?;
+        (params.not_before, params.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(9999, 12, 31));
+        params.serial_number = Some(blake3::hash(&key.public).as_bytes()[..16].to_vec().into());
+        params
+            .distinguished_name
+            .push(DnType::CommonName, format!("quorate on {:.50}", self.host));
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        let certificate = params.self_signed(&key).map_err(io::Error::other)?;
+        let lines = certificate
+            .der()
+            .chunks(PEM_LINE_BYTES)
+            .map(|line| BASE64_STANDARD.encode(line) + "\n");
+        let pem = format!(
+            "-----BEGIN CERTIFICATE-----\n{}-----END CERTIFICATE-----\n",
+            String::from_iter(lines)
+        );
+        write(
+            &self.key_file(),
+            key.secret
+                .to_pkcs8_der(&mut [0; DER_BYTES_MAX])
+                .map_err(io::Error::other)?,
+        )?;
+        write(&self.file, pem.as_bytes())
+    }
+}
+
+fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let _ = fs::remove_file(path); // there is one only if it is of no use
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+    file.write_all(bytes).and_then(|()| file.sync_all())
+}

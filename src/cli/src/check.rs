@@ -7,6 +7,7 @@ mod paths;
 pub(super) mod recovery;
 mod segment;
 mod service;
+mod slow;
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
@@ -17,6 +18,7 @@ use clap::Args;
 use nix::sys::statvfs::statvfs;
 use quorate_guest::config::{Config, Disk};
 use quorate_guest::files::disks;
+use quorate_node::admin::probes::Measured;
 use quorate_node::admin::{self, Status};
 use quorate_node::metrics::kibibytes;
 use quorate_node::web::certificate::SelfSigned;
@@ -52,11 +54,11 @@ pub(super) struct CheckArgs {
 }
 
 pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<(), Failure> {
-    let (status, paths) = match admin::Client::connect(&config.admin.socket).and_then(admin::Client::status_with_paths)
-    {
-        Ok((status, paths)) => (Ok(status), paths),
-        Err(error) => (Err(error), Vec::new()),
-    };
+    let (status, Measured { paths, hosts }) =
+        match admin::Client::connect(&config.admin.socket).and_then(admin::Client::whole_status) {
+            Ok((status, measured)) => (Ok(status), measured),
+            Err(error) => (Err(error), Measured::default()),
+        };
     let removed = config.cluster.node(config.me).removed.then_some(REMOVED);
     let serves = status.as_ref().is_ok_and(|status| status.readiness.votes());
     if let Some(found) = removed.or_else(|| (!serves).then(|| fate(config, arguments.time_limit))?) {
@@ -74,6 +76,7 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
     }
     findings.extend(service::ownership(config));
     findings.extend(status.ok().and_then(recovery::checkpoint));
+    findings.extend(status.iter().flat_map(|status| slow::findings(status, &hosts)));
     findings.extend(status.ok().and_then(recovery::copy));
     let standing = recovery::standing(config, arguments.time_limit);
     let needs_recovery = standing.as_ref().is_some_and(|it| it.verdict == Verdict::Wrong);

@@ -164,9 +164,9 @@ impl Drill<'_> {
     /// The status, or why no host may fail now.
     fn status(&self) -> Result<Result<Status, String>, Failure> {
         let members = self.members.as_ref().map(|it| self.runtime.block_on(it.status()));
-        let (mut status, paths) = self.node()?.status_with_paths()?;
+        let (mut status, measured) = self.node()?.whole_status()?;
         status.store_members = members.unwrap_or_default();
-        Ok(obstacle(&status, &paths).map_or(Ok(status), Err))
+        Ok(obstacle(&status, &measured.paths).map_or(Ok(status), Err))
     }
 
     /// Gets the consent of all nodes to an outage of `node`, which then begins. Returns when it was asked for, and the guest's addresses.

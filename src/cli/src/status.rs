@@ -10,10 +10,11 @@ use comfy_table::Table;
 use quorate_guest::config::Config;
 use quorate_guest::explain::rfc3339;
 use quorate_membership::tolerance::Tolerance;
-use quorate_node::admin::probes::PathStatus;
+use quorate_node::admin::probes::{Measured, PathStatus};
 use quorate_node::admin::{
-    CheckpointStatus, EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Process, Status, StoppedMachine,
+    CheckpointStatus, EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Process, Status, StoppedMachine, word,
 };
+use quorate_node::load::HostCondition;
 use quorate_protocol::log::AgreedTime;
 use quorate_protocol::replica::Readiness;
 use serde::Serialize;
@@ -49,7 +50,7 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
     if arguments.from_database || arguments.store.is_named() {
         return database::from_database(arguments, config);
     }
-    let (mut status, paths) = arguments.socket.connect(config)?.status_with_paths()?;
+    let (mut status, Measured { paths, hosts }) = arguments.socket.connect(config)?.whole_status()?;
     if arguments.json {
         // The first release's name of this counter. Metrics have only one name, so that their sum is right.
         let dropped = &mut status.edge.dropped;
@@ -61,16 +62,18 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
             status,
             tolerance,
             paths,
+            hosts,
         });
     }
     let show_members = |tolerance| super::member::show(&status.store_members, &tolerance);
     let members = status.tolerance().map(show_members).unwrap_or_default();
     print(
         format!(
-            "{}\n{}{}{members}",
+            "{}\n{}{}{}{members}",
             show(&status),
             show_nodes(&status.nodes),
-            show_paths(&paths)
+            show_paths(&paths),
+            show_slow(&hosts)
         )
         .as_bytes(),
     )
@@ -84,6 +87,16 @@ struct Judged {
     tolerance: Option<Tolerance>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     paths: Vec<PathStatus>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    hosts: Vec<HostCondition>,
+}
+
+fn show_slow(hosts: &[HostCondition]) -> String {
+    let all = hosts
+        .iter()
+        .flat_map(|host| host.slow.iter().map(|slow| (&host.node, slow)));
+    all.map(|(node, slow)| format!("The {} is slow on {node}: {}.\n", word(&slow.part), slow.found))
+        .collect()
 }
 
 /// A line for each node that the probes do not reach.
@@ -345,7 +358,7 @@ pub(super) fn show_checkpoints(status: &Status) -> Option<String> {
         return status.checkpoint.map(show_checkpoint);
     };
     let mut text = match status.checkpoint {
-        Some(CheckpointStatus { index, .. }) => format!("{index}, {} s old", all.age_ms / 1000),
+        Some(CheckpointStatus { index, age_ms }) => format!("{index}, {} s old", age_ms.unwrap_or(all.age_ms) / 1000),
         None => format!("none after {} s", all.age_ms / 1000),
     };
     if all.is_overdue() {

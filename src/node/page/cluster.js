@@ -1,8 +1,10 @@
 // The cluster at a glance: as the node in use sees it, and what each node says of its own links and database.
 import { byId, element, update } from "./dom.js";
-import { ago } from "./units.js";
+import { ago, bytes } from "./units.js";
 
 const EVENTS_MAX = 50;
+/** With less free disk space, the figure is marked. */
+const FREE_BYTES_MIN = 1e9;
 /** `NodeState` in admin/nodes.rs, where its name does not do. */
 const STATES = {
   "catching-up": "catching up",
@@ -24,13 +26,16 @@ export function addEvent(text, tone = "") {
   byId("events").children[EVENTS_MAX]?.remove();
 }
 
-function card({ node, state, role, lag_ms, digest }, link, isChosen) {
+function card({ node, state, role, lag_ms, digest }, link, isChosen, host) {
   const isLost = state.startsWith("lost");
   const vote = digest.verdict === "none" ? "no vote" : `${digest.verdict} at ${number(digest.index)}`;
   const facts = [
     ["Lag", isLost || lag_ms === null ? "–" : `${number(lag_ms)} ms`],
     ["Digest", vote, /differs|split/.test(digest.verdict) ? "bad" : ""],
   ];
+  const free = host?.free_disk_bytes ?? null;
+  facts.push(free === null ? ["Disk", "–"] : ["Disk", `${bytes(free)} free`, free < FREE_BYTES_MIN ? "bad" : ""]);
+  for (const { part, found } of host?.slow ?? []) facts.push([`Slow ${part}`, found, "warn"]);
   if (link?.worth) {
     const { peers, store_available, state } = link.report.status;
     const up = peers.filter((peer) => peer.link_up).length;
@@ -65,7 +70,8 @@ export class Cluster {
     const ready = nodes.filter((node) => node.state === "ready").length;
     health(`${ready} of ${nodes.length} nodes ready`, ready === nodes.length ? "good" : ready > 0 ? "warn" : "bad");
     const linkTo = (name) => all.find((link) => link.name === name);
-    update(byId("nodes"), nodes.map((node) => card(node, linkTo(node.node), node.node === chosen.name)));
+    const hostOf = (name) => status.hosts?.find((host) => host.node === name);
+    update(byId("nodes"), nodes.map((node) => card(node, linkTo(node.node), node.node === chosen.name, hostOf(node.node))));
     const sequencer = nodes.find((node) => node.role === "sequencer" && node.state === "ready")?.node;
     const commitUs = linkTo(sequencer)?.report?.status.append_p50_us;
     const checkpointAge = Number.isFinite(checkpoint?.age_ms) ? `, ${ago(checkpoint.age_ms)}` : "";

@@ -6,6 +6,8 @@ extern crate self as quorate_node;
 
 pub mod admin;
 pub mod lan;
+#[doc(hidden)]
+pub mod load;
 pub mod metrics;
 pub mod node;
 pub mod peers;

@@ -17,7 +17,7 @@ pub(super) fn checkpoint(status: &Status) -> Option<Finding> {
         true => Verdict::Wrong,
         false => Verdict::Good,
     };
-    let remedy = "checkpoints need at least half of the nodes; the nodes' logs say why one was abandoned";
+    let remedy = "checkpoints need at least half of the nodes; the next lines name what is slow, if anything is";
     Some(Finding::new("checkpoint", show_checkpoints(status)?, verdict, remedy))
 }
 

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::drill::{Consent, DrillRequest};
-use super::probes::PathStatus;
+use super::probes::Measured;
 use super::{AdminError, Authority, DigestAt, MoveChecks, Readmitted, Reply, Request, Status};
 
 /// A status of the largest cluster has some KB.
@@ -78,10 +78,9 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     #[doc(hidden)]
-    pub fn status_with_paths(mut self) -> Result<(Status, Vec<PathStatus>), AdminError> {
+    pub fn whole_status(mut self) -> Result<(Status, Measured), AdminError> {
         let answer: serde_json::Value = self.ask(&Request::Status {})?;
-        let paths = answer.get("paths").map_or(Ok(Vec::new()), Vec::deserialize);
-        let both = Status::deserialize(&answer).and_then(|status| Ok((status, paths?)));
+        let both = Status::deserialize(&answer).and_then(|status| Ok((status, Measured::deserialize(&answer)?)));
         both.map_err(|error| AdminError::Malformed(error.to_string()))
     }
 

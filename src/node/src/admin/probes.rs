@@ -9,7 +9,8 @@ use quorate_protocol::log::NodeId;
 use quorate_protocol::reach::{Hop, Seen};
 use serde::{Deserialize, Serialize};
 
-use super::{Speaking, Status};
+use super::{AdminBackend, Refusal, Speaking, Status};
+use crate::load::HostCondition;
 
 /// What a responder is to probe.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,12 +56,34 @@ pub struct PathStatus {
     pub hop: Option<Hop>,
 }
 
+/// What a status says beside [`Status`]. An older node leaves it out.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Measured {
+    /// What the probes have found.
+    pub paths: Vec<PathStatus>,
+    /// The hosts whose nodes are heard.
+    pub hosts: Vec<HostCondition>,
+}
+
 /// The answer to [`Request::Status`](super::Request::Status).
 #[derive(Serialize)]
-pub(super) struct StatusWithPaths {
+pub(crate) struct WholeStatus {
     #[serde(flatten)]
     pub status: Status,
-    pub paths: Vec<PathStatus>,
+    #[serde(flatten)]
+    pub measured: Measured,
+}
+
+impl WholeStatus {
+    pub(crate) async fn of(backend: &impl AdminBackend) -> Result<WholeStatus, Refusal> {
+        let status = backend.status().await?;
+        let measured = backend.probes().map(|probes| probes.get().measured.clone());
+        Ok(WholeStatus {
+            status,
+            measured: measured.unwrap_or_default(),
+        })
+    }
 }
 
 /// What the main loop shares with the admin socket's tasks.
@@ -73,7 +96,7 @@ pub(crate) struct Posted {
     /// The responder's last line, and when it came.
     pub findings: Option<(Findings, Instant)>,
     /// As of the last status.
-    pub paths: Vec<PathStatus>,
+    pub measured: Measured,
 }
 
 impl Probes {

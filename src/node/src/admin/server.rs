@@ -16,7 +16,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::probes::{Instructions, StatusWithPaths};
+use super::probes::{Instructions, WholeStatus};
 use super::{AdminBackend, AdminError, CONSOLE_PORT, Feed, Received, Refusal, Reply, Request, UNKNOWN_REQUEST};
 use crate::screen::{self, Access};
 
@@ -152,7 +152,7 @@ async fn answer<B: AdminBackend>(stream: UnixStream, backend: &B) -> io::Result<
         }
     };
     match request {
-        Request::Status {} => reply(stream.get_mut(), status(backend).await).await,
+        Request::Status {} => reply(stream.get_mut(), WholeStatus::of(backend).await).await,
         Request::Digest { at } => reply(stream.get_mut(), backend.digest(at.map(Index)).await).await,
         Request::Press { button, order } => {
             let payload = order.map_or(Payload::Button(button), Payload::Order);
@@ -206,13 +206,6 @@ async fn reply<T: Serialize>(stream: &mut UnixStream, result: Result<T, Refusal>
     let mut line = serde_json::to_vec(&reply).expect("answers have string keys and no custom code");
     line.push(b'\n');
     stream.write_all(&line).await
-}
-
-async fn status<B: AdminBackend>(backend: &B) -> Result<StatusWithPaths, Refusal> {
-    let status = backend.status().await?;
-    let paths = backend.probes().map(|probes| probes.get().paths.clone());
-    let paths = paths.unwrap_or_default();
-    Ok(StatusWithPaths { status, paths })
 }
 
 /// The lines come from the node's main thread, so they stop when that hangs.

@@ -396,13 +396,19 @@ pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call
     match call {
         Call::Status(reply) => {
             node.post_paths();
+            let hosts = node.hosts();
+            node.admin.probes.get().measured.hosts = hosts;
             drop(reply.send(status(node))); // the client hung up: nobody to tell
         }
         Call::Digest(at, reply) => node.executor.command(Command::Digest { at, reply })?,
         Call::Flows(after, reply) => flows::list(node, after, reply)?,
         Call::Snapshots(reply) => {
             let is_current = node.replica.readiness().votes() && node.statistics.activity.is_some();
-            let all = is_current.then(|| node.statistics.named_snapshots.clone());
+            let all = is_current.then(|| {
+                node.loads
+                    .snapshot_times
+                    .correct(node.statistics.named_snapshots.clone())
+            });
             drop(reply.send(all.ok_or_else(|| Refusal("it does not follow the log at the moment".into()))));
         }
         Call::Settings(reply) => drop(reply.send(node.settings_status())),

@@ -5,9 +5,9 @@
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_host::clock;
 use quorate_protocol::log::{ActRef, AgreedTime, Entry, Index, Log, LogError, NodeId};
@@ -51,6 +51,8 @@ pub(super) struct Health {
     pub(super) beaten_at: Option<Mono>,
     /// The newest agreed checkpoint, and its agreed time if this node was there.
     pub(super) checkpoint: Option<(Index, Option<AgreedTime>)>,
+    /// When this node saw that one and the newest one being requested.
+    pub(super) requested_at: BTreeMap<Index, Instant>,
     /// Agreed times at the ends of the newest entries, ascending.
     times: VecDeque<(Index, AgreedTime)>,
     /// Whether the TAP has a carrier.
@@ -74,6 +76,7 @@ impl Health {
             rows: Vec::new(),
             beaten_at: None,
             checkpoint: None,
+            requested_at: BTreeMap::new(),
             times: VecDeque::new(),
             carrier: false,
             readmissions: Vec::new(),
@@ -169,6 +172,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 }
             }
             Happened::Beaten(Ok((took_ns, rows))) => {
+                self.loads.store.end(Duration::from_nanos(took_ns));
                 self.handle(Event::Wrote(took_ns))?;
                 return self.beaten(rows);
             }
@@ -199,6 +203,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         let log = std::sync::Arc::clone(&self.log);
         let reads = self.health.beats.is_multiple_of(self.health.read_every);
         self.health.beats += 1;
+        self.loads.store.begin();
         self.statistics.statements += u64::from(reads);
         self.health.beating = Some(Box::pin(async move {
             let started = clock::mono_ns();
@@ -231,6 +236,15 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     /// Remember the newest agreed checkpoint; the log forgets its agreed time when the next one is made.
     pub(super) fn note_checkpoint(&mut self) {
         let cluster_state = self.replica.cluster_state();
+        if let Some(requested) = cluster_state
+            .requested()
+            .filter(|it| it.index == self.statistics.applied && self.is_at_the_end())
+        {
+            self.health
+                .requested_at
+                .retain(|index, _| Some(*index) == cluster_state.stored());
+            self.health.requested_at.insert(requested.index, Instant::now());
+        }
         let Some(stored) = cluster_state.stored() else { return };
         let known = self.health.checkpoint.filter(|(index, _)| *index == stored);
         let requested = cluster_state.requested().filter(|requested| requested.index == stored);

@@ -91,7 +91,7 @@ pub(super) async fn check_place(log: &AnyLog, config: &Config) -> Result<(), Nod
                 "this host was removed: node {} runs at another address now",
                 config.node
             ),
-            fix: "clear this host, as docs/how-to/nodes.md says",
+            fix: "`quorate leave` clears this host",
         })),
         _ => Ok(()),
     }

@@ -26,9 +26,11 @@ pub mod egress;
 mod error;
 pub mod executor;
 pub mod flows;
+mod gauges;
 mod health;
 mod history;
 mod hook;
+mod loads;
 pub mod log_id;
 mod members;
 mod moving;
@@ -41,6 +43,7 @@ mod room;
 pub mod scheduling;
 mod settings_change;
 mod setup;
+mod snapshot_times;
 mod start;
 mod statistics;
 mod transitions;
@@ -140,6 +143,7 @@ struct Node<L> {
     members: members::Members,
     moving: moving::Moving,
     rooms: room::Rooms,
+    loads: loads::Loads,
     statistics: statistics::Statistics,
     /// `None`: no checkpoints.
     uploader: Option<Uploader>,
@@ -400,6 +404,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     fn applied(&mut self, mut report: Report) -> Result<(), Stop> {
         self.executor.reported(report.applied.index);
         self.look_at_executor();
+        self.note_new_snapshot(&report);
         self.statistics.applied(&report);
         if let Some(index) = report.differs {
             return Err(Stop::Evicted(index));
@@ -494,6 +499,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         self.look_at_log();
         self.look_at_networks();
         self.look_at_room();
+        self.look_at_load();
         self.look_at_move();
         web::look(self);
         self.look_at_upgrade()?;

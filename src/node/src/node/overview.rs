@@ -229,9 +229,15 @@ fn digest(cluster_state: &ClusterState, node: NodeId) -> DigestVerdict {
 
 fn checkpoint<L: Log>(node: &Node<L>) -> Option<CheckpointStatus> {
     let (index, at) = node.health.checkpoint?;
+    // Agreed time stands still while the log does.
+    let real_ms = node
+        .health
+        .requested_at
+        .get(&index)
+        .and_then(|at| u64::try_from(at.elapsed().as_millis()).ok());
     Some(CheckpointStatus {
         index: index.0,
-        age_ms: at.map(|at| behind_ms(node, at)),
+        age_ms: real_ms.or(at.map(|at| behind_ms(node, at))),
     })
 }
 

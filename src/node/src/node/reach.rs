@@ -158,7 +158,7 @@ impl<L: Log> Node<L> {
                 hop: report.fault.filter(|fault| fault.nic == *nic).map(|fault| fault.hop),
             }));
         }
-        self.admin.probes.get().paths = paths;
+        self.admin.probes.get().measured.paths = paths;
     }
 }
 

@@ -529,6 +529,7 @@ async fn open(
         sent,
         admin,
         rooms: Default::default(),
+        loads: super::loads::Loads::new(config),
         health: health(config),
         statistics,
         uploader,

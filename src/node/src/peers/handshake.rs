@@ -33,7 +33,7 @@ use super::{ClusterKey, PeersConfig};
 /// Noise pattern and primitives.
 const NOISE: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 /// Version of everything on the link; part of the prologue.
-const PROTOCOL: &str = "quorate peers 17";
+const PROTOCOL: &str = "quorate peers 18";
 /// Both Noise messages are 49 bytes; more is not one of ours.
 const NOISE_BYTES_MAX: usize = 49;
 /// A Hello is a dozen short names, 100 bytes, and the host's addresses.

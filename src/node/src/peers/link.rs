@@ -30,6 +30,7 @@ use super::counters::{Meter, Traffic};
 use super::datagram::{Datagram, Datagrams, Merge, Piece};
 use super::handshake::Channel;
 use super::wire::{Frame, Opener, Received, Sealer, WireError};
+use crate::load::Load;
 
 /// Most bytes that wait for a peer that does not read: some of the largest messages, or 100 ms at 1 Gbit/s. A peer so
 /// far behind is better off reading the log itself.
@@ -77,6 +78,7 @@ pub(super) struct Link {
 pub(crate) struct Newest {
     pub report: Option<Arc<Report>>,
     pub stance: Stance,
+    pub load: Option<(std::time::Instant, Arc<Load>)>,
 }
 
 /// What all links to one peer have in common.
@@ -318,6 +320,10 @@ impl Link {
                     Ok(Some(Received::Stance(stance))) => {
                         count();
                         self.newest().stance = stance;
+                    }
+                    Ok(Some(Received::Load(load))) => {
+                        count();
+                        self.newest().load = Some((std::time::Instant::now(), Arc::new(load)));
                     }
                     Ok(Some(Received::Message(message))) => {
                         count();

@@ -38,6 +38,8 @@ use quorate_store::copies::Service;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
+use crate::load::Load;
+
 use connect::Shared;
 use wire::Frame;
 
@@ -136,6 +138,16 @@ impl PeersHandle {
     /// Like [`PeersHandle::report`].
     pub(crate) fn stance(&self, node: NodeId) -> Stance {
         self.shared.newest(node).unwrap_or_default().stance
+    }
+
+    /// Like [`PeersHandle::broadcast_report`].
+    pub(crate) fn broadcast_load(&self, load: &Load) {
+        self.send_to_all(&Frame::of_load(load).expect("a load is short, plain data"));
+    }
+
+    /// Like [`PeersHandle::report`], with the time at which it came.
+    pub(crate) fn load(&self, node: NodeId) -> Option<(std::time::Instant, Arc<Load>)> {
+        self.shared.newest(node)?.load
     }
 
     fn send_to_all(&self, frame: &Frame) {

@@ -1,7 +1,7 @@
 //! Bytes on an established link: messages <-> frames <-> Noise records. No sockets here.
 //!
 //! ```text
-//! message   postcard of replica::PeerMessage, | 0x7f | postcard of reach::Report |, or | 0x7e | postcard of drill::Stance |
+//! message   postcard of replica::PeerMessage, or a byte and postcard: 0x7f of reach::Report, 0x7e of drill::Stance, 0x7d of load::Load
 //! frame     | u32 BE length | message |                          at most FRAME_BYTES_MAX
 //! record    | u16 BE length | ciphertext of a piece of the frame stream, 16-byte tag included |
 //! ```
@@ -18,6 +18,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::cipher::{Cipher, TAG_BYTES};
+use crate::load::Load;
 
 /// Longest ciphertext of one record (Noise specification, revision 34, section 3).
 const RECORD_BYTES_MAX: usize = 65_535;
@@ -30,7 +31,8 @@ const PREFIX_BYTES: usize = 4;
 /// No [`PeerMessage`] begins with these bytes.
 const REPORT: u8 = 0x7f;
 const STANCE: u8 = 0x7e;
-/// A report of eight NICs and 64 nodes has a quarter of this.
+const LOAD: u8 = 0x7d;
+/// A report of eight NICs and 64 nodes has a quarter of this, and the longest load less than half.
 const REPORT_BYTES_MAX: usize = 4096;
 
 /// What an established link carries.
@@ -38,6 +40,7 @@ pub(super) enum Received {
     Message(PeerMessage),
     Report(Report),
     Stance(Stance),
+    Load(Load),
 }
 
 /// Why bytes from (or for) a peer are not a message. From an authenticated peer this is a bug or another version.
@@ -94,6 +97,11 @@ impl Frame {
     /// Encodes `stance`.
     pub(super) fn of_stance(stance: Stance) -> Result<Frame, WireError> {
         Frame::new(&(STANCE, stance))
+    }
+
+    /// Encodes `load`.
+    pub(super) fn of_load(load: &Load) -> Result<Frame, WireError> {
+        Frame::new(&(LOAD, load))
     }
 
     /// Length with its prefix.
@@ -173,6 +181,7 @@ impl Opener {
     pub(super) fn next_received(&mut self) -> Result<Option<Received>, WireError> {
         self.next_by(FRAME_BYTES_MAX, |body| match body {
             [REPORT, report @ ..] if report.len() <= REPORT_BYTES_MAX => decode(report).map(Received::Report),
+            [LOAD, load @ ..] if load.len() <= REPORT_BYTES_MAX => decode(load).map(Received::Load),
             [STANCE, stance @ ..] => decode(stance).map(Received::Stance),
             _ => decode(body).map(Received::Message),
         })

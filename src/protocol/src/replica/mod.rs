@@ -67,6 +67,8 @@ mod throttle;
 mod votes;
 
 pub use bandwidth::Bandwidth;
+#[doc(hidden)]
+pub use clock::OWED_NS_MAX;
 pub use commit_notice::Abridged;
 pub use contract::*;
 pub use failure_detector::{PeerStatus, PeerView};

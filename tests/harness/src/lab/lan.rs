@@ -47,8 +47,8 @@ impl Lab {
 
     /// What node `index` knows of the probes.
     pub fn paths(&self, index: usize) -> Vec<PathStatus> {
-        let answer = Client::connect(&self.cluster.admin_socket(index)).and_then(Client::status_with_paths);
-        answer.map(|(_, paths)| paths).unwrap_or_default()
+        let answer = Client::connect(&self.cluster.admin_socket(index)).and_then(Client::whole_status);
+        answer.map(|(_, measured)| measured.paths).unwrap_or_default()
     }
 
     /// Waits until all nodes serve, and probes reach them.

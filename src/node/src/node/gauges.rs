@@ -1,0 +1,137 @@
+//! Measures the host's processor and disk, on a thread of its own: the disk may hang.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ffi::OsString;
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use nix::sys::statvfs::statvfs;
+
+use crate::load::HostLoad;
+
+pub(super) const MEASURE_EVERY: Duration = Duration::from_secs(2);
+/// A figure is of so many measurements.
+const KEPT: usize = 3;
+
+/// How long something takes that is done again and again.
+#[derive(Debug, Default)]
+pub(super) struct Latency {
+    last: [Duration; KEPT],
+    /// The first attempt since the last success.
+    begun: Option<Instant>,
+}
+
+impl Latency {
+    pub(super) fn begin(&mut self) {
+        self.begun.get_or_insert_with(Instant::now);
+    }
+
+    pub(super) fn end(&mut self, took: Duration) {
+        self.last.rotate_right(1);
+        (self.last[0], self.begun) = (took, None);
+    }
+
+    /// The median; or the time so far, if it hangs.
+    pub(super) fn ms(&self) -> u32 {
+        let mut sorted = self.last;
+        sorted.sort_unstable();
+        let hangs = self
+            .begun
+            .map(|at| at.elapsed())
+            .filter(|so_far| *so_far > MEASURE_EVERY);
+        u32::try_from(sorted[KEPT / 2].max(hangs.unwrap_or_default()).as_millis()).unwrap_or(u32::MAX)
+    }
+}
+
+type Shared = Mutex<(HostLoad, Latency)>;
+
+/// The thread ends after this is dropped.
+pub(super) struct Gauges(Arc<Shared>);
+
+impl Gauges {
+    pub(super) fn start(state_dir: PathBuf) -> Gauges {
+        let gauges = Gauges(Arc::default());
+        let shared = Arc::downgrade(&gauges.0);
+        let thread = std::thread::Builder::new().name("gauges".into());
+        if let Err(error) = thread.spawn(move || measure(&state_dir, &shared)) {
+            tracing::warn!(%error, "the status will say nothing of this host's processor and disk");
+        }
+        gauges
+    }
+
+    pub(super) fn read(&self) -> HostLoad {
+        let (load, disk) = &*lock(&self.0);
+        HostLoad {
+            disk_ms: disk.ms(),
+            ..*load
+        }
+    }
+}
+
+fn lock(shared: &Shared) -> MutexGuard<'_, (HostLoad, Latency)> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn measure(state_dir: &Path, shared: &Weak<Shared>) {
+    let (mut samples, mut file) = (VecDeque::<Threads>::new(), None);
+    while let Some(shared) = shared.upgrade() {
+        let now = Threads::read();
+        let [runs_percent, waits_percent] = samples.front().map_or([0; 2], |first| now.percent_since(first));
+        samples.push_back(now);
+        samples.drain(..samples.len().saturating_sub(KEPT));
+        let free_disk_bytes = statvfs(state_dir)
+            .ok()
+            .map(|disk| disk.blocks_available() * disk.fragment_size());
+        lock(&shared).0 = HostLoad {
+            waits_percent,
+            runs_percent,
+            disk_ms: 0,
+            free_disk_bytes,
+        };
+        let begun = Instant::now();
+        lock(&shared).1.begin();
+        // A disk that fails is not slow, and the node's copy reports it.
+        file = file.or_else(|| tempfile::tempfile_in(state_dir).ok());
+        file = file.filter(|it| it.write_all_at(b"\n", 0).and_then(|()| it.sync_data()).is_ok());
+        lock(&shared).1.end(begun.elapsed());
+        drop(shared);
+        std::thread::sleep(MEASURE_EVERY);
+    }
+}
+
+/// How long each thread has run, and has waited for a core, in nanoseconds (Linux' Documentation/scheduler/sched-stats.rst).
+struct Threads {
+    at: Instant,
+    times: BTreeMap<OsString, [u64; 2]>,
+}
+
+impl Threads {
+    fn read() -> Threads {
+        let times = |task: fs::DirEntry| {
+            let text = fs::read_to_string(task.path().join("schedstat")).ok()?;
+            let mut numbers = text.split(' ').map_while(|number| number.parse().ok());
+            Some((task.file_name(), [numbers.next()?, numbers.next()?]))
+        };
+        let tasks = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+        Threads {
+            at: Instant::now(),
+            times: tasks.filter_map(times).collect(),
+        }
+    }
+
+    /// The highest share of each of the two times.
+    fn percent_since(&self, first: &Threads) -> [u8; 2] {
+        [0, 1].map(|kind| {
+            let before = |id| first.times.get(id).map_or(0, |times| times[kind]);
+            let most = self
+                .times
+                .iter()
+                .map(|(id, times)| times[kind].saturating_sub(before(id)))
+                .max();
+            (u128::from(most.unwrap_or(0)) * 100 / (self.at - first.at).as_nanos().max(1)).min(100) as u8
+        })
+    }
+}

@@ -27,11 +27,20 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let conversation = lab.converse();
+    lab.edit(0, "cluster.toml", |text| text.replace("10.77.0.1", "10.77.0.9"));
+    lab.fails(0, &["guest", "apply"], 78, "NIC 0 of the guest differs");
+    lab.edit(0, "cluster.toml", |text| text.replace("10.77.0.9", "10.77.0.1"));
     let only_echo = |text: String| text.replace("[\"all\"]", "[\"tcp/7\"]");
     lab.edit(0, "cluster.toml", only_echo);
     let line = "to [tcp/7]\n";
     assert!(lab.prints(0, &["guest", "apply", "--dry-run"]).ends_with(line));
-    lab.fails(0, &["guest", "apply"], 78, "node1: its settings describe other");
+    lab.edit(1, "node.toml", |text| format!("settings_from_log = false\n{text}"));
+    lab.fails(
+        0,
+        &["guest", "apply"],
+        78,
+        "node1: it takes settings only from its own files",
+    );
     assert_eq!(lab.cluster.status(0).unwrap().upgrade.trial, None);
 
     // The log counts, not the file; but only for a node that has agreed to this log before.
@@ -54,7 +63,11 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     let is_unlisted = || lab.prints(0, &["status"]).contains("lost");
     lab.cluster.wait_for("its loss", TIMEOUT, is_unlisted).unwrap();
     let mut web = connect(guest(80)).unwrap();
+    assert!(lab.prints(0, &["config", "apply", "--dry-run"]).contains(line));
+    let pid = |lab: &Lab| lab.cluster.status(0).unwrap().upgrade.pid;
+    let before = pid(&lab);
     assert!(lab.apply().contains(line));
+    assert_eq!(pid(&lab), before, "no second process runs the guest");
     web.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
     web.write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
     assert!(web.read(&mut [0]).is_err(), "also for who is connected");
@@ -65,7 +78,12 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     assert!(get(guest(80), "/status.json").is_err());
 
     lab.edit(0, "cluster.toml", |text| text.replace("10.77.0.1", "10.77.0.9"));
-    lab.fails(0, &["guest", "apply"], 78, "NIC 0 of the guest differs");
+    lab.fails(
+        0,
+        &["guest", "apply"],
+        75,
+        "network.gateway can change in this way only while the guest is off",
+    );
     let transcript = conversation.finish();
     assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
     lab.assert_digests_equal();

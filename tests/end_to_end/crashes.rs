@@ -14,28 +14,36 @@ use crate::paths::{assert_whole, stream};
 
 const DIVERGENCE: i32 = 70;
 
-/// Each node crashes on `a` always, on `f` in its first process, and on its own number.
-fn start(nodes: usize) -> Option<(Lab, TempDir)> {
+/// Starts nodes with the library of the C file `source`. A shell runs the `lines` first, with the node's directory in `$node`.
+pub fn start_preloaded(setup: Setup, source: &str, lines: &str) -> Option<(Lab, TempDir)> {
     let files = tempfile::tempdir().unwrap();
-    let (at, source) = (files.path().display(), harness::source("tests/end_to_end/crashes.c"));
+    let (at, source) = (files.path().display(), harness::source(source));
     let script = format!(
-        "#!/bin/sh\nnode=$(dirname \"$3\")\nexport CRASH_ON=a${{node##*node}}\n\
-         [ -e \"$node/has-run\" ] || CRASH_ON=f$CRASH_ON\ntouch \"$node/has-run\"\n\
-         LD_PRELOAD={at}/crashes.so exec {} \"$@\"\n",
+        "#!/bin/sh\nnode=$(dirname \"$3\")\n{lines}\nLD_PRELOAD={at}/preloaded.so exec {} \"$@\"\n",
         harness::program().display()
     );
     std::fs::write(files.path().join("script"), script).unwrap();
     sh(&format!("install {at}/script {at}/quorate"));
     sh(&format!(
-        "cc -shared -fPIC -fno-builtin -O1 -o {at}/crashes.so {}",
+        "cc -shared -fPIC -fno-builtin -O1 -o {at}/preloaded.so {}",
         source.display()
     ));
-    let setup = Setup {
-        nodes,
-        program: Some(files.path().join("quorate")),
-        ..Setup::on(StoreKind::Sqlite)
-    };
-    Some((Lab::start(&setup)?, files))
+    let program = Some(files.path().join("quorate"));
+    Some((Lab::start(&Setup { program, ..setup })?, files))
+}
+
+/// Each node crashes on `a` always, on `f` in its first process, and on its own number.
+fn start(nodes: usize) -> Option<(Lab, TempDir)> {
+    let lines =
+        "export CRASH_ON=a${node##*node}\n[ -e \"$node/has-run\" ] || CRASH_ON=f$CRASH_ON\ntouch \"$node/has-run\"";
+    start_preloaded(
+        Setup {
+            nodes,
+            ..Setup::on(StoreKind::Sqlite)
+        },
+        "tests/end_to_end/crashes.c",
+        lines,
+    )
 }
 
 /// Lets the guest echo `crash KIND`, and restarts nodes that crash, as systemd does, until `is_over`. Returns how often each has crashed.
@@ -99,6 +107,10 @@ fn a_node_that_crashes_alone_does_not_stop_the_other_one() {
     let Some((mut lab, _files)) = start(2) else { return };
     let conversation = stream(lab.guest(7));
     lab.goes_on(&conversation);
+    // Right after a vote, so that the node is back before the next one.
+    let voted = |lab: &Lab| lab.cluster.status(1).map(|status| status.nodes[1].digest);
+    let before = voted(&lab);
+    lab.wait("a vote", || voted(&lab) != before);
     // A new checkpoint of the other node may take it past the entry.
     crash(&mut lab, '0', |lab, crashes| {
         let has_left = lab.cluster.ended(0).is_some_and(|it| it.code() == Some(DIVERGENCE));

@@ -44,6 +44,7 @@ mod screen;
 mod screen_text;
 mod services;
 mod settings;
+mod slow;
 mod snapshots;
 mod sniffer;
 mod store;

@@ -259,7 +259,7 @@ fn the_old_program_is_not_given_hardware_version_2() {
     lab.edit(0, "cluster.toml", |text| {
         text.replace("[guest]\n", "[guest]\nhardware = 2\n")
     });
-    lab.fails(0, &["guest", "apply"], 78, "cannot change");
+    lab.fails(0, &["guest", "apply"], 78, "`hardware`");
     lab.fails(0, &["config", "apply"], 78, "`quorate upgrade` first");
 }
 

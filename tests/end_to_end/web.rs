@@ -490,3 +490,27 @@ fn the_screen_follows_the_mode_of_a_vga() {
     talk("outb 0x64 0xfe\n", "grub>");
     has_width(720);
 }
+
+#[test]
+fn one_command_turns_the_console_on() {
+    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+        return;
+    };
+    lab.fails(0, &["web", "token"], 78, "quorate web enable");
+    let token = lab.prints(1, &["web", "enable"]);
+    let config = quorate::config::Config::load(&lab.cluster.node_directory(1).join("node.toml")).unwrap();
+    let made = quorate::web::certificate::SelfSigned::of(&config, config.cluster.web.as_ref().unwrap()).unwrap();
+    // It trusts the certificate of before the restart.
+    let (browser, fingerprint) = (Browser::start(&made.file), made.fingerprint().unwrap());
+    lab.cluster.kill(1);
+    lab.cluster.start_node(1).unwrap();
+    lab.wait_answering();
+    assert_eq!(made.fingerprint(), Some(fingerprint));
+    let page = browser.open(&url(1));
+    log_in(&page, token.trim());
+    page.shows("#health", "3 of 3 nodes ready");
+    page.wait_for("each host's free space", || {
+        page.text("#nodes").matches("B free").count() == 3
+    });
+    assert_eq!(page.value("document.getElementById('snapshots').hidden"), false);
+}

@@ -2,11 +2,21 @@
 
 use harness::hosts::Lab;
 use harness::network::{FLOATING, HOSTS, Layout};
+use harness::shell::sh;
 use quorate::demo::client::get;
 
+use crate::manual::{at_terminal, clear, destroy, paste, steps};
+use crate::procedures::refuses;
+
+const COPY: &str = "10.9.0.51";
+
 fn boots() -> u64 {
+    boots_at(FLOATING[0])
+}
+
+fn boots_at(address: &str) -> u64 {
     let (_, body) = get(
-        (FLOATING[0].parse::<std::net::IpAddr>().unwrap(), 80).into(),
+        (address.parse::<std::net::IpAddr>().unwrap(), 80).into(),
         "/status.json",
     )
     .unwrap();
@@ -24,16 +34,81 @@ fn reboot_guest(lab: &Lab) {
 
 /// Nothing of the machine is left but the backups on b, which then restores it with `options`.
 fn lose_and_restore(lab: &Lab, options: &str) {
-    let lose = "systemctl disable -q --now quorate@door quorate-store@door; systemctl stop 'quorate*'
-                rm -r /etc/quorate/door /var/lib/quorate/door*";
-    HOSTS.iter().for_each(|host| drop(lab.on(host, lose)));
-    let said = lab.on("b", &format!("quorate restore /var/backups/quorate/door {options}"));
-    let invitations = said.lines().filter(|line| line.starts_with("quorate1-"));
-    for (host, invitation) in ["a", "c"].into_iter().zip(invitations) {
-        lab.on(host, &format!("echo {invitation} | quorate join"));
-    }
+    HOSTS.iter().for_each(|host| drop(destroy(lab, host)));
+    let [restore, join] = steps("how-to/backups", "Restore");
+    let said = lab.on("b", &format!("{} {options}", restore.trim()));
+    ["a", "c"].iter().for_each(|host| paste(lab, host, &join, &said));
     lab.wait_answering(FLOATING[0]);
     lab.settle();
+}
+
+/// The copy is the guest of the backup, and neither its life nor its end touches the original.
+fn try_backup(lab: &Lab, at_backup: u64) {
+    let [copy, remove] = steps("how-to/backups", "Try a backup");
+    for (from, to, why) in [
+        (COPY, FLOATING[0], "an address of the original"),
+        (COPY, "10.9.0.100", "is not free"),
+        ("door-test", "door", "the name of the original"),
+        ("door-test", "door-up", "has an interface door-up"),
+    ] {
+        refuses(lab, "b", &copy.replace(from, to), why);
+    }
+    let rules = || lab.on("b", "ip rule; ip -6 rule; nft list tables | sort");
+    let (before, of_original) = (rules(), boots());
+    lab.on("b", &copy);
+    lab.wait_answering(COPY);
+    assert_eq!(boots_at(COPY), at_backup);
+    assert!(
+        lab.on("b", "quorate -m door-test check-config")
+            .contains("refuse = [\"0.0.0.0/0\", \"::/0\"]")
+    );
+    lab.on(
+        "b",
+        "systemctl restart quorate@door-test && quorate -m door-test guest reboot",
+    );
+    lab.wait_answering(COPY);
+    lab.wait("the copy to boot", |_| boots_at(COPY) > at_backup);
+    clear(lab, "b", &remove, "door-test");
+    assert_eq!((rules(), boots()), (before, of_original));
+}
+
+/// All hosts get addresses of 10.8.0.0/24.
+fn restore_in_another_subnet(lab: &mut Lab, at_backup: u64) {
+    const MOVED: &str = "10.8.0.50";
+    let ([restore, join], mut nodes) = (steps("how-to/backups", "Restore"), String::new());
+    for (last, host) in (1..).zip(HOSTS) {
+        destroy(lab, host);
+        lab.on(
+            host,
+            &format!("ip address flush dev m0 scope global; ip address add 10.8.0.{last}/24 dev m0"),
+        );
+        nodes += &format!(" --node {host}=10.8.0.{last}");
+    }
+    sh("ip -n client address add 10.8.0.100/24 dev m0");
+    let restore = restore.trim().to_owned() + &nodes;
+    refuses(lab, "b", &restore, "10.9.0.50 is in no network of this host");
+    // The first attempt fails when it has written the store.
+    let said = at_terminal(lab, "b", &format!("{restore} >/dev/full"), MOVED).unwrap_err();
+    assert!(
+        said.contains("Its new address") && said.contains("standard output"),
+        "{said}"
+    );
+    let said = lab.on("b", &restore);
+    ["a", "c"].iter().for_each(|host| paste(lab, host, &join, &said));
+    lab.wait_answering(MOVED);
+    lab.settle();
+    assert_eq!(boots_at(MOVED), at_backup);
+    lab.survives(MOVED, "powered off", |lab, _, _| lab.power_off("b"));
+    lab.on("a", "quorate log verify");
+}
+
+#[test]
+fn a_backup_gets_another_address_in_another_subnet() {
+    let Some(mut lab) = Lab::start_bare() else { return };
+    let [back_up] = steps("how-to/backups", "Back up");
+    reboot_guest(&lab);
+    lab.on("b", &back_up);
+    restore_in_another_subnet(&mut lab, boots());
 }
 
 fn back_up_and_restore(mut lab: Lab, options: impl FnOnce(&Lab) -> String) {
@@ -63,6 +138,7 @@ fn back_up_and_restore(mut lab: Lab, options: impl FnOnce(&Lab) -> String) {
         .unwrap_err();
     assert!(refused.contains("the original still runs"), "{refused}");
     reboot_guest(&lab);
+    lab.survives(FLOATING[0], "tried", |lab, _, _| try_backup(lab, at_backup));
 
     let options = options(&lab);
     lose_and_restore(&lab, &options);
@@ -95,10 +171,7 @@ fn a_backup_runs_again_on_postgresql() {
             &format!("mv /etc/quorate/door /root; quorate restore /var/backups/quorate/door --store {url}"),
         );
         assert!(refused.unwrap_err().contains("already has a machine"));
-        lab.on(
-            "b",
-            "mv /root/door /etc/quorate; until quorate db remove door --yes; do sleep 1; done",
-        );
+        lab.on("b", "mv /root/door /etc/quorate");
         format!("--store {url}")
     });
 }

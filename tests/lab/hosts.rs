@@ -41,17 +41,13 @@ pub fn add(lab: &mut Lab, host: &'static str) {
 /// Also runs on `host` what the command prints for it.
 pub fn remove(lab: &Lab, host: &str) {
     let said = lab.on("b", &format!("quorate node remove {host}"));
-    let commands: Vec<&str> = said.lines().skip_while(|line| !line.ends_with("run there:")).collect();
+    let command = said.rsplit('`').nth(1).unwrap();
     lab.wait("the node to know", |lab| {
         lab.on(host, "quorate list").contains("removed")
     });
     lab.on(host, "systemctl restart quorate@door"); // a start that fails would be repeated for ever
     assert!(lab.try_on(host, "quorate check").unwrap_err().contains("was removed"));
-    lab.on(host, &format!("set -e\n{}", commands[1..].join("\n")));
-    assert_eq!(
-        lab.on(host, "ip -o link show type tun; pgrep 'quorate|etcd' || true"),
-        ""
-    );
+    crate::manual::clear_all(lab, host, command);
 }
 
 /// `host` burns down, and a new one takes its name and address.

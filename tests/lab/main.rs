@@ -8,8 +8,10 @@ mod built_in;
 mod every_fault;
 mod firewalls;
 mod hosts;
+mod manual;
 mod nemesis;
 mod one_switch;
+mod procedures;
 mod year;
 
 use std::process::Command;

@@ -94,6 +94,47 @@ fn goes_back(definition: &Definition) {
     );
 }
 
+/// It is what its saved state would be there, and stays that when it is restored after each entry.
+fn is_transplanted(definition: &Definition) {
+    let mut machine = Machine::new(definition).unwrap();
+    for (byte, inputs) in (1..).zip([vec![], vec![act("a", CREATE)], vec![]]) {
+        if !definition.disks.is_empty() {
+            machine
+                .disk_mut(0)
+                .unwrap()
+                .write(0, &[byte; 20 * BLOCK_BYTES])
+                .unwrap();
+        }
+        apply(&mut machine, &inputs, 20_000);
+    }
+    let elsewhere = Definition {
+        seed: [1; 32],
+        start: machine::AgreedTime(machine.time().0 + 7_000_000_000),
+        ..definition.clone()
+    };
+    let mut resumed = Machine::resume(&elsewhere, &machine.save()).unwrap();
+    let (mut moved, mut store) = (machine.transplant(&elsewhere).unwrap(), Store::default());
+    for inputs in [
+        vec![],
+        vec![act("a", SnapshotAction::Revert)],
+        vec![Input::Reset],
+        vec![],
+    ] {
+        assert_eq!(apply(&mut moved, &inputs, 20_000), apply(&mut resumed, &inputs, 20_000));
+        assert_eq!(moved.digest(), resumed.digest());
+        resumed = store.pass(&elsewhere, &mut moved);
+    }
+    assert_eq!(moved.snapshots()[0].reverts, 1);
+}
+
+#[test]
+fn a_machine_takes_its_disks_and_snapshots_into_another_log() {
+    [program("probe"), rom("mixture"), with_disk()]
+        .iter()
+        .flatten()
+        .for_each(is_transplanted);
+}
+
 #[test]
 fn a_cortex_m_goes_back() {
     program("probe").iter().for_each(goes_back);

@@ -19,9 +19,9 @@ use quorate_protocol::log::AgreedTime;
 use quorate_protocol::replica::Readiness;
 use serde::Serialize;
 
+use super::Failure;
 use super::admin::SocketArgs;
 use super::log::StoreArgs;
-use super::{Exit, Failure};
 use crate::output::{print, print_json};
 
 /// Arguments of `status`.

@@ -1,0 +1,166 @@
+//! The manual's procedures for machines and hosts. Those for backups are in `backups`.
+
+use harness::hosts::Lab;
+use harness::network::{FLOATING, HOSTS, Layout};
+use harness::shell::sh;
+
+use crate::hosts::wait_for_nodes;
+use crate::manual::{at_terminal, clear, clear_all, destroy, install_package, invitation, paste, steps};
+
+/// `mov dx, 0x3f8; mov al, '!'; out dx, al; cli; hlt`
+const BOOT_CODE: [u8; 8] = [0xba, 0xf8, 0x03, 0xb0, b'!', 0xee, 0xfa, 0xf4];
+
+fn make_disk(lab: &Lab) {
+    let (mut disk, home) = (vec![0; 4 << 20], lab.root("a").join("root"));
+    disk[..BOOT_CODE.len()].copy_from_slice(&BOOT_CODE);
+    disk[510..512].copy_from_slice(&[0x55, 0xaa]);
+    std::fs::write(home.join("raw"), disk).unwrap();
+    sh(&format!(
+        "cd {}; echo ,,L,* | sfdisk -q raw; qemu-img convert -O qcow2 raw server.qcow2",
+        home.display()
+    ));
+}
+
+#[track_caller]
+pub fn refuses(lab: &Lab, host: &str, command: &str, why: &str) {
+    let said = lab.try_on(host, command).unwrap_err();
+    assert!(said.contains(why), "{said}");
+}
+
+fn install(lab: &Lab) {
+    HOSTS.iter().for_each(|host| install_package(lab, host));
+    assert!(
+        lab.on("a", "apt-get --simulate remove seabios")
+            .contains("Remv quorate"),
+        "it brings the BIOS"
+    );
+    let [init] = steps("tutorial/install", "Create the machine");
+    let [join, check] = steps("tutorial/install", "Join the other hosts");
+    let said = lab.on("a", &format!("cd; {init}"));
+    refuses(
+        lab,
+        "b",
+        &format!("echo {} | {join}", invitation(&said, "c")),
+        "this invitation is for c at 10.9.0.13",
+    );
+    assert_eq!(lab.on("b", "ls -A /etc/quorate; ls -A /var/lib/quorate"), "");
+    ["b", "c"].iter().for_each(|host| paste(lab, host, &join, &said));
+    lab.settle();
+    lab.wait("the disk to boot", |lab| {
+        lab.try_on("c", "quorate replay --console")
+            .is_ok_and(|it| it.ends_with('!'))
+    });
+    HOSTS.iter().for_each(|host| drop(lab.on(host, &check)));
+}
+
+fn change_by_short_forms(lab: &Lab) {
+    let [enable] = steps("how-to/web", "Set it up");
+    assert!(
+        lab.on("b", &format!("exec 2>&1; {enable}"))
+            .contains("https://10.9.0.13:8443")
+    );
+    lab.settle();
+    let certificate = lab.root("c").join("var/lib/quorate/door/door.web-*.crt");
+    sh(&format!(
+        "ip netns exec client curl -fsS --noproxy '*' -o /dev/null --cacert {} https://10.9.0.13:8443",
+        certificate.display()
+    ));
+    let digest = lab.on(
+        "c",
+        "grep -v CERT /var/lib/quorate/door/door.web-*.crt | base64 -d | sha256sum",
+    );
+    assert!(lab.on("c", "quorate check --json || true").contains(&digest[..64]));
+
+    refuses(lab, "b", "quorate guest set --ram 256M", "quorate guest stop");
+    lab.on(
+        "b",
+        "quorate guest stop --force && quorate guest set --ram 256M --cpus 2 && quorate guest start",
+    );
+    lab.settle();
+    refuses(lab, "c", "quorate guest resize disk0 2M", "cannot shrink");
+    refuses(lab, "c", "quorate guest resize disk1 1G", "no writable disk1");
+    assert!(
+        lab.on("c", "quorate guest resize disk0 +6M")
+            .contains("disk0 has 10 MiB")
+    );
+    lab.settle();
+    let shown = lab.on("c", "quorate config show");
+    assert!(
+        ["ram_mb = 256", "cpus = 2", "size_mb = 10"]
+            .iter()
+            .all(|line| shown.contains(line)),
+        "{shown}"
+    );
+}
+
+#[test]
+fn a_pc_is_installed_changed_copied_and_removed() {
+    let Some(lab) = Lab::boot_all(Layout::Floating) else {
+        return;
+    };
+    make_disk(&lab);
+    install(&lab);
+    change_by_short_forms(&lab);
+
+    let [back_up] = steps("how-to/backups", "Back up");
+    let [copy, remove] = steps("how-to/backups", "Try a backup");
+    lab.on("c", &format!("set -e; quorate snapshot create kept; {back_up}{copy}"));
+    lab.wait("the copy", |lab| {
+        lab.try_on("c", "quorate -m door-test snapshot list")
+            .is_ok_and(|it| it.contains("kept"))
+    });
+    assert!(
+        lab.on("c", "quorate -m door-test guest export /root/disks")
+            .contains("10.00 MiB")
+    );
+    clear(&lab, "c", &remove, "door-test");
+
+    let [remove] = steps("how-to/operating", "Remove a machine");
+    refuses(&lab, "a", &remove, "--yes");
+    assert!(
+        at_terminal(&lab, "a", &remove, "y")
+            .unwrap_err()
+            .contains("nothing was changed")
+    );
+    lab.settle();
+    assert!(destroy(&lab, "a").contains("on b (10.9.0.12), c (10.9.0.13)"));
+    lab.on("b", "echo damaged >/etc/quorate/door/cluster.toml");
+    ["b", "c"].iter().for_each(|host| drop(destroy(&lab, host)));
+    refuses(&lab, "a", &remove, "this host has no machine door");
+    lab.on("c", "quorate backup verify /var/backups/quorate/door");
+}
+
+#[test]
+fn hosts_come_go_and_are_lost() {
+    let Some(mut lab) = Lab::start_bare() else { return };
+    let [add, join] = steps("how-to/nodes", "Add a host");
+    let [leave, remove] = steps("how-to/nodes", "Remove a host");
+    lab.add_host("d");
+    install_package(&lab, "d");
+    paste(&lab, "d", &join, &lab.on("a", &add));
+    wait_for_nodes(&lab, 4);
+    lab.survives(FLOATING[0], "left", |lab, _, _| drop(clear_all(lab, "d", &leave)));
+    wait_for_nodes(&lab, 3);
+
+    let [recover, replace, restart, join] = steps("how-to/recovery", "Most hosts are lost");
+    for host in ["b", "c"] {
+        lab.exchange(host);
+        install_package(&lab, host);
+    }
+    lab.on("a", &recover);
+    lab.wait_answering(FLOATING[0]);
+    let said = lab.on("a", &replace);
+    lab.on("a", &restart);
+    paste(&lab, "b", &join, &said);
+    lab.wait("the new b", |lab| lab.on("a", "quorate list").contains("2 of 3"));
+    let [replace, join] = steps("how-to/nodes", "Replace a host");
+    paste(&lab, "c", &join, &lab.on("a", &replace));
+    wait_for_nodes(&lab, 3);
+
+    lab.on("c", "systemctl stop quorate@door quorate-store@door");
+    refuses(&lab, "c", &leave, "cannot remove itself");
+    lab.on("a", &remove);
+    wait_for_nodes(&lab, 2);
+    clear_all(&lab, "c", &leave);
+    lab.wait_answering(FLOATING[0]);
+}

@@ -26,15 +26,15 @@ fn the_status_names_a_slow_disk_link_and_processor_of_other_hosts() {
     };
     let flag = lab.cluster.node_directory(1).join("slow");
     std::fs::write(&flag, "").unwrap();
-    // A few long pings keep the queue of a narrow link filled.
+    // Long pings take a little more than a narrow link has, and keep its queue filled.
     let shaping = |verb: &str| {
         sh(&format!(
-            "tc -n {PEERS} qdisc {verb} dev p2 root tbf rate 2mbit burst 3k limit 200k"
+            "tc -n {PEERS} qdisc {verb} dev p2 root tbf rate 1mbit burst 3k limit 12k"
         ))
     };
     shaping("add");
     let mut ping = Command::new("ping");
-    ping.args("-q -A -l 12 -s 1400 -w 150".split(' '))
+    ping.args("-q -i 0.008 -l 50 -s 1400 -w 150".split(' '))
         .arg(peer_address(0).to_string());
     let mut ping = spawn(&node(2), &mut ping).unwrap();
     wait_until_it_says(&lab, "The disk is slow on node1: a write takes", true);

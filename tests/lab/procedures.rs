@@ -47,8 +47,7 @@ fn install(lab: &Lab) {
     ["b", "c"].iter().for_each(|host| paste(lab, host, &join, &said));
     lab.settle();
     lab.wait("the disk to boot", |lab| {
-        lab.try_on("c", "quorate replay --console")
-            .is_ok_and(|it| it.ends_with('!'))
+        lab.on("a", "quorate replay --console").contains('!')
     });
     HOSTS.iter().for_each(|host| drop(lab.on(host, &check)));
 }

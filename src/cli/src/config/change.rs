@@ -253,9 +253,13 @@ impl<'a> Change<'a> {
             let adopted = self
                 .judge(&proposed, &changed.changes)
                 .and_then(|()| self.adopt(Index(proposed.since), is_own_removed));
-            let is_open = |status: Status| status.upgrade.trial.is_some_and(|now| now.since == proposed.since);
-            if adopted.is_err() && admin::client::status(&self.socket).is_ok_and(is_open) {
-                let _ = self.order(Step::Cancel); // the first failure is the one to tell
+            let is_open = || {
+                self.status()
+                    .is_ok_and(|status| status.upgrade.trial.is_some_and(|now| now.since == proposed.since))
+            };
+            // The first failure is the one to tell.
+            if adopted.is_err() && is_open() && self.order(Step::Cancel).is_ok() {
+                poll(REPEAT_AFTER, || (!is_open()).then_some(()));
             }
             (changed.entry, changed.nodes) = (Some(adopted?), proposed.nodes);
         }

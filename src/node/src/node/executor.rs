@@ -478,12 +478,15 @@ impl Work {
         stands: Instant,
     ) -> Concluded {
         let (mut draft, mut draft_ns) = (None, None);
-        let (mut wrong, mut differs) = (None, self.warm.crashes.outlived_at(entry));
+        let is_other = |index, digest| self.own.is(index, digest) == Some(false);
+        let (mut wrong, mut differs) = (None, self.warm.crashes.outlived_at(entry, is_other));
         for turn in turns {
             match turn {
                 ClusterEvent::Snapshot(uploader) => {
                     let digest = vote.expect("a draft is voted on");
-                    draft = self.warm.draft((entry, digest), *uploader == self.me, &mut self.record);
+                    // An uploader votes when it is done.
+                    let uploads = *uploader == self.me && !self.warm.crashes.abstains(entry.index);
+                    draft = self.warm.draft((entry, digest), uploads, &mut self.record);
                     draft_ns = Some(u64::try_from(stands.elapsed().as_nanos()).unwrap_or(u64::MAX));
                 }
                 ClusterEvent::Stored(index, _) => self.forget_before(*index),

@@ -506,7 +506,6 @@ async fn open(
     let admin = backend::Admin::start(config, capture, viewers.seats(), device_config, metrics, stopped)?;
     let replica = replica(config, (incarnation, begun.keys), &start, begun.reached)?;
     let responder = Beside::start(config.clone()).map_err(io_error("start the responder's thread".into()))?;
-    let watched = Watched::new(edges.announcing());
     let (log, logged) = (Arc::new(begun.log), replica.cluster_state().settings_entry());
     Ok(Node {
         me: config.me,
@@ -522,6 +521,7 @@ async fn open(
         reports,
         peers,
         peer_events,
+        watched: Watched::new(edges.announcing()),
         edges,
         edge_fit: false, // as the replica assumes until the first look at the links
         reach: super::reach::Reach::new(config),
@@ -539,7 +539,6 @@ async fn open(
         votes: Votes::default(),
         drain: drain::Drain::new(),
         drill: super::drill::Drill::new(config.me),
-        watched,
         actions: Vec::new(),
         commit_notices: Vec::new(),
         known,

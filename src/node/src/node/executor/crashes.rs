@@ -93,11 +93,11 @@ impl Crashes {
         self.abstention.as_ref().is_some_and(|it| it.entries.contains(&index))
     }
 
-    /// The index of a vote in `entry` that shows that another node has not given up.
-    pub(super) fn outlived_at(&self, entry: &Entry) -> Option<Index> {
+    /// The index of a vote in `entry` that shows that another node has not given up. `differs` compares it with this node's state.
+    pub(super) fn outlived_at(&self, entry: &Entry, differs: impl Fn(Index, [u8; 32]) -> bool) -> Option<Index> {
         self.abstention.as_ref()?;
         entry.inputs.iter().find_map(|input| match input.payload {
-            Payload::Digest { index, .. } if self.abstains(index) => Some(index),
+            Payload::Digest { index, digest, .. } if self.abstains(index) && differs(index, digest) => Some(index),
             _ => None,
         })
     }
@@ -179,8 +179,9 @@ mod tests {
             crashes.abstains(Index(*index))
         });
         assert_eq!(abstained.collect::<Vec<_>>(), [5, 6, 7, 8]);
+        assert_eq!(crashes.outlived_at(&entry(12, 5), |_, _| false), None);
         assert_eq!(
-            [4, 5, 8, 9].map(|voted| crashes.outlived_at(&entry(12, voted))),
+            [4, 5, 8, 9].map(|voted| crashes.outlived_at(&entry(12, voted), |_, _| true)),
             [None, Some(Index(5)), Some(Index(8)), None]
         );
     }

@@ -7,8 +7,8 @@ use harness::shell::sh;
 use crate::hosts::wait_for_nodes;
 use crate::manual::{at_terminal, clear, clear_all, destroy, install_package, invitation, paste, steps};
 
-/// `mov dx, 0x3f8; mov al, '!'; out dx, al; cli; hlt`
-const BOOT_CODE: [u8; 8] = [0xba, 0xf8, 0x03, 0xb0, b'!', 0xee, 0xfa, 0xf4];
+/// `cli; hlt`, which the BIOS starts at 0x7c00.
+const BOOT_CODE: [u8; 2] = [0xfa, 0xf4];
 
 fn make_disk(lab: &Lab) {
     let (mut disk, home) = (vec![0; 4 << 20], lab.root("a").join("root"));
@@ -46,9 +46,7 @@ fn install(lab: &Lab) {
     assert_eq!(lab.on("b", "ls -A /etc/quorate; ls -A /var/lib/quorate"), "");
     ["b", "c"].iter().for_each(|host| paste(lab, host, &join, &said));
     lab.settle();
-    lab.wait("the disk to boot", |lab| {
-        lab.on("a", "quorate replay --console").contains('!')
-    });
+    lab.wait("the disk to boot", |lab| lab.on("a", "quorate replay").contains("7c02"));
     HOSTS.iter().for_each(|host| drop(lab.on(host, &check)));
 }
 

@@ -170,3 +170,26 @@ fn linux_with_two_processors_gets_a_disk_and_a_nic() {
 fn a_pc_gets_a_disk_and_a_nic() {
     linux_gets_a_disk_and_a_nic(GuestKind::PcShell, "");
 }
+
+#[test]
+fn of_two_changes_at_once_each_command_says_what_became_of_its_own() {
+    let Some(lab) = Lab::start(&Setup {
+        nodes: 4,
+        ..Setup::on(StoreKind::Sqlite)
+    }) else {
+        return;
+    };
+    let start = |index, words: &[&str]| lab.quorate(index, words).spawn().unwrap();
+    let shown = || {
+        lab.wait("the settings", || {
+            lab.quorate(0, &["config", "show"]).output().unwrap().status.success()
+        });
+        serde_json::from_str::<serde_json::Value>(&lab.prints(0, &["config", "show", "--json"])).unwrap()["settings"]
+            .take()
+    };
+    let removals = [1, 2].map(|index| (index, start(index, &["node", "remove", &node(index), "--wait", "60"])));
+    let ended = removals.map(|(index, mut command)| (index, command.wait().unwrap().success()));
+    for (index, has_succeeded) in ended {
+        assert_eq!(shown()["node"][index]["removed"] == true, has_succeeded, "{ended:?}");
+    }
+}

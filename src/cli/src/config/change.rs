@@ -249,25 +249,15 @@ impl<'a> Change<'a> {
     fn put_into_force(&mut self, proposal: Proposal, planned: &Planned, changed: &mut Changed) -> Result<(), Failure> {
         let own = self.status()?.node;
         let is_own_removed = planned.cluster.node_id(&own).is_none();
-        if let Some(proposed) = self.propose(proposal)? {
-            let adopted = self
-                .judge(&proposed, &changed.changes)
-                .and_then(|()| self.adopt(Index(proposed.since), is_own_removed));
-            let is_open = || {
-                self.status()
-                    .is_ok_and(|status| status.upgrade.trial.is_some_and(|now| now.since == proposed.since))
-            };
-            // The first failure is the one to tell.
-            if adopted.is_err() && is_open() && self.order(Step::Cancel).is_ok() {
-                poll(REPEAT_AFTER, || (!is_open()).then_some(()));
-            }
-            (changed.entry, changed.nodes) = (Some(adopted?), proposed.nodes);
-        }
+        // Of two commands at once, each may adopt the other one's proposal. So only the settings afterwards say what has happened.
+        let adopted = self.propose_and_adopt(proposal, is_own_removed, changed);
         let before = std::mem::replace(&mut self.present, planned.settings.clone());
-        if is_own_removed && changed.entry.is_some() {
-            return Ok(());
+        self.wait_for_cutover();
+        match (adopted, self.refresh()) {
+            (adopted, Err(_)) if is_own_removed && self.is_own_removed().unwrap_or(adopted.is_ok()) => return Ok(()),
+            (Err(_), Ok(true)) if self.present.differences(&planned.settings).is_empty() => {}
+            (adopted, refreshed) => adopted.and(refreshed.map(drop))?,
         }
-        self.refresh()?;
         changed.entry.get_or_insert(self.entry);
         if !self.present.differences(&planned.settings).is_empty() {
             let what = "somebody else has changed the settings at the same time, or has cancelled the proposal";
@@ -288,6 +278,39 @@ impl<'a> Change<'a> {
         Ok(())
     }
 
+    fn propose_and_adopt(&self, proposal: Proposal, ends: bool, changed: &mut Changed) -> Result<(), Failure> {
+        let Some(proposed) = self.propose(proposal)? else {
+            return Ok(());
+        };
+        let adopted = self
+            .judge(&proposed, &changed.changes)
+            .and_then(|()| self.adopt(Index(proposed.since), ends));
+        let is_open = || {
+            self.status()
+                .is_ok_and(|status| status.upgrade.trial.is_some_and(|now| now.since == proposed.since))
+        };
+        // The first failure is the one to tell.
+        if adopted.is_err() && is_open() && self.order(Step::Cancel).is_ok() {
+            poll(REPEAT_AFTER, || (!is_open()).then_some(()));
+        }
+        (changed.entry, changed.nodes) = (Some(adopted?), proposed.nodes);
+        Ok(())
+    }
+
+    /// Whether this host's settings say that its node is removed; `None`: the node is reached through `--socket`.
+    fn is_own_removed(&self) -> Option<bool> {
+        let config = Config::load(&self.host.as_ref()?.file);
+        Some(config.is_ok_and(|config| config.cluster.node(config.me).removed))
+    }
+
+    /// Waits while the node opens everything again after a cutover, or ends there.
+    fn wait_for_cutover(&self) {
+        let is_back = || Client::connect(&self.socket).and_then(Client::settings).is_ok();
+        poll(REPEAT_AFTER, || {
+            (is_back() || self.is_own_removed() == Some(true)).then_some(())
+        });
+    }
+
     fn order(&self, step: Step) -> Result<(), Failure> {
         let signer = self.arguments.operator.signer(&self.socket)?;
         let order = signer.map(|mut signer| signer.sign(Act::Upgrade(step.clone())));
@@ -306,7 +329,7 @@ impl<'a> Change<'a> {
                         _ if why == Obstacle::Outdated.to_string() || is_revised() => {
                             "start again from the new settings, so that you do not undo the other change"
                         }
-                        true => "see `quorate status`: more than half of the nodes must run; remove or replace dead nodes first",
+                        true => "see `quorate status`: more than half of the nodes must be ready; wait for those that catch up, and remove or replace dead ones",
                         false => "see `quorate status`: another change may be under way",
                     };
                     Failure::unchanged(Exit::Temporary, why, fix)
@@ -335,20 +358,12 @@ impl<'a> Change<'a> {
 
     /// The failure of a command whose node somebody else has removed.
     fn if_removed(&self, error: &AdminError) -> Option<Failure> {
-        let host = self
-            .host
-            .as_ref()
-            .filter(|_| matches!(error, AdminError::NotRunning(_)))?;
-        let config = Config::load(&host.file).ok()?;
         let (what, fix) = (
             "this host's node was removed meanwhile",
             "see `quorate config show` on another host, and go on there",
         );
-        config
-            .cluster
-            .node(config.me)
-            .removed
-            .then(|| Failure::new(Exit::Temporary, what, fix))
+        let is_removed = matches!(error, AdminError::NotRunning(_)) && self.is_own_removed()?;
+        is_removed.then(|| Failure::new(Exit::Temporary, what, fix))
     }
 
     /// Returns when all ready nodes, and those that are about to leave, have checked `proposal`. `None`: another command has ended the
@@ -418,7 +433,7 @@ impl<'a> Change<'a> {
         self.order(Step::Adopt { since })?;
         let mut ordered_at = Instant::now();
         let is_adopted = || match admin::client::status(&self.socket) {
-            Err(AdminError::NotRunning(_)) if ends => {
+            Err(AdminError::NotRunning(_)) if ends && self.is_own_removed() != Some(false) => {
                 let kept = self.host.as_ref().and_then(|host| Config::load(&host.file).ok());
                 Some(Ok(kept
                     .map_or(since, |config| config.cluster.revised_at().max(since))

@@ -75,6 +75,7 @@ fn try_backup(lab: &Lab, at_backup: u64) {
 /// All hosts get addresses of 10.8.0.0/24.
 fn restore_in_another_subnet(lab: &mut Lab, at_backup: u64) {
     const MOVED: &str = "10.8.0.50";
+    let snapshots = lab.on("b", "quorate snapshot list --json");
     let ([restore, join], mut nodes) = (steps("how-to/backups", "Restore"), String::new());
     for (last, host) in (1..).zip(HOSTS) {
         destroy(lab, host);
@@ -98,6 +99,14 @@ fn restore_in_another_subnet(lab: &mut Lab, at_backup: u64) {
     lab.wait_answering(MOVED);
     lab.settle();
     assert_eq!(boots_at(MOVED), at_backup);
+    let kept = lab.on(
+        "b",
+        "cd /var/backups/quorate; for _ in 1 2; do quorate backup door --keep 1; done; quorate backup verify door",
+    );
+    assert_eq!(kept.matches("sound").count(), 2, "one of each log: {kept}");
+    lab.wait("the real time", |lab| {
+        lab.on("c", "quorate snapshot list --json") == snapshots
+    });
     lab.survives(MOVED, "powered off", |lab, _, _| lab.power_off("b"));
     lab.on("a", "quorate log verify");
 }
@@ -107,6 +116,20 @@ fn a_backup_gets_another_address_in_another_subnet() {
     let Some(mut lab) = Lab::start_bare() else { return };
     let [back_up] = steps("how-to/backups", "Back up");
     reboot_guest(&lab);
+    // The guest's clock lags after a pause.
+    HOSTS.iter().for_each(|host| drop(lab.on(host, "pkill -STOP etcd")));
+    lab.wait("a lag", |lab| {
+        lab.status("b")
+            .and_then(|it| it.clock_offset_ms)
+            .is_some_and(|ms| ms < -4000)
+    });
+    HOSTS.iter().for_each(|host| drop(lab.on(host, "pkill -CONT etcd")));
+    lab.settle();
+    lab.on("b", "quorate snapshot create late");
+    let listed = |lab: &Lab, host| lab.on(host, "quorate snapshot list --json");
+    lab.wait("one time", |lab| {
+        HOSTS.iter().all(|host| listed(lab, host) == listed(lab, "b"))
+    });
     lab.on("b", &back_up);
     restore_in_another_subnet(&mut lab, boots());
 }

@@ -1,15 +1,14 @@
 //! `quorate snapshot`: each command goes into the log, and waits until this node's machine has carried it out.
 
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
 use comfy_table::Table;
 use machine::{SNAPSHOTS_MAX, SnapshotInfo};
 use quorate_guest::config::Config;
-use quorate_guest::explain::rfc3339;
 use quorate_node::admin::Client;
-use quorate_protocol::log::{Act, AgreedTime, SnapshotCommand, SnapshotName, SnapshotVerb};
+use quorate_protocol::log::{Act, SnapshotCommand, SnapshotName, SnapshotVerb};
 
 use super::admin::{ButtonArgs, ask_soon};
 use super::{Exit, Failure};
@@ -162,7 +161,8 @@ fn list(all: &[SnapshotInfo], json: bool) -> Result<(), Failure> {
             _ => "complete",
         };
         let size = format!("{} MiB", snapshot.bytes.div_ceil(1 << 20));
-        let created = rfc3339(AgreedTime(snapshot.created_ns));
+        let created =
+            humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_nanos(snapshot.created_ns)).to_string();
         table.add_row([&snapshot.name, &created, &size, state]);
     }
     print(format!("{}\n", table.trim_fmt()).as_bytes())

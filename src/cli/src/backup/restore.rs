@@ -18,17 +18,17 @@ use clap::Args;
 use quorate_guest::backup::{Backups, Item, Manifest, RenewError};
 use quorate_guest::config::{Config, Store};
 use quorate_guest::explain::rfc3339;
-use quorate_node::node::log_id;
+use quorate_node::node::{log_id, snapshot_times_file};
 use quorate_protocol::log::signing::NodeKey;
 use quorate_protocol::log::{Index, LogError};
 use quorate_store::heartbeats::Heartbeats;
 use quorate_store::{self as store, AnyLog, Missing};
 use serde::{Deserialize, Serialize};
 
-use super::settings::GUEST;
+use super::settings::{GUEST, SNAPSHOT_TIMES};
 use super::{BackupError, chosen};
 use crate::init::{self, built_in, start_services};
-use crate::install::{Invitation, Prepared, SETTINGS, at};
+use crate::install::{self, Invitation, Prepared, SETTINGS, at};
 use crate::output::{print, print_json, progress};
 use crate::waiting::{runtime, seconds};
 use crate::{Exit, Failure};
@@ -154,6 +154,9 @@ pub(crate) fn restore(arguments: &RestoreArgs) -> Result<(), Failure> {
         );
         Failure::new(failure.exit, failure.what(), fix)
     })?;
+    if let Some(item) = manifest.files.iter().find(|item| item.name == SNAPSHOT_TIMES) {
+        install::write_state(&snapshot_times_file(&config), &backups.read(item)?)?;
+    }
     if is_copy {
         hand_over(&config.state_dir).map_err(at(&config.state_dir))?;
     }

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use quorate_guest::config::{Config, hash_in};
+use quorate_node::node::snapshot_times_file;
 use toml::{Table, Value};
 
 use crate::install::{self, at};
@@ -13,6 +14,7 @@ use crate::{Exit, Failure};
 pub(super) const CLUSTER: &str = "cluster.toml";
 pub(super) const SECRETS: &str = "secrets/";
 pub(super) const GUEST: &str = "guest/";
+pub(super) const SNAPSHOT_TIMES: &str = "snapshot-times";
 /// A restored host gets the settings of a new one instead.
 pub(super) const NODE: &str = "node.toml";
 
@@ -23,6 +25,11 @@ pub(super) fn gather(file: &Path, config: &Config) -> Result<(Named<Vec<u8>>, Na
     let (cluster_file, own) = install::cluster_table(file)?;
     let (mut cluster, fetched) = (config.shared.on_host(&own), config.logged_settings().fetched());
     let mut texts = vec![(NODE.to_owned(), fs::read(file).map_err(at(file))?)];
+    texts.extend(
+        fs::read(snapshot_times_file(config))
+            .ok()
+            .map(|times| (SNAPSHOT_TIMES.to_owned(), times)),
+    );
     let mut secrets = vec![(None, "key_file", "cluster.key", &config.cluster.key_file)];
     if let Some(web) = config.cluster.web.as_ref().filter(|web| web.names_certificate()) {
         secrets.push((Some("web"), "certificate", "web.crt", &web.certificate));

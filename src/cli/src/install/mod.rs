@@ -23,7 +23,7 @@ pub use settings::{MachineSpec, NODE_KEY, NetworkSpec, NewNode, interfaces, node
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, chown};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown, lchown};
 use std::path::{Path, PathBuf};
 
 use nix::unistd::User;
@@ -214,8 +214,7 @@ impl Prepared {
     /// Makes this host's member begin the built-in store when it starts.
     pub(crate) fn found_store(&self) -> Result<(), InstallError> {
         let file = quorate_store::member::found_file(self.create_state_dir()?, &self.staged.machine);
-        let _ = fs::remove_file(&file); // there is one only after an interrupted attempt
-        write(&file, &[], 0o644)
+        write_state(&file, &[])
     }
 
     /// Where node.toml is until the settings are active.
@@ -329,4 +328,12 @@ fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), InstallError> {
 pub(crate) fn at(path: &Path) -> impl FnOnce(io::Error) -> InstallError {
     let path = path.to_owned();
     move |error| InstallError::File { path, error }
+}
+
+/// Replaces a file in a node's `state_dir` by one that belongs to the owner of that. It follows no link: the directory is the service's.
+pub(crate) fn write_state(path: &Path, bytes: &[u8]) -> Result<(), InstallError> {
+    let owner = path.with_file_name(".").metadata().map_err(at(path))?;
+    let _ = fs::remove_file(path); // there is one only after an interrupted attempt
+    write(path, bytes, 0o600)?;
+    lchown(path, Some(owner.uid()), Some(owner.gid())).map_err(at(path))
 }

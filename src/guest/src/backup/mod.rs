@@ -185,13 +185,19 @@ impl Backups {
     }
 
     /// Removes all but the newest `count` backups, and the chunks that no other one needs. Returns the names of the removed ones.
+    /// Those of an earlier machine of the same name, which had another log, stay and do not count.
     ///
     /// # Errors
     /// A file cannot be removed; or one of the remaining backups cannot be read, and so might need any chunk.
     pub fn keep(&self, count: usize) -> Result<Vec<String>, BackupError> {
+        let log_of = |name: &String| Some(self.entries(&self.manifest(name).ok()?).next()?.chain);
         let mut old = self.names()?;
+        let newest = old.iter().rev().find_map(log_of);
+        let others: Vec<String> = old
+            .extract_if(.., |name| log_of(name).is_some_and(|log| Some(log) != newest))
+            .collect();
         let (kept, mut needed) = (old.split_off(old.len().saturating_sub(count)), BTreeSet::new());
-        for name in &kept {
+        for name in kept.iter().chain(&others) {
             needed.extend(self.manifest(name)?.chunks().copied());
         }
         for file in old.iter().map(|name| self.file(name)) {

@@ -120,6 +120,7 @@ impl Backups {
         for (name, path) in &origin.files {
             files.push(self.take_file(name, path, &before, &read)?);
         }
+        let name = self.new_name()?;
         let (log, last, checkpoint) = self.take_state(origin.copy, &genesis, &read)?;
         let manifest = Manifest {
             machine: origin.machine.to_owned(),
@@ -133,7 +134,6 @@ impl Backups {
         };
         self.chunks.settle()?;
         self.chunks.sync()?;
-        let name = self.new_name()?;
         manifest.write(&self.file(&name))?;
         Ok(Taken {
             name,

@@ -90,6 +90,8 @@ use crate::peers::{PeerEvent, PeersHandle};
 pub use error::NodeError;
 pub use hook::check_hooks;
 pub use room::free_bytes;
+#[doc(hidden)]
+pub use snapshot_times::snapshot_times_file;
 pub use start::run;
 pub use upgrade::Launch;
 pub use watched::HANGS_AFTER;

@@ -15,6 +15,14 @@ use quorate_protocol::replica::OWED_NS_MAX;
 /// With a smaller lag the machine's time stays, which is the same on all hosts at once.
 const LAG_NS_MIN: u64 = 2_000_000_000;
 
+/// Where the node of `config` keeps them.
+#[must_use]
+pub fn snapshot_times_file(config: &Config) -> PathBuf {
+    config
+        .state_dir
+        .join(format!("{}.snapshot-times", config.cluster.machine))
+}
+
 pub(super) struct SnapshotTimes {
     file: PathBuf,
     /// By the machine's time.
@@ -23,9 +31,7 @@ pub(super) struct SnapshotTimes {
 
 impl SnapshotTimes {
     pub(super) fn of(config: &Config) -> SnapshotTimes {
-        let file = config
-            .state_dir
-            .join(format!("{}.snapshot-times", config.cluster.machine));
+        let file = snapshot_times_file(config);
         let pair = |line: &str| {
             line.split_once(' ')
                 .and_then(|(logged, real)| logged.parse().ok().zip(real.parse().ok()))

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use clap::Args;
 use ipnetwork::IpNetwork;
-use quorate_guest::config::{Cluster, Mac, all_external, read_table};
+use quorate_guest::config::{Cluster, Config, Mac, all_external, read_table};
 use quorate_node::lan::interfaces;
 use toml::{Table, Value};
 
@@ -18,8 +18,10 @@ use crate::install::{InstallError, Prepared, SETTINGS, at};
 use crate::output::ask;
 use crate::{Exit, Failure, init, tap};
 
-/// A copy's only node listens on loopback, at one of these ports: above those of usual nodes and members.
-const PORTS: Range<u16> = 7500..7600;
+/// A copy's only node.
+const NODE: &str = "copy";
+/// It listens on loopback, at one of these ports: above those of usual nodes and members.
+const PORTS: Range<u16> = 7500..7756;
 /// An address that shares so many bits with a host's was in that host's subnet.
 const SUBNET_BITS: u8 = 24;
 
@@ -122,9 +124,7 @@ impl ElsewhereArgs {
             let bridge = network.translation().is_none().then(|| bridges.next()).flatten();
             table.extend(bridge.map(|name| ("bridge".to_owned(), name.as_str().into())));
         }
-        let peer = PORTS
-            .map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
-            .find(|it| TcpListener::bind(it).is_ok());
+        let peer = free_peer(machine);
         let peer = peer.ok_or_else(|| {
             refusal(
                 format!("no port of {PORTS:?} is free on loopback"),
@@ -132,7 +132,7 @@ impl ElsewhereArgs {
             )
         })?;
         let node = Table::from_iter([
-            ("name".to_owned(), "a".into()),
+            ("name".to_owned(), NODE.into()),
             ("peer".to_owned(), peer.to_string().into()),
         ]);
         settings.retain(|key, _| !["operator", "web"].contains(&key));
@@ -140,7 +140,7 @@ impl ElsewhereArgs {
             ("machine".to_owned(), machine.into()),
             ("node".to_owned(), vec![node].into()),
         ]);
-        Ok(("a".to_owned(), peer))
+        Ok((NODE.to_owned(), peer))
     }
 
     /// A bridged guest has the original's MAC address and IP address, so it must not meet that one's network.
@@ -153,12 +153,15 @@ impl ElsewhereArgs {
         );
         if nics != named {
             return Err(refusal(
-                format!("the guest has {nics} bridged NICs, and --bridge names {named}"),
+                format!("{nics} of the guest's NICs must get a --bridge, not {named}"),
                 FIX,
             ));
         }
         for bridge in &self.bridge {
             check_bridge(bridge).map_err(|failure| refusal(failure.what(), FIX))?;
+            if netbridge::LinkWatch::new().is_ok_and(|watch| !watch.is_enabled(bridge)) {
+                return Err(refusal(format!("--bridge {bridge} is down"), FIX));
+            }
             let ports = Path::new("/sys/class/net").join(bridge).join("brif");
             let is_used = original.networks.iter().any(|it| it.bridge.as_ref() == Some(bridge));
             if is_used || ports.read_dir().map_err(at(&ports))?.next().is_some() {
@@ -201,6 +204,17 @@ impl ElsewhereArgs {
         }
         readdress(settings, original, &after, hosts).map(|()| true)
     }
+}
+
+/// Another copy may be stopped, or be made at this moment. So each name begins at another port.
+fn free_peer(machine: &str) -> Option<SocketAddr> {
+    let others = crate::list::of_machines("node.toml");
+    let taken = Vec::from_iter(others.iter().filter_map(|file| Some(Config::load(file).ok()?.listen)));
+    let first = usize::from(blake3::hash(machine.as_bytes()).as_bytes()[0]);
+    let ports = PORTS.cycle().skip(first).take(PORTS.len());
+    ports
+        .map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
+        .find(|it| !taken.contains(it) && TcpListener::bind(it).is_ok())
 }
 
 fn peers(settings: &mut Table) -> Vec<IpAddr> {

@@ -75,6 +75,9 @@ pub(super) fn destroy(arguments: &DestroyArgs, named: Option<&Path>) -> Result<(
         _ => true,
     });
     let mut warning = format!("This destroys machine {name} on this host, with the guest's disks and snapshots.");
+    if config.is_some_and(|config| !other_hosts(config).is_empty()) {
+        warning += "\nThe other hosts are not told. If the machine is to go on there, use `quorate leave` instead.";
+    }
     if let Some(config) = in_database {
         warning += &format!(
             "\nIf no other node runs, it also deletes it in {}.",

@@ -150,18 +150,26 @@ fn enable(
     if let Value::Table(web) = wanted.0.entry("web").or_insert(Table::new().into()) {
         web.extend(port.map(|port| ("port".to_owned(), i64::from(port).into())));
     }
-    let names_certificate = wanted.check()?.web.is_some_and(|web| web.names_certificate());
+    let web = wanted.check()?.web;
+    let port = web
+        .iter()
+        .flat_map(|web| web.nodes.values())
+        .next()
+        .map_or(0, |node| node.listen.port());
     change
         .make(wanted, Path::new(""))
         .map_err(|failure| match failure.exit {
             Exit::Config => Failure::new(
                 failure.exit,
                 failure.what(),
-                format!("if its port is in use, name another with --port; {}", failure.fix()),
+                format!(
+                    "if port {port} is in use there, name another with --port; {}",
+                    failure.fix()
+                ),
             ),
             _ => failure,
         })?;
-    if !names_certificate {
+    if web.is_some_and(|web| !web.names_certificate()) {
         eprintln!(
             "The console is on. Open each of its addresses once and accept the certificate, so that the page can move between hosts.\n\
              `quorate check` on a host shows the fingerprint of its certificate.\n"

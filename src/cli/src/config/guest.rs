@@ -14,6 +14,7 @@ use quorate_guest::files::stored::GuestFile;
 use quorate_guest::state::{DeviceConfig, DeviceConfigError, NetworkConfig};
 use quorate_node::admin::{Client, Status};
 use quorate_node::lan::{Floating, floating};
+use quorate_node::node::free_bytes;
 use quorate_protocol::log::EncodedDeviceConfig;
 use toml::Value;
 
@@ -255,6 +256,12 @@ impl Planned {
         let [from, to] = [before, &self.cluster].map(|it| it.guest.hardware.unwrap_or(1));
         if from != to {
             self.notes += &format!("the PC's hardware changes from version {from} to version {to}\n");
+        }
+        let [from, to] = [before, &self.cluster].map(|it| it.ram_bytes() >> 20);
+        if let Some(free) = free_bytes().map(|bytes| bytes >> 20).filter(|free| to > from + free) {
+            self.notes += &format!(
+                "warning: this host has only {free} MiB free, so its node will be killed if the guest fills {to} MiB\n"
+            );
         }
         for disk in lost_disks {
             self.notes += &format!("{disk} loses all that the guest has written to it\n");

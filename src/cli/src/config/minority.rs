@@ -85,6 +85,13 @@ fn replace_witness(
         return Ok(Default::default());
     };
     url.members[at].address = member_at(peer);
+    // The file may still name a removed node at that address.
+    let cluster = &host.config.cluster;
+    let has_left = |other: &str| {
+        other != name && cluster.node_id(other).is_none() && cluster.nodes.iter().any(|node| node.name == other)
+    };
+    url.members
+        .retain(|member| member.address != member_at(peer) || !has_left(&member.name));
     Url::parse(&url.to_string()).map_err(|what| Failure::unchanged(Exit::Usage, what, "choose another address"))?;
     own.insert("store".to_owned(), url.to_string().into());
     let changes = vec![Difference {

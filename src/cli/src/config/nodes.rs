@@ -178,6 +178,10 @@ pub(crate) fn remove(arguments: &RemoveArgs, file: impl FnOnce() -> Result<PathB
 
 /// Removes the node called `name`, and returns when its member has left the store.
 pub(crate) fn take_out(change: &mut Change<'_>, name: &str) -> Result<Changed, Failure> {
+    if facts::witnesses(change).iter().any(|(witness, _)| witness == name) {
+        let fix = "it can only be replaced: `quorate node replace` gives it another host";
+        return Err(Failure::new(Exit::Usage, format!("{name} is the store's witness"), fix));
+    }
     Ok(carry_out(change, Command::new(name, Wish::Remove), None)?.changed)
 }
 

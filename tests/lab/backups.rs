@@ -118,10 +118,8 @@ fn a_backup_gets_another_address_in_another_subnet() {
     reboot_guest(&lab);
     // The guest's clock lags after a pause.
     HOSTS.iter().for_each(|host| drop(lab.on(host, "pkill -STOP etcd")));
-    lab.wait("a lag", |lab| {
-        lab.status("b")
-            .and_then(|it| it.clock_offset_ms)
-            .is_some_and(|ms| ms < -4000)
+    lab.wait("a pause", |lab| {
+        lab.status("b").and_then(|it| it.nodes[1].heartbeat_age_ms) > Some(5000)
     });
     HOSTS.iter().for_each(|host| drop(lab.on(host, "pkill -CONT etcd")));
     lab.settle();

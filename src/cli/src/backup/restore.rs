@@ -114,15 +114,7 @@ pub(crate) fn restore(arguments: &RestoreArgs) -> Result<(), Failure> {
     };
     let config = Config::load(&directory.join("node.toml"))?;
     arguments.elsewhere.check_begun(&config.cluster)?;
-    let busy = || {
-        Failure::new(
-            Exit::Temporary,
-            format!("another command is writing {machine}"),
-            "wait until it has ended",
-        )
-    };
-    let lock = fs::File::open(&unfinished).map_err(at(&unfinished))?;
-    lock.try_lock().map_err(|_| busy())?;
+    let _lock = lock(&unfinished)?;
     let (url, time_limit) = (config.cluster.store.url(), arguments.time_limit);
     if matches!(config.cluster.store, Store::Etcd(_)) {
         eprint!("{}", start_services(machine, &[built_in::SERVICE], false)?);
@@ -167,6 +159,18 @@ pub(crate) fn restore(arguments: &RestoreArgs) -> Result<(), Failure> {
     fs::remove_file(&unfinished).map_err(at(&unfinished))?;
     eprint!("{}", start_services(machine, &[("quorate", "run")], false)?);
     Ok(())
+}
+
+fn lock(unfinished: &Path) -> Result<fs::File, Failure> {
+    let file = fs::File::open(unfinished).map_err(at(unfinished))?;
+    let busy = |_| {
+        Failure::new(
+            Exit::Temporary,
+            "another command is restoring this machine",
+            "wait until it has ended",
+        )
+    };
+    file.try_lock().map_err(busy).map(|()| file)
 }
 
 /// A new log cannot go on where an interrupted command has left another one.

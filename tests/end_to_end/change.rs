@@ -172,6 +172,22 @@ fn a_pc_gets_a_disk_and_a_nic() {
 }
 
 #[test]
+fn an_edit_of_a_file_outlasts_other_changes() {
+    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+        return;
+    };
+    lab.edit(1, "cluster.toml", |text| text.replace("\"all\"", "\"tcp/7\""));
+    for _ in 0..2 {
+        assert!(lab.apply().contains("the settings stay as they are"));
+    }
+    assert!(
+        lab.prints(1, &["config", "apply"])
+            .contains("+ network.forward = [\"tcp/7\"]")
+    );
+    assert!(lab.prints(1, &["config", "show"]).contains("tcp/7"));
+}
+
+#[test]
 fn of_two_changes_at_once_each_command_says_what_became_of_its_own() {
     let Some(lab) = Lab::start(&Setup {
         nodes: 4,

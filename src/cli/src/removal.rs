@@ -166,7 +166,10 @@ pub(super) fn leave(arguments: &LeaveArgs, file: &Path) -> Result<(), Failure> {
             )
         }
         None if is_checked => format!("Machine {name} goes on without this host."),
-        None => format!("The other hosts are not told. If none of them has machine {name}, it is lost."),
+        None => format!(
+            "The other hosts are not told, and take this one for failed. Unless `quorate status` says that it may fail, machine {name}\n\
+             stops until you recover it. If no other host has it, it is lost."
+        ),
     };
     confirm(&installed, &warning, arguments.yes)?;
     if let Some(config) = node {
@@ -178,7 +181,13 @@ pub(super) fn leave(arguments: &LeaveArgs, file: &Path) -> Result<(), Failure> {
     }
     installed.stop()?;
     installed.delete()?;
-    print(format!("this host has left {name}\n").as_bytes())
+    let next = match arguments.force {
+        true => {
+            "; if the others still list it, run `quorate node remove` or `replace` there, or see docs/how-to/recovery.md"
+        }
+        false => "",
+    };
+    print(format!("this host has left {name}{next}\n").as_bytes())
 }
 
 /// Whether this host's node still has to be removed from the settings. Fails if this host cannot do that, or is still needed.

@@ -46,7 +46,7 @@ pub struct Hardware {
 struct Kept {
     /// The newest settings in the log.
     logged: String,
-    /// The host's own, when it learned of those.
+    /// The host's own when it learned of those, without the edits that were still waiting to be applied.
     own: String,
     /// Those that the node ran with before the log had any.
     first: Option<String>,
@@ -91,19 +91,22 @@ impl LoggedSettings {
         self.read().ok()??.first?.parse().ok()
     }
 
-    /// The node goes from the settings `before` to those that are `logged`, while its `own` file says this.
+    /// The node goes from the settings `before` to those that are `logged`, while its `own` file says this. It said
+    /// `own_before` when the node last read it.
     pub(super) fn keep(
         &self,
-        own: &SharedSettings,
+        (own_before, own): (&SharedSettings, &SharedSettings),
         before: &SharedSettings,
         logged: &SharedSettings,
     ) -> io::Result<()> {
         let first = self
             .first()
             .or_else(|| before.revised().is_none().then(|| before.clone()));
+        let known: Option<SharedSettings> = self.read().ok().flatten().and_then(|kept| kept.own.parse().ok());
+        let known = known.as_ref().unwrap_or(own_before);
         let kept = Kept {
             logged: logged.to_string(),
-            own: own.to_string(),
+            own: without_waiting_edits([&known.0, &own.0, &before.0, &logged.0]).to_string(),
             first: first.map(|first| first.to_string()),
         };
         write_kept(&self.0, &kept)
@@ -137,6 +140,26 @@ fn merge(before: &Table, now: &Table, mut logged: Table) -> Table {
         logged.extend(merged.map(|value| (key.clone(), value)));
     }
     logged
+}
+
+/// The host's `own` settings, with the `known` value of each key that was edited, is not in force, and is the same `before` and in the
+/// `logged` settings. So a change of something else does not swallow that edit.
+fn without_waiting_edits(all @ [known, own, _, _]: [&Table; 4]) -> Table {
+    let value = |key: &String| match all.map(|table| table.get(key)) {
+        [
+            Some(Value::Table(known)),
+            Some(Value::Table(own)),
+            Some(Value::Table(before)),
+            Some(Value::Table(logged)),
+        ] => Some(without_waiting_edits([known, own, before, logged]).into()),
+        [known, own, before, logged] if before == logged && own != logged => known.cloned(),
+        [_, own, ..] => own.cloned(),
+    };
+    known
+        .keys()
+        .chain(own.keys())
+        .filter_map(|key| Some((key.clone(), value(key)?)))
+        .collect()
 }
 
 /// Whether the nodes of a file have all places of the `logged` ones, and have lost the same ones.
@@ -190,6 +213,20 @@ impl Cluster {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_edit_waits_until_it_is_applied_or_the_log_changes_its_key() {
+        let table = |keys: &str| format!("network = {{{keys}}}").parse::<Table>().unwrap();
+        let known = table("waits=1, applied=1, overruled=1, logged=1, removed=1");
+        let own = table("waits=2, applied=2, overruled=2, logged=1, added=2");
+        let logged = table("waits=1, applied=2, overruled=3, logged=3, removed=1");
+        let kept = without_waiting_edits([&known, &own, &known, &logged]);
+        assert_eq!(without_waiting_edits([&kept, &own, &logged, &logged]), kept);
+        assert_eq!(
+            merge(&kept, &own, logged),
+            table("waits=2, applied=2, overruled=3, logged=3, added=2")
+        );
+    }
 
     #[test]
     fn a_key_that_is_edited_in_the_file_wins_and_all_others_follow_the_log() {

@@ -126,7 +126,8 @@ impl Config {
     /// # Errors
     /// The file cannot be written.
     pub fn keep(&self, before: &Config) -> std::io::Result<()> {
-        self.logged_settings().keep(&self.own, &before.shared, &self.shared)
+        self.logged_settings()
+            .keep((&before.own, &self.own), &before.shared, &self.shared)
     }
 
     fn read(path: &Path, wanted: Wanted<'_>) -> Result<Config, ConfigError> {

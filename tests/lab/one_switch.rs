@@ -145,12 +145,26 @@ fn a_floating_address_outlives_mistakes_on_its_host_and_changes_only_when_applie
     edit(database, &format!("\"{new}\""));
     HOSTS.iter().for_each(|host| wait_settings_read(&lab, host));
     wait_found(&lab, old);
+    let blamed = || {
+        HOSTS.map(|host| {
+            lab.on(host, "journalctl -u quorate@door")
+                .matches("clients cannot reach")
+                .count()
+        })
+    };
+    let before = blamed();
     lab.on("a", "quorate guest apply");
     wait_found(&lab, new);
     for host in HOSTS {
         lab.wait("the old route to go", |lab| !lab.on(host, "ip rule").contains(old));
     }
     assert_hosts_well(&lab, &[new]);
+    for host in HOSTS {
+        lab.wait("probes of the new address", |lab| {
+            lab.on(host, "quorate check").contains("probes get through")
+        });
+    }
+    assert_eq!(blamed(), before);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_protocol::log::NodeId;
-use quorate_protocol::reach::{Hop, Judge, Look, Prober, Report, Reports, Seen, Stamp};
+use quorate_protocol::reach::{Changeover, Hop, Judge, Look, Prober, Report, Reports, Seen, Stamp};
 use quorate_protocol::replica::Mono;
 
 use crate::dice::{Dice, MS};
@@ -14,6 +14,11 @@ const SEEDS: u64 = 60;
 struct Host {
     prober: Prober,
     judge: Judge,
+    changeover: Changeover<u8>,
+    is_paused: bool,
+    /// The guest's address as its node has it, and the one to which the host has a route.
+    agreed: u8,
+    routed: u8,
     /// The prober's last word, and the node's.
     seen: Seen,
     report: Report,
@@ -35,6 +40,10 @@ impl Host {
         Host {
             prober: Prober::default(),
             judge: Judge::new(id(number)),
+            changeover: Changeover::default(),
+            is_paused: false,
+            agreed: 0,
+            routed: 0,
             seen: Seen::default(),
             report: Report::default(),
             heard: BTreeMap::new(),
@@ -119,7 +128,9 @@ impl Network {
             return;
         }
         let has_mac = |report: &Report| report.seen.get(&0).is_some_and(|seen| seen.mac.is_some());
-        let targets = host.heard.iter().filter(|(_, report)| has_mac(report));
+        let address = host.agreed;
+        host.is_paused = host.changeover.pauses(&[address], now);
+        let targets = host.heard.iter().filter(|(_, it)| has_mac(it) && !host.is_paused);
         let targets: Vec<NodeId> = targets.map(|(node, _)| *node).collect();
         match self.routers {
             Some(_) => host.prober.aim(&[id(at)], false),
@@ -142,7 +153,7 @@ impl Network {
         };
         for (target, stamp) in due.probes.into_iter().filter(|_| has_network) {
             let target = &mut self.hosts[usize::from(target.0)];
-            if matches!(target.broken, None | Some(Hop::NodeToHost)) {
+            if target.routed == address && matches!(target.broken, None | Some(Hop::NodeToHost)) {
                 target.probes.push((at, stamp));
             }
         }
@@ -171,7 +182,7 @@ impl Network {
         let host = &mut self.hosts[at];
         host.heard = heard;
         host.next_look = self.now + if self.is_busy { 10 * MS } else { 50 * MS } + self.dice.between(0, MS);
-        let is_started = host.seen.mac.is_some() || host.broken.is_some();
+        let is_started = (host.seen.mac.is_some() || host.broken.is_some()) && !host.is_paused;
         host.report.is_willing = true;
         host.report.seen = is_started.then(|| (0, host.seen.clone())).into_iter().collect();
         let others = host.heard.iter().map(|(node, report)| (*node, report));
@@ -250,6 +261,25 @@ fn nobody_gives_up_because_processes_are_held_up() {
             }
             assert_eq!(it.faults(), [], "seed {seed} at {} ms", it.now / MS);
         });
+    }
+}
+
+#[test]
+fn only_a_host_that_never_routes_a_new_address_gives_up() {
+    for seed in 0..SEEDS {
+        let mut network = Network::new(seed, 2 + seed as usize % 3, seed % 4 > 1);
+        let (begun, fails) = (network.now, seed % 2 == 1);
+        let delays = |_| [network.dice.between(0, 900), network.dice.between(900, 2500)].map(|ms| begun + ms * MS);
+        let steps: Vec<[u64; 2]> = (0..network.hosts.len()).map(delays).collect();
+        network.run(8000, |it| {
+            for (at, (host, [cutover, route])) in it.hosts.iter_mut().zip(&steps).enumerate() {
+                host.agreed = (it.now >= *cutover).into();
+                host.routed = (it.now >= *route && !(fails && at == 0)).into();
+            }
+            assert!(it.faults().iter().all(|it| fails && it.0 == 0), "seed {seed}");
+        });
+        let expected = Vec::from_iter(fails.then_some((0, Hop::HostToNode)));
+        assert_eq!(network.faults(), expected, "seed {seed}");
     }
 }
 

@@ -9,7 +9,7 @@ use netbridge::Mac;
 use netbridge::probe::{Answer, NO_ADDRESS, Requests, Sockets, Tag};
 use quorate_guest::config::{self, Config};
 use quorate_protocol::log::NodeId;
-use quorate_protocol::reach::{Prober, Seen};
+use quorate_protocol::reach::{Changeover, Prober, Seen};
 use quorate_protocol::replica::Mono;
 
 use super::interfaces::{Interface, ethernet_interfaces};
@@ -56,7 +56,10 @@ struct Post {
 }
 
 /// The probers of all NICs.
-pub(super) struct Probing(Vec<ProbedNic>);
+pub(super) struct Probing {
+    nics: Vec<ProbedNic>,
+    changeover: Changeover<IpAddr>,
+}
 
 /// What tells the probes of this NIC from all others.
 #[must_use]
@@ -67,13 +70,16 @@ pub fn probe_tag(config: &Config, nic: usize) -> Tag {
 impl Probing {
     /// It probes nothing before [`Probing::open`].
     pub(super) fn new() -> Probing {
-        Probing(Vec::new())
+        Probing {
+            nics: Vec::new(),
+            changeover: Changeover::default(),
+        }
     }
 
     /// Takes up the NICs that it does not know yet.
     pub(super) fn follow(&mut self, config: &Config) {
-        let new = config.taps.iter().enumerate().skip(self.0.len());
-        self.0.extend(new.map(|(nic, tap)| ProbedNic {
+        let new = config.taps.iter().enumerate().skip(self.nics.len());
+        self.nics.extend(new.map(|(nic, tap)| ProbedNic {
             me: config.me,
             tap: tap.name.clone(),
             tag: probe_tag(config, nic),
@@ -87,7 +93,7 @@ impl Probing {
 
     /// Opens the interfaces with a `floating` IPv4 address, the TAPs' bridges, or those of `routers`. Returns whether there is any.
     pub(super) fn open(&mut self, floating: &[Floating], routers: &[Router], agreed: &[IpAddr]) -> io::Result<bool> {
-        for (nic, probed) in self.0.iter_mut().enumerate() {
+        for (nic, probed) in self.nics.iter_mut().enumerate() {
             let place = floating_place(nic, floating, agreed).or_else(|| bridged_place(&probed.tap));
             // A floating address looks like one of anycast to a host that has lost its own.
             let is_routed = place.is_none() && !probed.was_placed;
@@ -103,35 +109,42 @@ impl Probing {
             };
             probed.was_placed |= probed.post.is_some();
         }
-        Ok(self.0.iter().any(|probed| probed.post.is_some() || probed.was_routed))
+        Ok(self
+            .nics
+            .iter()
+            .any(|probed| probed.post.is_some() || probed.was_routed))
     }
 
     fn posts(&self) -> impl Iterator<Item = &Post> {
-        self.0.iter().filter_map(|probed| probed.post.as_ref())
+        self.nics.iter().filter_map(|probed| probed.post.as_ref())
     }
 
     /// What to wait for.
     pub(super) fn descriptors(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
-        let routed = self.0.iter().flat_map(|probed| probed.routers.descriptors());
+        let routed = self.nics.iter().flat_map(|probed| probed.routers.descriptors());
         self.posts().flat_map(|post| post.sockets.descriptors()).chain(routed)
     }
 
     /// When the next probe is due.
     pub(super) fn deadline(&self) -> Option<Mono> {
-        let routed = self.0.iter().filter_map(|probed| probed.routers.deadline());
+        let routed = self.nics.iter().filter_map(|probed| probed.routers.deadline());
         self.posts()
             .filter_map(|post| post.prober.deadline())
             .chain(routed)
             .min()
     }
 
-    /// Reads the answers, and sends what is due by the `plan`.
-    pub(super) fn turn(&mut self, plan: &Plan, now: Mono) -> BTreeMap<u8, Seen> {
-        let mut findings = BTreeMap::new();
+    /// Reads the answers, and sends what is due by the `plan`. The log names the `agreed` addresses.
+    pub(super) fn turn(&mut self, plan: &Plan, agreed: &[IpAddr], now: Mono) -> BTreeMap<u8, Seen> {
+        let (mut findings, pauses) = (BTreeMap::new(), self.changeover.pauses(agreed, now));
         for (nic, probed) in (0..)
-            .zip(&mut self.0)
+            .zip(&mut self.nics)
             .filter(|(_, probed)| probed.was_placed || probed.was_routed)
         {
+            if let Some(post) = probed.post.as_mut().filter(|it| pauses && it.place.floating.is_some()) {
+                post.turn((probed.me, nic), &Plan::default(), now);
+                continue;
+            }
             let seen = probed.post.as_mut().map(|post| {
                 post.turn((probed.me, nic), plan, now);
                 let Place { interface, floating } = &post.place;

@@ -118,7 +118,7 @@ impl Responder {
         self.probing.follow(config);
     }
 
-    /// Answers for `floating` during one second.
+    /// Answers for `floating` during one second, or until the log names other addresses: the caller makes their routes.
     ///
     /// # Errors
     /// This process may not open packet sockets.
@@ -140,8 +140,8 @@ impl Responder {
             std::thread::sleep(LOOK_EVERY);
             return Ok(());
         }
-        let until_ns = mono_ns() + LOOK_EVERY.as_nanos() as u64;
-        while mono_ns() < until_ns {
+        let (until_ns, agreed) = (mono_ns() + LOOK_EVERY.as_nanos() as u64, self.agreed().to_vec());
+        while mono_ns() < until_ns && self.agreed() == agreed {
             let has_news = self.wait();
             self.follow_node(has_news);
             self.answer();
@@ -292,7 +292,8 @@ impl Responder {
 
     fn probe(&mut self) {
         let (now_ns, none) = (mono_ns(), Plan::default());
-        let seen = self.probing.turn(self.plan.as_ref().unwrap_or(&none), Mono(now_ns));
+        let plan = self.plan.as_ref().unwrap_or(&none);
+        let seen = self.probing.turn(plan, &self.said.external, Mono(now_ns));
         let findings = Findings {
             floats: self.floats,
             seen,

@@ -5,6 +5,7 @@
 //! leaves the clients to the others. With anycast, only the routers choose a host, so each prober sends its probes to its router, which
 //! returns them to the prober's own node. None of this enters the log. A wrong verdict moves the clients, and changes no state.
 
+mod changeover;
 mod judge;
 mod prober;
 
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::log::NodeId;
 
+pub use changeover::Changeover;
 pub use judge::{Judge, Look};
 pub use prober::{Due, Prober};
 

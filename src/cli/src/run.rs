@@ -138,20 +138,13 @@ impl From<NodeError> for Failure {
                 what,
                 "check this host's memory and disk; then run `quorate node readmit` on another node, and start this node again",
             ),
-            NodeError::Stopped(_) => stopped(what),
+            NodeError::Stopped(_) => Failure::new(
+                Exit::Divergence,
+                what,
+                "keep the log and this output, and run `quorate db check`",
+            ),
         }
     }
-}
-
-fn stopped(what: String) -> Failure {
-    let mut fix = "keep the log and this output, and run `quorate db check`".to_owned();
-    if what.contains("lacks that node's signature") {
-        fix = format!(
-            "if that node got a new host while this one was away, copy cluster.toml from the host on which `quorate node replace` ran, \
-             and start this node again; otherwise {fix}"
-        );
-    }
-    Failure::new(Exit::Divergence, what, fix)
 }
 
 /// `what`: the error in words.

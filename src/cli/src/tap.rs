@@ -207,9 +207,10 @@ pub(super) fn uplinks(config: &Config) -> Result<(), Failure> {
                 true => Ok(()),
                 false => lead("-4", &from, Some(table), PROVIDERS),
             });
-            let done = led.and(ip(&format!(
-                "route replace default via {gateway} dev {link} table {table} proto kernel"
-            )));
+            let done = led.and(ip_or(
+                &format!("route replace default via {gateway} dev {link} table {table} proto kernel"),
+                "check `link` and `gateway` of this [[uplink]] in node.toml: the link must be up, with the gateway in its network",
+            ));
             if let Err(failure) = &done
                 && *well
             {
@@ -288,6 +289,14 @@ fn lists(words: &str) -> bool {
 
 /// Runs ip(8) with these words.
 fn ip(words: &str) -> Result<(), Failure> {
+    ip_or(
+        words,
+        "check that the module tun is loaded, and that a container has CAP_NET_ADMIN",
+    )
+}
+
+/// The same, with what helps if it fails although root runs it.
+fn ip_or(words: &str, fix_for_root: &str) -> Result<(), Failure> {
     let failed = |what: &str, fix| Failure::new(Exit::Permission, format!("`ip {words}`: {}", what.trim()), fix);
     match Command::new("ip").args(words.split(' ')).output() {
         Ok(output) if output.status.success() => Ok(()),
@@ -298,10 +307,7 @@ fn ip(words: &str) -> Result<(), Failure> {
                 _ if said.contains("invalid user") || said.contains("invalid group") => {
                     "create the node's user, as the package does: useradd --system --user-group quorate"
                 }
-                true if words.starts_with("route replace default via") => {
-                    "check `link` and `gateway` of this [[uplink]] in node.toml: the link must be up, with the gateway in its network"
-                }
-                true => "check that the module tun is loaded, and that a container has CAP_NET_ADMIN",
+                true => fix_for_root,
                 false => "run it as root, with the module tun loaded",
             };
             Err(failed(&said, fix))

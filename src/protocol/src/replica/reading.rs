@@ -2,12 +2,16 @@
 //!
 //! Doorbells normally deliver every entry. The store is the fallback, and only the store can confirm the log.
 
-use crate::log::{Index, Lease, LogError};
+use crate::log::{Index, Lease, LogError, SignatureError};
 
 use super::context::context;
 use super::requests::Kind;
 use super::roles::RoleState;
-use super::{Action, LogReply, LogRequest, Mono, ReloadCause, Replica, reads};
+use super::{Action, FollowError, LogReply, LogRequest, Mono, ReloadCause, Replica, reads};
+
+/// A node's new key is only in the hosts' files if too few nodes ran to put it into the log.
+const IF_REPLACED: &str = "if that node got a new host while this one was away, copy cluster.toml from the host on which \
+    `quorate node replace` ran, and start this node again";
 
 impl Replica {
     /// Ask the store for what is due.
@@ -60,6 +64,12 @@ impl Replica {
             }
             match self.follower.take_in(row) {
                 Ok(taken) => self.acknowledge(&taken, actions),
+                Err(
+                    error @ FollowError::Signature {
+                        error: SignatureError::Invented(_) | SignatureError::Wrong(_),
+                        ..
+                    },
+                ) => return self.misfit(format_args!("{error}; {IF_REPLACED}"), actions),
                 Err(error) => return self.misfit(error, actions),
             }
             if is_same == Some(true) || (known_to.next()..=self.follower.end().index).contains(&index) {

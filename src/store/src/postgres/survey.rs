@@ -15,7 +15,7 @@ use super::connection::Connection;
 use super::fault::{Fault, classify};
 use super::hosts::Host;
 use super::session::Session;
-use super::settings::Settings;
+use super::settings::{Settings, with_source};
 use super::{SERVER, licence, value};
 use crate::SCHEMA_VERSION;
 use crate::finding::{Finding, Verdict, megabytes};
@@ -97,13 +97,13 @@ pub(crate) async fn survey(url: &str, time_limit: Duration) -> Result<Vec<Findin
 
 async fn look_at_host(host: &Host) -> Finding {
     let about = format!("host {}", host.name);
-    let way = match (&host.tls, host.is_local()) {
+    let (way, is_private) = match (&host.tls, host.is_local()) {
         (Some(_), _) if host.config.get_ssl_mode() == SslMode::Prefer => {
-            "not encrypted if the server or an attacker declines TLS"
+            ("not encrypted if the server or an attacker declines TLS", false)
         }
-        (Some(_), _) => "TLS",
-        (None, true) => "on this host",
-        (None, false) => "not encrypted",
+        (Some(_), _) => ("TLS", true),
+        (None, true) => ("on this host", true),
+        (None, false) => ("not encrypted", false),
     };
     // A pooler shows only at the second login.
     let opened = match Session::open(host).await.map(drop) {
@@ -111,7 +111,7 @@ async fn look_at_host(host: &Host) -> Finding {
         failed => failed,
     };
     match opened {
-        Ok(()) if way.starts_with("not encrypted") => Finding::new(
+        Ok(()) if !is_private => Finding::new(
             &about,
             format!("accepts writes, {way}"),
             Verdict::Look,
@@ -145,19 +145,21 @@ async fn look_at_licence(settings: &Settings) -> Finding {
     let held = async {
         let sessions = futures_util::future::try_join_all(logins).await?;
         for session in &sessions {
-            if let Some(warning) = session.hold_transaction().await.map_err(|error| classify(&error))? {
-                return Ok(Some(warning));
+            match session.hold_transaction().await {
+                Ok(None) => {}
+                Ok(Some(warning)) => return Ok(Some((warning, Verdict::Look))),
+                Err(error) if error.code().is_some_and(|code| code.code() == licence::THROTTLED) => {
+                    let said = format!("{} (SQLSTATE {})", with_source(&error), licence::THROTTLED);
+                    return Ok(Some((said, Verdict::Wrong)));
+                }
+                Err(error) => return Err(classify(&error)),
             }
         }
         Ok(None)
     };
     match tokio::time::timeout(LICENCE_WITHIN, held).await {
         Ok(Ok(None)) => Finding::good("licence", "no limit on open transactions, and no warning of one"),
-        Ok(Ok(Some(warning))) => finding(warning, Verdict::Look),
-        Ok(Err(Fault::Again(why))) if why.contains(licence::THROTTLED) => {
-            let said = why.split(". CockroachDB lacks").next().unwrap_or_default();
-            finding(said.to_owned(), Verdict::Wrong)
-        }
+        Ok(Ok(Some((said, verdict)))) => finding(said, verdict),
         Ok(Err(Fault::Again(why) | Fault::Reconnect(why))) => finding(why, Verdict::Unknown),
         Ok(Err(Fault::Final(error))) => finding(error.to_string(), Verdict::Unknown),
         Ok(Err(Fault::Conflict)) | Err(_) => finding("the database did not answer".to_owned(), Verdict::Unknown),
@@ -236,18 +238,14 @@ impl Database {
             let found = format!("version {found}, {SCHEMA_VERSION} is needed");
             Ok(Finding::new("tables", found, verdict, "quorate db migrate"))
         };
-        let mut finding = self.find("tables", TABLES, judge).await;
-        if finding.verdict == Verdict::Unknown {
-            finding.verdict = Verdict::Wrong;
-            let migrate = !finding.found.contains("42501"); // no permission: what was found says what to grant
-            finding.remedy = if migrate {
-                "quorate db migrate"
-            } else {
-                "grant the missing privilege"
-            }
-            .to_owned();
-        }
-        finding
+        let found = self.ask(TABLES).await.and_then(|rows| judge(&rows));
+        found.unwrap_or_else(|error| {
+            let remedy = match error {
+                LogError::Refused(_) => "correct the cause in the column FOUND",
+                _ => "quorate db migrate",
+            };
+            Finding::new("tables", error.to_string(), Verdict::Wrong, remedy)
+        })
     }
 
     async fn privileges(&self) -> Finding {

@@ -110,33 +110,22 @@ impl Ends {
 
     /// What a packet towards the guest carries under this name.
     pub fn tuple_toward_guest(&self) -> Tuple {
-        let (source, destination) = (self.peer.port, self.local.port);
-        let ports = match self.transport {
-            Transport::Tcp => Ports::Tcp { source, destination },
-            Transport::Udp => Ports::Udp { source, destination },
-            Transport::EchoToGuest => Ports::EchoRequest { id: source },
-            Transport::EchoToWorld => Ports::EchoReply { id: destination },
-            Transport::Other(protocol) => Ports::Other(Opaque {
-                protocol,
-                source,
-                destination,
-            }),
-        };
-        Tuple {
-            source: self.peer.address,
-            destination: self.local.address,
-            ports,
-        }
+        self.tuple(self.peer, self.local, Transport::EchoToGuest)
     }
 
     /// What a packet towards the world carries under this name.
     pub fn tuple_toward_world(&self) -> Tuple {
-        let (source, destination) = (self.local.port, self.peer.port);
+        self.tuple(self.local, self.peer, Transport::EchoToWorld)
+    }
+
+    /// `requests`: the kind of echo whose requests go in this direction.
+    fn tuple(&self, from: Endpoint, to: Endpoint, requests: Transport) -> Tuple {
+        let (source, destination) = (from.port, to.port);
         let ports = match self.transport {
             Transport::Tcp => Ports::Tcp { source, destination },
             Transport::Udp => Ports::Udp { source, destination },
-            Transport::EchoToGuest => Ports::EchoReply { id: destination },
-            Transport::EchoToWorld => Ports::EchoRequest { id: source },
+            echo if echo == requests => Ports::EchoRequest { id: source },
+            Transport::EchoToGuest | Transport::EchoToWorld => Ports::EchoReply { id: destination },
             Transport::Other(protocol) => Ports::Other(Opaque {
                 protocol,
                 source,
@@ -144,8 +133,8 @@ impl Ends {
             }),
         };
         Tuple {
-            source: self.local.address,
-            destination: self.peer.address,
+            source: from.address,
+            destination: to.address,
             ports,
         }
     }

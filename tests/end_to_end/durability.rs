@@ -14,7 +14,7 @@ use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
 use harness::shell::sh;
 use quorate::demo::client::connect;
 
-use crate::bulk;
+use harness::bulk;
 
 const FIO: &str = "/srv/fio/fio --name=check --filename=/srv/fio/data --size=16M --rw=randwrite --bs=16k --direct=1 --fsync=64 \
                    --verify=crc32c --verify_fatal=1 --randrepeat=0";

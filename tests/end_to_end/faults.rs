@@ -10,7 +10,7 @@ use quorate::demo::client::{Conversation, Transcript};
 use quorate::demo::topology::{inside, node};
 use quorate::replica::Readiness;
 
-use crate::bulk;
+use harness::bulk;
 
 /// Transfers under way when the fault strikes: long enough to last beyond it. At some 5 MB/s each they take seconds.
 const LARGE: usize = 50 << 20;

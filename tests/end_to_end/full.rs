@@ -6,7 +6,7 @@ use std::time::Duration;
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
 use harness::shell::sh;
 
-use crate::bulk;
+use harness::bulk;
 
 #[test]
 fn unknown_sources_are_refused_before_the_database_is_full() {

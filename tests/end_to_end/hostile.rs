@@ -12,7 +12,7 @@ use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
 use quorate::demo::topology::{self, TAP, inside, node, peer_address};
 use quorate::replica::Readiness;
 
-use crate::bulk;
+use harness::bulk;
 
 /// Puts frames onto a device as they are: hex on its input, one a line. Python has packet sockets, the standard library
 /// here has none.

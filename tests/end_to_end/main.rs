@@ -4,7 +4,6 @@
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
 mod browser;
-mod bulk;
 mod change;
 mod checkpoints;
 mod cities;

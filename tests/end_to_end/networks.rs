@@ -9,7 +9,7 @@ use quorate::demo::client::{Conversation, Pace, get};
 use quorate::demo::cluster::FIRMWARE_IPV6;
 use quorate::demo::topology::{SEGMENT, has_ipv6, inside, own_address};
 
-use crate::bulk;
+use harness::bulk;
 
 /// Where the guest is on a segment without a DHCP server.
 pub const FALLBACK: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 2);

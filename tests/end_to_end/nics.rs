@@ -83,7 +83,7 @@ impl Station {
         let mut question = Vec::new();
         let builder = PacketBuilder::ethernet2(HOST_MAC.0, self.guest.0);
         let builder = builder.ipv4(STATION.octets(), GUEST.octets(), 64);
-        let payload = crate::bulk::payload(bytes);
+        let payload = harness::bulk::payload(bytes);
         builder
             .icmpv4_echo_request(VLAN, number)
             .write(&mut question, &payload)

@@ -9,7 +9,7 @@ use harness::terminal::Terminal;
 use quorate::admin::{AdminError, Client};
 use quorate::log::Button;
 
-use crate::bulk;
+use harness::bulk;
 
 /// `quorate console` with open ends; killed when dropped.
 struct Console {

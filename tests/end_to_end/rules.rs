@@ -11,8 +11,8 @@ use quorate::demo::topology::switch::{CLIENT, CLIENT_NIC, FLOATING};
 use quorate::demo::topology::{inside, node};
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::bulk;
 use crate::sniffer::Sniffer;
+use harness::bulk;
 
 /// The guest's second address, and the client's.
 const SECOND: Ipv4Addr = Ipv4Addr::new(10, 9, 0, 151);

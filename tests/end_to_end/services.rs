@@ -2,7 +2,7 @@
 
 use harness::lab::{Lab, Setup, StoreKind, guest};
 
-use crate::bulk;
+use harness::bulk;
 
 fn stock_clients(store: StoreKind) {
     let Some(lab) = Lab::start(&Setup::on(store)) else {

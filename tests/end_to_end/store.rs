@@ -8,7 +8,7 @@ use quorate::demo::client::{Conversation, Pace};
 use quorate::store::etcd::status::MemberState;
 use quorate::store::{self, Missing, Store};
 
-use crate::bulk;
+use harness::bulk;
 
 const IN_ARCHIVES: &str = "[checkpoint]\nevery_s = 2\n";
 const ON_NODES: &str = "[checkpoint]\nevery_s = 2\nsql_blocks = false\n";

@@ -4,16 +4,16 @@
 //! otherwise there are `QUORATE_ROUNDS` of them.
 
 use std::cell::OnceCell;
-use std::io::{Read, Write};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use harness::bulk;
 use harness::disk::Disk;
 use harness::hosts::Lab;
 use harness::network::{FLOATING, HOSTS, Layout, set_silent};
 use harness::shell::sh;
-use quorate::demo::client::{connect, get};
+use quorate::demo::client::get;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
@@ -21,6 +21,7 @@ use rand::{RngExt, SeedableRng};
 use crate::hosts::{join, wait_for_verdict};
 
 const STEPS: usize = 8;
+/// It makes entries that are long enough for payloads.
 const UPLOAD_BYTES: usize = 60_000;
 /// A member compares its data with the others' every ten seconds.
 const DAMAGE_SHOWS_WITHIN: Duration = Duration::from_secs(15);
@@ -62,21 +63,13 @@ struct Site {
     lab: Lab,
 }
 
-fn ask() -> Option<u64> {
-    let (_, body) = get(SocketAddr::new(FLOATING[0].parse().unwrap(), 80), "/status.json").ok()?;
-    serde_json::from_slice::<serde_json::Value>(&body).ok()?["http_requests"].as_u64()
+fn web_server() -> SocketAddr {
+    SocketAddr::new(FLOATING[0].parse().unwrap(), 80)
 }
 
-/// Makes entries that are long enough for payloads.
-fn upload() -> std::io::Result<()> {
-    let (mut stream, body) = (
-        connect(SocketAddr::new(FLOATING[0].parse().unwrap(), 80))?,
-        [7; UPLOAD_BYTES],
-    );
-    let head =
-        format!("POST /sink HTTP/1.1\r\nHost: guest\r\nContent-Length: {UPLOAD_BYTES}\r\nConnection: close\r\n\r\n");
-    stream.write_all(&[head.as_bytes(), &body].concat())?;
-    stream.read_to_end(&mut Vec::new()).map(drop)
+fn ask() -> Option<u64> {
+    let (_, body) = get(web_server(), "/status.json").ok()?;
+    serde_json::from_slice::<serde_json::Value>(&body).ok()?["http_requests"].as_u64()
 }
 
 fn new_disk(lab: &Lab, host: &str) -> Disk {
@@ -118,7 +111,7 @@ impl Site {
             while let Some(counts) = shared.upgrade() {
                 drop(counts.lock().unwrap());
                 let answer = ask();
-                let _ = upload(); // it fails while the guest is paused
+                let _ = bulk::upload(web_server(), &[7; UPLOAD_BYTES]); // it fails while the guest is paused
                 counts.lock().unwrap().extend(answer);
                 std::thread::sleep(Duration::from_millis(100));
             }

@@ -20,8 +20,6 @@ use crate::waiting::seconds;
 
 /// How often the command asks how far the nodes are.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// The releases that cannot read a machine with ports.
-const BEFORE_PORTS: [&str; 2] = ["0.1.0", "0.2.0"];
 
 /// Arguments of `upgrade`.
 #[derive(Debug, Args)]
@@ -90,7 +88,7 @@ fn status(socket: &Path) -> Result<UpgradeStatus, AdminError> {
 impl Upgrade<'_> {
     /// A shadow run from a checkpoint before the ports would find only a divergence, which the operator may accept.
     fn check_way_back(&self) -> Result<(), Failure> {
-        if !BEFORE_PORTS.contains(&self.version.as_str()) {
+        if !quorate_host::build::is_earlier_release(self.version.as_str()) {
             return Ok(());
         }
         if super::admin::device_config(&self.socket)?.is_some_and(|it| it.has_ports()) {

@@ -60,7 +60,14 @@ pub fn is_former(version: &Version) -> bool {
     version.as_str() == FORMER
 }
 
-/// Where its program belongs.
+/// Whether `name`, which may end in `+BUILD`, is that of a release before this program's.
+#[doc(hidden)]
+#[must_use]
+pub fn is_earlier_release(name: &str) -> bool {
+    [FORMER, COMPATIBLE].contains(&name.split_once('+').map_or(name, |(version, _)| version))
+}
+
+/// Where the program of [`is_former`] belongs.
 #[must_use]
 pub fn former_program() -> PathBuf {
     program_of(FORMER)

@@ -5,6 +5,8 @@ pub mod clock;
 pub mod confine;
 #[doc(hidden)]
 pub mod crash;
+#[doc(hidden)]
+pub mod durable;
 pub mod lifetime;
 pub mod text;
 pub mod tls;

@@ -354,7 +354,7 @@ impl Host {
     pub(super) fn send(&self, planned: &Planned, status: &Status) -> Result<Vec<File>, Failure> {
         let (runtime, directory, mut locks) = (runtime()?, self.config.logged_settings().fetched(), Vec::new());
         for hash in planned.settings.hashes() {
-            if !status.version.starts_with("0.2.") {
+            if !quorate_host::build::is_earlier_release(&status.version) {
                 let new = planned.files.get(&hash);
                 let progress = progress("copying a file of the guest", new.map_or(0, |file| file.bytes));
                 let offered = runtime.block_on(fetched::offer(&self.config, (&hash, new), |bytes| progress.inc(bytes)));

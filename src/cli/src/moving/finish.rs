@@ -1,7 +1,6 @@
 //! `quorate db move --finish`: makes one host's settings and services fit the store that its node has gone to.
 
 use std::fs;
-use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown, fchown};
 use std::path::{Path, PathBuf};
 
@@ -169,17 +168,12 @@ fn write_store(node_file: &Path, config: &Config, notice: &MoveNotice) -> Result
 
 /// Writes all of `text` or nothing, with the owner and mode of the file `like`.
 pub(crate) fn replace_file(file: &Path, text: &str, like: &Path) -> Result<(), InstallError> {
-    let write = || -> io::Result<()> {
-        let (like, directory) = (like.metadata()?, file.with_file_name("."));
-        let mut new = tempfile::NamedTempFile::new_in(&directory)?;
-        fchown(&new, Some(like.uid()), Some(like.gid()))?;
-        new.as_file().set_permissions(like.permissions())?;
-        new.write_all(text.as_bytes())?;
-        new.as_file().sync_all()?;
-        new.persist(file)?;
-        fs::File::open(directory)?.sync_all()
+    let make_alike = |new: &fs::File| {
+        let like = like.metadata()?;
+        fchown(new, Some(like.uid()), Some(like.gid()))?;
+        new.set_permissions(like.permissions())
     };
-    write().map_err(at(file))
+    quorate_host::durable::replace(file, text.as_bytes(), make_alike).map_err(at(file))
 }
 
 /// The store that this node's member serves. `quorate db move` begins one before the machine is in it.

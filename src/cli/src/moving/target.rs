@@ -15,6 +15,7 @@ use quorate_store::postgres::url;
 
 use super::finish::{is_packaged, unfinished};
 use crate::init::{built_in, new_key, start_services};
+use crate::install::write_state;
 use crate::{Exit, Failure};
 
 const BUILT_IN: &str = "built-in";
@@ -151,11 +152,8 @@ pub(super) async fn found(file: &Path, config: &Config, store: &Store) -> Result
         return Ok(());
     }
     let found = found_file(&config.state_dir, machine);
-    // Not through a link: the directory is the service's.
-    if let Err(error) = File::create_new(&found)
-        && error.kind() != ErrorKind::AlreadyExists
-    {
-        return Err(Failure::of_file(&error, format!("{}: {error}", found.display())));
+    if !found.exists() {
+        write_state(&found, &[])?;
     }
     eprint!("{}", start_services(machine, &[built_in::SERVICE], !is_packaged(file))?);
     Ok(())

@@ -9,10 +9,11 @@
 //! ```
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::io::{self, Read};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use quorate_host::durable;
 use quorate_protocol::log::moving::MoveNotice;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -107,7 +108,7 @@ impl Moves {
         let directory = self.files_of(notice);
         DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
         for (name, text) in &notice.files {
-            replace(&directory, name, text.as_bytes())?;
+            durable::replace(&directory.join(name), text.as_bytes(), |_| Ok(()))?;
         }
         let mut earlier = self.announced();
         earlier.retain(|other| other.url != notice.url);
@@ -190,19 +191,7 @@ pub(super) fn read_kept<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T
 
 pub(super) fn write_kept(path: &Path, value: &impl Serialize) -> io::Result<()> {
     let bytes = postcard::to_extend(value, vec![FORMAT]).map_err(io::Error::other)?;
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    replace(&path.with_file_name("."), &name, &bytes)
-}
-
-/// After a power cut, the file has its old or its new contents.
-fn replace(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let new = directory.join(format!(".{name}"));
-    let mut options = File::options();
-    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(new, directory.join(name))?;
-    File::open(directory)?.sync_all()
+    durable::replace(path, &bytes, |_| Ok(()))
 }
 
 #[cfg(test)]

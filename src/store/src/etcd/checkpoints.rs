@@ -159,6 +159,11 @@ impl Etcd {
         }
     }
 
+    /// Whether the pending checkpoint is not that of `claim` any more.
+    pub(super) async fn is_replaced(&self, claim: u64) -> Result<bool, LogError> {
+        Ok(self.state().await?.pending.is_none_or(|now| now.claim != claim))
+    }
+
     /// Waits until enough archives have `pending`, for as long as one of them gets on. False: another checkpoint has replaced it.
     async fn spread(&self, marker: Marker, pending: &Pending) -> Result<bool, LogError> {
         let (named, mut until, mut steps) = ((pending.header.index, pending.header.digest), Instant::now(), None);
@@ -183,7 +188,7 @@ impl Etcd {
             if is_enough(have, coming, members.len()) {
                 return Ok(true);
             }
-            if self.state().await?.pending.is_none_or(|now| now.claim != pending.claim) {
+            if self.is_replaced(pending.claim).await? {
                 return Ok(false);
             }
             if steps.replace(sum) != Some(sum) {

@@ -41,7 +41,7 @@ impl Etcd {
             let Some(lacking) = lacking_hosts(questions, begun.elapsed()).await else {
                 return self.change_pending(claim, |it| it.header.state = WHOLE).await;
             };
-            if self.state().await?.pending.is_none_or(|now| now.claim != claim) {
+            if self.is_replaced(claim).await? {
                 return Ok(false);
             }
             if begun.elapsed() >= self.time_limit {

@@ -93,12 +93,26 @@ fn linux_gets_a_disk_and_a_nic(kind: GuestKind, guest_extra: &'static str) {
     let setup = Setup {
         guest: kind,
         guest_extra,
-        cluster_extra: "\n[checkpoint]\nevery_s = 1\nkeep = 1000\n", // the end replays the first minute
+        // The end replays the first minute.
+        cluster_extra: "\n[checkpoint]\nevery_s = 1\nkeep = 1000\n[[guest.disk]]\nsize_mb = 3\n",
         ..Setup::on(StoreKind::Postgres)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     Terminal::open(&lab, 0).wait_for("quorate# ", 5 * TIMEOUT);
     let before = lab.cluster.status(0).unwrap().committed.to_string();
+
+    // Until the log has settings, only a host's file can name the images.
+    let file = lab.cluster.node_directory(0).join("cluster.toml");
+    let whole = fs::read_to_string(&file).unwrap();
+    lab.cluster.kill(0);
+    lab.edit(0, "cluster.toml", |text| {
+        text.replace("[[guest.disk]]\nsize_mb = 3\n", "")
+    });
+    lab.fails(0, &["run"], 78, "the settings only");
+    fs::write(&file, whole).unwrap();
+    lab.cluster.start_node(0).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
+
     let image = lab.cluster.node_directory(0).join("../data.img");
     fs::write(&image, "new disk".repeat(128)).unwrap();
     let disk = format!("[[guest.disk]]\nimage = {image:?}\nsize_mb = 1\n");
@@ -152,12 +166,14 @@ fn linux_gets_a_disk_and_a_nic(kind: GuestKind, guest_extra: &'static str) {
     let done = output(&node(0), &mut lab.quorate(0, &["replay", "--to", &before])).unwrap();
     assert!(done.status.success(), "{done:?}");
 
-    // A host without the image says so.
-    lab.cluster.kill(0);
+    // Now the log names them, so a file that lacks a disk does not stop its node, and nobody loses the disk by it.
     lab.edit(0, "cluster.toml", |text| {
         text[..text.rfind("[[guest.disk]]").unwrap()].into()
     });
-    lab.fails(0, &["run"], 78, "disks, the settings only");
+    restart(&mut lab, 0);
+    assert!(lab.log(0).contains("other hardware than this host's settings"));
+    lab.assert_digests_equal();
+    lab.fails(0, &["guest", "apply"], 75, "only while the guest is off");
 }
 
 #[test]

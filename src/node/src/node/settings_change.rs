@@ -1,6 +1,6 @@
 //! A node's part in a proposal of other settings: it checks them on a thread, and says in the log whether it can run with them.
 //!
-//! At their switch the main loop ends, and this process opens everything again (`start/revising.rs`).
+//! At their switch the main loop ends, and this process opens everything again (`start/settings.rs`).
 
 use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;

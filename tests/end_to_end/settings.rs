@@ -81,6 +81,8 @@ fn one_host_changes_the_settings_of_all() {
     lab.fails(0, &["config", "apply", &other_board], 78, "guest.board");
     let other_mac = changed(&lab, |text| text.replace("00:00:02", "00:00:03"));
     lab.fails(0, &["config", "apply", &other_mac], 75, "guest.mac");
+    let misspelt = changed(&lab, |text| format!("\n\n  colour = 1\n{text}"));
+    lab.fails(0, &["config", "apply", &misspelt], 78, "wanted.toml:3:3: ");
 
     lab.edit(1, "node.toml", |text| format!("settings_from_log = false\n{text}"));
     let only_echo = changed(&lab, |text| text.replace("[\"all\"]", "[\"tcp/7\"]"));

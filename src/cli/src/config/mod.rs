@@ -110,7 +110,7 @@ fn apply_own(change: &mut Change<'_>, scope: Scope) -> Result<(), Failure> {
 }
 
 fn apply(change: &mut Change<'_>, file: &Path, directory: &Path) -> Result<(), Failure> {
-    let whole = quorate_guest::config::read_table(file)?;
+    let whole = SharedSettings::read_checked(file)?;
     if let Some(host) = &change.host {
         let own = install::cluster_table(&host.file)?.1;
         if let Some(key) = LOCAL_KEYS

@@ -121,6 +121,8 @@ impl ConfigError {
 pub(super) struct Source {
     pub(super) path: PathBuf,
     text: String,
+    /// Where the file's own text begins.
+    begins_at: usize,
     /// The text is not that of the file alone, but has the log's settings.
     is_logged: bool,
     /// Where this host keeps the files that the settings name by their hash.
@@ -158,6 +160,7 @@ impl Source {
         Source {
             path: path.into(),
             text: text.to_owned(),
+            begins_at: 0,
             is_logged: false,
             fetched: PathBuf::new(),
         }
@@ -170,6 +173,15 @@ impl Source {
             text,
             is_logged,
             ..self.clone()
+        }
+    }
+
+    /// The same behind these `lines`, which positions do not count.
+    pub(super) fn after(self, lines: &str) -> Source {
+        Source {
+            text: format!("{lines}{}", self.text),
+            begins_at: lines.len(),
+            ..self
         }
     }
 
@@ -244,7 +256,7 @@ impl Source {
         while !self.text.is_char_boundary(start) {
             start -= 1;
         }
-        let before = &self.text[..start];
+        let before = &self.text[self.begins_at.min(start)..start];
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
         ConfigError::At {

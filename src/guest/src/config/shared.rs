@@ -11,6 +11,7 @@ use std::str::FromStr;
 use quorate_protocol::replica::cluster_state::SettingsEntry;
 use toml::{Table, Value};
 
+use super::error::Source;
 use super::logged::{Hardware, Revised};
 use super::{ConfigError, Store};
 
@@ -129,11 +130,21 @@ impl SharedSettings {
     /// # Errors
     /// Names the key, and what to do.
     pub fn check(&self) -> Result<super::Cluster, ConfigError> {
-        let store = Store::Sqlite("none".into()).url();
-        let values = ["machine".to_owned(), store, "none".to_owned()];
-        let own = LOCAL_KEYS.map(str::to_owned).into_iter().zip(values.map(Value::String));
-        let source = super::Source::new("cluster.toml", "").revised(self.on_host(&own.collect()).to_string());
+        let source = Source::new("cluster.toml", "").revised(self.on_host(&stand_ins()).to_string());
         super::cluster::resolve(&source, source.parse()?)
+    }
+
+    /// Reads a `file` with such settings, or a whole `cluster.toml`, and checks them likewise.
+    ///
+    /// # Errors
+    /// Names the file, the line and the key, and what to do.
+    #[doc(hidden)]
+    pub fn read_checked(file: &Path) -> Result<Table, ConfigError> {
+        let source = Source::read_named(file)?;
+        let (whole, mut lacking) = (source.table()?, stand_ins());
+        lacking.retain(|key, _| !whole.contains_key(key));
+        let source = source.after(&lacking.to_string());
+        super::cluster::resolve(&source, source.parse()?).map(|_| whole)
     }
 
     /// The guest's files, as they are written.
@@ -198,6 +209,20 @@ impl SharedSettings {
         compare("", Some(&before), Some(&after), &mut found);
         found
     }
+}
+
+/// Values for [`LOCAL_KEYS`] that pass every check.
+fn stand_ins() -> Table {
+    let values = [
+        "machine".to_owned(),
+        Store::Sqlite("none".into()).url(),
+        "none".to_owned(),
+    ];
+    LOCAL_KEYS
+        .map(str::to_owned)
+        .into_iter()
+        .zip(values.map(Value::String))
+        .collect()
 }
 
 fn compare(key: &str, before: Option<&Value>, after: Option<&Value>, found: &mut Vec<Difference>) {

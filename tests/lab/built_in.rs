@@ -3,6 +3,8 @@
 use harness::hosts::Lab;
 use harness::network::{FLOATING, HOSTS, Layout, number};
 
+use crate::procedures::refuses;
+
 fn assert_checks_pass(lab: &Lab, host: &str, protection: &str) {
     let says_so = |lab: &Lab| {
         lab.try_on(host, "quorate check --json")
@@ -79,6 +81,7 @@ fn two_nodes_and_a_witness_beside_debians_own_etcd() {
         "store.key"
     );
     assert!(lab.on("c", "quorate status").contains("c is a witness of door"));
+    refuses(&lab, "c", "quorate config show", "this host is a witness of door");
     let mut off = HOSTS[0];
     lab.survives(FLOATING[0], "powered off", |lab, host, _| {
         lab.power_off(host);

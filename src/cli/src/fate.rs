@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_guest::config::{Config, Store};
+use quorate_guest::config::Config;
 use quorate_store::{Etcd, Missing};
 
 use crate::install::clear_host;
@@ -14,18 +14,15 @@ pub(crate) const REMOVED: &str = "was removed from the cluster";
 /// What has become of this host's node, if the store knows more than the host's own settings.
 pub(crate) fn fate(config: &Config, time_limit: Duration) -> Option<&'static str> {
     let (url, machine) = (config.cluster.store.url(), &config.cluster.machine);
-    let ask = async {
+    let (known, own) = (config.cluster.membership()?, config.cluster.node(config.me).member());
+    runtime().ok()?.block_on(async {
         let store = Etcd::open(&url, machine, time_limit, Missing::Refuse).await.ok()?;
-        match store.has_moved(&config.node).await.ok()? {
-            true => Some("runs on another host now"),
-            false => store
-                .has_removed(&config.node, config.cluster.revised_at().0)
-                .await
-                .ok()?
-                .then_some(REMOVED),
+        if store.has_moved(&config.node).await.ok()? {
+            return Some("runs on another host now");
         }
-    };
-    matches!(config.cluster.store, Store::Etcd(_)).then(|| runtime().ok()?.block_on(ask))?
+        let is_removed = store.has_removed(&(own.name, own.address), &known).await;
+        is_removed.ok()?.then_some(REMOVED)
+    })
 }
 
 /// Fails if the built-in store knows that this host has no node any more.

@@ -316,6 +316,7 @@ pub(super) fn join(arguments: &JoinArgs) -> Result<(), Failure> {
     if let Store::Etcd(url) = &prepared.config.cluster.store {
         built_in::check_host(url, &prepared.config.node)?;
         built_in::check_version(url, &prepared.config.node, &invitation.machine)?;
+        built_in::check_still_invited(&prepared.config, arguments.start.time_limit)?;
         built_in::fetch_files(&prepared, arguments.start.time_limit)?;
         return begin(prepared, &arguments.start);
     }

@@ -272,17 +272,18 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         logging::start_quiet();
         quorate_guest::files::progress::observe(meter::show);
     }
-    let file = || settings(cli.config.as_deref(), cli.machine.as_deref());
+    let place = || settings(cli.config.as_deref(), cli.machine.as_deref());
+    let file = || member::unless_witness(place()?);
     let config = || Config::load(&file()?).map_err(Failure::from);
     let of_service = || Config::load(&file()?).map_err(Failure::of_service);
-    let named = (cli.config.is_some() || cli.machine.is_some()).then(file);
-    let witness = || file().map_or(Ok(None), |file| member::witness(&file));
+    let named = (cli.config.is_some() || cli.machine.is_some()).then(place);
+    let witness = || place().map_or(Ok(None), |file| member::witness(&file));
     match cli.command {
         Command::Run(arguments) => run::run(&file()?, &arguments),
-        Command::Store(arguments) => member::run(&file()?, &arguments),
+        Command::Store(arguments) => member::run(&place()?, &arguments),
         Command::Init(arguments) => init::init(&arguments),
         Command::Join(arguments) => init::join(&arguments),
-        Command::Leave(arguments) => removal::leave(&arguments, &file()?),
+        Command::Leave(arguments) => removal::leave(&arguments, &place()?),
         Command::Destroy(arguments) => removal::destroy(&arguments, named.transpose()?.as_deref()),
         Command::Invite(arguments) => config::nodes::invite(&arguments, &file()?),
         Command::Config(command) => config::config(&command, file),

@@ -1,6 +1,6 @@
 //! This host's member of the built-in store: `quorate store`, and the commands that work on a witness.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -40,6 +40,22 @@ pub(super) fn witness(file: &Path) -> Result<Option<Witness>, Failure> {
         _ => None,
     };
     Ok(found.map(|file| Witness::load(file)).transpose()?)
+}
+
+/// `file`, for a command that needs the settings of a node.
+pub(super) fn unless_witness(file: PathBuf) -> Result<PathBuf, Failure> {
+    let Some(witness) = witness(&file)? else {
+        return Ok(file);
+    };
+    let what = format!("this host is a witness of {}, and has no node", witness.machine);
+    let fix = "run this command on a node's host; `quorate status`, `check`, `list`, `leave` and `destroy` work here";
+    Err(Failure::new(Exit::Config, what, fix))
+}
+
+/// Whether another host has the place of this `witness`.
+pub(super) fn is_replaced(witness: &Witness) -> Result<bool, Failure> {
+    let members = runtime()?.block_on(status::members(&witness.store.to_string(), &witness.machine))?;
+    Ok(members.iter().any(|it| it.member == witness.name && has_moved(it)))
 }
 
 /// Runs the member until SIGTERM or SIGINT.

@@ -11,7 +11,7 @@ use clap::Args;
 use quorate_guest::config::{Config, Store, Witness};
 use quorate_node::admin;
 use quorate_protocol::log::LogError;
-use quorate_store::etcd::standing::{has_moved, voters};
+use quorate_store::etcd::standing::voters;
 use quorate_store::etcd::status;
 use quorate_store::heartbeats::Heartbeats;
 use quorate_store::{self as store, Missing};
@@ -241,8 +241,7 @@ fn check_member_is_out(config: &Config) -> Result<(), Failure> {
 
 fn check_replaced(witness: &Witness) -> Result<(), Failure> {
     let name = &witness.name;
-    let members = runtime()?.block_on(status::members(&witness.store.to_string(), &witness.machine))?;
-    if members.iter().any(|it| it.member == *name && has_moved(it)) {
+    if member::is_replaced(witness)? {
         return Ok(());
     }
     let fix = format!("run `quorate node replace {name}=ADDRESS` on a node's host first; {FORCE}");

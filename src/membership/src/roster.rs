@@ -26,6 +26,14 @@ impl Roster {
         has(&self.removed) && !has(&self.members)
     }
 
+    /// Whether this `host` has lost its node since the `known` roster. Its successor may have the same name and address.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_removed(&self, host: &Host, known: &Roster) -> bool {
+        let removals = |roster: &Roster| roster.removed.iter().filter(|it| *it == host).count();
+        self.entry > known.entry && (self.evicts(host.1) || removals(self) > removals(known))
+    }
+
     /// Goes on with `later`. A member of whose name that says nothing stays: it is a witness that only some hosts' files name.
     pub fn follow(&mut self, later: &Roster) {
         let mut members = std::mem::replace(self, later.clone()).members;
@@ -63,4 +71,27 @@ impl Roster {
 /// No member's name has a space, and release 0.2.0 reads no other list.
 fn moved((name, address): &Host) -> Host {
     (format!("{name} moved"), *address)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_is_removed_even_if_its_successor_has_its_name_and_address() {
+        let host: Host = ("c".to_owned(), ([192, 0, 2, 3], 7200).into());
+        let replaced = |times| Roster {
+            entry: 10 * times as u64,
+            members: vec![host.clone()],
+            removed: vec![host.clone(); times],
+        };
+        for (now, known) in (0..3).flat_map(|now| (0..3).map(move |known| (now, known))) {
+            assert_eq!(replaced(now).has_removed(&host, &replaced(known)), now > known);
+        }
+        let changed_otherwise = Roster {
+            entry: 15,
+            ..replaced(1)
+        };
+        assert!(!changed_otherwise.has_removed(&host, &replaced(1)));
+    }
 }

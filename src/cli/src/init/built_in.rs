@@ -13,7 +13,9 @@ use quorate_store::etcd::url::{Member, PORT_STEP, Url};
 use quorate_store::member::{archive_file, version};
 
 use super::{JoinArgs, start_services};
+use crate::fate::fate;
 use crate::install::{self, Invitation, Prepared, SETTINGS, STATE};
+use crate::member::is_replaced;
 use crate::output::{print, progress};
 use crate::waiting::runtime;
 use crate::{Exit, Failure};
@@ -22,6 +24,8 @@ use crate::{Exit, Failure};
 pub(crate) const KEY: &str = "store.key";
 /// The service of a member, and its command.
 pub(crate) const SERVICE: (&str, &str) = ("quorate-store", "store");
+/// A store without a quorum cannot say what has become of a node, and may need that node's member.
+const FATE_WITHIN: Duration = Duration::from_secs(5);
 
 /// The address of the member on a host that has, or would have, a node at `peer`.
 pub(crate) fn member_at(peer: SocketAddr) -> SocketAddr {
@@ -77,6 +81,20 @@ pub(crate) fn check_version(url: &Url, name: &str, machine: &str) -> Result<(), 
     let fits = own.fits(reports.iter().filter(|it| it.is_up).filter_map(|it| it.version));
     let fix = "then run this command again; store.md says which versions work together";
     fits.map_err(|misfit| Failure::new(Exit::Config, misfit.to_string(), fix))
+}
+
+/// Refuses the invitation of a node that was removed or replaced afterwards.
+pub(super) fn check_still_invited(config: &Config, time_limit: Duration) -> Result<(), Failure> {
+    let Some(fate) = fate(config, time_limit.min(FATE_WITHIN)) else {
+        return Ok(());
+    };
+    Err(outdated(&format!("node {} {fate}", config.node), &config.node))
+}
+
+fn outdated(why: &str, name: &str) -> Failure {
+    let fix =
+        format!("paste the newest invitation for {name}; `quorate invite {name}` on a host of the machine prints one");
+    Failure::unchanged(Exit::Config, format!("this invitation is out of date: {why}"), fix)
 }
 
 /// Refuses if this host's member cannot begin the store.
@@ -197,6 +215,12 @@ pub(super) fn join_as_witness(invitation: &Invitation, arguments: &JoinArgs) -> 
     }
     check_host(&witness.store, &witness.name)?;
     check_version(&witness.store, &witness.name, machine)?;
+    if is_replaced(&witness)? {
+        return Err(outdated(
+            &format!("the witness {} runs on another host now", witness.name),
+            &witness.name,
+        ));
+    }
     print(format!("{}: settings of witness {}\n", staged.finish()?.display(), witness.name).as_bytes())?;
     print(start_services(&witness.machine, &[SERVICE], arguments.start.no_start)?.as_bytes())
 }

@@ -7,6 +7,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use quorate_store::etcd::membership::Membership;
 use quorate_store::etcd::url::{Member, PORT_STEP, Url};
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
@@ -194,6 +195,20 @@ impl Cluster {
         };
         let others = url.members.iter().filter(|it| self.node_id(&it.name).is_none());
         others.cloned().collect()
+    }
+
+    /// The members that these settings want, and those that they have removed. `None`: the store is another one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn membership(&self) -> Option<Membership> {
+        let Store::Etcd(url) = &self.store else { return None };
+        let pair = |member: Member| (member.name, member.address);
+        let removed = self.removed().into_iter().map(|id| self.node(id).member());
+        Some(Membership {
+            entry: self.revised_at().0,
+            members: url.members.iter().cloned().map(pair).collect(),
+            removed: removed.map(pair).collect(),
+        })
     }
 
     /// Goes on with `store`. If that is the built-in one, its members follow the nodes that were added and removed.

@@ -3,13 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_guest::config::Config;
-use quorate_guest::config::{Cluster, ConfigError, Store};
+use quorate_guest::config::{Config, ConfigError};
 use quorate_protocol::log::Index;
 use quorate_store::AnyLog;
-use quorate_store::etcd::membership::Membership;
 use quorate_store::etcd::status::MemberStatus;
-use quorate_store::etcd::url::Member;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tracing::info;
@@ -32,7 +29,8 @@ impl Members {
     /// For the node of `config`, whose member has the same name. The log has put settings into force at entry `revised_at`; the host's own
     /// may be from entries that were given up, and then they are not announced.
     pub(super) fn start(log: &Arc<AnyLog>, config: &Config, revised_at: Option<Index>) -> Members {
-        let wanted = membership(&config.cluster).filter(|wanted| Some(Index(wanted.entry)) == revised_at);
+        let wanted = config.cluster.revision.and(config.cluster.membership());
+        let wanted = wanted.filter(|wanted| Some(Index(wanted.entry)) == revised_at);
         let (name, witnesses) = (config.node.clone(), config.cluster.witnesses());
         let (wanted, witnesses) = (
             wanted.unwrap_or_default(),
@@ -95,21 +93,4 @@ pub(super) async fn check_place(log: &AnyLog, config: &Config) -> Result<(), Nod
         })),
         _ => Ok(()),
     }
-}
-
-/// `None`: the store is another one, or the log has no settings.
-fn membership(cluster: &Cluster) -> Option<Membership> {
-    let (Store::Etcd(url), Some(logged)) = (&cluster.store, cluster.revision) else {
-        return None;
-    };
-    let pair = |member: Member| (member.name, member.address);
-    Some(Membership {
-        entry: logged.entry,
-        members: url.members.iter().cloned().map(pair).collect(),
-        removed: cluster
-            .removed()
-            .into_iter()
-            .map(|id| pair(cluster.node(id).member()))
-            .collect(),
-    })
 }

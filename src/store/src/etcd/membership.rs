@@ -27,6 +27,16 @@ pub struct Membership {
     pub removed: Vec<(String, SocketAddr)>,
 }
 
+impl Membership {
+    fn roster(&self) -> Roster {
+        Roster {
+            entry: self.entry,
+            members: self.members.clone(),
+            removed: self.removed.clone(),
+        }
+    }
+}
+
 impl Etcd {
     /// Announces `wanted`, unless there is a newer one, and takes the members of removed nodes out of etcd's quorum.
     ///
@@ -42,11 +52,7 @@ impl Etcd {
     /// See [`Etcd::follow`].
     #[doc(hidden)]
     pub async fn follow_beside(&self, wanted: &Membership, witnesses: &[String]) -> Result<(), LogError> {
-        let mut wanted = Roster {
-            entry: wanted.entry,
-            members: wanted.members.clone(),
-            removed: wanted.removed.clone(),
-        };
+        let mut wanted = wanted.roster();
         let later = |known: &Roster| {
             wanted.keep_moves(known, witnesses);
             (known.entry < wanted.entry).then_some(wanted)
@@ -113,17 +119,13 @@ impl Etcd {
             .any(|host| host.0 == name && roster.has_moved(host)))
     }
 
-    /// Whether settings after the entry `revised_at` have removed the host of the member called `name`.
+    /// Whether settings after the `known` ones have removed the node of this `host`.
     ///
     /// # Errors
     /// The store is away.
     #[doc(hidden)]
-    pub async fn has_removed(&self, name: &str, revised_at: u64) -> Result<bool, LogError> {
-        let (roster, url) = (self.roster().await?, self.client.url());
-        Ok(roster.entry > revised_at
-            && url
-                .position(name)
-                .is_some_and(|at| roster.evicts(url.members[at].address)))
+    pub async fn has_removed(&self, host: &(String, SocketAddr), known: &Membership) -> Result<bool, LogError> {
+        Ok(self.roster().await?.has_removed(host, &known.roster()))
     }
 
     async fn roster(&self) -> Result<Roster, LogError> {

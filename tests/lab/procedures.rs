@@ -101,6 +101,13 @@ fn a_pc_is_installed_changed_copied_and_removed() {
 
     let [back_up] = steps("how-to/backups", "Back up");
     let [copy, remove] = steps("how-to/backups", "Try a backup");
+    // Neither edit is applied. The node has started with the first one, and could not run with the second.
+    let edit = |command: &str| lab.on("c", &format!("{command} /etc/quorate/door/cluster.toml"));
+    edit("sed -i -e '/guest.disk]]/a size_mb = 10' -e '$a [[guest.disk]]\\nsize_mb = 1'");
+    lab.on("c", "systemctl restart quorate@door");
+    lab.settle();
+    edit("sed -i 's/^ram_mb = .*/ram_mb = 300/'");
+    edit("grep -q 'ram_mb = 300'");
     lab.on("c", &format!("set -e; quorate snapshot create kept; {back_up}{copy}"));
     lab.wait("the copy", |lab| {
         lab.try_on("c", "quorate -m door-test snapshot list")
@@ -127,6 +134,12 @@ fn a_pc_is_installed_changed_copied_and_removed() {
     lab.on("c", "quorate backup verify /var/backups/quorate/door");
 }
 
+fn refuses_invitation(lab: &Lab, host: &str, join: &str, said: &str) {
+    let command = format!("echo {} | {join}", invitation(said, host));
+    refuses(lab, host, &command, "this invitation is out of date");
+    assert_eq!(lab.on(host, "ls -A /etc/quorate; ls -A /var/lib/quorate"), "");
+}
+
 #[test]
 fn hosts_come_go_and_are_lost() {
     let Some(mut lab) = Lab::start_bare() else { return };
@@ -134,10 +147,12 @@ fn hosts_come_go_and_are_lost() {
     let [leave, remove] = steps("how-to/nodes", "Remove a host");
     lab.add_host("d");
     install_package(&lab, "d");
-    paste(&lab, "d", &join, &lab.on("a", &add));
+    let added = lab.on("a", &add);
+    paste(&lab, "d", &join, &added);
     wait_for_nodes(&lab, 4);
     lab.survives(FLOATING[0], "left", |lab, _, _| drop(clear_all(lab, "d", &leave)));
     wait_for_nodes(&lab, 3);
+    refuses_invitation(&lab, "d", &join, &added);
 
     let [recover, replace, restart, join] = steps("how-to/recovery", "Most hosts are lost");
     for host in ["b", "c"] {
@@ -151,7 +166,9 @@ fn hosts_come_go_and_are_lost() {
     paste(&lab, "b", &join, &said);
     lab.wait("the new b", |lab| lab.on("a", "quorate list").contains("2 of 3"));
     let [replace, join] = steps("how-to/nodes", "Replace a host");
-    paste(&lab, "c", &join, &lab.on("a", &replace));
+    let [earlier, later] = [(); 2].map(|()| lab.on("a", &replace));
+    refuses_invitation(&lab, "c", &join, &earlier);
+    paste(&lab, "c", &join, &later);
     wait_for_nodes(&lab, 3);
 
     lab.on("c", "systemctl stop quorate@door quorate-store@door");

@@ -23,7 +23,7 @@ use tokio::runtime::Runtime;
 use super::{Exit, Failure};
 use crate::output::{print, print_json};
 use crate::waiting::runtime;
-use target::{Target, describe, refuse_stranger};
+use target::{Target, describe, refuse_other_address};
 
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 const CHECK_EVERY: Duration = Duration::from_millis(250);
@@ -92,14 +92,14 @@ pub(super) fn drill(arguments: &DrillArgs, config: impl FnOnce() -> Result<Confi
     };
     arguments
         .address
-        .map_or(Ok(()), |address| refuse_stranger(address, config, &[]))?;
+        .map_or(Ok(()), |address| refuse_other_address(address, config, &[]))?;
     let mut drill = Drill::new(config)?;
     let refused = |why| Failure::unchanged(Exit::Temporary, format!("a drill is not safe now: {why}"), FIX_FIRST);
     drill.status()?.map_err(refused)?;
     let (_, bridged) = drill.ask(None)?;
     let mut status = drill.status()?.map_err(refused)?;
     let target = Target::find(arguments, (config, &status), &bridged)?;
-    refuse_stranger(target.ping.to, config, &drill.ask(None)?.1)?; // a bridged guest has just used it
+    refuse_other_address(target.ping.to, config, &drill.ask(None)?.1)?; // a bridged guest has just used it
     let (ping, seconds) = (target.ping, OUTAGE.as_secs());
     let what = match drill.members {
         Some(_) => "Each host's node and member of the store stop",

@@ -96,7 +96,7 @@ fn takes_pings(status: &Status, floats: bool) -> bool {
 }
 
 /// Any other computer would answer during each outage. A machine without ports does not learn a `bridged` guest's addresses.
-pub(super) fn refuse_stranger(address: Ipv4Addr, config: &Config, bridged: &[Ipv4Addr]) -> Result<(), Failure> {
+pub(super) fn refuse_other_address(address: Ipv4Addr, config: &Config, bridged: &[Ipv4Addr]) -> Result<(), Failure> {
     let external = config.cluster.translated().flat_map(|(_, nat)| &nat.external);
     let own: Vec<String> = external.chain(bridged).map(Ipv4Addr::to_string).collect();
     let is_unknown = bridged.is_empty() && config.cluster.translated().count() < config.taps.len();

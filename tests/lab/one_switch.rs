@@ -165,6 +165,19 @@ fn a_floating_address_outlives_mistakes_on_its_host_and_changes_only_when_applie
         });
     }
     assert_eq!(blamed(), before);
+
+    // Now the files are out of date, and the routes follow the log.
+    lab.on(
+        "b",
+        &format!("quorate config show | sed 's/{new}/{old}/' | quorate config apply -"),
+    );
+    wait_found(&lab, old);
+    lab.wait("the route to go", |lab| !lab.on("c", "ip rule").contains(new));
+    let rules = lab.on(
+        "c",
+        "systemctl stop quorate-lan@door; systemctl reload quorate-tap@door; ip rule",
+    );
+    assert!(rules.contains(old) && !rules.contains(new), "{rules}");
 }
 
 #[test]

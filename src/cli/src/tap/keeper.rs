@@ -122,14 +122,14 @@ impl Keeper {
 }
 
 /// Makes the ways to the floating addresses that the log names `now`, where they are new or somebody has removed them. Removes those
-/// that it named only `before`: a neighbour may get such an address next.
+/// that it named only `before`, or that only the settings name: a neighbour may get such an address next.
 fn mend_ways(config: &Config, floating: &[Floating], (before, now): (&[IpAddr], &[IpAddr])) {
     for Floating { nic, claim, .. } in floating {
         let tap = &config.taps[*nic].name;
         for address in &claim.addresses {
             let remove = !now.contains(address);
             let is_needed = match remove {
-                true => before.contains(address),
+                true => before.contains(address) || leads_to_guest(tap, (*address).into()),
                 false => {
                     LinkWatch::new().is_ok_and(|watch| watch.is_enabled(tap)) && !leads_to_guest(tap, (*address).into())
                 }

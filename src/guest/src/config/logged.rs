@@ -136,11 +136,30 @@ fn merge(before: &Table, now: &Table, mut logged: Table) -> Table {
             (_, Some(Value::Array(now)), Some(Value::Array(logged))) if key == "node" && !covers(now, &logged) => {
                 Some(Value::Array(logged))
             }
+            // An edit of one disk or NIC, or a further one, leaves what the log says of the others.
+            (Some(Value::Array(before)), Some(Value::Array(now)), Some(Value::Array(logged)))
+                if ["disk", "network"].contains(&key.as_str())
+                    && before.len() == logged.len()
+                    && before.len() <= now.len() =>
+            {
+                Some(Value::Array(merge_each(before, now, &logged)))
+            }
             (_, now, _) => now.cloned(),
         };
         logged.extend(merged.map(|value| (key.clone(), value)));
     }
     logged
+}
+
+/// [`merge`] for each table of an array, which may have further ones `now`.
+fn merge_each(before: &[Value], now: &[Value], logged: &[Value]) -> Vec<Value> {
+    let each = |(at, now): (usize, &Value)| match (before.get(at), now, logged.get(at)) {
+        (Some(Value::Table(before)), Value::Table(now), Some(Value::Table(logged))) => {
+            merge(before, now, logged.clone()).into()
+        }
+        _ => now.clone(),
+    };
+    now.iter().enumerate().map(each).collect()
 }
 
 /// The host's `own` settings, with the `known` value of each key that was edited, is not in force, and is the same `before` and in the
@@ -241,6 +260,19 @@ mod tests {
             merge(&kept, &own, logged),
             table("waits=2, applied=2, overruled=3, logged=3, added=2")
         );
+    }
+
+    #[test]
+    fn a_further_disk_in_the_file_leaves_the_size_that_the_log_has_given_another() {
+        let table = |disks: &str| format!("guest.disk = [{disks}]").parse::<Table>().unwrap();
+        let (before, logged) = (table("{image='a'}"), table("{image='a', size_mb=9}"));
+        let merged = |now| merge(&before, &table(now), logged.clone());
+        assert_eq!(
+            merged("{image='a'}, {size_mb=1}"),
+            table("{image='a', size_mb=9}, {size_mb=1}")
+        );
+        assert_eq!(merged("{image='a', size_mb=20}"), table("{image='a', size_mb=20}"));
+        assert_eq!(merged(""), table(""));
     }
 
     #[test]

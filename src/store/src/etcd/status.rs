@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorate_membership::tolerance::tolerance;
 use quorate_membership::version::Version;
-use quorate_membership::{Host, Rank, Report, Roster};
+use quorate_membership::{Host, Rank, Reason, Report, Roster};
 use quorate_protocol::log::LogError;
 use serde::{Deserialize, Serialize};
 
@@ -258,6 +258,9 @@ fn of_member(it: &MemberStatus, newest: u64, machine: &str) -> Finding {
             Verdict::Look,
             format!("start {unit} on {name}, and check the firewalls"),
         ),
+        (Some(fault), _) if *fault == Reason::Queued.to_string() => {
+            (format!("{state}: {fault}"), Verdict::Look, "wait".to_owned())
+        }
         (Some(fault), _) => (
             format!("{state}: {fault}"),
             Verdict::Wrong,
@@ -298,6 +301,18 @@ fn of_member(it: &MemberStatus, newest: u64, machine: &str) -> Finding {
 mod tests {
     use super::MemberState::{Follower, Leader, NoQuorum, NotJoined, Unreachable};
     use super::*;
+
+    #[test]
+    fn a_member_that_waits_for_its_turn_to_join_is_no_fault() {
+        for (reason, verdict) in [(Reason::Queued, Verdict::Look), (Reason::Outranked, Verdict::Wrong)] {
+            let member = MemberStatus {
+                state: NoQuorum,
+                fault: Some(reason.to_string()),
+                ..MemberStatus::default()
+            };
+            assert_eq!(of_member(&member, 0, "door").verdict, verdict);
+        }
+    }
 
     #[test]
     fn protection_follows_from_the_voters_that_are_up() {

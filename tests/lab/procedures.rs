@@ -103,11 +103,18 @@ fn a_pc_is_installed_changed_copied_and_removed() {
     let [copy, remove] = steps("how-to/backups", "Try a backup");
     // Neither edit is applied. The node has started with the first one, and could not run with the second.
     let edit = |command: &str| lab.on("c", &format!("{command} /etc/quorate/door/cluster.toml"));
-    edit("sed -i -e '/guest.disk]]/a size_mb = 10' -e '$a [[guest.disk]]\\nsize_mb = 1'");
+    edit("sed -i '$a [[guest.disk]]\\nsize_mb = 1'");
+    assert!(
+        lab.on("c", "quorate config apply --dry-run")
+            .starts_with("+ guest.disk[1].size_mb = 1\n")
+    );
     lab.on("c", "systemctl restart quorate@door");
     lab.settle();
     edit("sed -i 's/^ram_mb = .*/ram_mb = 300/'");
-    edit("grep -q 'ram_mb = 300'");
+    assert!(
+        lab.on("c", "quorate check --json || true")
+            .contains("other values of guest.ram_mb")
+    );
     lab.on("c", &format!("set -e; quorate snapshot create kept; {back_up}{copy}"));
     lab.wait("the copy", |lab| {
         lab.try_on("c", "quorate -m door-test snapshot list")
@@ -134,6 +141,30 @@ fn a_pc_is_installed_changed_copied_and_removed() {
     lab.on("c", "quorate backup verify /var/backups/quorate/door");
 }
 
+/// Runs `add` on a, whose file has another address for the guest. No other host may get that.
+fn invite_beside_an_edit(lab: &Lab, add: &str) -> String {
+    let edit = |from, to| lab.on("a", &format!("sed -i 's/{from}/{to}/' /etc/quorate/door/cluster.toml"));
+    let restart = || {
+        lab.on("a", "systemctl restart quorate@door");
+        lab.settle();
+    };
+    let (agreed, edited) = (FLOATING[0], "10.9.0.55");
+    edit(agreed, edited);
+    restart();
+    refuses(lab, "a", add, "an edit of network.external that is not applied");
+    edit(edited, agreed);
+    restart();
+    edit(agreed, edited);
+    let checked = lab.on("a", "quorate check");
+    assert!(
+        checked.contains("network.external") && !checked.contains("does not answer for it"),
+        "{checked}"
+    );
+    let said = lab.on("a", add);
+    edit(edited, agreed);
+    said
+}
+
 fn refuses_invitation(lab: &Lab, host: &str, join: &str, said: &str) {
     let command = format!("echo {} | {join}", invitation(said, host));
     refuses(lab, host, &command, "this invitation is out of date");
@@ -147,7 +178,7 @@ fn hosts_come_go_and_are_lost() {
     let [leave, remove] = steps("how-to/nodes", "Remove a host");
     lab.add_host("d");
     install_package(&lab, "d");
-    let added = lab.on("a", &add);
+    let added = invite_beside_an_edit(&lab, &add);
     paste(&lab, "d", &join, &added);
     wait_for_nodes(&lab, 4);
     lab.survives(FLOATING[0], "left", |lab, _, _| drop(clear_all(lab, "d", &leave)));

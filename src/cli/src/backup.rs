@@ -21,6 +21,7 @@ use quorate_node::node::scheduling::yield_to_others;
 use serde::Serialize;
 
 use super::{Exit, Failure};
+use crate::config::in_force::without_edits;
 use crate::output::{print, print_json, progress};
 
 const CHECKPOINT_WITHIN: Duration = Duration::from_secs(30);
@@ -109,7 +110,7 @@ pub(super) fn backup(arguments: &BackupArgs, file: impl FnOnce() -> Result<PathB
 }
 
 fn make(arguments: &BackupArgs, directory: &Path, file: &Path) -> Result<(), Failure> {
-    let config = in_force(file)?;
+    let config = without_edits(file, &Config::load(file)?);
     check_directory(directory)?;
     let state = admin::client::status(&config.admin.socket).map(|status| NodeState::from(status.readiness));
     if !arguments.force && !matches!(state, Ok(NodeState::Ready | NodeState::Draining | NodeState::EdgeUnfit)) {
@@ -157,16 +158,6 @@ fn make(arguments: &BackupArgs, directory: &Path, file: &Path) -> Result<(), Fai
         format!("backup {name} has {machine} after entry {entry}, and has added {added} to {directory}\n{removed}")
             .as_bytes(),
     )
-}
-
-/// The settings that the node runs with, or its files' if it does not say. An edit that is not applied may not fit the machine.
-fn in_force(file: &Path) -> Result<Config, Failure> {
-    let written = Config::load(file)?;
-    let running = admin::Client::connect(&written.admin.socket).and_then(admin::Client::settings);
-    let running = running
-        .ok()
-        .and_then(|it| Config::load_with(file, &it.text.parse().ok()?).ok());
-    Ok(running.unwrap_or(written))
 }
 
 /// Makes a backup. On a full disk, the backups that `keep` would remove afterwards go first, but never the only one. Returns their names.

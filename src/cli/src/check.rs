@@ -1,6 +1,7 @@
 //! `quorate check`: everything a node needs of its host, its database and the other nodes, in a table; each line that fails says what
 //! to do.
 
+mod edits;
 mod members;
 mod network;
 mod paths;
@@ -70,7 +71,8 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
         return Err(Failure::new(Exit::Config, found, fix));
     }
     let status = status.as_ref();
-    let mut findings = vec![node(config, status)];
+    let starting = matches!(status, Err(admin::AdminError::NotRunning(_))).then(|| service::starting(config));
+    let mut findings = vec![starting.flatten().unwrap_or_else(|| node(config, status))];
     if status.is_err() {
         findings.extend(service::failure(config));
     }
@@ -82,9 +84,13 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
     let needs_recovery = standing.as_ref().is_some_and(|it| it.verdict == Verdict::Wrong);
     findings.extend(standing);
     findings.extend(super::moving::unfinished(file));
+    findings.extend(edits::unapplied(config));
     findings.extend(network::interfaces(config));
     if !paths::is_cut_off(config, &paths) {
-        findings.extend(network::ways_to_guest(config, status.ok()));
+        findings.extend(network::ways_to_guest(
+            &edits::with_agreed_networks(config),
+            status.ok(),
+        ));
     }
     let is_ready = status.is_ok_and(|status| admin::NodeState::from(status.readiness) == admin::NodeState::Ready);
     findings.extend(paths::probes(config, &paths, is_ready));

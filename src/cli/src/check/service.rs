@@ -8,6 +8,26 @@ use quorate_store::{Finding, Verdict};
 
 use super::output;
 
+/// A node answers only when it has its guest, which a new host first fetches.
+pub(super) fn starting(config: &Config) -> Option<Finding> {
+    let unit = format!("quorate@{}", config.cluster.machine);
+    let property = |name| output("systemctl", &["show", "--value", "--property", name, "--", &unit]);
+    if !["start", "running"].contains(&property("SubState")?.trim()) {
+        return None;
+    }
+    let found = format!(
+        "its service runs, but it does not answer yet: {}",
+        property("StatusText")?
+    );
+    let remedy = format!("wait; `journalctl -u {unit}` shows what it does");
+    Some(Finding::new(
+        "node",
+        found.trim_end_matches([':', ' ', '\n']),
+        Verdict::Look,
+        &remedy,
+    ))
+}
+
 /// A node that was stopped is no fault, but one whose service has failed is.
 pub(super) fn failure(config: &Config) -> Option<Finding> {
     let unit = format!("quorate@{}", config.cluster.machine);

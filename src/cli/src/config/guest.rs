@@ -1,6 +1,6 @@
 //! What other settings mean for the guest: which files must reach the hosts, and whether its machine is made anew.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use quorate_guest::config::{
     Cluster, Config, Difference, Hardware, Revised, SharedSettings, all_external, by_hash, hash_in,
 };
 use quorate_guest::files::fetched;
-use quorate_guest::files::images::GuestFiles;
+use quorate_guest::files::images::{GuestFiles, networks};
 use quorate_guest::files::stored::GuestFile;
 use quorate_guest::state::{DeviceConfig, DeviceConfigError, NetworkConfig};
 use quorate_node::admin::{Client, Status};
@@ -87,6 +87,8 @@ pub(super) fn plan(
     if !has_same_keys || change.scope != Scope::Keys && planned.device_config.is_some() {
         plan_devices(change, (socket, status), (&before, has_same_keys), &mut planned)?;
         planned.name_by_hash(is_new)?;
+    } else if let Some(present) = &planned.device_config {
+        planned.refusal = other_addresses(&planned.cluster, &DeviceConfig::decode(present)?);
     }
     Ok(planned)
 }
@@ -151,12 +153,24 @@ fn plan_devices(
     Ok(())
 }
 
+fn external<'a>(networks: impl IntoIterator<Item = &'a NetworkConfig>) -> BTreeSet<IpAddr> {
+    let translations = networks.into_iter().filter_map(NetworkConfig::translation);
+    translations
+        .flat_map(|(nat, options)| all_external(nat, options))
+        .collect()
+}
+
+/// Another change must not spread settings that lack an address of the guest: hosts that boot or join would not route it.
+fn other_addresses(cluster: &Cluster, present: &DeviceConfig) -> Option<Failure> {
+    let what = "this host's node has started with an edit of network.external that is not applied";
+    let fix = "run `quorate config apply` here first; or undo the edit and restart the node; or use another host";
+    let lacks = !external(present.networks()).is_subset(&external(&networks(cluster)));
+    lacks.then(|| Failure::unchanged(Exit::Config, what, fix))
+}
+
 /// A new floating address must be free, as for `quorate init`.
 fn check_new_addresses(config: &Config, present: &DeviceConfig) -> Result<(), Failure> {
-    let translations = present.networks().filter_map(NetworkConfig::translation);
-    let old: Vec<IpAddr> = translations
-        .flat_map(|(nat, options)| all_external(nat, options))
-        .collect();
+    let old = external(present.networks());
     let nodes: Vec<IpAddr> = config.cluster.nodes.iter().map(|node| node.peer.ip()).collect();
     for Floating { interface, claim, .. } in floating(config) {
         let mut new = claim.addresses.into_iter().filter(|address| !old.contains(address));

@@ -13,6 +13,7 @@ use quorate_protocol::log::signing::PublicKey;
 use toml::{Table, Value};
 
 use super::change::{Change, ChangeArgs, Changed};
+use super::in_force::without_edits;
 use super::{facts, minority};
 use crate::init::{self, built_in};
 use crate::install::{self, Invitation, Secret, at};
@@ -297,6 +298,7 @@ fn invitation(file: &Path, config: &Config, node: &str) -> Result<Invitation, Fa
         return Err(Failure::new(Exit::Config, unfinished.found, unfinished.remedy));
     }
     let (cluster, secrets) = (file.with_file_name("cluster.toml"), file.with_file_name("secrets"));
+    let config = without_edits(file, config);
     let mut invitation = Invitation {
         machine: config.cluster.machine.clone(),
         node: node.to_owned(),

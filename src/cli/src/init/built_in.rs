@@ -85,16 +85,19 @@ pub(crate) fn check_version(url: &Url, name: &str, machine: &str) -> Result<(), 
 
 /// Refuses the invitation of a node that was removed or replaced afterwards.
 pub(super) fn check_still_invited(config: &Config, time_limit: Duration) -> Result<(), Failure> {
-    let Some(fate) = fate(config, time_limit.min(FATE_WITHIN)) else {
-        return Ok(());
-    };
-    Err(outdated(&format!("node {} {fate}", config.node), &config.node))
+    match fate(config, time_limit.min(FATE_WITHIN)) {
+        Some(_) => Err(outdated(&config.node)),
+        None => Ok(()),
+    }
 }
 
-fn outdated(why: &str, name: &str) -> Failure {
-    let fix =
-        format!("paste the newest invitation for {name}; `quorate invite {name}` on a host of the machine prints one");
-    Failure::unchanged(Exit::Config, format!("this invitation is out of date: {why}"), fix)
+fn outdated(name: &str) -> Failure {
+    let what = format!("this invitation is out of date: {name} has been removed or replaced since");
+    let fix = format!(
+        "paste a newer one; on a host of the machine, `quorate invite {name}` prints one if `quorate status` lists {name}, and \
+         `quorate node add {name}=ADDRESS` otherwise"
+    );
+    Failure::unchanged(Exit::Config, what, fix)
 }
 
 /// Refuses if this host's member cannot begin the store.
@@ -216,10 +219,7 @@ pub(super) fn join_as_witness(invitation: &Invitation, arguments: &JoinArgs) -> 
     check_host(&witness.store, &witness.name)?;
     check_version(&witness.store, &witness.name, machine)?;
     if is_replaced(&witness)? {
-        return Err(outdated(
-            &format!("the witness {} runs on another host now", witness.name),
-            &witness.name,
-        ));
+        return Err(outdated(&witness.name));
     }
     print(format!("{}: settings of witness {}\n", staged.finish()?.display(), witness.name).as_bytes())?;
     print(start_services(&witness.machine, &[SERVICE], arguments.start.no_start)?.as_bytes())

@@ -21,7 +21,7 @@ use quorate_node::node::scheduling::yield_to_others;
 use serde::Serialize;
 
 use super::{Exit, Failure};
-use crate::config::in_force::without_edits;
+use crate::in_force::without_edits;
 use crate::output::{print, print_json, progress};
 
 const CHECKPOINT_WITHIN: Duration = Duration::from_secs(30);

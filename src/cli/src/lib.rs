@@ -20,6 +20,7 @@ mod export;
 mod fate;
 mod flows;
 mod import;
+mod in_force;
 mod init;
 pub mod install;
 mod list;

@@ -5,7 +5,7 @@ use quorate_guest::files::images::follow_networks;
 use quorate_store::{Finding, Verdict};
 
 use crate::admin::device_config;
-use crate::config::in_force::running;
+use crate::in_force::running;
 
 /// Names the keys in which the files differ from what the node runs with.
 pub(super) fn unapplied(config: &Config) -> Option<Finding> {

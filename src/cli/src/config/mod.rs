@@ -6,7 +6,6 @@ pub(super) mod cdrom;
 pub(super) mod change;
 mod facts;
 pub(super) mod guest;
-pub(super) mod in_force;
 mod minority;
 pub(super) mod nodes;
 pub(super) mod resize;

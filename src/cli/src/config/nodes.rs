@@ -13,8 +13,8 @@ use quorate_protocol::log::signing::PublicKey;
 use toml::{Table, Value};
 
 use super::change::{Change, ChangeArgs, Changed};
-use super::in_force::without_edits;
 use super::{facts, minority};
+use crate::in_force::without_edits;
 use crate::init::{self, built_in};
 use crate::install::{self, Invitation, Secret, at};
 use crate::operator::OperatorArgs;

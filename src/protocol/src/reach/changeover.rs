@@ -25,7 +25,8 @@ impl<Address> Default for Changeover<Address> {
 }
 
 impl<Address: Clone + PartialEq> Changeover<Address> {
-    /// The log names the `agreed` addresses; none: the node has not said which. Returns whether the host neither probes nor reports at `now`.
+    /// The log names the `agreed` addresses; none: the node has not said which. Returns whether the host neither probes
+    /// nor reports at `now`.
     pub fn pauses(&mut self, agreed: &[Address], now: Mono) -> bool {
         if !agreed.is_empty() && self.agreed != agreed {
             if !self.agreed.is_empty() {

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_guest::config::Config;
+use quorate_guest::config::{Config, Witness};
+use quorate_store::etcd::standing::has_moved;
+use quorate_store::etcd::status;
 use quorate_store::{Etcd, Missing};
 
 use crate::install::clear_host;
@@ -35,4 +37,10 @@ pub(crate) fn refuse_if_gone(config: &Config, time_limit: Duration) -> Result<()
             fix,
         ))
     })
+}
+
+/// Whether another host has the place of this `witness`.
+pub(crate) fn is_replaced(witness: &Witness) -> Result<bool, Failure> {
+    let members = runtime()?.block_on(status::members(&witness.store.to_string(), &witness.machine))?;
+    Ok(members.iter().any(|it| it.member == witness.name && has_moved(it)))
 }

@@ -52,12 +52,6 @@ pub(super) fn unless_witness(file: PathBuf) -> Result<PathBuf, Failure> {
     Err(Failure::new(Exit::Config, what, fix))
 }
 
-/// Whether another host has the place of this `witness`.
-pub(super) fn is_replaced(witness: &Witness) -> Result<bool, Failure> {
-    let members = runtime()?.block_on(status::members(&witness.store.to_string(), &witness.machine))?;
-    Ok(members.iter().any(|it| it.member == witness.name && has_moved(it)))
-}
-
 /// Runs the member until SIGTERM or SIGINT.
 pub(super) fn run(file: &Path, arguments: &MemberArgs) -> Result<(), Failure> {
     let mut past = (Vec::new(), false);

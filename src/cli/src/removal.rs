@@ -18,7 +18,7 @@ use quorate_store::{self as store, Missing};
 
 use crate::config::change::{Change, ChangeArgs};
 use crate::config::nodes::take_out;
-use crate::fate::fate;
+use crate::fate::{fate, is_replaced};
 use crate::install::files;
 use crate::operator::OperatorArgs;
 use crate::output::{ask, print};
@@ -241,7 +241,7 @@ fn check_member_is_out(config: &Config) -> Result<(), Failure> {
 
 fn check_replaced(witness: &Witness) -> Result<(), Failure> {
     let name = &witness.name;
-    if member::is_replaced(witness)? {
+    if is_replaced(witness)? {
         return Ok(());
     }
     let fix = format!("run `quorate node replace {name}=ADDRESS` on a node's host first; {FORCE}");

@@ -13,9 +13,8 @@ use quorate_store::etcd::url::{Member, PORT_STEP, Url};
 use quorate_store::member::{archive_file, version};
 
 use super::{JoinArgs, start_services};
-use crate::fate::fate;
+use crate::fate::{fate, is_replaced};
 use crate::install::{self, Invitation, Prepared, SETTINGS, STATE};
-use crate::member::is_replaced;
 use crate::output::{print, progress};
 use crate::waiting::runtime;
 use crate::{Exit, Failure};

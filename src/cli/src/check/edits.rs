@@ -11,7 +11,8 @@ use crate::in_force::running;
 pub(super) fn unapplied(config: &Config) -> Option<Finding> {
     let differences = running(config)?.differences(&config.shared);
     let keys = Vec::from_iter(differences.into_iter().map(|it| it.key)).join(", ");
-    let remedy = "`quorate config apply --dry-run` shows the values; apply them, or undo the edit of cluster.toml";
+    let remedy = "`quorate config apply --dry-run` shows the values; apply them, or undo the edit of cluster.toml; \
+        if you have undone one, restart the node";
     let found = format!("the node runs with other values of {keys}");
     (!keys.is_empty()).then(|| Finding::new("settings", found, Verdict::Look, remedy))
 }

@@ -138,9 +138,7 @@ fn merge(before: &Table, now: &Table, mut logged: Table) -> Table {
             }
             // An edit of one disk or NIC, or a further one, leaves what the log says of the others.
             (Some(Value::Array(before)), Some(Value::Array(now)), Some(Value::Array(logged)))
-                if ["disk", "network"].contains(&key.as_str())
-                    && before.len() == logged.len()
-                    && before.len() <= now.len() =>
+                if ["disk", "network"].contains(&key.as_str()) && have_same_places(before, now, &logged) =>
             {
                 Some(Value::Array(merge_each(before, now, &logged)))
             }
@@ -151,7 +149,12 @@ fn merge(before: &Table, now: &Table, mut logged: Table) -> Table {
     logged
 }
 
-/// [`merge`] for each table of an array, which may have further ones `now`.
+/// Whether neither the file nor the log has lost a table, and at most one of them has got further ones.
+fn have_same_places(before: &[Value], now: &[Value], logged: &[Value]) -> bool {
+    now.len().min(logged.len()) == before.len()
+}
+
+/// [`merge`] for each table of such arrays.
 fn merge_each(before: &[Value], now: &[Value], logged: &[Value]) -> Vec<Value> {
     let each = |(at, now): (usize, &Value)| match (before.get(at), now, logged.get(at)) {
         (Some(Value::Table(before)), Value::Table(now), Some(Value::Table(logged))) => {
@@ -159,7 +162,8 @@ fn merge_each(before: &[Value], now: &[Value], logged: &[Value]) -> Vec<Value> {
         }
         _ => now.clone(),
     };
-    now.iter().enumerate().map(each).collect()
+    let further = logged.iter().skip(now.len()).cloned();
+    now.iter().enumerate().map(each).chain(further).collect()
 }
 
 /// The host's `own` settings, with the `known` value of each key that was edited, is not in force, and is the same `before` and in the
@@ -273,6 +277,8 @@ mod tests {
         );
         assert_eq!(merged("{image='a', size_mb=20}"), table("{image='a', size_mb=20}"));
         assert_eq!(merged(""), table(""));
+        let with_further = merge(&before, &table("{image='b'}"), table("{image='a'}, {size_mb=1}"));
+        assert_eq!(with_further, table("{image='b'}, {size_mb=1}"));
     }
 
     #[test]

@@ -87,7 +87,8 @@ pub enum Part {
 pub enum DeviceConfigError {
     /// Something that is not in an outline.
     #[error(
-        "the settings differ from the log in the machine's name, in a NIC's model, or in a part of [guest] that cannot change"
+        "the settings differ from the log in the machine's name, in a NIC's model, or in a part of [guest] that cannot change \
+         while the guest runs, such as its memory"
     )]
     Fixed,
     /// The settings have too few.

@@ -12,6 +12,7 @@ use harness::lab::{GuestKind, Lab, RELEASED_HARDWARE, Setup, StoreKind, TIMEOUT,
 use harness::terminal::Terminal;
 use quorate::admin::{Client, DigestVerdict, NodeStatus};
 use quorate::demo::client::{Conversation, Pace, connect};
+use quorate::demo::topology::{node, output};
 use quorate::guest::DeviceConfig;
 
 use crate::debian::{ended_well, goes_on};
@@ -253,13 +254,19 @@ fn an_arm64_guest_is_upgraded_under_a_connection() {
 #[test]
 #[ignore = "make soak"]
 fn the_old_program_is_not_given_hardware_version_2() {
-    let Some(Site { lab, .. }) = &Site::start(GuestKind::PcShell) else {
+    let Some(Site { lab, versions }) = &Site::start(GuestKind::PcShell) else {
         return;
     };
     lab.edit(0, "cluster.toml", |text| {
         text.replace("[guest]\n", "[guest]\nhardware = 2\n")
     });
-    lab.fails(0, &["guest", "apply"], 78, "`hardware`");
+    // Only an installed program finds the old one, to which it leaves this command.
+    let mut installed = Command::new(versions.path().join("quorate"));
+    installed.args(lab.quorate(0, &["guest", "apply"]).get_args());
+    let refused = output(&node(0), &mut installed).unwrap();
+    let names_key = String::from_utf8_lossy(&refused.stderr).contains("`hardware`");
+    assert!(refused.status.code() == Some(78) && names_key, "{refused:?}");
+    lab.fails(0, &["guest", "apply"], 78, "`quorate upgrade` first");
     lab.fails(0, &["config", "apply"], 78, "`quorate upgrade` first");
 }
 

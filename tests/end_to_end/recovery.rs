@@ -202,6 +202,42 @@ fn a_dump_is_refused_when_the_nodes_have_given_up_its_blocks() {
     lost_nothing(&lab, conversation);
 }
 
+/// Nothing expires by itself here, so whatever the recovery leaves in the database stays there.
+#[test]
+fn a_recovery_into_a_dump_leaves_no_checkpoint_without_blocks() {
+    let on_nodes = "[checkpoint]\nevery_s = 1\nkeep = 100\ndatabase_blocks = false\n";
+    let Some(lab) = start(StoreKind::Postgres, on_nodes) else {
+        return;
+    };
+    let dump = lab.cluster.node_directory(0).join("dump").display().to_string();
+    let checkpoint = |which: &str| {
+        let found = lab.sql(&format!("SELECT {which}(pos) FROM checkpoint WHERE state = 2"));
+        found.trim().parse::<u64>().unwrap()
+    };
+    let back = ["--from-database", "--accept-data-loss"];
+    for (expired, flags) in [("min", &[][..]), ("min", &back), ("max", &[])] {
+        wait_for_checkpoints(&lab, 2);
+        on_store(&lab, "pg_dump", &["--format=custom", "--file", &dump]);
+        wait_for_checkpoints(&lab, 2);
+        lab.sql(DESTROY);
+        all_wait(&lab);
+        on_store(&lab, "pg_restore", &["--single-transaction", &dump]);
+        let (lost, newest) = (checkpoint(expired), checkpoint("max"));
+        for file in (0..3).flat_map(|index| files(&lab, index, "checkpoint.")) {
+            if file.extension().unwrap().to_str().unwrap().parse() == Ok(lost) {
+                fs::remove_file(file).unwrap();
+            }
+        }
+        lab.prints(furthest(&lab), &[&["db", "recover"], flags].concat());
+        let oldest = checkpoint("min");
+        assert!(oldest > lost, "{expired} {flags:?}");
+        assert_eq!(oldest <= newest, lost < newest, "the dump's other checkpoints stay");
+        lab.wait_answering();
+        lab.assert_digests_equal();
+        lab.prints(0, &["log", "verify"]);
+    }
+}
+
 #[test]
 fn a_failover_that_drops_entries_is_mended_by_the_nodes() {
     let Some(lab) = start(StoreKind::Postgres, OFTEN) else {

@@ -191,6 +191,7 @@ impl Own<'_> {
         );
         self.accept(std::slice::from_ref(&lost))?;
         let last = last_entry(log).await?;
+        recovery::remove_expired_checkpoints(log).await?;
         recovery::accept_loss(log, &self.reached).await?;
         Ok(Recovered::at(&last, 0, lost_ns, vec![lost]))
     }
@@ -198,13 +199,7 @@ impl Own<'_> {
     /// What to write over what was `found`, its blocks, and what is lost: how much is known to be, and in words. Fails unless that is
     /// accepted.
     async fn judge(&self, found: Option<(&AnyLog, &Standing)>) -> Result<(Plan, u64, u64, Vec<String>), Failure> {
-        let end = match found {
-            _ if self.arguments.replace => None,
-            Some((_, Standing::Older(last))) => Some((**last).clone()),
-            Some((log, Standing::Recovering)) => self.end_if_whole(log).await,
-            _ => None,
-        };
-        let plan = Plan::best(&self.directory, &self.genesis, end.as_ref());
+        let plan = self.plan(found).await?;
         if let Some(peer) = self.peers.iter().max_by_key(|peer| peer.applied)
             && peer.applied > Some(plan.last.index.0)
         {
@@ -228,6 +223,25 @@ impl Own<'_> {
         self.accept(&losses)?;
         let blocks = plan.check()?;
         Ok((plan, blocks, lost_ns, losses))
+    }
+
+    /// Appends to what was `found` if a node without a copy could start from that. Otherwise it replaces it, unless that loses entries.
+    async fn plan(&self, found: Option<(&AnyLog, &Standing)>) -> Result<Plan, LogError> {
+        let end = match found {
+            _ if self.arguments.replace => None,
+            Some((_, Standing::Older(last))) => Some((**last).clone()),
+            Some((log, Standing::Recovering)) => self.end_if_whole(log).await,
+            _ => None,
+        };
+        let plan = Plan::best(&self.directory, &self.genesis, end.as_ref());
+        if let Some((log, _)) = found.filter(|_| !plan.replaces)
+            && recovery::blocks_are_missing(log, None).await?.is_some()
+            && let own = Plan::best(&self.directory, &self.genesis, None)
+            && own.last.index >= plan.last.index
+        {
+            return Ok(own);
+        }
+        Ok(plan)
     }
 
     /// The last entry of a closed `log` that has a state to begin with, and all that this node has run. A move leaves such a one.
@@ -264,6 +278,9 @@ impl Own<'_> {
         let claim = writer.begin(&store, &plan).await?;
         self.check_move_is_known(&store).await?;
         self.end_moves(claim).await?;
+        if let Some((log, _)) = found.filter(|_| !plan.replaces) {
+            recovery::remove_expired_checkpoints(log).await?;
+        }
         let written = writer.fill((&store, claim), (&plan, blocks), wrote).await;
         progress.finish_and_clear();
         written?;

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_protocol::log::{AgreedTime, Appended, Entry, Index, Lease, Log, LogError, NodeId, Term};
-use quorate_store::{self as store, AnyLog, ERA_TERMS, Missing, Restore, Store};
+use quorate_store::{self as store, AnyLog, ERA_TERMS, Missing, Page, Restore, Store};
 
 use crate::copy::{Directory, Reached, journal};
 
@@ -118,12 +118,36 @@ pub async fn blocks_are_missing(log: &AnyLog, copy: Option<&Directory>) -> Resul
     let own = copy.and_then(Directory::kept).map(|kept| kept.entry.index);
     let newest = log.agreed().await?.pop().map(|newest| newest.index);
     match newest.filter(|newest| Some(*newest) > own) {
-        Some(index) if log.lacks_blocks(index).await? => match log.blocks(index, None, 1).await {
-            Err(LogError::Unavailable(why)) => Ok(Some(why)),
-            found => found.map(|_| None),
-        },
-        _ => Ok(None),
+        Some(index) => why_unreadable(log, index).await,
+        None => Ok(None),
     }
+}
+
+/// `None`: the database has the blocks of the checkpoint at `index`, or a node sends them.
+async fn why_unreadable(log: &AnyLog, index: Index) -> Result<Option<String>, LogError> {
+    if !log.lacks_blocks(index).await? {
+        return Ok(None);
+    }
+    match log.blocks(index, None, 1).await {
+        Err(LogError::Unavailable(why)) => Ok(Some(why)),
+        found => found.map(|_| None),
+    }
+}
+
+/// Removes the checkpoints that a restored dump lists although the nodes have given up their blocks. The newest one always stays.
+///
+/// # Errors
+/// The database.
+#[doc(hidden)]
+pub async fn remove_expired_checkpoints(log: &AnyLog) -> Result<(), LogError> {
+    // From the newest on: each one that this host lacks may cost a timeout for every host that is down.
+    for [earlier, later] in log.agreed().await?.array_windows().rev() {
+        if why_unreadable(log, earlier.index).await?.is_some() {
+            while log.remove(Page::Checkpoints, later.index, 1).await?.is_some() {}
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// [`Found::Nothing`] for people. The error's own advice is for a new machine.

@@ -64,7 +64,7 @@ fn data_of(value: u8) -> Vec<u8> {
     zstd::bulk::compress(&[value; BLOCK_BYTES], 1).unwrap()
 }
 
-fn place_of((space, number, value): (i64, i64, u8)) -> Place {
+pub fn place_of((space, number, value): (i64, i64, u8)) -> Place {
     let hash = hash_of(value);
     Place { space, number, hash }
 }

@@ -13,6 +13,7 @@ mod etcd;
 mod fencing;
 mod growth;
 mod heartbeats;
+mod hollow;
 mod hosts;
 mod late;
 mod limits;

@@ -10,7 +10,7 @@ use quorate::store::{Migrated, Missing, SCHEMA_VERSION, Verdict, migrate, open, 
 use crate::checkpoints::large;
 use crate::suite::{self, LEASE, Place, TIMEOUT, names, row};
 
-async fn started() -> Option<Postgres> {
+pub async fn started() -> Option<Postgres> {
     let postgres = Postgres::start_or_skip(Options::default())?;
     assert_eq!(
         migrate(&postgres.url(), TIMEOUT).await,

@@ -54,7 +54,8 @@ impl Postgres {
 impl Changes for Postgres {
     async fn changes(&self, after: ChangeKey, until: Index, limit: u32) -> Result<Vec<(Index, Place)>, LogError> {
         if let Some(named) = self.hollow(until).await? {
-            return self.copies()?.changes(named, after, limit).await;
+            let answer = self.copies()?.changes(named, after, limit).await;
+            return self.unless_removed(until, answer).await;
         }
         let (since, until) = (column::put("position", after.0.0)?, column::put("position", until.0)?);
         let params: Params<'_> = &[&self.machine, &since, &after.1, &after.2, &until, &i64::from(limit)];
@@ -81,7 +82,8 @@ impl Changes for Postgres {
 
     async fn contents_at(&self, index: Index, places: Vec<Place>) -> Result<Vec<Content>, LogError> {
         if self.hollow(index).await?.is_some() {
-            return self.copies()?.contents_at(index, places).await;
+            let answer = self.copies()?.contents_at(index, places).await;
+            return self.unless_removed(index, answer).await;
         }
         self.contents(Vec::from_iter(hashes(&places))).await
     }

@@ -372,7 +372,8 @@ impl Store for Postgres {
     async fn blocks(&self, index: Index, after: Option<(i64, i64)>, limit: u32) -> Result<Vec<StoredBlock>, LogError> {
         let mut after = after.unwrap_or((i64::MIN, i64::MIN));
         if let Some(named) = self.hollow(index).await? {
-            return self.copies()?.blocks(named, after, limit).await;
+            let answer = self.copies()?.blocks(named, after, limit).await;
+            return self.unless_removed(index, answer).await;
         }
         let (index, limit) = (column::put("position", index.0)?, limit as usize);
         let (mut blocks, mut passed) = (Vec::new(), 0);

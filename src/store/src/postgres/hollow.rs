@@ -49,6 +49,19 @@ impl Postgres {
         rows.first().map(named).transpose()
     }
 
+    /// The nodes' `answer` about the hollow checkpoint at `index`. If they have failed because it has expired meanwhile, the answer is
+    /// empty, as that of every store about a checkpoint that it has removed.
+    pub(super) async fn unless_removed<T>(
+        &self,
+        index: Index,
+        answer: Result<Vec<T>, LogError>,
+    ) -> Result<Vec<T>, LogError> {
+        match answer {
+            Err(_) if self.header(index).await?.is_none() => Ok(Vec::new()),
+            answer => answer,
+        }
+    }
+
     /// See [`AnyLog::confirm_copies`](crate::AnyLog::confirm_copies).
     pub(crate) async fn confirm_copies(
         &self,

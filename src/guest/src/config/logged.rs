@@ -10,10 +10,9 @@ use std::path::{Path, PathBuf};
 use quorate_store::etcd::membership::Membership;
 use quorate_store::etcd::url::{Member, PORT_STEP, Url};
 use serde::{Deserialize, Serialize};
-use toml::{Table, Value};
 
+use super::merge::{merge, without_waiting_edits};
 use super::moved::{read_kept, write_kept};
-use super::shared::REVISION;
 use super::{Cluster, ClusterNode, ConfigError, SharedSettings, Store};
 
 /// `[revision]`: which of the log's settings these are. Only quorate writes it.
@@ -122,76 +121,6 @@ impl LoggedSettings {
     }
 }
 
-/// `logged` with the keys that differ between the host's own settings `before` and `now`.
-fn merge(before: &Table, now: &Table, mut logged: Table) -> Table {
-    let removed = before.keys().filter(|key| !now.contains_key(*key));
-    let edited = now.keys().filter(|key| before.get(*key) != now.get(*key));
-    for key in removed.chain(edited).filter(|key| *key != REVISION) {
-        let merged = match (before.get(key), now.get(key), logged.remove(key)) {
-            (before, Some(Value::Table(now)), Some(Value::Table(logged))) => {
-                let before = before.and_then(Value::as_table).cloned().unwrap_or_default();
-                Some(Value::Table(merge(&before, now, logged)))
-            }
-            // A node that does not know all others could not read the log.
-            (_, Some(Value::Array(now)), Some(Value::Array(logged))) if key == "node" && !covers(now, &logged) => {
-                Some(Value::Array(logged))
-            }
-            // An edit of one disk or NIC, or a further one, leaves what the log says of the others.
-            (Some(Value::Array(before)), Some(Value::Array(now)), Some(Value::Array(logged)))
-                if ["disk", "network"].contains(&key.as_str()) && have_same_places(before, now, &logged) =>
-            {
-                Some(Value::Array(merge_each(before, now, &logged)))
-            }
-            (_, now, _) => now.cloned(),
-        };
-        logged.extend(merged.map(|value| (key.clone(), value)));
-    }
-    logged
-}
-
-/// Whether neither the file nor the log has lost a table, and at most one of them has got further ones.
-fn have_same_places(before: &[Value], now: &[Value], logged: &[Value]) -> bool {
-    now.len().min(logged.len()) == before.len()
-}
-
-/// [`merge`] for each table of such arrays.
-fn merge_each(before: &[Value], now: &[Value], logged: &[Value]) -> Vec<Value> {
-    let each = |(at, now): (usize, &Value)| match (before.get(at), now, logged.get(at)) {
-        (Some(Value::Table(before)), Value::Table(now), Some(Value::Table(logged))) => {
-            merge(before, now, logged.clone()).into()
-        }
-        _ => now.clone(),
-    };
-    let further = logged.iter().skip(now.len()).cloned();
-    now.iter().enumerate().map(each).chain(further).collect()
-}
-
-/// The host's `own` settings, with the `known` value of each key that was edited, is not in force, and is the same `before` and in the
-/// `logged` settings. So a change of something else does not swallow that edit.
-fn without_waiting_edits(all @ [known, own, _, _]: [&Table; 4]) -> Table {
-    let value = |key: &String| match all.map(|table| table.get(key)) {
-        [
-            Some(Value::Table(known)),
-            Some(Value::Table(own)),
-            Some(Value::Table(before)),
-            Some(Value::Table(logged)),
-        ] => Some(without_waiting_edits([known, own, before, logged]).into()),
-        [known, own, before, logged] if before == logged && own != logged => known.cloned(),
-        [_, own, ..] => own.cloned(),
-    };
-    known
-        .keys()
-        .chain(own.keys())
-        .filter_map(|key| Some((key.clone(), value(key)?)))
-        .collect()
-}
-
-/// Whether the nodes of a file have all places of the `logged` ones, and have lost the same ones.
-fn covers(nodes: &[Value], logged: &[Value]) -> bool {
-    let is_alike = |(one, other): (&Value, &Value)| one.get("removed") == other.get("removed");
-    nodes.len() >= logged.len() && nodes.iter().zip(logged).all(is_alike)
-}
-
 impl ClusterNode {
     /// Its member of the built-in store, if it has one at the usual port.
     #[must_use]
@@ -245,51 +174,5 @@ impl Cluster {
             }
         }
         self.store = store;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_edit_waits_until_it_is_applied_or_the_log_changes_its_key() {
-        let table = |keys: &str| format!("network = {{{keys}}}").parse::<Table>().unwrap();
-        let known = table("waits=1, applied=1, overruled=1, logged=1, removed=1");
-        let own = table("waits=2, applied=2, overruled=2, logged=1, added=2");
-        let logged = table("waits=1, applied=2, overruled=3, logged=3, removed=1");
-        let kept = without_waiting_edits([&known, &own, &known, &logged]);
-        assert_eq!(without_waiting_edits([&kept, &own, &logged, &logged]), kept);
-        assert_eq!(
-            merge(&kept, &own, logged),
-            table("waits=2, applied=2, overruled=3, logged=3, added=2")
-        );
-    }
-
-    #[test]
-    fn a_further_disk_in_the_file_leaves_the_size_that_the_log_has_given_another() {
-        let table = |disks: &str| format!("guest.disk = [{disks}]").parse::<Table>().unwrap();
-        let (before, logged) = (table("{image='a'}"), table("{image='a', size_mb=9}"));
-        let merged = |now| merge(&before, &table(now), logged.clone());
-        assert_eq!(
-            merged("{image='a'}, {size_mb=1}"),
-            table("{image='a', size_mb=9}, {size_mb=1}")
-        );
-        assert_eq!(merged("{image='a', size_mb=20}"), table("{image='a', size_mb=20}"));
-        assert_eq!(merged(""), table(""));
-        let with_further = merge(&before, &table("{image='b'}"), table("{image='a'}, {size_mb=1}"));
-        assert_eq!(with_further, table("{image='b'}, {size_mb=1}"));
-    }
-
-    #[test]
-    fn a_key_that_is_edited_in_the_file_wins_and_all_others_follow_the_log() {
-        let table = |text: &str| text.parse::<Table>().unwrap();
-        let before = table("node = [{name='a'}]\noperator = [{name='x'}]\nguest = {ram_mb=1, cpus=1}\nweb = {port=1}");
-        let logged =
-            "node = [{name='a'}, {name='b'}]\noperator = [{name='y'}]\nguest = {ram_mb=2, cpus=1}\nweb = {port=2}";
-        assert_eq!(merge(&before, &before, table(logged)), table(logged));
-        let now = table("node = [{name='c'}]\noperator = [{name='z'}]\nguest = {ram_mb=1, cpus=4}");
-        let merged = "node = [{name='a'}, {name='b'}]\noperator = [{name='z'}]\nguest = {ram_mb=2, cpus=4}";
-        assert_eq!(merge(&before, &now, table(logged)), table(merged));
     }
 }

@@ -20,6 +20,7 @@ pub mod guest;
 mod guest_file;
 mod key;
 mod logged;
+mod merge;
 mod moved;
 mod network;
 pub mod node;

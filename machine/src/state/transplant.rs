@@ -6,11 +6,13 @@ use crate::{Definition, Machine};
 
 impl Machine {
     /// What [`Machine::resume`] makes of this machine's saved state. It takes over the disks and snapshots, and leaves this one of no use.
+    /// `definition` may have further disks and NICs, as for [`Machine::change`].
     ///
     /// # Errors
     /// `definition` has other hardware.
     #[doc(hidden)]
     pub fn transplant(&mut self, definition: &Definition) -> Result<Machine, StateError> {
+        self.change(&definition.macs, &definition.disks)?;
         self.settle();
         self.current_digest();
         let (mut next, description) = (Machine::new(definition)?, read_description(&self.description())?);

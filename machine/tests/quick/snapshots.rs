@@ -95,7 +95,7 @@ fn goes_back(definition: &Definition) {
 }
 
 /// It is what its saved state would be there, and stays that when it is restored after each entry.
-fn is_transplanted(definition: &Definition) {
+fn is_transplanted(definition: &Definition, wanted: &Definition) {
     let mut machine = Machine::new(definition).unwrap();
     for (byte, inputs) in (1..).zip([vec![], vec![act("a", CREATE)], vec![]]) {
         if !definition.disks.is_empty() {
@@ -110,9 +110,13 @@ fn is_transplanted(definition: &Definition) {
     let elsewhere = Definition {
         seed: [1; 32],
         start: machine::AgreedTime(machine.time().0 + 7_000_000_000),
-        ..definition.clone()
+        ..wanted.clone()
     };
-    let mut resumed = Machine::resume(&elsewhere, &machine.save()).unwrap();
+    let mut twin = Machine::restore(definition, &machine.save()).unwrap();
+    if !wanted.added.is_empty() {
+        twin.change(&wanted.macs, &wanted.disks).unwrap();
+    }
+    let mut resumed = Machine::resume(&elsewhere, &twin.save()).unwrap();
     let (mut moved, mut store) = (machine.transplant(&elsewhere).unwrap(), Store::default());
     for inputs in [
         vec![],
@@ -132,7 +136,18 @@ fn a_machine_takes_its_disks_and_snapshots_into_another_log() {
     [program("probe"), rom("mixture"), with_disk()]
         .iter()
         .flatten()
-        .for_each(is_transplanted);
+        .for_each(|definition| is_transplanted(definition, definition));
+}
+
+#[test]
+fn a_machine_gets_a_disk_and_a_nic_in_another_log_but_loses_none() {
+    let Some(definition) = with_disk() else { return };
+    let (mut wanted, nics) = (definition.clone(), definition.macs.len());
+    wanted.macs.push([2, 0, 0, 0, 0, 9]);
+    wanted.disks.push(Disk::from_bytes(vec![0; BLOCK_BYTES], false));
+    wanted.added.extend(machine::Added::in_order(nics..nics + 1, 1..2));
+    is_transplanted(&definition, &wanted);
+    assert!(Machine::new(&wanted).unwrap().transplant(&definition).is_err());
 }
 
 #[test]

@@ -62,8 +62,6 @@ impl Backups {
         let genesis =
             Entry::begin(cluster.digest(files.hashes()).digest, start, id).outlining(build::version().clone(), devices);
         let definition = files.definition(cluster, &genesis);
-        // The node may have started with further disks or NICs that nobody had applied. `transplant` refuses any other difference.
-        let _ = guest.machine_mut().change(&definition.macs, &definition.disks);
         let machine = guest.machine_mut().transplant(&definition).map_err(GuestError::from)?;
         drop(guest);
         let public = cluster.public_keys()?;

@@ -70,10 +70,8 @@ fn two_nodes_and_a_witness_beside_debians_own_etcd() {
     assert_checks_pass(&lab, "a", "on a alone");
     lab.on("b", &format!("echo {} | quorate join", invitation(&said)));
     assert_checks_pass(&lab, "b", "if either host fails");
-    lab.on(
-        "c",
-        &format!("echo {} | quorate join", invitation(&lab.on("b", "quorate invite c"))),
-    );
+    let join_as_witness = format!("echo {} | quorate join", invitation(&lab.on("b", "quorate invite c")));
+    lab.on("c", &join_as_witness);
     assert_checks_pass(&lab, "c", "any one host may fail");
     assert_eq!(
         lab.on("c", "ls /etc/quorate/door/secrets; ip -o link show type tun")
@@ -117,6 +115,9 @@ fn two_nodes_and_a_witness_beside_debians_own_etcd() {
         lab.try_on("c", "journalctl -u quorate-store@door")
             .is_ok_and(|text| text.contains("was removed"))
     });
+    refuses(&lab, "c", "quorate status", "runs on another host now");
+    lab.on("c", "quorate leave --yes");
+    refuses(&lab, "c", &join_as_witness, "this invitation is out of date");
     lab.survives(FLOATING[0], "powered off", |lab, host, _| lab.power_off(host));
 }
 

@@ -10,12 +10,13 @@ use quorate_host::lifetime::end_with;
 use quorate_membership::tolerance::{Tolerance, tolerance};
 use quorate_node::node::scheduling::yield_to_others;
 use quorate_protocol::log::LogError;
-use quorate_store::etcd::standing::{has_moved, standings};
+use quorate_store::etcd::standing::standings;
 use quorate_store::etcd::status::{self, MemberStatus};
 use quorate_store::member::{self, MemberError, Settings, archive_file};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{Exit, Failure, logging};
+use crate::fate::is_elsewhere;
 use crate::install::{SETTINGS, guest_folder};
 use crate::moving::store_of;
 use crate::output::{findings_table, print, print_json, wrong};
@@ -131,7 +132,7 @@ fn of_node(config: Config) -> Result<(Settings, LogSettings), Failure> {
 /// `quorate status` and `quorate check` on a witness. Only the latter fails if something `must_be_well` and is not.
 pub(super) fn report(witness: &Witness, json: bool, must_be_well: bool) -> Result<(), Failure> {
     let members = runtime()?.block_on(status::members(&witness.store.to_string(), &witness.machine))?;
-    if members.iter().any(|it| it.member == witness.name && has_moved(it)) {
+    if is_elsewhere(witness, &members) {
         let what = format!("the witness {} runs on another host now", witness.name);
         return Err(Failure::new(
             Exit::Config,

@@ -520,7 +520,7 @@ fn meaning(error: &rusqlite::Error) -> LogError {
     let text = error.to_string();
     match error.sqlite_error_code() {
         _ if text.contains("no such table") || text.contains("no such column") => {
-            schema::missing(&format!("lacks {text}"))
+            schema::missing(&format!("lacks a table or column ({text})"))
         }
         Some(
             ErrorCode::ReadOnly

@@ -110,6 +110,23 @@ fn a_pc_is_installed_changed_copied_and_removed() {
     );
     lab.on("c", "systemctl restart quorate@door");
     lab.settle();
+    // No other change takes the first one along, or forgets it.
+    refuses(
+        &lab,
+        "c",
+        "quorate guest resize disk0 11M",
+        "new, 1 MiB) that is not applied",
+    );
+    let larger = "quorate config show | sed 's/size_mb = 10/size_mb = 11/' | quorate config apply --dry-run -";
+    assert!(lab.on("c", larger).contains("new, 1 MiB"));
+    lab.on("a", "quorate guest resize disk0 11M");
+    lab.settle();
+    assert!(
+        lab.on("c", "quorate config apply --dry-run")
+            .starts_with("+ guest.disk[1].size_mb = 1\n")
+    );
+    lab.on("c", "systemctl restart quorate@door");
+    lab.settle();
     edit("sed -i 's/^ram_mb = .*/ram_mb = 300/'");
     assert!(
         lab.on("c", "quorate check --json || true")
@@ -122,7 +139,7 @@ fn a_pc_is_installed_changed_copied_and_removed() {
     });
     assert!(
         lab.on("c", "quorate -m door-test guest export /root/disks")
-            .contains("10.00 MiB")
+            .contains("11.00 MiB")
     );
     clear(&lab, "c", &remove, "door-test");
 

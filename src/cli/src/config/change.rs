@@ -59,6 +59,8 @@ impl ChangeArgs {
 /// What a command brings up to date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
+    /// Only what a short form, such as `guest resize`, asks for.
+    ShortForm,
     /// The keys that differ from those that the node runs with.
     Keys,
     /// Also disks and NICs that differ from the log's. A node that has started with an edited file has their keys already.
@@ -120,7 +122,7 @@ impl<'a> Change<'a> {
             present,
             entry: revision,
             discards,
-            scope: Scope::Keys,
+            scope: Scope::ShortForm,
         })
     }
 

@@ -84,7 +84,7 @@ pub(super) fn plan(
         cluster,
     };
     let has_same_keys = (&before.guest, &before.networks) == (&planned.cluster.guest, &planned.cluster.networks);
-    if !has_same_keys || change.scope != Scope::Keys && planned.device_config.is_some() {
+    if !has_same_keys || matches!(change.scope, Scope::Devices | Scope::Everything) && planned.device_config.is_some() {
         plan_devices(change, (socket, status), (&before, has_same_keys), &mut planned)?;
         planned.name_by_hash(is_new)?;
     } else if let Some(present) = &planned.device_config {
@@ -110,6 +110,12 @@ fn plan_devices(
             "a fork of it can change: see docs/how-to/time-travel.md",
         ));
     };
+    let edits = (!has_same_keys)
+        .then(|| host.unapplied_devices(&change.present, &present))
+        .flatten();
+    if let (Some(edits), Scope::ShortForm) = (&edits, change.scope) {
+        return Err(started_with_edit(&format!("the disks or NICs ({edits})")));
+    }
     let config = Config::load_with(&host.file, &planned.settings)?;
     let files = judge(&config.cluster, Past::Known(&present))?;
     check_new_addresses(&config, &present)?;
@@ -126,7 +132,7 @@ fn plan_devices(
                     before: None,
                     after: Some(lines.join("; ")),
                 });
-            } else if change.scope == Scope::Everything {
+            } else if change.scope == Scope::Everything || edits.is_some() {
                 planned.notes.extend(lines.iter().flat_map(|line| [line, "\n"]));
             }
             if next.devices() > present.devices() && status.activity != "stopped" {
@@ -162,10 +168,14 @@ fn external<'a>(networks: impl IntoIterator<Item = &'a NetworkConfig>) -> BTreeS
 
 /// Another change must not spread settings that lack an address of the guest: hosts that boot or join would not route it.
 fn other_addresses(cluster: &Cluster, present: &DeviceConfig) -> Option<Failure> {
-    let what = "this host's node has started with an edit of network.external that is not applied";
-    let fix = "run `quorate config apply` here first; or undo the edit and restart the node; or use another host";
     let lacks = !external(present.networks()).is_subset(&external(&networks(cluster)));
-    lacks.then(|| Failure::unchanged(Exit::Config, what, fix))
+    lacks.then(|| started_with_edit("network.external"))
+}
+
+fn started_with_edit(edited: &str) -> Failure {
+    let what = format!("this host's node has started with an edit of {edited} that is not applied");
+    let fix = "run `quorate config apply` here first; or undo the edit and restart the node; or use another host";
+    Failure::unchanged(Exit::Config, what, fix)
 }
 
 /// A new floating address must be free, as for `quorate init`.
@@ -363,6 +373,15 @@ fn refusal(
 }
 
 impl Host {
+    /// How the settings that the node is `running` with would change the `present` disks and NICs. A difference of keys does not show that.
+    /// Files that cannot be read are no obstacle here, because the new settings may replace them.
+    fn unapplied_devices(&self, running: &SharedSettings, present: &DeviceConfig) -> Option<String> {
+        let cluster = Config::load_with(&self.file, running).ok()?.cluster;
+        let own = GuestFiles::open(&cluster).ok()?.device_config(&cluster, Some(present));
+        let lines = present.changes_to(&own).ok()?;
+        (!lines.is_empty() && !own.continues(present)).then(|| lines.join("; "))
+    }
+
     /// Lets the nodes get the files of `planned`: the new ones, and those that the store has lost by a move or a recovery. The files stay
     /// while the returned locks are held. Nodes of release 0.2.0, which the `status` shows, look only in the store.
     pub(super) fn send(&self, planned: &Planned, status: &Status) -> Result<Vec<File>, Failure> {

@@ -110,6 +110,7 @@ fn apply_own(change: &mut Change<'_>, scope: Scope) -> Result<(), Failure> {
 }
 
 fn apply(change: &mut Change<'_>, file: &Path, directory: &Path) -> Result<(), Failure> {
+    change.scope = Scope::Keys;
     let whole = SharedSettings::read_checked(file)?;
     if let Some(host) = &change.host {
         let own = install::cluster_table(&host.file)?.1;

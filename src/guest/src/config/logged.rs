@@ -102,8 +102,13 @@ impl LoggedSettings {
         let first = self
             .first()
             .or_else(|| before.revised().is_none().then(|| before.clone()));
-        let known: Option<SharedSettings> = self.read().ok().flatten().and_then(|kept| kept.own.parse().ok());
-        let known = known.as_ref().unwrap_or(own_before);
+        let earlier = self.read().ok().flatten();
+        let earlier = earlier.and_then(|kept| kept.own.parse().ok().zip(kept.logged.parse().ok()));
+        let (known, before) = match &earlier {
+            // A restart applies no edit of a disk or NIC, although the node has its keys from then on.
+            Some((known, logged)) => (known, before.clone().with_guest_of(logged)),
+            None => (own_before, before.clone()),
+        };
         let kept = Kept {
             logged: logged.to_string(),
             own: without_waiting_edits([&known.0, &own.0, &before.0, &logged.0]).to_string(),

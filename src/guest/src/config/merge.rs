@@ -1,7 +1,7 @@
 //! Merges the edits of a host's `cluster.toml` with the settings in the log.
 //!
-//! Disks and NICs have no names, so their tables are matched by position. Keys are merged only among tables of the same device: an edit
-//! must never land on a disk that has replaced the one in the file.
+//! Disks and NICs have no names, so their tables are matched by position. Keys are merged only among tables with the same
+//! [`identity`], so that an edit does not land on a disk whose image has replaced the one in the file.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn an_edit_never_lands_on_another_disk() {
+    fn an_edit_does_not_land_on_a_disk_with_another_image() {
         let (before, now) = (disks("{image='/x/a'}"), disks("{image='/x/a', size_mb=9}"));
         assert_eq!(merge(&before, &now, disks("{image='blake3:00/b'}")), now);
         let by_hash = merge(&before, &now, disks("{image='blake3:00/a'}"));

@@ -90,6 +90,25 @@ fn change_by_short_forms(lab: &Lab) {
     );
 }
 
+/// The node of c has started with a disk that only its file has. No other change takes that along unseen, or forgets it.
+fn change_beside_a_further_disk(lab: &Lab) {
+    for short_form in ["quorate guest resize disk0 11M", "quorate node add d=10.9.0.14"] {
+        refuses(lab, "c", short_form, "new, 1 MiB) that is not applied");
+    }
+    for edit in ["", "s/size_mb = 10/size_mb = 11/"] {
+        let apply = format!("quorate config show | sed '{edit}' | quorate config apply --dry-run -");
+        assert!(lab.on("c", &apply).contains("new, 1 MiB"));
+    }
+    lab.on("a", "quorate guest resize disk0 11M");
+    lab.settle();
+    assert!(
+        lab.on("c", "quorate config apply --dry-run")
+            .starts_with("+ guest.disk[1].size_mb = 1\n")
+    );
+    lab.on("c", "systemctl restart quorate@door");
+    lab.settle();
+}
+
 #[test]
 fn a_pc_is_installed_changed_copied_and_removed() {
     let Some(lab) = Lab::boot_all(Layout::Floating) else {
@@ -110,23 +129,7 @@ fn a_pc_is_installed_changed_copied_and_removed() {
     );
     lab.on("c", "systemctl restart quorate@door");
     lab.settle();
-    // No other change takes the first one along, or forgets it.
-    refuses(
-        &lab,
-        "c",
-        "quorate guest resize disk0 11M",
-        "new, 1 MiB) that is not applied",
-    );
-    let larger = "quorate config show | sed 's/size_mb = 10/size_mb = 11/' | quorate config apply --dry-run -";
-    assert!(lab.on("c", larger).contains("new, 1 MiB"));
-    lab.on("a", "quorate guest resize disk0 11M");
-    lab.settle();
-    assert!(
-        lab.on("c", "quorate config apply --dry-run")
-            .starts_with("+ guest.disk[1].size_mb = 1\n")
-    );
-    lab.on("c", "systemctl restart quorate@door");
-    lab.settle();
+    change_beside_a_further_disk(&lab);
     edit("sed -i 's/^ram_mb = .*/ram_mb = 300/'");
     assert!(
         lab.on("c", "quorate check --json || true")

@@ -61,9 +61,9 @@ impl ChangeArgs {
 pub(crate) enum Scope {
     /// Only what a short form, such as `guest resize`, asks for.
     ShortForm,
-    /// The keys that differ from those that the node runs with.
+    /// The keys that differ from those that the node runs with, and the edits of disks and NICs that it has started with.
     Keys,
-    /// Also disks and NICs that differ from the log's. A node that has started with an edited file has their keys already.
+    /// Also disks and NICs that differ from the log's for any other reason.
     Devices,
     /// Also the revisions and the ports. The nodes read their own files again even if nothing differs.
     Everything,

@@ -84,11 +84,29 @@ pub(super) fn plan(
         cluster,
     };
     let has_same_keys = (&before.guest, &before.networks) == (&planned.cluster.guest, &planned.cluster.networks);
-    if !has_same_keys || matches!(change.scope, Scope::Devices | Scope::Everything) && planned.device_config.is_some() {
-        plan_devices(change, (socket, status), (&before, has_same_keys), &mut planned)?;
+    let present = planned.device_config.as_ref().map(DeviceConfig::decode).transpose()?;
+    let edits = (change.host.as_ref().zip(present.as_ref()))
+        .and_then(|(host, present)| host.unapplied_devices(&change.present, present));
+    let applies_edits = match change.scope {
+        Scope::ShortForm => false,
+        Scope::Keys => edits.is_some(),
+        Scope::Devices | Scope::Everything => present.is_some(),
+    };
+    if !has_same_keys || applies_edits {
+        plan_devices(
+            change,
+            (socket, status),
+            (&before, has_same_keys, edits.is_some()),
+            &mut planned,
+        )?;
         planned.name_by_hash(is_new)?;
-    } else if let Some(present) = &planned.device_config {
-        planned.refusal = other_addresses(&planned.cluster, &DeviceConfig::decode(present)?);
+    } else if let Some(present) = &present {
+        planned.refusal = other_addresses(&planned.cluster, present);
+    }
+    if let (Some(edits), false) = (edits, applies_edits) {
+        return Err(planned
+            .refusal
+            .unwrap_or_else(|| started_with_edit(&format!("the disks or NICs ({edits})"))));
     }
     Ok(planned)
 }
@@ -97,7 +115,7 @@ pub(super) fn plan(
 fn plan_devices(
     change: &Change<'_>,
     (socket, status): (&Path, &Status),
-    (before, has_same_keys): (&Cluster, bool),
+    (before, has_same_keys, has_edits): (&Cluster, bool, bool),
     planned: &mut Planned,
 ) -> Result<(), Failure> {
     check_board(before, &planned.cluster)?;
@@ -110,12 +128,6 @@ fn plan_devices(
             "a fork of it can change: see docs/how-to/time-travel.md",
         ));
     };
-    let edits = (!has_same_keys)
-        .then(|| host.unapplied_devices(&change.present, &present))
-        .flatten();
-    if let (Some(edits), Scope::ShortForm) = (&edits, change.scope) {
-        return Err(started_with_edit(&format!("the disks or NICs ({edits})")));
-    }
     let config = Config::load_with(&host.file, &planned.settings)?;
     let files = judge(&config.cluster, Past::Known(&present))?;
     check_new_addresses(&config, &present)?;
@@ -132,7 +144,7 @@ fn plan_devices(
                     before: None,
                     after: Some(lines.join("; ")),
                 });
-            } else if change.scope == Scope::Everything || edits.is_some() {
+            } else if change.scope == Scope::Everything || has_edits {
                 planned.notes.extend(lines.iter().flat_map(|line| [line, "\n"]));
             }
             if next.devices() > present.devices() && status.activity != "stopped" {
@@ -376,6 +388,9 @@ impl Host {
     /// How the settings that the node is `running` with would change the `present` disks and NICs. A difference of keys does not show that.
     /// Files that cannot be read are no obstacle here, because the new settings may replace them.
     fn unapplied_devices(&self, running: &SharedSettings, present: &DeviceConfig) -> Option<String> {
+        if self.config.logged_settings().have_guest_of(running) {
+            return None; // without hashing the images
+        }
         let cluster = Config::load_with(&self.file, running).ok()?.cluster;
         let own = GuestFiles::open(&cluster).ok()?.device_config(&cluster, Some(present));
         let lines = present.changes_to(&own).ok()?;

@@ -91,6 +91,14 @@ impl LoggedSettings {
         self.read().ok()??.first?.parse().ok()
     }
 
+    /// Whether the log is known to have the `[guest]` and the `[network]` of `settings`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn have_guest_of(&self, settings: &SharedSettings) -> bool {
+        let logged = self.read().ok().flatten().and_then(|kept| kept.logged.parse().ok());
+        logged.is_some_and(|logged| settings.clone().with_guest_of(&logged) == *settings)
+    }
+
     /// The node goes from the settings `before` to those that are `logged`, while its `own` file says this. It said
     /// `own_before` when the node last read it.
     pub(super) fn keep(

@@ -177,6 +177,7 @@ impl Page<'_> {
 
     /// Clicks into an element, at these parts of its width and height.
     pub fn click(&self, selector: &str, across: f64, down: f64) {
+        self.value(&format!("$({selector:?}).scrollIntoView({{ block: 'nearest' }})"));
         let at = self.value(&format!(
             "(box => [box.x + box.width * {across}, box.y + box.height * {down}])($({selector:?}).getBoundingClientRect())"
         ));

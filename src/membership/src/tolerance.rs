@@ -10,7 +10,7 @@ pub type Part = Option<Result<(), String>>;
 pub struct Standing {
     /// Of its node, or of the witness.
     pub name: String,
-    /// Its vote in etcd.
+    /// Its vote in etcd. One that works proves a quorum, but not who else belongs to that.
     pub vote: Part,
     /// Its archive.
     pub archive: Part,
@@ -37,7 +37,7 @@ pub struct Tolerance {
 struct Need {
     part: fn(&Standing) -> &Part,
     of: fn(usize) -> usize,
-    /// What follows if not even one works, or for votes no majority.
+    /// What follows if not even one works.
     outage: &'static str,
 }
 
@@ -65,6 +65,11 @@ impl Need {
         let works = |host: &&Standing| matches!((self.part)(host), Some(Ok(()))) && counts(host);
         (all > 0).then(|| hosts.iter().filter(works).count() as i64 - (self.of)(all) as i64)
     }
+
+    fn is_out(&self, hosts: &[Standing]) -> bool {
+        let mut parts = hosts.iter().flat_map(self.part).peekable();
+        parts.peek().is_some() && parts.all(Result::is_err)
+    }
 }
 
 fn spare(hosts: &[Standing], counts: impl Fn(&Standing) -> bool) -> i64 {
@@ -84,14 +89,10 @@ impl Standing {
 /// Judges `hosts`.
 #[must_use]
 pub fn tolerance(hosts: &[Standing]) -> Tolerance {
-    let is_lacking = |need: &Need| need.spare(hosts, |_| true).is_some_and(|spare| spare < 0);
-    let has_no_node = hosts.iter().any(|it| it.node.is_some()) && hosts.iter().all(|it| it.node != Some(Ok(())));
-    let outages = [
-        (is_lacking(&VOTES), VOTES),
-        (is_lacking(&ARCHIVES), ARCHIVES),
-        (has_no_node, NODES),
-    ];
-    let outage = outages.into_iter().find(|it| it.0).map(|it| it.1.outage);
+    let outage = [VOTES, ARCHIVES, NODES]
+        .into_iter()
+        .find(|need| need.is_out(hosts))
+        .map(|need| need.outage);
     let survives = |lost: &&Standing| spare(hosts, |it| it.risk.is_none() && it.name != lost.name) >= 0;
     let spare_hosts = outage.map_or_else(|| spare(hosts, |it| it.risk.is_none()).max(0), |_| -1);
     let voters: Vec<&str> = hosts
@@ -105,7 +106,9 @@ pub fn tolerance(hosts: &[Standing]) -> Tolerance {
         (_, _, [one, other]) => {
             format!("every entry is on {one} and {other}, but the guest pauses if either host fails")
         }
-        (_, 0, _) if VOTES.spare(hosts, |_| true) == Some(0) => "the guest pauses if one more host fails".to_owned(),
+        (_, 0, _) if matches!(VOTES.spare(hosts, |_| true), Some(..=0)) => {
+            "the guest pauses if one more host fails".to_owned()
+        }
         (_, 0, _) => "no further host may fail".to_owned(),
         (_, 1, _) => "any one host may fail".to_owned(),
         (_, spare, _) => format!("any {spare} hosts may fail"),
@@ -179,9 +182,15 @@ mod tests {
             ("+++ +-+ +..", 0, "bc", "no further host may fail (b: archive)"),
             (
                 "+++ --- ---",
+                0,
+                "",
+                "the guest pauses if one more host fails (b: vote; c: vote)",
+            ),
+            (
+                "-++ --- ---",
                 -1,
                 "",
-                "the store has no quorum, so the guest is paused (b: vote; c: vote)",
+                "the store has no quorum, so the guest is paused (a: vote; b: vote; c: vote)",
             ),
             (
                 "++- ++- +..",

@@ -1,19 +1,23 @@
 //! Gathers the facts on which [`quorate_membership::change`] decides, and explains its refusals.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use quorate_guest::config::{Cluster, ClusterNode, Store};
 use quorate_membership::Host;
 use quorate_membership::change::{Facts, Node, Refusal};
 use quorate_node::admin::Status;
 use quorate_store::etcd::standing::{standings, voters};
-use quorate_store::etcd::status::{self, MemberStatus};
+use quorate_store::etcd::status::{self, MemberState, MemberStatus};
 use quorate_store::etcd::url::{PORT_STEP, SCHEME};
 
 use super::change::Change;
 use super::minority;
-use crate::waiting::runtime;
+use crate::waiting::{poll, runtime};
 use crate::{Exit, Failure};
+
+/// A member that knows no leader gets this time to find one, so that an election refuses no command.
+const ELECTED_WITHIN: Duration = Duration::from_secs(3);
 
 /// What the members say. On a host they are asked now, which also works after its own node has left. It is empty with another store.
 fn members(change: &Change<'_>) -> Result<Vec<MemberStatus>, Failure> {
@@ -21,7 +25,11 @@ fn members(change: &Change<'_>) -> Result<Vec<MemberStatus>, Failure> {
         let Store::Etcd(url) = &cluster.store else {
             return Ok(Vec::new());
         };
-        return Ok(runtime()?.block_on(status::members(&url.to_string(), &cluster.machine))?);
+        let (runtime, url) = (runtime()?, url.to_string());
+        let ask = || runtime.block_on(status::members(&url, &cluster.machine));
+        let elects = |it: &MemberStatus| it.state == MemberState::NoQuorum && it.fault.is_none();
+        let settled = || ask().map(|all| (!all.iter().any(elects)).then_some(all)).transpose();
+        return Ok(poll(ELECTED_WITHIN, settled).unwrap_or_else(ask)?);
     }
     let heard = || match change.status() {
         Ok(status) if status.store.starts_with(SCHEME) && status.store_members.is_empty() => None,

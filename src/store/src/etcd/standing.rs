@@ -75,22 +75,7 @@ pub fn standings(members: &[MemberStatus]) -> Vec<Standing> {
         vote: Some(Err("it still votes, but the settings do not list it".to_owned())),
         ..Standing::default()
     });
-    let mut hosts: Vec<Standing> = members.iter().map(standing).chain(unlisted).collect();
-    // A member that knows a leader has a quorum, even if this host cannot ask the others.
-    let up = hosts.iter().filter(|host| host.vote == Some(Ok(()))).count();
-    let unseen = if up > 0 {
-        (voters.len() / 2 + 1).saturating_sub(up)
-    } else {
-        0
-    };
-    for host in hosts
-        .iter_mut()
-        .filter(|host| matches!(host.vote, Some(Err(_))))
-        .take(unseen)
-    {
-        host.risk = host.vote.replace(Ok(())).and_then(Result::err);
-    }
-    hosts
+    members.iter().map(standing).chain(unlisted).collect()
 }
 
 /// Whether some archive has the machine's newest state.
@@ -119,4 +104,28 @@ pub fn finding(tolerance: &Tolerance, members: &[MemberStatus]) -> Finding {
         _ => (Verdict::Look, "join, start or repair the other hosts"),
     };
     Finding::new("store", tolerance.summary.clone(), verdict, remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_membership::tolerance::may_leave;
+
+    use super::MemberState::{Leader, NoQuorum, Unreachable};
+    use super::*;
+
+    #[test]
+    fn no_removal_counts_on_a_member_that_is_not_seen_to_vote() {
+        for third in [NoQuorum, Unreachable] {
+            let members = [("a", Unreachable), ("b", Leader), ("c", third)].map(|(name, state)| MemberStatus {
+                member: name.to_owned(),
+                state,
+                voters: ["a", "b", "c"].map(String::from).to_vec(),
+                ..MemberStatus::default()
+            });
+            let [a, c] =
+                [("a", Unreachable), ("c", third)].map(|(name, state)| format!("{name}: its member is {state}"));
+            assert_eq!(may_leave(&standings(&members), "c"), Err(vec![a.clone()]));
+            assert_eq!(may_leave(&standings(&members), "b"), Err(vec![a, c]));
+        }
+    }
 }

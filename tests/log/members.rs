@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use harness::members::{MACHINE, Members};
+use nix::sys::signal::{Signal, kill};
 use quorate::log::{Index, Log, LogError};
 use quorate::store::etcd::membership::Membership;
 use quorate::store::etcd::status::{self, MemberState, MemberStatus};
@@ -296,4 +297,39 @@ async fn a_host_whose_disk_does_not_write_is_not_relied_on() {
         .await;
     fs::remove_file(file).unwrap();
     members.wait("the disk to work", says("any one host may fail")).await;
+}
+
+/// A member has to look during the election and then ask the former leader, which happens in a third of the rounds.
+#[tokio::test]
+#[ignore = "make soak"]
+async fn no_member_reports_an_election_that_is_long_over() {
+    let Some(members) = Members::start(false).await else {
+        return;
+    };
+    let log = begun(&members).await;
+    let states = async || {
+        Vec::from_iter(
+            status::members(&members.url, MACHINE)
+                .await
+                .unwrap()
+                .iter()
+                .map(|it| it.state),
+        )
+    };
+    for round in 2..22 {
+        members.wait_all().await;
+        // The members survey each other every two seconds, and look at their own etcd twice a second.
+        tokio::time::sleep(Duration::from_millis(2500 + 25 * round)).await;
+        let leader = states().await.iter().position(|it| *it == MemberState::Leader).unwrap();
+        kill(members.etcd(leader), Signal::SIGSTOP).unwrap();
+        append(&log, round..=round, 100).await;
+        let elected = std::time::Instant::now();
+        while elected.elapsed() < Duration::from_secs(3) {
+            let (is_over, mut others) = (elected.elapsed() > Duration::from_secs(1), states().await);
+            others.remove(leader);
+            assert!(!is_over || others.iter().all(|it| it.is_up()), "{others:?}");
+            tokio::time::sleep(Duration::from_millis(30)).await;
+        }
+        kill(members.etcd(leader), Signal::SIGCONT).unwrap();
+    }
 }

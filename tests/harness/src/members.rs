@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use nix::unistd::Pid;
 use quorate::config::create_key_file;
 use quorate::store::etcd::status::{self, MemberStatus};
 use quorate::store::etcd::url::Url;
@@ -64,6 +65,16 @@ impl Members {
             "sqlite:{}",
             member::archive_file(&self.state_dir(at), MACHINE).display()
         )
+    }
+
+    /// The process of a member's etcd.
+    pub fn etcd(&self, at: usize) -> Pid {
+        let wanted = format!("ETCD_DATA_DIR={}/", self.state_dir(at).display());
+        let is_it =
+            |pid: &i32| std::fs::read_to_string(format!("/proc/{pid}/environ")).is_ok_and(|it| it.contains(&wanted));
+        let entries = std::fs::read_dir("/proc").unwrap().flatten();
+        let mut pids = entries.filter_map(|it| it.file_name().to_str()?.parse().ok());
+        Pid::from_raw(pids.find(is_it).unwrap())
     }
 
     pub fn run(&mut self, at: usize) {

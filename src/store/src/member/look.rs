@@ -71,15 +71,19 @@ impl Member {
         let reports = self.reports(order.is_some()).await;
         self.call_former_hosts();
         let caller = self.board.get().caller.take();
-        let (process, status) = self.own_etcd().await;
-        if matches!(process, Process::Ended) || self.board.get().reported.status.fault.is_some() && !process.runs() {
-            self.looks.version = version().unwrap_or(self.looks.version); // the operator may have installed another one
-        }
+        let (mut process, mut status) = self.own_etcd().await;
         let (random, mut other) = (random().unwrap_or_default(), None);
         if let Some(address) = source(&reports, &process, random)
             && let Some(at) = self.at(address)
         {
             other = at.view(false).await.ok().map(|view| (address, view));
+            // A leader that has just been lost takes longer to time out than the others take to elect the next one.
+            if other.is_none() && process.etcd().is_some() {
+                (process, status) = self.own_etcd().await;
+            }
+        }
+        if matches!(process, Process::Ended) || self.board.get().reported.status.fault.is_some() && !process.runs() {
+            self.looks.version = version().unwrap_or(self.looks.version); // the operator may have installed another one
         }
         let hashes = match (process.current(), &status) {
             (Some(view), Some(status)) => self.compare(view, status, &reports).await,

@@ -55,7 +55,18 @@ fn try_backup(lab: &Lab, at_backup: u64) {
     }
     let rules = || lab.on("b", "ip rule; ip -6 rule; nft list tables | sort");
     let (before, of_original) = (rules(), boots());
+    // The first attempt fails at its end, and the second one keeps to that backup although there is a newer one.
+    refuses(lab, "b", &format!("{} >/dev/full", copy.trim()), "standard output");
+    let newer = "cd /var/backups/quorate; cp -a door former; quorate -m door backup door >&2; basename $(ls door/*.backup | tail -1)";
+    let newer = lab.on("b", newer);
+    refuses(
+        lab,
+        "b",
+        &format!("{} {newer}", copy.trim()),
+        "has begun with another backup",
+    );
     lab.on("b", &copy);
+    lab.on("b", "cd /var/backups/quorate; rm -r door; mv former door");
     lab.wait_answering(COPY);
     assert_eq!(boots_at(COPY), at_backup);
     assert!(

@@ -98,17 +98,11 @@ struct Invited {
 
 pub(crate) fn restore(arguments: &RestoreArgs) -> Result<(), Failure> {
     let backups = Backups::open(&arguments.directory)?;
-    let name = chosen(&backups, &arguments.directory, arguments.name.as_deref())?
-        .pop()
-        .unwrap_or_default();
-    let manifest = backups.manifest(&name)?;
+    let (name, manifest, begun) = choose(arguments, &backups)?;
     let machine = arguments.elsewhere.machine(&manifest.machine)?;
     let (directory, is_copy) = (Path::new(SETTINGS).join(machine), *machine != manifest.machine);
     let unfinished = directory.join(UNFINISHED);
-    let begun = fs::read(&unfinished)
-        .ok()
-        .and_then(|bytes| serde_json::from_slice::<Begun>(&bytes).ok());
-    let Begun { restored, signers } = match begun.filter(|begun| begun.restored.backup == name) {
+    let Begun { restored, signers } = match begun {
         Some(begun) => begun,
         None => install(arguments, &backups, (&name, &manifest))?,
     };
@@ -159,6 +153,25 @@ pub(crate) fn restore(arguments: &RestoreArgs) -> Result<(), Failure> {
     fs::remove_file(&unfinished).map_err(at(&unfinished))?;
     eprint!("{}", start_services(machine, &[("quorate", "run")], false)?);
     Ok(())
+}
+
+/// The backup that is named, or else that of an interrupted command, or else the newest; and what that command has left.
+fn choose(arguments: &RestoreArgs, backups: &Backups) -> Result<(String, Manifest, Option<Begun>), Failure> {
+    let names = chosen(backups, &arguments.directory, arguments.name.as_deref())?;
+    let newest = names.last().cloned().unwrap_or_default();
+    let manifest = backups.manifest(&newest)?;
+    let machine = arguments.elsewhere.machine(&manifest.machine)?;
+    let left = fs::read(Path::new(SETTINGS).join(machine).join(UNFINISHED)).unwrap_or_default();
+    let Ok(begun) = serde_json::from_slice::<Begun>(&left) else {
+        return Ok((newest, manifest, None));
+    };
+    let name = &begun.restored.backup;
+    if !names.contains(name) {
+        let what = format!("an unfinished restore of {machine} has begun with another backup, {name}");
+        let fix = format!("name that backup if it still exists, or begin anew after `quorate destroy {machine}`");
+        return Err(Failure::new(Exit::Config, what, fix));
+    }
+    Ok((name.clone(), backups.manifest(name)?, Some(begun)))
 }
 
 fn lock(unfinished: &Path) -> Result<fs::File, Failure> {

@@ -156,19 +156,8 @@ fn enable(
         .flat_map(|web| web.nodes.values())
         .next()
         .map_or(0, |node| node.listen.port());
-    change
-        .make(wanted, Path::new(""))
-        .map_err(|failure| match failure.exit {
-            Exit::Config => Failure::new(
-                failure.exit,
-                failure.what(),
-                format!(
-                    "if port {port} is in use there, name another with --port; {}",
-                    failure.fix()
-                ),
-            ),
-            _ => failure,
-        })?;
+    change.likely_cause = Some(format!("if port {port} is in use there, name another with --port"));
+    change.make(wanted, Path::new(""))?;
     if web.is_some_and(|web| !web.names_certificate()) {
         eprintln!(
             "The console is on. Open each of its addresses once and accept the certificate, so that the page can move between hosts.\n\

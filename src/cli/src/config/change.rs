@@ -94,6 +94,8 @@ pub(crate) struct Change<'a> {
     /// Writable disks may be removed or replaced.
     pub discards: bool,
     pub scope: Scope,
+    /// What to try first if a node cannot run with the new settings.
+    pub likely_cause: Option<String>,
 }
 
 /// What the node that serves `socket` runs with.
@@ -123,6 +125,7 @@ impl<'a> Change<'a> {
             entry: revision,
             discards,
             scope: Scope::ShortForm,
+            likely_cause: None,
         })
     }
 
@@ -408,6 +411,7 @@ impl<'a> Change<'a> {
             true => NEW_SECRET,
             false => "that node's log says why: `journalctl -u 'quorate@*'` on its host",
         };
+        let unfit = Vec::from_iter(self.likely_cause.as_deref().into_iter().chain([unfit])).join("; ");
         let (mut text, mut failure) = (String::new(), None);
         for TriedStatus { node, finding, .. } in &proposed.nodes {
             let (found, fix) = match finding {
@@ -420,7 +424,7 @@ impl<'a> Change<'a> {
                         "write the same settings into its cluster.toml, or remove settings_from_log from its node.toml",
                     ),
                 ),
-                Some(_) => ("it cannot run with these settings", Some(unfit)),
+                Some(_) => ("it cannot run with these settings", Some(unfit.as_str())),
             };
             let _ = writeln!(text, "{node}: {found}");
             let what = format!("node {node} refuses: {found}");

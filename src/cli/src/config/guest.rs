@@ -96,7 +96,8 @@ pub(super) fn plan(
         plan_devices(
             change,
             (socket, status),
-            (&before, has_same_keys, edits.is_some()),
+            (&before, present),
+            (has_same_keys, edits.is_some()),
             &mut planned,
         )?;
         planned.name_by_hash(is_new)?;
@@ -115,12 +116,13 @@ pub(super) fn plan(
 fn plan_devices(
     change: &Change<'_>,
     (socket, status): (&Path, &Status),
-    (before, has_same_keys, has_edits): (&Cluster, bool, bool),
+    (before, present): (&Cluster, Option<DeviceConfig>),
+    (has_same_keys, has_edits): (bool, bool),
     planned: &mut Planned,
 ) -> Result<(), Failure> {
     check_board(before, &planned.cluster)?;
     let host = change.host_with_files()?;
-    let Some(present) = planned.device_config.as_ref().map(DeviceConfig::decode).transpose()? else {
+    let Some(present) = present else {
         let what = "the version that created this machine could not change [guest] or [network]";
         return Err(Failure::new(
             Exit::Config,

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use quorate_host::durable;
 use quorate_membership::{Discard, Order, Record, Stage};
 use serde::{Deserialize, Serialize};
 
@@ -177,15 +178,8 @@ impl Directory {
     }
 
     fn replace(&self, name: &str, line: &str) -> Result<(), MemberError> {
-        let (new, file) = (self.path.join("member.new"), self.path.join(name));
-        let write = || {
-            let mut to = File::create(&new)?;
-            writeln!(to, "{line}")?;
-            to.sync_all()?;
-            fs::rename(&new, &file)?;
-            File::open(&self.path)?.sync_all()
-        };
-        write().map_err(io_error("write", &file))
+        let file = self.path.join(name);
+        durable::replace(&file, format!("{line}\n").as_bytes(), |_| Ok(())).map_err(io_error("write", &file))
     }
 
     /// Whether etcd has data that it can start from.

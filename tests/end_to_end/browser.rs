@@ -69,7 +69,7 @@ impl Browser {
             browser: self,
             session: session["sessionId"].clone(),
         };
-        let size = json!({ "width": 1400, "height": 860, "deviceScaleFactor": 1, "mobile": false });
+        let size = json!({ "width": 1400, "height": 920, "deviceScaleFactor": 1, "mobile": false });
         page.call("Emulation.setDeviceMetricsOverride", size);
         page.call("Emulation.setFocusEmulationEnabled", json!({ "enabled": true }));
         page.call("Runtime.enable", json!({}));

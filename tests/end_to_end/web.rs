@@ -262,7 +262,7 @@ fn a_token_has_a_right_for_each_control() {
     assert_eq!(conversation.finish().broken, None);
 
     // On a busy host, lines about what is slow come and go. They must not move the controls below them during a click.
-    page.value("$('#nodes').style.cssText = `height: ${$('#nodes').offsetHeight}px; overflow: auto; flex: none`");
+    page.value("$('#nodes').style.cssText = `height: ${$('#nodes').offsetHeight}px; overflow: hidden; flex: none`");
     page.click("#snapshot-name", 0.5, 0.5);
     page.enter("two words");
     page.shows("#notice", "1 to 64 letters");

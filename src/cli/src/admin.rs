@@ -121,7 +121,7 @@ pub(super) fn ask_soon<T>(subject: &str, ask: impl Fn() -> Result<T, AdminError>
             Err(AdminError::Refused(_)) if begun.elapsed() < FOLLOWS_WITHIN => std::thread::sleep(LOOK_EVERY),
             Err(AdminError::Refused(why)) => {
                 let what = format!("this node does not know {subject}: {why}");
-                let fix = "use another host, or see `quorate status`";
+                let fix = "`quorate status` says why; if the guest runs, use another host";
                 return Err(Failure::new(Exit::Temporary, what, fix));
             }
             answer => return Ok(answer?),

@@ -208,7 +208,9 @@ fn is_listed(config: &Config) -> Result<bool, Failure> {
     }
     fate(config, TIMEOUT).map(|_| false).ok_or_else(|| {
         let what = format!("node {node} does not follow the log, so it cannot remove itself");
-        let fix = format!("start it, or run `quorate node remove {node}` on another host; {FORCE}");
+        let fix = format!(
+            "`quorate status` says why; if the guest runs, run `quorate node remove {node}` on another host; {FORCE}"
+        );
         Failure::unchanged(Exit::Temporary, what, fix)
     })
 }

@@ -109,7 +109,7 @@ pub(super) fn explain(refusal: Refusal, name: &str, cluster: &Cluster) -> Failur
         ),
         Refusal::Needed(missing) => later(
             format!("the store would stop without {name} ({})", missing.join("; ")),
-            "first start these hosts, or remove or replace them",
+            "first start these hosts, or remove or replace them; if they run, check the firewalls between them and this host",
         ),
         Refusal::KeepsAddress(address) => later(
             format!("too few nodes run to give {name} another address"),

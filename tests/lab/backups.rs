@@ -57,6 +57,21 @@ fn try_backup(lab: &Lab, at_backup: u64) {
     let (before, of_original) = (rules(), boots());
     // The first attempt fails at its end, and the second one keeps to that backup although there is a newer one.
     refuses(lab, "b", &format!("{} >/dev/full", copy.trim()), "standard output");
+    for command in ["run", "status", "check"] {
+        refuses(
+            lab,
+            "b",
+            &format!("quorate -m door-test {command}"),
+            "the restore of door-test is unfinished",
+        );
+    }
+    assert!(lab.on("b", "quorate list").contains("is unfinished"));
+    refuses(
+        lab,
+        "b",
+        &copy.replace("door-test", "second"),
+        "an address of the machine door-test",
+    );
     let newer = "cd /var/backups/quorate; cp -a door former; quorate -m door backup door >&2; basename $(ls door/*.backup | tail -1)";
     let newer = lab.on("b", newer);
     refuses(

@@ -36,6 +36,21 @@ fn init_and_join_are_all_and_any_host_may_fail() {
         r#"EDITOR='sed -i /^firmware/cfirmware=\"/root/freertos.elf\"' quorate config edit"#,
     );
     assert_eq!(lab.on("b", "ls /var/lib/quorate/door/door.files").lines().count(), 1);
+    a_taken_port_is_named(&lab);
+}
+
+/// The member listens on the port that the node wants for its metrics.
+fn a_taken_port_is_named(lab: &Lab) {
+    let edit = r#"printf '\n[metrics]\nlisten = "10.9.0.12:7400"\n' >>/etc/quorate/door/node.toml"#;
+    lab.on("b", &format!("{edit}; systemctl restart --no-block quorate@door"));
+    lab.wait("the check to fail", |lab| {
+        lab.try_on("b", "quorate check --json")
+            .is_err_and(|said| said.contains("has failed again"))
+    });
+    assert!(
+        lab.on("b", "journalctl -u quorate@door")
+            .contains("stop the program that has this port")
+    );
 }
 
 #[test]

@@ -30,7 +30,7 @@ use quorate_store::{self as store, Finding, Missing, Verdict};
 use super::verdict::{Past, judge};
 use super::{Exit, Failure};
 use crate::fate::{REMOVED, fate};
-use crate::install::clear_host;
+use crate::install::{check_restored, clear_host};
 use crate::output::{findings_table, print, print_json, wrong};
 use crate::waiting::{runtime, seconds};
 
@@ -60,15 +60,12 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
             Ok((status, measured)) => (Ok(status), measured),
             Err(error) => (Err(error), Measured::default()),
         };
-    let removed = config.cluster.node(config.me).removed.then_some(REMOVED);
     let serves = status.as_ref().is_ok_and(|status| status.readiness.votes());
-    if let Some(found) = removed.or_else(|| (!serves).then(|| fate(config, arguments.time_limit))?) {
-        let found = format!("node {} {found}", config.node);
-        let fix = clear_host(&config.cluster.machine);
+    if let Err(failure) = may_run(file, config, serves, arguments.time_limit) {
         if arguments.json {
-            print_json(&[Finding::new("node", found.clone(), Verdict::Wrong, &fix)])?;
+            print_json(&[Finding::new("node", failure.what(), Verdict::Wrong, failure.fix())])?;
         }
-        return Err(Failure::new(Exit::Config, found, fix));
+        return Err(failure);
     }
     let status = status.as_ref();
     let starting = matches!(status, Err(admin::AdminError::NotRunning(_))).then(|| service::starting(config));
@@ -118,6 +115,17 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
             "see the last column",
         )),
     }
+}
+
+/// Fails if the node must not run yet, or not any more. The other checks would then mislead.
+fn may_run(file: &Path, config: &Config, serves: bool, time_limit: Duration) -> Result<(), Failure> {
+    check_restored(file, config, Exit::Config)?;
+    let removed = config.cluster.node(config.me).removed.then_some(REMOVED);
+    let Some(found) = removed.or_else(|| (!serves).then(|| fate(config, time_limit))?) else {
+        return Ok(());
+    };
+    let what = format!("node {} {found}", config.node);
+    Err(Failure::new(Exit::Config, what, clear_host(&config.cluster.machine)))
 }
 
 fn node(config: &Config, status: Result<&Status, &admin::AdminError>) -> Finding {

@@ -276,6 +276,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
     let place = || settings(cli.config.as_deref(), cli.machine.as_deref());
     let file = || member::unless_witness(place()?);
     let config = || Config::load(&file()?).map_err(Failure::from);
+    let restored = || config().and_then(|it| install::check_restored(&file()?, &it, Exit::Temporary).map(|()| it));
     let of_service = || Config::load(&file()?).map_err(Failure::of_service);
     let named = (cli.config.is_some() || cli.machine.is_some()).then(place);
     let witness = || place().map_or(Ok(None), |file| member::witness(&file));
@@ -303,7 +304,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         {
             member::report(&witness, arguments.json, false)
         }
-        Command::Status(arguments) => status::status(&arguments, config),
+        Command::Status(arguments) => status::status(&arguments, restored),
         Command::Node(command) => node::node(&command, file),
         Command::Screen(arguments) => screen::screen(&arguments, config),
         Command::Console(arguments) => console::console(&arguments, config),

@@ -9,8 +9,8 @@ use quorate_membership::tolerance::Tolerance;
 use quorate_node::admin::{self, AdminError, NodeState};
 use serde::Serialize;
 
-use super::install::SETTINGS;
-use super::{Failure, power};
+use super::install::{SETTINGS, check_restored};
+use super::{Exit, Failure, power};
 use crate::output::{print, print_json};
 
 /// Arguments of `list`.
@@ -57,9 +57,10 @@ fn describe(file: &Path, listed: &mut Listed) -> Result<(), Failure> {
     let is_removed = config.cluster.node(config.me).removed;
     (listed.machine, listed.node, listed.nodes) = (
         config.cluster.machine.clone(),
-        config.node,
+        config.node.clone(),
         Some(config.cluster.current_nodes().count()),
     );
+    check_restored(file, &config, Exit::Temporary)?;
     match admin::client::status(&config.admin.socket) {
         Err(AdminError::NotRunning(_)) if is_removed => listed.state = "removed".to_owned(),
         Err(AdminError::NotRunning(_)) => listed.state = "not running".to_owned(),

@@ -1,5 +1,6 @@
 //! `quorate run`.
 
+use std::io;
 use std::path::Path;
 
 use clap::Args;
@@ -14,6 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use super::{Exit, Failure, logging};
+use crate::install::check_restored;
 
 /// How to run.
 #[derive(Debug, Args)]
@@ -32,6 +34,7 @@ pub(super) struct RunArgs {
 /// Runs the node until SIGTERM, which drains it, or SIGINT.
 pub(super) fn run(file: &Path, arguments: &RunArgs) -> Result<(), Failure> {
     let config = Config::load(file).map_err(Failure::of_service)?;
+    check_restored(file, &config, Exit::Config)?;
     let guest = config.cluster.guest.clone();
     logging::start(&config.log);
     let launch = Launch {
@@ -132,7 +135,7 @@ impl From<NodeError> for Failure {
             ),
             NodeError::Tap(netbridge::TapError::InUse { .. }) => Failure::new(Exit::Temporary, what, ""),
             NodeError::Tap(_) => Failure::new(Exit::Permission, what, ""),
-            NodeError::Io { error, .. } => Failure::io(&error, what, "run `quorate check` on this host"),
+            NodeError::Io { error, .. } => of_host(&error, what),
             NodeError::Evicted(_) => Failure::new(
                 Exit::Divergence,
                 what,
@@ -145,6 +148,14 @@ impl From<NodeError> for Failure {
             ),
         }
     }
+}
+
+fn of_host(error: &io::Error, what: String) -> Failure {
+    let fix = match error.kind() {
+        io::ErrorKind::AddrInUse => "stop the program that has this port, which `ss -tulpn` names",
+        _ => "run `quorate check` on this host",
+    };
+    Failure::io(error, what, fix)
 }
 
 /// `what`: the error in words.

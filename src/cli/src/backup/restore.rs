@@ -28,14 +28,12 @@ use serde::{Deserialize, Serialize};
 use super::settings::{GUEST, SNAPSHOT_TIMES};
 use super::{BackupError, chosen};
 use crate::init::{self, built_in, start_services};
-use crate::install::{self, Invitation, Prepared, SETTINGS, at};
+use crate::install::{self, Invitation, Prepared, RESTORING, SETTINGS, at};
 use crate::output::{print, print_json, progress};
 use crate::waiting::{runtime, seconds};
 use crate::{Exit, Failure};
 use elsewhere::ElsewhereArgs;
 use plan::{original, plan, settings};
-
-const UNFINISHED: &str = "restoring";
 
 /// What to restore, and on which hosts.
 #[derive(Debug, Args)]
@@ -69,7 +67,7 @@ pub(crate) struct RestoreArgs {
     json: bool,
 }
 
-/// What the file [`UNFINISHED`] has.
+/// What the file [`RESTORING`] has.
 #[derive(Debug, Serialize, Deserialize)]
 struct Begun {
     #[serde(flatten)]
@@ -101,7 +99,7 @@ pub(crate) fn restore(arguments: &RestoreArgs) -> Result<(), Failure> {
     let (name, manifest, begun) = choose(arguments, &backups)?;
     let machine = arguments.elsewhere.machine(&manifest.machine)?;
     let (directory, is_copy) = (Path::new(SETTINGS).join(machine), *machine != manifest.machine);
-    let unfinished = directory.join(UNFINISHED);
+    let unfinished = directory.join(RESTORING);
     let Begun { restored, signers } = match begun {
         Some(begun) => begun,
         None => install(arguments, &backups, (&name, &manifest))?,
@@ -161,7 +159,7 @@ fn choose(arguments: &RestoreArgs, backups: &Backups) -> Result<(String, Manifes
     let newest = names.last().cloned().unwrap_or_default();
     let manifest = backups.manifest(&newest)?;
     let machine = arguments.elsewhere.machine(&manifest.machine)?;
-    let left = fs::read(Path::new(SETTINGS).join(machine).join(UNFINISHED)).unwrap_or_default();
+    let left = fs::read(Path::new(SETTINGS).join(machine).join(RESTORING)).unwrap_or_default();
     let Ok(begun) = serde_json::from_slice::<Begun>(&left) else {
         return Ok((newest, manifest, None));
     };
@@ -252,7 +250,10 @@ fn install(arguments: &RestoreArgs, backups: &Backups, (name, manifest): (&str, 
                     .map(|it| (built_in::of_witness(&invitation(&it.0), url), it.1)),
             );
         }
-        _ if *machine != manifest.machine => elsewhere::confine(&prepared)?,
+        _ if *machine != manifest.machine => {
+            elsewhere::check_unshared(&prepared)?;
+            elsewhere::confine(&prepared)?;
+        }
         store => check_empty(store, machine, arguments.time_limit)?,
     }
     extract_guest(backups, manifest, &prepared)?;
@@ -293,7 +294,7 @@ fn extract_guest(backups: &Backups, manifest: &Manifest, prepared: &Prepared) ->
 
 fn activate(prepared: Prepared, begun: Begun) -> Result<Begun, Failure> {
     prepared.add_private(
-        UNFINISHED,
+        RESTORING,
         &serde_json::to_vec(&begun).expect("texts and numbers can be encoded"),
     )?;
     if matches!(prepared.config.cluster.store, Store::Etcd(_)) {

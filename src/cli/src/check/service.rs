@@ -8,16 +8,22 @@ use quorate_store::{Finding, Verdict};
 
 use super::output;
 
+/// A sound node may exit once or twice in a row, to run with other settings or as another version.
+const RESTARTS_MAX: u32 = 2;
+
+fn property(unit: &str, name: &str) -> Option<String> {
+    output("systemctl", &["show", "--value", "--property", name, "--", unit])
+}
+
 /// A node answers only when it has its guest, which a new host first fetches.
 pub(super) fn starting(config: &Config) -> Option<Finding> {
     let unit = format!("quorate@{}", config.cluster.machine);
-    let property = |name| output("systemctl", &["show", "--value", "--property", name, "--", &unit]);
-    if !["start", "running"].contains(&property("SubState")?.trim()) {
+    if !["start", "running"].contains(&property(&unit, "SubState")?.trim()) {
         return None;
     }
     let found = format!(
         "its service runs, but it does not answer yet: {}",
-        property("StatusText")?
+        property(&unit, "StatusText")?
     );
     let remedy = format!("wait; `journalctl -u {unit}` shows what it does");
     Some(Finding::new(
@@ -31,6 +37,14 @@ pub(super) fn starting(config: &Config) -> Option<Finding> {
 /// A node that was stopped is no fault, but one whose service has failed is.
 pub(super) fn failure(config: &Config) -> Option<Finding> {
     let unit = format!("quorate@{}", config.cluster.machine);
+    let restarts: u32 = property(&unit, "NRestarts")?.trim().parse().unwrap_or_default();
+    if restarts > RESTARTS_MAX && property(&unit, "SubState")?.starts_with("auto-restart") {
+        let (found, remedy) = (
+            format!("has failed again after {restarts} restarts"),
+            format!("`journalctl -u {unit}` says why"),
+        );
+        return Some(Finding::new("service", found, Verdict::Wrong, &remedy));
+    }
     output("systemctl", &["is-failed", "--", &unit])?;
     let remedy = format!("`journalctl -u {unit}` says why; correct that, and run `systemctl start {unit}`");
     Some(Finding::new("service", "has failed", Verdict::Wrong, &remedy))

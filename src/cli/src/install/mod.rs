@@ -29,8 +29,10 @@ use std::path::{Path, PathBuf};
 use nix::unistd::User;
 use quorate_guest::config::{Config, ConfigError, Disk, LoggedSettings, Witness, read_table};
 use quorate_guest::files::{disks, progress, unpacked};
+use quorate_node::node::log_id;
 use toml::{Table, Value};
 
+use crate::{Exit, Failure};
 use files::GuestFile;
 
 // Names of release 0.1.0.
@@ -48,6 +50,8 @@ pub const STATE: &str = "/var/lib/quorate";
 
 /// How folders begin whose settings do not count yet.
 const UNFINISHED: &str = ".new-";
+/// This file lies beside the settings until `quorate restore` is complete.
+pub(crate) const RESTORING: &str = "restoring";
 
 /// Where the files are that a machine's guest is made from.
 #[must_use]
@@ -59,6 +63,22 @@ pub fn guest_folder(machine: &str) -> PathBuf {
 /// What to do on a host that has no part in `machine` any more.
 pub(crate) fn clear_host(machine: &str) -> String {
     format!("clear this host with `quorate leave --machine {machine}`")
+}
+
+/// Fails with `exit` while `quorate restore` has yet to write the machine whose settings are in `file`: a node would begin a new one.
+/// A node that has followed a log goes on, whatever the command has left.
+pub(crate) fn check_restored(file: &Path, config: &Config, exit: Exit) -> Result<(), Failure> {
+    let machine = &config.cluster.machine;
+    if !file.with_file_name(RESTORING).exists() || log_id::file(&config.state_dir, machine).exists() {
+        return Ok(());
+    }
+    let fix =
+        format!("wait for `quorate restore`, or run it again if it has ended; `quorate destroy {machine}` gives it up");
+    Err(Failure::new(
+        exit,
+        format!("the restore of {machine} is unfinished"),
+        fix,
+    ))
 }
 
 /// Why nothing was installed.

@@ -208,13 +208,29 @@ impl ElsewhereArgs {
 
 /// Another copy may be stopped, or be made at this moment. So each name begins at another port.
 fn free_peer(machine: &str) -> Option<SocketAddr> {
-    let others = crate::list::of_machines("node.toml");
-    let taken = Vec::from_iter(others.iter().filter_map(|file| Some(Config::load(file).ok()?.listen)));
+    let taken = Vec::from_iter(other_machines().map(|other| other.listen));
     let first = usize::from(blake3::hash(machine.as_bytes()).as_bytes()[0]);
     let ports = PORTS.cycle().skip(first).take(PORTS.len());
     ports
         .map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
         .find(|it| !taken.contains(it) && TcpListener::bind(it).is_ok())
+}
+
+fn other_machines() -> impl Iterator<Item = Config> {
+    let files = crate::list::of_machines("node.toml");
+    files.into_iter().filter_map(|file| Config::load(&file).ok())
+}
+
+/// Refuses an address of another machine of this host, which need not answer a probe. None is added while this one is `prepared`.
+pub(super) fn check_unshared(prepared: &Prepared) -> Result<(), Failure> {
+    let own = all_addresses(&prepared.config.cluster);
+    for Config { cluster, .. } in other_machines() {
+        if let Some(address) = all_addresses(&cluster).iter().find(|it| own.contains(it)) {
+            let what = format!("--external {address} is an address of the machine {}", cluster.machine);
+            return Err(refusal(what, "choose a free one"));
+        }
+    }
+    Ok(())
 }
 
 fn peers(settings: &mut Table) -> Vec<IpAddr> {

@@ -47,6 +47,8 @@ fn a_taken_port_is_named(lab: &Lab) {
         lab.try_on("b", "quorate check --json")
             .is_err_and(|said| said.contains("has failed again"))
     });
+    // It must not matter whether systemd waits or tries at that moment.
+    (0..4).for_each(|_| refuses(lab, "b", "quorate check --json", "has failed again"));
     assert!(
         lab.on("b", "journalctl -u quorate@door")
             .contains("stop the program that has this port")

@@ -1,15 +1,19 @@
 //! Why systemd cannot run the node.
 
 use std::os::unix::fs::MetadataExt;
+use std::time::Duration;
 
 use quorate_guest::config::Config;
 use quorate_guest::copy::Directory;
 use quorate_store::{Finding, Verdict};
 
 use super::output;
+use crate::waiting::poll;
 
 /// A sound node may exit once or twice in a row, to run with other settings or as another version.
 const RESTARTS_MAX: u32 = 2;
+/// After more restarts, the present attempt is watched for so long.
+const FAILS_WITHIN: Duration = Duration::from_secs(5);
 
 fn property(unit: &str, name: &str) -> Option<String> {
     output("systemctl", &["show", "--value", "--property", name, "--", unit])
@@ -38,7 +42,8 @@ pub(super) fn starting(config: &Config) -> Option<Finding> {
 pub(super) fn failure(config: &Config) -> Option<Finding> {
     let unit = format!("quorate@{}", config.cluster.machine);
     let restarts: u32 = property(&unit, "NRestarts")?.trim().parse().unwrap_or_default();
-    if restarts > RESTARTS_MAX && property(&unit, "SubState")?.starts_with("auto-restart") {
+    let fails = || property(&unit, "SubState").filter(|state| state.starts_with("auto-restart"));
+    if restarts > RESTARTS_MAX && poll(FAILS_WITHIN, fails).is_some() {
         let (found, remedy) = (
             format!("has failed again after {restarts} restarts"),
             format!("`journalctl -u {unit}` says why"),

@@ -96,7 +96,7 @@ pub(super) fn run(file: &Path, arguments: &MemberArgs) -> Result<(), Failure> {
                 _ = interrupt.recv() => {}
             }
         };
-        match member::run_after(settings, past, yield_to_others, stop).await {
+        match member::run_after(settings, past, yield_to_others, Box::pin(stop)).await {
             Err(removed @ MemberError::Removed) => print(format!("{removed}\n").as_bytes()),
             ended => Ok(ended?),
         }

@@ -1,8 +1,12 @@
 //! Opens the store that a URL selects.
+//!
+//! An `async fn` is compiled in each crate that awaits it, with all that it awaits. So the functions here await a plain one, `boxed`,
+//! and the stores are compiled only in this crate.
 
 use std::path::Path;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use quorate_protocol::log::{Appended, Head, Index, Lease, Log, LogError, NewRow, NodeId, Row, Term};
 
 use crate::copies::Holders;
@@ -72,12 +76,22 @@ pub fn hosts(url: &str) -> Vec<String> {
 /// # Errors
 /// See [`LogError`]. `Unavailable` may be tried again.
 pub async fn open(url: &str, machine: &str, time_limit: Duration, missing: Missing) -> Result<AnyLog, LogError> {
-    Ok(match Url::parse(url)? {
-        Url::Memory => AnyLog::Memory(Memory::new()),
-        Url::Sqlite(path) => AnyLog::Sqlite(Sqlite::open(path, machine, time_limit, missing).await?),
-        Url::Postgres => AnyLog::Postgres(Box::new(Postgres::open(url, machine, time_limit, missing).await?)),
-        Url::Etcd => AnyLog::Etcd(Box::new(Etcd::open(url, machine, time_limit, missing).await?)),
-    })
+    fn boxed<'a>(
+        url: &'a str,
+        machine: &'a str,
+        time_limit: Duration,
+        missing: Missing,
+    ) -> BoxFuture<'a, Result<AnyLog, LogError>> {
+        Box::pin(async move {
+            Ok(match Url::parse(url)? {
+                Url::Memory => AnyLog::Memory(Memory::new()),
+                Url::Sqlite(path) => AnyLog::Sqlite(Sqlite::open(path, machine, time_limit, missing).await?),
+                Url::Postgres => AnyLog::Postgres(Box::new(Postgres::open(url, machine, time_limit, missing).await?)),
+                Url::Etcd => AnyLog::Etcd(Box::new(Etcd::open(url, machine, time_limit, missing).await?)),
+            })
+        })
+    }
+    boxed(url, machine, time_limit, missing).await
 }
 
 /// Bring the tables of the database at `url` to this program's version. Harmless if they are; may be run by several
@@ -92,14 +106,19 @@ pub async fn migrate(url: &str, time_limit: Duration) -> Result<Migrated, LogErr
 
 /// The same, whatever machines the tables hold.
 pub async fn migrate_tables(url: &str, time_limit: Duration) -> Result<Migrated, LogError> {
-    match Url::parse(url)? {
-        Url::Memory | Url::Etcd => Ok(Migrated {
-            from: schema::SCHEMA_VERSION,
-            to: schema::SCHEMA_VERSION,
-        }),
-        Url::Sqlite(path) => Sqlite::migrate(path, time_limit),
-        Url::Postgres => Postgres::migrate(url, time_limit).await,
+    fn boxed(url: &str, time_limit: Duration) -> BoxFuture<'_, Result<Migrated, LogError>> {
+        Box::pin(async move {
+            match Url::parse(url)? {
+                Url::Memory | Url::Etcd => Ok(Migrated {
+                    from: schema::SCHEMA_VERSION,
+                    to: schema::SCHEMA_VERSION,
+                }),
+                Url::Sqlite(path) => Sqlite::migrate(path, time_limit),
+                Url::Postgres => Postgres::migrate(url, time_limit).await,
+            }
+        })
     }
+    boxed(url, time_limit).await
 }
 
 /// Permanently removes the machine `name` from the database at `url`, with everything that belongs to it (states of evicted
@@ -108,12 +127,17 @@ pub async fn migrate_tables(url: &str, time_limit: Duration) -> Result<Migrated,
 /// # Errors
 /// See [`LogError`]; `Refused` while one of its nodes runs.
 pub async fn remove(url: &str, name: &str, time_limit: Duration) -> Result<Vec<String>, LogError> {
-    match Url::parse(url)? {
-        Url::Memory => Err(crate::no_machine(name, &[])),
-        Url::Sqlite(path) => Sqlite::remove_machine(path, name, time_limit),
-        Url::Postgres => Postgres::remove_machine(url, name, time_limit).await,
-        Url::Etcd => Etcd::remove_machine(url, name, time_limit).await,
+    fn boxed<'a>(url: &'a str, name: &'a str, time_limit: Duration) -> BoxFuture<'a, Result<Vec<String>, LogError>> {
+        Box::pin(async move {
+            match Url::parse(url)? {
+                Url::Memory => Err(crate::no_machine(name, &[])),
+                Url::Sqlite(path) => Sqlite::remove_machine(path, name, time_limit),
+                Url::Postgres => Postgres::remove_machine(url, name, time_limit).await,
+                Url::Etcd => Etcd::remove_machine(url, name, time_limit).await,
+            }
+        })
     }
+    boxed(url, name, time_limit).await
 }
 
 impl AnyLog {
@@ -123,12 +147,15 @@ impl AnyLog {
     /// # Errors
     /// See [`LogError`].
     pub async fn read_range(&self, from: Index, limit: u32) -> Result<Vec<Row>, LogError> {
-        match self {
-            AnyLog::Memory(log) => Ok(log.range(from, limit)),
-            AnyLog::Sqlite(log) => log.range(from, limit).await,
-            AnyLog::Postgres(log) => log.range(from, limit).await,
-            AnyLog::Etcd(log) => log.range(from, limit).await,
+        fn boxed(log: &AnyLog, from: Index, limit: u32) -> BoxFuture<'_, Result<Vec<Row>, LogError>> {
+            match log {
+                AnyLog::Memory(log) => Box::pin(std::future::ready(Ok(log.range(from, limit)))),
+                AnyLog::Sqlite(log) => Box::pin(log.range(from, limit)),
+                AnyLog::Postgres(log) => Box::pin(log.range(from, limit)),
+                AnyLog::Etcd(log) => Box::pin(log.range(from, limit)),
+            }
         }
+        boxed(self, from, limit).await
     }
 
     /// Lets a database read the checkpoints whose blocks only the `holders` have.
@@ -168,115 +195,63 @@ impl AnyLog {
     }
 }
 
-/// The same call on whichever store it is.
+type Hash = [u8; 32];
+
+/// Methods of a trait, which make the same call on whichever store it is.
 macro_rules! each {
-    ($self:ident, $log:ident => $call:expr) => {
-        match $self {
-            AnyLog::Memory($log) => $call.await,
-            AnyLog::Sqlite($log) => $call.await,
-            AnyLog::Postgres($log) => $call.await,
-            AnyLog::Etcd($log) => $call.await,
+    ($(fn $name:ident($($argument:ident: $(&$borrowed:ident)? $($owned:path)?),*) -> $output:ty;)*) => {$(
+        async fn $name(&self, $($argument: $(&$borrowed)? $($owned)?),*) -> Result<$output, LogError> {
+            fn boxed<'a>(
+                log: &'a AnyLog,
+                $($argument: $(&'a $borrowed)? $($owned)?),*
+            ) -> BoxFuture<'a, Result<$output, LogError>> {
+                match log {
+                    AnyLog::Memory(log) => Box::pin(log.$name($($argument),*)),
+                    AnyLog::Sqlite(log) => Box::pin(log.$name($($argument),*)),
+                    AnyLog::Postgres(log) => Box::pin(log.$name($($argument),*)),
+                    AnyLog::Etcd(log) => Box::pin(log.$name($($argument),*)),
+                }
+            }
+            boxed(self, $($argument),*).await
         }
-    };
+    )*};
 }
 
 impl Store for AnyLog {
-    async fn begin(&self, header: &Header, base: Option<Index>) -> Result<bool, LogError> {
-        each!(self, log => log.begin(header, base))
-    }
-
-    async fn lacks_blocks(&self, index: Index) -> Result<bool, LogError> {
-        each!(self, log => log.lacks_blocks(index))
-    }
-
-    async fn put_contents(&self, index: Index, contents: Vec<Content>) -> Result<bool, LogError> {
-        each!(self, log => log.put_contents(index, contents))
-    }
-
-    async fn reuse(&self, index: Index, hashes: Vec<[u8; 32]>) -> Result<Vec<[u8; 32]>, LogError> {
-        each!(self, log => log.reuse(index, hashes))
-    }
-
-    async fn put_places(&self, index: Index, digest: [u8; 32], places: Vec<Place>) -> Result<bool, LogError> {
-        each!(self, log => log.put_places(index, digest, places))
-    }
-
-    async fn put_readable(&self, index: Index, readable: ReadableState) -> Result<(), LogError> {
-        each!(self, log => log.put_readable(index, readable))
-    }
-
-    async fn raise(&self, index: Index, state: i64) -> Result<bool, LogError> {
-        each!(self, log => log.raise(index, state))
-    }
-
-    async fn agreed(&self) -> Result<Vec<Header>, LogError> {
-        each!(self, log => log.agreed())
-    }
-
-    async fn header(&self, index: Index) -> Result<Option<Header>, LogError> {
-        each!(self, log => log.header(index))
-    }
-
-    async fn blocks(&self, index: Index, after: Option<(i64, i64)>, limit: u32) -> Result<Vec<StoredBlock>, LogError> {
-        each!(self, log => log.blocks(index, after, limit))
-    }
-
-    async fn remove(&self, page: Page, oldest: Index, rows: u32) -> Result<Option<Page>, LogError> {
-        each!(self, log => log.remove(page, oldest, rows))
+    each! {
+        fn begin(header: &Header, base: Option<Index>) -> bool;
+        fn lacks_blocks(index: Index) -> bool;
+        fn put_contents(index: Index, contents: Vec<Content>) -> bool;
+        fn reuse(index: Index, hashes: Vec<Hash>) -> Vec<Hash>;
+        fn put_places(index: Index, digest: Hash, places: Vec<Place>) -> bool;
+        fn put_readable(index: Index, readable: ReadableState) -> ();
+        fn raise(index: Index, state: i64) -> bool;
+        fn agreed() -> Vec<Header>;
+        fn header(index: Index) -> Option<Header>;
+        fn blocks(index: Index, after: Option<(i64, i64)>, limit: u32) -> Vec<StoredBlock>;
+        fn remove(page: Page, oldest: Index, rows: u32) -> Option<Page>;
     }
 }
 
 impl Heartbeats for AnyLog {
-    async fn beat(&self, heartbeat: &Heartbeat) -> Result<(), LogError> {
-        each!(self, log => log.beat(heartbeat))
-    }
-
-    async fn heartbeats(&self) -> Result<Vec<Seen>, LogError> {
-        each!(self, log => log.heartbeats())
+    each! {
+        fn beat(heartbeat: &Heartbeat) -> ();
+        fn heartbeats() -> Vec<Seen>;
     }
 }
 
 impl Log for AnyLog {
-    async fn genesis(&self, row: NewRow) -> Result<Row, LogError> {
-        each!(self, log => log.genesis(row))
-    }
-
-    async fn tail(&self, from: Index, limit: u32) -> Result<Vec<Row>, LogError> {
-        each!(self, log => log.tail(from, limit))
-    }
-
-    async fn head(&self) -> Result<Head, LogError> {
-        each!(self, log => log.head())
-    }
-
-    async fn watch(&self) -> Result<(Lease, Head), LogError> {
-        each!(self, log => log.watch())
-    }
-
-    async fn take(
-        &self,
-        seen: Lease,
-        holder: NodeId,
-        incarnation: u64,
-        lease: Duration,
-    ) -> Result<Option<Term>, LogError> {
-        each!(self, log => log.take(seen, holder, incarnation, lease))
-    }
-
-    async fn renew(&self, term: Term, holder: NodeId, lease: Duration) -> Result<Option<u64>, LogError> {
-        each!(self, log => log.renew(term, holder, lease))
-    }
-
-    async fn barrier(&self, row: NewRow) -> Result<Appended, LogError> {
-        each!(self, log => log.barrier(row))
-    }
-
-    async fn append(&self, row: NewRow) -> Result<Appended, LogError> {
-        each!(self, log => log.append(row))
-    }
-
-    async fn append_ahead(&self, row: NewRow, ahead: u8) -> Result<Appended, LogError> {
-        each!(self, log => log.append_ahead(row, ahead))
+    each! {
+        fn genesis(row: NewRow) -> Row;
+        fn tail(from: Index, limit: u32) -> Vec<Row>;
+        fn head() -> Head;
+        fn watch() -> (Lease, Head);
+        fn take(seen: Lease, holder: NodeId, incarnation: u64, lease: Duration) -> Option<Term>;
+        fn renew(term: Term, holder: NodeId, lease: Duration) -> Option<u64>;
+        fn barrier(row: NewRow) -> Appended;
+        fn append(row: NewRow) -> Appended;
+        fn append_ahead(row: NewRow, ahead: u8) -> Appended;
+        fn incarnate(node: NodeId) -> u64;
     }
 
     fn keep_sessions(&self, wanted: u8) -> u8 {
@@ -293,52 +268,24 @@ impl Log for AnyLog {
             log.write_as_before(is_needed);
         }
     }
-
-    async fn incarnate(&self, node: NodeId) -> Result<u64, LogError> {
-        each!(self, log => log.incarnate(node))
-    }
 }
 
 impl Changes for AnyLog {
-    async fn changes(&self, after: ChangeKey, until: Index, limit: u32) -> Result<Vec<(Index, Place)>, LogError> {
-        each!(self, log => log.changes(after, until, limit))
-    }
-
-    async fn contents(&self, hashes: Vec<[u8; 32]>) -> Result<Vec<Content>, LogError> {
-        each!(self, log => log.contents(hashes))
-    }
-
-    async fn contents_at(&self, index: Index, places: Vec<Place>) -> Result<Vec<Content>, LogError> {
-        each!(self, log => log.contents_at(index, places))
+    each! {
+        fn changes(after: ChangeKey, until: Index, limit: u32) -> Vec<(Index, Place)>;
+        fn contents(hashes: Vec<Hash>) -> Vec<Content>;
+        fn contents_at(index: Index, places: Vec<Place>) -> Vec<Content>;
     }
 }
 
 impl Restore for AnyLog {
-    async fn raise_term(&self, term: Term) -> Result<(), LogError> {
-        each!(self, log => log.raise_term(term))
-    }
-
-    async fn raise_incarnation(&self, node: NodeId, incarnation: u64) -> Result<(), LogError> {
-        each!(self, log => log.raise_incarnation(node, incarnation))
-    }
-
-    async fn clear(&self) -> Result<(), LogError> {
-        each!(self, log => log.clear())
-    }
-
-    async fn clear_in(&self, term: Term) -> Result<(), LogError> {
-        each!(self, log => log.clear_in(term))
-    }
-
-    async fn clear_contents(&self) -> Result<(), LogError> {
-        each!(self, log => log.clear_contents())
-    }
-
-    async fn clear_contents_in(&self, term: Term) -> Result<(), LogError> {
-        each!(self, log => log.clear_contents_in(term))
-    }
-
-    async fn put_row(&self, row: Row) -> Result<(), LogError> {
-        each!(self, log => log.put_row(row))
+    each! {
+        fn raise_term(term: Term) -> ();
+        fn raise_incarnation(node: NodeId, incarnation: u64) -> ();
+        fn clear() -> ();
+        fn clear_in(term: Term) -> ();
+        fn clear_contents() -> ();
+        fn clear_contents_in(term: Term) -> ();
+        fn put_row(row: Row) -> ();
     }
 }

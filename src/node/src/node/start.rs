@@ -14,6 +14,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::LocalBoxFuture;
 use machine::board::Board;
 use netbridge::tap::Options;
 use netbridge::{Tap, TapError};
@@ -67,7 +68,23 @@ const LOADING_MAX: Duration = Duration::from_secs(600);
 /// # Errors
 /// The node cannot start, or an invariant is violated while it runs. An unreachable database is not an error: the node
 /// waits for it.
-pub async fn run(config: Config, launch: Launch, mut shutdown: mpsc::Receiver<Shutdown>) -> Result<(), NodeError> {
+pub async fn run(config: Config, launch: Launch, shutdown: mpsc::Receiver<Shutdown>) -> Result<(), NodeError> {
+    // An `async fn` is compiled in the crate that awaits it. Behind a plain function, the node is compiled here.
+    fn boxed(
+        config: Config,
+        launch: Launch,
+        shutdown: mpsc::Receiver<Shutdown>,
+    ) -> LocalBoxFuture<'static, Result<(), NodeError>> {
+        Box::pin(serve_and_supervise(config, launch, shutdown))
+    }
+    boxed(config, launch, shutdown).await
+}
+
+async fn serve_and_supervise(
+    config: Config,
+    launch: Launch,
+    mut shutdown: mpsc::Receiver<Shutdown>,
+) -> Result<(), NodeError> {
     let (mut line, predecessor) = Line::new(launch).map_err(io_error("reach the node's other processes".into()))?;
     let link = predecessor.as_ref().map(Predecessor::hold);
     // A node kills a successor whose link has closed. This one has yet to say why it fails.

@@ -37,6 +37,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use futures_util::future::LocalBoxFuture;
 use quorate_membership::{Controller, Host, Rank, Reason, Roster, Step};
 use quorate_protocol::log::LogError;
 use tokio::sync::watch;
@@ -172,7 +173,7 @@ struct Member {
 /// # Errors
 /// It cannot begin. What fails later is logged, shown in its status, and tried again.
 pub async fn run(settings: Settings, lower_priority: fn(), stop: impl Future<Output = ()>) -> Result<(), MemberError> {
-    run_after(settings, (Vec::new(), false), lower_priority, stop).await
+    run_until(settings, (Vec::new(), false), lower_priority, stop).await
 }
 
 /// The same in a cluster that has `removed` these members. One that `is_removed` itself runs as long as the quorum needs it.
@@ -180,7 +181,17 @@ pub async fn run(settings: Settings, lower_priority: fn(), stop: impl Future<Out
 /// # Errors
 /// See [`run`].
 #[doc(hidden)]
-pub async fn run_after(
+pub fn run_after(
+    settings: Settings,
+    (removed, is_removed): (Vec<Host>, bool),
+    lower_priority: fn(),
+    stop: LocalBoxFuture<'_, ()>,
+) -> LocalBoxFuture<'_, Result<(), MemberError>> {
+    // As an `async fn`, or a generic one, the member would be compiled in its caller's crate.
+    Box::pin(run_until(settings, (removed, is_removed), lower_priority, stop))
+}
+
+async fn run_until(
     settings: Settings,
     (removed, is_removed): (Vec<Host>, bool),
     lower_priority: fn(),

@@ -96,3 +96,36 @@ fn a_mistake_names_its_option_and_nothing_is_written() {
         site.sh("test ! -e etc/quorate; test ! -e lib/quorate; test ! -e door.db");
     }
 }
+
+/// What `quorate join` says to the invitation of `invited` on a host with `address`, and then the machines that this host has.
+fn join(site: &Site, init: &str, invited: &str, address: &str, options: &str) -> String {
+    let script = format!(
+        "{init} door --node b=192.0.2.2 --image disk.raw >said; rm -r etc/quorate/door lib/quorate/*
+         ip link set lo up; ip address add {address} dev lo
+         grep -A 1 '^On {invited} ' said | tail -n 1 | quorate join --no-start {options} 2>&1 || echo exit $?
+         echo machines: $(ls etc/quorate)."
+    );
+    on_new_host(site, &script).unwrap()
+}
+
+#[test]
+fn a_host_may_get_its_address_after_it_has_joined_but_is_not_taken_for_another_node() {
+    let site = Site::new();
+    let with_node = format!("{INIT} --node c=192.0.2.3").replace("sqlite:", "sqlite:$PWD/");
+    let with_witness = INIT.replace("--store sqlite:door.db", "--witness c=192.0.2.3");
+    let warns = "warning: this invitation is for c at 192.0.2.3|machines: door.";
+    for init in [with_node, with_witness] {
+        for (address, options, words) in [
+            ("192.0.2.3", "", "machines: door."),
+            ("192.0.2.99", "", warns),
+            ("192.0.2.2", "", "192.0.2.2, the address of b|exit 64|machines: ."),
+            ("192.0.2.2", "--force", warns),
+        ] {
+            let said = join(&site, &init, "c", address, options);
+            assert!(words.split('|').all(|word| said.contains(word)), "{init}: {said}");
+            assert_eq!(said.contains("warning: this"), words == warns, "{init}: {said}");
+        }
+        let said = join(&site, &init, "b", "192.0.2.3", "");
+        assert!(said.contains("the address of c") && said.contains("exit 64"), "{said}");
+    }
+}

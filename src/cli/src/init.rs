@@ -22,6 +22,7 @@ use quorate_protocol::log::Operator;
 use quorate_protocol::log::signing::{NodeKey, PublicKey};
 use quorate_store as store;
 use quorate_store::Missing;
+use quorate_store::etcd::url::Member;
 use quorate_store::postgres::settings::Settings;
 use quorate_store::postgres::url;
 use toml::Table;
@@ -82,7 +83,7 @@ pub(super) struct StartArgs {
 pub(super) struct JoinArgs {
     /// The invitation that `quorate init` printed for this host [default: read it from standard input, unseen by other users]
     invitation: Option<String>,
-    /// Join although this host does not have the invited address yet; the node waits for it
+    /// Join although this host has the address of another node, and not the invited one
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -90,18 +91,42 @@ pub(super) struct JoinArgs {
 }
 
 impl JoinArgs {
-    /// Refuses the invitation of the host called `name` unless this one has its `address`.
-    fn check_address(&self, name: &str, address: IpAddr) -> Result<(), Failure> {
-        if self.force || is_own(address) {
+    /// Warns if this host lacks the `address` of the invited host `name`. Refuses if it has that of another of the machine's `hosts` instead.
+    fn check_address(&self, name: &str, address: IpAddr, hosts: &[Member]) -> Result<(), Failure> {
+        if is_own(address) {
             return Ok(());
         }
-        let what = format!("this invitation is for {name} at {address}, which is no address of this host");
-        let fix = format!(
-            "paste this host's invitation; if the address is wrong, run `quorate node replace {name}=ADDRESS` on another host; if this \
-             host gets it later, add --force"
-        );
-        Err(Failure::unchanged(Exit::Usage, what, fix))
+        let lack = format!("this invitation is for {name} at {address}, which is no address of this host");
+        let mut hosts = hosts.iter().map(|host| (&host.name, host.address.ip()));
+        match hosts.find(|(_, own)| !is_everywhere(*own) && is_own(*own)) {
+            Some((other, own)) if !self.force => Err(Failure::unchanged(
+                Exit::Usage,
+                format!("{lack}; it has {own}, the address of {other}"),
+                format!("paste the invitation of {other}; if this host is to become {name}, add --force"),
+            )),
+            _ => {
+                eprintln!(
+                    "warning: {lack}. {name} cannot work until this host has it. If the address is wrong, run \
+                     `quorate node replace {name}=ADDRESS` on another host"
+                );
+                Ok(())
+            }
+        }
     }
+}
+
+/// The nodes that have not been removed, and the witness.
+fn hosts_of(cluster: &Cluster) -> Vec<Member> {
+    let mut hosts: Vec<Member> = cluster.current_nodes().map(|(_, node)| node.member()).collect();
+    if let Store::Etcd(url) = &cluster.store {
+        hosts.extend_from_slice(&url.members);
+    }
+    hosts
+}
+
+/// Whether every host has `address`.
+fn is_everywhere(address: IpAddr) -> bool {
+    address.is_loopback() || address.is_unspecified()
 }
 
 /// Whether this host has `address`. With `ip_nonlocal_bind`, as keepalived needs it, any address could be bound.
@@ -110,9 +135,7 @@ fn is_own(address: IpAddr) -> bool {
         IpAddr::V4(address) => own.as_sockaddr_in().is_some_and(|it| it.ip() == address),
         IpAddr::V6(address) => own.as_sockaddr_in6().is_some_and(|it| it.ip() == address),
     };
-    address.is_loopback()
-        || address.is_unspecified()
-        || getifaddrs().into_iter().flatten().filter_map(|it| it.address).any(has)
+    is_everywhere(address) || getifaddrs().into_iter().flatten().filter_map(|it| it.address).any(has)
 }
 
 /// A name becomes that of files and interfaces, so it is checked before anything else.
@@ -312,7 +335,8 @@ pub(super) fn join(arguments: &JoinArgs) -> Result<(), Failure> {
         }
         other => other.into(),
     })?;
-    arguments.check_address(&invitation.node, prepared.config.listen.ip())?;
+    let hosts = hosts_of(&prepared.config.cluster);
+    arguments.check_address(&invitation.node, prepared.config.listen.ip(), &hosts)?;
     if let Store::Etcd(url) = &prepared.config.cluster.store {
         built_in::check_host(url, &prepared.config.node)?;
         built_in::check_version(url, &prepared.config.node, &invitation.machine)?;

@@ -213,7 +213,8 @@ pub(super) fn join_as_witness(invitation: &Invitation, arguments: &JoinArgs) -> 
     }
     let (staged, witness) = install::stage_witness(invitation)?;
     if let Some(at) = witness.store.position(&witness.name) {
-        arguments.check_address(&witness.name, witness.store.members[at].address.ip())?;
+        let hosts = &witness.store.members;
+        arguments.check_address(&witness.name, hosts[at].address.ip(), hosts)?;
     }
     check_host(&witness.store, &witness.name)?;
     check_version(&witness.store, &witness.name, machine)?;

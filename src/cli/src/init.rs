@@ -91,7 +91,7 @@ pub(super) struct JoinArgs {
 }
 
 impl JoinArgs {
-    /// Warns if this host lacks the `address` of the invited host `name`. Refuses if it has that of another of the machine's `hosts` instead.
+    /// Warns if this host lacks the `address` of the invited host `name`. Refuses if it has that of another of the `hosts` instead.
     fn check_address(&self, name: &str, address: IpAddr, hosts: &[Member]) -> Result<(), Failure> {
         if is_own(address) {
             return Ok(());

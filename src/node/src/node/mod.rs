@@ -36,6 +36,7 @@ mod members;
 mod moving;
 mod network;
 mod overview;
+mod process;
 mod reach;
 mod readiness;
 mod refused;
@@ -89,10 +90,10 @@ use crate::peers::{PeerEvent, PeersHandle};
 
 pub use error::NodeError;
 pub use hook::check_hooks;
+pub use process::run;
 pub use room::free_bytes;
 #[doc(hidden)]
 pub use snapshot_times::snapshot_times_file;
-pub use start::run;
 pub use upgrade::Launch;
 pub use watched::HANGS_AFTER;
 

@@ -14,7 +14,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::LocalBoxFuture;
 use machine::board::Board;
 use netbridge::tap::Options;
 use netbridge::{Tap, TapError};
@@ -33,7 +32,7 @@ use super::checkpoints::Checkpoints;
 use super::settings_change::SettingsChange;
 use super::setup::NodeSetup;
 use super::statistics::Statistics;
-use super::upgrade::{Inherited, Launch, Leaving, Line, Predecessor, Upgrade};
+use super::upgrade::{Inherited, Leaving, Line, Predecessor, Upgrade};
 use super::viewers::Viewers;
 use super::watched::{self, Watched};
 use super::{Node, NodeError, Shutdown, Stop, backend, build as program, check_hooks, drain, health};
@@ -63,41 +62,8 @@ const HANDOVER_MAX: Duration = Duration::from_secs(2);
 /// systemd's watchdog waits this long for a node that loads its state again, or leaves it behind.
 const LOADING_MAX: Duration = Duration::from_secs(600);
 
-/// Run a node until `shutdown` says so. Must be called in a tokio runtime of one thread.
-///
-/// # Errors
-/// The node cannot start, or an invariant is violated while it runs. An unreachable database is not an error: the node
-/// waits for it.
-pub async fn run(config: Config, launch: Launch, shutdown: mpsc::Receiver<Shutdown>) -> Result<(), NodeError> {
-    // An `async fn` is compiled in the crate that awaits it. Behind a plain function, the node is compiled here.
-    fn boxed(
-        config: Config,
-        launch: Launch,
-        shutdown: mpsc::Receiver<Shutdown>,
-    ) -> LocalBoxFuture<'static, Result<(), NodeError>> {
-        Box::pin(serve_and_supervise(config, launch, shutdown))
-    }
-    boxed(config, launch, shutdown).await
-}
-
-async fn serve_and_supervise(
-    config: Config,
-    launch: Launch,
-    mut shutdown: mpsc::Receiver<Shutdown>,
-) -> Result<(), NodeError> {
-    let (mut line, predecessor) = Line::new(launch).map_err(io_error("reach the node's other processes".into()))?;
-    let link = predecessor.as_ref().map(Predecessor::hold);
-    // A node kills a successor whose link has closed. This one has yet to say why it fails.
-    let served = serve(config, &mut line, predecessor, &mut shutdown).await;
-    let Some(successor) = served.inspect_err(|_| std::mem::forget(link))? else {
-        return Ok(());
-    };
-    let left = line.leave_to(successor, &mut shutdown).await;
-    left.map_err(io_error("keep the node's process".into()))
-}
-
 /// Be the node. Returns the process that is it afterwards, if there is one.
-async fn serve(
+pub(super) async fn serve(
     config: Config,
     line: &mut Line,
     predecessor: Option<Predecessor>,
@@ -602,6 +568,6 @@ fn no_random(error: getrandom::Error) -> NodeError {
     io_error("read random bytes".into())(io::Error::other(error))
 }
 
-fn io_error(what: String) -> impl FnOnce(io::Error) -> NodeError {
+pub(super) fn io_error(what: String) -> impl FnOnce(io::Error) -> NodeError {
     move |error| NodeError::Io { what, error }
 }

@@ -131,17 +131,19 @@ fn outputs_that_wait_for_votes_come() {
         ..Setup::on(StoreKind::Postgres)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
-    let conversation = lab.converse();
+    let (conversation, begun) = (lab.converse(), Instant::now());
     lab.goes_on(&conversation);
     lab.cluster.kill(lab.follower(None));
     lab.goes_on(&conversation);
+    let took = begun.elapsed();
     let transcript: Transcript = conversation.finish();
     assert_eq!(transcript.broken, None);
     assert_eq!(transcript.bytes_lost(), 0);
     let messages = transcript.echoes.len();
     eprintln!("{messages} messages, longest gap {:.0?}", transcript.longest_gap(None));
+    assert!(took < Duration::from_secs(6), "{messages} messages in {took:?}");
     // Without `release`, nodes vote once a second: an output that waited for such a vote would take half a second in the median.
     let (median, _) = transcript.round_trips(None).unwrap();
-    assert!(median < Duration::from_millis(250), "{median:?}");
+    assert!(median < Duration::from_millis(60), "{median:?}");
     lab.assert_digests_equal();
 }

@@ -240,6 +240,35 @@ fn confirm(page: &Page, selector: &str, answer: &str) {
     page.click(answer, 0.5, 0.5);
 }
 
+/// Those of a snapshot called `later` are left out.
+fn places_of_controls(page: &Page) -> Vec<serde_json::Value> {
+    let places = page.value(
+        "$$('#console :is(button, input):not(#notice, [value=later])')
+            .map(it => (box => `${it.id} ${it.textContent}: ${[box.x, box.y, box.width, box.height]}`)(it.getBoundingClientRect()))",
+    );
+    places.as_array().unwrap().clone()
+}
+
+/// For a while, the nodes' reports say that all hosts are slow and a node is lost, and that somebody creates a snapshot.
+fn controls_stay_in_place(page: &Page) {
+    let before = places_of_controls(page);
+    page.value(
+        "window.parse = JSON.parse;
+         JSON.parse = text => {
+             const report = parse(text), slow = ['disk', 'link'].map(part => ({ part, found: 'it takes long '.repeat(9) }));
+             report.status?.hosts.forEach(host => host.slow = slow);
+             report.status?.nodes.push({ ...report.status.nodes[0], node: 'gone', state: 'lost-link' });
+             report.snapshots?.push({ ...report.snapshots[0], name: 'later', complete: false });
+             return report;
+         }",
+    );
+    page.shows("#nodes", "it takes long");
+    page.shows("#snapshot-list", "later");
+    assert_eq!(places_of_controls(page), before);
+    page.value("JSON.parse = parse");
+    page.wait_for("true reports", || !page.text("#snapshot-list").contains("later"));
+}
+
 #[test]
 fn a_token_has_a_right_for_each_control() {
     let secrets = Secrets::new();
@@ -261,8 +290,6 @@ fn a_token_has_a_right_for_each_control() {
     page.shows("#latency output", " ms");
     assert_eq!(conversation.finish().broken, None);
 
-    // On a busy host, lines about what is slow come and go. They must not move the controls below them during a click.
-    page.value("$('#nodes').style.cssText = `height: ${$('#nodes').offsetHeight}px; overflow: hidden; flex: none`");
     page.click("#snapshot-name", 0.5, 0.5);
     page.enter("two words");
     page.shows("#notice", "1 to 64 letters");
@@ -270,14 +297,16 @@ fn a_token_has_a_right_for_each_control() {
     page.value("$('#snapshot-name').select()");
     page.enter("before-update");
     page.shows("#snapshot-list", "before-update");
+    let places = places_of_controls(&page);
     let boots = lab.guest_counter("boots");
     // The second question opens before the browser reports that the first has closed.
     page.value("['#power > :nth-child(3)', '#no', '#power > :nth-child(4)'].forEach(it => $(it).click())");
     page.shows("#ask", "?");
     page.click("#yes", 0.5, 0.5);
-    page.shows("#power", "Start");
+    page.shows("#power > :enabled", "Start");
+    assert_eq!(places_of_controls(&page), places, "while the guest is off");
     page.click("#power > :first-child", 0.5, 0.5);
-    page.shows("#power", "Shut down");
+    page.shows("#power > :enabled", "Shut down");
     lab.wait_answering();
     assert_eq!(lab.guest_counter("boots"), boots + 1);
     confirm(&page, "[name=revert]", "#yes");
@@ -285,10 +314,12 @@ fn a_token_has_a_right_for_each_control() {
     lab.wait_answering();
     assert_eq!(lab.guest_counter("boots"), boots);
     page.photograph("desk");
+    controls_stay_in_place(&page);
     let phone = json!({ "width": 390, "height": 1500, "deviceScaleFactor": 1, "mobile": true });
     page.call("Emulation.setDeviceMetricsOverride", phone);
     page.wait_for("a phone's width", || page.value("document.body.scrollWidth") == 390);
     page.photograph("phone");
+    controls_stay_in_place(&page);
 
     // Somebody without these rights changes the page.
     let other = browser.open(&url(1));

@@ -11,10 +11,11 @@ export function element(tag, className, ...children) {
 
 /** Gives `parent` these children, and keeps those that have not changed: somebody may be about to click one. */
 export function update(parent, children) {
-  if (children.length !== parent.childNodes.length) return parent.replaceChildren(...children);
+  while (parent.childNodes.length > children.length) parent.lastChild.remove();
   children.forEach((child, at) => {
     const old = parent.childNodes[at];
-    if (old.cloneNode().isEqualNode(child.cloneNode())) {
+    if (!old) parent.append(child);
+    else if (old.cloneNode().isEqualNode(child.cloneNode())) {
       if (old.nodeType === Node.ELEMENT_NODE) update(old, [...child.childNodes]);
     } else old.replaceWith(child);
   });

@@ -35,8 +35,7 @@ export class Power {
   draw(link, isBusy) {
     const isOff = link?.report?.status.activity === "stopped";
     for (const { control, whileOff } of this.controls) {
-      control.hidden = whileOff !== isOff;
-      control.disabled = link?.worth !== 2 || (whileOff && isBusy);
+      control.disabled = whileOff !== isOff || link?.worth !== 2 || (whileOff && isBusy);
     }
   }
 }

@@ -22,7 +22,7 @@ function row({ name, created_ns, bytes: size, complete, boots }, canRevert) {
   const button = (verb, label, disabled) => Object.assign(element("button", "", label), { name: verb, value: name, disabled });
   const created = new Date(created_ns / 1e6).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "short" });
   const state = !complete ? " · being created" : boots ? " · disks only" : "";
-  const about = element("div", "", element("b", "", name), element("small", "", `${created} · ${bytes(size)}${state}`));
+  const about = element("div", "", element("b", "", name), element("small", "", created), element("small", "", bytes(size) + state));
   return element("li", "", about, button("revert", "Revert", !canRevert), button("delete", "Delete", false));
 }
 
@@ -71,6 +71,7 @@ export class Snapshots {
     }
     this.#all = all;
     const canRevert = all.every((it) => it.complete);
-    update(byId("snapshot-list"), all.map((it) => row(it, canRevert)).reverse());
+    // A new snapshot comes last, where it moves no other one's buttons.
+    update(byId("snapshot-list"), all.map((it) => row(it, canRevert)));
   }
 }

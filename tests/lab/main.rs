@@ -8,6 +8,7 @@ mod built_in;
 mod every_fault;
 mod firewalls;
 mod hosts;
+mod install;
 mod manual;
 mod nemesis;
 mod one_switch;

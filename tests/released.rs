@@ -7,8 +7,8 @@
 //!
 //! A line is a word and its fields. Bytes are hexadecimal; `(N)` stands for N zeroes.
 //!
-//! The folder of each released commit has machines that its program ran (`machines`), and the list of what it offered (`offers`). The
-//! latest one also has a host with a PC, the built-in store and backups (`installed`). `tests/released/record.rs` makes such a folder.
+//! The folder of each released commit has machines that its program ran (`machines`), and the list of what it offered (`offers`). From
+//! 0.2.0 on, it also has a host with a PC, the built-in store and backups (`installed`). `record.rs` makes such a folder.
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use harness::lab::guests::in_default_guest;
-use harness::lab::{GuestKind, Lab, RELEASED_HARDWARE, Setup, StoreKind, TIMEOUT, debian_on, python};
+use harness::lab::{GuestKind, HARDWARE_OF_0_2, Lab, Setup, StoreKind, TIMEOUT, debian_on, python};
 use quorate::demo::debian::{Boot, Debian, DebianError};
 use quorate::demo::topology::switch::FLOATING;
 use quorate::guest::solo::Solo;
@@ -45,10 +45,10 @@ impl Booted {
         Booted::by(disk_mib, |debian, disk| debian.solo(disk, CPUS))
     }
 
-    /// The same as the latest release has it.
+    /// The same as release 0.2.0 has it.
     pub fn released(disk_mib: u64) -> Booted {
         Booted::by(disk_mib, |debian, disk| {
-            debian.solo_as_released(disk, CPUS, RELEASED_HARDWARE)
+            debian.solo_as_released(disk, CPUS, HARDWARE_OF_0_2)
         })
     }
 

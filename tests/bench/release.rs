@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use harness::lab::guests::built_with;
-use harness::lab::{RELEASED_HARDWARE, Setup, StoreKind};
+use harness::lab::{HARDWARE_OF_0_2, Setup, StoreKind};
 use quorate::demo::client::{Conversation, Pace};
 
 use crate::default_installation::{Booted, finish, power_gap, start, start_echo};
@@ -25,7 +25,7 @@ pub fn measure(figures: &mut Figures) {
         Setup {
             program: Some(built_with("tests/released/program", &[RELEASE])),
             cluster_extra: "",
-            hardware: RELEASED_HARDWARE,
+            hardware: HARDWARE_OF_0_2,
             ..released.setup(StoreKind::BuiltIn)
         },
     ];

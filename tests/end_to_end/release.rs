@@ -1,5 +1,5 @@
-//! Linux guests that a released program runs come to this program. The processors of commit d552e9f compute otherwise, and those of
-//! commit 3d90b67 the same.
+//! Guests that a released program runs come to this program. The processors of commit d552e9f compute otherwise, and those of
+//! later releases the same.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use harness::lab::guests::{built_with, directory_client};
-use harness::lab::{GuestKind, Lab, RELEASED_HARDWARE, Setup, StoreKind, TIMEOUT, python};
+use harness::lab::{GuestKind, HARDWARE_OF_0_2, Lab, Setup, StoreKind, TIMEOUT, python};
 use harness::terminal::Terminal;
 use quorate::admin::{Client, DigestVerdict, NodeStatus};
 use quorate::demo::client::{Conversation, Pace, connect};
@@ -17,31 +17,53 @@ use quorate::guest::DeviceConfig;
 
 use crate::debian::{ended_well, goes_on};
 
-/// Commits, and their versions.
-type Release = (&'static str, &'static str);
-const FORMER_ENGINE: Release = ("d552e9f", OLD);
-const LATEST: Release = ("3d90b67", "0.2.0");
+struct Release {
+    /// The arguments of `tests/released/program`.
+    build: &'static [&'static str],
+    version: &'static str,
+    /// The newest hardware version of its PCs.
+    hardware: u8,
+}
+
+const FORMER_ENGINE: Release = Release {
+    build: &["d552e9f"],
+    version: OLD,
+    hardware: 1,
+};
+const WITHOUT_PORTS: Release = Release {
+    build: &["3d90b67"],
+    version: "0.2.0",
+    hardware: HARDWARE_OF_0_2,
+};
+const LATEST: Release = Release {
+    build: &["a07745f"],
+    version: "0.3.0",
+    hardware: 3,
+};
 const OLD: &str = "0.1.0";
 const NEW: &str = env!("CARGO_PKG_VERSION");
 /// New programs read new pages, whose accessed bits only this program sets.
 const DIVERGES: &str = "ls -R /sys/class >/dev/null";
 
 /// Three nodes of a release, and beside its program this one, as their packages install them.
-fn start_release((commit, version): Release, setup: Setup) -> Option<(Lab, tempfile::TempDir)> {
+fn start_release(
+    Release {
+        build,
+        version,
+        hardware,
+    }: Release,
+    setup: Setup,
+) -> Option<(Lab, tempfile::TempDir)> {
     setup.guest.settings(); // builds it while this thread still reaches the packages
     let versions = tempfile::tempdir().unwrap();
-    install(
-        versions.path(),
-        version,
-        &built_with("tests/released/program", &[commit]),
-    );
+    install(versions.path(), version, &built_with("tests/released/program", build));
     install(versions.path(), NEW, Path::new(env!("CARGO_BIN_EXE_quorate")));
     let command = versions.path().join("quorate");
     symlink(format!("{version}/quorate"), &command).unwrap();
     let program = Some(command.clone());
     let lab = Lab::start(&Setup {
         program,
-        hardware: RELEASED_HARDWARE,
+        hardware,
         ..setup
     })?;
     fs::remove_file(&command).unwrap();
@@ -61,27 +83,85 @@ fn all_run(lab: &Lab, version: &str) {
     lab.cluster.wait_ready(TIMEOUT).unwrap();
 }
 
+fn upgrade(lab: &Lab, version: &str) {
+    let tried = lab.prints(0, &["upgrade", "--try", version, "--wait", "600"]);
+    assert_eq!(tried.matches("equal digests").count(), 3, "{tried}");
+    lab.prints(0, &["upgrade", version, "--wait", "600"]);
+    all_run(lab, version);
+}
+
 /// The store's members stay of the release until their hosts restart, so both versions work together meanwhile.
-/// Last, the blocks leave the archives.
+fn upgrade_and_restart_hosts(lab: &mut Lab, client_goes_on: impl Fn(&Lab)) {
+    all_run(lab, LATEST.version);
+    client_goes_on(lab);
+    lab.wait_for_checkpoint();
+    upgrade(lab, NEW);
+    for host in 0..3 {
+        client_goes_on(lab);
+        lab.power_off(host);
+        client_goes_on(lab);
+        lab.power_on(host);
+        lab.cluster.wait_members().unwrap();
+        all_run(lab, NEW);
+    }
+    lab.assert_digests_equal();
+    lab.prints(2, &["log", "verify"]);
+}
+
+/// The firmware needs no optimized node, so every run of CI can afford to build this one.
+#[test]
+fn three_hosts_of_the_latest_release_are_upgraded_and_rolled_back_under_a_connection() {
+    let release = Release {
+        build: vec![LATEST.build[0], "debug"].leak(),
+        ..LATEST
+    };
+    let setup = Setup {
+        guest: GuestKind::Freertos,
+        guest_extra: "",
+        ..Setup::default_installation()
+    };
+    let Some((mut lab, _versions)) = start_release(release, setup) else {
+        return;
+    };
+    let conversation = Conversation::start(lab.guest(7), 256, Pace::Every(Duration::from_millis(20))).unwrap();
+    upgrade_and_restart_hosts(&mut lab, |lab| lab.goes_on(&conversation));
+    upgrade(&lab, LATEST.version);
+    lab.goes_on(&conversation);
+    let transcript = conversation.finish();
+    assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
+    lab.assert_digests_equal();
+}
+
 #[test]
 #[ignore = "builds the release: make soak"]
 fn the_default_installation_of_the_latest_release_is_upgraded_under_a_connection() {
+    python();
+    let Some((mut lab, _versions)) = start_release(LATEST, Setup::default_installation()) else {
+        return;
+    };
+    let client = directory_client(&lab.guest(389).ip().to_string());
+    upgrade_and_restart_hosts(&mut lab, |lab| goes_on(lab, &client, 20));
+    let (acknowledged, found) = ended_well(&client.finish());
+    assert_eq!(found, Some(acknowledged), "every acknowledged write is there");
+}
+
+/// Its blocks leave the archives when all members are new.
+#[test]
+#[ignore = "builds the release: make soak"]
+fn the_default_installation_of_0_2_is_upgraded_under_a_connection() {
     python();
     let setup = Setup {
         cluster_extra: "",
         ..Setup::default_installation()
     };
-    let Some((mut lab, _versions)) = start_release(LATEST, setup) else {
+    let Some((mut lab, _versions)) = start_release(WITHOUT_PORTS, setup) else {
         return;
     };
-    all_run(&lab, LATEST.1);
+    all_run(&lab, WITHOUT_PORTS.version);
     let client = directory_client(&lab.guest(389).ip().to_string());
     goes_on(&lab, &client, 20);
     lab.wait_for_checkpoint();
-    let tried = lab.prints(0, &["upgrade", "--try", "--wait", "600"]);
-    assert_eq!(tried.matches("equal digests").count(), 3, "{tried}");
-    lab.prints(0, &["upgrade", "--wait", "600"]);
-    all_run(&lab, NEW);
+    upgrade(&lab, NEW);
     let on_nodes = ["config", "apply", &lab.with_checkpoint_key("sql_blocks", false)];
     lab.fails(0, &on_nodes, 75, "needs newer members");
     for host in 0..3 {
@@ -110,10 +190,10 @@ fn the_default_installation_of_the_latest_release_is_upgraded_under_a_connection
 
 #[test]
 #[ignore = "builds the release: make soak"]
-fn a_machine_of_the_latest_release_gets_ports_only_when_the_operator_says_so() {
+fn a_machine_of_0_2_gets_ports_only_when_the_operator_says_so() {
     for has_settings_in_log in [false, true] {
         let of_release = move || {
-            let Some((lab, _versions)) = start_release(LATEST, Setup::floating(StoreKind::Sqlite)) else {
+            let Some((lab, _versions)) = start_release(WITHOUT_PORTS, Setup::floating(StoreKind::Sqlite)) else {
                 return;
             };
             let has_ports = || {
@@ -133,7 +213,12 @@ fn a_machine_of_the_latest_release_gets_ports_only_when_the_operator_says_so() {
             assert!(lab.apply().contains("with ports, a PC gets the faster revision 2"));
             lab.wait("the ports", || has_ports() == Some(true));
             for how in ["--try", "--allow-divergence"] {
-                lab.fails(0, &["upgrade", how, LATEST.1], 65, "this machine has ports");
+                lab.fails(
+                    0,
+                    &["upgrade", how, WITHOUT_PORTS.version],
+                    65,
+                    "this machine has ports",
+                );
             }
             lab.goes_on(&conversation);
             lab.wait_for_checkpoint();

@@ -13,10 +13,10 @@ use serde_json::Value;
 use crate::FOLDER;
 use crate::site::{Database, INSTALLED as PC, PROGRAM, Site, said, tool};
 
-const RELEASE: &str = "3d90b67";
+/// Commits, and the hardware versions of their PCs.
+const RELEASES: [(&str, u8); 2] = [("3d90b67", 2), ("a07745f", 3)];
 const ARCHIVE: &str = "installed.tar.gz";
-const GUEST: &str =
-    "board = \"pc-x86-64\"\nhardware = 2\ncpu = \"x86-64-v3\"\ncpus = 2\nram_mb = 64\nfirmware = \"pc.rom\"
+const GUEST: &str = "board = \"pc-x86-64\"\ncpu = \"x86-64-v3\"\ncpus = 2\nram_mb = 64\nfirmware = \"pc.rom\"
 nic_model = \"e1000\"\ndisk = [{ image = \"root.img\", bus = \"ahci\" }]\n";
 const INIT: &str = "init pc --node a=127.0.0.1 --external 203.0.113.10 --forward tcp/80 --no-start --guest";
 const ADDED_RULE: &str = "tcp/2222:22";
@@ -72,16 +72,21 @@ fn enter(site: &Site) {
     }
 }
 
-/// These directories of the recording, with this program.
-fn recorded(directories: &str) -> Option<Site> {
-    let site = host(Path::new(PROGRAM))?;
-    fs::copy(format!("{FOLDER}/{RELEASE}/{ARCHIVE}"), site.path("archive")).unwrap();
-    tool(
-        site.folder.path(),
-        &format!("tar --numeric-owner -xzf archive {directories}"),
-    );
-    enter(&site);
-    Some(site)
+/// Runs `test` on these directories of each recording, with this program.
+fn with_each_recording(directories: &'static str, test: fn(&Site)) {
+    for (release, _) in RELEASES {
+        let on_host = move || {
+            let Some(site) = host(Path::new(PROGRAM)) else { return };
+            fs::copy(format!("{FOLDER}/{release}/{ARCHIVE}"), site.path("archive")).unwrap();
+            tool(
+                site.folder.path(),
+                &format!("tar --numeric-owner -xzf archive {directories}"),
+            );
+            enter(&site);
+            test(&site);
+        };
+        std::thread::spawn(on_host).join().expect(release); // each host has the namespaces of its thread
+    }
 }
 
 /// Runs a command that needs no installed machine; it must succeed.
@@ -95,7 +100,7 @@ fn replayed(site: &Site) -> Value {
     serde_json::from_slice(&site.attempt(PC, "replay --json").stdout).unwrap()
 }
 
-fn build_guest(site: &Site) {
+fn build_guest(site: &Site, hardware: u8) {
     let board = harness::source("machine/tests/programs/pc");
     let options = "-O2 -ffreestanding -nostdlib -mgeneral-regs-only -mno-red-zone -fno-pic -static -fno-stack-protector \
                    -fno-asynchronous-unwind-tables -Wl,--no-warn-rwx-segments,--build-id=none,--oformat=binary";
@@ -105,13 +110,14 @@ fn build_guest(site: &Site) {
         &format!("x86_64-linux-gnu-gcc {options} {sources} -o pc.rom"),
     );
     fs::write(site.path("pc/root.img"), vec![0; 64 << 10]).unwrap();
-    fs::write(site.path("pc/guest.toml"), GUEST).unwrap();
+    fs::write(site.path("pc/guest.toml"), format!("{GUEST}hardware = {hardware}\n")).unwrap();
 }
 
 /// Writes the recording of `program` into the directory `into`. The calling thread loses the host's `/etc`.
 pub fn record(program: &Path, into: &Path) {
     let site = host(program).unwrap();
-    build_guest(&site);
+    let release = RELEASES.into_iter().find(|(commit, _)| into.ends_with(commit));
+    build_guest(&site, release.expect("RELEASES names the commit").1);
     enter(&site);
     runs(&site, &format!("{INIT} guest.toml"));
     let member = Member::start(&site);
@@ -153,35 +159,37 @@ fn is_whole(site: &Site) {
 
 #[test]
 fn an_installed_pc_goes_on_with_its_built_in_store() {
-    let Some(site) = recorded("etc lib backups pc") else {
-        return;
-    };
-    let then: Value = serde_json::from_slice(&fs::read(site.path("pc/replay.json")).unwrap()).unwrap();
-    let now = replayed(&site);
-    for (key, value) in then.as_object().unwrap() {
-        assert_eq!(now[key], *value, "{key}");
-    }
-    let _member = Member::start(&site);
-    is_whole(&site);
+    with_each_recording("etc lib backups pc", |site| {
+        let then: Value = serde_json::from_slice(&fs::read(site.path("pc/replay.json")).unwrap()).unwrap();
+        let now = replayed(site);
+        for (key, value) in then.as_object().unwrap() {
+            assert_eq!(now[key], *value, "{key}");
+        }
+        let _member = Member::start(site);
+        is_whole(site);
+    });
 }
 
 #[test]
 fn a_backup_is_restored_on_an_empty_host() {
-    let Some(site) = recorded("backups pc") else { return };
-    runs(&site, "backup verify ../backups");
-    runs(&site, "restore ../backups --store sqlite:/var/lib/quorate/pc/log.db");
-    is_whole(&site);
+    with_each_recording("backups pc", |site| {
+        runs(site, "backup verify ../backups");
+        runs(site, "restore ../backups --store sqlite:/var/lib/quorate/pc/log.db");
+        is_whole(site);
+    });
 }
 
 #[test]
 fn a_saved_pc_goes_on() {
-    let Some(site) = recorded("pc") else { return };
-    fs::write(
-        site.path("pc/saved.toml"),
-        format!("{GUEST}saved = \"forked.quorate\"\n"),
-    )
-    .unwrap();
-    runs(&site, &format!("{INIT} saved.toml"));
-    let _member = Member::start(&site);
-    site.start(PC).type_in(b'x', "3 abx");
+    with_each_recording("pc", |site| {
+        let guest = fs::read_to_string(site.path("pc/guest.toml")).unwrap();
+        fs::write(
+            site.path("pc/saved.toml"),
+            format!("{guest}saved = \"forked.quorate\"\n"),
+        )
+        .unwrap();
+        runs(site, &format!("{INIT} saved.toml"));
+        let _member = Member::start(site);
+        site.start(PC).type_in(b'x', "3 abx");
+    });
 }

@@ -88,7 +88,7 @@ fn status(socket: &Path) -> Result<UpgradeStatus, AdminError> {
 impl Upgrade<'_> {
     /// A shadow run from a checkpoint before the ports would find only a divergence, which the operator may accept.
     fn check_way_back(&self) -> Result<(), Failure> {
-        if !quorate_host::build::is_earlier_release(self.version.as_str()) {
+        if !quorate_host::build::is_before_0_3(self.version.as_str()) {
             return Ok(());
         }
         if super::admin::device_config(&self.socket)?.is_some_and(|it| it.has_ports()) {

@@ -310,7 +310,7 @@ impl Debian {
         Ok(solo)
     }
 
-    /// The same with the processor of the latest release, and on a PC with this `hardware` version.
+    /// The same with the processor of release 0.2.0, and on a PC with this `hardware` version.
     ///
     /// # Errors
     /// It does not boot.

@@ -20,8 +20,8 @@ const FORMER: &str = "0.1.0";
 /// This process does so even if the host has it.
 static REPLACES_FORMER: AtomicBool = AtomicBool::new(false);
 
-/// The released version that computes what this program does, and has its formats. This program runs its machines on a host that lacks it.
-const COMPATIBLE: &str = "0.2.0";
+/// The released versions that compute what this program does, and have its formats. It runs their machines on a host that lacks them.
+const COMPATIBLE: [&str; 2] = ["0.2.0", "0.3.0"];
 
 /// Why a version cannot be started.
 #[derive(Debug, thiserror::Error)]
@@ -60,11 +60,11 @@ pub fn is_former(version: &Version) -> bool {
     version.as_str() == FORMER
 }
 
-/// Whether `name`, which may end in `+BUILD`, is that of a release before this program's.
+/// Whether `name`, which may end in `+BUILD`, is that of a release before 0.3.0, which brought ports and payloads.
 #[doc(hidden)]
 #[must_use]
-pub fn is_earlier_release(name: &str) -> bool {
-    [FORMER, COMPATIBLE].contains(&name.split_once('+').map_or(name, |(version, _)| version))
+pub fn is_before_0_3(name: &str) -> bool {
+    [FORMER, "0.2.0"].contains(&name.split_once('+').map_or(name, |(version, _)| version))
 }
 
 /// Where the program of [`is_former`] belongs.
@@ -86,7 +86,7 @@ pub fn replace_former(replaces: bool) {
 #[must_use]
 pub fn runs(version: &Version) -> bool {
     let replaces = || REPLACES_FORMER.load(Ordering::Relaxed) || !former_program().exists();
-    let stands_in = || version.as_str() == COMPATIBLE && !program_of(COMPATIBLE).exists();
+    let stands_in = || COMPATIBLE.contains(&version.as_str()) && !program_of(version.as_str()).exists();
     version == self::version() || is_former(version) && replaces() || stands_in()
 }
 

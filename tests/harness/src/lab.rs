@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate::admin::Process;
 use quorate::config::PC_HARDWARE;
@@ -26,8 +26,8 @@ pub use setup::{Setup, StoreKind};
 
 /// Patience for what takes seconds at most on two busy cores.
 pub const TIMEOUT: Duration = Duration::from_secs(150);
-/// The newest hardware version of a PC in the latest release.
-pub const RELEASED_HARDWARE: u8 = 2;
+/// The newest hardware version of a PC in release 0.2.0.
+pub const HARDWARE_OF_0_2: u8 = 2;
 
 /// Hosts of the database with [`StoreKind::Hosts`].
 const HOSTS: usize = 3;
@@ -170,9 +170,19 @@ impl Lab {
         SocketAddr::new(self.external, port)
     }
 
-    /// Wait until `condition` holds.
-    pub fn wait(&self, what: &str, condition: impl FnMut() -> bool) {
-        if let Err(error) = self.cluster.wait_for(what, TIMEOUT, condition) {
+    /// Wait until `condition` holds. One that starts programs is asked less often, or it would take a core from the cluster.
+    pub fn wait(&self, what: &str, mut condition: impl FnMut() -> bool) {
+        let mut next = Instant::now();
+        let sparingly = || {
+            let asked = Instant::now();
+            if asked < next {
+                return false;
+            }
+            let holds = condition();
+            next = asked + (5 * asked.elapsed()).min(Duration::from_millis(200));
+            holds
+        };
+        if let Err(error) = self.cluster.wait_for(what, TIMEOUT, sparingly) {
             panic!("{error}");
         }
     }

@@ -404,7 +404,7 @@ impl Host {
     pub(super) fn send(&self, planned: &Planned, status: &Status) -> Result<Vec<File>, Failure> {
         let (runtime, directory, mut locks) = (runtime()?, self.config.logged_settings().fetched(), Vec::new());
         for hash in planned.settings.hashes() {
-            if !quorate_host::build::is_earlier_release(&status.version) {
+            if !quorate_host::build::is_before_0_3(&status.version) {
                 let new = planned.files.get(&hash);
                 let progress = progress("copying a file of the guest", new.map_or(0, |file| file.bytes));
                 let offered = runtime.block_on(fetched::offer(&self.config, (&hash, new), |bytes| progress.inc(bytes)));

@@ -56,7 +56,7 @@ impl Solo {
         self.step_ticks = step_ticks;
     }
 
-    /// The guest goes on with the processor that a new cluster has. Until then it has one whose state the latest release opens.
+    /// The guest goes on with the processor that a new cluster has. Until then it has one whose state release 0.2.0 opens.
     #[doc(hidden)]
     pub fn use_latest_revision(&mut self) {
         self.guest.use_latest_revision();

@@ -91,7 +91,7 @@ impl Lab {
         }
         // As udev makes it on a host; here it may be root's alone.
         sh(&format!("mknod -m 666 {}/tun c 10 200", folder.path().display()));
-        let package = package(folder.path(), None);
+        let package = package(None);
         let mut lab = Lab {
             folder,
             layout,
@@ -276,12 +276,13 @@ impl Lab {
     /// PID 1 of a host, as seen from outside.
     fn leader(&self, host: &str) -> Option<String> {
         let outer = self.hosts.get(host)?.as_ref()?.id();
-        let child = |of: String| {
-            output(Command::new("pgrep").args(["-P", &of]))
-                .ok()
-                .map(|text| text.trim().to_owned())
+        let child = |of: u32| {
+            let children = std::fs::read_to_string(format!("/proc/{of}/task/{of}/children")).ok()?;
+            children.trim().parse::<u32>().ok()
         };
-        (0..3).try_fold(outer.to_string(), |process, _| child(process))
+        (0..3)
+            .try_fold(outer, |process, _| child(process))
+            .map(|it| it.to_string())
     }
 
     /// A script that runs its arguments on `host`, or a shell. It finds the host as `leader` does, also after a reboot.
@@ -433,7 +434,7 @@ impl Lab {
 
     /// Another version of the package.
     pub fn next_package(&self) -> PathBuf {
-        package(self.folder.path(), Some("9.9"))
+        package(Some("9.9"))
     }
 
     /// What the hosts say.
@@ -480,11 +481,11 @@ fn configure_bird(host: &str, root: &Path) {
     std::fs::write(root.join("etc/bird/bird.conf"), settings).unwrap();
 }
 
-fn package(folder: &Path, version: Option<&str>) -> PathBuf {
-    let out = folder.join(version.unwrap_or("package"));
-    let mut command = Command::new(crate::source("systemd/build-deb"));
-    command.arg(crate::program()).arg(&out);
-    output(command.envs(version.map(|version| ("VERSION", version)))).unwrap();
-    let mut files = std::fs::read_dir(out).unwrap();
-    files.next().unwrap().unwrap().path()
+/// The package of the program under test. All labs share it.
+fn package(version: Option<&str>) -> PathBuf {
+    let mut command = Command::new(crate::source("tests/lab/package"));
+    output(command.arg(crate::program()).args(version))
+        .unwrap()
+        .trim()
+        .into()
 }

@@ -6,7 +6,7 @@ use std::ffi::OsStr;
 use std::fs;
 use std::io::Write;
 use std::net::TcpListener;
-use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -118,7 +118,17 @@ impl Postgres {
         })
     }
 
-    fn initialise(&self) {
+    /// initdb takes longer than many a test, so what it has made is kept beside the program, for each server and user.
+    fn create_data(&self) {
+        let server = fs::metadata(self.programs.join("postgres")).unwrap();
+        let name = format!("initdb-{}-{}", server.ctime(), nix::unistd::geteuid());
+        let kept = crate::program().with_file_name(name);
+        let copy =
+            |from: &Path, to: &Path| crate::shell::output(Command::new("cp").arg("-aT").args([from, to])).unwrap();
+        if kept.exists() {
+            copy(&kept, &self.data());
+            return;
+        }
         let mut initdb = self.command("initdb", &[]);
         // --no-sync is about initdb's own files only; the server syncs.
         initdb.args([
@@ -135,6 +145,13 @@ impl Postgres {
             "initdb: {}",
             String::from_utf8_lossy(&done.stderr)
         );
+        let new = tempfile::tempdir_in(kept.parent().unwrap()).unwrap();
+        copy(&self.data(), new.path());
+        let _ = fs::rename(new.path(), kept); // another test may have been first
+    }
+
+    fn initialise(&self) {
+        self.create_data();
         let mut config = fs::OpenOptions::new()
             .append(true)
             .open(self.data().join("postgresql.conf"))

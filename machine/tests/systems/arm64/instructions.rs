@@ -59,7 +59,7 @@ fn all_encodings_compute_what_they_do_on_qemu() {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn they_do_on_a_host_without_extensions_too() {
-    super::on_another_host("instructions::some_encodings_compute_what_they_do_on_qemu");
+    super::on_another_host("arm64::instructions::some_encodings_compute_what_they_do_on_qemu");
 }
 
 fn compare(extent: &Extent) {

@@ -56,7 +56,6 @@ fn a_taken_port_is_named(lab: &Lab) {
 }
 
 #[test]
-#[ignore = "make soak"]
 fn two_nodes_and_a_witness_beside_debians_own_etcd() {
     let Some(mut lab) = Lab::boot_all(Layout::Floating) else {
         return;

@@ -1,7 +1,7 @@
 //! Seeded faults and commands on three installed hosts with the built-in store, under a client that checks every acknowledged write.
 //!
 //! The guest counts its HTTP requests, so each answer must have a higher count than the one before. `QUORATE_SEED` names the only seed;
-//! otherwise there are `QUORATE_ROUNDS` of them.
+//! otherwise there are `QUORATE_ROUNDS` of them, and the first follows from the hash in `QUORATE_COMMIT`.
 
 use std::cell::OnceCell;
 use std::net::SocketAddr;
@@ -327,18 +327,25 @@ fn run(seed: u64, steps: usize) {
     site.lab.on(HOSTS[(seed % 3) as usize], "quorate log verify");
 }
 
+fn seeds() -> std::ops::Range<u64> {
+    if let Ok(only) = std::env::var("QUORATE_SEED") {
+        let only = only.parse().expect("QUORATE_SEED is a number");
+        return only..only + 1;
+    }
+    let of_commit = |hash: String| u64::from_str_radix(&hash[..7], 16).expect("QUORATE_COMMIT is a hash");
+    let first = std::env::var("QUORATE_COMMIT").map_or(0, of_commit);
+    first..first + harness::lab::rounds(1) as u64
+}
+
 #[test]
 fn a_minute_of_faults_loses_nothing() {
-    run(0, 3);
+    run(seeds().start, 3);
 }
 
 #[test]
 #[ignore = "make soak"]
 fn no_acknowledged_write_is_lost_and_the_hosts_heal() {
-    let only = std::env::var("QUORATE_SEED")
-        .ok()
-        .map(|seed| seed.parse::<u64>().unwrap());
-    for seed in only.map_or(0..harness::lab::rounds(1) as u64, |seed| seed..seed + 1) {
+    for seed in seeds() {
         std::thread::spawn(move || run(seed, STEPS)).join().unwrap(); // a thread has one lab
     }
 }

@@ -107,7 +107,7 @@ impl JoinArgs {
             _ => {
                 eprintln!(
                     "warning: {lack}. {name} cannot work until this host has it. If the address is wrong, run \
-                     `quorate node replace {name}=ADDRESS` on another host"
+                     `quorate node replace {name}=ADDRESS` on another host, then `quorate leave` here, and join with the new invitation"
                 );
                 Ok(())
             }

@@ -1,6 +1,7 @@
 """What tests and phases cost: the lines that `measure` writes, and costs.txt, from which runs are planned."""
 
 import os
+import sys
 from pathlib import Path
 from typing import NamedTuple
 
@@ -29,8 +30,18 @@ def recorded() -> dict[str, Cost]:
     return {name: Cost(float(wall), float(processor)) for wall, processor, name in rows}
 
 
+def begin_run() -> None:
+    """Forgets the last run, unless this one is a part of a longer one."""
+    if "QUORATE_TIMES" not in os.environ:
+        TIMES.parent.mkdir(exist_ok=True)
+        TIMES.write_text("")
+        os.environ["QUORATE_TIMES"] = str(TIMES)
+
+
 def measured(wanted: str) -> list[Measured]:
-    rows = (line.split(maxsplit=4) for line in (TIMES.read_text() if TIMES.exists() else "").splitlines())
+    if not TIMES.exists():
+        sys.exit(f"there is no {TIMES}: run some tests first")
+    rows = (line.split(maxsplit=4) for line in TIMES.read_text().splitlines())
     return [Measured(name, Cost(int(wall) / 1e3, int(cpu) / 1e3), code == "0") for kind, code, wall, cpu, name in rows if kind == wanted]
 
 
@@ -54,5 +65,5 @@ def report() -> None:
     models = [line.partition(": ")[2] for line in Path("/proc/cpuinfo").read_text().splitlines() if line.startswith("model name")]
     table(f"phases, on {os.cpu_count()} cores ({models[0] if models else os.uname().machine})", measured("phase"))
     if failed:
-        table("tests that failed", failed)
+        table("tests that failed or were interrupted", failed)
     print(f"\ntests: {len(tests) - len(failed)} passed, {len(failed)} failed")

@@ -12,6 +12,8 @@ from .catalogue import CARGO, ROOT, WORKSPACE, Test
 CORES = len(os.sched_getaffinity(0))
 # More clusters than that would wait for the disk.
 WAITING_SLOTS = plan.SLOTS * min(CORES, 8) // 2
+# A test that computes may wait for all the others.
+TIMEOUT_MIN = {"waiting": 30, "computing": 50}
 MEASURE = str(ROOT / "tests/suite/measure")
 
 
@@ -48,7 +50,6 @@ computing.command = {json.dumps([MEASURE, "--idle", "test", "-"])}
 [profile.default]
 default-filter = "{filterset(tests)}"
 test-threads = {WAITING_SLOTS + CORES}
-slow-timeout = {{ period = "300s", terminate-after = 5 }}
 fail-fast = false
 """
     places = defaultdict(list)
@@ -60,6 +61,7 @@ filter = "{filterset(there)}"
 test-group = "{lane}"
 threads-required = {slots}
 priority = {priority}
+slow-timeout = {{ period = "{TIMEOUT_MIN[lane] // 2}m", terminate-after = 2 }}
 [[profile.default.scripts]]
 filter = "{filterset(there)}"
 run-wrapper = "{lane}"

@@ -208,7 +208,10 @@ pub(super) fn join_as_witness(invitation: &Invitation, arguments: &JoinArgs) -> 
     let machine = &invitation.machine;
     if Path::new(SETTINGS).join(machine).join(Witness::FILE).exists() {
         let what = format!("this host is already a witness of {machine}");
-        let fix = format!("if it was replaced, or is that of a former store, {}", retire_witness(machine));
+        let fix = format!(
+            "if it was replaced, or is that of a former store, {}",
+            retire_witness(machine)
+        );
         return Err(Failure::new(Exit::Config, what, fix));
     }
     let (staged, witness) = install::stage_witness(invitation)?;

@@ -11,9 +11,9 @@ from .costs import Cost, recorded
 SETS = tomllib.loads(Path(__file__).with_name("sets.toml").read_text())
 COSTS = recorded()
 # Two cores have so many slots. A test takes some for being there, since its timers want a core at once, and more by the square of its
-# load: three to five ordinary clusters run together, and one that keeps both cores busy runs alone.
+# load: two or three ordinary clusters run together, and one that keeps both cores busy runs alone.
 SLOTS = 20
-SLOTS_MIN = 3
+SLOTS_MIN = 5
 SLOTS_OF_A_CORE = 8
 # On the host of costs.txt. A slow one takes twice as long.
 SLICE_S = 150
@@ -47,7 +47,7 @@ def need(test: Test) -> str:
 
 
 def cost(test: Test) -> Cost:
-    return COSTS.get(test.name, UNKNOWN if is_slow(test) else Cost(1, 0.5))
+    return COSTS.get(test.name, UNKNOWN if is_slow(test) else Cost(1, 0.4))
 
 
 def slots(test: Test) -> int:

@@ -1,6 +1,6 @@
 # The commands of the project: the same for people and for CI (.ci/run).
 #   make test    units, the simulation, the stores and the main job      make test-all  the fixed set: all but the slow tests
-#   make test-slice  the slice of the slow tests that the commit chooses  make test-slow  all slices
+#   make test-slice  the slice of the slow tests that the commit chooses  make test-slow  all slow tests
 #   make demo    the main job on the embedded store
 #   make bench   the figures, target/bench.json          make check   format, lints, licences, docs
 #   make package the Debian package, target/package  make lab     three hosts with it, to play with

@@ -63,9 +63,13 @@ def added_s(test: Test) -> float:
     return max(processor_s / 2, 0 if is_in("computing", test) else wall_s * slots(test) / SLOTS)
 
 
+def slow_tests(tests: list[Test]) -> list[Test]:
+    return [test for test in tests if is_slow(test) and not test.excuse and not is_in("soak_only", test)]
+
+
 def slices(tests: list[Test]) -> list[list[Test]]:
-    """Each slow test is in one slice. A slice takes more than SLICE_S only if it has a single test."""
-    slow = (test for test in tests if is_slow(test) and not test.excuse and not is_in("soak_only", test))
+    """Each slow test with a recorded cost is in one slice. A slice takes more than SLICE_S only if it has a single test."""
+    slow = (test for test in slow_tests(tests) if test.name in COSTS)
     found: list[list[Test]] = []
     for test in sorted(slow, key=lambda it: (not need(it), -added_s(it), it.name)):
         fitting = (part for part in found if need(test) in ("", need(part[0])) and sum(map(added_s, [*part, test])) <= SLICE_S)

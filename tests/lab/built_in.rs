@@ -54,6 +54,17 @@ fn a_taken_port_is_named(lab: &Lab) {
         lab.on("b", "journalctl -u quorate@door")
             .contains("stop the program that has this port")
     );
+    // Nor must it matter how long an attempt takes.
+    let slow = r"printf '[Service]\nExecStart=\nExecStart=sleep 600\n' >$D/slow.conf; systemctl daemon-reload";
+    lab.on(
+        "b",
+        &format!("sleep 3; D=/run/systemd/system/quorate@door.service.d; mkdir -p $D; {slow}"),
+    );
+    lab.wait("the slow attempt", |lab| {
+        lab.try_on("b", "systemctl status quorate@door | grep 'Main PID.*sleep'")
+            .is_ok()
+    });
+    refuses(lab, "b", "quorate check --json", "has failed again");
 }
 
 /// The witness's verdict is about the store, whose member is back before its node.

@@ -38,12 +38,19 @@ pub(super) fn starting(config: &Config) -> Option<Finding> {
     ))
 }
 
+/// Whether the node does not serve yet, and attempts that took too long to watch lie between its last service and this one.
+fn follows_slow_failures(unit: &str) -> Option<bool> {
+    let time = |name| property(unit, name)?.trim().parse().ok().map(Duration::from_micros);
+    let between = time("ExecMainStartTimestampMonotonic")?.saturating_sub(time("ActiveExitTimestampMonotonic")?);
+    Some(between > FAILS_WITHIN && property(unit, "SubState")?.trim() == "start")
+}
+
 /// A node that was stopped is no fault, but one whose service has failed is.
 pub(super) fn failure(config: &Config) -> Option<Finding> {
     let unit = format!("quorate@{}", config.cluster.machine);
     let restarts: u32 = property(&unit, "NRestarts")?.trim().parse().unwrap_or_default();
     let fails = || property(&unit, "SubState").filter(|state| state.starts_with("auto-restart"));
-    if restarts > RESTARTS_MAX && poll(FAILS_WITHIN, fails).is_some() {
+    if restarts > RESTARTS_MAX && (follows_slow_failures(&unit) == Some(true) || poll(FAILS_WITHIN, fails).is_some()) {
         let (found, remedy) = (
             format!("has failed again after {restarts} restarts"),
             format!("`journalctl -u {unit}` says why"),

@@ -512,15 +512,24 @@ fn the_screen_follows_the_mode_of_a_vga() {
     let has_width = |width: u16| page.wait_for("the size", || page.value("$('#screen .frame canvas').width") == width);
     talk("", "grub>");
     has_width(720);
-    // A VBE mode of 800 x 600, in which colour 0 is red.
-    talk(
-        "function vbe { outw 0x1ce $1; outw 0x1cf $2; }; vbe 1 800; vbe 2 600; vbe 4 1\n",
-        "",
-    );
+    // A VBE mode of 800 x 600, in which colour 0 is red. The BIOS has room for 15 keys, so the test waits for their echo.
+    for line in [
+        "function vbe { outw 0x1ce $1; outw 0x1cf $2; }",
+        "function mode { vbe 1 800; vbe 2 600; vbe 4 1; }",
+        "function red { outb 0x3c8 0; for v in 63 0 0; do outb 0x3c9 $v; done; }",
+        "function again { outb 0x64 0xfe; }",
+    ] {
+        for start in (0..line.len()).step_by(12) {
+            let end = line.len().min(start + 12);
+            talk(&line[start..end], line[..end].trim_end());
+        }
+        talk("\n", "");
+    }
+    talk("mode\n", "");
     has_width(800);
-    talk("outb 0x3c8 0; for value in 63 0 0; do outb 0x3c9 $value; done\n", "");
+    talk("red\n", "");
     shows_colour(&page, "#screen .frame", [255, 0, 0]);
-    talk("outb 0x64 0xfe\n", "grub>");
+    talk("again\n", "grub>");
     has_width(720);
 }
 

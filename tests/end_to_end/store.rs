@@ -47,7 +47,12 @@ fn assert_whole(lab: &Lab, conversation: Conversation) {
 
 #[test]
 fn one_connection_outlives_each_host_an_empty_disk_and_the_loss_of_all_power() {
-    [IN_ARCHIVES, ON_NODES].into_iter().for_each(outlives_each_host);
+    outlives_each_host(ON_NODES);
+}
+
+#[test]
+fn so_it_does_with_the_blocks_in_the_archives() {
+    outlives_each_host(IN_ARCHIVES);
 }
 
 fn outlives_each_host(settings: &'static str) {

@@ -62,9 +62,15 @@ async fn conforms() {
     let Some(members) = Members::start(false).await else {
         return;
     };
-    let place = Place::new(&members.url);
-    suite::run(&place).await;
-    checkpoints::large::run(&place).await;
+    suite::run(&Place::new(&members.url)).await;
+}
+
+#[tokio::test]
+async fn large_checkpoints_conform() {
+    let Some(members) = Members::start(false).await else {
+        return;
+    };
+    checkpoints::large::run(&Place::new(&members.url)).await;
 }
 
 #[tokio::test]

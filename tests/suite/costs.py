@@ -61,7 +61,7 @@ def table(title: str, rows: list[Measured]) -> None:
 def report() -> None:
     tests = measured("test")
     failed = [it for it in tests if not it.has_passed]
-    table(f"the {SHOWN} most expensive tests", sorted(tests, key=lambda it: -sum(it.cost))[:SHOWN])
+    table(f"the {SHOWN} most expensive tests", sorted(tests, key=lambda it: -it.cost.processor_s)[:SHOWN])
     models = [line.partition(": ")[2] for line in Path("/proc/cpuinfo").read_text().splitlines() if line.startswith("model name")]
     table(f"phases, on {os.cpu_count()} cores ({models[0] if models else os.uname().machine})", measured("phase"))
     if failed:

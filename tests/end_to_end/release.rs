@@ -25,8 +25,16 @@ struct Release {
     hardware: u8,
 }
 
+impl Release {
+    /// It builds in a third of the time, but is too slow for a PC on the built-in store.
+    fn unoptimized(self) -> Self {
+        let build = vec![self.build[0], "debug"].leak();
+        Self { build, ..self }
+    }
+}
+
 const FORMER_ENGINE: Release = Release {
-    build: &["d552e9f"],
+    build: &["d552e9f", "debug"],
     version: OLD,
     hardware: 1,
 };
@@ -111,10 +119,7 @@ fn upgrade_and_restart_hosts(lab: &mut Lab, client_goes_on: impl Fn(&Lab)) {
 /// The firmware needs no optimized node, so every run of CI can afford to build this one.
 #[test]
 fn three_hosts_of_the_latest_release_are_upgraded_and_rolled_back_under_a_connection() {
-    let release = Release {
-        build: vec![LATEST.build[0], "debug"].leak(),
-        ..LATEST
-    };
+    let release = LATEST.unoptimized();
     let setup = Setup {
         guest: GuestKind::Freertos,
         guest_extra: "",
@@ -193,7 +198,8 @@ fn the_default_installation_of_0_2_is_upgraded_under_a_connection() {
 fn a_machine_of_0_2_gets_ports_only_when_the_operator_says_so() {
     for has_settings_in_log in [false, true] {
         let of_release = move || {
-            let Some((lab, _versions)) = start_release(WITHOUT_PORTS, Setup::floating(StoreKind::Sqlite)) else {
+            let Some((lab, _versions)) = start_release(WITHOUT_PORTS.unoptimized(), Setup::floating(StoreKind::Sqlite))
+            else {
                 return;
             };
             let has_ports = || {

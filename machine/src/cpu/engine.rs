@@ -172,7 +172,7 @@ impl Engine {
     }
 
     /// The blocks the guest may write: numbers and memory.
-    fn writable(&self) -> impl Iterator<Item = (usize, &Ram)> {
+    pub(crate) fn writable(&self) -> impl Iterator<Item = (usize, &Ram)> {
         let blocks = self.handle.blocks().iter().enumerate();
         blocks
             .filter(|(_, (block, _))| block.writable)

@@ -8,6 +8,7 @@
 //! 5. Each block whose contents are in memory is in `recent`. So their number is bounded; the others are in the disk's slots.
 //! 6. `written` is what all blocks together count, and at most the disk's `written_bytes_max`.
 
+mod hashed;
 mod undo;
 
 use super::scratch::{Contents, Slot};

@@ -9,7 +9,7 @@ mod changes;
 mod tree;
 
 pub use changes::Changes;
-pub use tree::{Mark, Tree, root};
+pub use tree::{Mark, Tree, root, root_of};
 
 use std::fs::File;
 use std::io;

@@ -201,6 +201,11 @@ pub fn root(ram: &Ram) -> Digest {
         .nonzero_pages()
         .map(|(number, page)| (number, page_hash(page)))
         .collect();
+    root_of(ram, &pages)
+}
+
+/// The same if it had these ascending `pages`, by their numbers and hashes.
+pub fn root_of(ram: &Ram, pages: &[(usize, Digest)]) -> Digest {
     let groups = pages.chunk_by(|(a, _), (b, _)| a / GROUP_PAGES == b / GROUP_PAGES);
     let mut records: Vec<Record> = groups
         .filter_map(|group| Some(record(group[0].0 / GROUP_PAGES, &group_hash(group.iter().copied())?)))

@@ -6,6 +6,11 @@
 //! The order of calls at one index is [`Machine::current_digest`], [`Machine::changed_since`] with the mark of an earlier
 //! index, [`Machine::mark`].
 
+mod hashed;
+
+#[doc(hidden)]
+pub use hashed::Hashed;
+
 use super::{SNAPSHOT, StateError, digest_of, engine_identity, read_description};
 use crate::cpu::{Engine, MemoryBlock};
 use crate::disk::{self, Contents, Overlay, Slot};

@@ -29,7 +29,25 @@ pub fn again(definition: &Definition, machine: &mut Machine, as_a_whole: bool) -
         assembly.put(block.space, block.number, contents.as_ref()).unwrap();
     }
     machine.settle();
-    assembly.finish(&machine.describe()).unwrap()
+    let mut restored = assembly.finish(&machine.describe()).unwrap();
+    assert_eq!(digest_from_hashes(definition, machine), restored.current_digest());
+    restored
+}
+
+/// As a backup is proved.
+fn digest_from_hashes(definition: &Definition, machine: &Machine) -> Digest {
+    let (mut assembly, mut hashed) = (
+        Assembly::new(definition).unwrap(),
+        machine::state::parts::Hashed::default(),
+    );
+    let blocks = machine
+        .changed_since(None)
+        .map(|block| ((block.space, block.number), block.hash));
+    for (place, hash) in std::collections::BTreeMap::from_iter(blocks) {
+        hashed.put(&mut assembly, place, hash).unwrap();
+    }
+    hashed.flush(&mut assembly).unwrap();
+    hashed.digest(&assembly.finish(&machine.describe()).unwrap()).unwrap()
 }
 
 /// Plays `script` up to its last text; what was printed, and the digest after each entry. The machine is saved and restored every

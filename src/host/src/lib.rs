@@ -8,5 +8,9 @@ pub mod crash;
 #[doc(hidden)]
 pub mod durable;
 pub mod lifetime;
+#[doc(hidden)]
+pub mod mounts;
+#[doc(hidden)]
+pub mod space;
 pub mod text;
 pub mod tls;

@@ -9,6 +9,7 @@
 #![doc(hidden)] // only our own crates use it
 #![forbid(unsafe_code)]
 
+pub mod backlog;
 pub mod change;
 mod controller;
 pub mod keeping;

@@ -1,5 +1,6 @@
 //! `quorate backup`: makes, lists and verifies backups.
 
+pub(super) mod mend;
 pub(super) mod restore;
 mod settings;
 
@@ -24,6 +25,8 @@ use super::{Exit, Failure};
 use crate::in_force::without_edits;
 use crate::output::{print, print_json, progress};
 
+/// File systems and file managers leave these in an empty directory.
+const OF_SYSTEMS: [&str; 4] = ["lost+found", "Thumbs.db", "desktop.ini", "System Volume Information"];
 const CHECKPOINT_WITHIN: Duration = Duration::from_secs(30);
 
 /// What to back up, and where to.
@@ -50,8 +53,10 @@ pub(super) struct BackupArgs {
 enum BackupCommand {
     /// List the backups in a directory
     List(LookArgs),
-    /// Read all data of the backups in a directory, and check their hashes and signatures
+    /// Read all data of the backups in a directory, and check that a node would load each
     Verify(LookArgs),
+    /// Take this host's damaged blocks from the backups in a directory; its node must be stopped
+    Mend(mend::MendArgs),
 }
 
 #[derive(Debug, Args)]
@@ -105,6 +110,7 @@ pub(super) fn backup(arguments: &BackupArgs, file: impl FnOnce() -> Result<PathB
     match (&arguments.command, &arguments.directory) {
         (Some(BackupCommand::List(look)), _) => list(look, false),
         (Some(BackupCommand::Verify(look)), _) => list(look, true),
+        (Some(BackupCommand::Mend(from)), _) => mend::mend(from, &Config::load(&file()?)?),
         (None, directory) => make(arguments, directory.as_deref().expect("clap requires it"), &file()?),
     }
 }
@@ -131,7 +137,7 @@ fn make(arguments: &BackupArgs, directory: &Path, file: &Path) -> Result<(), Fai
         files,
     };
     let backups = Backups::create(directory)?;
-    let (taken, mut removed) = take(&backups, &origin, arguments.keep)?;
+    let (taken, mut removed) = take(&backups, (&origin, &config), arguments.keep)?;
     // Only the status would lack it.
     let _ = admin::Client::connect(&config.admin.socket).and_then(|node| node.backed_up(taken.manifest.entry.0));
     if let Some(count) = arguments.keep {
@@ -160,13 +166,46 @@ fn make(arguments: &BackupArgs, directory: &Path, file: &Path) -> Result<(), Fai
     )
 }
 
-/// Makes a backup. On a full disk, the backups that `keep` would remove afterwards go first, but never the only one. Returns their names.
-fn take(backups: &Backups, origin: &Origin<'_>, keep: Option<NonZeroUsize>) -> Result<(Taken, Vec<String>), Failure> {
-    let attempt = || {
-        let progress = progress("reading the machine", 0);
-        let taken = backups.take(origin, |bytes| progress.inc(bytes));
-        progress.finish_and_clear();
-        taken
+/// Reads all of the backups called `names`, and returns why each cannot be restored.
+fn verify(backups: &Backups, names: &[String]) -> Vec<Option<BackupError>> {
+    let progress = progress("reading the backups", 0);
+    let faults = backups.verify(names, |bytes| progress.inc(bytes));
+    progress.finish_and_clear();
+    let proved = |(fault, name): (Option<_>, &String)| fault.or_else(|| restore::prove(backups, name).err());
+    faults.into_iter().zip(names).map(proved).collect()
+}
+
+/// Makes a backup. If it replaces an older one, all of it is read from the medium, also what it shares with that.
+fn take_one(
+    backups: &Backups,
+    (origin, config): (&Origin<'_>, &Config),
+    keep: Option<NonZeroUsize>,
+) -> Result<Taken, BackupError> {
+    let progress = progress("reading the machine", 0);
+    let taken = backups.take_checked(origin, config, |bytes| progress.inc(bytes));
+    progress.finish_and_clear();
+    let (taken, count) = (taken?, backups.names()?.len());
+    if keep.is_some_and(|keep| count > keep.get())
+        && let Some(fault) = verify(backups, std::slice::from_ref(&taken.name)).remove(0)
+    {
+        backups.withdraw(&taken.name)?;
+        return Err(fault);
+    }
+    Ok(taken)
+}
+
+/// The same. On a full disk, the backups that `keep` would remove afterwards go first, if the newest is sound. Returns their names.
+fn take(
+    backups: &Backups,
+    from: (&Origin<'_>, &Config),
+    keep: Option<NonZeroUsize>,
+) -> Result<(Taken, Vec<String>), Failure> {
+    let attempt = || match take_one(backups, from, keep) {
+        Err(error @ BackupError::Damaged { .. }) => {
+            eprintln!("warning: {error}; it is written again, but check the medium");
+            take_one(backups, from, keep)
+        }
+        taken => taken,
     };
     let is_full = |error: &BackupError| {
         let full = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded];
@@ -175,7 +214,12 @@ fn take(backups: &Backups, origin: &Origin<'_>, keep: Option<NonZeroUsize>) -> R
     let (mut taken, mut removed) = (attempt(), Vec::new());
     if let Some(count) = keep.filter(|_| taken.as_ref().is_err_and(is_full)) {
         backups.drop_incoming()?;
-        removed = backups.keep((count.get() - 1).max(1))?;
+        if verify(backups, backups.names()?.pop().as_slice())
+            .iter()
+            .all(Option::is_none)
+        {
+            removed = backups.keep((count.get() - 1).max(1))?;
+        }
         taken = attempt();
     }
     match taken {
@@ -190,8 +234,19 @@ fn take(backups: &Backups, origin: &Origin<'_>, keep: Option<NonZeroUsize>) -> R
     }
 }
 
-/// Refuses a directory that has other files, and never had a backup.
+/// Refuses a directory whose file system is not mounted, and one that has other files and never had a backup.
 fn check_directory(directory: &Path) -> Result<(), Failure> {
+    if let Some(point) = quorate_host::mounts::missing_above(directory, true) {
+        let what = format!(
+            "{} is not mounted, so the backup would go to this host's own disk",
+            point.display()
+        );
+        return Err(Failure::new(
+            Exit::Temporary,
+            what,
+            "mount it, or name another directory",
+        ));
+    }
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let names: Vec<String> = entries
         .map(|it| it.file_name().to_string_lossy().into_owned())
@@ -199,7 +254,7 @@ fn check_directory(directory: &Path) -> Result<(), Failure> {
     let is_ours = |name: &String| ["chunks", "incoming"].contains(&name.as_str());
     match names
         .iter()
-        .find(|name| !name.starts_with('.') && *name != "lost+found")
+        .find(|name| !name.starts_with(['.', '@', '#', '$']) && !OF_SYSTEMS.contains(&name.as_str()))
     {
         Some(other) if !names.iter().any(is_ours) => {
             let what = format!("{} has other files, such as {other:?}", directory.display());
@@ -256,11 +311,9 @@ fn list(arguments: &LookArgs, verifies: bool) -> Result<(), Failure> {
     };
     let mut all: Vec<Listed> = names.iter().map(listed).collect();
     if verifies {
-        let progress = progress("reading the backups", 0);
-        for (listed, fault) in all.iter_mut().zip(backups.verify(&names, |bytes| progress.inc(bytes))) {
+        for (listed, fault) in all.iter_mut().zip(verify(&backups, &names)) {
             listed.fault = fault.map(|error| error.to_string());
         }
-        progress.finish_and_clear();
     }
     match arguments.json {
         true => print_json(&all),

@@ -11,14 +11,16 @@ mod service;
 mod slow;
 
 use std::net::{SocketAddr, TcpStream};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use nix::sys::statvfs::statvfs;
 use quorate_guest::config::{Config, Disk};
+use quorate_guest::copy::Directory;
 use quorate_guest::files::disks;
+use quorate_host::space::Space;
 use quorate_node::admin::probes::Measured;
 use quorate_node::admin::{self, Status};
 use quorate_node::metrics::kibibytes;
@@ -27,7 +29,7 @@ use quorate_protocol::log::{Entry, Index, LogError};
 use quorate_protocol::replica::Readiness;
 use quorate_store::{self as store, Finding, Missing, Verdict};
 
-use super::verdict::{Past, judge};
+use super::verdict::{Past, judge_on_host};
 use super::{Exit, Failure};
 use crate::fate::{REMOVED, fate};
 use crate::install::{check_restored, clear_host};
@@ -204,28 +206,9 @@ fn room(config: &Config, runs: bool) -> Vec<Finding> {
         ));
     }
     let about = config.state_dir.display().to_string();
-    findings.push(match statvfs(&config.state_dir) {
-        Ok(disk) => {
-            let free = (disk.blocks_available() * disk.fragment_size()) >> 20;
-            // A guest that runs has perhaps written much of it.
-            let (guest, found) = (&config.cluster.guest, format!("{free} MiB free"));
-            let written = if runs { 0 } else { written_mib(&guest.disks) };
-            let memory = guest.ram_mb.filter(|_| !runs).unwrap_or_default();
-            let needed = DISK_MIB + written + written.min(CHANGING_MIB) + 2 * memory;
-            if free < DISK_MIB {
-                Finding::new(&about, found, Verdict::Wrong, "free some disk space")
-            } else if free < needed {
-                let found = format!(
-                    "{found}, but the guest may write {written} MiB to its disks, and has {memory} MiB of memory"
-                );
-                let remedy =
-                    format!("provide {needed} MiB for the node's local copy; the node exits when the disk is full");
-                Finding::new(&about, found, Verdict::Look, &remedy)
-            } else {
-                Finding::good(&about, found)
-            }
-        }
-        Err(_) => Finding::new(
+    findings.push(match Space::at(&config.state_dir) {
+        Some(space) => disk(config, &about, space),
+        None => Finding::new(
             &about,
             "does not exist",
             Verdict::Look,
@@ -233,6 +216,44 @@ fn room(config: &Config, runs: bool) -> Vec<Finding> {
         ),
     });
     findings
+}
+
+/// What the copy takes now counts as free: it is the guest's data, or history that gives way to that.
+fn disk(config: &Config, about: &str, space: Space) -> Finding {
+    let copy = std::fs::read_dir(Directory::of(&config.state_dir, &config.cluster.machine).path());
+    let sectors: u64 = copy
+        .into_iter()
+        .flatten()
+        .filter_map(|file| Some(file.ok()?.metadata().ok()?.blocks()))
+        .sum();
+    let (guest, free) = (&config.cluster.guest, space.free_bytes >> 20);
+    let (written, memory, found) = (
+        written_mib(&guest.disks),
+        guest.ram_mb.unwrap_or_default(),
+        format!("{free} MiB free"),
+    );
+    let needed = DISK_MIB + written + written.min(CHANGING_MIB) + 2 * memory;
+    if free < DISK_MIB {
+        Finding::new(about, found, Verdict::Wrong, "free some disk space")
+    } else if free + (sectors >> 11) < needed {
+        let found =
+            format!("{found}, but the guest may write {written} MiB to its disks, and has {memory} MiB of memory");
+        let remedy = format!("provide {needed} MiB for the node's local copy; the node exits when the disk is full");
+        Finding::new(about, found, Verdict::Look, &remedy)
+    } else if free < (space.reserve_bytes >> 20) + memory.min(CHANGING_MIB) {
+        let found = format!(
+            "{found}; below {} MiB, this host gives earlier checkpoints up",
+            space.reserve_bytes >> 20
+        );
+        Finding::new(
+            about,
+            found,
+            Verdict::Look,
+            "free some disk space, or lower keep_mb in [checkpoint]",
+        )
+    } else {
+        Finding::good(about, found)
+    }
 }
 
 /// The most that a guest may write to these disks.
@@ -288,8 +309,8 @@ fn remedy(error: LogError, needs_recovery: bool) -> String {
 
 /// `genesis`: the first entry, if there is one.
 fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>, needs_recovery: bool) -> Finding {
-    let files = match judge(
-        &config.cluster,
+    let files = match judge_on_host(
+        config,
         if let Ok(Some(_)) = genesis {
             Past::Unknown
         } else {

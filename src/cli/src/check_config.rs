@@ -7,7 +7,7 @@ use quorate_node::node::check_hooks;
 use quorate_node::screen::Tls;
 use quorate_node::web;
 
-use super::verdict::{Past, judge};
+use super::verdict::{Past, judge_on_host};
 use super::{Exit, Failure};
 use crate::output::print;
 
@@ -19,7 +19,7 @@ pub(super) fn check_config(config: &Config) -> Result<(), Failure> {
     config.vnc.as_ref().map(Tls::load).transpose()?;
     let named = config.cluster.web.as_ref().filter(|web| web.names_certificate());
     named.map(web::acceptor).transpose()?;
-    let files = judge(&config.cluster, Past::of(config))?;
+    let files = judge_on_host(config, Past::of(config))?;
     let digest = config.cluster.digest(files.hashes());
     let settings = toml::to_string(config)
         .map_err(|error| Failure::new(Exit::Data, format!("the settings cannot be printed: {error}"), ""))?;

@@ -48,7 +48,7 @@ pub(super) fn diff(arguments: &DiffArgs, config: impl FnOnce() -> Result<Config,
         let fix = format!("the cluster's nodes are {}", names.join(", "));
         Failure::new(Exit::Usage, format!("no node is called {node:?}"), fix)
     })?;
-    let files = GuestFiles::open(cluster)?;
+    let files = GuestFiles::of_host(&config)?;
     let url = cluster.store.url();
     let mut source = Source::of(&config, &url, arguments.time_limit)?;
     let Some(index) = source.eviction(id)? else {

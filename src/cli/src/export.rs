@@ -8,12 +8,15 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use indicatif::HumanBytes;
 use machine::Activity;
-use machine::disk::Overlay;
+use machine::disk::{BLOCK_BYTES, Overlay};
 use quorate_guest::config::Config;
+use quorate_guest::copy::Directory;
 use quorate_guest::explain::rfc3339;
 use quorate_guest::files::images::GuestFiles;
+use quorate_guest::recovery::rescue::{Rescued, rescue};
 use quorate_guest::replay::history::History;
 use quorate_guest::replay::{Moment, Source, Wanted, begin, show};
+use quorate_guest::state::Guest;
 use serde::Serialize;
 
 use super::install::at;
@@ -39,6 +42,9 @@ pub(super) struct ExportArgs {
     /// The disks as they were after this entry or at this time, as for `quorate replay` [default: now]
     #[arg(long, value_name = "INDEX|TIME", allow_hyphen_values = true)]
     to: Option<Moment>,
+    /// Read this host's copy, whose node must be stopped; write zeroes for damaged blocks, and list them
+    #[arg(long, conflicts_with = "to")]
+    skip_damaged: bool,
     /// Timeout for reaching the database
     #[arg(long = "timeout", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
     time_limit: Duration,
@@ -63,16 +69,21 @@ struct Image {
     file: PathBuf,
     /// As the guest sees it.
     bytes: u64,
+    /// The offsets of the blocks that `--skip-damaged` has written as zeroes.
+    skipped: Vec<u64>,
+}
+
+impl ExportArgs {
+    fn file(&self, config: &Config, disk: usize) -> PathBuf {
+        let ending = if self.format == Format::Raw { "raw" } else { "qcow2" };
+        self.directory
+            .join(format!("{}-disk{disk}.{ending}", config.cluster.machine))
+    }
 }
 
 pub(super) fn export(arguments: &ExportArgs, config: &Config) -> Result<(), Failure> {
     let (cluster, directory) = (&config.cluster, &arguments.directory);
-    let ending = if arguments.format == Format::Raw {
-        "raw"
-    } else {
-        "qcow2"
-    };
-    let file = |number: usize| directory.join(format!("{}-disk{number}.{ending}", cluster.machine));
+    let file = |number| arguments.file(config, number);
     if cluster.guest.disk_count() == 0 {
         return Err(Failure::new(
             Exit::Usage,
@@ -92,19 +103,49 @@ pub(super) fn export(arguments: &ExportArgs, config: &Config) -> Result<(), Fail
         .mode(0o700)
         .create(directory)
         .map_err(at(directory))?;
-    let files = GuestFiles::open(cluster)?;
+    let files = GuestFiles::of_host(config)?;
+    if arguments.skip_damaged {
+        let Rescued { guest, lost, .. } = rescued(config, &files)?;
+        return write_all(arguments, config, &guest, &lost);
+    }
     let mut source = Source::of(config, &super::member::readable_url(config)?, arguments.time_limit)?;
     let index = super::replay::resolve(arguments.to, &source)?;
     let mut rebuilt = begin(&source, cluster, &files, index, Wanted::State)?;
     super::replay::advance(&mut rebuilt, &mut source, index, &mut History::default())?;
-    let machine = rebuilt.guest().machine();
+    write_all(arguments, config, rebuilt.guest(), &[])
+}
+
+fn rescued(config: &Config, files: &GuestFiles) -> Result<Rescued, Failure> {
+    let copy = Directory::of(&config.state_dir, &config.cluster.machine);
+    let _lock = crate::backup::mend::lock(config, &copy)?;
+    let unusable = |error| {
+        Failure::new(
+            Exit::Data,
+            format!("{}: {error}", copy.path().display()),
+            "see docs/how-to/damage.md",
+        )
+    };
+    let rescued = rescue(&copy, &config.cluster, files).map_err(unusable)?;
+    if rescued.stops_early {
+        eprintln!(
+            "the disks are those of {} by the guest's clock: then it has read a damaged block",
+            rfc3339(rescued.guest.time())
+        );
+    }
+    Ok(rescued)
+}
+
+/// `lost`: see [`Rescued::lost`].
+fn write_all(arguments: &ExportArgs, config: &Config, guest: &Guest, lost: &[(usize, u64)]) -> Result<(), Failure> {
+    let machine = guest.machine();
     let image = |(number, disk): (usize, &Overlay)| Image {
-        file: file(number),
+        file: arguments.file(config, number),
         bytes: disk.bytes(),
+        skipped: lost.iter().filter(|it| it.0 == number).map(|it| it.1).collect(),
     };
     let exported = Exported {
-        entry: index.0,
-        time: rfc3339(rebuilt.guest().time()),
+        entry: guest.applied().0,
+        time: rfc3339(guest.time()),
         was_running: machine.activity() != Activity::Stopped,
         format: arguments.format,
         disks: machine.disks().enumerate().map(image).collect(),
@@ -139,7 +180,14 @@ fn write(disk: &Overlay, path: &Path, format: Format) -> Result<(), Failure> {
 }
 
 fn tell(exported: &Exported) -> String {
-    let line = |image: &Image| format!("{}: {}\n", image.file.display(), HumanBytes(image.bytes));
+    let line = |image: &Image| {
+        let skipped: String = image
+            .skipped
+            .iter()
+            .map(|at| format!("  the {BLOCK_BYTES} bytes at offset {at} are lost, and read as zeroes\n"))
+            .collect();
+        format!("{}: {}\n{skipped}", image.file.display(), HumanBytes(image.bytes))
+    };
     let mut text: String = exported.disks.iter().map(line).collect();
     if exported.was_running {
         text += "the guest was running, so these disks are as after a power cut; `quorate guest stop` first gives clean ones\n";

@@ -14,12 +14,13 @@ use quorate_guest::config::Config;
 use quorate_guest::copy::{Directory, Reached, holders, journal};
 use quorate_guest::explain::rfc3339;
 use quorate_guest::recovery::restore::{Plan, RestoreError, Writer};
+use quorate_guest::recovery::salvage::salvage;
 use quorate_guest::recovery::{self, Found, Standing};
 use quorate_node::admin::{self, PeerStatus, unword};
 use quorate_protocol::log::{Entry, Index, Log, LogError, Payload, Row};
 use quorate_protocol::replica::Readiness;
 use quorate_store::heartbeats::Heartbeats;
-use quorate_store::{self as store, AnyLog, Missing, Store};
+use quorate_store::{self as store, AnyLog, AtHand, Missing, Store};
 use serde::Serialize;
 
 use super::{Exit, Failure};
@@ -149,7 +150,12 @@ impl Own<'_> {
             }
             Err(error) => return Err(error.into()),
         };
-        if let Some(command) = self.if_store_is_lost(true).await? {
+        let log = found.as_ref().map(|(log, _)| &**log);
+        let has_gap = matches!(log, Some(log) if log.at_hand().await == Ok(AtHand::Gap));
+        if let Some(command) = self.if_store_is_lost(true, has_gap).await? {
+            if let Some(log) = log {
+                self.salvage(log).await?;
+            }
             return self.anew(command).await.map(Some);
         }
         match &found {
@@ -199,7 +205,11 @@ impl Own<'_> {
     /// What to write over what was `found`, its blocks, and what is lost: how much is known to be, and in words. Fails unless that is
     /// accepted.
     async fn judge(&self, found: Option<(&AnyLog, &Standing)>) -> Result<(Plan, u64, u64, Vec<String>), Failure> {
-        let plan = self.plan(found).await?;
+        let mut plan = self.plan(found).await?;
+        if let Some((log, _)) = found.filter(|_| plan.replaces) {
+            self.salvage(log).await?;
+            plan = self.plan(found).await?;
+        }
         if let Some(peer) = self.peers.iter().max_by_key(|peer| peer.applied)
             && peer.applied > Some(plan.last.index.0)
         {
@@ -223,6 +233,16 @@ impl Own<'_> {
         self.accept(&losses)?;
         let blocks = plan.check()?;
         Ok((plan, blocks, lost_ns, losses))
+    }
+
+    async fn salvage(&self, log: &AnyLog) -> Result<(), Failure> {
+        let salvaged = salvage(
+            log,
+            &self.directory,
+            (&self.genesis, &self.config.cluster.public_keys()?),
+        )
+        .await;
+        Ok(salvaged.map_err(install::at(self.directory.path()))?)
     }
 
     /// Appends to what was `found` if a node without a copy could start from that. Otherwise it replaces it, unless that loses entries.

@@ -85,7 +85,7 @@ pub(super) fn replay(arguments: &ReplayArgs, config: impl FnOnce() -> Result<Con
         let what = format!("--disk: the guest has no disk {number}; it has {disks} in total");
         return Err(Failure::new(Exit::Usage, what, "disks are numbered from 0"));
     }
-    let files = GuestFiles::open(cluster)?;
+    let files = GuestFiles::of_host(&config)?;
     let mut source = Source::of(&config, &super::member::readable_url(&config)?, arguments.time_limit)?;
     let index = resolve(arguments.to, &source)?;
     let wanted = match arguments.console || arguments.capture.is_some() {

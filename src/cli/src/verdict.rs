@@ -30,7 +30,15 @@ impl Past<'_> {
 
 /// Opens the guest's files if it can run with them. Nothing is written that outlives the process.
 pub(crate) fn judge(cluster: &Cluster, past: Past<'_>) -> Result<GuestFiles, Failure> {
-    let files = GuestFiles::open(cluster)?;
+    judge_files(GuestFiles::open(cluster)?, cluster, past)
+}
+
+/// The same with the files as this host's node reads them.
+pub(crate) fn judge_on_host(config: &Config, past: Past<'_>) -> Result<GuestFiles, Failure> {
+    judge_files(GuestFiles::of_host(config)?, &config.cluster, past)
+}
+
+fn judge_files(files: GuestFiles, cluster: &Cluster, past: Past<'_>) -> Result<GuestFiles, Failure> {
     let present = if let Past::Known(present) = past {
         Some(present)
     } else {

@@ -9,6 +9,7 @@ use nix::sys::statvfs::statvfs;
 use quorate_guest::checkpoint::Trust;
 use quorate_guest::config::Config;
 use quorate_guest::config::web::origin;
+use quorate_guest::files::checks::Checks;
 use quorate_guest::files::images::GuestFiles;
 use quorate_guest::replay::{Moment, ReplayError, Seeker, Source};
 use quorate_host::clock;
@@ -254,7 +255,7 @@ fn past(config: &Config, ram_bytes: u64, disk_bytes: u64) -> Result<(), Failure>
     let yields = std::fs::write("/proc/self/oom_score_adj", "1000").and_then(|()| Ok(rustix::process::nice(10)?));
     yields.map_err(|error| Failure::io(&error, format!("time travel cannot lower its priority: {error}"), ""))?;
     let cluster = &config.cluster;
-    let files = GuestFiles::open_with(cluster, &config.state_dir)?;
+    let files = GuestFiles::checked(&Checks::new(config, false), cluster, &config.state_dir)?;
     let source = Source::of(config, &cluster.store.url(), TIMEOUT)?;
     let ram_bytes = ram_bytes.max(files.definition(cluster, &source.first()?).ram_bytes);
     let disk = statvfs(&config.state_dir).map_or(0, |disk| disk.blocks_available() * disk.fragment_size());

@@ -52,10 +52,7 @@ impl Tally {
 pub fn needless(floor: u64, oldest: u64, archived: Option<Range<u64>>) -> [Range<u64>; 2] {
     match archived {
         None => [0..floor, 0..0],
-        Some(rows) => {
-            let end = floor.min(oldest);
-            [0..rows.start.min(end), rows.end..end]
-        }
+        Some(rows) => [0..rows.start.min(floor), rows.end..floor.min(oldest)],
     }
 }
 
@@ -110,6 +107,7 @@ mod tests {
         assert_eq!(kept(None), [7, 8]);
         assert_eq!(kept(Some(4..9)), [4, 5, 6, 7, 8]);
         assert_eq!(kept(Some(1..3)), [1, 2, 5, 6, 7, 8], "this archive is stuck");
+        assert_eq!(kept(Some(6..9)), [6, 7, 8], "this host is short of space");
         assert_eq!(kept(Some(0..0)), [5, 6, 7, 8]);
     }
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::Report;
+use crate::{Rank, Report};
 
 /// How long the member may take to begin the cluster.
 const OBEYED_WITHIN: Duration = Duration::from_secs(60);
@@ -27,6 +27,8 @@ pub struct Command {
     own: SocketAddr,
     is_useless: bool,
     ordered_at: Option<Duration>,
+    /// The highest rank at that time.
+    replaced: Rank,
 }
 
 impl Command {
@@ -37,29 +39,37 @@ impl Command {
             own,
             is_useless,
             ordered_at: None,
+            replaced: Rank::default(),
         }
     }
 
-    /// Whether the next step depends on reports.
-    #[must_use]
-    pub fn needs_reports(&self) -> bool {
-        self.ordered_at.is_none()
-    }
-
-    /// The next step at this time of a monotonic clock. `has_order`: the member has not removed the order.
+    /// The next step at this time of a monotonic clock. `has_order`: the member had not removed the order when the
+    /// `reports` were asked for. From the removal on, it reports this command, so of two commands at least one sees the other.
     ///
     /// # Errors
-    /// See [`Refusal`]. Nothing was changed.
+    /// See [`Refusal`]. No other host has learnt of a new store.
     pub fn next(&mut self, now: Duration, reports: &[Report], has_order: bool) -> Result<Action, Refusal> {
         match self.ordered_at {
             None => {
                 may_begin(self.own, reports, self.is_useless)?;
                 self.ordered_at = Some(now);
+                self.replaced = reports.iter().map(|it| it.rank).max().unwrap_or_default();
                 Ok(Action::Order)
             }
-            Some(_) if !has_order => Ok(Action::Fill),
-            Some(at) if now > at + OBEYED_WITHIN => Ok(Action::GiveUp),
-            Some(_) => Ok(Action::Wait),
+            Some(at) if has_order && now > at + OBEYED_WITHIN => Ok(Action::GiveUp),
+            Some(_) if has_order => Ok(Action::Wait),
+            Some(_) => self.take_turn(reports),
+        }
+    }
+
+    /// The command at the lower address goes on, but waits for the other one: that may have begun to fill before it could see this one.
+    fn take_turn(&self, reports: &[Report]) -> Result<Action, Refusal> {
+        let others = || reports.iter().filter(|it| it.address != self.own);
+        let is_new = |rank: Rank| rank > self.replaced && rank.generation() != self.replaced.generation();
+        match others().find(|it| is_new(it.rank) || it.is_recovering && it.address < self.own) {
+            Some(rival) => Err(Refusal::Contended(rival.address)),
+            None if others().any(|it| it.is_recovering) => Ok(Action::Wait),
+            None => Ok(Action::Fill),
         }
     }
 }
@@ -92,5 +102,42 @@ pub fn may_begin(own: SocketAddr, reports: &[Report], is_useless: bool) -> Resul
     match reports.iter().find(|it| it.is_recovering && it.address != own) {
         Some(other) => Err(Refusal::Contended(other.address)),
         None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_two_commands_exactly_one_opens_its_store_in_any_order() {
+        for order in 0..1_u32 << 12 {
+            let mut reports = [1, 2].map(|host| Report {
+                address: ([192, 0, 2, host], 7200).into(),
+                rank: Rank::new(1, 1),
+                is_up: false,
+                version: None,
+                is_recovering: false,
+            });
+            let mut commands = [0, 1].map(|at| (Command::new(reports[at].address, false), Some(Action::Wait)));
+            for at in (0..24).map(|step| ((order | 0xaaa << 12) >> step & 1) as usize) {
+                let (command, action) = &mut commands[at];
+                *action = match action {
+                    Some(Action::Order) => {
+                        reports[at].is_recovering = true;
+                        Some(Action::Wait)
+                    }
+                    Some(Action::Wait) => command.next(Duration::ZERO, &reports, false).ok(),
+                    Some(Action::Fill) => {
+                        (reports[at].rank, reports[at].is_up) =
+                            (Rank::new(reports[at].rank.recovered(at as u64), 0), true);
+                        None
+                    }
+                    _ => None,
+                };
+                reports[at].is_recovering &= action.is_some();
+            }
+            assert_eq!(reports.iter().filter(|it| it.is_up).count(), 1, "order {order:b}");
+        }
     }
 }

@@ -14,8 +14,8 @@ use crate::heartbeats::{Heartbeat, Heartbeats, Seen};
 use crate::postgres::url::{is_postgresql, shown};
 use crate::schema::{self, Migrated};
 use crate::{
-    ChangeKey, Changes, Content, Etcd, Header, Memory, Missing, Page, Place, Postgres, ReadableState, Restore, Sqlite,
-    Store, StoredBlock,
+    AtHand, ChangeKey, Changes, Content, Etcd, Header, Memory, Missing, Page, Place, Postgres, ReadableState, Restore,
+    Sqlite, Store, StoredBlock,
 };
 
 /// How long a call keeps trying before it answers [`LogError::Unavailable`]: CockroachDB moves the leases of a dead node
@@ -226,6 +226,7 @@ impl Store for AnyLog {
         fn put_places(index: Index, digest: Hash, places: Vec<Place>) -> bool;
         fn put_readable(index: Index, readable: ReadableState) -> ();
         fn raise(index: Index, state: i64) -> bool;
+        fn at_hand() -> AtHand;
         fn agreed() -> Vec<Header>;
         fn header(index: Index) -> Option<Header>;
         fn blocks(index: Index, after: Option<(i64, i64)>, limit: u32) -> Vec<StoredBlock>;

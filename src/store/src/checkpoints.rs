@@ -88,6 +88,18 @@ pub fn space_of(number: i64) -> Option<Space> {
     }
 }
 
+/// From which checkpoint a node on this host can reach the end of the log.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AtHand {
+    /// From any that the store lists.
+    Newest,
+    /// Only from this host's own, at this entry: the hosts with later ones do not answer. The store may not list it any more.
+    Own(Index),
+    /// From none, until those hosts return.
+    Gap,
+}
+
 /// A store of checkpoints, of one machine. Each call keeps trying within the store's patience, as the log's do.
 pub trait Store: Send + Sync + 'static {
     /// Begin to store a checkpoint that builds on `base`: what was begun up to its index and is not agreed on is removed.
@@ -101,6 +113,11 @@ pub trait Store: Send + Sync + 'static {
     #[doc(hidden)]
     fn lacks_blocks(&self, _index: Index) -> impl Future<Output = Result<bool, LogError>> + Send {
         async { Ok(false) }
+    }
+    /// See [`AtHand`].
+    #[doc(hidden)]
+    fn at_hand(&self) -> impl Future<Output = Result<AtHand, LogError>> + Send {
+        async { Ok(AtHand::Newest) }
     }
     /// Store contents. False: the checkpoint at `index` was given up by somebody else.
     fn put_contents(&self, index: Index, contents: Vec<Content>)

@@ -7,6 +7,8 @@
 mod any;
 mod changes;
 mod check;
+#[doc(hidden)]
+pub mod checked;
 pub mod checkpoints;
 mod column;
 #[doc(hidden)]
@@ -18,6 +20,8 @@ mod gathering;
 pub mod heartbeats;
 pub mod member;
 pub mod memory;
+#[doc(hidden)]
+pub mod notes;
 #[doc(hidden)]
 pub mod old;
 mod page;
@@ -38,6 +42,8 @@ pub use any::migrate_tables;
 pub use any::{AnyLog, TIMEOUT, hosts, migrate, open, remove};
 pub use changes::{ChangeKey, ChangedBlocks, Changes};
 pub use check::{CheckReport, Damage, check, check_log};
+#[doc(hidden)]
+pub use checkpoints::AtHand;
 pub use checkpoints::{
     AGREED, Content, Frame, Header, Place, ReadableState, STORING, Serial, Store, StoredBlock, WHOLE, space_number,
     space_of,

@@ -172,6 +172,17 @@ fn choose(arguments: &RestoreArgs, backups: &Backups) -> Result<(String, Manifes
     Ok((name.clone(), backups.manifest(name)?, Some(begun)))
 }
 
+/// Checks that the backup called `name` has the settings that a restore needs, and a guest that a node would load.
+pub(super) fn prove(backups: &Backups, name: &str) -> Result<(), BackupError> {
+    let manifest = backups.manifest(name)?;
+    let cluster = settings(backups, &manifest, &manifest.machine).and_then(|settings| original(&settings));
+    let unusable = |failure: Failure| BackupError::Damaged {
+        path: name.into(),
+        what: failure.what().to_owned(),
+    };
+    backups.prove(&manifest, &cluster.map_err(unusable)?, GUEST)
+}
+
 fn lock(unfinished: &Path) -> Result<fs::File, Failure> {
     let file = fs::File::open(unfinished).map_err(at(unfinished))?;
     let busy = |_| {
@@ -214,6 +225,7 @@ fn hand_over(state_dir: &Path) -> std::io::Result<()> {
 fn install(arguments: &RestoreArgs, backups: &Backups, (name, manifest): (&str, &Manifest)) -> Result<Begun, Failure> {
     let machine = arguments.elsewhere.machine(&manifest.machine)?;
     let planned = plan(arguments, backups, manifest, machine)?;
+    prove(backups, name)?;
     let (nodes, keys, secrets) = (&planned.nodes, &planned.keys, &planned.secrets);
     let here = init::this_node(nodes, arguments.this.as_ref())?;
     let invitation = |node: &str| Invitation {

@@ -6,7 +6,7 @@ use quorate_guest::config::Config;
 use quorate_guest::copy::{Directory, Reached, holders};
 use quorate_guest::recovery::{self, Found};
 use quorate_node::admin::Status;
-use quorate_store::{Finding, Verdict};
+use quorate_store::{AnyLog, Finding, Verdict};
 
 use crate::recover::{ADVICE, NO_BLOCKS};
 use crate::status::show_checkpoints;
@@ -22,7 +22,7 @@ pub(super) fn checkpoint(status: &Status) -> Option<Finding> {
 }
 
 pub(super) fn copy(status: &Status) -> Option<Finding> {
-    let remedy = "state_dir needs free space on a healthy disk; until then, run `quorate db recover` on another host";
+    let remedy = "start the other hosts, from which damage is mended; state_dir needs free space on a healthy disk; see docs/how-to/damage.md";
     Some(Finding::new("copy", status.copy_fault.clone()?, Verdict::Wrong, remedy))
 }
 
@@ -39,7 +39,13 @@ pub(crate) fn standing(config: &Config, time_limit: Duration) -> Option<Finding>
             if lacks.is_none()
                 && let Ok(Some(why)) = runtime.block_on(recovery::blocks_are_missing(&log, Some(&directory)))
             {
-                return Some(Finding::new("blocks", why, Verdict::Wrong, NO_BLOCKS));
+                let recover = "start the other hosts; if they are lost for good, run `quorate db recover`";
+                let remedy = if matches!(log, AnyLog::Etcd(_)) {
+                    recover
+                } else {
+                    NO_BLOCKS
+                };
+                return Some(Finding::new("blocks", why, Verdict::Wrong, remedy));
             }
             lacks
         }

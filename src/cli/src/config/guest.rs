@@ -22,7 +22,7 @@ use super::change::{Change, Scope};
 use crate::init::network::check_free;
 use crate::install::{InstallError, at};
 use crate::output::progress;
-use crate::verdict::{Past, judge};
+use crate::verdict::{Past, judge_on_host};
 use crate::waiting::runtime;
 use crate::{Exit, Failure};
 
@@ -131,7 +131,7 @@ fn plan_devices(
         ));
     };
     let config = Config::load_with(&host.file, &planned.settings)?;
-    let files = judge(&config.cluster, Past::Known(&present))?;
+    let files = judge_on_host(&config, Past::Known(&present))?;
     check_new_addresses(&config, &present)?;
     let next = files.device_config(&config.cluster, Some(&present));
     if has_same_keys && change.scope == Scope::Devices && (next.says_the_same(&present) || next.continues(&present)) {
@@ -393,8 +393,10 @@ impl Host {
         if self.config.logged_settings().have_guest_of(running) {
             return None; // without hashing the images
         }
-        let cluster = Config::load_with(&self.file, running).ok()?.cluster;
-        let own = GuestFiles::open(&cluster).ok()?.device_config(&cluster, Some(present));
+        let config = Config::load_with(&self.file, running).ok()?;
+        let own = GuestFiles::of_host(&config)
+            .ok()?
+            .device_config(&config.cluster, Some(present));
         let lines = present.changes_to(&own).ok()?;
         (!lines.is_empty() && !own.continues(present)).then(|| lines.join("; "))
     }

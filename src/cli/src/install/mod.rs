@@ -254,6 +254,11 @@ impl Prepared {
     /// It cannot be written.
     pub fn guest_folder(&self) -> Result<PathBuf, InstallError> {
         let folder = guest_folder(&self.staged.machine);
+        // Those of an earlier machine would take the new files for damage.
+        let _ = fs::remove_dir_all(quorate_store::checked::directory(
+            &self.config.state_dir,
+            &self.staged.machine,
+        ));
         fs::create_dir_all(&folder).map_err(at(&folder))?;
         self.share(&folder, 0o750)?;
         Ok(folder)

@@ -29,14 +29,15 @@ impl Own<'_> {
         }
     }
 
-    /// The command to go on with, if only a new cluster can bring the store back, which `answers` or not.
-    pub(super) async fn if_store_is_lost(&self, answers: bool) -> Result<Option<Command>, Failure> {
+    /// The command to go on with, if only a new cluster can bring the store back, which `answers` or not. `has_gap`: see `AtHand`.
+    pub(super) async fn if_store_is_lost(&self, answers: bool, has_gap: bool) -> Result<Option<Command>, Failure> {
         let (machine, name) = (&self.config.cluster.machine, &self.config.node);
         let Some(url) = self.built_in() else { return Ok(None) };
         let (members, reports) =
             tokio::try_join!(status::members(&self.url, machine), status::survey(&self.url, machine))?;
         let has_faults = members.iter().any(|it| it.state.is_up() && it.fault.is_some());
-        let is_useless = !self.serves && (!has_archive(&members) || self.arguments.replace && (!answers || has_faults));
+        let is_useless =
+            !self.serves && (has_gap || !has_archive(&members) || self.arguments.replace && (!answers || has_faults));
         let own = url
             .position(name)
             .map_or(self.config.listen, |at| url.members[at].address);
@@ -52,7 +53,7 @@ impl Own<'_> {
     pub(super) async fn if_store_stays_lost(&self) -> Result<Option<Command>, Failure> {
         let begun = Instant::now();
         loop {
-            match self.if_store_is_lost(false).await? {
+            match self.if_store_is_lost(false, false).await? {
                 None if self.built_in().is_some() && begun.elapsed() < NOTICED_WITHIN => {
                     tokio::time::sleep(LOOK_EVERY).await
                 }
@@ -68,6 +69,9 @@ impl Own<'_> {
             lock(self.config)?.ok_or_else(|| Failure::unchanged(Exit::Temporary, why, "wait until it has ended"))?;
         self.check_others_are_heard()?;
         let url = format!("sqlite:{}", archive_file(state_dir, machine).display());
+        if let Ok(archive) = store::open(&url, machine, self.arguments.time_limit, Missing::Refuse).await {
+            self.salvage(&archive).await?;
+        }
         let archive = self.usable(&url).await;
         self.judge(archive.as_ref().map(|(log, standing)| (log, standing)))
             .await?;
@@ -75,11 +79,9 @@ impl Own<'_> {
         let (file, begun) = (found_file(state_dir, machine), Instant::now());
         let unwritable = |error| Failure::of_file(&error, format!("{}: {error}", file.display()));
         let filled = loop {
-            let reports = match command.needs_reports() {
-                true => status::survey(&self.url, machine).await?,
-                false => Vec::new(),
-            };
-            match command.next(begun.elapsed(), &reports, file.exists()) {
+            let has_order = file.exists();
+            let reports = status::survey(&self.url, machine).await?;
+            match command.next(begun.elapsed(), &reports, has_order) {
                 Err(refusal) => return Err(explain(refusal, machine)),
                 Ok(Action::Order) => order_recovery(state_dir, machine).map_err(unwritable)?,
                 Ok(Action::Wait) => tokio::time::sleep(LOOK_EVERY).await,

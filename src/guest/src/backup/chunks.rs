@@ -5,17 +5,16 @@
 //! there is known without reading any contents.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
 use quorate_store::Place;
 use quorate_store::transfer::GROUP_BLOCKS;
 
-use super::{BackupError, at, create_private, damaged};
+use super::{BackupError, at, create_private, damaged, medium};
 use crate::checkpoint::ZSTD_LEVEL;
 
 pub(super) const CHUNK_BLOCKS: u8 = GROUP_BLOCKS;
@@ -24,6 +23,9 @@ const LISTED_BYTES: usize = 33;
 const UNPACKED_BYTES_MAX: usize = 1 + CHUNK_BLOCKS as usize * (LISTED_BYTES + BLOCK_BYTES);
 /// So many new chunks wait for the disk together. An interruption loses no more.
 const INCOMING_MAX: usize = 1024;
+
+/// In `incoming`.
+pub(super) const NEW_MANIFEST: &str = "manifest";
 
 pub(super) type Hash = [u8; 32];
 
@@ -79,17 +81,23 @@ impl Chunk {
         })
     }
 
-    fn parse(bytes: &[u8], id: &Hash) -> Option<Chunk> {
+    /// The list with which `bytes` begin, and the rest.
+    fn split<'a>(bytes: &'a [u8], id: &Hash) -> Option<(Chunk, &'a [u8])> {
         let (count, rest) = bytes.split_first()?;
-        let (list, contents) = rest.split_at_checked(usize::from(*count) * LISTED_BYTES)?;
+        let (list, rest) = rest.split_at_checked(usize::from(*count) * LISTED_BYTES)?;
         let listed = |[position, hash @ ..]: &[u8; LISTED_BYTES]| (*position, *hash);
         let chunk = Chunk {
             blocks: list.as_chunks().0.iter().map(listed).collect(),
-            contents: contents.to_vec(),
+            contents: Vec::new(),
         };
+        (chunk.id() == *id).then_some((chunk, rest))
+    }
+
+    fn parse(bytes: &[u8], id: &Hash) -> Option<Chunk> {
+        let (mut chunk, contents) = Chunk::split(bytes, id)?;
+        chunk.contents = contents.to_vec();
         let filled = chunk.blocks.iter().filter(|(_, hash)| *hash != ZERO_BLOCK).count();
-        let is_sound = chunk.id() == *id
-            && contents.len() == filled * BLOCK_BYTES
+        let is_sound = contents.len() == filled * BLOCK_BYTES
             && chunk.filled().all(|(_, hash, bytes)| blake3::hash(bytes) == hash);
         is_sound.then_some(chunk)
     }
@@ -99,7 +107,8 @@ impl Chunk {
 pub(super) struct Chunks {
     stored: PathBuf,
     incoming: PathBuf,
-    waiting: RefCell<BTreeSet<Hash>>,
+    /// Those in `incoming`, with the hashes of their files.
+    waiting: RefCell<BTreeMap<Hash, blake3::Hash>>,
     /// What this process has written.
     pub added_bytes: Cell<u64>,
 }
@@ -120,15 +129,15 @@ impl Chunks {
     }
 
     pub(super) fn has(&self, id: &Hash) -> bool {
-        self.waiting.borrow().contains(id) || self.file(id).exists()
+        // Release 0.3.0 has left empty ones on a full share.
+        self.waiting.borrow().contains_key(id) || self.file(id).metadata().is_ok_and(|file| file.len() > 0)
     }
 
-    /// Removes what an interrupted process has left.
+    /// Removes what an attempt that has failed has left.
     pub(super) fn begin(&self) -> Result<(), BackupError> {
-        match fs::remove_dir_all(&self.incoming) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(at(&self.incoming)(error)),
-            _ => create_private(&self.incoming),
-        }
+        self.waiting.take();
+        create_private(&self.incoming)?;
+        remove_in(&self.incoming, |name| name == NEW_MANIFEST || id_in(name).is_some())
     }
 
     /// Writes `chunk` unless it is there. It can be read after [`Chunks::settle`].
@@ -138,38 +147,46 @@ impl Chunks {
             return Ok(id);
         }
         let path = self.incoming.join(hex::encode(id));
-        let write = || {
-            let packed = zstd::bulk::compress(&[&chunk.list()[..], &chunk.contents].concat(), ZSTD_LEVEL)?;
-            self.added_bytes.update(|bytes| bytes + packed.len() as u64);
-            File::options()
-                .write(true)
-                .create_new(true)
-                .mode(0o600)
-                .open(&path)?
-                .write_all(&packed)
-        };
-        write().map_err(at(&path))?;
-        self.waiting.borrow_mut().insert(id);
+        let packed =
+            zstd::bulk::compress(&[&chunk.list()[..], &chunk.contents].concat(), ZSTD_LEVEL).map_err(at(&path))?;
+        self.waiting.borrow_mut().insert(id, medium::write(&path, &packed)?);
+        self.added_bytes.update(|bytes| bytes + packed.len() as u64);
         if self.waiting.borrow().len() >= INCOMING_MAX {
             self.settle()?;
         }
         Ok(id)
     }
 
-    /// Waits for the disk, and gives the new chunks their names. These are on the disk after [`Chunks::sync`].
+    /// Reads the new chunks back from the medium, and gives them their names.
     pub(super) fn settle(&self) -> Result<(), BackupError> {
-        self.sync()?;
-        for id in self.waiting.take() {
-            let file = self.file(&id);
+        let (waiting, mut changed) = (self.waiting.take(), BTreeSet::new());
+        let new = |id: &Hash| self.incoming.join(hex::encode(id));
+        waiting
+            .iter()
+            .try_for_each(|(id, hash)| medium::confirm(&new(id), *hash))?;
+        for id in waiting.keys() {
+            let file = self.file(id);
             create_private(file.parent().expect("it is in a directory"))?;
-            fs::rename(self.incoming.join(hex::encode(id)), &file).map_err(at(&file))?;
+            fs::rename(new(id), &file).map_err(at(&file))?;
+            changed.extend(file.ancestors().skip(1).take(3).map(Path::to_owned));
         }
-        Ok(())
+        changed
+            .iter()
+            .try_for_each(|directory| medium::sync_directory(directory))
     }
 
-    pub(super) fn sync(&self) -> Result<(), BackupError> {
-        let synced = File::open(&self.incoming).and_then(|directory| Ok(nix::unistd::syncfs(directory)?));
-        synced.map_err(at(&self.incoming))
+    /// A chunk without its contents, most of which are not read.
+    pub(super) fn list(&self, id: &Hash) -> Result<Chunk, BackupError> {
+        let read = || {
+            let mut start = Vec::new();
+            let decoder = zstd::Decoder::with_buffer(io::BufReader::new(File::open(self.file(id)).ok()?)).ok()?;
+            decoder
+                .take(1 + u64::from(CHUNK_BLOCKS) * LISTED_BYTES as u64)
+                .read_to_end(&mut start)
+                .ok()?;
+            Chunk::split(&start, id).map(|(chunk, _)| chunk)
+        };
+        read().map_or_else(|| self.get(id), Ok)
     }
 
     pub(super) fn get(&self, id: &Hash) -> Result<Chunk, BackupError> {
@@ -193,21 +210,25 @@ impl Chunks {
     }
 
     pub(super) fn remove_all_but(&self, needed: &BTreeSet<Hash>) -> Result<(), BackupError> {
-        let is_needless = |name: &str| {
-            let mut id = [0; 32];
-            hex::decode_to_slice(name.trim_end_matches(".damaged"), &mut id).is_ok() && !needed.contains(&id)
-        };
-        let remove = || {
-            for directory in fs::read_dir(&self.stored)? {
-                for file in fs::read_dir(directory?.path())? {
-                    let file = file?;
-                    if file.file_name().to_str().is_some_and(is_needless) {
-                        fs::remove_file(file.path())?;
-                    }
-                }
-            }
-            Ok(())
-        };
-        remove().map_err(at(&self.stored))
+        let is_needless = |name: &str| id_in(name.trim_end_matches(".damaged")).is_some_and(|id| !needed.contains(&id));
+        let directories = (0..=u8::MAX).map(|byte| self.stored.join(hex::encode([byte])));
+        directories
+            .filter(|it| it.is_dir())
+            .try_for_each(|it| remove_in(&it, is_needless))
     }
+}
+
+fn id_in(name: &str) -> Option<Hash> {
+    hex::FromHex::from_hex(name).ok()
+}
+
+/// Other files stay: file managers and network storage leave theirs everywhere.
+fn remove_in(directory: &Path, is_meant: impl Fn(&str) -> bool) -> Result<(), BackupError> {
+    for file in fs::read_dir(directory).map_err(at(directory))? {
+        let file = file.map_err(at(directory))?;
+        if file.file_name().to_str().is_some_and(&is_meant) && !file.path().is_dir() {
+            fs::remove_file(file.path()).map_err(at(&file.path()))?;
+        }
+    }
+    Ok(())
 }

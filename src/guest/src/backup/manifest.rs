@@ -1,16 +1,15 @@
 //! One backup: the magic "QBAK", a byte with the format's version, postcard, and the BLAKE3 of all that.
 
 use std::fs::{self, File};
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
+use std::io::Read;
 use std::path::Path;
 
 use quorate_protocol::log::signing::PublicKey;
 use quorate_protocol::log::{AgreedTime, Index};
 use serde::{Deserialize, Serialize};
 
-use super::chunks::Hash;
-use super::{BackupError, at, damaged};
+use super::chunks::{Hash, NEW_MANIFEST};
+use super::{BackupError, at, damaged, medium};
 
 const MAGIC: &[u8] = b"QBAK";
 const FORMAT: u8 = 1;
@@ -22,7 +21,7 @@ pub struct Item {
     pub name: String,
     /// Its length.
     pub bytes: u64,
-    /// The file's inode and the time of its last change, in nanoseconds. While these stay, it is not read again.
+    /// While this stays, the file is not read again: a part of its digest, or without one, its inode and the time of its last change.
     pub(super) identity: Option<(u64, i64)>,
     /// By their positions; those that are all zero are left out.
     pub(super) chunks: Vec<(u64, Hash)>,
@@ -89,15 +88,22 @@ impl Manifest {
 
     pub(super) fn write(&self, path: &Path) -> Result<(), BackupError> {
         let bytes = postcard::to_extend(self, [MAGIC, &[FORMAT]].concat()).expect("a vector takes every byte");
-        let new = path.with_file_name("incoming").join("manifest");
-        let write = || {
-            let mut file = File::options().write(true).create_new(true).mode(0o600).open(&new)?;
-            file.write_all(&bytes)?;
-            file.write_all(blake3::hash(&bytes).as_bytes())?;
-            file.sync_all()?;
-            fs::rename(&new, path)?;
-            File::open(path.with_file_name("."))?.sync_all()
-        };
-        write().map_err(at(path))
+        let new = path.with_file_name("incoming").join(NEW_MANIFEST);
+        medium::confirm(
+            &new,
+            medium::write(&new, &[&bytes[..], blake3::hash(&bytes).as_bytes()].concat())?,
+        )?;
+        fs::rename(&new, path).map_err(at(path))?;
+        medium::sync_directory(&path.with_file_name("."))
+    }
+
+    /// Whether the file at `path` begins like one.
+    pub(super) fn is_at(path: &Path) -> bool {
+        let mut start = [0; MAGIC.len()];
+        path.is_file()
+            && File::open(path)
+                .and_then(|mut file| file.read_exact(&mut start))
+                .is_ok()
+            && start == MAGIC
     }
 }

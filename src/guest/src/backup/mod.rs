@@ -8,13 +8,16 @@
 //! ```
 //!
 //! Invariants, whenever the power fails:
-//! 1. A chunk enters `chunks` only when it is on the disk, and never changes.
-//! 2. A manifest appears by a rename, after all its chunks.
+//! 1. A chunk enters `chunks` only when it was read back from the medium, and never changes.
+//! 2. A manifest appears by a rename, after all its chunks, and after its checkpoint has given the digest that the nodes voted for.
 //! 3. A chunk is removed only when no manifest names it. One process at a time has the directory.
 
 mod chunked;
 mod chunks;
 mod manifest;
+mod medium;
+mod mend;
+mod proof;
 mod renew;
 mod restore;
 mod take;
@@ -29,6 +32,8 @@ use quorate_protocol::log::LogError;
 
 use chunks::{CHUNK_BYTES, Chunks};
 pub use manifest::{Item, Manifest};
+#[doc(hidden)]
+pub use mend::Mended;
 #[doc(hidden)]
 pub use renew::RenewError;
 pub use take::{Origin, Taken};
@@ -89,11 +94,21 @@ fn create_private(path: &Path) -> Result<(), BackupError> {
         .map_err(at(path))
 }
 
+/// Whether `name` is one that a backup gets. Such a file counts as a backup however damaged it is.
+fn is_generated(name: &str) -> bool {
+    let shape = name.replace(|letter: char| letter.is_ascii_digit(), "0");
+    matches!(
+        shape.trim_end_matches('0').strip_prefix("0000-00-00T00-00-00Z"),
+        Some("" | "_")
+    )
+}
+
 /// A directory of backups. No other process changes it meanwhile.
 #[derive(Debug)]
 pub struct Backups {
     path: PathBuf,
     chunks: Chunks,
+    surveys: proof::Surveys,
     _lock: File,
 }
 
@@ -124,6 +139,7 @@ impl Backups {
         Ok(Backups {
             path: path.to_owned(),
             chunks: Chunks::below(path),
+            surveys: Default::default(),
             _lock: directory,
         })
     }
@@ -138,6 +154,7 @@ impl Backups {
             let file = entry.map_err(at(&self.path))?.file_name();
             names.extend(file.to_str().and_then(|it| it.strip_suffix(ENDING)).map(str::to_owned));
         }
+        names.retain(|name| is_generated(name) || Manifest::is_at(&self.file(name)));
         names.sort_unstable();
         Ok(names)
     }
@@ -181,7 +198,16 @@ impl Backups {
     /// A file cannot be removed.
     #[doc(hidden)]
     pub fn drop_incoming(&self) -> Result<(), BackupError> {
-        Chunks::below(&self.path).begin()
+        self.chunks.begin()
+    }
+
+    /// Takes back the new backup called `name`, which has failed its proof.
+    ///
+    /// # Errors
+    /// Its file cannot be removed.
+    #[doc(hidden)]
+    pub fn withdraw(&self, name: &str) -> Result<(), BackupError> {
+        fs::remove_file(self.file(name)).map_err(at(&self.file(name)))
     }
 
     /// Removes all but the newest `count` backups, and the chunks that no other one needs. Returns the names of the removed ones.
@@ -203,6 +229,7 @@ impl Backups {
         for file in old.iter().map(|name| self.file(name)) {
             fs::remove_file(&file).map_err(at(&file))?;
         }
+        medium::sync_directory(&self.path)?;
         self.chunks.remove_all_but(&needed).map(|()| old)
     }
 }

@@ -22,15 +22,8 @@ use crate::state::Guest;
 impl Backups {
     /// The pieces of `item`, in order, also those that are zero.
     fn pieces<'a>(&'a self, item: &'a Item) -> impl Iterator<Item = Result<Vec<u8>, BackupError>> + 'a {
-        let mut listed = item.chunks.iter().peekable();
         (0..item.bytes.div_ceil(CHUNK_BYTES)).map(move |position| {
-            let mut bytes = vec![0; CHUNK_BYTES as usize];
-            if let Some((_, id)) = listed.next_if(|(at, _)| *at == position) {
-                for (at, _, contents) in self.chunks.get(id)?.filled() {
-                    let block = bytes.chunks_mut(BLOCK_BYTES).nth(at.into());
-                    block.into_iter().for_each(|block| block.copy_from_slice(contents));
-                }
-            }
+            let mut bytes = item.piece(&self.chunks, position)?;
             bytes.truncate((item.bytes - position * CHUNK_BYTES).min(CHUNK_BYTES) as usize);
             Ok(bytes)
         })

@@ -7,7 +7,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use diskimage::{Contents, OnDisk};
 use quorate_protocol::log::signing::PublicKeys;
 use quorate_protocol::log::{Entry, Row};
 use quorate_store::transfer::{Stopped, at_once, transfer};
@@ -15,8 +14,14 @@ use quorate_store::transfer::{Stopped, at_once, transfer};
 use super::chunked::Chunked;
 use super::chunks::{CHUNK_BYTES, Chunk, Chunks};
 use super::manifest::Checkpoint;
+use super::proof::check_digest;
 use super::{BackupError, Backups, Item, Manifest, at};
+use crate::config::{Cluster, Config};
 use crate::copy::{Directory, Kept, Reached, journal};
+use crate::files::checks::Checks;
+use crate::files::images::GuestFiles;
+use crate::files::opener::{Opener, Plain};
+use crate::files::unpacked::temporary_directory;
 use crate::recovery::following;
 
 /// How often a backup begins again before it gives up on a guest that writes faster than it does.
@@ -96,6 +101,9 @@ impl<'a> ItemWriter<'a> {
     }
 }
 
+/// What the guest is made from, if the caller knows that.
+type Made<'a> = Option<(&'a Cluster, &'a GuestFiles)>;
+
 fn unusable(what: impl ToString) -> BackupError {
     BackupError::Copy(what.to_string())
 }
@@ -106,22 +114,45 @@ impl Backups {
     /// # Errors
     /// See [`BackupError`]. Earlier backups are as they were.
     pub fn take(&self, origin: &Origin<'_>, read: impl Fn(u64)) -> Result<Taken, BackupError> {
+        self.take_by(origin, (&Plain, None), read)
+    }
+
+    /// The same on the host of `config`. The guest's files are checked while they are read, and the checkpoint against its digest.
+    ///
+    /// # Errors
+    /// See [`Backups::take`].
+    #[doc(hidden)]
+    pub fn take_checked(&self, origin: &Origin<'_>, config: &Config, read: impl Fn(u64)) -> Result<Taken, BackupError> {
+        let (checks, cluster) = (Checks::new(config, false), &config.cluster);
+        let files = GuestFiles::checked(&checks, cluster, &temporary_directory()).map_err(unusable)?;
+        self.take_by(origin, (&checks, Some((cluster, &files))), read)
+    }
+
+    fn take_by(
+        &self,
+        origin: &Origin<'_>,
+        (opener, guest): (&dyn Opener, Made<'_>),
+        read: impl Fn(u64),
+    ) -> Result<Taken, BackupError> {
         let before = self.names()?.iter().rev().find_map(|name| self.manifest(name).ok());
         if let Some(other) = before.as_ref().filter(|before| before.machine != origin.machine) {
             return Err(BackupError::OtherMachine(other.machine.clone()));
         }
         let genesis = origin.copy.genesis();
         let genesis = genesis.ok_or_else(|| unusable("the node has never run, or only root may read its files"))?;
+        guest
+            .map_or(Ok(()), |(cluster, files)| files.check(cluster, &genesis))
+            .map_err(unusable)?;
         self.chunks.begin()?;
         let (before, mut files) = (before.map_or(Vec::new(), |before| before.files), Vec::new());
         for (name, bytes) in &origin.texts {
             files.push(ItemWriter::new(&self.chunks, name).finish(bytes)?);
         }
         for (name, path) in &origin.files {
-            files.push(self.take_file(name, path, &before, &read)?);
+            files.push(self.take_file(name, (opener, path), &before, &read)?);
         }
         let name = self.new_name()?;
-        let (log, last, checkpoint) = self.take_state(origin.copy, &genesis, &read)?;
+        let (log, last, checkpoint) = self.take_state(origin.copy, (&genesis, guest), &read)?;
         let manifest = Manifest {
             machine: origin.machine.to_owned(),
             node: origin.node.to_owned(),
@@ -133,7 +164,7 @@ impl Backups {
             checkpoint,
         };
         self.chunks.settle()?;
-        self.chunks.sync()?;
+        guest.map(|_| self.check_votes(&manifest)).transpose()?;
         manifest.write(&self.file(&name))?;
         Ok(Taken {
             name,
@@ -150,20 +181,32 @@ impl Backups {
         let Some(last) = self.names()?.pop().filter(|last| *last >= now) else {
             return Ok(now);
         };
-        let (time, count) = last.split_once('_').unwrap_or((&last, ""));
-        Ok(format!("{time}_{:04}", count.parse().unwrap_or(1_u32) + 1))
+        let (time, count) = last.rsplit_once('_').unwrap_or((&last, ""));
+        let next = format!("{time}_{:04}", count.parse().unwrap_or(1_u32).saturating_add(1));
+        Ok(if next > last { next } else { format!("{last}_0002") })
     }
 
-    fn take_file(&self, name: &str, path: &Path, before: &[Item], read: &impl Fn(u64)) -> Result<Item, BackupError> {
+    fn take_file(
+        &self,
+        name: &str,
+        (opener, path): (&dyn Opener, &Path),
+        before: &[Item],
+        read: &impl Fn(u64),
+    ) -> Result<Item, BackupError> {
         let (file, about) = (
-            OnDisk::open(path).map_err(at(path))?,
-            path.metadata().map_err(at(path))?,
+            opener.open(path).map_err(at(path))?,
+            path.metadata().ok().filter(|it| it.is_file()),
         );
-        let changed_ns = about
-            .ctime()
-            .saturating_mul(1_000_000_000)
-            .saturating_add(about.ctime_nsec());
-        let identity = about.is_file().then_some((about.ino(), changed_ns));
+        let stamp = about.map(|it| {
+            (
+                it.ino(),
+                it.ctime().saturating_mul(1_000_000_000).saturating_add(it.ctime_nsec()),
+            )
+        });
+        let digest = opener
+            .digest(path)
+            .map(|it| u128::from_le_bytes(*it.first_chunk().expect("a hash is longer")));
+        let identity = digest.map(|it| (it as u64, (it >> 64) as i64)).or(stamp);
         let is_same = |item: &&Item| (&*item.name, item.bytes, item.identity) == (name, file.bytes(), identity);
         if let Some(item) = before.iter().find(is_same).filter(|_| identity.is_some())
             && item.chunks.iter().all(|(_, id)| self.chunks.has(id))
@@ -190,13 +233,25 @@ impl Backups {
     fn take_state(
         &self,
         copy: &Directory,
-        genesis: &Entry,
+        (genesis, guest): (&Entry, Made<'_>),
         read: &impl Fn(u64),
     ) -> Result<(Item, Entry, Option<Checkpoint>), BackupError> {
         let index = |kept: &Option<Kept>| kept.as_ref().map(|kept| kept.entry.index);
         for _ in 0..PASSES_MAX {
             let (reached, kept) = (Reached::read(copy).unwrap_or_default(), copy.kept());
             let (log, last) = self.take_log(copy, genesis, kept.as_ref().map(|kept| &kept.entry))?;
+            if let (Some(kept), Some((cluster, files))) = (&kept, guest) {
+                let places = kept
+                    .blocks()
+                    .map_err(unusable)?
+                    .map(|it| it.map(|(place, _)| place).map_err(|error| error.to_string()));
+                check_digest(
+                    (cluster, files, genesis),
+                    (kept.entry.index, kept.digest, &kept.description),
+                    places,
+                )
+                .map_err(unusable)?;
+            }
             let checkpoint = kept.as_ref().map(|kept| self.take_checkpoint(kept, read)).transpose()?;
             let fault = match checkpoint {
                 Some(None) => "blocks of its checkpoint are damaged",

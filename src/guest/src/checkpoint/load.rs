@@ -7,7 +7,7 @@ use machine::Definition;
 use quorate_protocol::log::{CodecError, Entry, Index, Log, LogError, Version};
 use quorate_protocol::replica::Start;
 use quorate_protocol::replica::cluster_state::ClusterState;
-use quorate_store::checkpoints::{Header, Place, Store, description, space_of};
+use quorate_store::checkpoints::{AtHand, Header, Place, Store, description, space_of};
 use quorate_store::transfer::{Page, Pages, Source, Stopped, Whole, transfer};
 use tracing::{info, warn};
 
@@ -83,7 +83,7 @@ pub(crate) async fn newest_by<S: Store + Log, T>(
     let wanted = |header: &Header| until.is_none_or(|until| header.index <= until);
     let mut damaged = BTreeMap::new();
     loop {
-        let mut headers = store.agreed().await?;
+        let mut headers = at_hand(store).await?;
         headers.retain(|header| wanted(header) && !damaged.contains_key(&header.index));
         let Some(index) = choose(store, &headers, trust, &mut damaged).await? else {
             // What is said is what is wrong with the newest.
@@ -110,6 +110,21 @@ pub(crate) async fn newest_by<S: Store + Log, T>(
     }
 }
 
+/// See [`AtHand::Gap`].
+pub(crate) const GAP: &str =
+    "only hosts that do not answer have the newest checkpoint, or the log since that of this host";
+
+/// The agreed checkpoints from which this host can reach the end of the log.
+async fn at_hand(store: &impl Store) -> Result<Vec<Header>, LogError> {
+    let (at_hand, mut headers) = (store.at_hand().await?, store.agreed().await?);
+    match at_hand {
+        AtHand::Newest => {}
+        AtHand::Own(index) => headers.retain(|header| header.index <= index),
+        AtHand::Gap => return Err(LogError::Unavailable(GAP.to_owned())),
+    }
+    Ok(headers)
+}
+
 /// Whether the settings are at fault, and no damage: a newer checkpoint has already asked for something that they lack.
 fn is_of_settings(error: &GuestError, newer: &BTreeMap<Index, LoadError>) -> bool {
     let lacks = |error: &GuestError| matches!(error, GuestError::Outline(_));
@@ -120,7 +135,7 @@ fn is_of_settings(error: &GuestError, newer: &BTreeMap<Index, LoadError>) -> boo
 /// The newest checkpoint that the nodes vouch for.
 #[doc(hidden)]
 pub async fn newest_vouched<S: Store + Log>(store: &S, trust: Trust<'_>) -> Result<Option<Index>, LogError> {
-    choose(store, &store.agreed().await?, Some(trust), &mut BTreeMap::new()).await
+    choose(store, &at_hand(store).await?, Some(trust), &mut BTreeMap::new()).await
 }
 
 /// The version that goes on from the newest checkpoint, which this program may be unable to load. `None`: there is none, or it

@@ -69,8 +69,33 @@ impl LoggedSettings {
         self.0.with_extension(quorate_store::etcd::files::DIRECTORY_EXTENSION)
     }
 
+    /// It is read if the file is damaged. The log cannot help there, because the settings say where that is.
+    fn spare(&self) -> PathBuf {
+        self.0.with_added_extension("spare")
+    }
+
+    /// Writes both files again if they differ.
+    ///
+    /// # Errors
+    /// They cannot be written.
+    #[doc(hidden)]
+    pub fn mend(&self) -> io::Result<()> {
+        let differ = std::fs::read(&self.0).ok() != std::fs::read(self.spare()).ok();
+        self.read()
+            .ok()
+            .flatten()
+            .filter(|_| differ)
+            .map_or(Ok(()), |kept| self.write(&kept))
+    }
+
+    fn write(&self, kept: &Kept) -> io::Result<()> {
+        write_kept(&self.spare(), kept).and_then(|()| write_kept(&self.0, kept))
+    }
+
     fn read(&self) -> Result<Option<Kept>, ConfigError> {
-        read_kept(&self.0).map_err(|error| ConfigError::Unusable {
+        let kept =
+            read_kept(&self.0).or_else(|error| read_kept(&self.spare()).ok().filter(Option::is_some).ok_or(error));
+        kept.map_err(|error| ConfigError::Unusable {
             file: self.0.clone(),
             what: error.to_string(),
             fix: "remove this file, and restart the node: it takes the settings from the log again",
@@ -122,7 +147,7 @@ impl LoggedSettings {
             own: without_waiting_edits([&known.0, &own.0, &before.0, &logged.0]).to_string(),
             first: first.map(|first| first.to_string()),
         };
-        write_kept(&self.0, &kept)
+        self.write(&kept)
     }
 
     /// This host gets new settings.

@@ -182,16 +182,22 @@ pub(super) fn read_kept<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T
         file => (file?, Vec::new()),
     };
     file.take(3 * quorate_host::text::BYTES_MAX).read_to_end(&mut bytes)?;
-    let value = bytes
-        .strip_prefix(&[FORMAT])
-        .and_then(|rest| postcard::from_bytes(rest).ok());
+    let value = bytes.strip_prefix(&[FORMAT]).and_then(|rest| {
+        let (value, hash) = postcard::take_from_bytes(rest).ok()?;
+        // Release 0.3.0 writes no hash, and ignores it.
+        (hash.is_empty() || blake3::hash(&bytes[..bytes.len() - hash.len()]) == *hash).then_some(value)
+    });
     let damaged = || io::Error::other("it is damaged, or from a later version");
     value.map(Some).ok_or_else(damaged)
 }
 
 pub(super) fn write_kept(path: &Path, value: &impl Serialize) -> io::Result<()> {
     let bytes = postcard::to_extend(value, vec![FORMAT]).map_err(io::Error::other)?;
-    durable::replace(path, &bytes, |_| Ok(()))
+    durable::replace(
+        path,
+        &[&bytes[..], blake3::hash(&bytes).as_bytes()].concat(),
+        |_| Ok(()),
+    )
 }
 
 #[cfg(test)]

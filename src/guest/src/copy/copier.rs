@@ -1,37 +1,27 @@
-//! The thread that waits for the node's disk: it keeps checkpoints, synchronizes and trims the journal, mends blocks and frees space.
-//!
-//! It also reads all blocks, slowly and once a day, so that damage is found while the database can still mend it.
+//! The thread that waits for the node's disk: it keeps checkpoints, synchronizes and trims the journal, and frees space.
 
 use std::io;
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use quorate_protocol::log::{Entry, Index, LogError};
 use quorate_store::copies::Holders;
-use quorate_store::transfer::{At, Page, Picked};
 use quorate_store::{self as store, AnyLog, Missing, Store};
 use tokio::runtime::Runtime;
 use tracing::{debug, error, warn};
 
-use super::index::Record;
 use super::journal::Journal;
+use super::scrub::Scrubber;
 use super::{LocalCopy, Taken};
 use crate::checkpoint::LoadError;
-use crate::checkpoint::load::take_all;
 
 /// The journal is synchronized this often.
 const TICK: Duration = Duration::from_secs(1);
-/// Blocks that are read for damage at each tick: 8 MiB, so 100 GB take less than four hours.
-const SCRUBBED_AT_ONCE: usize = 2048;
-/// From the start to the first time that all are read, and from then to the next.
-const SCRUB_FIRST: Duration = Duration::from_secs(10);
-const SCRUB_EVERY: Duration = Duration::from_secs(86_400);
-/// How long the database is tried for a damaged block, and how long its reader waits.
+/// How long the database is tried.
 const TIMEOUT: Duration = Duration::from_secs(10);
-const MEND_WITHIN: Duration = Duration::from_secs(60);
 
 /// Where damaged blocks come from.
 #[derive(Debug, Clone)]
@@ -59,7 +49,6 @@ pub enum Condition {
 enum Job {
     Prepare(Box<Taken>),
     Keep(Box<Taken>),
-    Mend(u32, SyncSender<bool>),
     End,
 }
 
@@ -131,18 +120,13 @@ impl Copier {
         copy.is_listed.store(is_listed, Ordering::Relaxed);
         let journal = Arc::new(Journal::open(&copy.directory, start, incarnation)?);
         let (jobs, queue) = channel();
-        let asks = jobs.clone();
-        copy.file.mend_by(Arc::new(move |slot| {
-            let (reply, answer) = sync_channel(1);
-            asks.send(Job::Mend(slot, reply)).is_ok() && answer.recv_timeout(MEND_WITHIN) == Ok(true)
-        }));
+        let scrubber = Scrubber::start(Arc::clone(&copy), source.clone(), holders, begin)?;
         let mut work = Work {
             copy: Arc::clone(&copy),
             journal: Arc::clone(&journal),
             source,
-            holders,
+            _scrubber: scrubber,
             store: None,
-            scrub: (Instant::now() + SCRUB_FIRST, 0),
             failure: None,
             unkept: None,
             condition: Arc::default(),
@@ -205,11 +189,9 @@ struct Work {
     copy: Arc<LocalCopy>,
     journal: Arc<Journal>,
     source: Source,
-    holders: Option<Holders>,
+    _scrubber: Scrubber,
     /// Once it was needed.
     store: Option<(AnyLog, Runtime)>,
-    /// When more blocks are read for damage, and from which key on.
-    scrub: (Instant, u64),
     /// What was reported last.
     failure: Option<io::ErrorKind>,
     /// Why the newest checkpoint was not kept.
@@ -232,7 +214,7 @@ impl Work {
                 match job {
                     Job::Prepare(taken) => next = Some(taken),
                     Job::Keep(taken) => (newest, next) = (Some(taken), None),
-                    Job::Mend(slot, reply) => drop(reply.send(self.mend_slot(slot))),
+
                     Job::End => ends = true,
                 }
             }
@@ -285,7 +267,7 @@ impl Work {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
                 let open = store::open(&self.source.url, &self.source.machine, TIMEOUT, Missing::Refuse);
                 let store = runtime.block_on(open).map_err(io::Error::other)?;
-                closed.insert((store.with_holders(self.holders.clone()), runtime))
+                closed.insert((store, runtime))
             }
         };
         let answer = runtime.block_on(question(store)).map_err(io::Error::other);
@@ -311,25 +293,11 @@ impl Work {
         self.journal.sync()?;
         self.journal.trim(self.copy.checkpoint(), self.source.has_checkpoints)?;
         self.copy.shrink();
-        if Instant::now() < self.scrub.0 {
-            return Ok(());
-        }
-        let records = self.copy.state().runs.from(self.scrub.1)?;
-        let records = records.take(SCRUBBED_AT_ONCE).collect::<io::Result<Vec<Record>>>()?;
-        self.scrub = match records.last() {
-            Some(last) => (self.scrub.0, last.key() + 1),
-            None => (Instant::now() + SCRUB_EVERY, 0),
-        };
-        let is_damaged = |record: &&Record| record.is_filled() && super::read(&self.copy.file, record).is_none();
-        self.mend(&records.iter().filter(is_damaged).copied().collect::<Vec<_>>())
+        self.copy.give_way(&mut self.copy.state(), 0)
     }
 
     fn condition_after(&self, ticked: &io::Result<()>) -> Condition {
-        if self
-            .copy
-            .directory
-            .lacks_files(&self.copy.id, self.copy.state().runs.names())
-        {
+        if self.copy.directory.lacks_files(&self.copy.id) {
             return Condition::Removed;
         }
         let journal = self
@@ -337,7 +305,9 @@ impl Work {
             .has_failed()
             .then(|| "the journal cannot be written".to_owned());
         let why = self.unkept.clone().or(ticked.as_ref().err().map(ToString::to_string));
-        why.or(journal).map_or(Condition::Whole, Condition::Incomplete)
+        why.or(journal)
+            .or_else(|| self.copy.directory.notes().summary())
+            .map_or(Condition::Whole, Condition::Incomplete)
     }
 
     fn report(&mut self, result: io::Result<()>) {
@@ -346,44 +316,5 @@ impl Work {
             let directory = self.copy.directory.path().display();
             error!(%error, %directory, "the node's copy of the machine is incomplete");
         }
-    }
-
-    /// Somebody cannot read this slot. Damage seldom comes alone, so the blocks that follow it are mended, too.
-    fn mend_slot(&mut self, slot: u32) -> bool {
-        let records = self.copy.state().runs.from(0);
-        let records = records
-            .into_iter()
-            .flatten()
-            .map_while(Result::ok)
-            .filter(Record::is_filled);
-        let near = records.skip_while(|record| record.slot != slot).take(SCRUBBED_AT_ONCE);
-        let damaged: Vec<Record> = near
-            .filter(|record| super::read(&self.copy.file, record).is_none())
-            .collect();
-        let mended = self.mend(&damaged);
-        let is_mended = mended.is_ok();
-        self.report(mended);
-        is_mended
-    }
-
-    /// Fetches the contents of `damaged` blocks, and writes them where they belong.
-    fn mend(&mut self, damaged: &[Record]) -> io::Result<()> {
-        if damaged.is_empty() {
-            return Ok(());
-        }
-        let (copy, mut slots) = (Arc::clone(&self.copy), damaged.iter().map(|record| record.slot));
-        let store_again = |page: Page| {
-            let mut blocks = page.into_iter().filter_map(|(_, bytes)| bytes).zip(slots.by_ref());
-            blocks.try_for_each(|(bytes, slot)| copy.file.store(slot, &bytes).map_err(LoadError::Copy))
-        };
-        let (index, places) = (copy.checkpoint().unwrap_or_default(), damaged.iter().map(|it| it.place));
-        let mended = self.ask(async |store| take_all(Picked(At(store, index), places), index, store_again).await);
-        mended.map_err(|error| io::Error::other(format!("a damaged block cannot be fetched again: {error}")))?;
-        let blocks = damaged.len();
-        warn!(
-            blocks,
-            "damaged blocks of the node's copy were fetched again; check this host's disk"
-        );
-        self.copy.file.sync()
     }
 }

@@ -12,12 +12,13 @@ use machine::disk::BLOCK_BYTES;
 use quorate_protocol::log::{Entry, Index, Row, Term};
 use quorate_store::Place;
 use quorate_store::copies::{BLOCKS, Checkpoints, FROZEN, Listing, seal, unseal};
+use quorate_store::notes::{Notes, Spot};
 use quorate_store::transfer::Local;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
-use super::index::{self, RunWriter, Runs};
+use super::index::{self, RunWriter, Runs, SUMS};
 use crate::files::scratch::ScratchFile;
 
 const GENESIS: &str = "genesis";
@@ -103,6 +104,7 @@ pub struct Kept {
     pub description: Vec<u8>,
     runs: Runs,
     file: ScratchFile,
+    directory: Directory,
 }
 
 /// A block with its slot, and what reading it gives.
@@ -121,7 +123,11 @@ impl Kept {
             }
             (record.place, record.slot)
         };
-        Ok(self.runs.from(0)?.map(move |record| record.map(block)))
+        let note = |_: &io::Error| self.directory.note(self.entry.index, Spot::Index);
+        Ok(self
+            .runs
+            .from(0)?
+            .map(move |record| record.map(block).inspect_err(note)))
     }
 
     /// The same with their contents.
@@ -134,7 +140,12 @@ impl Kept {
     /// The contents of a block that is not zero; `None`: they are damaged.
     #[must_use]
     pub fn read(&self, place: Place, slot: u32) -> Option<[u8; BLOCK_BYTES]> {
-        super::read(&self.file, &index::Record { place, slot, sum: 0 })
+        let contents = super::read(&self.file, &index::Record { place, slot, sum: 0 });
+        if contents.is_none() {
+            self.directory
+                .note(self.entry.index, Spot::of_block(index::key(&place)));
+        }
+        contents
     }
 }
 
@@ -185,8 +196,13 @@ impl Directory {
         let file = File::open(self.0.join(format!("{}{BLOCKS}", head.id))).ok()?;
         Some(Kept {
             entry: head.entry()?,
-            runs: self.checkpoints().runs(&head.runs).ok()?,
+            runs: self
+                .checkpoints()
+                .runs(&head.runs)
+                .inspect_err(|_| self.note(head.index(), Spot::Index))
+                .ok()?,
             file: ScratchFile::over(file, &self.0),
+            directory: self.clone(),
             digest: head.digest,
             description: head.description,
         })
@@ -198,6 +214,13 @@ impl Directory {
     /// It cannot be removed.
     pub fn forget_checkpoint(&self) -> io::Result<()> {
         super::journal::unless_gone(fs::remove_file(self.0.join(HEAD)))
+    }
+
+    /// Tells the node of damage in the checkpoint at `index`, unless it has a later one, and may have reused the space.
+    fn note(&self, index: Index, spot: Spot) {
+        if self.head().is_some_and(|head| head.index() == index) {
+            self.notes().add(spot);
+        }
     }
 
     pub(super) fn head(&self) -> Option<Head> {
@@ -244,6 +267,22 @@ impl Directory {
         self.0.join(format!("{id}{FROZEN}")).exists()
     }
 
+    /// The file of blocks of its checkpoint. A node that starts waits until the lock beside it is dropped.
+    ///
+    /// # Errors
+    /// `WouldBlock` if the node runs.
+    #[doc(hidden)]
+    pub fn lock_blocks(&self) -> io::Result<(File, Option<File>)> {
+        let (lock, head) = (
+            self.lock(),
+            self.head()
+                .ok_or_else(|| io::Error::other("it has no checkpoint that this user can read"))?,
+        );
+        let file = private().open(self.0.join(head.id + BLOCKS))?;
+        file.try_lock()?;
+        Ok((file, lock))
+    }
+
     /// A new file of blocks, and its id.
     pub(super) fn create_blocks(&self) -> io::Result<(String, ScratchFile)> {
         let _lock = self.lock();
@@ -267,7 +306,18 @@ impl Directory {
 
     pub(super) fn create_run(&self, id: &str) -> io::Result<RunWriter> {
         let name = format!("{id}.{}{RUN}", random_name()?);
-        Ok(RunWriter::new(name.clone(), self.create(&name)?))
+        RunWriter::new(name, |name| self.create(name))
+    }
+
+    pub(super) fn runs_without_sums(&self, names: &[String]) -> io::Result<Runs> {
+        Runs::open(names, |name| match name.ends_with(SUMS) {
+            true => Err(io::ErrorKind::NotFound.into()),
+            false => File::open(self.0.join(name)),
+        })
+    }
+
+    pub(crate) fn notes(&self) -> Notes {
+        Notes::beside(&self.0)
     }
 
     pub(super) fn create(&self, name: &str) -> io::Result<File> {
@@ -285,15 +335,15 @@ impl Directory {
         files.filter_map(|file| file.file_name().into_string().ok()).collect()
     }
 
-    /// Whether a file is gone or frozen that the process with this `id` and these `runs` does not write again.
-    pub(super) fn lacks_files(&self, id: &str, runs: Vec<String>) -> bool {
+    /// Whether a file is gone or frozen that the process with this `id` does not write again.
+    pub(super) fn lacks_files(&self, id: &str) -> bool {
         let names = [
             format!("{id}{BLOCKS}"),
             GENESIS.to_owned(),
             super::reached::NAME.to_owned(),
         ];
         let is_gone = |name: String| self.0.join(name).try_exists().is_ok_and(|exists| !exists);
-        names.into_iter().chain(runs).any(is_gone) || self.is_frozen(id)
+        names.into_iter().any(is_gone) || self.is_frozen(id)
     }
 
     /// Removes files of blocks and runs that neither a checkpoint nor a process needs. This process has `own_id`, with `own_runs`.
@@ -307,16 +357,17 @@ impl Directory {
         let listings = self.listings().into_iter().map(|(_, listing)| listing).chain(others);
         let mut needed = BTreeSet::from_iter(own_runs.iter().cloned().chain([own_id.to_owned()]));
         needed.extend(listings.flat_map(|it| it.runs.into_iter().chain([it.id])));
-        for name in self.names() {
+        for file in self.names() {
+            let name = file.trim_end_matches(SUMS);
             let id = name.split('.').next().unwrap_or_default();
             let is_locked = || {
                 let file = File::open(self.0.join(format!("{id}{BLOCKS}")));
                 file.is_ok_and(|file| matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock)))
             };
             let stays = ![BLOCKS, RUN, FROZEN].iter().any(|ending| name.ends_with(ending))
-                || needed.contains(if name.ends_with(RUN) { name.as_str() } else { id })
+                || needed.contains(if name.ends_with(RUN) { name } else { id })
                 || id != own_id && is_locked();
-            if !stays && let Err(error) = fs::remove_file(self.0.join(&name)) {
+            if !stays && let Err(error) = fs::remove_file(self.0.join(&file)) {
                 warn!(%error, name, "an obsolete file of the node's copy cannot be removed");
             }
         }

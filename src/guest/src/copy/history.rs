@@ -13,6 +13,7 @@ use quorate_store::{Header, ReadableState};
 
 use super::Directory;
 use super::directory::Head;
+use super::index::{Record, Runs};
 use super::journal::unless_gone;
 
 /// So many checkpoints that were not confirmed stay when another one is added.
@@ -26,31 +27,33 @@ pub(super) struct History {
     inherited: Inherited,
 }
 
-/// What an earlier process has left in the file of blocks. It is freed when all of its checkpoints are gone.
+/// What an earlier process has left in the file of blocks.
 #[derive(Default)]
 struct Inherited {
     checkpoints: BTreeSet<Index>,
-    numbers: Vec<u32>,
+    /// Slots, by the newest checkpoint that may have them. They are freed when that and all older ones are gone.
+    numbers: BTreeMap<Index, Vec<u32>>,
 }
 
 impl History {
-    /// Of the file of blocks with this `id` and `length`. Marks the slots as `used` that its checkpoints may have.
-    pub fn open(directory: &Directory, (id, length): (&str, u64), used: &mut Vec<bool>) -> History {
-        let (mut inherited, mut runs) = (Inherited::default(), BTreeSet::new());
-        for (index, listing) in directory.listings().into_iter().filter(|(_, it)| it.id == id) {
+    /// Of the file of blocks with this `id` and `length`. The slots of `runs` are `used`, and it adds those of its checkpoints.
+    pub fn open(directory: &Directory, (id, length): (&str, u64), runs: &Runs, used: &mut Vec<bool>) -> History {
+        let (mut inherited, mut known) = (Inherited::default(), runs.clone());
+        for (index, listing) in directory.listings().into_iter().rev().filter(|(_, it)| it.id == id) {
             inherited.checkpoints.insert(index);
-            runs.extend(listing.runs);
-        }
-        // What cannot be read is of no use to the member either.
-        let runs = runs
-            .into_iter()
-            .filter_map(|name| directory.checkpoints().runs(&[name]).ok()?.from(0).ok());
-        for record in runs.flat_map(|run| run.map_while(Result::ok)) {
-            let slot = record.slot as usize;
-            if record.is_filled() && u64::from(record.slot) < length && used.get(slot) != Some(&true) {
-                used.resize(used.len().max(slot + 1), false);
-                used[slot] = true;
-                inherited.numbers.push(record.slot);
+            let take = |record: Record| {
+                let slot = record.slot as usize;
+                if record.is_filled() && u64::from(record.slot) < length && used.get(slot) != Some(&true) {
+                    used.resize(used.len().max(slot + 1), false);
+                    used[slot] = true;
+                    inherited.numbers.entry(index).or_default().push(record.slot);
+                }
+            };
+            // What cannot be read is of no use to the member either.
+            if let Ok(runs) = directory.checkpoints().runs(&listing.runs)
+                && runs.beyond(&known, take).is_ok()
+            {
+                known = runs;
             }
         }
         History {
@@ -61,15 +64,17 @@ impl History {
 
     /// These slots belong only to the checkpoint that the directory had before this process.
     pub fn inherit(&mut self, numbers: BTreeSet<u32>) {
-        self.inherited.numbers.extend(numbers);
+        let newest = self.inherited.checkpoints.last().copied().unwrap_or_default();
+        self.inherited.numbers.entry(newest).or_default().extend(numbers);
     }
 
     /// Frees what it has inherited, unless a checkpoint needs it. The directory names the one that this process has loaded, or a later one.
     pub fn release(&mut self, slots: &Arc<Slots>) {
-        if self.inherited.checkpoints.is_empty() {
-            let numbers = std::mem::take(&mut self.inherited.numbers);
-            numbers.into_iter().for_each(|number| drop(slots.adopt(number)));
-        }
+        let oldest = self.inherited.checkpoints.first().copied().unwrap_or(Index(u64::MAX));
+        let freed = self.inherited.numbers.extract_if(..oldest, |_, _| true);
+        freed
+            .flat_map(|(_, numbers)| numbers)
+            .for_each(|number| drop(slots.adopt(number)));
     }
 
     /// The process has loaded `head`, whose blocks have this `hold`. It is added if it `is_listed`.
@@ -116,7 +121,7 @@ impl History {
         self.unconfirmed.remove(&index);
     }
 
-    fn remove(&mut self, directory: &Directory, index: Index) -> io::Result<()> {
+    pub fn remove(&mut self, directory: &Directory, index: Index) -> io::Result<()> {
         unless_gone(std::fs::remove_file(directory.path().join(file_name(index))))?;
         self.holds.remove(&index);
         self.unconfirmed.remove(&index);

@@ -18,6 +18,8 @@ use super::directory::sync_directory;
 use super::{Directory, Reached, reached};
 
 const NAME: &str = "journal.";
+/// Entries that a recovery has taken from a store, and the node has not run. They go when the node runs again.
+pub(crate) const SALVAGED: &str = "salvaged";
 /// Begins each file.
 pub const MAGIC: &[u8; 5] = b"QJNL\x01";
 const HEAD_BYTES: usize = 36;
@@ -74,6 +76,7 @@ impl Journal {
             reached = reached.after(start);
         }
         reached.incarnation = incarnation;
+        unless_gone(fs::remove_file(directory.path().join(SALVAGED)))?;
         let file = directory.open(reached::NAME)?;
         // All of a new file, so that a full disk has room for it.
         let places = if file.metadata()?.len() == 0 { 3 } else { 1 };
@@ -267,6 +270,12 @@ pub fn entries(directory: &Directory) -> impl Iterator<Item = Entry> + use<> {
         .into_iter()
         .filter_map(move |number| File::open(path.join(name(number))).ok());
     files.flat_map(|file| read(BufReader::new(file)))
+}
+
+/// The same, and then those of [`SALVAGED`].
+pub(crate) fn with_salvaged(directory: &Directory) -> impl Iterator<Item = Entry> + use<> {
+    let salvaged = File::open(directory.path().join(SALVAGED)).into_iter();
+    entries(directory).chain(salvaged.flat_map(|file| read(BufReader::new(file))))
 }
 
 /// Forgets all that the node has run: it belongs to a history that was given up. The incarnation stays.

@@ -185,7 +185,15 @@ impl<S: Changes + Log> Loader<'_, S> {
         let loaded = in_log(self.store, guest, wanted.index).await?;
         let (entry, ms) = (wanted.index.0, begun.elapsed().as_millis());
         info!(entry, fetched = fetched.count, ms, "checkpoint loaded");
-        let Fetched { copy, runs, .. } = fetched;
+        let Fetched { copy, mut runs, .. } = fetched;
+        if !runs.has_sums() {
+            runs = self
+                .directory
+                .create_run(&copy.id)
+                .and_then(|to| runs.rewritten(to))
+                .map_err(LoadError::Copy)?;
+            copy.state().runs = runs.clone();
+        }
         let row = loaded.start.end.to_row_again();
         let head = Head::new(&copy.id, &runs, wanted.digest, wanted.packed.clone(), row);
         copy.state().fetched = Some(head);
@@ -196,6 +204,7 @@ impl<S: Changes + Log> Loader<'_, S> {
     async fn fetch_all(&self, wanted: &Wanted, is_resumable: bool) -> Result<Fetched, LoadError> {
         self.store.blocks(wanted.index, None, 1).await?; // or each attempt of a node that waits would leave a file
         let copy = LocalCopy::empty(self.directory).map_err(LoadError::Copy)?;
+        self.directory.remove_unused(&copy.id, &[]); // what attempts that failed have left
         let to = Fetching::new(copy, wanted, Runs::default(), BTreeSet::new());
         self.fetch_rest(to, None, is_resumable).await
     }
@@ -364,14 +373,18 @@ pub async fn newest_description(
     }
 }
 
-/// Opens the files of `listing`. `may_be_short`: the file of blocks need not have all of them.
-fn reopen(directory: &Directory, listing: &Listing, may_be_short: bool) -> io::Result<Fetched> {
+/// Opens the files of `listing`. If it `is_suspect`, the file of blocks may be short, and only the digest judges the index.
+pub(super) fn reopen(directory: &Directory, listing: &Listing, is_suspect: bool) -> io::Result<Fetched> {
     let ((file, blocks), runs) = (
         directory.open_blocks(&listing.id)?,
-        directory.checkpoints().runs(&listing.runs)?,
+        if is_suspect {
+            directory.runs_without_sums(&listing.runs)
+        } else {
+            directory.checkpoints().runs(&listing.runs)
+        }?,
     );
     // A file has few free slots, so a number far beyond them is damage in the index.
-    let beyond = match may_be_short {
+    let beyond = match is_suspect {
         true => blocks + 4 * runs.from(0)?.count() as u64,
         false => blocks,
     };
@@ -390,7 +403,7 @@ fn reopen(directory: &Directory, listing: &Listing, may_be_short: bool) -> io::R
         (used[slot], on_disks[slot]) = (true, record.place.space >= 0);
         file.expect(record.slot, record.sum);
     }
-    let history = History::open(directory, (&listing.id, blocks), &mut used);
+    let history = History::open(directory, (&listing.id, blocks), &runs, &mut used);
     used.resize(used.len().max(blocks as usize), false); // so that the space of the last ones is given back
     let copy = LocalCopy::over(directory, listing.id.clone(), file, &used);
     copy.state().history = history;

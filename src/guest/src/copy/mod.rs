@@ -8,6 +8,7 @@
 //!     fetching          names the part of a checkpoint that was fetched so far (`load`)
 //!     ID.blocks         contents of 4 KiB, of memory and disks. The running guest's disks use the same file
 //!     ID.*.index        which block of the guest is where in that file, with its hash ([`quorate_store::copies`])
+//!     ID.*.index.sums   its checksums
 //!     journal.N         entries (`journal`)
 //!     reached           the highest entry that this node has run (`reached`)
 //! ```
@@ -28,6 +29,8 @@ mod holders;
 pub mod journal;
 pub mod load;
 mod reached;
+mod room;
+mod scrub;
 #[cfg(test)]
 mod test;
 
@@ -41,7 +44,9 @@ use machine::disk::{BLOCK_BYTES, Hold, Slot, Slots};
 use machine::state::parts::{REMOVED_BLOCK, REMOVED_CONTENTS, ZERO_BLOCK};
 use quorate_protocol::log::{Index, Row};
 use quorate_store::copies::index::{self, Record, Runs};
+use quorate_store::notes::Spot;
 use quorate_store::{Header, Place};
+use tracing::warn;
 
 use crate::checkpoint::{Draft, Filled, ZSTD_LEVEL, has_contents};
 use crate::files::scratch::{ScratchFile, Shared};
@@ -53,6 +58,8 @@ pub use directory::{Directory, Kept};
 #[doc(hidden)]
 pub use holders::{holders, open_store};
 pub use reached::Reached;
+#[doc(hidden)]
+pub use room::make_room;
 
 /// Blocks of each disk that a node has in memory: 16 MiB. They are written at every snapshot, while the guest stands still.
 const IN_MEMORY_MAX: usize = 4096;
@@ -73,6 +80,8 @@ pub struct LocalCopy {
     index: AtomicU64,
     /// The store lists its checkpoints, and has no blocks itself.
     is_listed: AtomicBool,
+    /// Its index is damaged, so the next checkpoint takes all from the running guest.
+    needs_all: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -86,6 +95,8 @@ struct State {
     /// A later checkpoint whose blocks are on the disk.
     prepared: Option<Prepared>,
     history: History,
+    /// A lack of space has shortened it.
+    has_given_way: bool,
     /// The checkpoint was just fetched, and the directory does not name it yet.
     fetched: Option<directory::Head>,
 }
@@ -127,6 +138,7 @@ impl LocalCopy {
             file,
             index: AtomicU64::new(NONE),
             is_listed: AtomicBool::new(false),
+            needs_all: AtomicBool::new(false),
             state: Mutex::default(),
         })
     }
@@ -145,6 +157,20 @@ impl LocalCopy {
     #[must_use]
     pub fn checkpoint(&self) -> Option<Index> {
         Some(Index(self.index.load(Ordering::Acquire))).filter(|index| index.0 != NONE)
+    }
+
+    /// The checkpoint on which its next one can build.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn base(&self) -> Option<Index> {
+        self.checkpoint().filter(|_| !self.needs_all.load(Ordering::Relaxed))
+    }
+
+    fn give_up_index(&self, error: &io::Error) {
+        self.directory.notes().add(Spot::Index);
+        if !self.needs_all.swap(true, Ordering::Relaxed) {
+            warn!(%error, "the node's copy is damaged, and the next checkpoint mends it; check this host's disk");
+        }
     }
 
     fn is_listed(&self) -> bool {
@@ -167,6 +193,7 @@ impl LocalCopy {
         }
         if draft.base.is_none() {
             state.own.clear();
+            self.needs_all.store(false, Ordering::Relaxed);
         }
         state.own.extend(own);
         state.history.confirm(draft.index);
@@ -184,6 +211,7 @@ impl LocalCopy {
             .is_none_or(|it| (it.head.index(), it.head.digest) != (draft.index, draft.digest))
         {
             state.prepared = None;
+            self.give_way(&mut state, draft.contents.len() as u64)?;
             state.prepared = Some(self.write_blocks(taken, &state.runs)?);
         } else if state.history.has(draft.index) {
             return Ok(());
@@ -239,7 +267,13 @@ impl LocalCopy {
                 Runs::default()
             }
         };
-        let runs = before.with(records, || self.directory.create_run(&self.id))?;
+        let runs = before
+            .with(records, || self.directory.create_run(&self.id))
+            .inspect_err(|error| {
+                if error.kind() == io::ErrorKind::InvalidData {
+                    self.give_up_index(error);
+                }
+            })?;
         let description = zstd::bulk::compress(&draft.description, ZSTD_LEVEL)?;
         let head = directory::Head::new(&self.id, &runs, draft.digest, description, taken.row.clone());
         self.file.sync().map(|()| Prepared { head, runs, own })

@@ -7,6 +7,7 @@ use diskimage::{Backing, Contents, Flaw, Format, ImageError, Slice};
 
 use super::disks::unreadable_image;
 use super::images::unusable;
+use super::opener::Opener;
 use super::unpacked::{self, plain_name};
 use crate::config::{self, ConfigError};
 
@@ -33,7 +34,7 @@ impl Chain {
 }
 
 /// Opens `disk` without hashing it. Compressed files are unpacked into `directory`.
-pub(crate) fn open(disk: &config::Disk, directory: &Path) -> Result<Chain, ConfigError> {
+pub(crate) fn open(opener: &dyn Opener, disk: &config::Disk, directory: &Path) -> Result<Chain, ConfigError> {
     let path = disk.image.as_path();
     if path.as_os_str().is_empty() {
         return Ok(Chain::raw(Vec::new()));
@@ -46,15 +47,15 @@ pub(crate) fn open(disk: &config::Disk, directory: &Path) -> Result<Chain, Confi
                 "remove guest.disk.raw",
             ));
         }
-        return super::disks::file(path).map(Chain::raw);
+        return super::disks::file_by(opener, path).map(Chain::raw);
     }
     if disk.backing.len() > BACKING_FILES_MAX {
         let what = format!("it has more than {BACKING_FILES_MAX} backing files");
         return Err(unusable(path, what, "merge them with `qemu-img convert`"));
     }
-    let mut files = vec![(path, unpacked::image(path, disk.member.as_deref(), directory)?)];
+    let mut files = vec![(path, unpacked::image(opener, path, disk.member.as_deref(), directory)?)];
     for path in &disk.backing {
-        files.push((path, unpacked::image(path, None, directory)?));
+        files.push((path, unpacked::image(opener, path, None, directory)?));
     }
     let mismatch = (1..files.len()).find_map(|below| mismatch(&files, below));
     let contents = match read(&files) {

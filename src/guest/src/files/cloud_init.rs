@@ -4,13 +4,14 @@
 
 use std::fmt::Write as _;
 use std::fs::File;
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::path::Path;
 
 use diskimage::{Compression, VOLUME_BYTES_MAX};
 use machine::disk::Disk;
 
 use super::images::{unreadable, unusable};
+use super::opener::{Opener, read_start};
 use crate::config::cloud_init::check_user_data;
 use crate::config::{CloudInit, Cluster, ConfigError, Mode};
 
@@ -21,12 +22,12 @@ const NOTHING: &str = "#cloud-config\n{}\n";
 const TOO_LONG: &str = "have the guest download large files instead";
 
 /// The disks for `cluster`'s guest if it began with no NIC, with one, and so on; and why cloud-init would drop their user data.
-pub(super) fn disks(cluster: &Cluster) -> Result<(Vec<Disk>, Option<ConfigError>), ConfigError> {
+pub(super) fn disks(opener: &dyn Opener, cluster: &Cluster) -> Result<(Vec<Disk>, Option<ConfigError>), ConfigError> {
     let Some(told) = &cluster.guest.cloud_init else {
         return Ok((Vec::new(), None));
     };
     let (path, user_data) = match (&told.user_data, &told.user_data_file) {
-        (None, Some(path)) => (path.as_path(), read(path)?),
+        (None, Some(path)) => (path.as_path(), read(opener, path)?),
         (text, _) => (
             Path::new("guest.cloud_init.user_data"),
             text.as_deref().unwrap_or(NOTHING).to_owned(),
@@ -56,7 +57,7 @@ fn volume(told: &CloudInit, user_data: &str, network: &str) -> Result<Disk, Conf
 }
 
 /// Reads no more user data than could fit: a device may have no end.
-fn read(path: &Path) -> Result<String, ConfigError> {
+fn read(opener: &dyn Opener, path: &Path) -> Result<String, ConfigError> {
     let bounded = |stream: &mut dyn Read| {
         let mut bytes = Vec::new();
         stream
@@ -68,8 +69,14 @@ fn read(path: &Path) -> Result<String, ConfigError> {
         Some(compression) => bounded(&mut compression.reader(&bytes)?),
         None => Ok(bytes),
     };
-    let bytes = File::open(path)
-        .and_then(|mut file| unpack(bounded(&mut file)?))
+    let bytes = match opener.open(path) {
+        Err(error) if error.kind() == ErrorKind::InvalidInput => {
+            File::open(path).and_then(|mut pipe| bounded(&mut pipe))
+        }
+        file => file.and_then(|file| read_start(&*file, VOLUME_BYTES_MAX as u64 + 1)),
+    };
+    let bytes = bytes
+        .and_then(unpack)
         .map_err(|error| unreadable(path, error, "name a readable file as guest.cloud_init.user_data_file"))?;
     if bytes.len() > VOLUME_BYTES_MAX {
         let what = format!("too long for cloud-init's disk of {VOLUME_BYTES_MAX} bytes");
@@ -126,7 +133,7 @@ mod tests {
     use super::*;
 
     fn disk(cluster: &Cluster, nics: usize) -> Result<Option<Disk>, ConfigError> {
-        let (disks, objection) = disks(cluster)?;
+        let (disks, objection) = disks(&crate::files::opener::Plain, cluster)?;
         objection.map_or(Ok(disks.get(nics).cloned()), Err)
     }
 

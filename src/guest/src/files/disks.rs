@@ -1,7 +1,7 @@
 //! Disk images, opened where they lie: whatever their format, the guest and the digests see only the disk.
 //!
 //! An image must not change while a node runs: what the guest writes goes into the machine's state, never into the image. Its
-//! contents are hashed at the start, and all nodes must have the same.
+//! contents are hashed at the first start, and all nodes must have the same.
 //!
 //! A guest pays for a read by its length ([`machine::devices::virtio`]), so no read may take the host much longer than that. What is
 //! compressed or scattered in an image is therefore put into a file while it is hashed, and read from there.
@@ -11,10 +11,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
-use diskimage::{Contents, Format, Hashes, ImageError, OnDisk, PIECE_BYTES};
+use diskimage::{Contents, Format, Hashes, ImageError, OnDisk, PIECE_BYTES, Slice};
 use machine::disk::{BLOCK_BYTES, Disk, IMAGE_BYTES_MAX, IN_MEMORY_MAX, Image, Scratch, Slots};
 
 use super::images::{unreadable, unusable};
+use super::opener::{Opener, Plain, Survey};
 use super::scratch::{self, ScratchFile};
 use super::{chain, progress, unpacked};
 use crate::config::{self, ConfigError};
@@ -116,15 +117,17 @@ pub(super) struct Opened {
 
 impl Opened {
     /// Opens a disk and hashes it. `folder`: where what is written to it goes.
-    pub(super) fn new(disk: &config::Disk, folder: &Path) -> Result<Opened, ConfigError> {
-        let (settings, directory) = (disk.clone(), folder.to_owned());
+    pub(super) fn new(opener: &Arc<dyn Opener>, disk: &config::Disk, folder: &Path) -> Result<Opened, ConfigError> {
+        let (settings, directory, later) = (disk.clone(), folder.to_owned(), Arc::clone(opener));
         let as_raw = move || {
-            let file = file(&settings.image).ok().filter(was_taken_for_raw)?;
-            hashed(&settings, Box::new(file), &directory).ok()
+            let file = file_by(&*later, &settings.image).ok().filter(was_taken_for_raw)?;
+            hashed(&Plain, &settings, Box::new(file), &directory).ok()
         };
-        let read = chain::open(disk, folder).and_then(|chain| match hashed(disk, chain.contents, folder) {
-            Ok(disk) => Ok((disk, chain.objection)),
-            Err(error) => Err(chain.objection.unwrap_or(error)),
+        let read = chain::open(&**opener, disk, folder).and_then(|chain| {
+            match hashed(&**opener, disk, chain.contents, folder) {
+                Ok(disk) => Ok((disk, chain.objection)),
+                Err(error) => Err(chain.objection.unwrap_or(error)),
+            }
         });
         let (disk, objection) = match read {
             Err(error @ (ConfigError::Unusable { .. } | ConfigError::OtherFile { .. }))
@@ -150,11 +153,56 @@ impl Opened {
     }
 }
 
-fn was_taken_for_raw(file: &OnDisk) -> bool {
+fn was_taken_for_raw(file: &Slice) -> bool {
     file.bytes().is_multiple_of(512) && matches!(Format::of(file), Ok(Format::Vhd) | Err(ImageError::NotADisk { .. }))
 }
 
-fn hashed(disk: &config::Disk, contents: Box<dyn Contents>, folder: &Path) -> Result<Disk, ConfigError> {
+/// Reads all of a disk, unless the `opener` knows the result.
+fn survey(
+    opener: &dyn Opener,
+    disk: &config::Disk,
+    contents: &dyn Contents,
+    folder: &Path,
+) -> io::Result<(Survey, Unpacked)> {
+    let files: Option<Vec<_>> = [&disk.image]
+        .into_iter()
+        .chain(&disk.backing)
+        .map(|path| opener.digest(path))
+        .collect();
+    let settings =
+        files.and_then(|files| postcard::to_stdvec(&(files, disk.raw, &disk.member, disk.blake3.is_some())).ok());
+    let (key, mut unpacked, mut is_slow) = (settings.map(|it| blake3::hash(&it).into()), Unpacked::default(), false);
+    if let Some(known) = key
+        .and_then(|key| opener.recall(key))
+        .filter(|it| !it.is_slow || !opener.unpacks())
+    {
+        return Ok((known, unpacked));
+    }
+    let keep = |offset, piece: &[u8]| {
+        is_slow = true;
+        if opener.unpacks() {
+            unpacked.keep(folder, offset, piece)
+        } else {
+            Ok(())
+        }
+    };
+    let meter = progress::begin("reading", &disk.image);
+    let Hashes { identity, blake3 } = diskimage::hash_observed(contents, disk.blake3.is_some(), keep, &meter)?;
+    let survey = Survey {
+        identity,
+        blake3,
+        is_slow,
+    };
+    key.into_iter().for_each(|key| opener.remember(key, survey));
+    Ok((survey, unpacked))
+}
+
+fn hashed(
+    opener: &dyn Opener,
+    disk: &config::Disk,
+    contents: Box<dyn Contents>,
+    folder: &Path,
+) -> Result<Disk, ConfigError> {
     let path = disk.image.clone();
     if contents.bytes() > IMAGE_BYTES_MAX {
         // Before it is hashed: a few bytes can say that a disk is as long as that.
@@ -164,15 +212,8 @@ fn hashed(disk: &config::Disk, contents: Box<dyn Contents>, folder: &Path) -> Re
         );
         return Err(unusable(&path, what, "name a disk image as guest.disk.image"));
     }
-    let mut unpacked = Unpacked::default();
-    let keep = |offset, piece: &[u8]| unpacked.keep(folder, offset, piece);
-    let hashes = diskimage::hash_observed(
-        &*contents,
-        disk.blake3.is_some(),
-        keep,
-        &progress::begin("reading", &path),
-    );
-    let Hashes { identity, blake3 } = hashes.map_err(|error| unreadable_image(&path, &error.into()))?;
+    let (Survey { identity, blake3, .. }, unpacked) =
+        survey(opener, disk, &*contents, folder).map_err(|error| unreadable_image(&path, &error.into()))?;
     if let (Some(expected), Some(found)) = (disk.blake3, blake3)
         && expected.0 != found
     {
@@ -238,7 +279,7 @@ pub fn contents(image: &Path, backing: &[PathBuf]) -> Result<Box<dyn Contents>, 
 /// # Errors
 /// See [`contents`].
 pub fn contents_of(disk: &config::Disk) -> Result<Box<dyn Contents>, ConfigError> {
-    Ok(chain::open(disk, &unpacked::temporary_directory())?.contents)
+    Ok(chain::open(&Plain, disk, &unpacked::temporary_directory())?.contents)
 }
 
 /// Opens a file.
@@ -246,11 +287,19 @@ pub fn contents_of(disk: &config::Disk) -> Result<Box<dyn Contents>, ConfigError
 /// # Errors
 /// It cannot be read.
 pub fn file(path: &Path) -> Result<OnDisk, ConfigError> {
+    OnDisk::open(path).map_err(|error| unopened(path, error))
+}
+
+pub(super) fn file_by(opener: &dyn Opener, path: &Path) -> Result<Slice, ConfigError> {
+    opener.open(path).map(Slice::of).map_err(|error| unopened(path, error))
+}
+
+fn unopened(path: &Path, error: io::Error) -> ConfigError {
     let fix = match path.iter().any(|part| part == "~") {
         true => "write the whole path: only a shell expands ~",
         false => "name a readable disk image",
     };
-    OnDisk::open(path).map_err(|error| unreadable(path, error, fix))
+    unreadable(path, error, fix)
 }
 
 /// What is wrong with an image, and what to do.
@@ -286,7 +335,7 @@ mod tests {
     }
 
     fn open(disk: &config::Disk, folder: &Path) -> Result<Disk, ConfigError> {
-        let opened = Opened::new(disk, folder)?;
+        let opened = Opened::new(&(Arc::new(Plain) as _), disk, folder)?;
         opened.objection.map_or(Ok(opened.disk), Err)
     }
 

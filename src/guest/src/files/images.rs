@@ -4,15 +4,18 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use machine::board::{Architecture, Board};
 use machine::disk::Disk;
 use machine::{Added, BoardOptions, Boot, Definition, Machine, State};
 use quorate_protocol::log::{AgreedTime, Entry, Index, Version};
 
+use super::checks::Checks;
 use super::disks::Opened;
+use super::opener::{Opener, Plain, read_start};
 use super::{bootable, chain, cloud_init, programs, unpacked};
-use crate::config::{self, Cluster, ConfigError, Mode};
+use crate::config::{self, Cluster, Config, ConfigError, Mode};
 use crate::state::{DeviceConfig, DeviceConfigError, Guest, GuestError, NetworkConfig};
 
 /// What seeds of guests are derived in.
@@ -44,8 +47,40 @@ impl GuestFiles {
     /// # Errors
     /// Also that this is not possible.
     pub fn open_with(cluster: &Cluster, folder: &Path) -> Result<GuestFiles, ConfigError> {
-        let guest = &cluster.guest;
-        let mut hashes = Vec::new();
+        GuestFiles::open_by(&(Arc::new(Plain) as _), cluster, folder)
+    }
+
+    /// The same on a node's host, where each read is checked, and no image is read as a whole again.
+    #[doc(hidden)]
+    pub fn checked(checks: &Checks, cluster: &Cluster, folder: &Path) -> Result<GuestFiles, ConfigError> {
+        GuestFiles::open_by(&(Arc::new(checks.clone()) as _), cluster, folder)
+    }
+
+    /// The same for a command.
+    #[doc(hidden)]
+    pub fn of_host(config: &Config) -> Result<GuestFiles, ConfigError> {
+        GuestFiles::checked(
+            &Checks::new(config, false),
+            &config.cluster,
+            &unpacked::temporary_directory(),
+        )
+    }
+
+    /// The node of `config` has loaded a guest from these files. From now on, a change of those that it has at `present` is damage.
+    #[doc(hidden)]
+    pub fn confirm(&self, checks: &Checks, config: &Config, present: Option<&DeviceConfig>) {
+        let (mut guest, mut opened) = (config.cluster.guest.clone(), self.disks.iter());
+        let is_used = |disk: &Opened| present.is_none_or(|it| it.has_disk(disk.for_guest(present)));
+        guest.disks.retain(|_| opened.next().is_some_and(is_used));
+        checks.confirm(config, &Vec::from_iter(guest.files_mut().map(|path| path.clone())));
+    }
+
+    pub(crate) fn open_by(
+        shared: &Arc<dyn Opener>,
+        cluster: &Cluster,
+        folder: &Path,
+    ) -> Result<GuestFiles, ConfigError> {
+        let (guest, opener, mut hashes) = (&cluster.guest, &**shared, Vec::new());
         let boot = match &guest.boot {
             config::Boot::Firmware { firmware } => {
                 let convert = |file| match Board::find(&guest.board) {
@@ -53,12 +88,13 @@ impl GuestFiles {
                     None => Ok(file),
                 };
                 let firmware = programs::read(
+                    opener,
                     firmware,
                     "name a readable firmware for this board as guest.firmware",
                     convert,
                 )?;
                 hashes.push(("firmware", *blake3::hash(&firmware).as_bytes()));
-                match vga_bios(guest, &firmware)? {
+                match vga_bios(opener, guest, &firmware)? {
                     Some(vga_bios) => {
                         hashes.push(("VGA BIOS", *blake3::hash(&vga_bios).as_bytes()));
                         Boot::Bios { firmware, vga_bios }
@@ -71,9 +107,14 @@ impl GuestFiles {
                 initramfs,
                 command_line,
             } => {
-                let kernel = programs::read(kernel, "name a readable arm64 Image as guest.kernel", programs::kernel)?;
+                let kernel = programs::read(
+                    opener,
+                    kernel,
+                    "name a readable arm64 Image as guest.kernel",
+                    programs::kernel,
+                )?;
                 let initramfs = match initramfs {
-                    Some(path) => programs::read(path, "name a readable archive as guest.initramfs", Ok)?,
+                    Some(path) => programs::read(opener, path, "name a readable archive as guest.initramfs", Ok)?,
                     None => Vec::new(),
                 };
                 hashes.push(("kernel", *blake3::hash(&kernel).as_bytes()));
@@ -85,15 +126,12 @@ impl GuestFiles {
                 }
             }
         };
-        let disks = guest.disks.iter().map(|disk| Opened::new(disk, folder));
+        let disks = guest.disks.iter().map(|disk| Opened::new(shared, disk, folder));
         let disks = disks.collect::<Result<Vec<_>, _>>()?;
         hashes.extend(disks.iter().map(|opened| ("disk", opened.disk.digest)));
-        let (cloud_init, user_data_objection) = cloud_init::disks(cluster)?;
+        let (cloud_init, user_data_objection) = cloud_init::disks(opener, cluster)?;
         hashes.extend(cloud_init.last().map(|disk| ("cloud-init", disk.digest)));
-        let saved = match &guest.saved {
-            Some(path) => Some(read(path, "name a readable saved machine as guest.saved")?),
-            None => None,
-        };
+        let saved = guest.saved.as_ref().map(|path| read_saved(opener, path)).transpose()?;
         hashes.extend(saved.iter().map(|saved| ("saved", *blake3::hash(saved).as_bytes())));
         Ok(GuestFiles {
             boot,
@@ -269,7 +307,7 @@ impl GuestFiles {
 }
 
 /// A BIOS needs one for a VGA screen. UEFI has a driver of its own.
-fn vga_bios(guest: &config::Guest, firmware: &[u8]) -> Result<Option<Vec<u8>>, ConfigError> {
+fn vga_bios(opener: &dyn Opener, guest: &config::Guest, firmware: &[u8]) -> Result<Option<Vec<u8>>, ConfigError> {
     const FIX: &str =
         "write vga_bios = \"/usr/share/seabios/vgabios-stdvga.bin\" in [guest]; Debian's package seabios has it";
     let has_vga = guest.has_vga();
@@ -278,7 +316,7 @@ fn vga_bios(guest: &config::Guest, firmware: &[u8]) -> Result<Option<Vec<u8>>, C
         Err(ConfigError::Misfit { what, fix })
     };
     match (&guest.vga_bios, has_vga && programs::is_bios(firmware.len() as u64)) {
-        (Some(path), true) => programs::read(path, FIX, programs::option_rom).map(Some),
+        (Some(path), true) => programs::read(opener, path, FIX, programs::option_rom).map(Some),
         (None, true) => misfit("it is missing, and a BIOS needs it for a VGA screen", FIX),
         (Some(_), false) if has_vga => misfit("UEFI firmware has a VGA driver of its own", "remove it"),
         (_, false) => Ok(None),
@@ -317,7 +355,7 @@ pub fn is_file_only_for_usb(image: &Path) -> bool {
         image: image.to_owned(),
         ..config::Disk::default()
     };
-    chain::open(&disk, &unpacked::temporary_directory()).is_ok_and(|it| {
+    chain::open(&Plain, &disk, &unpacked::temporary_directory()).is_ok_and(|it| {
         let mut start = vec![0; it.contents.bytes().min(64 << 10) as usize];
         it.contents.read(0, &mut start).is_ok() && lacks_cd_volume(&start)
     })
@@ -365,8 +403,9 @@ pub fn networks(cluster: &Cluster) -> Vec<NetworkConfig> {
     cluster.networks.iter().map(NetworkConfig::from).collect()
 }
 
-pub(super) fn read(path: &Path, fix: &'static str) -> Result<Vec<u8>, ConfigError> {
-    std::fs::read(path).map_err(|error| unreadable(path, error, fix))
+fn read_saved(opener: &dyn Opener, path: &Path) -> Result<Vec<u8>, ConfigError> {
+    let saved = opener.open(path).and_then(|file| read_start(&*file, u64::MAX));
+    saved.map_err(|error| unreadable(path, error, "name a readable saved machine as guest.saved"))
 }
 
 pub(super) fn unreadable(path: &Path, error: io::Error, fix: &'static str) -> ConfigError {

@@ -2,11 +2,14 @@
 
 mod bootable;
 pub(crate) mod chain;
+#[doc(hidden)]
+pub mod checks;
 mod cloud_init;
 pub mod disks;
 pub mod fetched;
 pub mod helpers;
 pub mod images;
+pub(crate) mod opener;
 pub mod programs;
 pub mod progress;
 pub(crate) mod scratch;

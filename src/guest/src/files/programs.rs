@@ -3,11 +3,12 @@
 use std::io::Read;
 use std::path::Path;
 
-use diskimage::{Compression, Contents, OnDisk};
+use diskimage::Compression;
 use ihex::Record;
 use machine::devices::vga;
 
 use super::images::{unreadable, unusable};
+use super::opener::{Opener, read_start};
 use crate::config::ConfigError;
 
 /// Of a kernel, a firmware or an initramfs, which are kept in memory. A kernel has some 50 MiB.
@@ -23,11 +24,12 @@ type Segments = Vec<(u32, Vec<u8>)>;
 
 /// Reads the file at `path`, and `convert`s it. `fix`: what to do if it cannot be read.
 pub(super) fn read(
+    opener: &dyn Opener,
     path: &Path,
     fix: &'static str,
     convert: impl FnOnce(Vec<u8>) -> Result<Vec<u8>, String>,
 ) -> Result<Vec<u8>, ConfigError> {
-    let file = OnDisk::open(path).map_err(|error| unreadable(path, error, fix))?;
+    let file = opener.open(path).map_err(|error| unreadable(path, error, fix))?;
     if file.bytes() > BYTES_MAX {
         return Err(unusable(
             path,
@@ -35,8 +37,7 @@ pub(super) fn read(
             fix,
         ));
     }
-    let mut bytes = vec![0; file.bytes() as usize];
-    file.read(0, &mut bytes).map_err(|error| unreadable(path, error, fix))?;
+    let bytes = read_start(&*file, BYTES_MAX).map_err(|error| unreadable(path, error, fix))?;
     convert(bytes).map_err(|what| {
         unusable(
             path,

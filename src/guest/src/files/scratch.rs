@@ -35,7 +35,7 @@ pub(crate) struct ScratchFile {
 }
 
 impl ScratchFile {
-    pub(super) fn create(folder: &Path) -> io::Result<ScratchFile> {
+    pub(crate) fn create(folder: &Path) -> io::Result<ScratchFile> {
         Ok(ScratchFile::over(tempfile::tempfile_in(folder)?, folder))
     }
 
@@ -178,7 +178,7 @@ fn offset(number: u32) -> u64 {
 /// This host failed in the middle of an entry: the process ends before anything that was computed without its disk can leave. The
 /// other nodes go on. (A panic would be taken for a failure of the machine, and only this node's machine would have it.)
 pub(super) fn end(why: &str) -> ! {
-    error!("{why}; this node exits because its guest cannot continue");
+    error!("{why}; this node exits because its guest cannot continue; see docs/how-to/damage.md");
     std::process::exit(EXIT)
 }
 

@@ -254,6 +254,27 @@ pub async fn fetch(store: &AnyLog, folder: &Path, mut progress: impl FnMut(u64))
     Ok(written.into_iter().map(|(_, path)| path).collect())
 }
 
+/// The piece with this `number` of the file `name`. The caller knows its hash.
+pub(super) async fn piece(store: &AnyLog, name: &str, number: u64) -> Option<Vec<u8>> {
+    const BLOCKS: u32 = (quorate_store::checked::PIECE_BYTES / BLOCK_BYTES as u64) as u32;
+    let description = quorate_store::checkpoints::description(&store.header(INDEX).await.ok()??).ok()?;
+    let files: Vec<GuestFile> = postcard::from_bytes(&description).ok()?;
+    let (space, first) = (
+        files.iter().position(|file| file.name == name)? as i64,
+        number.cast_signed() * i64::from(BLOCKS),
+    );
+    let mut piece = vec![ZEROES; BLOCKS as usize];
+    for block in store.blocks(INDEX, Some((space, first - 1)), BLOCKS).await.ok()? {
+        if let Some(place) = piece
+            .get_mut((block.place.number - first) as usize)
+            .filter(|_| block.place.space == space)
+        {
+            *place = quorate_store::checkpoints::contents(&block).ok()?.unwrap_or(ZEROES);
+        }
+    }
+    Some(piece.into_flattened())
+}
+
 fn broken(error: io::Error) -> StoredError {
     StoredError::Log(LogError::Unavailable(format!("compression failed: {error}")))
 }

@@ -10,6 +10,7 @@ use machine::disk::IMAGE_BYTES_MAX;
 
 use super::disks::{self, unreadable_image};
 use super::images::unusable;
+use super::opener::{Opener, Plain};
 use super::progress;
 use crate::config::ConfigError;
 
@@ -53,11 +54,24 @@ pub fn plain_name(name: &str) -> &str {
 /// # Errors
 /// It cannot be read, is damaged, or does not fit.
 pub fn file(path: &Path, directory: &Path) -> Result<Slice, ConfigError> {
-    let file = disks::file(path)?;
-    let Some(compression) = compression(&file) else {
-        return Ok(Slice::of(Arc::new(file)));
-    };
+    file_by(&Plain, path, directory)
+}
+
+fn file_by(opener: &dyn Opener, path: &Path, directory: &Path) -> Result<Slice, ConfigError> {
+    let file = disks::file_by(opener, path)?;
     let failed = |error: io::Error| unreadable_image(path, &error.into());
+    let Some(compression) = Compression::of(&diskimage::start(&file).map_err(failed)?) else {
+        return Ok(file);
+    };
+    let unpack = || {
+        compression
+            .reader(&file)
+            .and_then(|mut it| keep(&mut it, path, directory))
+            .map_err(failed)
+    };
+    if opener.digest(path).is_some() {
+        return Ok(Slice::of(unpack()?));
+    }
     let id = path
         .metadata()
         .map(|it| (it.dev(), it.ino(), it.ctime(), it.ctime_nsec()))
@@ -67,10 +81,7 @@ pub fn file(path: &Path, directory: &Path) -> Result<Slice, ConfigError> {
     if let Some(known) = in_use.iter().find(|it| it.0 == id).and_then(|it| it.1.upgrade()) {
         return Ok(Slice::of(known));
     }
-    let unpacked = compression
-        .reader(&file)
-        .and_then(|mut it| keep(&mut it, path, directory))
-        .map_err(failed)?;
+    let unpacked = unpack()?;
     in_use.push((id, Arc::downgrade(&unpacked)));
     Ok(Slice::of(unpacked))
 }
@@ -83,8 +94,13 @@ pub(crate) fn archive(file: &Slice) -> Result<Option<Archive>, ImageError> {
 }
 
 /// The image at `path`, or this `file_name` of the archive there.
-pub(crate) fn image(path: &Path, file_name: Option<&str>, directory: &Path) -> Result<Slice, ConfigError> {
-    let (file, failed) = (file(path, directory)?, |error: ImageError| {
+pub(crate) fn image(
+    opener: &dyn Opener,
+    path: &Path,
+    file_name: Option<&str>,
+    directory: &Path,
+) -> Result<Slice, ConfigError> {
+    let (file, failed) = (file_by(opener, path, directory)?, |error: ImageError| {
         unreadable_image(path, &error)
     });
     let Some(archive) = archive(&file).map_err(failed)? else {

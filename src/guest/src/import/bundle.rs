@@ -10,6 +10,7 @@ use diskimage::{Archive, Contents, Description, Drive, Format, Inspection, Slice
 use super::Source;
 use crate::config::{ConfigError, Disk};
 use crate::files::chain::{self, Chain};
+use crate::files::opener::Plain;
 use crate::files::{disks, unpacked};
 
 /// A machine, and its images.
@@ -84,7 +85,12 @@ impl Bundle {
 /// `--backing` is for the first overlay that lacks its own.
 fn give_backing(drives: &mut [(Disk, Drive)], backing: &[PathBuf]) {
     let needs = |disk: &Disk| {
-        let file = unpacked::image(&disk.image, disk.member.as_deref(), &unpacked::temporary_directory());
+        let file = unpacked::image(
+            &Plain,
+            &disk.image,
+            disk.member.as_deref(),
+            &unpacked::temporary_directory(),
+        );
         disk.backing.is_empty() && file.is_ok_and(|file| matches!(diskimage::backing(&file), Ok(Some(_))))
     };
     if !backing.is_empty() && !drives.is_empty() {
@@ -221,7 +227,7 @@ impl Read {
             contents,
             format,
             objection,
-        } = chain::open(disk, &unpacked::temporary_directory())?;
+        } = chain::open(&Plain, disk, &unpacked::temporary_directory())?;
         objection.map_or(Ok(()), Err)?;
         Ok(Read {
             found: inspect(&*contents).map_err(damaged)?,

@@ -7,14 +7,19 @@
 //! An operator can give entries up instead. That begins a new **era** of terms, so that a node that is away learns of it whenever it
 //! comes back, and without any further table.
 
+#[doc(hidden)]
+pub mod rescue;
 pub mod restore;
+#[doc(hidden)]
+pub mod salvage;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_protocol::log::{AgreedTime, Appended, Entry, Index, Lease, Log, LogError, NodeId, Term};
-use quorate_store::{self as store, AnyLog, ERA_TERMS, Missing, Page, Restore, Store};
+use quorate_store::{self as store, AnyLog, AtHand, ERA_TERMS, Missing, Page, Restore, Store};
 
+use crate::checkpoint::load::GAP;
 use crate::copy::{Directory, Reached, journal};
 
 /// Rows in one read.
@@ -115,6 +120,9 @@ pub async fn look(
 /// The database cannot be read.
 #[doc(hidden)]
 pub async fn blocks_are_missing(log: &AnyLog, copy: Option<&Directory>) -> Result<Option<String>, LogError> {
+    if log.at_hand().await? == AtHand::Gap {
+        return Ok(Some(GAP.to_owned()));
+    }
     let own = copy.and_then(Directory::kept).map(|kept| kept.entry.index);
     let newest = log.agreed().await?.pop().map(|newest| newest.index);
     match newest.filter(|newest| Some(*newest) > own) {

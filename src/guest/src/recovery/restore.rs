@@ -76,7 +76,7 @@ impl Plan {
             .as_ref()
             .map(|(_, cluster_state)| cluster_state.ready().to_vec());
         let mut last = first.clone();
-        for entry in following(&first, journal::entries(directory)) {
+        for entry in following(&first, journal::with_salvaged(directory)) {
             for input in entry.inputs.iter().filter(|input| input.id.origin == entry.author) {
                 if let Payload::Membership { ready: listed, .. } = &input.payload {
                     ready = Some(listed.clone());
@@ -187,7 +187,15 @@ impl Writer<'_> {
             self.write_checkpoint(store, (kept, blocks), wrote).await?;
             store.put_row(kept.entry.to_row_again()).await?;
         }
-        if mend(store, &plan.first, &self.reached, journal::entries(self.directory)).await? < plan.last.index {
+        if mend(
+            store,
+            &plan.first,
+            &self.reached,
+            journal::with_salvaged(self.directory),
+        )
+        .await?
+            < plan.last.index
+        {
             return Err(RestoreError::Contended);
         }
         let opened = take_in(store, claim, self.me, 0).await?;

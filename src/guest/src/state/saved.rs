@@ -13,10 +13,10 @@
 
 use std::ops::RangeInclusive;
 
-use machine::state::parts::{Assembly, Space};
+use machine::state::parts::{Assembly, Hashed, Space};
 use machine::strict::Hal;
 use machine::{Definition, Machine, State, StateError};
-use quorate_protocol::log::{Index, Version};
+use quorate_protocol::log::{Index, StateDigest, Version};
 use quorate_protocol::replica::cluster_state::ClusterState;
 use serde::{Deserialize, Serialize};
 
@@ -310,6 +310,14 @@ impl GuestAssembly {
     /// The machine's part, to give it blocks that are in a file already.
     pub(crate) fn machine(&mut self) -> &mut Assembly {
         &mut self.machine
+    }
+
+    /// The digest of the guest whose blocks are `hashed`.
+    pub(crate) fn digest(mut self, mut hashed: Hashed) -> Result<StateDigest, GuestError> {
+        hashed.flush(&mut self.machine)?;
+        let mut guest = self.finish()?;
+        guest.networks.settle();
+        Ok(guest.digest_with(hashed.digest(&guest.machine)?))
     }
 
     /// Returns the guest after all blocks were stored. Its digest shows whether it is correct.

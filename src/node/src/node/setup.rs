@@ -5,10 +5,12 @@ use std::sync::Arc;
 use machine::StateError;
 use quorate_guest::config::{Config, ConfigError};
 use quorate_guest::copy::Directory;
+use quorate_guest::files::checks::Checks;
 use quorate_guest::files::fetched;
 use quorate_guest::files::images::GuestFiles;
 use quorate_guest::files::stored::StoredError;
 use quorate_guest::state::{DeviceConfig, GuestError};
+use quorate_protocol::log::LogError;
 
 use super::NodeError;
 
@@ -17,6 +19,7 @@ use super::NodeError;
 pub(super) struct NodeSetup {
     pub config: Config,
     pub files: Arc<GuestFiles>,
+    pub checks: Checks,
     /// Of the node's copy of the machine.
     pub directory: Directory,
     /// The saved machine that they name has other disks or cards. They may be those of a guest that has changed since its log began.
@@ -39,7 +42,20 @@ impl NodeSetup {
             });
         }
         fetched::fetch(&config, |_| ()).await?;
-        let files = GuestFiles::open_with(cluster, &config.state_dir)?;
+        let checks = known
+            .first()
+            .map_or_else(|| Checks::new(&config, true), |other| other.checks.clone());
+        let files = match GuestFiles::checked(&checks, cluster, &config.state_dir) {
+            opened if checks.has_waited_in_vain() => {
+                let why = opened
+                    .err()
+                    .map_or("one of the guest's files is damaged".to_owned(), |error| {
+                        error.to_string()
+                    });
+                return Err(LogError::Unavailable(why).into());
+            }
+            opened => opened?,
+        };
         let is_saved_other = match files.check_start(cluster) {
             Err(GuestError::MachineState(StateError::OtherDefinition)) => true,
             checked => checked.map(|()| false)?,
@@ -48,6 +64,7 @@ impl NodeSetup {
             directory: Directory::of(&config.state_dir, &cluster.machine),
             config,
             files: Arc::new(files),
+            checks,
             is_saved_other,
         })
     }

@@ -75,6 +75,10 @@ pub(super) async fn serve(
             () = super::waiting::for_mounts(&config) => {}
         }
     }
+    quorate_guest::copy::make_room(&config);
+    if let Err(error) = config.logged_settings().mend() {
+        warn!(%error, "the settings from the log have no spare in state_dir");
+    }
     check_hooks(&config.hooks)?;
     let named = config.cluster.web.as_ref().filter(|web| web.names_certificate());
     named.map(crate::web::acceptor).transpose()?;
@@ -285,6 +289,9 @@ async fn run_once(
         inherited,
     } = prepared;
     let config = &agreed_settings(&setup.config, &built.0.guest)?;
+    setup
+        .files
+        .confirm(&setup.checks, config, built.0.guest.device_config());
     let (stop, stopped) = watch::channel(());
     let genesis = begun.genesis.clone();
     let mut node = open((config, setup), begun, built, taps, stopped, line).await?;

@@ -6,12 +6,14 @@
 //! Of the snapshots that come meanwhile, only the newest one waits.
 
 use std::cell::Cell;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use quorate_guest::checkpoint::{Draft, cannot_follow, confirm_copies, retire, store_at_pace};
+use quorate_host::space;
 use quorate_protocol::log::{Index, LogError, NodeId};
 use quorate_protocol::replica::CHECKPOINT_BYTES;
 use quorate_store::checkpoints::{AGREED, Store};
@@ -139,6 +141,23 @@ struct Shared {
 }
 
 impl Shared {
+    /// A history on this host's disk gives way to the guest. The built-in store's members see to that themselves.
+    fn retention(&self, target: &Target) -> Retention {
+        let copy = self
+            .holders
+            .as_ref()
+            .filter(|_| self.is_on_nodes)
+            .map(|holders| &*holders.own.0);
+        match copy.or(target.url.strip_prefix("sqlite:").map(Path::new)) {
+            Some(path) if space::is_short(path, 0) => Retention {
+                count: 1,
+                bytes: 0,
+                ..target.retention
+            },
+            _ => target.retention,
+        }
+    }
+
     fn next(&self) -> MutexGuard<'_, Option<Arc<Draft>>> {
         self.next.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -260,10 +279,11 @@ async fn work(target: &Target, mut queue: mpsc::Receiver<Job>, shared: &Shared, 
                 continue;
             }
         };
+        let retention = shared.retention(target);
         match job {
             Some(Job::Store) => {
                 if let Some(draft) = draft {
-                    clearing.catch_up(store, target.retention, shared, report).await;
+                    clearing.catch_up(store, retention, shared, report).await;
                     let begun = Instant::now();
                     report(store_logged(store, target.me, &draft, shared, report).await);
                     clearing.share = begun.elapsed();
@@ -279,7 +299,7 @@ async fn work(target: &Target, mut queue: mpsc::Receiver<Job>, shared: &Shared, 
                 }
                 Err(error) => warn!(%error, "the database could not mark the checkpoint as agreed"),
             },
-            None => clearing.go_on(store, target.retention, true).await,
+            None => clearing.go_on(store, retention, true).await,
         }
     }
 }

@@ -11,6 +11,8 @@
 //! 12  4  CRC-32 of the contents
 //! 16 32  BLAKE3 of the contents; all zero for zeroes
 //! ```
+//! The file `RUN.sums` has a CRC-32 for each page of 128 records, which also covers the run's name, its length and the page's number.
+//! Release 0.3.0 writes none, and ignores it. A node writes such an index again when that has given the digest of its checkpoint.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -26,8 +28,10 @@ const RECORD_BYTES: usize = 48;
 pub(super) const NUMBER_BITS: u32 = 48;
 /// Records in one read.
 const AT_ONCE: u64 = 1024;
-/// The same in a search.
-const NEAR: u64 = 128;
+/// Records that share a checksum.
+const PAGE: u64 = 128;
+const PAGE_BYTES: usize = PAGE as usize * RECORD_BYTES;
+pub const SUMS: &str = ".sums";
 
 /// One block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,14 +95,47 @@ impl Record {
 struct Run {
     name: String,
     file: File,
+    sums: Option<File>,
     records: u64,
 }
 
+/// What a run of so many `records` has in its file of sums for the page of this `number`, whose bytes have this `crc`.
+fn page_sum((name, records): (&str, u64), number: u64, crc: u32) -> [u8; 4] {
+    let mut sum = crc32fast::Hasher::new_with_initial(crc);
+    [name.as_bytes(), &records.to_be_bytes(), &number.to_be_bytes()]
+        .iter()
+        .for_each(|bytes| sum.update(bytes));
+    sum.finalize().to_be_bytes()
+}
+
+fn damaged(name: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("its index {name} is damaged"))
+}
+
 impl Run {
+    /// Reads at least `count` records, as far as there are any.
     fn read(&self, first: u64, count: u64, into: &mut VecDeque<Record>) -> io::Result<()> {
-        let mut bytes = vec![0; count.min(self.records - first) as usize * RECORD_BYTES];
-        self.file.read_exact_at(&mut bytes, first * RECORD_BYTES as u64)?;
-        into.extend(bytes.as_chunks().0.iter().map(Record::decode));
+        let (start, end) = (
+            first - first % PAGE,
+            (first + count).next_multiple_of(PAGE).min(self.records),
+        );
+        let mut bytes = vec![0; (end - start) as usize * RECORD_BYTES];
+        self.file
+            .read_exact_at(&mut bytes, start * RECORD_BYTES as u64)
+            .map_err(|_| damaged(&self.name))?;
+        if let Some(file) = &self.sums {
+            let sum = |(number, page)| page_sum((&self.name, self.records), number, crc32fast::hash(page));
+            let found = Vec::from_iter((start / PAGE..).zip(bytes.chunks(PAGE_BYTES)).flat_map(sum));
+            let mut stored = vec![0; found.len()];
+            if file.read_exact_at(&mut stored, start / PAGE * 4).is_err() || stored != found {
+                return Err(damaged(&self.name));
+            }
+        }
+        into.extend(
+            bytes.as_chunks().0[(first - start) as usize..]
+                .iter()
+                .map(Record::decode),
+        );
         Ok(())
     }
 
@@ -113,6 +150,10 @@ impl Run {
                 false => high = middle,
             }
         }
+        // A damaged key that has misled the search is next to its result.
+        if key > 0 {
+            self.read(low.saturating_sub(1), 2, &mut VecDeque::new())?;
+        }
         Ok(low)
     }
 }
@@ -121,20 +162,31 @@ impl Run {
 pub struct RunWriter {
     name: String,
     to: BufWriter<File>,
+    sums: File,
+    /// Of each page so far.
+    crcs: Vec<crc32fast::Hasher>,
     records: u64,
 }
 
 impl RunWriter {
-    /// `file` is empty, and has this `name`.
-    pub fn new(name: String, file: File) -> RunWriter {
-        let to = BufWriter::with_capacity(AT_ONCE as usize * RECORD_BYTES, file);
-        RunWriter { name, to, records: 0 }
+    /// `create` makes an empty file of each name.
+    pub fn new(name: String, create: impl Fn(&str) -> io::Result<File>) -> io::Result<RunWriter> {
+        Ok(RunWriter {
+            to: BufWriter::with_capacity(AT_ONCE as usize * RECORD_BYTES, create(&name)?),
+            sums: create(&format!("{name}{SUMS}"))?,
+            crcs: Vec::new(),
+            name,
+            records: 0,
+        })
     }
 
     /// Records come in ascending order.
     fn push(&mut self, record: &Record) -> io::Result<()> {
+        let (bytes, page) = (record.encode(), (self.records / PAGE) as usize);
+        self.crcs.resize_with(page + 1, Default::default);
+        self.crcs[page].update(&bytes);
         self.records += 1;
-        self.to.write_all(&record.encode())
+        self.to.write_all(&bytes)
     }
 }
 
@@ -148,7 +200,17 @@ impl Runs {
         let run = |name: &String| {
             let (name, file) = (name.clone(), open(name)?);
             let records = file.metadata()?.len() / RECORD_BYTES as u64;
-            Ok(Arc::new(Run { name, file, records }))
+            let sums = match open(&format!("{name}{SUMS}")) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+                Ok(sums) if sums.metadata()?.len() != records.div_ceil(PAGE) * 4 => return Err(damaged(&name)),
+                sums => Some(sums?),
+            };
+            Ok(Arc::new(Run {
+                name,
+                file,
+                sums,
+                records,
+            }))
         };
         names.iter().map(run).collect::<io::Result<_>>().map(Runs)
     }
@@ -159,10 +221,25 @@ impl Runs {
 
     /// These runs, and after them the one that was written, which is on the disk then.
     fn and(mut self, written: RunWriter) -> io::Result<Runs> {
-        let RunWriter { name, to, records } = written;
-        let file = to.into_inner()?;
-        file.sync_data()?;
-        self.0.push(Arc::new(Run { name, file, records }));
+        let RunWriter {
+            name,
+            to,
+            mut sums,
+            crcs,
+            records,
+        } = written;
+        let (file, pages) = (to.into_inner()?, (0..).zip(crcs));
+        sums.write_all(&Vec::from_iter(
+            pages.flat_map(|(number, crc)| page_sum((&name, records), number, crc.finalize())),
+        ))?;
+        file.sync_data().and_then(|()| sums.sync_data())?;
+        let sums = Some(sums);
+        self.0.push(Arc::new(Run {
+            name,
+            file,
+            sums,
+            records,
+        }));
         Ok(self)
     }
 
@@ -183,6 +260,32 @@ impl Runs {
             to.push(&record?)?;
         }
         self.and(to)
+    }
+
+    pub fn has_sums(&self) -> bool {
+        self.0.iter().all(|run| run.sums.is_some())
+    }
+
+    /// The same index in one new run.
+    pub fn rewritten(&self, mut to: RunWriter) -> io::Result<Runs> {
+        self.from(0)?.try_for_each(|record| to.push(&record?))?;
+        Runs::default().and(to)
+    }
+
+    /// Gives `take` all records of this index that `other` lacks, and some more. That costs by the runs in which they differ.
+    pub fn beyond(&self, other: &Runs, mut take: impl FnMut(Record)) -> io::Result<()> {
+        let (own, other, shares_runs) = self.apart_from(other);
+        own.from(0)?.try_for_each(|record| record.map(&mut take))?;
+        let mut changed = other.from(0)?.map(|record| record.map(|it| it.key()));
+        while shares_runs
+            && let keys @ [_, ..] = &changed
+                .by_ref()
+                .take(AT_ONCE as usize)
+                .collect::<io::Result<Vec<u64>>>()?[..]
+        {
+            self.find(keys)?.into_iter().flatten().for_each(&mut take);
+        }
+        Ok(())
     }
 
     /// This index and `other` without the runs with which both begin, and whether there are any.
@@ -208,7 +311,7 @@ impl Runs {
             for (key, record) in keys.iter().zip(&mut found).filter(|(_, record)| record.is_none()) {
                 if near.back().is_none_or(|last| last.key() < *key) {
                     near.clear();
-                    run.read(run.before(*key)?, NEAR, &mut near)?;
+                    run.read(run.before(*key)?, PAGE, &mut near)?;
                 }
                 if near.is_empty() {
                     break;
@@ -279,6 +382,6 @@ impl Iterator for Records {
     type Item = io::Result<Record>;
 
     fn next(&mut self) -> Option<io::Result<Record>> {
-        self.lowest().transpose()
+        self.lowest().inspect_err(|_| self.0.clear()).transpose()
     }
 }

@@ -29,6 +29,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::checkpoints::Readable;
+use crate::notes::{Notes, Spot};
 use crate::rpc::encode;
 use crate::{Content, Place, ReadableState};
 use index::Runs;
@@ -144,6 +145,13 @@ impl Checkpoints {
         unseal(&bytes).filter(|_| listing.digest == digest)
     }
 
+    /// Tells the node of damage in the checkpoint at `index`, unless it has removed that, and reused its space.
+    fn note(&self, index: Index, spot: Spot) {
+        if self.listing(index).is_some() {
+            Notes::beside(&self.0).add(spot);
+        }
+    }
+
     pub fn runs(&self, names: &[String]) -> io::Result<Runs> {
         Runs::open(names, |name| File::open(self.0.join(name)))
     }
@@ -155,7 +163,10 @@ impl Checkpoints {
         Some(Reader {
             copy: self.clone(),
             index,
-            runs: self.runs(&listing.runs).ok()?,
+            runs: self
+                .runs(&listing.runs)
+                .inspect_err(|_| self.note(index, Spot::Index))
+                .ok()?,
             file: File::open(self.0.join(listing.id + BLOCKS)).ok()?,
         })
     }
@@ -191,6 +202,7 @@ impl Checkpoints {
             if names.insert(format!("{id}{BLOCKS}")) {
                 File::create(self.0.join(id + FROZEN))?;
             }
+            names.extend(runs.iter().map(|run| format!("{run}{}", index::SUMS)));
             names.extend(runs.into_iter().chain([file_name(index)]));
         }
         if names.is_empty() {

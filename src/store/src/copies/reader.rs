@@ -10,6 +10,7 @@ use quorate_protocol::log::Index;
 
 use super::Checkpoints;
 use super::index::{self, Record, Runs};
+use crate::notes::Spot;
 use crate::transfer::ZSTD_LEVEL;
 use crate::{ChangeKey, Content, Place, StoredBlock};
 
@@ -29,6 +30,10 @@ fn key_after((space, number): (i64, i64)) -> u64 {
 }
 
 impl Reader {
+    fn of_index<T>(&self, read: io::Result<T>) -> io::Result<T> {
+        read.inspect_err(|_| self.copy.note(self.index, Spot::Index))
+    }
+
     pub(crate) fn all(&self) -> io::Result<index::Records> {
         self.runs.from(0)
     }
@@ -39,8 +44,8 @@ impl Reader {
             place: record.place,
             data: self.content(&record).map(|content| content.data),
         };
-        let records = self.runs.from(key_after(after))?.take(limit as usize);
-        records.map(|record| record.map(block)).collect()
+        let records = self.runs.from(key_after(after));
+        self.of_index(records.and_then(|all| all.take(limit as usize).map(|record| record.map(block)).collect()))
     }
 
     /// See [`Changes::changes`](crate::Changes::changes). A copy does not know which checkpoint has brought a change. It names the entry
@@ -52,7 +57,7 @@ impl Reader {
         };
         let since = at.0.checked_sub(1).and_then(|base| self.copy.open(Index(base), None));
         let limit = if at > self.index { 0 } else { limit as usize };
-        let changes = self.changes_since(since.as_ref(), from, limit)?;
+        let changes = self.of_index(self.changes_since(since.as_ref(), from, limit))?;
         Ok(changes.into_iter().map(|place| (at, place)).collect())
     }
 
@@ -63,10 +68,10 @@ impl Reader {
             let at = record
                 .is_filled()
                 .then_some(u64::from(record.slot) * BLOCK_BYTES as u64)?;
-            self.file
-                .read_exact_at(&mut bytes, at)
-                .ok()
-                .filter(|()| blake3::hash(&bytes) == hash)?;
+            if self.file.read_exact_at(&mut bytes, at).is_err() || blake3::hash(&bytes) != hash {
+                self.copy.note(self.index, Spot::of_block(record.key()));
+                return None;
+            }
         }
         let data = zstd::bulk::compress(&bytes, ZSTD_LEVEL).ok()?;
         Some(Content { hash, data })
@@ -75,9 +80,8 @@ impl Reader {
     /// The contents of those `places` that are the same in this checkpoint.
     pub(crate) fn contents_at(&self, places: &[Place]) -> io::Result<Vec<Content>> {
         let wanted: BTreeSet<&Place> = places.iter().filter(|place| index::is_possible(place)).collect();
-        let found = self
-            .runs
-            .find(&Vec::from_iter(wanted.iter().map(|place| index::key(place))))?;
+        let keys = Vec::from_iter(wanted.iter().map(|place| index::key(place)));
+        let found = self.of_index(self.runs.find(&keys))?;
         let same = found.iter().flatten().filter(|record| wanted.contains(&record.place));
         Ok(same.filter_map(|record| self.content(record)).collect())
     }

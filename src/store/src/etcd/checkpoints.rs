@@ -22,7 +22,7 @@ use crate::checkpoints::Named;
 use crate::gathering::{Gathering, hashes};
 use crate::rpc::{Refusal, encode, is_too_old};
 use crate::{
-    AGREED, ChangeKey, Changes, Content, Header, Page, Place, ReadableState, STORING, Store, StoredBlock, WHOLE,
+    AGREED, AtHand, ChangeKey, Changes, Content, Header, Page, Place, ReadableState, STORING, Store, StoredBlock, WHOLE,
 };
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -291,6 +291,10 @@ impl Store for Etcd {
             }
             sleep(RETRY_AFTER).await;
         }
+    }
+
+    async fn at_hand(&self) -> Result<AtHand, LogError> {
+        self.find_at_hand().await
     }
 
     async fn put_contents(&self, index: Index, contents: Vec<Content>) -> Result<bool, LogError> {

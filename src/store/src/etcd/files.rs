@@ -7,23 +7,24 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use machine::state::parts::BLOCK_BYTES;
-use nix::errno::Errno;
-use nix::unistd::{Whence, lseek};
 use quorate_protocol::log::LogError;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::client::Client;
 use super::service::{RETRY_AFTER, Request, request};
+use crate::checked::{self, CheckedFile, PIECE_BYTES, hole_end, read_padded};
 use crate::rpc::Refusal;
 
 /// A node keeps the files that it has fetched in `STATE_DIR/MACHINE.files`, where its member finds them.
 #[doc(hidden)]
 pub const DIRECTORY_EXTENSION: &str = "files";
-const PIECE_BYTES: u64 = 1 << 20;
+/// A file's table is read again after this time.
+const TABLE_FOR: Duration = Duration::from_secs(5);
 const ZSTD_LEVEL: i32 = 1;
 
 /// A part of a file.
@@ -51,41 +52,98 @@ pub enum FetchError {
 /// Piece `number` of `file`, with zeroes after the file's end.
 fn read(file: &File, number: u64) -> io::Result<Vec<u8>> {
     let (start, mut piece) = (number.saturating_mul(PIECE_BYTES), vec![0; PIECE_BYTES as usize]);
-    let length = file.metadata()?.len().saturating_sub(start).min(PIECE_BYTES);
-    file.read_exact_at(&mut piece[..length as usize], start)?;
-    Ok(piece)
+    read_padded(file, file.metadata()?.len(), start, &mut piece).map(|()| piece)
 }
 
-/// Where the hole at `offset` ends; `offset` if there is none.
-fn hole_end(file: &File, offset: u64) -> u64 {
-    match lseek(file, offset.cast_signed(), Whence::SeekData) {
-        Err(Errno::ENXIO) => u64::MAX,
-        found => found.map_or(offset, i64::cast_unsigned),
+/// The member's side.
+pub(crate) struct Sender {
+    /// Of the guest's first files, and of later ones.
+    directories: Vec<PathBuf>,
+    checks: PathBuf,
+    last: Mutex<Option<(Instant, Arc<CheckedFile>)>>,
+}
+
+impl Sender {
+    pub(crate) fn new(state_dir: &Path, machine: &str, first_files: Option<PathBuf>) -> Sender {
+        let later = state_dir.join(format!("{machine}.{DIRECTORY_EXTENSION}"));
+        Sender {
+            directories: first_files.into_iter().chain([later]).collect(),
+            checks: checked::directory(state_dir, machine),
+            last: Mutex::default(),
+        }
+    }
+
+    fn checked(&self, path: &Path) -> Option<Arc<CheckedFile>> {
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        if last
+            .as_ref()
+            .is_none_or(|(at, file)| file.path() != path || at.elapsed() > TABLE_FOR)
+        {
+            *last = Some((Instant::now(), Arc::new(CheckedFile::open(&self.checks, path, false)?)));
+        }
+        last.as_ref().map(|(_, file)| Arc::clone(file))
+    }
+
+    /// A piece of the file `name`. A file has no table until this host's node has run with it.
+    pub(crate) fn piece(&self, name: &str, number: u64, has: [u8; 32]) -> Result<Piece, Refusal> {
+        let is_plain = Path::new(name).file_name() == Some(name.as_ref());
+        let paths = self
+            .directories
+            .iter()
+            .filter(|_| is_plain)
+            .map(|directory| directory.join(name));
+        let found = paths
+            .map(|path| (self.checked(&path), path))
+            .find(|(checked, path)| checked.is_some() || path.exists());
+        let ((checked, path), next) = (found.ok_or(Refusal::Lacks)?, number.saturating_add(1));
+        let piece = || {
+            let (bytes, file_bytes, hole_end) = match checked {
+                Some(file) => {
+                    let bytes = file
+                        .piece(number)
+                        .ok_or_else(|| io::Error::other("it is damaged there"))?;
+                    (
+                        bytes,
+                        file.bytes(),
+                        file.filled_from(next).map_or(u64::MAX, |it| it * PIECE_BYTES),
+                    )
+                }
+                None => {
+                    let file = File::open(&path)?;
+                    (
+                        read(&file, number)?,
+                        file.metadata()?.len(),
+                        hole_end(&file, next.saturating_mul(PIECE_BYTES)),
+                    )
+                }
+            };
+            let hash = *blake3::hash(&bytes).as_bytes();
+            let data = (hash != has)
+                .then(|| zstd::bulk::compress(&bytes, ZSTD_LEVEL))
+                .transpose()?;
+            Ok(Piece {
+                file_bytes,
+                hole_end,
+                hash,
+                data,
+            })
+        };
+        piece().map_err(|error: io::Error| Refusal::Failed(format!("{name}: {error}")))
     }
 }
 
-/// The member's side: a piece of the file `name` in one of these `directories`.
-pub(crate) fn serve(directories: &[PathBuf], name: &str, number: u64, has: [u8; 32]) -> Result<Piece, Refusal> {
-    let is_plain = Path::new(name).file_name() == Some(name.as_ref());
-    let mut paths = directories.iter().map(|directory| directory.join(name));
-    let path = paths.find(|path| is_plain && path.exists()).ok_or(Refusal::Lacks)?;
-    let piece = || {
-        let file = File::open(&path)?;
-        let bytes = read(&file, number)?;
-        let hash = *blake3::hash(&bytes).as_bytes();
-        let data = (hash != has)
-            .then(|| zstd::bulk::compress(&bytes, ZSTD_LEVEL))
-            .transpose()?;
-        let file_bytes = file.metadata()?.len();
-        let hole_end = hole_end(&file, number.saturating_add(1).saturating_mul(PIECE_BYTES));
-        Ok(Piece {
-            file_bytes,
-            hole_end,
-            hash,
-            data,
-        })
+/// The piece of the file `name` with this `number` and `hash`, from the member that sends it first.
+#[doc(hidden)]
+pub async fn piece(url: &str, name: &str, (number, hash): (u64, [u8; 32]), time_limit: Duration) -> Option<Vec<u8>> {
+    let (client, name, has) = (&Client::of(url).ok()?, name.to_owned(), [0; 32]);
+    let asked = &Request::File { name, number, has };
+    let ask = async |member: usize| {
+        let piece: Piece = request(client, member, asked, time_limit).await?;
+        let bytes = zstd::bulk::decompress(&piece.data.unwrap_or_default(), PIECE_BYTES as usize).ok();
+        bytes.filter(|bytes| blake3::hash(bytes) == hash).ok_or(Refusal::Lacks)
     };
-    piece().map_err(|error: io::Error| Refusal::Failed(format!("{name}: {error}")))
+    let first = futures_util::future::select_ok(client.nearest().iter().map(|member| Box::pin(ask(*member))));
+    first.await.ok().map(|(bytes, _)| bytes)
 }
 
 /// Whether some member sends the file `name`.

@@ -9,6 +9,7 @@
 //!
 //! This module is the client. `keys` has the layout of etcd, and `service` the requests to archives.
 
+pub(crate) mod archived;
 pub(crate) mod checkpoints;
 pub(crate) mod client;
 mod copies;
@@ -58,6 +59,7 @@ pub struct Etcd {
     counted: Mutex<log::Counted>,
     ages: Mutex<lease::Ages>,
     payloads: payloads::Sender,
+    sources: archived::Sources,
 }
 
 impl Etcd {
@@ -89,6 +91,7 @@ impl Etcd {
             counted: Mutex::default(),
             ages: Mutex::default(),
             payloads: payloads::Sender::default(),
+            sources: archived::Sources::default(),
         }
     }
 

@@ -30,8 +30,8 @@ use crate::rpc::{Refusal, encode, is_too_old};
 const STORED_WITHIN: Duration = Duration::from_secs(1);
 /// After a failure, the members are not asked again before this time.
 const PLAN_EVERY: Duration = Duration::from_secs(1);
-/// One more member is asked for a payload after this time.
-const HEDGE_AFTER: Duration = Duration::from_millis(200);
+/// One more member is asked after this time.
+pub(super) const HEDGE_AFTER: Duration = Duration::from_millis(200);
 /// A member that has so many payloads to answer gets no further one. Its archive fetches what it has missed.
 const UNDER_WAY_MAX: usize = 2 * APPENDS_MAX as usize;
 

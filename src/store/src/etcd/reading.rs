@@ -9,7 +9,6 @@ use quorate_protocol::log::{APPENDS_MAX, Head, Index, LogError, Row, TAIL_BYTES_
 use super::Etcd;
 use super::keys::{self, Keys, Marker, Meta};
 use super::proto::{Outcome, Pair, Txn};
-use super::service::{Ask, StoredRow};
 use crate::payloads::Name;
 
 /// Rows and pieces in one read: at most 8 MiB.
@@ -143,16 +142,14 @@ impl Etcd {
             None => self.read(reads).await?,
         };
         let extent = Extent::of(marker, &mut found)?;
-        if from > Index(0) && from < extent.oldest {
+        // Entries that the store has given up still count for a member while etcd has them, and for a node that has no other way.
+        let is_kept = from == Index(0) || from >= extent.oldest || local.is_some() && from >= extent.floor;
+        if !is_kept && (local.is_some() || !self.reaches_back(marker, from).await?) {
             return Ok((extent, Vec::new()));
         }
         if from > Index(0) && from < extent.floor {
             let limit = u32::try_from(limit.min(extent.floor.0 - from.0)).expect("at most ROWS_AT_ONCE");
-            let rows: Vec<StoredRow> = self.ask_any(marker, Ask::Rows { from, limit }).await?;
-            return Ok((
-                extent,
-                crate::before_hole(from, rows.into_iter().map(Row::from).collect()),
-            ));
+            return Ok((extent, self.archived_rows(marker, (from, limit)).await?));
         }
         let mut wanted = metas(&found.all())?;
         wanted.retain(|meta| extent.head.is_some_and(|head| meta.index <= head.index));

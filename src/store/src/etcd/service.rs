@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_membership::Rank;
+use quorate_membership::backlog::Archived;
 use quorate_membership::keeping::Keeps;
 use quorate_protocol::log::{Index, LogError, Row, Term};
 use serde::de::DeserializeOwned;
@@ -24,7 +25,7 @@ use crate::{ChangeKey, Content, Header, Place};
 /// Has the version of the messages.
 pub(crate) const METHOD: &str = "quorate.Member1/Ask";
 /// How long an archive may take to say what it holds.
-const HOLDING_WITHIN: Duration = Duration::from_millis(1500);
+pub(super) const HOLDING_WITHIN: Duration = Duration::from_millis(1500);
 /// Between two rounds of questions to all archives.
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(100);
 
@@ -104,6 +105,12 @@ pub(crate) enum Ask {
     ContentsAt(Index, Vec<Place>),
     /// Returns the indexes of the checkpoints that it can send.
     Checkpoints,
+    /// For a witness. Returns when its backlog has etcd's rows before this one. Release 0.3.0 refuses this and what follows.
+    Keep(Index),
+    /// For a witness. Returns the range of entries in its backlog.
+    Backlog,
+    /// Replaces those of these rows that the archive should have, and lacks or has damaged.
+    Mend(Vec<StoredRow>),
 }
 
 /// What an archive has of a machine.
@@ -127,10 +134,24 @@ impl Holding {
     /// Positions in `faults`.
     pub const LOG: usize = 0;
     pub const CHECKPOINTS: usize = 1;
+
+    pub(crate) fn archived(holdings: &[Option<Holding>]) -> Vec<Option<Archived>> {
+        let archived = |it: &Holding| Archived {
+            entries: it.first.0..it.last.next().0,
+            checkpoint: it.checkpoint.map(|(index, _)| index.0),
+        };
+        holdings.iter().map(|it| it.as_ref().map(archived)).collect()
+    }
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct StoredRow(pub Index, pub Term, pub u128, pub Vec<u8>);
+
+impl From<Row> for StoredRow {
+    fn from(row: Row) -> StoredRow {
+        StoredRow(row.index, row.term, row.id, row.entry)
+    }
+}
 
 impl From<StoredRow> for Row {
     fn from(StoredRow(index, term, id, entry): StoredRow) -> Row {

@@ -28,16 +28,18 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const APPLIED_WITHIN: Duration = Duration::from_millis(100);
 
 pub(super) struct Archive {
-    client: Client,
-    me: usize,
-    path: PathBuf,
-    board: Board,
+    pub client: Client,
+    pub me: usize,
+    pub path: PathBuf,
+    pub board: Board,
     payloads: Arc<Payloads>,
     machines: Mutex<BTreeMap<String, Arc<ArchivedMachine>>>,
     /// The tasks that fill each shelf. Whoever replaces a shelf holds this lock.
     followers: tokio::sync::Mutex<BTreeMap<String, JoinSet<()>>>,
     /// Why the file cannot be used.
     fault: Mutex<Option<String>>,
+    /// What the scrub could not mend.
+    damage: Mutex<Option<String>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -55,6 +57,7 @@ impl Archive {
             machines: Mutex::default(),
             followers: tokio::sync::Mutex::default(),
             fault: Mutex::default(),
+            damage: Mutex::default(),
         })
     }
 
@@ -115,8 +118,7 @@ impl Archive {
 
     /// The entries of `machine` that it has, or none if its file cannot be used. `None`: it cannot say yet.
     pub(super) async fn span(&self, machine: &str, marker: Marker) -> Option<Range<u64>> {
-        let archived = lock(&self.machines).get(machine).cloned();
-        match archived.filter(|archived| archived.marker == marker) {
+        match self.current(machine).filter(|archived| archived.marker == marker) {
             Some(archived) => archived.file.span().await.ok(),
             None => lock(&self.fault).as_ref().map(|_| 0..0),
         }
@@ -155,7 +157,7 @@ impl Archive {
             Err(LogError::Machine(_)) => None,
             Err(error) => return Err(error),
         };
-        let before = lock(&self.machines).get(machine).cloned();
+        let before = self.current(machine);
         if before.as_ref().is_some_and(|archived| Some(archived.marker) == marker) {
             return Ok(());
         }
@@ -206,9 +208,35 @@ impl Archive {
         let fetching = holding.fetching.filter(|_| holding.checkpoint.is_none());
         status.fetching = fetching.map(|(_, has, of)| (has, of));
         if status.state.is_up() {
-            let faults = holding.faults.into_iter().chain([lock(&self.fault).clone()]);
-            let fault = faults.flatten().next().map(|why| format!("{ARCHIVE_FAILS}: {why}"));
-            status.fault = fault.or(status.fault.take());
+            let fault = self.failure(machine).map(|why| format!("{ARCHIVE_FAILS}: {why}"));
+            let damage = lock(&self.damage)
+                .as_ref()
+                .map(|what| format!("its archive is damaged: {what}"));
+            status.fault = fault.or(status.fault.take()).or(damage);
+        }
+    }
+
+    pub(super) fn current(&self, machine: &str) -> Option<Arc<ArchivedMachine>> {
+        lock(&self.machines).get(machine).cloned()
+    }
+
+    fn failure(&self, machine: &str) -> Option<String> {
+        let faults = self
+            .current(machine)
+            .into_iter()
+            .flat_map(|it| it.holding.borrow().faults.clone());
+        faults.flatten().next().or_else(|| lock(&self.fault).clone())
+    }
+
+    pub(super) fn is_well(&self, machine: &str) -> bool {
+        self.failure(machine).is_none() && lock(&self.damage).is_none()
+    }
+
+    pub(super) fn note_damage(&self, damage: Option<String>) {
+        if std::mem::replace(&mut *lock(&self.damage), damage.clone()) != damage
+            && let Some(what) = damage
+        {
+            warn!("the archive is damaged: {what}; check this host's disk");
         }
     }
 }

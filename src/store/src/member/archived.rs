@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_protocol::log::{Index, Log, LogError, Row};
+use quorate_protocol::log::{Entry, Index, Log, LogError, Row};
 use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 use tracing::warn;
 
 use super::payloads::Payloads;
 use crate::checkpoints::{Named, contents};
-use crate::etcd::Etcd;
 use crate::etcd::keys::Marker;
 use crate::etcd::service::{Ask, Holding, StoredRow};
+use crate::etcd::{Etcd, archived};
 use crate::gathering::mend;
 use crate::payloads::Name;
 use crate::rpc::Refusal;
@@ -87,7 +87,7 @@ impl ArchivedMachine {
             }
             Ask::Rows { from, limit } => {
                 let rows = self.rows(from, limit.min(LIMIT_MAX)).await?.into_iter();
-                let rows: Vec<_> = rows.map(|it| StoredRow(it.index, it.term, it.id, it.entry)).collect();
+                let rows: Vec<_> = rows.map(StoredRow::from).collect();
                 answer(Some(rows).filter(|rows| !rows.is_empty()).ok_or(Refusal::Lacks)?)
             }
             Ask::Header((index, _)) => answer(file.header(index).await?.ok_or(Refusal::Lacks)?),
@@ -112,7 +112,9 @@ impl ArchivedMachine {
                 found.retain(|content| is_sound(content.hash, Some(&content.data)));
                 answer(found)
             }
-            Ask::Checkpoints => answer(file.at_hand().await?),
+            Ask::Keep(_) | Ask::Backlog => return Err(Refusal::Lacks),
+            Ask::Mend(rows) => answer(self.mend_rows(rows).await?),
+            Ask::Checkpoints => answer(file.sendable().await?),
             Ask::Keeps { of, waits } => answer(self.keeps(of, waits).await?),
             Ask::Begin { header, base, claim } => answer(self.begin(&header, base, claim).await?),
             Ask::PutContents(index, contents) => answer(file.put_contents(index, contents).await?),
@@ -139,6 +141,33 @@ impl ArchivedMachine {
             "the archive had a damaged entry; check this host's disk"
         );
         Ok(rows)
+    }
+
+    /// Whether the archive has this entry, and its payload.
+    pub(super) async fn has_sound(&self, index: Index) -> bool {
+        self.file
+            .tail(index, 1)
+            .await
+            .is_ok_and(|rows| rows.iter().any(|row| Entry::decode(row).is_ok()))
+    }
+
+    async fn mend_rows(&self, rows: Vec<StoredRow>) -> Result<(), LogError> {
+        let Holding { first, last, .. } = *self.holding.borrow();
+        for mut row in rows
+            .into_iter()
+            .map(Row::from)
+            .filter(|row| (first..=last).contains(&row.index) && archived::is_sound(row))
+        {
+            if !self.has_sound(row.index).await {
+                warn!(
+                    entry = row.index.0,
+                    "the archive had a damaged entry; check this host's disk"
+                );
+                self.payloads.keep(&self.store, self.marker, &mut row).await?;
+                self.file.put_rows(vec![row]).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Refuses unless the archive has this checkpoint whole.

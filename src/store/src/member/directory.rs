@@ -90,15 +90,19 @@ struct Kept {
     record: Record,
     /// A damaged rank would make all other members give their store up.
     checksum: String,
+    /// It shows when the one in `member` is damaged. Release 0.3.0 ignores it.
+    #[serde(default)]
+    fingerprint: String,
 }
 
 impl Kept {
-    fn new(generations: [u64; 2], record: Record) -> Kept {
+    fn new(generations: [u64; 2], record: Record, fingerprint: String) -> Kept {
         let checksum = hex::encode(checksum(&encode(&(generations, record)), 0));
         Kept {
             generations,
             record,
             checksum,
+            fingerprint,
         }
     }
 }
@@ -141,6 +145,13 @@ impl Directory {
                     |kept| kept.record,
                 );
             }
+            Some(_)
+                if let Some(kept) = directory
+                    .kept()
+                    .filter(|kept| kept.fingerprint == directory.fingerprint) =>
+            {
+                directory.write(kept.record)?
+            }
             Some(_) => {
                 let (path, key) = (directory.path.display(), settings.url.key_file.display());
                 return Err(MemberError::Settings(format!(
@@ -161,7 +172,7 @@ impl Directory {
 
     fn kept(&self) -> Option<Kept> {
         let kept: Kept = serde_json::from_slice(&fs::read(self.path.join(RECORD)).ok()?).ok()?;
-        (kept == Kept::new(kept.generations, kept.record)).then_some(kept)
+        (kept == Kept::new(kept.generations, kept.record, kept.fingerprint.clone())).then_some(kept)
     }
 
     pub(super) fn write(&mut self, record: Record) -> Result<(), MemberError> {
@@ -170,7 +181,8 @@ impl Directory {
             read(&self.path).map_or(0, |it| it.1),
             if is_open { record.generation } else { 0 },
         ];
-        let json = serde_json::to_string(&Kept::new(generations, record)).expect("it has only numbers and words");
+        let kept = Kept::new(generations, record, self.fingerprint.clone());
+        let json = serde_json::to_string(&kept).expect("it has only numbers and words");
         self.replace(RECORD, &json)?;
         self.replace(MEMBER, &format!("{} {}", self.fingerprint, generations[1]))?;
         self.record = record;
@@ -219,6 +231,19 @@ impl Directory {
         }
         absent(fs::remove_dir_all(&data)).map_err(io_error("remove", &data))?;
         Ok(to)
+    }
+
+    /// Keeps the archive's files until the next one is damaged.
+    pub(super) fn drop_archive(&self) -> Result<(), MemberError> {
+        let old = self.path.join("archive.old");
+        let moved = || {
+            absent(fs::remove_dir_all(&old))?;
+            fs::create_dir(&old)?;
+            ARCHIVE
+                .iter()
+                .try_for_each(|name| absent(fs::rename(self.path.join(name), old.join(name))))
+        };
+        moved().map_err(io_error("move the damaged archive to", &old))
     }
 
     pub(super) fn order(&self) -> Option<Order> {

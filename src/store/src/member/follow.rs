@@ -7,6 +7,7 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_host::space;
 use quorate_membership::keeping::Keeps;
 use quorate_protocol::log::{Index, Log, LogError};
 use tokio::time::{Instant, sleep};
@@ -254,10 +255,13 @@ impl ArchivedMachine {
     /// Removes some of what is not kept any more. Returns whether nothing of that is left.
     async fn remove_old(&self, removal: &mut Removal) -> Result<bool, LogError> {
         let (extent, holding) = (self.own(self.store.extent().await?)?, self.holding.borrow().clone());
-        let kept = self
-            .file
-            .newest(AGREED, extent.oldest.max(holding.first).min(holding.last))
-            .await?;
+        let mut oldest = extent.oldest.max(holding.first);
+        if space::is_short(&self.file.copy().0, 0)
+            && let Some((newest, _)) = self.file.newest(AGREED, holding.last).await?
+        {
+            oldest = oldest.max(Index(newest.0.saturating_sub(1))); // its node may still start from the one before
+        }
+        let kept = self.file.newest(AGREED, oldest.min(holding.last)).await?;
         let Some((oldest, _)) = kept else { return Ok(true) };
         if oldest > holding.first {
             self.holding

@@ -9,6 +9,7 @@ use quorate_membership::{Etcd, Hashes, Look, Process, Reason, Report, Stage, Ste
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use super::backlog::Backlog;
 use super::{LOOK_SOON, Member, version};
 use crate::etcd::client::Client;
 use crate::etcd::keys::random;
@@ -16,6 +17,7 @@ use crate::etcd::proto::EtcdStatus;
 use crate::etcd::quorum::At;
 use crate::etcd::status::{MemberState, reports};
 use crate::etcd::url;
+use crate::notes::Notes;
 
 /// How often the other members are asked for their reports while this one votes.
 const SURVEY_EVERY: Duration = Duration::from_secs(2);
@@ -253,12 +255,18 @@ impl Member {
             _ if self.failure.is_some() => self.failure.clone(),
             _ if status.is_some_and(|status| status.has_alarm) => Some("etcd is full, and takes no writes".to_owned()),
             _ if !look.has_room => Some("its disk is nearly full".to_owned()),
-            _ => self.probe.fault().or_else(|| self.disabled_unit()),
+            _ => self
+                .probe
+                .fault()
+                .or_else(|| self.missing_data())
+                .or_else(|| self.disabled_unit()),
         };
         self.post_record();
         self.board.set(state, fault);
         let reported = &mut self.board.get().reported;
-        (reported.is_recovering, reported.roster) = (look.is_recovering, self.controller.roster().clone());
+        // Until its rank is that of the opened store, another recovery must not take this one for given up.
+        let opens = look.record.stage == Stage::Provisional && matches!(step, Step::Write(_));
+        (reported.is_recovering, reported.roster) = (look.is_recovering || opens, self.controller.roster().clone());
         reported.status.memory_bytes = self.process.as_ref().map_or(0, super::Process::memory_bytes);
         if let Some(status) = status {
             (reported.status.database_bytes, reported.status.version) = (status.file_bytes, status.version.clone());
@@ -267,6 +275,13 @@ impl Member {
             reported.status.voters = self.names_of_voters(view);
         } else if look.record.stage != Stage::Member {
             reported.status.voters.clear();
+        }
+    }
+
+    fn missing_data(&self) -> Option<String> {
+        match self.settings.guest_files {
+            Some(_) => Notes::of(&self.settings.state_dir, &self.settings.machine).summary(),
+            None => Backlog::of(&self.settings).fault(),
         }
     }
 

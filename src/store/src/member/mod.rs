@@ -7,6 +7,8 @@
 //!     etcd/, tls/      etcd's data, and its certificate
 //!     archive.sqlite   the log and the checkpoints, with the tables and views of the SQLite store; not on a witness
 //!     payloads/        the long entries, which etcd and the archive only name
+//!     backlog/         on a witness, the entries that a node's host has missed
+//!     archive.old/     the last archive that was damaged
 //!     probe            is written every few seconds, to see whether the disk works
 //!     etcd.old/        etcd's data before the last repair
 //!     aside/N/         etcd's data, the archive and the payloads of a store that was given up
@@ -18,6 +20,7 @@
 mod adopt;
 mod archive;
 mod archived;
+mod backlog;
 mod confirm;
 mod directory;
 mod disk;
@@ -26,6 +29,7 @@ mod follow;
 mod look;
 mod payloads;
 mod process;
+mod scrub;
 mod seed;
 mod server;
 mod steps;
@@ -122,6 +126,8 @@ struct Posted {
     generation: u64,
     /// See [`Look::caller`](quorate_membership::Look::caller).
     caller: Option<(SocketAddr, Rank)>,
+    /// The archive is damaged, and begins anew.
+    drops_archive: bool,
     /// Until when a drill wants the member to stand still.
     pause: watch::Sender<Option<Instant>>,
 }
@@ -247,6 +253,11 @@ impl Member {
         let mut drill = self.board.get().pause.subscribe();
         loop {
             self.directory.check()?;
+            if self.board.get().drops_archive {
+                self.reconnect().await?;
+                self.directory.drop_archive()?;
+                warn!("the damaged archive is set aside, and a new one follows the other hosts");
+            }
             if !self.serve()? {
                 sleep(LOOK_EVERY).await;
                 continue;
@@ -328,6 +339,7 @@ impl Member {
         if let Some(server) = self.server.take() {
             server.close().await;
         }
+        self.board.get().drops_archive = false;
         self.client = Client::new(self.settings.url.clone(), Some(self.me))?;
         Ok(())
     }

@@ -15,9 +15,9 @@ use tokio::time::sleep;
 use tracing::debug;
 
 use super::archive::Archive;
+use super::backlog::Backlog;
 use super::directory::has_room;
 use super::{Board, TIMEOUT, confirm};
-use crate::etcd::client::Client;
 use crate::etcd::keys::{MACHINES, Marker, decode};
 use crate::etcd::proto::{Outcome, Txn};
 use crate::etcd::{Etcd, machines};
@@ -126,10 +126,12 @@ impl Payloads {
     }
 }
 
-/// Removes payloads.
+/// Removes payloads, and a witness's backlog.
 pub(super) struct Sweeper {
     pub payloads: Arc<Payloads>,
-    pub client: Client,
+    /// Of the member's machine.
+    pub store: Etcd,
+    pub backlog: Backlog,
     pub board: Board,
     /// `None`: the member is a witness.
     pub archive: Option<Arc<Archive>>,
@@ -140,6 +142,9 @@ impl Sweeper {
         let mut swept = BTreeMap::new();
         loop {
             sleep(SWEEP_EVERY).await;
+            if let Err(error) = self.backlog.release(&self.store).await {
+                debug!(%error, "the backlog cannot be removed now");
+            }
             if let Err(error) = self.sweep(&mut swept).await {
                 debug!(%error, "payloads cannot be removed now");
             }
@@ -153,9 +158,9 @@ impl Sweeper {
         if unknown.is_empty() {
             return Ok(());
         }
-        confirm::own_generation(&self.client, &self.board).await?;
-        for name in machines(&self.client, TIMEOUT).await? {
-            let extent = Etcd::new(self.client.clone(), &name, TIMEOUT).extent().await?;
+        confirm::own_generation(self.store.client(), &self.board).await?;
+        for name in machines(self.store.client(), TIMEOUT).await? {
+            let extent = Etcd::new(self.store.client().clone(), &name, TIMEOUT).extent().await?;
             let contents = extent.marker.contents;
             unknown.retain(|it| *it != contents);
             self.payloads
@@ -167,7 +172,13 @@ impl Sweeper {
                 },
                 None => None,
             };
-            let entries = needless(extent.floor.0, extent.oldest.0, archived).map(|it| it.start.min(it.end)..it.end);
+            let floor = self
+                .backlog
+                .span(extent.marker)
+                .next()
+                .unwrap_or(u64::MAX)
+                .min(extent.floor.0);
+            let entries = needless(floor, extent.oldest.0, archived).map(|it| it.start.min(it.end)..it.end);
             if swept.get(&contents) != Some(&entries) {
                 let ranges = entries.clone();
                 let remove = move |files: &Files| ranges.iter().try_for_each(|it| files.remove(contents, it));
@@ -182,7 +193,13 @@ impl Sweeper {
                     .iter()
                     .all(|pair| decode::<Marker>(pair).is_ok_and(|it| it.contents != contents))
             };
-            confirm::most_find(&self.client, &self.board, |txn: Txn| txn.get_all(MACHINES, 0), is_gone).await?;
+            confirm::most_find(
+                self.store.client(),
+                &self.board,
+                |txn: Txn| txn.get_all(MACHINES, 0),
+                is_gone,
+            )
+            .await?;
             self.payloads.forget(|it| it.contents == contents);
             self.payloads
                 .on_disk(move |files| files.remove_machine(contents))

@@ -2,7 +2,6 @@
 //!
 //! Appends wait for payloads, so the service has a thread of its own. The archive has another one, with a lower priority.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,12 +14,13 @@ use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
 
 use super::archive::Archive;
+use super::backlog::Backlog;
 use super::payloads::{Payloads, Sweeper};
-use super::{Board, MemberError, Settings, archive_file};
+use super::{Board, MemberError, Settings, TIMEOUT, archive_file, scrub};
 use crate::etcd::client::Client;
-use crate::etcd::files::{self, DIRECTORY_EXTENSION};
-use crate::etcd::service::{METHOD, Request};
+use crate::etcd::service::{Ask, METHOD, Request};
 use crate::etcd::status::Reported;
+use crate::etcd::{Etcd, files};
 use crate::rpc::Refusal;
 use crate::rpc::serving::{HANDSHAKES_MAX, Worker, answer, serve};
 use crate::rpc::tls::Identity;
@@ -33,8 +33,13 @@ const ANSWERED_WITHIN: Duration = Duration::from_millis(10);
 struct Service {
     board: Board,
     payloads: Arc<Payloads>,
-    /// The archive, and the directories of the guest's first files and of later ones. `None`: it is a witness.
-    kept: Option<(Arc<Archive>, [PathBuf; 2])>,
+    /// `None`: it is a witness.
+    archive: Option<Arc<Archive>>,
+    backlog: Backlog,
+    client: Client,
+    /// This member's position.
+    me: usize,
+    files: Arc<files::Sender>,
     /// Of the archive's thread.
     background: Handle,
 }
@@ -79,32 +84,32 @@ pub(super) fn start(
         TcpListener::from_std(socket).map_err(failed)?
     };
     let payloads = Payloads::beside(&file);
-    let archive = |files| {
-        (
-            Archive::new(client.clone(), me, file, board.clone(), Arc::clone(&payloads)),
-            [
-                files,
-                settings
-                    .state_dir
-                    .join(format!("{}.{DIRECTORY_EXTENSION}", settings.machine)),
-            ],
-        )
-    };
-    let kept = settings.guest_files.clone().map(archive);
+    let archive = settings.guest_files.as_ref();
+    let archive = archive.map(|_| Archive::new(client.clone(), me, file, board.clone(), Arc::clone(&payloads)));
     let sweeper = Sweeper {
         payloads: Arc::clone(&payloads),
-        archive: kept.as_ref().map(|(archive, _)| Arc::clone(archive)),
+        archive: archive.clone(),
         board: board.clone(),
-        client,
+        backlog: Backlog::of(settings),
+        store: Etcd::new(client.clone(), &settings.machine, TIMEOUT),
     };
     if let Some(archive) = sweeper.archive.clone() {
-        back.runtime.spawn(archive.follow());
+        back.runtime.spawn(Arc::clone(&archive).follow());
+        back.runtime.spawn(scrub::run(archive, settings.machine.clone()));
     }
     back.runtime.spawn(sweeper.run());
     let service = Service {
         board,
         payloads: Arc::clone(&payloads),
-        kept,
+        archive,
+        backlog: Backlog::of(settings),
+        client,
+        me,
+        files: Arc::new(files::Sender::new(
+            &settings.state_dir,
+            &settings.machine,
+            settings.guest_files.clone(),
+        )),
         background: back.runtime.clone(),
     };
     front.runtime.spawn(accept(listener, acceptor, Arc::new(service)));
@@ -134,7 +139,7 @@ async fn accept(listener: TcpListener, acceptor: TlsAcceptor, service: Arc<Servi
 impl Service {
     fn reported(&self, machine: &str) -> Reported {
         let mut reported = self.board.get().reported.clone();
-        if let Some((archive, _)) = &self.kept {
+        if let Some(archive) = &self.archive {
             archive.describe(machine, &mut reported.status);
         }
         reported
@@ -143,7 +148,7 @@ impl Service {
     /// `rest`: the bytes that follow the request.
     async fn answer(&self, request: Request, rest: Bytes) -> Result<Vec<u8>, Refusal> {
         let failed = |error: tokio::task::JoinError| Refusal::Failed(error.to_string());
-        match (request, &self.kept) {
+        match (request, &self.archive) {
             (Request::Status { machine }, _) => Ok(answer(self.reported(&machine).status)),
             (Request::Report { machine, from }, _) => {
                 self.board.note_caller(from);
@@ -163,15 +168,23 @@ impl Service {
                 });
                 Ok(answer(()))
             }
-            (_, None) => Err(Refusal::Lacks),
-            (Request::File { name, number, has }, Some((_, directories))) => {
-                let directories = directories.clone();
-                let piece = self
-                    .background
-                    .spawn_blocking(move || files::serve(&directories, &name, number, has));
+            (Request::Archive { machine, marker, ask }, None) => {
+                let (backlog, payloads, me) = (self.backlog.clone(), Arc::clone(&self.payloads), self.me);
+                let store = Etcd::new(self.client.clone(), &machine, TIMEOUT);
+                let answered = async move {
+                    match *ask {
+                        Ask::Keep(end) => backlog.keep((&store, me), &payloads, (marker, end)).await.map(answer),
+                        ask => backlog.answer(marker, &ask),
+                    }
+                };
+                self.background.spawn(answered).await.map_err(failed)?
+            }
+            (Request::File { name, number, has }, _) => {
+                let files = Arc::clone(&self.files);
+                let piece = self.background.spawn_blocking(move || files.piece(&name, number, has));
                 piece.await.map_err(failed)?.map(answer)
             }
-            (Request::Archive { machine, marker, ask }, Some((archive, _))) => {
+            (Request::Archive { machine, marker, ask }, Some(archive)) => {
                 let archive = Arc::clone(archive);
                 let answered = async move { archive.archived(&machine, marker).await?.answer(*ask).await };
                 self.background.spawn(answered).await.map_err(failed)?

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use quorate_membership::backlog::first_needed;
 use quorate_protocol::log::{APPENDS_MAX, Index, LogError};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
@@ -13,8 +15,9 @@ use crate::etcd::client::unavailable;
 use crate::etcd::keys::{FULL, Marker};
 use crate::etcd::log::remove_before;
 use crate::etcd::proto::{EtcdStatus, Message, Txn};
-use crate::etcd::service::Holding;
+use crate::etcd::service::{Ask, Holding};
 use crate::etcd::{Etcd, archives, hand_over, is_enough, machines};
+use crate::rpc::is_too_old;
 
 /// The newest rows stay in etcd: appends build on them.
 const ROWS_KEPT: u64 = 2 * APPENDS_MAX as u64;
@@ -28,11 +31,15 @@ const DEFRAGMENT_WITHIN: Duration = Duration::from_secs(60);
 /// Appends wait above the first, until etcd is below the second again.
 const FULL_BYTES: u64 = QUOTA_BYTES / 2;
 const ROOMY_BYTES: u64 = QUOTA_BYTES / 4;
+/// A larger etcd is trimmed although a witness has not taken the rows.
+const WAITING_BYTES_MAX: u64 = 64 << 20;
 /// What is not urgent is done with one look in so many.
 const LOOKS_PER_ROUND: u64 = 10;
 
+/// All of it is about one etcd cluster: a recovery begins another one, whose revisions start anew.
 #[derive(Debug, Default)]
 pub(super) struct Upkeep {
+    cluster: u64,
     looks: u64,
     compacted: u64,
     /// What enough archives had at the last look. Trimming lags by that, so that the others need not ask them.
@@ -43,6 +50,13 @@ impl Upkeep {
     pub(super) async fn look(&mut self, member: &Member, status: &EtcdStatus) {
         if !status.leads() {
             return;
+        }
+        let cluster = status.origin.cluster;
+        if self.cluster != cluster {
+            *self = Upkeep {
+                cluster,
+                ..Upkeep::default()
+            };
         }
         self.looks += 1;
         // Without a quorum, its requests wait for their timeouts, while the member still reports that it leads.
@@ -71,10 +85,18 @@ impl Upkeep {
                 .as_ref()
                 .is_some_and(|it| it.payloads.has_untrimmed(extent.marker));
             if end.0 >= extent.floor.0 + if is_large || has_payloads { 1 } else { TRIM_ROWS } {
-                let archived = archived(&store.holdings(&archives, extent.marker).await);
+                let holdings = store.holdings(&archives, extent.marker).await;
+                let archived = archived(&holdings);
                 let earlier = before.get(&name).filter(|(marker, _)| *marker == extent.marker);
                 let earlier = earlier.map_or(Index(0), |(_, earlier)| archived.min(*earlier));
-                trim(&store, extent.marker, earlier.max(extent.oldest).min(end)).await?;
+                let floor = earlier.max(extent.oldest).min(end);
+                let is_needed =
+                    name == member.settings.machine && first_needed(&Holding::archived(&holdings)) < floor.0;
+                let may_wait = status.used_bytes < WAITING_BYTES_MAX;
+                if !is_needed || hand_to_witnesses(member, &store, &archives, (extent.marker, floor)).await || !may_wait
+                {
+                    trim(&store, extent.marker, floor).await?;
+                }
                 self.archived.insert(name, (extent.marker, archived));
             }
             if is_round {
@@ -115,6 +137,15 @@ fn archived(holdings: &[Option<Holding>]) -> Index {
     lasts.sort_unstable_by(|one, other| other.cmp(one));
     let have = (1..=lasts.len()).find(|have| is_enough(*have, lasts.len() - have, holdings.len()));
     have.map_or(Index(0), |have| lasts[have - 1].next())
+}
+
+/// Whether each voter without an archive has put the rows before `end` into its backlog, or never will.
+async fn hand_to_witnesses(member: &Member, store: &Etcd, archives: &[usize], (marker, end): (Marker, Index)) -> bool {
+    let voters = member.board.get().reported.status.voters.clone();
+    let voters = voters.iter().filter_map(|name| member.client.url().position(name));
+    let ask = |at| store.ask::<()>(at, marker, Ask::Keep(end));
+    let answers = join_all(voters.filter(|at| !archives.contains(at)).map(ask)).await;
+    answers.iter().all(|answer| answer.is_ok() || is_too_old(answer))
 }
 
 async fn trim(store: &Etcd, marker: Marker, floor: Index) -> Result<(), LogError> {

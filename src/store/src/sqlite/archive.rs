@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_protocol::log::{Index, LogError, Row};
-use rusqlite::{Connection, OpenFlags, OptionalExtension, Transaction, TransactionBehavior, params};
+use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension, Transaction, TransactionBehavior, params};
 
 use super::{Failure, Sqlite, call, column, connect, number, persist};
 use crate::checkpoints::{Named, Readable};
@@ -50,6 +50,21 @@ impl Sqlite {
             let mut names = to.prepare(NAMES)?;
             Ok(names.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?)
         })
+    }
+
+    /// Whether the archive at `path` contradicts itself. This reads all of it, and blocks the thread.
+    pub(crate) fn is_corrupt(path: &Path) -> bool {
+        let check = || {
+            let to = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
+            to.prepare(NAMES)?;
+            to.query_row("PRAGMA integrity_check(1)", [], |row| row.get::<_, String>(0))
+        };
+        // The last one is that of a missing table.
+        let codes = [ErrorCode::DatabaseCorrupt, ErrorCode::NotADatabase, ErrorCode::Unknown].map(Some);
+        check().map_or_else(
+            |error| codes.contains(&error.sqlite_error_code()),
+            |found| found != "ok",
+        )
     }
 
     /// Runs `what` with the machine's number, in order with the calls about checkpoints.

@@ -66,7 +66,7 @@ impl Sqlite {
     }
 
     /// The whole checkpoints, without the hollow ones that the copy has lost.
-    pub(crate) async fn at_hand(&self) -> Result<Vec<Index>, LogError> {
+    pub(crate) async fn sendable(&self) -> Result<Vec<Index>, LogError> {
         let (machine, copy) = (self.machine, self.copy());
         let read = move |to: &Connection| {
             let (mut whole, mut found) = (to.prepare_cached(WHOLE)?, Vec::new());

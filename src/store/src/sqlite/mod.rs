@@ -208,7 +208,7 @@ impl Sqlite {
     }
 
     /// SQLite would go on with a file that was removed or replaced, and all would be gone when the node ends.
-    fn check_file(&self) -> Result<(), LogError> {
+    pub(crate) fn check_file(&self) -> Result<(), LogError> {
         let (path, opened) = &self.file;
         match inode(path) == *opened {
             true => Ok(()),

@@ -192,3 +192,74 @@ async fn changes_of_a_checkpoint_that_is_removed_meanwhile_are_not_fetched_again
     assert_eq!(loaded.guest.current_digest(), last);
     assert_eq!(slot_of_first(&copy.state().runs), fetched);
 }
+
+#[tokio::test]
+async fn after_a_restart_each_checkpoint_gives_its_own_space_back() {
+    let (mut site, mut node) = listed().await;
+    for _ in 0..4 {
+        site.write(&mut node, 0..500);
+        site.checkpoint(&mut node).await;
+    }
+    drop(node);
+    let node = site.start(&site.store).await.unwrap();
+    let mut before = usize::MAX;
+    for count in (1..=4).rev() {
+        keep_last(&site, &node, count).await;
+        assert_eq!(checked(&site).len(), count);
+        assert!(
+            std::mem::replace(&mut before, blocks_on_disk(&site)) >= before + 490,
+            "{count}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn damage_in_an_index_is_not_passed_on_and_only_its_checksums_need_no_other_host() {
+    let (mut site, mut node) = listed().await;
+    site.write(&mut node, 0..300);
+    let state = site.checkpoint(&mut node).await;
+    drop(node);
+    let is_readable = || {
+        site.directory
+            .kept()
+            .is_some_and(|it| it.blocks().unwrap().all(|block| block.is_ok()))
+    };
+    let (run, bare) = (site.files(".index").remove(0), site.bare_store().await.unwrap());
+    let sound = fs::read(&run).unwrap();
+    for damaged in [
+        &sound[48..],
+        &sound[..128 * 48],
+        &[&sound[..7], &[!sound[7]], &sound[8..]].concat(),
+    ] {
+        fs::write(&run, damaged).unwrap();
+        assert!(!is_readable());
+    }
+    fs::write(run, sound).unwrap();
+    // Release 0.3.0 has written none.
+    for harm in [
+        |file: &PathBuf| garble(file, 0),
+        |file: &PathBuf| fs::remove_file(file).unwrap(),
+    ] {
+        site.files(".sums").iter().for_each(harm);
+        assert_eq!(site.start(&bare).await.unwrap().guest.current_digest(), state);
+        assert!(is_readable() && site.files(".sums").len() == 1);
+    }
+}
+
+#[tokio::test]
+async fn a_recovery_takes_the_entries_that_only_the_store_has() {
+    let (mut site, mut node) = listed().await;
+    site.checkpoint(&mut node).await;
+    let (file, before) = (site.files("journal.0").remove(0), site.story.last.index);
+    let journal = fs::read(&file).unwrap();
+    let last = (0..3).map(|_| site.run(&mut node, vec![])).last().unwrap();
+    site.store.overwrite(site.story.entry(vec![]).to_row()); // nobody has signed it
+    fs::write(file, journal).unwrap();
+    let end = || Plan::best(&site.directory, &site.genesis, None).last.index;
+    assert_eq!(end(), before);
+    let log = quorate_store::AnyLog::Memory(site.bare_store().await.unwrap());
+    crate::recovery::salvage::salvage(&log, &site.directory, (&site.genesis, site.keys.public()))
+        .await
+        .unwrap();
+    assert_eq!(end(), last.index);
+}

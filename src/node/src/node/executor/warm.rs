@@ -207,7 +207,7 @@ impl RunningGuest {
 
     /// The newest mark that is not after the copy's checkpoint.
     fn kept(&self) -> Option<Index> {
-        let kept = self.copy.as_ref()?.checkpoint()?;
+        let kept = self.copy.as_ref()?.base()?;
         self.marks.range(..=kept).next_back().map(|(index, _)| *index)
     }
 }

@@ -1,0 +1,182 @@
+//! The thread that fetches damaged pieces of the guest's files. In a node, it also reads all pieces, slowly and once a day.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use quorate_store::checked::{CheckedFile, PIECE_BYTES};
+use quorate_store::etcd::files::{self as members, DIRECTORY_EXTENSION};
+use quorate_store::etcd::url::SCHEME;
+use quorate_store::notes::{Notes, RETRY_EVERY, SCRUB_EVERY, SCRUB_FIRST, SCRUBBED_BYTES_PER_S, Spot};
+use quorate_store::{self as store, Missing};
+use tracing::{error, warn};
+
+use crate::files::stored;
+
+const TICK: Duration = Duration::from_secs(1);
+/// How long the other hosts are tried for one piece.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A reader needs a piece. It gets no reply if there is no sound one.
+pub(super) struct Job {
+    pub file: Arc<CheckedFile>,
+    pub number: u64,
+    pub reply: SyncSender<Arc<Vec<u8>>>,
+}
+
+pub(super) struct Shared {
+    pub machine: String,
+    pub is_node: bool,
+    pub notes: Notes,
+    pub state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    /// Of the store.
+    pub url: String,
+    /// Those that were opened, by their keys.
+    pub files: BTreeMap<u64, Arc<CheckedFile>>,
+    pub confirmed: BTreeSet<u64>,
+    /// The names of the surveys that this process has used.
+    pub surveys: BTreeSet<String>,
+    pub has_waited_in_vain: bool,
+    /// The piece that was fetched last, and its hash. A command has no other place for it.
+    pub fetched: Option<([u8; 32], Arc<Vec<u8>>)>,
+}
+
+pub(super) fn publish(file: &CheckedFile) {
+    if let Err(error) = file.publish() {
+        warn!(%error, file = %file.path().display(), "the checksums of one of the guest's files cannot be stored");
+    }
+}
+
+impl Shared {
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn confirmed(&self, key: u64) -> Option<Arc<CheckedFile>> {
+        let state = self.state();
+        state.files.get(state.confirmed.get(&key)?).cloned()
+    }
+
+    fn is_in(&self, path: &Path, extension: &str) -> bool {
+        path.parent()
+            .is_some_and(|it| it.ends_with(format!("{}.{extension}", self.machine)))
+    }
+
+    /// Whether `quorate init`, `join` or the node has written the file. All hosts then have the same bytes under its name.
+    pub(super) fn is_ours(&self, path: &Path) -> bool {
+        self.is_in(path, "guest") || self.is_in(path, DIRECTORY_EXTENSION)
+    }
+
+    pub(super) fn run(&self, queue: &Receiver<Job>) {
+        let now = Instant::now();
+        let (mut due, mut retry_at, mut scrub_at, mut next, mut turn) = (now + TICK, now, now + SCRUB_FIRST, (0, 0), 0);
+        loop {
+            match queue.recv_timeout(due.saturating_duration_since(Instant::now())) {
+                Ok(Job { file, number, reply }) => match self.sound_piece(&file, number) {
+                    Some(piece) => drop(reply.send(piece)),
+                    None => self.state().has_waited_in_vain = true,
+                },
+                Err(RecvTimeoutError::Disconnected) => return,
+                Err(RecvTimeoutError::Timeout) if self.state().confirmed.is_empty() => due = Instant::now() + TICK,
+                Err(RecvTimeoutError::Timeout) => {
+                    if Instant::now() >= scrub_at && self.scrub(&mut next).is_none() {
+                        (scrub_at, next) = (Instant::now() + SCRUB_EVERY, (0, 0));
+                    }
+                    if Instant::now() >= retry_at && !self.mend_noted(turn) {
+                        (retry_at, turn) = (Instant::now() + RETRY_EVERY, turn + 1);
+                    }
+                    due = Instant::now() + TICK;
+                }
+            }
+        }
+    }
+
+    /// Reads some pieces from this file's `key` and this `number` on. `None`: all have been read.
+    fn scrub(&self, (key, number): &mut (u64, u64)) -> Option<()> {
+        for _ in 0..SCRUBBED_BYTES_PER_S / PIECE_BYTES {
+            *key = *self.state().confirmed.range(*key..).next()?;
+            match self.confirmed(*key).map(|file| (file.filled_from(*number), file)) {
+                Some((Some(filled), file)) => {
+                    drop(file.piece(filled)); // that notes any damage
+                    *number = filled + 1;
+                }
+                ended => {
+                    ended.iter().for_each(|(_, file)| publish(file));
+                    (*key, *number) = (key.checked_add(1)?, 0);
+                }
+            }
+        }
+        Some(())
+    }
+
+    /// Mends for about a tick. False: a piece is not to be had. Each `turn` begins with another one.
+    fn mend_noted(&self, turn: usize) -> bool {
+        let piece = |spot| match spot {
+            Spot::Piece { file, number } => Some((self.confirmed(file)?, number)),
+            _ => None,
+        };
+        let (noted, begun) = (Vec::from_iter(self.notes.all().filter_map(piece)), Instant::now());
+        let in_turn = noted.iter().skip(turn % noted.len().max(1));
+        in_turn
+            .take_while(|_| begun.elapsed() < TICK)
+            .all(|(file, number)| self.sound_piece(file, *number).is_some())
+    }
+
+    fn sound_piece(&self, file: &CheckedFile, number: u64) -> Option<Arc<Vec<u8>>> {
+        let piece = file.piece(number).map(Arc::new).or_else(|| self.fetch(file, number))?;
+        if self.is_node {
+            match file.mend(number, &piece) {
+                Ok(()) => self.notes.remove(Spot::Piece {
+                    file: file.key(),
+                    number,
+                }),
+                Err(error) => {
+                    error!(%error, file = %file.path().display(), "a sound piece of this file cannot be stored")
+                }
+            }
+        }
+        Some(piece)
+    }
+
+    fn fetch(&self, file: &CheckedFile, number: u64) -> Option<Arc<Vec<u8>>> {
+        let (hash, path, url) = (file.hash(number)?, file.path(), self.state().url.clone());
+        if let Some((_, piece)) = self.state().fetched.clone().filter(|last| last.0 == hash) {
+            return Some(piece);
+        }
+        let (name, all) = (path.file_name()?.to_string_lossy(), stored::name(&self.machine));
+        let fetched = async {
+            if url.starts_with(SCHEME) {
+                return members::piece(&url, &name, (number, hash), TIMEOUT).await;
+            }
+            let machine = if self.is_in(path, DIRECTORY_EXTENSION) {
+                format!("{all}/{name}")
+            } else {
+                all
+            };
+            let store = store::open(&url, &machine, TIMEOUT, Missing::Refuse).await.ok()?;
+            stored::piece(&store, &name, number)
+                .await
+                .filter(|piece| blake3::hash(piece) == hash)
+        };
+        let (runtime, file) = (
+            tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .ok()?,
+            path.display(),
+        );
+        let Some(piece) = runtime.block_on(fetched).map(Arc::new) else {
+            error!(%file, mib = number, "one of the guest's files is damaged, and no other host sends that part");
+            return None;
+        };
+        warn!(%file, mib = number, "a damaged part of one of the guest's files was fetched again; check this host's disk");
+        self.state().fetched = Some((hash, Arc::clone(&piece)));
+        Some(piece)
+    }
+}

@@ -1,0 +1,267 @@
+//! One of the guest's files, of which every read is checked.
+//!
+//! ```text
+//!   STATE_DIR/MACHINE.checks/
+//!     KEY.table     1 KiB for each piece that is not zero, with the CRC-32 of its blocks; a sealed `Head`; its length in 8 bytes
+//!     KEY.mended    sound pieces, at their offsets. The node may not write the file itself
+//! ```
+//! A node writes a table after the log has confirmed the file that it was made from. The hashes in its head decide whether a piece is
+//! sound. The checksums only spare a short read the whole piece.
+
+#![allow(missing_docs, clippy::missing_errors_doc, clippy::must_use_candidate)] // only our own crates use it
+
+use std::fs::File;
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use machine::state::parts::BLOCK_BYTES;
+use nix::errno::Errno;
+use nix::unistd::{Whence, lseek};
+use serde::{Deserialize, Serialize};
+
+use crate::copies::{seal, unseal};
+use crate::notes::{Notes, Spot};
+
+pub const PIECE_BYTES: u64 = 1 << 20;
+const BLOCK: u64 = BLOCK_BYTES as u64;
+const SUMS_BYTES: u64 = PIECE_BYTES / BLOCK * 4;
+
+pub fn directory(state_dir: &Path, machine: &str) -> PathBuf {
+    state_dir.join(format!("{machine}.checks"))
+}
+
+/// A file's inode, and the time of its last change.
+type Stamp = (u64, i64, i64);
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Head {
+    key: u64,
+    bytes: u64,
+    /// Of a file that the operator may replace. `None`: it is one of ours, so any change is damage.
+    stamp: Option<Stamp>,
+    /// The number and the BLAKE3 of each piece that is not zero, ascending. Zeroes fill the last one.
+    pieces: Vec<(u64, [u8; 32])>,
+}
+
+#[derive(Debug)]
+pub struct CheckedFile {
+    path: PathBuf,
+    directory: PathBuf,
+    head: Head,
+    table: File,
+    /// Either may be missing.
+    original: Option<File>,
+    mended: Option<File>,
+}
+
+pub fn key(path: &Path) -> u64 {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    u64::from_le_bytes(
+        *blake3::hash(path.as_os_str().as_bytes())
+            .as_bytes()
+            .first_chunk()
+            .expect("a hash is longer"),
+    )
+}
+
+fn stamp(file: &File) -> io::Result<Stamp> {
+    file.metadata().map(|it| (it.ino(), it.ctime(), it.ctime_nsec()))
+}
+
+fn sums(blocks: &[u8]) -> Vec<u8> {
+    blocks
+        .chunks(BLOCK_BYTES)
+        .flat_map(|block| crc32fast::hash(block).to_le_bytes())
+        .collect()
+}
+
+/// Fills `buffer` from a file that ends after so many `bytes`, and then with zeroes.
+pub(crate) fn read_padded(file: &File, bytes: u64, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+    let (inside, beyond) = buffer.split_at_mut(bytes.saturating_sub(offset).min(buffer.len() as u64) as usize);
+    beyond.fill(0);
+    file.read_exact_at(inside, offset)
+}
+
+/// Where the hole at `offset` ends; `offset` if there is none.
+pub(crate) fn hole_end(file: &File, offset: u64) -> u64 {
+    match lseek(file, offset.cast_signed(), Whence::SeekData) {
+        Err(Errno::ENXIO) => u64::MAX,
+        found => found.map_or(offset, i64::cast_unsigned),
+    }
+}
+
+fn open_own(directory: &Path, (key, ending): (u64, &str), writes: bool) -> io::Result<File> {
+    let path = directory.join(format!("{key:016x}.{ending}"));
+    File::options()
+        .read(true)
+        .write(writes)
+        .create(writes && ending == "mended")
+        .mode(0o600)
+        .open(path)
+}
+
+impl CheckedFile {
+    /// `None`: `directory` has no sound table of the file at `path`. Only the node opens it so that it `mends`.
+    pub fn open(directory: &Path, path: &Path, mends: bool) -> Option<CheckedFile> {
+        let (key, mut length) = (key(path), [0; 8]);
+        let table = open_own(directory, (key, "table"), mends).ok()?;
+        let end = table.metadata().ok()?.len().checked_sub(8)?;
+        table.read_exact_at(&mut length, end).ok()?;
+        let start = end.checked_sub(u64::from_le_bytes(length))?;
+        let mut sealed = vec![0; (end - start) as usize];
+        table.read_exact_at(&mut sealed, start).ok()?;
+        let (head, original): (Head, _) = (unseal(&sealed)?, File::open(path).ok());
+        let is_same = head.stamp.is_none() || head.stamp == original.as_ref().and_then(|file| stamp(file).ok());
+        (head.key == key && is_same).then(|| CheckedFile {
+            mended: open_own(directory, (key, "mended"), mends).ok(),
+            path: path.to_owned(),
+            directory: directory.to_owned(),
+            head,
+            table,
+            original,
+        })
+    }
+
+    /// Reads all so many `bytes` at `path`, and writes the checksums into the empty `table`. Nobody may change a file that `is_ours`.
+    pub fn survey(
+        directory: &Path,
+        (path, bytes): (&Path, u64),
+        is_ours: bool,
+        table: File,
+    ) -> io::Result<CheckedFile> {
+        let (key, original, mut pieces) = (key(path), File::open(path)?, Vec::new());
+        let stamp = Some(stamp(&original)?).filter(|_| !is_ours);
+        let (mut number, mut piece) = (hole_end(&original, 0) / PIECE_BYTES, vec![0; PIECE_BYTES as usize]);
+        while number < bytes.div_ceil(PIECE_BYTES) {
+            read_padded(&original, bytes, number * PIECE_BYTES, &mut piece)?;
+            if piece.chunks(BLOCK_BYTES).any(|block| block != [0; BLOCK_BYTES]) {
+                table.write_all_at(&sums(&piece), pieces.len() as u64 * SUMS_BYTES)?;
+                pieces.push((number, blake3::hash(&piece).into()));
+            }
+            number = hole_end(&original, (number + 1) * PIECE_BYTES) / PIECE_BYTES;
+        }
+        Ok(CheckedFile {
+            mended: Some(open_own(directory, (key, "mended"), true)?),
+            path: path.to_owned(),
+            directory: directory.to_owned(),
+            head: Head {
+                key,
+                bytes,
+                stamp,
+                pieces,
+            },
+            table,
+            original: Some(original),
+        })
+    }
+
+    /// Puts its table into the directory, unless that is there. A block device gets none, because no stamp shows its changes.
+    pub fn publish(&self) -> io::Result<()> {
+        let is_there =
+            CheckedFile::open(&self.directory, &self.path, false).is_some_and(|it| it.digest() == self.digest());
+        if is_there || self.head.stamp.is_some() && !self.path.is_file() {
+            return Ok(());
+        }
+        let copy_sums = |mut to: &File| {
+            let (mut sums, bytes) = ([0; SUMS_BYTES as usize], self.table.metadata()?.len());
+            (0..self.head.pieces.len() as u64).try_for_each(|rank| {
+                read_padded(&self.table, bytes, rank * SUMS_BYTES, &mut sums)?;
+                io::Write::write_all(&mut to, &sums)
+            })
+        };
+        let mut head = seal(&self.head);
+        head.extend((head.len() as u64).to_le_bytes());
+        quorate_host::durable::replace(
+            &self.directory.join(format!("{:016x}.table", self.key())),
+            &head,
+            copy_sums,
+        )
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub fn key(&self) -> u64 {
+        self.head.key
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.head.bytes
+    }
+
+    /// Stands for all of its contents.
+    pub fn digest(&self) -> [u8; 32] {
+        blake3::hash(&crate::rpc::encode(&(self.head.bytes, &self.head.pieces))).into()
+    }
+
+    /// The first piece from this `number` on that is not zero.
+    pub fn filled_from(&self, number: u64) -> Option<u64> {
+        let pieces = &self.head.pieces;
+        pieces
+            .get(pieces.partition_point(|piece| piece.0 < number))
+            .map(|piece| piece.0)
+    }
+
+    fn rank(&self, number: u64) -> Option<usize> {
+        self.head.pieces.binary_search_by_key(&number, |piece| piece.0).ok()
+    }
+
+    /// Fills `buffer` from the first of its two files in which it `is_sound`.
+    fn read_sound(&self, offset: u64, buffer: &mut [u8], is_sound: impl Fn(&[u8]) -> bool) -> bool {
+        let mut files = self.original.iter().chain(&self.mended);
+        files.any(|file| read_padded(file, self.head.bytes, offset, buffer).is_ok() && is_sound(buffer))
+    }
+
+    /// Reads within one piece, and opens no file. False: a block or its checksum is damaged, and [`CheckedFile::piece`] decides.
+    pub fn read(&self, offset: u64, buffer: &mut [u8]) -> bool {
+        let (Some(rank), skipped) = (self.rank(offset / PIECE_BYTES), (offset % BLOCK) as usize) else {
+            buffer.fill(0);
+            return true;
+        };
+        if skipped > 0 || !buffer.len().is_multiple_of(BLOCK_BYTES) {
+            let mut blocks = vec![0; (skipped + buffer.len()).next_multiple_of(BLOCK_BYTES)];
+            let is_sound = self.read(offset - skipped as u64, &mut blocks);
+            buffer.copy_from_slice(&blocks[skipped..][..buffer.len()]);
+            return is_sound;
+        }
+        let stored = &mut [0; SUMS_BYTES as usize][..buffer.len() / BLOCK_BYTES * 4];
+        self.table
+            .read_exact_at(stored, rank as u64 * SUMS_BYTES + offset % PIECE_BYTES / BLOCK * 4)
+            .is_ok()
+            && self.read_sound(offset, buffer, |blocks| sums(blocks) == *stored)
+    }
+
+    /// `None`: the piece is zero.
+    pub fn hash(&self, number: u64) -> Option<[u8; 32]> {
+        self.rank(number).map(|rank| self.head.pieces[rank].1)
+    }
+
+    /// `None`: it is damaged, and now there is a note of that.
+    pub fn piece(&self, number: u64) -> Option<Vec<u8>> {
+        let mut piece = vec![0; PIECE_BYTES as usize];
+        let is_sound = |hash| self.read_sound(number * PIECE_BYTES, &mut piece, |bytes| blake3::hash(bytes) == hash);
+        if self.hash(number).is_none_or(is_sound) {
+            return Some(piece);
+        }
+        let file = self.key();
+        Notes::beside(&self.directory).add(Spot::Piece { file, number });
+        None
+    }
+
+    /// Makes reads give this `piece`, which has the right hash.
+    pub fn mend(&self, number: u64, piece: &[u8]) -> io::Result<()> {
+        let (offset, mut found) = (number.saturating_mul(PIECE_BYTES), vec![0; piece.len()]);
+        let Some(rank) = self.rank(number).filter(|_| !self.read(offset, &mut found)) else {
+            return Ok(());
+        };
+        self.table.write_all_at(&sums(piece), rank as u64 * SUMS_BYTES)?;
+        if !self.read(offset, &mut found) {
+            let mended = self.mended.as_ref().ok_or(io::ErrorKind::NotFound)?;
+            mended.write_all_at(piece, offset).and_then(|()| mended.sync_data())?;
+        }
+        Ok(())
+    }
+}

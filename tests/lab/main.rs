@@ -5,6 +5,7 @@
 
 mod backups;
 mod built_in;
+mod damage;
 mod every_fault;
 mod firewalls;
 mod hosts;

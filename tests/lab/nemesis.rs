@@ -327,7 +327,7 @@ fn run(seed: u64, steps: usize) {
     site.lab.on(HOSTS[(seed % 3) as usize], "quorate log verify");
 }
 
-fn seeds() -> std::ops::Range<u64> {
+pub fn seeds() -> std::ops::Range<u64> {
     if let Ok(only) = std::env::var("QUORATE_SEED") {
         let only = only.parse().expect("QUORATE_SEED is a number");
         return only..only + 1;

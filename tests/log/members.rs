@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use harness::members::{MACHINE, Members};
 use nix::sys::signal::{Signal, kill};
-use quorate::log::{Index, Log, LogError};
+use quorate::log::{Index, Log, LogError, NodeId};
 use quorate::store::etcd::membership::Membership;
 use quorate::store::etcd::status::{self, MemberState, MemberStatus};
 use quorate::store::etcd::url::Url;
@@ -332,4 +332,54 @@ async fn no_member_reports_an_election_that_is_long_over() {
         }
         kill(members.etcd(leader), Signal::SIGCONT).unwrap();
     }
+}
+
+/// The revision up to which the etcd of member a is compacted.
+fn compacted(members: &Members) -> f64 {
+    let (address, tls) = (
+        Url::parse(&members.url).unwrap().members[0].address,
+        members.state_dir(0).join("test.store/tls"),
+    );
+    let options = "-sS --noproxy * --max-time 20 --cacert ca.crt --cert member.crt --key member.key".split(' ');
+    let metrics = Command::new("curl")
+        .args(options)
+        .arg(format!("https://{address}/metrics"))
+        .current_dir(tls)
+        .output();
+    let metrics = String::from_utf8(metrics.unwrap().stdout).unwrap();
+    metrics
+        .lines()
+        .find_map(|line| line.split_once("mvcc_compact_revision ")?.1.parse().ok())
+        .unwrap()
+}
+
+#[tokio::test]
+async fn a_recovered_store_is_compacted_although_the_former_one_had_more_revisions() {
+    let Some(mut members) = Members::start(false).await else {
+        return;
+    };
+    append(&begun(&members).await, 2..=1100, 10).await;
+    quorate::store::etcd::make_leader(&members.url, "a").await;
+    members
+        .wait("a compaction by a", |all| {
+            all[0].state == MemberState::Leader && compacted(&members) > 1000.0
+        })
+        .await;
+    archived(&members, 1100).await;
+    (1..3).for_each(|at| members.stop(at));
+    let (state_dir, url) = (members.state_dir(0), Url::parse(&members.url).unwrap().as_member("a"));
+    let command = File::open(&state_dir).unwrap();
+    command.lock().unwrap();
+    order_recovery(&state_dir, MACHINE).unwrap();
+    members
+        .wait("a new store", |_| !found_file(&state_dir, MACHINE).exists())
+        .await;
+    let log = open(&url, MACHINE, TIMEOUT, Missing::Refuse).await.unwrap();
+    let closed = log.watch().await.unwrap().0;
+    log.take(closed, NodeId(0), 1, TIMEOUT).await.unwrap().unwrap();
+    assert!(compacted(&members) < 1000.0);
+    append(&log, 1101..=2200, 10).await;
+    members
+        .wait("the next compaction", |_| compacted(&members) > 1000.0)
+        .await;
 }

@@ -1,0 +1,234 @@
+//! Harms each kind of file that a host has, in each way, at each moment, on one host and on two.
+//!
+//! The kinds are found by walking a host's directories. `QUORATE_CELLS='archive|blocks,Cut'` keeps only some cells.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom, SliceRandom};
+use rand::{RngExt, SeedableRng};
+
+use super::site::{Site, files_below, flip};
+
+/// Cells in a run of one round.
+const SAMPLE: usize = 4;
+
+#[derive(Debug, Clone, Copy)]
+pub enum Harm {
+    Flipped,
+    Cut,
+    Zeroed,
+    Deleted,
+    Older,
+}
+
+pub const HARMS: [Harm; 5] = [Harm::Flipped, Harm::Cut, Harm::Zeroed, Harm::Deleted, Harm::Older];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Moment {
+    Running,
+    Stopped,
+    Joining,
+}
+
+#[derive(Debug)]
+struct Cell {
+    kind: String,
+    harm: Harm,
+    moment: Moment,
+    hosts: usize,
+}
+
+impl Harm {
+    /// It stays the same file, as on a disk that fails. A bit is flipped where the file has data.
+    pub fn apply(self, path: &Path, older: &[u8], random: usize) {
+        let (Ok(bytes), Ok(file)) = (fs::read(path), fs::File::options().write(true).open(path)) else {
+            return; // its owner has just replaced it
+        };
+        let used = used(&bytes);
+        match self {
+            Harm::Flipped if used > 0 => flip(path, (random % used) as u64),
+            Harm::Flipped => file.write_all_at(&[4], 0).unwrap(),
+            Harm::Cut => file.set_len(used as u64 / 2).unwrap(),
+            Harm::Zeroed => file.write_all_at(&vec![0; used], 0).unwrap(),
+            Harm::Deleted => drop(fs::remove_file(path)),
+            Harm::Older => file
+                .write_all_at(older, 0)
+                .and_then(|()| file.set_len(older.len() as u64))
+                .unwrap(),
+        }
+    }
+}
+
+/// The length without the zeroes at the end.
+fn used(bytes: &[u8]) -> usize {
+    let end = bytes
+        .chunks(4096)
+        .rposition(|block| block != [0; 4096])
+        .map_or(0, |last| bytes.len().min(4096 * (last + 1)));
+    bytes[..end]
+        .iter()
+        .rposition(|byte| *byte != 0)
+        .map_or(0, |last| last + 1)
+}
+
+/// The path of `file` below `root`, with `#` for each number or hash.
+pub fn kind(root: &Path, file: &Path) -> String {
+    let word = |word: &str| {
+        let (stem, end) = word.split_at(word.trim_end_matches(['/', '.']).len());
+        let is_number = word != "db" && stem.chars().all(|it| it.is_ascii_hexdigit() || "-_TZ".contains(it));
+        format!("{}{end}", if is_number { "#" } else { stem })
+    };
+    file.strip_prefix(root)
+        .unwrap()
+        .to_str()
+        .unwrap()
+        .split_inclusive(['/', '.'])
+        .map(word)
+        .collect()
+}
+
+/// Two hosts that lose these lose the quorum, which only `quorate db recover` brings back.
+fn is_of_quorum(kind: &str) -> bool {
+    kind.contains(".store/") && !kind.contains("/archive") && !kind.contains("/payloads/")
+}
+
+struct Matrix {
+    site: Site,
+    random: StdRng,
+    /// What each host's newest file of each kind held at first.
+    older: BTreeMap<(&'static str, String), Vec<u8>>,
+}
+
+/// The newest file of each kind.
+fn kinds(site: &Site, host: &str) -> BTreeMap<String, PathBuf> {
+    let (root, mut files) = (site.file(host, ""), files_below(&site.file(host, "")));
+    files.sort_by_cached_key(|file| file.metadata().and_then(|it| it.modified()).ok());
+    files
+        .into_iter()
+        .map(|file| (kind(&root, &file), file))
+        .filter(|it| !it.0.ends_with(".new"))
+        .collect()
+}
+
+impl Matrix {
+    fn strike(&mut self, host: &'static str, kind: &str, harm: Harm) {
+        // SQLite removes its log when it stops.
+        if let Some(file) = kinds(&self.site, host).get(kind) {
+            eprintln!("  {host}: {harm:?} {}", file.file_name().unwrap().display());
+            let older = self.older.get(&(host, kind.to_owned())).map_or(&[][..], Vec::as_slice);
+            harm.apply(file, older, self.random.random::<u32>() as usize);
+        }
+    }
+
+    /// The same kind, if a third host still has it. Otherwise one of the quorum for one of the data, or the other way round.
+    fn second_kind(&mut self, cell: &Cell) -> String {
+        if self.site.nodes.len() == 3 && !is_of_quorum(&cell.kind) {
+            return cell.kind.clone();
+        }
+        let others = self
+            .older
+            .keys()
+            .map(|(_, kind)| kind)
+            .filter(|it| is_of_quorum(it) != is_of_quorum(&cell.kind));
+        (*Vec::from_iter(others).choose(&mut self.random).unwrap()).clone()
+    }
+
+    fn run(&mut self, cell: &Cell) {
+        let (hosts, page) = (&["a", "b"][..cell.hosts], self.random.random_range(0..8).to_string());
+        self.site.works("b", &page);
+        self.site.checkpoint(self.site.nodes);
+        let invitation = (cell.moment == Moment::Joining).then(|| {
+            self.site.lab.exchange("c");
+            self.site.lab.on("b", "quorate node replace c")
+        });
+        hosts
+            .iter()
+            .filter(|_| cell.moment == Moment::Stopped)
+            .for_each(|host| self.site.stop(host));
+        self.strike("a", &cell.kind, cell.harm);
+        if cell.hosts == 2 {
+            let kind = self.second_kind(cell);
+            self.strike("b", &kind, HARMS[(cell.harm as usize + 1) % HARMS.len()]);
+        }
+        invitation
+            .iter()
+            .for_each(|said| crate::hosts::join(&self.site.lab, said, "c"));
+        // Some damage shows when the guest reads, and some only at the next start.
+        if cell.moment != Moment::Stopped {
+            self.site.heals();
+            self.site.works("b", "r");
+            hosts.iter().for_each(|host| self.site.stop(host));
+        }
+        hosts.iter().for_each(|host| self.site.run(host));
+        for host in hosts {
+            self.site.heals();
+            self.site.has_sound_copy(host);
+            self.site.works(host, "r");
+        }
+    }
+}
+
+fn cells(kinds: impl Iterator<Item = String>) -> Vec<Cell> {
+    let mut cells = Vec::new();
+    for (kind, harm) in kinds.flat_map(|kind| HARMS.map(|harm| (kind.clone(), harm))) {
+        for moment in [Moment::Running, Moment::Stopped, Moment::Joining] {
+            cells.extend([1, 2].map(|hosts| Cell {
+                kind: kind.clone(),
+                harm,
+                moment,
+                hosts,
+            }));
+        }
+    }
+    // A host that joins has neither a vote nor data yet.
+    cells.retain(|it| it.moment != Moment::Joining || it.hosts == 1 && !is_of_quorum(&it.kind));
+    let words = std::env::var("QUORATE_CELLS").unwrap_or_default();
+    cells.retain(|cell| {
+        words
+            .split(',')
+            .all(|either| either.split('|').any(|word| format!("{cell:?}").contains(word)))
+    });
+    cells
+}
+
+fn run(nodes: usize) {
+    let Some(site) = Site::start(nodes, "every_s = 1") else {
+        return;
+    };
+    site.checkpoint(site.nodes);
+    let of_host = |host| {
+        kinds(&site, host)
+            .into_iter()
+            .map(move |(kind, file)| ((host, kind), fs::read(file).unwrap_or_default()))
+    };
+    let (older, seed) = (
+        ["a", "b"].into_iter().flat_map(of_host).collect(),
+        crate::nemesis::seeds().start,
+    );
+    let (mut cells, mut random) = (cells(kinds(&site, "a").into_keys()), StdRng::seed_from_u64(seed));
+    assert!(!cells.is_empty(), "no cell matches QUORATE_CELLS");
+    cells.shuffle(&mut random);
+    let mut matrix = Matrix { site, random, older };
+    for (number, cell) in cells.iter().take(SAMPLE * harness::lab::rounds(1)).enumerate() {
+        eprintln!("QUORATE_SEED={seed}: cell {} of {}: {cell:?}", number + 1, cells.len());
+        let begun = std::time::Instant::now();
+        matrix.run(cell);
+        eprintln!("  healed after {:.0?}", begun.elapsed());
+    }
+}
+
+#[test]
+#[ignore = "make soak"]
+fn three_nodes_heal() {
+    run(3);
+}
+
+#[test]
+#[ignore = "make soak"]
+fn two_nodes_and_a_witness_heal() {
+    run(2);
+}

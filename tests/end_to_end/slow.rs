@@ -74,7 +74,9 @@ fn a_store_that_hangs_is_named_and_times_are_real_afterwards() {
     lab.cluster.kill(2);
     let server = lab.postgres().pid();
     sh(&format!("kill -STOP {server}; pkill -STOP -P {server}"));
-    wait_until_it_says(&lab, "The store is slow on node1: a commit takes", true);
+    for node in ["node1", "node0"] {
+        wait_until_it_says(&lab, &format!("The store is slow on {node}: a commit takes"), true);
+    }
     let checked = lab.quorate(0, &["check", "--json", "--timeout", "1"]).output().unwrap();
     assert!(
         String::from_utf8_lossy(&checked.stdout).contains("store on node0"),

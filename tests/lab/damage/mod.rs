@@ -168,6 +168,26 @@ fn the_only_host_outlives_a_full_disk_and_damage() {
     site.heals();
 }
 
+#[test]
+#[ignore = "make soak"]
+fn a_machine_that_begins_anew_may_have_another_image_under_the_same_name() {
+    let Some(mut site) = Site::start(1, "every_s = 2") else {
+        return;
+    };
+    site.lab.on("a", "systemctl stop quorate@door");
+    site.lab.wait("the removal", |lab| {
+        lab.try_on("a", "quorate db remove door")
+            .inspect_err(|why| eprintln!("{why}"))
+            .is_ok()
+    });
+    site.lab
+        .on("a", "cd /var/lib/quorate/door; rm -r door.copy door.log-id");
+    site.disk[5000] ^= 1;
+    fs::write(site.file("a", IMAGE), &site.disk).unwrap();
+    site.run("a");
+    site.boots();
+}
+
 fn history_gives_way(site: &mut Site) {
     let (filler, kept) = (site.file("a", "filler"), |site: &Site| {
         site.of_copy("a", "/checkpoint.").len()

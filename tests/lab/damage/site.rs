@@ -74,17 +74,21 @@ impl Site {
             disk,
             keys: 0,
         };
-        site.heals();
-        site.lab.wait("the guest to boot", |lab| {
-            lab.try_on("a", "quorate replay --console")
-                .is_ok_and(|it| it.contains(&site.answer()))
-        });
+        site.boots();
         site.lab.on(
             "a",
             &format!("quorate config show | sed '/^sql_blocks = false/a {checkpoint}' | quorate config apply -"),
         );
         site.heals();
         site
+    }
+
+    pub fn boots(&self) {
+        self.heals();
+        self.lab.wait("the guest to boot", |lab| {
+            lab.try_on("a", "quorate replay --console")
+                .is_ok_and(|it| it.contains(&self.answer()))
+        });
     }
 
     pub fn model(&self) -> (Vec<u8>, u32) {

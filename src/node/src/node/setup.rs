@@ -12,7 +12,7 @@ use quorate_guest::files::stored::StoredError;
 use quorate_guest::state::{DeviceConfig, GuestError};
 use quorate_protocol::log::LogError;
 
-use super::NodeError;
+use super::{NodeError, log_id};
 
 /// What a node is made from.
 #[derive(Clone)]
@@ -24,6 +24,15 @@ pub(super) struct NodeSetup {
     pub directory: Directory,
     /// The saved machine that they name has other disks or cards. They may be those of a guest that has changed since its log began.
     pub is_saved_other: bool,
+}
+
+/// A host that has forgotten its machine may begin one with other files, which the former checksums would take for damage.
+fn first_checks(config: &Config) -> Checks {
+    let (state_dir, machine) = (&config.state_dir, &config.cluster.machine);
+    if !log_id::file(state_dir, machine).exists() && Directory::of(state_dir, machine).genesis().is_none() {
+        let _ = std::fs::remove_dir_all(quorate_store::checked::directory(state_dir, machine)); // there are none
+    }
+    Checks::new(config, true)
 }
 
 impl NodeSetup {
@@ -44,7 +53,7 @@ impl NodeSetup {
         fetched::fetch(&config, |_| ()).await?;
         let checks = known
             .first()
-            .map_or_else(|| Checks::new(&config, true), |other| other.checks.clone());
+            .map_or_else(|| first_checks(&config), |other| other.checks.clone());
         let files = match GuestFiles::checked(&checks, cluster, &config.state_dir) {
             opened if checks.has_waited_in_vain() => {
                 let why = opened

@@ -86,7 +86,7 @@ fn wait_for_boot(lab: &Lab, host: &str) {
 }
 
 impl Site {
-    fn start(seed: u64) -> Option<Site> {
+    fn start(seed: u64, nodes: usize) -> Option<Site> {
         let mut lab = Lab::boot_all(Layout::Floating)?;
         let disks = HOSTS.map(|host| {
             lab.power_off(host);
@@ -95,6 +95,7 @@ impl Site {
             disk
         });
         HOSTS.iter().for_each(|host| wait_for_boot(&lab, host));
+        lab.nodes = &HOSTS[..nodes];
         lab.install();
         lab.on("a", "quorate config show | sed '/^sql_blocks = false/a every_s = 3' >/root/new.toml; quorate config apply /root/new.toml");
         for host in HOSTS {
@@ -265,7 +266,15 @@ impl Site {
     fn step(&mut self) {
         let mut order = [0, 1, 2];
         order.shuffle(&mut self.random);
-        let (kind, [first, second, third]) = (self.random.random_range(0..10), order);
+        let (kind, nodes) = (self.random.random_range(0..10), self.lab.nodes.len());
+        let commander = match kind {
+            0 | 1 => order[0],
+            9 => order[1],
+            _ => order[2],
+        };
+        // A witness takes no commands.
+        order.rotate_left(usize::from(commander >= nodes));
+        let [first, second, third] = order;
         let fault = *[
             Power,
             Power,
@@ -302,7 +311,7 @@ impl Site {
                 self.lab.try_on(HOSTS[third], command).map(drop)
             );
             self.goes_on();
-        } else if kind == 8 && !matches!(fault, FullDisk | HungDisk) {
+        } else if kind == 8 && nodes == 3 && !matches!(fault, FullDisk | HungDisk) {
             let command = format!("quorate node remove {}", HOSTS[second]);
             let refusal = self.lab.try_on(HOSTS[third], &command).unwrap_err();
             assert!(refusal.contains(&format!("({}: ", HOSTS[first])), "{refusal}");
@@ -315,16 +324,18 @@ impl Site {
     }
 }
 
-fn run(seed: u64, steps: usize) {
+fn run(seed: u64, nodes: usize, steps: usize) {
     eprintln!("QUORATE_SEED={seed}");
-    let Some(mut site) = Site::start(seed) else { return };
+    let Some(mut site) = Site::start(seed, nodes) else {
+        return;
+    };
     for _ in 0..steps {
         site.step();
         site.lab.settle();
         wait_for_verdict(&site.lab, "any one host may fail");
         site.goes_on();
     }
-    site.lab.on(HOSTS[(seed % 3) as usize], "quorate log verify");
+    site.lab.on(HOSTS[seed as usize % nodes], "quorate log verify");
 }
 
 pub fn seeds() -> std::ops::Range<u64> {
@@ -339,13 +350,23 @@ pub fn seeds() -> std::ops::Range<u64> {
 
 #[test]
 fn a_minute_of_faults_loses_nothing() {
-    run(seeds().start, 3);
+    run(seeds().start, 3, 3);
+}
+
+fn run_all(nodes: usize) {
+    for seed in seeds() {
+        std::thread::spawn(move || run(seed, nodes, STEPS)).join().unwrap(); // a thread has one lab
+    }
 }
 
 #[test]
 #[ignore = "make soak"]
 fn no_acknowledged_write_is_lost_and_the_hosts_heal() {
-    for seed in seeds() {
-        std::thread::spawn(move || run(seed, STEPS)).join().unwrap(); // a thread has one lab
-    }
+    run_all(3);
+}
+
+#[test]
+#[ignore = "make soak"]
+fn no_acknowledged_write_is_lost_with_a_witness() {
+    run_all(2);
 }

@@ -38,6 +38,8 @@ pub struct Lab {
     image: String,
     /// From `dpkg -i` on the first host to the first answer of the guest.
     pub installed_after: Duration,
+    /// The first hosts. [`Lab::install`] makes a further one the witness.
+    pub nodes: &'static [&'static str],
     /// Of [`Lab::wait`].
     pub timeout: Duration,
 }
@@ -101,6 +103,7 @@ impl Lab {
             package,
             image: image.trim().to_owned(),
             installed_after: Duration::ZERO,
+            nodes: &HOSTS,
             timeout: TIMEOUT,
         };
         for host in HOSTS {
@@ -120,9 +123,10 @@ impl Lab {
         self.on("a", "dpkg -i /root/quorate.deb");
         let url = |port| format!(" --store 'postgresql://postgres@10.9.0.254:{port}/postgres?sslmode=disable'");
         let store = self.postgres.as_ref().map(Postgres::port).map_or(String::new(), url);
+        let role = |host| if self.nodes.contains(host) { "node" } else { "witness" };
         let nodes: String = HOSTS
             .iter()
-            .map(|host| format!(" --node {host}=10.9.0.{}", network::number(host)))
+            .map(|host| format!(" --{} {host}=10.9.0.{}", role(host), network::number(host)))
             .collect();
         let network = match self.layout {
             Layout::Floating => format!("--external {} --external {} --forward all", FLOATING[0], FLOATING[1]),
@@ -369,7 +373,7 @@ impl Lab {
         }
     }
 
-    /// Wait until all three nodes serve, and the routers, if any, send to all of them.
+    /// Wait until all nodes serve, and the routers, if any, send to all of them.
     pub fn settle(&self) {
         let routes = |router: &str, to: &str| {
             let family = if to.contains(':') { "-6" } else { "-4" };
@@ -381,7 +385,7 @@ impl Lab {
         if self.layout == Layout::Anycast {
             self.wait("both routers to send to all hosts", both);
         }
-        for host in HOSTS {
+        for host in self.nodes {
             let ready = |lab: &Lab| {
                 lab.status(host)
                     .is_some_and(|status| status.readiness == Readiness::Ready)

@@ -18,7 +18,7 @@ const COMPARED: [(&str, f64); 3] = [
     ("flood_log_inputs_per_s", 10.0),
 ];
 
-fn program() -> Option<PathBuf> {
+pub fn program() -> Option<PathBuf> {
     let Some(baseline) = std::env::var_os("QUORATE_BASELINE") else {
         println!("  the comparison with another build is left out: QUORATE_BASELINE names none");
         return None;

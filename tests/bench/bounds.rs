@@ -148,6 +148,8 @@ const GUARDS: &[(&str, Bound)] = &[
     ("echo_p50_ms_ratio", AtMost(1.1)),
     ("flood_echo_p99_ms_ratio", AtMost(1.25)),
     ("flood_log_inputs_per_s_ratio", AtMost(1.25)),
+    ("image_long_reads_over_baseline", AtLeast(0.9)),
+    ("image_short_reads_over_baseline", AtLeast(0.9)),
     ("x86_baseline_ratio_boot", AtMost(1.05)),
     ("x86_baseline_ratio_loop", AtMost(1.05)),
     ("x86_baseline_ratio_fork", AtMost(1.05)),

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `QUORATE_BENCH=echo,gaps` | runs only these of the [`GROUPS`]; the file keeps the figures of the others |
 //! | `QUORATE_BENCH=page` | measures nothing; puts the file's groups into `published.json`, and writes `docs/reference/figures.md` and the README's figures from that |
-//! | `QUORATE_BASELINE=PATH` | names the build that `baseline` and `baseline_pc` compare with |
+//! | `QUORATE_BASELINE=PATH` | names the build that `baseline`, `baseline_pc` and `baseline_image` compare with |
 //! | `QUORATE_BENCH_RAN_S=600` | lets the guest run for ten minutes before a node has to come back (`rejoin_s`) |
 //! | `QUORATE_BENCH_BUSY_S=3600` | lets `busy` watch for an hour |
 //! | `QUORATE_BENCH_GB=3` | lets the guests of `kept`, `backups` and `sizes` write 3 GiB instead of 10, which need 40 GB of disk space |
@@ -31,6 +31,7 @@ mod frames;
 mod gaps;
 mod hardware;
 mod idle;
+mod image;
 mod installed;
 mod keepalived;
 mod measured;
@@ -97,6 +98,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("flood", flood::measure),
     ("baseline", baseline::measure),
     ("baseline_pc", baseline::measure_pc),
+    ("baseline_image", image::measure),
     ("answers", answers::measure),
     ("gaps", gaps::measure),
     ("switch", switch::measure),

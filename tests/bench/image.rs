@@ -1,0 +1,58 @@
+//! How fast the guest of the default installation reads its image, over the same with another build. The host has the image in its cache.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use harness::lab::guests::debian_on;
+use harness::lab::{GuestKind, Setup};
+use quorate::demo::ssh;
+
+use crate::turns::{Turn, in_turns};
+use crate::{Figures, baseline, default_installation, median};
+
+const ROUNDS: usize = 7;
+const IMAGE_BYTES: usize = 512 << 20;
+/// With the options of `dd`.
+const READS: [(&str, &str); 2] = [("long", "bs=1M"), ("short", "bs=4k count=4096")];
+
+pub fn measure(figures: &mut Figures) {
+    let Some(program) = baseline::program() else { return };
+    let (image, mut bytes) = (tempfile::NamedTempFile::new().unwrap(), vec![0; IMAGE_BYTES]);
+    blake3::Hasher::new().finalize_xof().fill(&mut bytes);
+    std::fs::write(&image, bytes).unwrap();
+    debian_on("pc-x86-64"); // a cluster's namespace cannot fetch its packages
+    let own = |turn: &Turn| rounds(turn, None, image.path());
+    let other = |turn: &Turn| rounds(turn, Some(program.clone()), image.path());
+    let [own, other] = in_turns([&own, &other]);
+    for (at, (name, _)) in READS.iter().enumerate() {
+        let ratios = other
+            .iter()
+            .zip(&own)
+            .map(|(other, own)| other[at].div_duration_f64(own[at]));
+        figures.add(&format!("image_{name}_reads_over_baseline"), median(ratios.collect()));
+    }
+}
+
+fn rounds(turn: &Turn, program: Option<PathBuf>, image: &Path) -> Vec<[Duration; 2]> {
+    let guest = GuestKind::Pc(format!("[[guest.disk]]\nimage = {image:?}\nraw = true\n").leak());
+    let lab = default_installation::start(&Setup {
+        guest,
+        program,
+        ..Setup::default_installation()
+    });
+    let key = debian_on("pc-x86-64").ssh_key();
+    let run = |command: &str| {
+        let start = Instant::now();
+        ssh::run(&key, command).expect("the guest takes commands");
+        start.elapsed()
+    };
+    let round = |_| {
+        turn.pass();
+        READS.map(|(_, options)| {
+            run(&format!("dd if=/dev/vdb of=/dev/null iflag=direct {options}")).saturating_sub(run("true"))
+        })
+    };
+    let rounds = (0..ROUNDS).map(round).collect();
+    lab.assert_digests_equal();
+    rounds
+}

@@ -160,6 +160,23 @@ fn two_nodes_and_a_witness_beside_debians_own_etcd() {
 
 #[test]
 #[ignore = "make soak"]
+fn a_witness_reports_on_a_node_at_its_new_address() {
+    let Some(mut lab) = Lab::boot_all(Layout::Floating) else {
+        return;
+    };
+    lab.nodes = &HOSTS[..2];
+    lab.install();
+    lab.power_off("b");
+    lab.add_host("d");
+    let said = lab.on("a", &format!("quorate node replace b=10.9.0.{}", number("d")));
+    crate::hosts::join(&lab, &said, "d");
+    for host in ["d", "c"] {
+        assert_checks_pass(&lab, host, "any one host may fail");
+    }
+}
+
+#[test]
+#[ignore = "make soak"]
 fn a_machine_moves_from_postgresql_to_the_built_in_store_and_back() {
     let Some(mut lab) = Lab::start(Layout::Floating) else {
         return;

@@ -131,7 +131,11 @@ fn of_node(config: Config) -> Result<(Settings, LogSettings), Failure> {
 
 /// `quorate status` and `quorate check` on a witness. Only the latter fails if something `must_be_well` and is not.
 pub(super) fn report(witness: &Witness, json: bool, must_be_well: bool) -> Result<(), Failure> {
-    let members = runtime()?.block_on(status::members(&witness.store.to_string(), &witness.machine))?;
+    let members = runtime()?.block_on(status::members_beside(
+        &witness.name,
+        witness.store.clone(),
+        &witness.machine,
+    ))?;
     if is_elsewhere(witness, &members) {
         let what = format!("the witness {} runs on another host now", witness.name);
         return Err(Failure::new(

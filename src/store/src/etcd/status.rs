@@ -14,6 +14,7 @@ use super::Etcd;
 use super::client::Client;
 use super::service::{Request, request};
 use super::standing::{BEHIND_ENTRIES, MOVED, finding, has_moved, standings, voters};
+use super::url::{Member, Url};
 use crate::rpc::{Refusal, is_too_old};
 use crate::{Finding, Verdict};
 
@@ -205,6 +206,25 @@ pub async fn members(url: &str, machine: &str) -> Result<Vec<MemberStatus>, LogE
     Ok(ask_all(&Client::of(url)?, machine).await)
 }
 
+/// The same for the `witness`. No change of the nodes rewrites its file, but its member knows their present addresses.
+///
+/// # Errors
+/// The key is of no use.
+#[doc(hidden)]
+pub async fn members_beside(witness: &str, mut url: Url, machine: &str) -> Result<Vec<MemberStatus>, LogError> {
+    if let Some(own) = url.position(witness)
+        && let Ok(Reported { roster, .. }) = ask(&Client::of(&url.to_string())?, own, machine, None).await
+        && roster.members.contains(&url.hosts()[own])
+    {
+        url.members = roster
+            .members
+            .into_iter()
+            .map(|(name, address)| Member { name, address })
+            .collect();
+    }
+    members(&url.to_string(), machine).await
+}
+
 impl Etcd {
     /// See [`members`].
     pub async fn members(&self) -> Vec<MemberStatus> {
@@ -264,7 +284,7 @@ fn of_member(it: &MemberStatus, newest: u64, machine: &str) -> Finding {
         (Some(fault), _) => (
             format!("{state}: {fault}"),
             Verdict::Wrong,
-            format!("read `journalctl -u {unit}` on {name}"),
+            format!("read `journalctl -u {unit}` on {name}; for damaged data, see docs/how-to/damage.md"),
         ),
         _ if !state.is_up() => (
             state.to_string(),

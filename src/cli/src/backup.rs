@@ -345,13 +345,20 @@ impl From<BackupError> for Failure {
     fn from(error: BackupError) -> Failure {
         let what = error.to_string();
         match error {
+            BackupError::File { error, .. } if error.kind() == std::io::ErrorKind::InvalidData => {
+                Failure::new(Exit::Data, what, "see docs/how-to/damage.md")
+            }
             BackupError::File { error, .. } => Failure::of_file(&error, what),
             BackupError::Damaged { .. } => Failure::new(
                 Exit::Data,
                 what,
                 "`quorate backup verify` shows which backups are sound",
             ),
-            BackupError::Copy(_) => Failure::new(Exit::Data, what, "run the command as root, or on another host"),
+            BackupError::Copy(_) => Failure::new(
+                Exit::Data,
+                what,
+                "run the command as root, or on another host; if all have the damage, see docs/how-to/damage.md",
+            ),
             BackupError::OtherMachine(_) => Failure::new(Exit::Usage, what, "give each machine a directory of its own"),
             BackupError::Busy => Failure::new(Exit::Temporary, what, "wait until it has ended"),
             BackupError::Log(error) => error.into(),

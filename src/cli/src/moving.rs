@@ -237,7 +237,14 @@ async fn absent(config: &Config, store: &Store, expected: &[String], time_limit:
 fn show(Moved { store, entry, absent }: &Moved, file: &Path, config: &Config, arguments: &MoveArgs) -> String {
     let Some(entry) = entry else {
         let next = unfinished(file).map_or(String::new(), |it| format!("now {}\n", it.remedy));
-        return format!("the machine is already in {store}\n{next}");
+        let is_new =
+            |(name, _): &&(String, SocketAddr)| config.cluster.witnesses().into_iter().all(|it| it.name != *name);
+        let ignored = arguments
+            .witness
+            .as_ref()
+            .filter(is_new)
+            .map_or("", |_| "no witness was added: only a new store gets one\n");
+        return format!("the machine is already in {store}\n{ignored}{next}");
     };
     let mut text = format!("the machine has moved to {store}, after entry {entry}\n");
     if !absent.is_empty() {

@@ -107,7 +107,8 @@ impl From<NodeError> for Failure {
             NodeError::Checkpoint(_) => Failure::new(
                 Exit::Data,
                 what,
-                "use the program version and guest files that wrote the checkpoint, or see docs/how-to/recovery.md: the nodes' copies are newer than any backup",
+                "use the program version and guest files that wrote the checkpoint, or see docs/how-to/recovery.md: \
+                 the nodes' copies are newer than any backup; for missing blocks, see docs/how-to/damage.md",
             ),
             NodeError::NotInstalled(_) => Failure::new(Exit::Config, what, "install its package: the log names it"),
             NodeError::FormerEngine { .. } => Failure::new(

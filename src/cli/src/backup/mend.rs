@@ -74,13 +74,12 @@ pub(super) fn mend(arguments: &MendArgs, config: &Config) -> Result<(), Failure>
         true => print_json(&count),
         false => print(format!("damaged blocks: {}, mended: {mended}\n", mended + lost).as_bytes()),
     }?;
-    let fix =
-        "start the other hosts, or save the rest with `quorate guest export --skip-damaged`; see docs/how-to/damage.md";
+    let fix = "start the other hosts, restore a backup, or save the rest with `quorate guest export --skip-damaged`; see docs/how-to/damage.md";
     match lost {
         0 => Ok(()),
         _ => Err(Failure::new(
             Exit::Data,
-            format!("no backup in this directory has {lost} of the damaged blocks"),
+            format!("no backup's checkpoint in this directory has {lost} of the damaged blocks"),
             fix,
         )),
     }

@@ -225,6 +225,11 @@ fn hand_over(state_dir: &Path) -> std::io::Result<()> {
 fn install(arguments: &RestoreArgs, backups: &Backups, (name, manifest): (&str, &Manifest)) -> Result<Begun, Failure> {
     let machine = arguments.elsewhere.machine(&manifest.machine)?;
     let planned = plan(arguments, backups, manifest, machine)?;
+    if planned.nodes.len() == 2 && arguments.store.is_none() && arguments.witness.is_none() {
+        eprintln!(
+            "warning: without --witness, the guest pauses if either host fails; a former witness is not restored by itself"
+        );
+    }
     prove(backups, name)?;
     let (nodes, keys, secrets) = (&planned.nodes, &planned.keys, &planned.secrets);
     let here = init::this_node(nodes, arguments.this.as_ref())?;

@@ -182,9 +182,10 @@ impl Contents for Reader {
                     .ok()
                     .and_then(|()| answer.recv().ok());
                 let lost = || {
-                    io::Error::other(format!(
-                        "the file is damaged in MiB {number}, and no other host sends that"
-                    ))
+                    io::Error::new(
+                        io::ErrorKind::InvalidData,
+                        format!("the file is damaged in MiB {number}, and no other host sends that"),
+                    )
                 };
                 buffer.copy_from_slice(&piece.ok_or_else(lost)?[(offset % PIECE_BYTES) as usize..][..buffer.len()]);
             }

@@ -178,7 +178,7 @@ fn offset(number: u32) -> u64 {
 /// This host failed in the middle of an entry: the process ends before anything that was computed without its disk can leave. The
 /// other nodes go on. (A panic would be taken for a failure of the machine, and only this node's machine would have it.)
 pub(super) fn end(why: &str) -> ! {
-    error!("{why}; this node exits because its guest cannot continue; see docs/how-to/damage.md");
+    error!("{why}; this process exits because its guest cannot continue; see docs/how-to/damage.md");
     std::process::exit(EXIT)
 }
 

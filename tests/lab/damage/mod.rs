@@ -176,7 +176,7 @@ fn a_machine_that_begins_anew_may_have_another_image_under_the_same_name() {
     };
     site.lab.on("a", "systemctl stop quorate@door");
     site.lab.wait("the removal", |lab| {
-        lab.try_on("a", "quorate db remove door")
+        lab.try_on("a", "quorate db remove door --yes")
             .inspect_err(|why| eprintln!("{why}"))
             .is_ok()
     });

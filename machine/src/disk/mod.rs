@@ -20,6 +20,7 @@ mod scratch;
 #[cfg(test)]
 mod test;
 
+pub(crate) use overlay::lost::Pattern;
 pub use overlay::{Mark, Overlay};
 pub use scratch::{Contents, Hold, IN_MEMORY_MAX, Lent, Scratch, Slot, Slots};
 
@@ -43,6 +44,13 @@ pub trait Image: Send + Sync {
 
     /// Reads `buffer.len()` bytes at `offset`. The range is inside the image.
     fn read(&self, offset: u64, buffer: &mut [u8]);
+
+    /// The same, but returns false where the host would have to give up.
+    #[doc(hidden)]
+    fn try_read(&self, offset: u64, buffer: &mut [u8]) -> bool {
+        self.read(offset, buffer);
+        true
+    }
 
     /// How many bytes from `offset` on are known to be zero without reading them. It depends on the host, so no guest may notice it.
     #[doc(hidden)]
@@ -69,18 +77,30 @@ struct Padded {
     bytes: u64,
 }
 
+impl Padded {
+    /// Clears what lies beyond the image, and returns the rest of `buffer`.
+    fn pad<'a>(&self, offset: u64, buffer: &'a mut [u8]) -> Option<&'a mut [u8]> {
+        let inside = self.image.bytes().saturating_sub(offset).min(buffer.len() as u64);
+        let (inside, beyond) = buffer.split_at_mut(inside as usize);
+        beyond.fill(0);
+        Some(inside).filter(|it| !it.is_empty())
+    }
+}
+
 impl Image for Padded {
     fn bytes(&self) -> u64 {
         self.bytes
     }
 
     fn read(&self, offset: u64, buffer: &mut [u8]) {
-        let inside = self.image.bytes().saturating_sub(offset).min(buffer.len() as u64);
-        let (read, beyond) = buffer.split_at_mut(inside as usize);
-        if !read.is_empty() {
-            self.image.read(offset, read);
+        if let Some(inside) = self.pad(offset, buffer) {
+            self.image.read(offset, inside);
         }
-        beyond.fill(0);
+    }
+
+    fn try_read(&self, offset: u64, buffer: &mut [u8]) -> bool {
+        self.pad(offset, buffer)
+            .is_none_or(|inside| self.image.try_read(offset, inside))
     }
 
     fn zeroes(&self, offset: u64) -> u64 {

@@ -9,6 +9,7 @@
 //! 6. `written` is what all blocks together count, and at most the disk's `written_bytes_max`.
 
 mod hashed;
+pub(crate) mod lost;
 mod undo;
 
 use super::scratch::{Contents, Slot};
@@ -54,6 +55,8 @@ pub struct Overlay {
     /// Blocks that got contents in memory, the oldest first. Some may have lost them since, or be here twice.
     recent: VecDeque<u32>,
     past: undo::Past,
+    /// The machine's description has it.
+    pub(crate) lost: Option<lost::Pattern>,
 }
 
 /// Written blocks whose numbers differ in the lowest 8 bits only.
@@ -92,6 +95,7 @@ impl Overlay {
             changes: 0,
             recent: VecDeque::new(),
             past: undo::Past::default(),
+            lost: None,
         })
     }
 
@@ -153,8 +157,7 @@ impl Overlay {
         })
     }
 
-    /// Reads `buffer.len()` bytes at `offset`.
-    pub fn read(&self, offset: u64, buffer: &mut [u8]) -> Result<(), DiskError> {
+    fn read_stored(&self, offset: u64, buffer: &mut [u8]) -> Result<(), DiskError> {
         self.check(offset, buffer.len() as u64)?;
         let (mut offset, mut rest) = (offset, buffer);
         while !rest.is_empty() {
@@ -489,15 +492,8 @@ impl Group {
     }
 
     fn hash(&self) -> &Digest {
-        self.hash.get_or_init(|| {
-            // At once: BLAKE3 is several times faster on long input.
-            let mut bytes = Vec::with_capacity(self.blocks.len() * (1 + size_of::<Digest>()));
-            for block in &self.blocks {
-                bytes.push(block.number);
-                bytes.extend_from_slice(block.hash());
-            }
-            blake3::hash(&bytes).into()
-        })
+        self.hash
+            .get_or_init(|| hashed::of_group(self.blocks.iter().map(|block| (block.number, block.hash()))))
     }
 }
 

@@ -19,6 +19,7 @@
 //!
 //! Only memory that the guest can write is included. Flash follows from the definition, whose digest is in the description.
 
+mod lost;
 pub mod old;
 pub mod parts;
 mod rebuild;
@@ -51,8 +52,10 @@ const STATE_VERSION_SNAPSHOTS: u32 = 6;
 const STATE_VERSION_ADDED: u32 = 5;
 /// That of one without added devices, too.
 const STATE_VERSION_PLAIN: u32 = 4;
+/// That of any machine whose disks have had lost sectors.
+const STATE_VERSION_LOST: u32 = 9;
 /// The versions that are read.
-const STATE_VERSIONS: std::ops::RangeInclusive<u32> = 4..=STATE_VERSION;
+const STATE_VERSIONS: std::ops::RangeInclusive<u32> = 4..=STATE_VERSION_LOST;
 const HEADER_BYTES: usize = 92;
 const PAGE_RECORD_BYTES: usize = 8 + PAGE_BYTES;
 /// Begins what a machine's digest is made from, so that no other hash of ours is over the same bytes.
@@ -72,6 +75,7 @@ struct Description {
     counters: Counters,
     registers: Vec<u64>,
     core: Core,
+    /// One for each device. In version 9, the patterns of lost sectors follow them.
     devices: Vec<Vec<u8>>,
     /// They follow the rest, if there are any. The digests of the definition cover them.
     #[serde(skip)]
@@ -282,7 +286,7 @@ impl Machine {
             return Err(StateError::Impossible(format!("agreed time {} ns", description.now.0)));
         }
         let devices = self.system.bus.count();
-        if description.devices.len() != devices {
+        if !(devices..=devices + 1).contains(&description.devices.len()) {
             let found = description.devices.len();
             return Err(StateError::Impossible(format!(
                 "{found} devices on a board of {devices}"
@@ -300,14 +304,18 @@ impl Machine {
                 "the snapshots differ from their description".into(),
             ));
         }
+        if let Some(patterns) = description.devices.get(self.system.bus.count()) {
+            self.load_patterns(patterns)?;
+        }
         self.snapshots.listed = listed;
         self.set_revision(description.revision);
         self.keep_for_snapshots();
         self.load_description(description)
     }
 
-    /// The same without the snapshots.
-    fn load_description(&mut self, description: Description) -> Result<(), StateError> {
+    /// The same without the snapshots and the patterns of lost sectors.
+    fn load_description(&mut self, mut description: Description) -> Result<(), StateError> {
+        description.devices.truncate(self.system.bus.count());
         self.system
             .bus
             .restore(&description.devices)
@@ -335,7 +343,7 @@ impl Machine {
             counters: self.counters,
             registers,
             core: self.system.core.clone(),
-            devices: self.system.bus.save(),
+            devices: self.system.bus.save().into_iter().chain(self.save_patterns()).collect(),
             added: Vec::new(),
             snapshots: None,
             revision: self.revision,
@@ -353,6 +361,7 @@ impl Machine {
 
     fn state_version(&self) -> u32 {
         match (self.added(), &self.snapshots.listed) {
+            _ if self.save_patterns().is_some() => STATE_VERSION_LOST,
             _ if self.revision != Revision::First || self.defined.definition.is_version_3() => STATE_VERSION,
             _ if self.options.pc.is_some() => STATE_VERSION_CHIPSET,
             ([], None) => STATE_VERSION_PLAIN,

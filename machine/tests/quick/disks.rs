@@ -112,3 +112,56 @@ fn a_saved_machine_fits_its_quota() {
     assert!(type_in(&mut larger, "!", LONG * ENTRIES as u64).contains("blocks=10a\n"));
     assert!(Machine::restore(&definition(QUOTA_BLOCKS + 10, 7).unwrap(), &state).is_err());
 }
+
+/// The guest reads its second block after it has filled the disk, and keeps what its buffer had if that fails.
+#[test]
+fn a_lost_block_is_unreadable_alike_on_all_nodes() {
+    let Some(definition) = definition(QUOTA_BLOCKS, 7) else {
+        return;
+    };
+    fn lose(_: &Definition, mut machine: Machine) -> Machine {
+        let disk = machine.disks().next().unwrap();
+        if disk.block_hash(2).is_some() && disk.lost_blocks().next().is_none() {
+            machine.lose((0, 1), 7.try_into().unwrap()).unwrap();
+        }
+        machine
+    }
+    let whole = story(&definition, lose);
+    let full = "blocks=100\nerror=1\nagain=0\nsecond";
+    assert_eq!(whole.0, format!("{full}=101\n!{full}=2\n"));
+    assert!(whole == story(&definition, lose));
+    assert!(
+        whole
+            == story(&definition, |it, machine| Machine::restore(
+                it,
+                &lose(it, machine).save()
+            )
+            .unwrap())
+    );
+}
+
+#[test]
+fn a_snapshot_brings_a_lost_block_back_as_lost() {
+    let Some(definition) = definition(QUOTA_BLOCKS, 7) else {
+        return;
+    };
+    let mut machine = Machine::new(&definition).unwrap();
+    let act = |machine: &mut Machine, action| {
+        let (inputs, grant) = (
+            vec![Input::Snapshot {
+                name: "one".into(),
+                action,
+            }],
+            grant(machine, LONG),
+        );
+        machine.apply(&Entry { inputs, grant });
+    };
+    let lost = |machine: &Machine| Vec::from_iter(machine.disks().next().unwrap().lost_blocks());
+    run(&mut machine, 30 * LONG);
+    act(&mut machine, machine::SnapshotAction::Create { real_ns: 0 });
+    machine.lose((0, 5), 7.try_into().unwrap()).unwrap();
+    machine.disk_mut(0).unwrap().write(5 * 4096, &[1; 4096]).unwrap();
+    assert!(lost(&machine).is_empty());
+    act(&mut machine, machine::SnapshotAction::Revert);
+    assert_eq!(lost(&machine), [5]);
+}

@@ -139,8 +139,13 @@ impl<'a> Dma<'a> {
     /// Gives a range of the disk to the driver. The caller has checked it.
     pub fn read_disk(&mut self, disk: &Overlay, offset: u64, length: u64) -> Result<(), Failure> {
         self.in_pieces(length, |dma, start, piece| {
-            disk.read(offset + start, piece).expect("the range was checked");
-            dma.send(piece)
+            match disk
+                .read_unless_lost(offset + start, piece)
+                .expect("the range was checked")
+            {
+                true => Ok(dma.send(piece)?),
+                false => Err(Failure::Drive(fis::error::UNCORRECTABLE)),
+            }
         })
     }
 
@@ -156,7 +161,7 @@ impl<'a> Dma<'a> {
     fn in_pieces(
         &mut self,
         length: u64,
-        mut copy: impl FnMut(&mut Self, u64, &mut [u8]) -> Result<(), NoMemory>,
+        mut copy: impl FnMut(&mut Self, u64, &mut [u8]) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         self.require(length)?;
         let mut buffer = vec![0; length.min(PIECE_BYTES) as usize];

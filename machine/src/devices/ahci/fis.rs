@@ -29,6 +29,7 @@ pub(super) mod status {
 pub(super) mod error {
     pub const ABORTED: u8 = 1 << 2;
     pub const ID_NOT_FOUND: u8 = 1 << 4;
+    pub const UNCORRECTABLE: u8 = 1 << 6;
 }
 
 /// What a driver sends.

@@ -150,3 +150,14 @@ fn a_saved_state_fits_only_its_own_drive_and_contents() {
         assert!(other.restore(&saved).is_err());
     }
 }
+
+#[test]
+fn a_lost_sector_is_uncorrectable_until_it_is_written() {
+    let mut device = Ahci::disk(&image(), 3).unwrap();
+    device.disk_mut().unwrap().lose(1, 7.try_into().unwrap()).unwrap();
+    let mut driver = Driver::of(device);
+    assert_eq!(driver.run(&ata(READ_DMA_EXT, 0, 7, 2)), Err(0x4051));
+    driver.run(&ata(WRITE_DMA_EXT, 0, 8, 1)).unwrap();
+    assert_eq!(driver.run(&ata(READ_DMA_EXT, 0, 7, 2)).unwrap()[..512], contents(7, 1));
+    assert_eq!(driver.run(&ata(READ_DMA_EXT, 0, 9, 1)), Err(0x4051));
+}

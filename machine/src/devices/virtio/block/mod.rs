@@ -152,7 +152,13 @@ impl Block {
         let mut rest = request.data_in as usize;
         while rest != 0 {
             let piece = &mut self.buffer[..rest.min(PIECE_BYTES)];
-            self.overlay.read(offset, piece).expect("the whole range was checked");
+            if !self
+                .overlay
+                .read_unless_lost(offset, piece)
+                .expect("the whole range was checked")
+            {
+                return Ok(Outcome::refused(request.data_in));
+            }
             writer.write(cx.memory(), piece)?;
             offset += piece.len() as u64;
             rest -= piece.len();

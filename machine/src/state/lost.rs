@@ -1,0 +1,45 @@
+//! The patterns of the disks' lost sectors (`disk::overlay::lost`), as a part of the description.
+
+use super::StateError;
+use crate::Machine;
+use crate::disk::{DiskError, Pattern};
+
+impl Machine {
+    /// Makes a block of one of its [disks](Machine::disks) unreadable. `pattern` must be random.
+    ///
+    /// # Errors
+    /// The disk is read-only, or has used up its quota.
+    #[doc(hidden)]
+    pub fn lose(&mut self, (disk, number): (usize, u32), pattern: Pattern) -> Result<(), DiskError> {
+        let (wanted, reason) = (self.disks().nth(disk).map(std::ptr::from_ref), "there is no such disk");
+        let found = self
+            .system
+            .bus
+            .disks_mut()
+            .find(|(_, it)| Some(&raw const **it) == wanted);
+        found
+            .ok_or(DiskError::Impossible { number, reason })?
+            .1
+            .lose(number, pattern)
+    }
+
+    /// `None`: no disk has ever had a lost sector.
+    pub(super) fn save_patterns(&self) -> Option<Vec<u8>> {
+        let patterns = Vec::from_iter(self.system.bus.disks().map(|disk| disk.lost));
+        patterns
+            .iter()
+            .any(Option::is_some)
+            .then(|| postcard::to_stdvec(&patterns).expect("a vector takes every byte"))
+    }
+
+    pub(super) fn load_patterns(&mut self, saved: &[u8]) -> Result<(), StateError> {
+        let patterns: Vec<Option<Pattern>> = postcard::from_bytes(saved).unwrap_or_default();
+        for ((_, disk), pattern) in self.system.bus.disks_mut().zip(patterns) {
+            disk.lost = pattern;
+        }
+        match self.save_patterns().as_deref() == Some(saved) {
+            true => Ok(()),
+            false => Err(StateError::Impossible("the lost sectors belong to other disks".into())),
+        }
+    }
+}

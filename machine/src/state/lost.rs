@@ -1,16 +1,27 @@
 //! The patterns of the disks' lost sectors (`disk::overlay::lost`), as a part of the description.
 
 use super::StateError;
-use crate::Machine;
 use crate::disk::{DiskError, Pattern};
+use crate::{Digest, Machine};
 
 impl Machine {
-    /// Makes a block of one of its [disks](Machine::disks) unreadable. `pattern` must be random.
+    /// Makes a block of one of its [disks](Machine::disks) unreadable. `pattern` must be random. The snapshots keep only their disks,
+    /// because their devices know the former contents.
     ///
     /// # Errors
     /// The disk is read-only, or has used up its quota.
     #[doc(hidden)]
     pub fn lose(&mut self, (disk, number): (usize, u32), pattern: Pattern) -> Result<(), DiskError> {
+        let mut listed = self.snapshots.listed.take();
+        for snapshot in listed
+            .iter_mut()
+            .flat_map(|it| &mut it.all)
+            .filter(|it| !it.description.is_empty())
+        {
+            snapshot.hardware = Digest::default();
+            self.snapshots.forget_memory(snapshot.id);
+        }
+        self.snapshots.listed = listed;
         let (wanted, reason) = (self.disks().nth(disk).map(std::ptr::from_ref), "there is no such disk");
         let found = self
             .system

@@ -152,9 +152,9 @@ fn a_snapshot_brings_a_lost_block_back_as_lost() {
                 name: "one".into(),
                 action,
             }],
-            grant(machine, LONG),
+            grant(machine, 1),
         );
-        machine.apply(&Entry { inputs, grant });
+        assert_eq!(machine.apply(&Entry { inputs, grant }).failure, None);
     };
     let lost = |machine: &Machine| Vec::from_iter(machine.disks().next().unwrap().lost_blocks());
     run(&mut machine, 30 * LONG);

@@ -1,5 +1,6 @@
 //! `quorate guest export`: writes the guest's disks as images that other hypervisors take.
 
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -13,7 +14,7 @@ use quorate_guest::config::Config;
 use quorate_guest::copy::Directory;
 use quorate_guest::explain::rfc3339;
 use quorate_guest::files::images::GuestFiles;
-use quorate_guest::recovery::rescue::{Rescued, rescue};
+use quorate_guest::recovery::rescue::Rescued;
 use quorate_guest::replay::history::History;
 use quorate_guest::replay::{Moment, Source, Wanted, begin, show};
 use quorate_guest::state::Guest;
@@ -69,7 +70,7 @@ struct Image {
     file: PathBuf,
     /// As the guest sees it.
     bytes: u64,
-    /// The offsets of the blocks that `--skip-damaged` has written as zeroes.
+    /// The offsets of the lost blocks, which were written as zeroes.
     skipped: Vec<u64>,
 }
 
@@ -103,32 +104,25 @@ pub(super) fn export(arguments: &ExportArgs, config: &Config) -> Result<(), Fail
         .mode(0o700)
         .create(directory)
         .map_err(at(directory))?;
-    let files = GuestFiles::of_host(config)?;
     if arguments.skip_damaged {
-        let Rescued { guest, lost, .. } = rescued(config, &files)?;
-        return write_all(arguments, config, &guest, &lost);
+        let Rescued { guest, lost, .. } = rescued(config)?;
+        return write_all(arguments, config, &guest, lost);
     }
+    let files = GuestFiles::of_host(config)?;
     let mut source = Source::of(config, &super::member::readable_url(config)?, arguments.time_limit)?;
     let index = super::replay::resolve(arguments.to, &source)?;
     let mut rebuilt = begin(&source, cluster, &files, index, Wanted::State)?;
     super::replay::advance(&mut rebuilt, &mut source, index, &mut History::default())?;
-    write_all(arguments, config, rebuilt.guest(), &[])
+    write_all(arguments, config, rebuilt.guest(), BTreeSet::new())
 }
 
-fn rescued(config: &Config, files: &GuestFiles) -> Result<Rescued, Failure> {
+fn rescued(config: &Config) -> Result<Rescued, Failure> {
     let copy = Directory::of(&config.state_dir, &config.cluster.machine);
     let _lock = crate::backup::mend::lock(config, &copy)?;
-    let unusable = |error| {
-        Failure::new(
-            Exit::Data,
-            format!("{}: {error}", copy.path().display()),
-            "see docs/how-to/damage.md",
-        )
-    };
-    let rescued = rescue(&copy, &config.cluster, files).map_err(unusable)?;
+    let rescued = crate::recover::damage::rescued(config, &copy)?;
     if rescued.stops_early {
         eprintln!(
-            "the disks are those of {} by the guest's clock: then it has read a damaged block",
+            "the disks are those of {} by the guest's clock: then it has needed a damaged block",
             rfc3339(rescued.guest.time())
         );
     }
@@ -136,12 +130,24 @@ fn rescued(config: &Config, files: &GuestFiles) -> Result<Rescued, Failure> {
 }
 
 /// `lost`: see [`Rescued::lost`].
-fn write_all(arguments: &ExportArgs, config: &Config, guest: &Guest, lost: &[(usize, u64)]) -> Result<(), Failure> {
+fn write_all(
+    arguments: &ExportArgs,
+    config: &Config,
+    guest: &Guest,
+    mut lost: BTreeSet<(usize, u32)>,
+) -> Result<(), Failure> {
     let machine = guest.machine();
+    for (at, disk) in machine.disks().enumerate() {
+        lost.extend(disk.lost_blocks().map(|number| (at, number)));
+    }
     let image = |(number, disk): (usize, &Overlay)| Image {
         file: arguments.file(config, number),
         bytes: disk.bytes(),
-        skipped: lost.iter().filter(|it| it.0 == number).map(|it| it.1).collect(),
+        skipped: lost
+            .iter()
+            .filter(|it| it.0 == number)
+            .map(|it| u64::from(it.1) * BLOCK_BYTES as u64)
+            .collect(),
     };
     let exported = Exported {
         entry: guest.applied().0,

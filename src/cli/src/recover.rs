@@ -1,12 +1,14 @@
 //! `quorate db recover`: writes this node's copy of the machine into a database, or makes the nodes go back to what a database has.
 
 mod anew;
+pub(crate) mod damage;
+mod losses;
 mod moves;
 
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 use machine::state::parts::BLOCK_BYTES;
@@ -38,8 +40,6 @@ pub(super) const RUNS_MS: u64 = 10_000;
 /// How long the database of the settings is tried when another one is named: it is probably gone.
 const FORMER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A node sends something over each link within this time.
-const HEARD_WITHIN: Duration = Duration::from_secs(3);
 /// A member takes the lock of `state_dir` for a moment, to see whether a command has it.
 const LOCK_ATTEMPTS: u32 = 10;
 
@@ -58,6 +58,9 @@ pub(super) struct RecoverArgs {
     /// Replace the database's log and checkpoints even if no entry is missing, because they are damaged
     #[arg(long)]
     replace: bool,
+    /// Give up the blocks that no host has: the guest gets a read error there. All nodes must be stopped
+    #[arg(long, conflicts_with = "from_database")]
+    skip_damaged: bool,
     /// Timeout for reaching the database
     #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "20")]
     time_limit: Duration,
@@ -96,6 +99,7 @@ struct Own<'a> {
     peers: Vec<PeerStatus>,
     /// It runs, and serves.
     serves: bool,
+    remains: Option<&'a damage::Remains>,
 }
 
 pub(super) fn recover(arguments: &RecoverArgs, config: &Config) -> Result<(), Failure> {
@@ -115,10 +119,16 @@ pub(super) fn recover(arguments: &RecoverArgs, config: &Config) -> Result<(), Fa
         directory,
         genesis,
         reached,
+        remains: None,
     };
     if !own.serves && arguments.store.is_none() {
         crate::fate::refuse_if_gone(config, FORMER_TIMEOUT.min(arguments.time_limit))?;
     }
+    let remains = own.remains()?;
+    let own = Own {
+        remains: remains.as_ref(),
+        ..own
+    };
     let recovered = runtime()?.block_on(own.recover())?;
     match (&recovered, arguments.json) {
         (_, true) => print_json(&recovered),
@@ -159,7 +169,7 @@ impl Own<'_> {
             return self.anew(command).await.map(Some);
         }
         match &found {
-            Some((log, Standing::Whole | Standing::GivenUp)) if !arguments.replace => {
+            Some((log, Standing::Whole | Standing::GivenUp)) if !arguments.replace && self.remains.is_none() => {
                 if let Some(why) = recovery::blocks_are_missing(log, Some(&self.directory)).await? {
                     return Err(Failure::unchanged(Exit::Data, why, NO_BLOCKS));
                 }
@@ -231,7 +241,7 @@ impl Own<'_> {
             ));
         }
         self.accept(&losses)?;
-        let blocks = plan.check()?;
+        let blocks = self.remains.map_or_else(|| plan.check(), |_| Ok(0))?;
         Ok((plan, blocks, lost_ns, losses))
     }
 
@@ -247,6 +257,11 @@ impl Own<'_> {
 
     /// Appends to what was `found` if a node without a copy could start from that. Otherwise it replaces it, unless that loses entries.
     async fn plan(&self, found: Option<(&AnyLog, &Standing)>) -> Result<Plan, LogError> {
+        if let Some(remains) = self.remains {
+            let mut plan = Plan::best(&self.directory, &self.genesis, None);
+            plan.last = remains.last.clone();
+            return Ok(plan);
+        }
         let end = match found {
             _ if self.arguments.replace => None,
             Some((_, Standing::Older(last))) => Some((**last).clone()),
@@ -301,10 +316,23 @@ impl Own<'_> {
         if let Some((log, _)) = found.filter(|_| !plan.replaces) {
             recovery::remove_expired_checkpoints(log).await?;
         }
-        let written = writer.fill((&store, claim), (&plan, blocks), wrote).await;
+        let written = match self.remains.and_then(|it| it.guest.take()) {
+            Some(guest) => {
+                writer
+                    .resume(
+                        (&store, claim),
+                        (guest, plan.last.clone()),
+                        &self.config.keys(self.genesis.chain.0)?,
+                    )
+                    .await
+            }
+            None => writer
+                .fill((&store, claim), (&plan, blocks), wrote)
+                .await
+                .map(|()| blocks),
+        };
         progress.finish_and_clear();
-        written?;
-        let mut recovered = Recovered::at(&plan.last, blocks, lost_ns, losses);
+        let mut recovered = Recovered::at(&plan.last, written?, lost_ns, losses);
         recovered.is_unverifiable = blocks > 0 && !self.has_votes(&plan);
         Ok(recovered)
     }
@@ -315,79 +343,6 @@ impl Own<'_> {
         let votes = recovery::following(&plan.first, journal::entries(&self.directory)).flat_map(|entry| entry.inputs);
         let votes = votes.filter(|input| matches!(input.payload, Payload::Digest { index: at, .. } if at == index));
         nodes == 1 || 2 * votes.map(|input| input.id.origin).collect::<BTreeSet<_>>().len() >= nodes
-    }
-
-    /// What the nodes have run beyond `plan`, or may have; and how long that is known to be.
-    fn losses(&self, plan: &Plan) -> (u64, Vec<String>) {
-        let (last, reached, mut losses) = (&plan.last, &self.reached, Vec::new());
-        let lost_ns = reached.time.0.saturating_sub(last.grant.until.0);
-        if reached.index > last.index {
-            let (from, to, long) = (last.index.next().0, reached.index.0, recovery::seconds(lost_ns));
-            losses.push(format!(
-                "this node's copy lacks the last {long} that it has executed, entries {from} to {to}"
-            ));
-        }
-        if !reached.is_certain() {
-            losses.push(
-                "this host went down while its node was running, or its copy is damaged: it may lack the last second"
-                    .to_owned(),
-            );
-        }
-        let heard = self.heard();
-        for (id, node) in self.config.cluster.current_nodes() {
-            let (name, served) = (&node.name, plan.ready.as_ref().is_none_or(|ready| ready.contains(&id)));
-            match heard.iter().find(|peer| peer.node == *name).and_then(|peer| peer.known) {
-                Some(known) if known > last.index.0.max(reached.index.0) => {
-                    losses.push(format!(
-                        "node {name} has executed entry {known}, but its copy lacks that entry"
-                    ));
-                }
-                None if served && id != self.config.me => {
-                    losses.push(format!(
-                        "node {name} may have executed later entries, and this node cannot reach it"
-                    ));
-                }
-                _ => {}
-            }
-        }
-        (lost_ns, losses)
-    }
-
-    /// The nodes from which this one hears now. The link to a host that has just been cut off still counts as up.
-    fn heard(&self) -> Vec<PeerStatus> {
-        let look = || admin::client::status(&self.config.admin.socket).map_or(Vec::new(), |status| status.peers);
-        let (before, begun) = (look(), Instant::now());
-        loop {
-            let mut now = look();
-            now.retain(|peer| peer.link_up);
-            let has_sent = |peer: &PeerStatus| {
-                before
-                    .iter()
-                    .any(|it| it.node == peer.node && it.traffic.bytes_in != peer.traffic.bytes_in)
-            };
-            if now.iter().all(has_sent) || begun.elapsed() > HEARD_WITHIN {
-                now.retain(has_sent);
-                return now;
-            }
-            std::thread::sleep(HEARD_WITHIN / 100);
-        }
-    }
-
-    fn accept(&self, losses: &[String]) -> Result<(), Failure> {
-        if losses.is_empty() || self.arguments.accept_data_loss {
-            return Ok(());
-        }
-        let hears_all =
-            self.peers.iter().filter(|peer| peer.link_up).count() + 1 == self.config.cluster.current_nodes().count();
-        let fix = match (self.arguments.from_database, hears_all) {
-            (true, _) => "add --accept-data-loss; or omit --from-database to keep the nodes' state",
-            (false, true) => "run the command on the other hosts; if none of them loses less, add --accept-data-loss",
-            (false, false) => {
-                "start as many nodes as you can, including this one: they wait without serving. If this message \
-                 persists, add --accept-data-loss"
-            }
-        };
-        Err(Failure::unchanged(Exit::Data, losses.join("; "), fix))
     }
 
     fn moves(&self) -> bool {
@@ -457,10 +412,17 @@ impl Own<'_> {
         };
         let next = match self.moves() {
             true => "now set `store` to this database on every host, and restart the nodes",
+            false if self.remains.is_some() => "now start the nodes",
             false => "running nodes resume automatically",
         };
         let mut text =
             format!("the machine resumes after entry {entry}, of {time} by the guest's clock\n{lost}\n{next}\n");
+        if self.remains.is_some() && self.config.cluster.current_nodes().count() > 2 {
+            let own = &self.config.node;
+            text += &format!(
+                "only this node has voted for that state, so each host that remains needs `invited_by = {own:?}` in its node.toml\n"
+            );
+        }
         if recovered.is_unverifiable {
             let copy = self.directory.path().display();
             text += &format!("the votes for the checkpoint are lost: copy {copy} to each host that has no copy\n");
@@ -548,9 +510,11 @@ impl From<RestoreError> for Failure {
         let what = error.to_string();
         match error {
             RestoreError::Log(error) => error.into(),
-            RestoreError::Damaged(_) => {
-                Failure::new(Exit::Data, what, "stop this node, and run the command on another host")
-            }
+            RestoreError::Damaged(_) => Failure::new(
+                Exit::Data,
+                what,
+                "stop this node, and run the command on another host; if none is left, see docs/how-to/damage.md",
+            ),
             RestoreError::Contended => Failure::new(Exit::Temporary, what, "run the command again, on one host only"),
         }
     }

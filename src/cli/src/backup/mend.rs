@@ -67,19 +67,19 @@ pub(super) fn mend(arguments: &MendArgs, config: &Config) -> Result<(), Failure>
         )
     })?;
     let progress = progress("reading the machine", 0);
-    let count = backups.mend((&copy, &locked.0), &files, |bytes| progress.inc(bytes));
+    let count = backups.mend(config, (&copy, &locked.0), &files, |bytes| progress.inc(bytes));
     progress.finish_and_clear();
     let count @ Mended { mended, lost } = count?;
     match arguments.json {
         true => print_json(&count),
         false => print(format!("damaged blocks: {}, mended: {mended}\n", mended + lost).as_bytes()),
     }?;
-    let fix = "start the other hosts, restore a backup, or save the rest with `quorate guest export --skip-damaged`; see docs/how-to/damage.md";
+    let fix = "start the other hosts, restore a backup, or give them up with `quorate db recover --skip-damaged`; see docs/how-to/damage.md";
     match lost {
         0 => Ok(()),
         _ => Err(Failure::new(
             Exit::Data,
-            format!("no backup's checkpoint in this directory has {lost} of the damaged blocks"),
+            format!("no backup in this directory has {lost} of the damaged blocks"),
             fix,
         )),
     }

@@ -22,7 +22,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 impl Own<'_> {
     /// The built-in store, if the command may replace it.
-    fn built_in(&self) -> Option<&Url> {
+    pub(super) fn built_in(&self) -> Option<&Url> {
         match &self.config.cluster.store {
             Store::Etcd(url) if !self.moves() && !self.arguments.from_database => Some(url),
             _ => None,

@@ -1,5 +1,6 @@
 //! Gives a stopped node the blocks again that no host has any more. Their hashes show whether a backup has the same ones.
 
+use std::cell::LazyCell;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
@@ -11,7 +12,10 @@ use serde::Serialize;
 use super::chunks::{CHUNK_BLOCKS, CHUNK_BYTES};
 use super::{BackupError, Backups, Item, Manifest, at};
 use crate::checkpoint::has_contents;
+use crate::config::Config;
 use crate::copy::Directory;
+use crate::files::images::GuestFiles;
+use crate::state::Guest;
 
 /// Counts damaged blocks of the copy, and pieces of the guest's files.
 #[derive(Debug, Default, Serialize)]
@@ -30,6 +34,7 @@ impl Backups {
     #[doc(hidden)]
     pub fn mend(
         &self,
+        config: &Config,
         (copy, blocks): (&Directory, &File),
         files: &[CheckedFile],
         read: impl Fn(u64),
@@ -48,14 +53,7 @@ impl Backups {
             }) += 1;
             written.unwrap_or(Ok(())).map_err(at(copy.path()))
         };
-        for block in kept.blocks().map_err(at(copy.path()))? {
-            let (place, slot) = block.map_err(at(copy.path()))?;
-            if has_contents(&place) && kept.read(place, slot).is_none() {
-                let sound = manifests.iter().find_map(|manifest| self.block(manifest, place));
-                note(sound.map(|bytes| blocks.write_all_at(&bytes, u64::from(slot) * BLOCK_BYTES as u64)))?;
-            }
-            read(BLOCK_BYTES as u64);
-        }
+        let mut are_files_whole = true;
         for file in files {
             let numbers = std::iter::successors(file.filled_from(0), |number| file.filled_from(number + 1));
             for number in numbers
@@ -67,13 +65,24 @@ impl Backups {
                     .flat_map(|it| &it.files)
                     .filter(|item| item.bytes == file.bytes());
                 let is_sound = |piece: &Vec<u8>| Some(blake3::hash(piece).into()) == file.hash(number);
-                note(
-                    items
-                        .filter_map(|item| self.piece(item, number))
-                        .find(is_sound)
-                        .map(|piece| file.mend(number, &piece)),
-                )?;
+                let sound = items.filter_map(|item| self.piece(item, number)).find(is_sound);
+                are_files_whole &= sound.is_some();
+                note(sound.map(|piece| file.mend(number, &piece)))?;
             }
+        }
+        // What the guest wrote just before the newest backup is only in its log.
+        let logged = LazyCell::new(|| {
+            let files = GuestFiles::of_host(config).ok().filter(|_| are_files_whole)?;
+            self.rebuild(manifests.first()?, &config.cluster, &files, &read).ok()
+        });
+        for block in kept.blocks().map_err(at(copy.path()))? {
+            let (place, slot) = block.map_err(at(copy.path()))?;
+            if has_contents(&place) && kept.read(place, slot).is_none() {
+                let sound = manifests.iter().find_map(|manifest| self.block(manifest, place));
+                let sound = sound.or_else(|| on_disks(logged.as_ref()?, place));
+                note(sound.map(|bytes| blocks.write_all_at(&bytes, u64::from(slot) * BLOCK_BYTES as u64)))?;
+            }
+            read(BLOCK_BYTES as u64);
         }
         blocks.sync_data().map_err(at(copy.path())).map(|()| count)
     }
@@ -98,4 +107,14 @@ impl Backups {
         let chunks = (number * CHUNKS..(number + 1) * CHUNKS).map(|position| item.piece(&self.chunks, position).ok());
         Some(chunks.collect::<Option<Vec<_>>>()?.concat())
     }
+}
+
+fn on_disks(guest: &Guest, place: Place) -> Option<Vec<u8>> {
+    let (number, mut bytes) = (u32::try_from(place.number).ok()?, vec![0; BLOCK_BYTES]);
+    let disk = guest
+        .machine()
+        .disks()
+        .find(|disk| disk.block_hash(number) == Some(&place.hash))?;
+    disk.read(u64::from(number) * BLOCK_BYTES as u64, &mut bytes).ok()?;
+    Some(bytes).filter(|bytes| blake3::hash(bytes) == place.hash)
 }

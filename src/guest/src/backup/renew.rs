@@ -83,7 +83,7 @@ impl Backups {
     }
 
     /// The guest after the backup's last entry.
-    fn rebuild(
+    pub(super) fn rebuild(
         &self,
         manifest: &Manifest,
         cluster: &Cluster,

@@ -220,7 +220,8 @@ impl Work {
             }
             let has_kept = newest.map(|taken| self.keep(*taken)).is_some();
             if ends {
-                return;
+                let written = self.copy.directory.put_back(&self.copy.id, &self.copy.file);
+                return self.report(written);
             }
             if let Some(taken) = next {
                 let prepared = self.copy.prepare(&taken);

@@ -346,6 +346,17 @@ impl Directory {
         names.into_iter().any(is_gone) || self.is_frozen(id)
     }
 
+    /// Writes the checkpoint's file of blocks again if that was removed. The process with this `id` may have the last one `open`.
+    pub(super) fn put_back(&self, id: &str, open: &ScratchFile) -> io::Result<()> {
+        let name = format!("{id}{BLOCKS}");
+        if self.0.join(&name).exists() || self.head().is_none_or(|head| head.id != id) {
+            return Ok(());
+        }
+        warn!("the file of blocks was removed from the node's copy, and is written again");
+        open.copy_to(self.create(&name)?)?;
+        sync_directory(&self.0)
+    }
+
     /// Removes files of blocks and runs that neither a checkpoint nor a process needs. This process has `own_id`, with `own_runs`.
     pub(super) fn remove_unused(&self, own_id: &str, own_runs: &[String]) {
         let _lock = self.lock();

@@ -11,7 +11,7 @@ use std::time::Duration;
 use machine::disk::BLOCK_BYTES;
 use quorate_protocol::log::Entry;
 use quorate_store::copies::Holders;
-use quorate_store::notes::{Notes, RETRY_EVERY, SCRUB_EVERY, SCRUB_FIRST, SCRUBBED_BYTES_PER_S, SPOT_BLOCKS, Spot};
+use quorate_store::notes::{Notes, SCRUBBED_BYTES_PER_S, SPOT_BLOCKS, Spot};
 use quorate_store::transfer::{At, Block, Picked, Source as _};
 use quorate_store::{self as store, Missing};
 use tokio::sync::{mpsc, oneshot};
@@ -20,8 +20,8 @@ use tracing::{error, warn};
 
 use super::index::{Record, Runs};
 use super::{LocalCopy, Source};
+use crate::files::rounds::{Rounds, TICK};
 
-const TICK: Duration = Duration::from_secs(1);
 /// How long one host is tried for damaged blocks, and how long their reader waits.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const MEND_WITHIN: Duration = Duration::from_secs(60);
@@ -87,8 +87,7 @@ struct Work {
 
 impl Work {
     async fn run(&self, mut queue: mpsc::UnboundedReceiver<Job>) {
-        let now = Instant::now();
-        let (mut due, mut retry_at, mut scrub, mut turn) = (now + TICK, now, (now + SCRUB_FIRST, 0), 0);
+        let (mut due, mut rounds) = (Instant::now() + TICK, Rounds::begin());
         loop {
             while let Ok(job) = timeout_at(due, queue.recv()).await {
                 let Some((slot, reply)) = job else { return };
@@ -96,13 +95,9 @@ impl Work {
                 let _ = reply.send(()); // it has given up
             }
             self.check_files();
-            if Instant::now() >= scrub.0 {
-                scrub = self
-                    .scrub(scrub.1)
-                    .map_or((Instant::now() + SCRUB_EVERY, 0), |next| (scrub.0, next));
-            }
-            if Instant::now() >= retry_at && !self.mend_noted(turn).await {
-                (retry_at, turn) = (Instant::now() + RETRY_EVERY, turn + 1);
+            rounds.scrub(|key| self.scrub(key));
+            if !self.mend_noted(rounds.to_mend(self.notes.all())).await {
+                rounds.retry_later();
             }
             due = Instant::now() + TICK;
         }
@@ -163,12 +158,9 @@ impl Work {
         Some(next)
     }
 
-    /// Mends for about a tick. False: some blocks are not to be had. Each `turn` begins with others.
-    async fn mend_noted(&self, turn: usize) -> bool {
-        let (mut noted, begun) = (Vec::from_iter(self.notes.all()), Instant::now());
-        let first = turn % noted.len().max(1);
-        noted.rotate_left(first);
-        for spot in noted.into_iter().take_while(|_| begun.elapsed() < TICK) {
+    /// False: some blocks are not to be had.
+    async fn mend_noted(&self, noted: impl Iterator<Item = Spot>) -> bool {
+        for spot in noted {
             match spot {
                 Spot::Blocks(key) if !self.mend(key).await => return false,
                 Spot::Index if !self.copy.needs_all.load(Ordering::Relaxed) => {

@@ -99,6 +99,10 @@ impl Image for FileImage {
         }
     }
 
+    fn try_read(&self, offset: u64, buffer: &mut [u8]) -> bool {
+        self.contents.read(offset, buffer).is_ok()
+    }
+
     fn zeroes(&self, offset: u64) -> u64 {
         self.contents.zeroes(offset).unwrap_or(0)
     }

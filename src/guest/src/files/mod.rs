@@ -12,6 +12,7 @@ pub mod images;
 pub(crate) mod opener;
 pub mod programs;
 pub mod progress;
+pub(crate) mod rounds;
 pub(crate) mod scratch;
 pub mod solo;
 pub mod stored;

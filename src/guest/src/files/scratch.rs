@@ -84,6 +84,12 @@ impl ScratchFile {
         Ok(())
     }
 
+    /// Writes all of it to another file. That is possible only once.
+    pub(crate) fn copy_to(&self, mut other: File) -> io::Result<()> {
+        io::copy(&mut &self.file, &mut other)?;
+        other.sync_all()
+    }
+
     /// Waits until all that was written is on the disk.
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.file.sync_data()

@@ -10,6 +10,7 @@
 #[doc(hidden)]
 pub mod rescue;
 pub mod restore;
+mod resume;
 #[doc(hidden)]
 pub mod salvage;
 

@@ -1,141 +1,225 @@
-//! Rebuilds the guest from a node's copy although blocks of its disks are lost, so that the rest can be exported.
+//! Rebuilds the guest from a node's copy although no host has some of its blocks, so that the rest can be exported or go on.
+
+mod watch;
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::num::NonZeroU128;
+use std::sync::Arc;
+use std::time::Duration;
 
-use machine::disk::{BLOCK_BYTES, IN_MEMORY_MAX, Scratch, Slots};
+use machine::disk::{BLOCK_BYTES, DiskError, IN_MEMORY_MAX, Slot, Slots};
 use machine::state::parts::{Space, ZERO_BLOCK};
+use machine::{Input, SnapshotAction};
 use quorate_protocol::log::{Entry, Index};
 use quorate_store::checkpoints::unpack;
-use quorate_store::{Place, space_of};
+use quorate_store::transfer::{At, Page, Picked, Source as _};
+use quorate_store::{AnyLog, Missing, Place, space_of};
+use tokio::runtime::Runtime;
 
 use super::following;
 use crate::checkpoint::load;
-use crate::config::Cluster;
-use crate::copy::{Directory, Kept, journal};
+use crate::config::Config;
+use crate::copy::{Directory, Kept, journal, open_store};
 use crate::files::images::{GuestFiles, networks};
 use crate::files::scratch::ScratchFile;
 use crate::files::unpacked::temporary_directory;
 use crate::state::{Guest, GuestAssembly};
+use watch::{Watch, Watched, lost_in_image};
+
+/// How long the other hosts are tried for the damaged ones among so many blocks.
+const TIMEOUT: Duration = Duration::from_secs(5);
+const PAGE_BLOCKS: usize = 2048;
 
 /// A guest whose lost blocks read as zeroes.
 pub struct Rescued {
     /// It has never read one of them.
     pub guest: Guest,
-    /// The disk and the offset of each one that it has not overwritten.
-    pub lost: Vec<(usize, u64)>,
-    /// The node has later entries, in the first of which the guest reads a lost block.
+    /// The last entry that it has executed.
+    pub last: Entry,
+    /// The disk and the number of each one that it has not overwritten.
+    pub lost: BTreeSet<(usize, u32)>,
+    /// The node has later entries, in the first of which the guest needs a lost block.
     pub stops_early: bool,
+    /// Some are pages of its memory, so it is at the checkpoint.
+    pub lacks_memory: bool,
+    /// Some belong only to its snapshots.
+    pub lacks_snapshots: bool,
 }
 
-/// The slots of the lost blocks, and whether one was read.
-#[derive(Default)]
-struct Lost(OnceLock<BTreeSet<u32>>, AtomicBool);
-
-struct Watched(Arc<ScratchFile>, Arc<Lost>);
-
-impl Scratch for Watched {
-    fn read(&self, first: u32, buffer: &mut [u8]) {
-        let (Lost(slots, is_read), end) = (&*self.1, first + (buffer.len() / BLOCK_BYTES) as u32);
-        is_read.fetch_or(
-            slots.get().is_some_and(|it| it.range(first..end).next().is_some()),
-            Ordering::Relaxed,
-        );
-        self.0.read(first, buffer);
-    }
-
-    fn write(&self, first: u32, contents: &[u8]) {
-        self.0.write(first, contents);
+impl Rescued {
+    /// Makes the lost blocks unreadable, and does away with the memory and the snapshots if these lack some.
+    ///
+    /// # Errors
+    /// The disk with this number cannot record a loss.
+    pub fn accept(&mut self) -> Result<(), (usize, DiskError)> {
+        let pattern = NonZeroU128::MIN | uuid::Uuid::new_v4().as_u128();
+        let machine = self.guest.machine_mut();
+        for block in &self.lost {
+            machine.lose(*block, pattern).map_err(|error| (block.0, error))?;
+        }
+        let is_running = machine.activity() != machine::Activity::Stopped;
+        let mut inputs = Vec::from_iter((self.lacks_memory && is_running).then_some(Input::Reset));
+        for snapshot in machine.snapshots() {
+            if self.lacks_snapshots || self.lacks_memory && !snapshot.complete {
+                inputs.push(Input::Snapshot {
+                    name: snapshot.name,
+                    action: SnapshotAction::Delete,
+                });
+            }
+        }
+        let grant = machine::Grant {
+            ticks: machine::Ticks(0),
+            until: machine.time(),
+        };
+        machine.apply(&machine::Entry { inputs, grant });
+        Ok(())
     }
 }
 
-/// The newest state that the copy in `directory` gives without its damaged blocks.
+/// The newest state that the copy in `directory` gives. Its damaged blocks come from the store if possible.
 ///
 /// # Errors
-/// More than blocks of the disks is damaged, or there is no room for temporary files.
-pub fn rescue(directory: &Directory, cluster: &Cluster, files: &GuestFiles) -> io::Result<Rescued> {
-    let copy = directory
+/// Its index or the guest's flash is damaged, or there is no room for temporary files.
+pub fn rescue(directory: &Directory, config: &Config, files: &GuestFiles) -> io::Result<Rescued> {
+    let (genesis, kept) = directory
         .genesis()
         .zip(directory.kept())
         .ok_or_else(|| io::Error::other("it has no checkpoint"))?;
-    let whole = rebuild((directory, &copy), cluster, files, Index(u64::MAX))?;
-    if !whole.stops_early {
-        return Ok(whole);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let store = runtime.block_on(open_store(config, TIMEOUT, Missing::Refuse)).ok();
+    let rescue = Rescue {
+        directory,
+        config,
+        files,
+        genesis,
+        kept,
+        store,
+        runtime,
+    };
+    let (mut rescued, has_read) = rescue.rebuild(Index(u64::MAX))?;
+    if has_read {
+        let end = rescued.last.index;
+        drop(rescued);
+        rescued = rescue.rebuild(end)?.0;
     }
-    let (end, stops_early) = (whole.guest.applied(), true);
-    drop(whole);
-    rebuild((directory, &copy), cluster, files, end).map(|it| Rescued { stops_early, ..it })
+    for (at, disk) in rescued.guest.machine().disks().enumerate() {
+        rescued
+            .lost
+            .extend(lost_in_image(disk).into_iter().map(|number| (at, number)));
+    }
+    Ok(rescued)
 }
 
-/// Executes the entries before `end`, but none after the one that reads a lost block.
-fn rebuild(
-    (directory, (genesis, kept)): (&Directory, &(Entry, Kept)),
-    cluster: &Cluster,
-    files: &GuestFiles,
-    end: Index,
-) -> io::Result<Rescued> {
-    let (file, watch) = (
-        Arc::new(ScratchFile::create(&temporary_directory())?),
-        Arc::<Lost>::default(),
-    );
-    let slots = Slots::new(Box::new(Watched(Arc::clone(&file), Arc::clone(&watch))), IN_MEMORY_MAX);
-    let (mut definition, description) = (
-        files.definition(cluster, genesis),
-        unpack(&kept.description).map_err(io::Error::other)?,
-    );
-    definition
-        .disks
-        .iter_mut()
-        .for_each(|disk| disk.slots = Arc::clone(&slots));
-    let mut assembly = GuestAssembly::new(&definition, &networks(cluster), &description).map_err(io::Error::other)?;
-    let (disks, mut lost) = (assembly.machine().disks_in(&slots), Vec::new());
-    for block in kept.blocks()? {
-        let (place, slot) = block?;
-        match (
-            (place.hash != ZERO_BLOCK).then(|| kept.read(place, slot)),
-            space_of(place.space),
-        ) {
-            (Some(None), Some(Space::Disk(disk))) if disks.contains(&disk) => {
-                let slot = slots.adopt(slots.reserve(1)[0]);
-                file.store(slot.number(), &[0; BLOCK_BYTES])?;
-                lost.push((place, slot.share()));
-                assembly
-                    .machine()
-                    .adopt(disk, place.number.cast_unsigned(), place.hash, slot)
-                    .map_err(io::Error::other)?;
-            }
-            (Some(None), _) => return Err(io::Error::other("a page of the guest's memory is damaged")),
-            (bytes, _) => load::put(&mut assembly, (place, bytes.flatten().map(Vec::from)), kept.entry.index)
-                .map_err(io::Error::other)?,
+struct Rescue<'a> {
+    directory: &'a Directory,
+    config: &'a Config,
+    files: &'a GuestFiles,
+    genesis: Entry,
+    kept: Kept,
+    store: Option<AnyLog>,
+    runtime: Runtime,
+}
+
+impl Rescue<'_> {
+    /// Executes the entries before `end`, but none after one that reads a lost block. Also returns whether there was such a one.
+    fn rebuild(&self, end: Index) -> io::Result<(Rescued, bool)> {
+        let watch = Arc::<Watch>::default();
+        let (mut guest, slots, lacks_memory) = self.assemble(&watch)?;
+        // The description has the digests of the disks, so these are checked in any case.
+        if guest.current_digest().digest != self.kept.digest && !lacks_memory {
+            return Err(io::Error::other("its checkpoint differs from its digest"));
         }
-    }
-    let mut guest = assembly.finish().map_err(io::Error::other)?;
-    if guest.current_digest().digest != kept.digest {
-        return Err(io::Error::other("its checkpoint differs from its digest"));
-    }
-    watch
-        .0
-        .get_or_init(|| lost.iter().map(|(_, slot)| slot.number()).collect());
-    let is_read = || watch.1.load(Ordering::Relaxed);
-    for entry in following(&kept.entry, journal::entries(directory)).take_while(|entry| entry.index < end && !is_read())
-    {
+        watch.slots.get_or_init(|| slots.iter().map(Slot::number).collect());
+        let mut last = self.kept.entry.clone();
+        let mut entries = following(&last, journal::with_salvaged(self.directory)).peekable();
         guest.check_supply().map_err(io::Error::other)?;
-        guest.apply(&entry);
+        while let Some(entry) = entries.next_if(|it| it.index < end && !lacks_memory && !watch.is_read()) {
+            guest.apply(&entry);
+            guest.check_supply().map_err(io::Error::other)?;
+            last = entry;
+        }
+        let mut lost = BTreeSet::new();
+        for (at, disk) in guest.machine().disks().enumerate() {
+            lost.extend(disk.blocks().filter(|it| watch.is_lost(it.1)).map(|it| (at, it.0)));
+        }
+        guest.current_digest();
+        let lacks_snapshots = guest
+            .changed_since(None)
+            .filter(|it| watch.is_lost(it.contents))
+            .count()
+            > lost.len();
+        let stops_early = entries.peek().is_some();
+        Ok((
+            Rescued {
+                guest,
+                last,
+                lost,
+                stops_early,
+                lacks_memory,
+                lacks_snapshots,
+            },
+            watch.is_read(),
+        ))
     }
-    let on_disk = |Place { number, hash, .. }: Place| {
-        let number = u32::try_from(number).ok()?;
-        let disk = guest
-            .machine()
-            .disks()
-            .position(|disk| disk.block_hash(number) == Some(&hash))?;
-        Some((disk, u64::from(number) * BLOCK_BYTES as u64))
-    };
-    let lost = lost.iter().filter_map(|(place, _)| on_disk(*place)).collect();
-    Ok(Rescued {
-        guest,
-        lost,
-        stops_early: is_read(),
-    })
+
+    /// The guest at the checkpoint, the slots of its lost blocks, and whether it lacks pages of memory.
+    fn assemble(&self, watch: &Arc<Watch>) -> io::Result<(Guest, Vec<Slot>, bool)> {
+        let (cluster, file) = (
+            &self.config.cluster,
+            Arc::new(ScratchFile::create(&temporary_directory())?),
+        );
+        let slots = Slots::new(Box::new(Watched(Arc::clone(&file), Arc::clone(watch))), IN_MEMORY_MAX);
+        let mut definition = self.files.definition(cluster, &self.genesis);
+        for disk in &mut definition.disks {
+            disk.slots = Arc::clone(&slots);
+            disk.image = Arc::new(Watched(Arc::clone(&disk.image), Arc::clone(watch)));
+        }
+        let description = unpack(&self.kept.description).map_err(io::Error::other)?;
+        let mut assembly =
+            GuestAssembly::new(&definition, &networks(cluster), &description).map_err(io::Error::other)?;
+        let (disks, mut blocks) = (assembly.machine().disks_in(&slots), self.kept.blocks()?.peekable());
+        let (mut lost, mut lacks_memory) = (Vec::new(), false);
+        while blocks.peek().is_some() {
+            for (place, bytes) in self.read(blocks.by_ref().take(PAGE_BLOCKS))? {
+                match space_of(place.space) {
+                    _ if bytes.is_some() || place.hash == ZERO_BLOCK => {
+                        load::put(&mut assembly, (place, bytes), self.kept.entry.index).map_err(io::Error::other)?;
+                    }
+                    Some(Space::Disk(disk)) if disks.contains(&disk) => {
+                        let slot = slots.adopt(slots.reserve(1)[0]);
+                        file.store(slot.number(), &[0; BLOCK_BYTES])?;
+                        lost.push(slot.share());
+                        let adopted = assembly
+                            .machine()
+                            .adopt(disk, place.number.cast_unsigned(), place.hash, slot);
+                        adopted.map_err(io::Error::other)?;
+                    }
+                    Some(Space::Memory) => lacks_memory = true,
+                    _ => return Err(io::Error::other("a block of the guest's flash is damaged")),
+                }
+            }
+        }
+        Ok((assembly.finish().map_err(io::Error::other)?, lost, lacks_memory))
+    }
+
+    /// Zeroes and lost blocks get no contents.
+    fn read(&self, blocks: impl Iterator<Item = io::Result<(Place, u32)>>) -> io::Result<Page> {
+        let read = |(place, slot): (Place, u32)| match place.hash {
+            ZERO_BLOCK => (place, None),
+            _ => (place, self.kept.read(place, slot).map(Vec::from)),
+        };
+        let mut page: Page = blocks.map(|block| block.map(read)).collect::<Result<_, _>>()?;
+        let damaged = Vec::from_iter(page.iter_mut().filter(|it| it.1.is_none() && it.0.hash != ZERO_BLOCK));
+        if let Some(store) = self.store.as_ref().filter(|_| !damaged.is_empty()) {
+            let source = Picked(At(store, self.kept.entry.index), std::iter::empty());
+            let sent = self
+                .runtime
+                .block_on(source.read(damaged.iter().map(|it| (it.0, ())).collect()));
+            for ((_, bytes), block) in damaged.into_iter().zip(sent.unwrap_or_default()) {
+                *bytes = block.ok().map(|it| it.bytes);
+            }
+        }
+        Ok(page)
+    }
 }

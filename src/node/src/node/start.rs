@@ -336,6 +336,9 @@ async fn run_once(
     node.gate.set_ready(false);
     node.set_carrier(false);
     let warm = node.executor.leave().map(Box::new);
+    if let Err(Stop::CopyRemoved) = result {
+        watched::busy_for(LOADING_MAX); // the copier may write all blocks again
+    }
     node.copier.take().into_iter().for_each(Copier::close);
     Ok((ended(result, warm)?, drain))
 }

@@ -157,7 +157,10 @@ impl Block {
                 .read_unless_lost(offset, piece)
                 .expect("the whole range was checked")
             {
-                return Ok(Outcome::refused(request.data_in));
+                return Ok(Outcome {
+                    moved: request.data_in,
+                    ..Outcome::of(Status::IoError)
+                });
             }
             writer.write(cx.memory(), piece)?;
             offset += piece.len() as u64;

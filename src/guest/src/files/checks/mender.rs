@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use quorate_store::checked::{CheckedFile, PIECE_BYTES};
 use quorate_store::etcd::files::{self as members, DIRECTORY_EXTENSION};
 use quorate_store::etcd::url::SCHEME;
-use quorate_store::notes::{Notes, RETRY_EVERY, SCRUB_EVERY, SCRUB_FIRST, SCRUBBED_BYTES_PER_S, Spot};
+use quorate_store::notes::{Notes, SCRUBBED_BYTES_PER_S, Spot};
 use quorate_store::{self as store, Missing};
 use tracing::{error, warn};
 
+use crate::files::rounds::{Rounds, TICK};
 use crate::files::stored;
 
-const TICK: Duration = Duration::from_secs(1);
 /// How long the other hosts are tried for one piece.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -43,6 +43,8 @@ pub(super) struct State {
     /// The names of the surveys that this process has used.
     pub surveys: BTreeSet<String>,
     pub has_waited_in_vain: bool,
+    /// The hash of the last piece that no host has sent.
+    pub refused: Option<[u8; 32]>,
     /// The piece that was fetched last, and its hash. A command has no other place for it.
     pub fetched: Option<([u8; 32], Arc<Vec<u8>>)>,
 }
@@ -74,8 +76,7 @@ impl Shared {
     }
 
     pub(super) fn run(&self, queue: &Receiver<Job>) {
-        let now = Instant::now();
-        let (mut due, mut retry_at, mut scrub_at, mut next, mut turn) = (now + TICK, now, now + SCRUB_FIRST, (0, 0), 0);
+        let (mut due, mut rounds) = (Instant::now() + TICK, Rounds::begin());
         loop {
             match queue.recv_timeout(due.saturating_duration_since(Instant::now())) {
                 Ok(Job { file, number, reply }) => match self.sound_piece(&file, number) {
@@ -85,11 +86,12 @@ impl Shared {
                 Err(RecvTimeoutError::Disconnected) => return,
                 Err(RecvTimeoutError::Timeout) if self.state().confirmed.is_empty() => due = Instant::now() + TICK,
                 Err(RecvTimeoutError::Timeout) => {
-                    if Instant::now() >= scrub_at && self.scrub(&mut next).is_none() {
-                        (scrub_at, next) = (Instant::now() + SCRUB_EVERY, (0, 0));
-                    }
-                    if Instant::now() >= retry_at && !self.mend_noted(turn) {
-                        (retry_at, turn) = (Instant::now() + RETRY_EVERY, turn + 1);
+                    rounds.scrub(|next| self.scrub(next));
+                    if !rounds
+                        .to_mend(self.noted())
+                        .all(|(file, number)| self.sound_piece(&file, number).is_some())
+                    {
+                        rounds.retry_later();
                     }
                     due = Instant::now() + TICK;
                 }
@@ -98,34 +100,28 @@ impl Shared {
     }
 
     /// Reads some pieces from this file's `key` and this `number` on. `None`: all have been read.
-    fn scrub(&self, (key, number): &mut (u64, u64)) -> Option<()> {
+    fn scrub(&self, (mut key, mut number): (u64, u64)) -> Option<(u64, u64)> {
         for _ in 0..SCRUBBED_BYTES_PER_S / PIECE_BYTES {
-            *key = *self.state().confirmed.range(*key..).next()?;
-            match self.confirmed(*key).map(|file| (file.filled_from(*number), file)) {
+            key = *self.state().confirmed.range(key..).next()?;
+            match self.confirmed(key).map(|file| (file.filled_from(number), file)) {
                 Some((Some(filled), file)) => {
                     drop(file.piece(filled)); // that notes any damage
-                    *number = filled + 1;
+                    number = filled + 1;
                 }
                 ended => {
                     ended.iter().for_each(|(_, file)| publish(file));
-                    (*key, *number) = (key.checked_add(1)?, 0);
+                    (key, number) = (key.checked_add(1)?, 0);
                 }
             }
         }
-        Some(())
+        Some((key, number))
     }
 
-    /// Mends for about a tick. False: a piece is not to be had. Each `turn` begins with another one.
-    fn mend_noted(&self, turn: usize) -> bool {
-        let piece = |spot| match spot {
+    fn noted(&self) -> impl Iterator<Item = (Arc<CheckedFile>, u64)> {
+        self.notes.all().filter_map(|spot| match spot {
             Spot::Piece { file, number } => Some((self.confirmed(file)?, number)),
             _ => None,
-        };
-        let (noted, begun) = (Vec::from_iter(self.notes.all().filter_map(piece)), Instant::now());
-        let in_turn = noted.iter().skip(turn % noted.len().max(1));
-        in_turn
-            .take_while(|_| begun.elapsed() < TICK)
-            .all(|(file, number)| self.sound_piece(file, *number).is_some())
+        })
     }
 
     fn sound_piece(&self, file: &CheckedFile, number: u64) -> Option<Arc<Vec<u8>>> {
@@ -148,6 +144,9 @@ impl Shared {
         let (hash, path, url) = (file.hash(number)?, file.path(), self.state().url.clone());
         if let Some((_, piece)) = self.state().fetched.clone().filter(|last| last.0 == hash) {
             return Some(piece);
+        }
+        if !self.is_node && self.state().refused == Some(hash) {
+            return None; // a command that skips damage asks for each of its blocks
         }
         let (name, all) = (path.file_name()?.to_string_lossy(), stored::name(&self.machine));
         let fetched = async {
@@ -173,6 +172,7 @@ impl Shared {
         );
         let Some(piece) = runtime.block_on(fetched).map(Arc::new) else {
             error!(%file, mib = number, "one of the guest's files is damaged, and no other host sends that part");
+            self.state().refused = Some(hash);
             return None;
         };
         warn!(%file, mib = number, "a damaged part of one of the guest's files was fetched again; check this host's disk");

@@ -1,0 +1,129 @@
+//! `quorate db recover --skip-damaged`: the guest goes on without the blocks that no host has.
+
+use std::cell::Cell;
+use std::fs::File;
+
+use machine::disk::BLOCK_BYTES;
+use quorate_guest::config::Config;
+use quorate_guest::copy::Directory;
+use quorate_guest::files::images::GuestFiles;
+use quorate_guest::recovery::rescue::{Rescued, rescue};
+use quorate_guest::recovery::restore::Plan;
+use quorate_guest::state::Guest;
+use quorate_host::build;
+use quorate_protocol::log::Entry;
+use quorate_store::member::archive_file;
+use quorate_store::{self as store, Missing};
+
+use super::{FORMER_TIMEOUT, Own};
+use crate::waiting::runtime;
+use crate::{Exit, Failure};
+
+/// `quorate guest export --skip-damaged` lists all.
+const LISTED_MAX: usize = 16;
+
+/// What a recovery writes in the place of a damaged copy.
+pub(super) struct Remains {
+    /// It is taken when it is written.
+    pub guest: Cell<Option<Guest>>,
+    pub last: Entry,
+    pub losses: Vec<String>,
+    /// The node must not run further meanwhile.
+    _lock: (File, Option<File>),
+}
+
+/// The caller has locked the `copy`.
+pub(crate) fn rescued(config: &Config, copy: &Directory) -> Result<Rescued, Failure> {
+    let fix =
+        "set TMPDIR to a directory with room for the guest's disks, or restore a backup; see docs/how-to/damage.md";
+    let unusable = |error| Failure::unchanged(Exit::Data, format!("{}: {error}", copy.path().display()), fix);
+    rescue(copy, config, &GuestFiles::of_host(config)?).map_err(unusable)
+}
+
+impl Own<'_> {
+    /// `None`: no block may be given up. An only node that replaces its store has nothing else to try.
+    pub(super) fn remains(&self) -> Result<Option<Remains>, Failure> {
+        let (config, machine) = (self.config, &self.config.cluster.machine);
+        let is_last_resort = self.arguments.replace
+            && config.cluster.current_nodes().count() == 1
+            && Plan::best(&self.directory, &self.genesis, None).check().is_err();
+        if !self.arguments.skip_damaged && !is_last_resort {
+            return Ok(None);
+        }
+        let lock = crate::backup::mend::lock(config, &self.directory)?;
+        let archive = format!("sqlite:{}", archive_file(&config.state_dir, machine).display());
+        let runtime = runtime()?;
+        for url in self
+            .built_in()
+            .map(|_| archive)
+            .into_iter()
+            .chain([config.cluster.store.url()])
+        {
+            if let Ok(log) = runtime.block_on(store::open(&url, machine, FORMER_TIMEOUT, Missing::Refuse)) {
+                runtime.block_on(self.salvage(&log))?;
+            }
+        }
+        let mut rescued = rescued(config, &self.directory)?;
+        let losses = losses(&rescued);
+        if losses.is_empty() {
+            let fix = format!("run `systemctl start quorate@{machine}`: the node fetches what is damaged");
+            return Err(Failure::unchanged(
+                Exit::Data,
+                "no block that the guest needs is lost",
+                fix,
+            ));
+        }
+        if let Some(version) = rescued
+            .guest
+            .cluster_state()
+            .version()
+            .filter(|it| *it != build::version())
+        {
+            let what = format!(
+                "the machine runs version {version}, and this program is {}",
+                build::version()
+            );
+            let fix = "run that version's program, or save the disks with `quorate guest export --skip-damaged`";
+            return Err(Failure::unchanged(Exit::Config, what, fix));
+        }
+        rescued.accept().map_err(|(disk, error)| {
+            let what = format!("the image of disk {disk} is damaged, and the loss cannot be recorded: {error}");
+            Failure::unchanged(
+                Exit::Data,
+                what,
+                "copy the original image over it, or run `quorate backup mend`",
+            )
+        })?;
+        Ok(Some(Remains {
+            guest: Cell::new(Some(rescued.guest)),
+            last: rescued.last,
+            losses,
+            _lock: lock,
+        }))
+    }
+}
+
+fn losses(rescued: &Rescued) -> Vec<String> {
+    let block = |(disk, number): &(usize, u32)| {
+        let offset = u64::from(*number) * BLOCK_BYTES as u64;
+        format!("the {BLOCK_BYTES} bytes at offset {offset} of disk {disk} are lost, and give a read error")
+    };
+    let mut losses = Vec::from_iter(rescued.lost.iter().take(LISTED_MAX).map(block));
+    let more = rescued.lost.len() - losses.len();
+    losses.extend((more > 0).then(|| format!("so are {more} further blocks")));
+    losses.extend(
+        rescued
+            .lacks_memory
+            .then(|| "a part of the guest's memory is lost, so the guest is reset".into()),
+    );
+    losses.extend(
+        rescued
+            .lacks_snapshots
+            .then(|| "a part of its snapshots is lost, so all are deleted".into()),
+    );
+    let has_snapshots = !rescued.guest.machine().snapshots().is_empty();
+    losses.extend(
+        (has_snapshots && !rescued.lost.is_empty()).then(|| "a revert to one of its snapshots boots the guest".into()),
+    );
+    losses
+}

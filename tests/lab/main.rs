@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
+mod age;
 mod backups;
 mod built_in;
 mod damage;
@@ -10,6 +11,7 @@ mod every_fault;
 mod firewalls;
 mod hosts;
 mod install;
+mod ledger;
 mod manual;
 mod nemesis;
 mod one_switch;

@@ -1,7 +1,8 @@
 //! Seeded faults and commands on three installed hosts with the built-in store, under a client that checks every acknowledged write.
 //!
 //! The guest counts its HTTP requests, so each answer must have a higher count than the one before. `QUORATE_SEED` names the only seed;
-//! otherwise there are `QUORATE_ROUNDS` of them, and the first follows from the hash in `QUORATE_COMMIT`.
+//! otherwise there are `QUORATE_ROUNDS` of them, and the first follows from the hash in `QUORATE_COMMIT`. With an odd seed, the
+//! cluster is a year old. A PC keeps a ledger instead, whose whole disk is checked during each fault and after it.
 
 use std::cell::OnceCell;
 use std::net::SocketAddr;
@@ -19,6 +20,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
 use crate::hosts::{join, wait_for_verdict};
+use crate::ledger::{Ledger, flood};
 
 const STEPS: usize = 8;
 /// It makes entries that are long enough for payloads.
@@ -55,10 +57,19 @@ const COMMANDS: [&str; 4] = [
     "quorate db recover --accept-data-loss --timeout 5",
 ];
 
+#[derive(Clone, Copy)]
+struct Setup {
+    /// Two have a witness.
+    nodes: usize,
+    is_pc: bool,
+}
+
 struct Site {
     random: StdRng,
     /// The counts in the guest's answers. The client begins no request while this is locked, and ends when it is dropped.
     counts: Arc<Mutex<Vec<u64>>>,
+    /// If the guest is a PC.
+    ledger: Option<Ledger>,
     disks: [Disk; 3],
     lab: Lab,
 }
@@ -86,7 +97,7 @@ fn wait_for_boot(lab: &Lab, host: &str) {
 }
 
 impl Site {
-    fn start(seed: u64, nodes: usize) -> Option<Site> {
+    fn start(seed: u64, Setup { nodes, is_pc }: Setup) -> Option<Site> {
         let mut lab = Lab::boot_all(Layout::Floating)?;
         let disks = HOSTS.map(|host| {
             lab.power_off(host);
@@ -96,7 +107,13 @@ impl Site {
         });
         HOSTS.iter().for_each(|host| wait_for_boot(&lab, host));
         lab.nodes = &HOSTS[..nodes];
-        lab.install();
+        let ledger = is_pc.then(|| Ledger::prepare(&lab));
+        lab.init_and_join();
+        lab.settle();
+        if seed % 2 == 1 {
+            crate::age::by_a_year(&lab);
+        }
+        ledger.iter().for_each(|ledger| ledger.boots(&lab));
         lab.on("a", "quorate config show | sed '/^sql_blocks = false/a every_s = 3' >/root/new.toml; quorate config apply /root/new.toml");
         for host in HOSTS {
             let copy = format!("cp -a --sparse=always {STATE}/door.store /root/image");
@@ -111,21 +128,30 @@ impl Site {
         std::thread::spawn(move || {
             while let Some(counts) = shared.upgrade() {
                 drop(counts.lock().unwrap());
-                let answer = ask();
-                let _ = bulk::upload(web_server(), &[7; UPLOAD_BYTES]); // it fails while the guest is paused
-                counts.lock().unwrap().extend(answer);
+                if is_pc {
+                    flood();
+                } else {
+                    let answer = ask();
+                    let _ = bulk::upload(web_server(), &[7; UPLOAD_BYTES]); // it fails while the guest is paused
+                    counts.lock().unwrap().extend(answer);
+                }
                 std::thread::sleep(Duration::from_millis(100));
             }
         });
         Some(Site {
             random: StdRng::seed_from_u64(seed),
             counts,
+            ledger,
             disks,
             lab,
         })
     }
 
-    fn goes_on(&self) {
+    /// `host` has a node, and no fault.
+    fn goes_on(&mut self, host: &str) {
+        if let Some(ledger) = &mut self.ledger {
+            return ledger.works(&self.lab, host, &(ledger.keys % 8).to_string());
+        }
         let answers = || self.counts.lock().unwrap().len();
         let before = answers();
         self.lab.wait("the guest to answer", |_| answers() > before + 5);
@@ -227,7 +253,7 @@ impl Site {
             drop(self.lab.try_on(HOSTS[own], &format!("{command} & {wait}; kill -9 $!")));
         } else {
             self.lab.on(HOSTS[own], command);
-            self.goes_on();
+            self.goes_on(HOSTS[own]);
         }
         self.mend(one, Power);
         self.mend(other, Power);
@@ -253,7 +279,7 @@ impl Site {
             self.random.random_range(1..3000),
         );
         drop(self.lab.try_on(from, &format!("timeout -s KILL {ms}e-3 {command}")));
-        self.goes_on();
+        self.goes_on(from);
         let said = OnceCell::new();
         let succeeds = |lab: &Lab| {
             let tried = lab.try_on(from, &command).inspect_err(|why| eprintln!("{why}"));
@@ -297,7 +323,7 @@ impl Site {
             return self.replace(first, HOSTS[second]);
         }
         self.strike(first, fault);
-        self.goes_on();
+        self.goes_on(HOSTS[third]);
         let admits = |lab: &Lab| {
             lab.try_on(HOSTS[third], "quorate status")
                 .is_ok_and(|it| !it.contains("any one host"))
@@ -310,12 +336,12 @@ impl Site {
                 HOSTS[third],
                 self.lab.try_on(HOSTS[third], command).map(drop)
             );
-            self.goes_on();
+            self.goes_on(HOSTS[third]);
         } else if kind == 8 && nodes == 3 && !matches!(fault, FullDisk | HungDisk) {
             let command = format!("quorate node remove {}", HOSTS[second]);
             let refusal = self.lab.try_on(HOSTS[third], &command).unwrap_err();
             assert!(refusal.contains(&format!("({}: ", HOSTS[first])), "{refusal}");
-            self.goes_on();
+            self.goes_on(HOSTS[third]);
         } else {
             self.strike(second, Power);
             self.mend(second, Power);
@@ -324,18 +350,18 @@ impl Site {
     }
 }
 
-fn run(seed: u64, nodes: usize, steps: usize) {
+fn run(seed: u64, setup: Setup, steps: usize) {
     eprintln!("QUORATE_SEED={seed}");
-    let Some(mut site) = Site::start(seed, nodes) else {
+    let Some(mut site) = Site::start(seed, setup) else {
         return;
     };
     for _ in 0..steps {
         site.step();
         site.lab.settle();
         wait_for_verdict(&site.lab, "any one host may fail");
-        site.goes_on();
+        site.goes_on("a");
     }
-    site.lab.on(HOSTS[seed as usize % nodes], "quorate log verify");
+    site.lab.on(HOSTS[seed as usize % setup.nodes], "quorate log verify");
 }
 
 pub fn seeds() -> std::ops::Range<u64> {
@@ -350,23 +376,29 @@ pub fn seeds() -> std::ops::Range<u64> {
 
 #[test]
 fn a_minute_of_faults_loses_nothing() {
-    run(seeds().start, 3, 3);
+    run(seeds().start, Setup { nodes: 3, is_pc: false }, 3);
 }
 
-fn run_all(nodes: usize) {
+fn run_all(setup: Setup) {
     for seed in seeds() {
-        std::thread::spawn(move || run(seed, nodes, STEPS)).join().unwrap(); // a thread has one lab
+        std::thread::spawn(move || run(seed, setup, STEPS)).join().unwrap(); // a thread has one lab
     }
 }
 
 #[test]
 #[ignore = "make soak"]
 fn no_acknowledged_write_is_lost_and_the_hosts_heal() {
-    run_all(3);
+    run_all(Setup { nodes: 3, is_pc: false });
 }
 
 #[test]
 #[ignore = "make soak"]
 fn no_acknowledged_write_is_lost_with_a_witness() {
-    run_all(2);
+    run_all(Setup { nodes: 2, is_pc: false });
+}
+
+#[test]
+#[ignore = "make soak"]
+fn no_acknowledged_write_is_lost_by_a_pc() {
+    run_all(Setup { nodes: 2, is_pc: true });
 }

@@ -4,11 +4,12 @@ use std::fs;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::time::Duration;
 
+use harness::age::YEAR;
 use harness::members::{MACHINE, Members};
 use quorate::log::{Appended, Index, Log, LogError, Row};
 use quorate::store::etcd::files;
 use quorate::store::etcd::status::MemberStatus;
-use quorate::store::{AGREED, AnyLog, Content, Missing, Store, WHOLE, open};
+use quorate::store::{AGREED, AnyLog, Content, Missing, Restore, Store, WHOLE, open};
 
 use crate::checkpoints::{self, header, put, read, store_agreed};
 use crate::suite::{self, Place, TIMEOUT, genesis, row};
@@ -59,9 +60,10 @@ async fn lock_two_archives(members: &Members) -> [rusqlite::Connection; 2] {
 
 #[tokio::test]
 async fn conforms() {
-    let Some(members) = Members::start(false).await else {
+    let Some(mut members) = Members::start(false).await else {
         return;
     };
+    members.age().await;
     suite::run(&Place::new(&members.url)).await;
 }
 
@@ -185,6 +187,32 @@ async fn a_member_that_was_away_or_emptied_catches_up() {
     append(&log, 701..=701, 100).await;
     store_agreed(&log, 701, Some(700), &[]).await;
     assert_eq!(read(&log, 701, 9).await, newest);
+}
+
+#[tokio::test]
+async fn after_a_year_etcd_is_compacted_and_members_catch_up() {
+    let Some(mut members) = Members::start(true).await else {
+        return;
+    };
+    let etcd = members.age().await;
+    let (log, last) = (begun(&members).await, YEAR + 1200);
+    log.clear().await.unwrap();
+    store_agreed(&log, YEAR, None, &[(-1, 0, 1)]).await;
+    log.put_row(row(YEAR, 1, 1)).await.unwrap();
+    members
+        .wait("both archives", |all| all[..2].iter().all(|it| it.archived == YEAR))
+        .await;
+    members.stop(0);
+    append(&log, YEAR + 1..=YEAR + 9, 100_000).await;
+    append(&log, YEAR + 10..=last, 100).await;
+    members
+        .wait("a compaction", |_| etcd[1].revision("compact") > YEAR + 1000)
+        .await;
+    members.stop(1);
+    members.run(0);
+    members.wait("a to catch up", |all| all[0].archived == last).await;
+    assert!(log.tail(Index(YEAR + 1), 1).await.unwrap() == [long_row(YEAR + 1, 100_000)]);
+    assert_eq!(read(&log, YEAR, 9).await, [(-1, 0, 1)]);
 }
 
 #[tokio::test]

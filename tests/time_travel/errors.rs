@@ -135,7 +135,11 @@ fn a_host_without_room_for_the_disk_ends_the_program() {
     let output = boot("ulimit -f 2048;");
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(75), "{stderr}");
-    for word in [folder.path().to_str().unwrap(), "cannot be stored", "this process exits"] {
+    for word in [
+        folder.path().to_str().unwrap(),
+        "cannot be stored",
+        "this process exits",
+    ] {
         assert!(stderr.contains(word), "{stderr:?} holds {word:?}");
     }
     let output = boot("");

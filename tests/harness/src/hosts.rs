@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use nix::sched::{CloneFlags, setns, unshare};
 use quorate::admin::Status;
-
 use quorate::demo::client::{Conversation, Pace};
 use quorate::demo::topology::isolate;
 use quorate::replica::Readiness;
@@ -120,11 +120,23 @@ impl Lab {
     /// What an operator does.
     pub fn install(&mut self) {
         let begun = Instant::now();
+        self.init_and_join();
+        self.wait_answering(self.layout.address());
+        self.installed_after = begun.elapsed();
+        if self.layout == Layout::Anycast {
+            self.name_providers();
+        }
+        self.settle();
+    }
+
+    /// The same without waiting for the guest. One node gets no witness.
+    pub fn init_and_join(&self) {
+        let hosts = if self.nodes.len() == 1 { self.nodes } else { &HOSTS };
         self.on("a", "dpkg -i /root/quorate.deb");
         let url = |port| format!(" --store 'postgresql://postgres@10.9.0.254:{port}/postgres?sslmode=disable'");
         let store = self.postgres.as_ref().map(Postgres::port).map_or(String::new(), url);
         let role = |host| if self.nodes.contains(host) { "node" } else { "witness" };
-        let nodes: String = HOSTS
+        let nodes: String = hosts
             .iter()
             .map(|host| format!(" --{} {host}=10.9.0.{}", role(host), network::number(host)))
             .collect();
@@ -141,7 +153,7 @@ impl Lab {
         let mut invitations = said
             .lines()
             .filter_map(|line| Some(line).filter(|line| line.starts_with("quorate1-")));
-        for host in ["b", "c"] {
+        for host in &hosts[1..] {
             let invitation = invitations
                 .next()
                 .unwrap_or_else(|| panic!("no invitation for {host}:\n{said}"));
@@ -150,12 +162,6 @@ impl Lab {
                 &format!("dpkg -i /root/quorate.deb && echo {invitation} | quorate join"),
             );
         }
-        self.wait_answering(self.layout.address());
-        self.installed_after = begun.elapsed();
-        if self.layout == Layout::Anycast {
-            self.name_providers();
-        }
-        self.settle();
     }
 
     /// Wait until the guest answers the client's ping at `address`.
@@ -356,6 +362,22 @@ impl Lab {
     pub fn on(&self, host: &str, command: &str) -> String {
         self.try_on(host, command)
             .unwrap_or_else(|why| panic!("on {host}: {command}: {why}\n{}", self.describe()))
+    }
+
+    /// Runs `work` on a thread that has the files and the network of `host`.
+    pub fn inside(&self, host: &str, work: impl FnOnce() + Send) {
+        let leader = PathBuf::from("/proc").join(self.leader(host).unwrap());
+        let enter = || {
+            unshare(CloneFlags::CLONE_FS).unwrap();
+            setns(
+                std::fs::File::open(leader.join("ns/net")).unwrap(),
+                CloneFlags::CLONE_NEWNET,
+            )
+            .unwrap();
+            std::os::unix::fs::chroot(leader.join("root")).unwrap();
+            work();
+        };
+        std::thread::scope(|scope| scope.spawn(enter).join().unwrap());
     }
 
     /// What a host's node says of itself.

@@ -3,6 +3,7 @@
 // A broken assumption is a failed test.
 #![allow(clippy::unwrap_used, missing_docs)]
 
+pub mod age;
 pub mod bulk;
 #[path = "../../../machine/tests/support/cable.rs"]
 mod cable;

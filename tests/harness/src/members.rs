@@ -12,7 +12,7 @@ use quorate::store::etcd::url::Url;
 use quorate::store::member::{self, Settings};
 use tokio::sync::oneshot;
 
-use crate::skip;
+use crate::{age, skip};
 
 /// The machine about which [`Members::wait`] asks.
 pub const MACHINE: &str = "test";
@@ -52,6 +52,22 @@ impl Members {
         (0..3).for_each(|at| members.run(at));
         members.wait_all().await;
         Some(members)
+    }
+
+    /// Gives the store a year's revisions.
+    pub async fn age(&mut self) -> [age::Etcd; 3] {
+        let all = [0, 1, 2].map(|at| age::Etcd {
+            directory: self.state_dir(at).join(format!("{MACHINE}.store")),
+            address: Url::parse(&self.url).unwrap().members[at].address.to_string(),
+            enter: String::new(),
+        });
+        all[2].compact();
+        (0..3).for_each(|at| self.stop(at));
+        age::add_revisions(&all);
+        (0..3).for_each(|at| self.run(at));
+        self.wait_all().await;
+        assert!(all[0].revision("current") >= age::YEAR);
+        all
     }
 
     /// Also the directory of the guest's files.

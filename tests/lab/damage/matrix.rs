@@ -2,6 +2,7 @@
 //!
 //! The kinds are found by walking a host's directories. `QUORATE_CELLS='archive|blocks,Cut'` keeps only some cells.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -15,6 +16,7 @@ use super::site::{Site, files_below, flip};
 
 /// Cells in a run of one round.
 const SAMPLE: usize = 4;
+const PAYLOADS: &str = "/payloads/";
 
 #[derive(Debug, Clone, Copy)]
 pub enum Harm {
@@ -39,7 +41,8 @@ struct Cell {
     kind: String,
     harm: Harm,
     moment: Moment,
-    hosts: usize,
+    /// The first one has this kind.
+    hosts: &'static [&'static str],
 }
 
 impl Harm {
@@ -93,7 +96,7 @@ pub fn kind(root: &Path, file: &Path) -> String {
 
 /// Two hosts that lose these lose the quorum, which only `quorate db recover` brings back.
 fn is_of_quorum(kind: &str) -> bool {
-    kind.contains(".store/") && !kind.contains("/archive") && !kind.contains("/payloads/")
+    kind.contains(".store/") && !kind.contains("/archive") && !kind.contains(PAYLOADS)
 }
 
 struct Matrix {
@@ -114,6 +117,17 @@ fn kinds(site: &Site, host: &str) -> BTreeMap<String, PathBuf> {
         .collect()
 }
 
+/// Returns the kinds at a moment at which `host` has payloads.
+fn make_payloads(site: &Site, host: &str) -> BTreeMap<String, PathBuf> {
+    let found = OnceCell::new();
+    site.lab.wait("a payload", |_| {
+        crate::ledger::flood();
+        let kinds = kinds(site, host);
+        kinds.keys().any(|kind| kind.contains(PAYLOADS)) && found.set(kinds).is_ok()
+    });
+    found.into_inner().unwrap()
+}
+
 impl Matrix {
     fn strike(&mut self, host: &'static str, kind: &str, harm: Harm) {
         // SQLite removes its log when it stops.
@@ -126,7 +140,7 @@ impl Matrix {
 
     /// The same kind, if a third host still has it. Otherwise one of the quorum for one of the data, or the other way round.
     fn second_kind(&mut self, cell: &Cell) -> String {
-        if self.site.nodes.len() == 3 && !is_of_quorum(&cell.kind) {
+        if self.site.lab.nodes.len() == 3 && !is_of_quorum(&cell.kind) {
             return cell.kind.clone();
         }
         let others = self
@@ -138,19 +152,22 @@ impl Matrix {
     }
 
     fn run(&mut self, cell: &Cell) {
-        let (hosts, page) = (&["a", "b"][..cell.hosts], self.random.random_range(0..8).to_string());
+        let (hosts, page) = (cell.hosts, self.random.random_range(0..8).to_string());
         self.site.works("b", &page);
-        self.site.checkpoint(self.site.nodes);
+        self.site.checkpoint(self.site.lab.nodes);
         let invitation = (cell.moment == Moment::Joining).then(|| {
             self.site.lab.exchange("c");
             self.site.lab.on("b", "quorate node replace c")
         });
+        if cell.kind.contains(PAYLOADS) {
+            make_payloads(&self.site, hosts[0]);
+        }
         hosts
             .iter()
             .filter(|_| cell.moment == Moment::Stopped)
             .for_each(|host| self.site.stop(host));
-        self.strike("a", &cell.kind, cell.harm);
-        if cell.hosts == 2 {
+        self.strike(hosts[0], &cell.kind, cell.harm);
+        if hosts.len() == 2 {
             let kind = self.second_kind(cell);
             self.strike("b", &kind, HARMS[(cell.harm as usize + 1) % HARMS.len()]);
         }
@@ -165,6 +182,7 @@ impl Matrix {
         }
         hosts.iter().for_each(|host| self.site.run(host));
         for host in hosts {
+            let host = if self.site.lab.nodes.contains(host) { host } else { "a" };
             self.site.heals();
             self.site.has_sound_copy(host);
             self.site.works(host, "r");
@@ -172,11 +190,11 @@ impl Matrix {
     }
 }
 
-fn cells(kinds: impl Iterator<Item = String>) -> Vec<Cell> {
+fn cells(kinds: impl Iterator<Item = String>, places: &[&'static [&'static str]]) -> Vec<Cell> {
     let mut cells = Vec::new();
     for (kind, harm) in kinds.flat_map(|kind| HARMS.map(|harm| (kind.clone(), harm))) {
         for moment in [Moment::Running, Moment::Stopped, Moment::Joining] {
-            cells.extend([1, 2].map(|hosts| Cell {
+            cells.extend(places.iter().map(|hosts| Cell {
                 kind: kind.clone(),
                 harm,
                 moment,
@@ -185,7 +203,7 @@ fn cells(kinds: impl Iterator<Item = String>) -> Vec<Cell> {
         }
     }
     // A host that joins has neither a vote nor data yet.
-    cells.retain(|it| it.moment != Moment::Joining || it.hosts == 1 && !is_of_quorum(&it.kind));
+    cells.retain(|it| it.moment != Moment::Joining || it.hosts == ["a"] && !is_of_quorum(&it.kind));
     let words = std::env::var("QUORATE_CELLS").unwrap_or_default();
     cells.retain(|cell| {
         words
@@ -199,17 +217,20 @@ fn run(nodes: usize) {
     let Some(site) = Site::start(nodes, "every_s = 1") else {
         return;
     };
-    site.checkpoint(site.nodes);
-    let of_host = |host| {
-        kinds(&site, host)
-            .into_iter()
-            .map(move |(kind, file)| ((host, kind), fs::read(file).unwrap_or_default()))
-    };
-    let (older, seed) = (
-        ["a", "b"].into_iter().flat_map(of_host).collect(),
-        crate::nemesis::seeds().start,
-    );
-    let (mut cells, mut random) = (cells(kinds(&site, "a").into_keys()), StdRng::seed_from_u64(seed));
+    site.checkpoint(site.lab.nodes);
+    let (mut older, mut all) = (BTreeMap::new(), Vec::new());
+    let of_witness: &[&[&str]] = if nodes == 2 { &[&["c"]] } else { &[] };
+    for (host, places) in [("a", &[&["a"][..], &["a", "b"]][..]), ("b", &[]), ("c", of_witness)] {
+        let kinds = make_payloads(&site, host);
+        all.extend(cells(kinds.keys().cloned(), places));
+        older.extend(
+            kinds
+                .into_iter()
+                .map(|(kind, file)| ((host, kind), fs::read(file).unwrap_or_default())),
+        );
+    }
+    let seed = crate::nemesis::seeds().start;
+    let (mut cells, mut random) = (all, StdRng::seed_from_u64(seed));
     assert!(!cells.is_empty(), "no cell matches QUORATE_CELLS");
     cells.shuffle(&mut random);
     let mut matrix = Matrix { site, random, older };
@@ -228,7 +249,6 @@ fn three_nodes_heal() {
 }
 
 #[test]
-#[ignore = "make soak"]
 fn two_nodes_and_a_witness_heal() {
     run(2);
 }

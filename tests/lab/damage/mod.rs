@@ -1,5 +1,6 @@
 //! Disks that rot and run full, under a guest that reads all its data after each step.
 
+mod lost;
 mod matrix;
 mod share;
 mod site;
@@ -10,8 +11,9 @@ use harness::hosts::Lab;
 use harness::network::Layout;
 use harness::shell::sh;
 
+use crate::ledger::{IMAGE_BYTES, PAGE_BYTES};
 use crate::procedures::refuses;
-use site::{IMAGE_BYTES, PAGE_BYTES, Site, files_below, flip};
+use site::{Site, files_below, flip};
 
 const IMAGE: &str = "door.guest/ledger.img";
 /// The store soon gives up the checkpoint of a host that is away.
@@ -56,7 +58,7 @@ fn two_hosts_and_a_witness_lose_nothing() {
     refuses(&site.lab, "a", "quorate backup /root/backups", "damaged");
     site.says("c", "blocks of its copy are damaged");
     flip(&site.file("a", IMAGE), 1_500_000);
-    assert_eq!(site.press("a", 'r'), "");
+    assert_eq!(site.ledger.press(&site.lab, "a", 'r'), "");
     site.lab.wait("a to refuse the read", |lab| {
         lab.try_on("a", "journalctl -u quorate@door | grep 'damaged in MiB 1'")
             .is_ok()
@@ -91,7 +93,7 @@ fn beyond_the_witnesss_bound_the_verdict_says_so_and_a_recovery_helps() {
     let Some(lab) = with_small_disk("c", 600) else { return };
     let mut site = Site::install(lab, 2, FORGETFUL);
     site.works("a", "01");
-    let before = site.model();
+    let before = site.ledger.clone();
     lose_b_while_a_is_away(&mut site, "overrun");
     site.says("c", "has no room for the log");
     site.lab.wait("the check to fail", |lab| {
@@ -100,14 +102,14 @@ fn beyond_the_witnesss_bound_the_verdict_says_so_and_a_recovery_helps() {
     });
     refuses(&site.lab, "a", "quorate db recover --timeout 5", "--accept-data-loss");
     site.lab.on("a", "quorate db recover --accept-data-loss --timeout 5");
-    site.go_back(before);
+    site.ledger = before;
     site.works("a", "7");
 }
 
 #[test]
 #[ignore = "make soak"]
 fn a_new_host_gets_sound_data_past_a_damaged_one() {
-    let Some(mut site) = Site::start(3, "every_s = 2") else {
+    let Some(mut site) = Site::start(3, "") else {
         return;
     };
     site.works("a", "01");
@@ -129,6 +131,10 @@ fn the_only_host_outlives_a_full_disk_and_damage() {
     site.works("a", "01");
     site.checkpoint(&["a"]);
     history_gives_way(&mut site);
+    let blocks = site.of_copy("a", ".blocks$").remove(0);
+    fs::remove_file(&blocks).unwrap();
+    site.lab.wait("the node to write it again", |_| blocks.exists());
+    site.works("a", "r");
 
     site.of_copy("a", ".index$").iter().for_each(|run| flip(run, 6));
     site.has_sound_copy("a");
@@ -159,7 +165,7 @@ fn the_only_host_outlives_a_full_disk_and_damage() {
     let said = site
         .lab
         .on("a", "quorate guest export /root/out --format raw --skip-damaged");
-    let (mut expected, lost) = (site.disk.clone(), IMAGE_BYTES + 2 * PAGE_BYTES);
+    let (mut expected, lost) = (site.ledger.disk.clone(), IMAGE_BYTES + 2 * PAGE_BYTES);
     expected[lost..lost + 4096].fill(0);
     assert!(said.contains(&format!("at offset {lost} are lost")), "{said}");
     assert!(fs::read(site.lab.root("a").join("root/out/door-disk0.raw")).unwrap() == expected);
@@ -171,7 +177,7 @@ fn the_only_host_outlives_a_full_disk_and_damage() {
 #[test]
 #[ignore = "make soak"]
 fn a_machine_that_begins_anew_may_have_another_image_under_the_same_name() {
-    let Some(mut site) = Site::start(1, "every_s = 2") else {
+    let Some(mut site) = Site::start(1, "") else {
         return;
     };
     site.lab.on("a", "systemctl stop quorate@door");
@@ -182,8 +188,8 @@ fn a_machine_that_begins_anew_may_have_another_image_under_the_same_name() {
     });
     site.lab
         .on("a", "cd /var/lib/quorate/door; rm -r door.copy door.log-id");
-    site.disk[5000] ^= 1;
-    fs::write(site.file("a", IMAGE), &site.disk).unwrap();
+    site.ledger.disk[5000] ^= 1;
+    fs::write(site.file("a", IMAGE), &site.ledger.disk).unwrap();
     site.run("a");
     site.boots();
 }

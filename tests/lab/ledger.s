@@ -1,6 +1,7 @@
 # A boot sector that keeps a ledger on its disk. The image is 2 MiB of data, and eight pages of 32 KiB follow it.
 # The keys 0 to 7 fill that page with numbers that follow from the count of keys. After any key, the guest reads the whole disk, and
-# prints "[COUNT SUM]" in hexadecimal. tests/lab/damage/site.rs computes the same.
+# prints "[COUNT SUM]" in hexadecimal. The sum leaves out pages that give an error. ledger.rs computes the same.
+# The key z sets the count to 0x1000.
     .code16
     .set IMAGE_PAGES, 64
     .set PAGES, IMAGE_PAGES + 8
@@ -18,11 +19,12 @@ report:
     xor %edi, %edi
 1:  mov $0x42, %ah
     call transfer
+    jc 3f
 2:  imul $33, %edi
     add (%si), %edi
     add $4, %si
     jnz 2b
-    inc %bp
+3:  inc %bp
     cmp $PAGES, %bp
     jb 1b
     mov $'[', %al
@@ -37,7 +39,10 @@ report:
     mov $0, %ah
     int $0x16
     incl keys
-    sub $'0', %al
+    cmp $'z', %al
+    jne 1f
+    movl $0x1000, keys
+1:  sub $'0', %al
     cmp $8, %al
     jae report
     movzbw %al, %bp
@@ -56,6 +61,7 @@ report:
 transfer:
     imul $64, %bp, %si
     mov %si, sector
+    movw $64, request + 2 # an error has changed it
     mov $request, %si
     mov $0, %al
     mov $0x80, %dl

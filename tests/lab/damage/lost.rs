@@ -1,0 +1,86 @@
+//! Blocks that no host has any more. The settings are those of `init`.
+
+use super::IMAGE;
+use super::site::{Site, flip};
+use crate::hosts::join;
+use crate::ledger::{IMAGE_BYTES, PAGE_BYTES};
+use crate::procedures::refuses;
+
+const SKIP: &str = "quorate db recover --skip-damaged --timeout 5";
+
+/// The guest reads a damaged block, and never answers.
+fn stumble(site: &mut Site) {
+    assert_eq!(site.ledger.press(&site.lab, "a", 'r'), "");
+    site.lab.on("a", "systemctl stop quorate@door");
+}
+
+/// Returns what the command says.
+fn skip(site: &Site) -> String {
+    let said = site.lab.on("a", &format!("{SKIP} --accept-data-loss"));
+    site.run("a");
+    said
+}
+
+#[test]
+fn the_last_of_three_hosts_gives_up_a_block_and_gets_company() {
+    let Some(mut site) = Site::start(3, "") else { return };
+    site.works("a", "01");
+    site.checkpoint(&["a"]);
+    refuses(&site.lab, "a", SKIP, "systemctl stop quorate@door");
+    site.lab.on("a", "systemctl stop quorate@door");
+    site.flip_page("a", 1);
+    refuses(&site.lab, "a", SKIP, "no block that the guest needs is lost");
+
+    site.lab.exchange("b");
+    site.lab.power_off("c");
+    let lost = IMAGE_BYTES + PAGE_BYTES;
+    assert!(skip(&site).contains(&format!("at offset {lost} of disk 0 are lost")));
+    site.ledger.unreadable.push(lost);
+    site.works("a", "2");
+    site.lab.power_on("c");
+    site.works("c", "3");
+    join(&site.lab, &site.lab.on("a", "quorate node replace b"), "b");
+    site.heals();
+    site.works("b", "r");
+    site.has_sound_copy("b");
+    assert!(
+        site.lab
+            .on("b", "quorate guest export /root/out")
+            .contains(&format!("at offset {lost} are lost"))
+    );
+    site.works("b", "1");
+}
+
+#[test]
+#[ignore = "make soak"]
+fn one_lost_block_costs_one_block_wherever_it_lies() {
+    let Some(mut site) = Site::start(1, "") else { return };
+    site.checkpoint(&["a"]);
+    site.works("a", "01");
+    site.lab
+        .on("a", "quorate backup /root/backups && systemctl stop quorate@door");
+    site.flip_page("a", 0);
+    site.lab.on("a", "quorate backup mend /root/backups");
+    site.run("a");
+    site.works("a", "r");
+
+    site.flip_page("a", 1);
+    flip(&site.file("a", IMAGE), 40 * PAGE_BYTES as u64);
+    stumble(&mut site);
+    let said = site.lab.on("a", "quorate guest export /root/out --skip-damaged");
+    assert_eq!(said.matches("are lost").count(), 2, "{said}");
+    refuses(&site.lab, "a", SKIP, "--accept-data-loss");
+    assert!(skip(&site).contains("the guest goes back by"));
+    site.ledger.unreadable = vec![40 * PAGE_BYTES, IMAGE_BYTES + PAGE_BYTES];
+    site.works("a", "z1"); // the last key may have been in the entry that was given up
+
+    site.lab.on("a", "quorate snapshot create one");
+    site.works("a", "0");
+    site.lab.on("a", "systemctl stop quorate@door");
+    site.flip_block("a", false, 0x6000);
+    assert!(skip(&site).contains("the guest is reset"));
+    site.ledger.keys = 0;
+    site.ledger.boots(&site.lab);
+    site.works("a", "2");
+    assert!(site.lab.on("a", "quorate snapshot list").contains("one"));
+}

@@ -13,13 +13,17 @@ use quorate::log::{Entry, Index};
 use quorate::recovery::restore::{Plan, Writer};
 use quorate::store::Missing;
 
-pub fn by_a_year(lab: &Lab) {
-    let on = |hosts: &[&str], command| hosts.iter().for_each(|host| drop(lab.on(host, command)));
-    let all = HOSTS.map(|host| Etcd {
+pub fn etcd(lab: &Lab, host: &str) -> Etcd {
+    Etcd {
         directory: lab.root(host).join("var/lib/quorate/door/door.store"),
         address: format!("10.9.0.{}:7200", number(host)),
         enter: format!("ip netns exec {host}"),
-    });
+    }
+}
+
+pub fn by_a_year(lab: &Lab) {
+    let on = |hosts: &[&str], command| hosts.iter().for_each(|host| drop(lab.on(host, command)));
+    let all = HOSTS.map(|host| etcd(lab, host));
     on(lab.nodes, "systemctl stop quorate@door");
     all[2].compact();
     on(&HOSTS, "systemctl stop quorate-store@door");

@@ -383,3 +383,21 @@ async fn a_recovered_store_is_compacted_although_the_former_one_had_more_revisio
         .wait("the next compaction", |_| compacted(&members) > 1000.0)
         .await;
 }
+
+#[tokio::test]
+async fn the_member_whose_revision_has_jumped_begins_anew() {
+    let Some(mut members) = Members::start(false).await else {
+        return;
+    };
+    let (log, etcd) = (begun(&members).await, members.etcd_to_age(2));
+    etcd.compact();
+    members.stop(2);
+    harness::age::add_revisions(&[etcd]);
+    members.run(2);
+    let has_begun_anew = |at| members.state_dir(at).join("test.store/etcd.old").exists();
+    members.wait("c to notice", |_| has_begun_anew(2)).await;
+    members.wait_all().await;
+    assert!(!has_begun_anew(0) && !has_begun_anew(1));
+    append(&log, 2..=9, 100).await;
+    archived(&members, 9).await;
+}

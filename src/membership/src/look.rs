@@ -259,3 +259,19 @@ pub struct Hashes {
     /// Of the other voters that could say.
     pub others: Vec<u64>,
 }
+
+impl Hashes {
+    /// Stands in for hashes, which members whose revisions have drifted apart cannot compare. `revisions` were read through the quorum
+    /// from one member after the other, this one first, in two rounds. So those of sound members never fall. `None`: they do not.
+    #[must_use]
+    pub fn of_revisions(revisions: &[u64]) -> Option<Hashes> {
+        let (first, second) = revisions.split_at(revisions.len() / 2);
+        let first_alike = |at: usize| {
+            (0..at)
+                .find(|it| [first[*it], first[at], second[*it]].is_sorted())
+                .unwrap_or(at) as u64
+        };
+        let others = Vec::from_iter((1..first.len()).map(first_alike));
+        others.iter().any(|it| *it > 0).then_some(Hashes { own: 0, others })
+    }
+}

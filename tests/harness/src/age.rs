@@ -30,10 +30,11 @@ impl Etcd {
         output(Command::new("sh").args(["-c", &script])).unwrap()
     }
 
-    /// Compacts the first revision, so that the database has a record of a compaction.
+    /// Writes until Raft has a snapshot, which new members get instead of its whole log. Then the first revision is compacted.
     pub fn compact(&self) {
-        let call = "etcdserverpb.KV/Compact --http2 --data-binary @- -H content-type:application/grpc -o /dev/null";
-        self.curl(r"\0\0\0\0\4\10\1\20\1", call);
+        let grpc = "--http2 -Z --data-binary @- -H content-type:application/grpc >/dev/null";
+        self.curl(r"\0\0\0\0\5\12\3age", &format!("'etcdserverpb.KV/Put#[0-1000]' {grpc}"));
+        self.curl(r"\0\0\0\0\4\10\1\20\1", &format!("etcdserverpb.KV/Compact {grpc}"));
     }
 
     /// The `current` one, or the one up to which it is `compact`.

@@ -54,13 +54,17 @@ impl Members {
         Some(members)
     }
 
-    /// Gives the store a year's revisions.
-    pub async fn age(&mut self) -> [age::Etcd; 3] {
-        let all = [0, 1, 2].map(|at| age::Etcd {
+    pub fn etcd_to_age(&self, at: usize) -> age::Etcd {
+        age::Etcd {
             directory: self.state_dir(at).join(format!("{MACHINE}.store")),
             address: Url::parse(&self.url).unwrap().members[at].address.to_string(),
             enter: String::new(),
-        });
+        }
+    }
+
+    /// Gives the store a year's revisions.
+    pub async fn age(&mut self) -> [age::Etcd; 3] {
+        let all = [0, 1, 2].map(|at| self.etcd_to_age(at));
         all[2].compact();
         (0..3).for_each(|at| self.stop(at));
         age::add_revisions(&all);

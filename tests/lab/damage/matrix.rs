@@ -1,9 +1,10 @@
 //! Harms each kind of file that a host has, in each way, at each moment, on one host and on two.
 //!
-//! The kinds are found by walking a host's directories. `QUORATE_CELLS='archive|blocks,Cut'` keeps only some cells.
+//! The kinds are found by walking a host's directories. `QUORATE_CELLS='archive|blocks,Cut'` keeps only some cells. A **batch** has cells
+//! whose files different code looks after, and these are harmed together.
 
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -14,8 +15,8 @@ use rand::{RngExt, SeedableRng};
 
 use super::site::{Site, files_below, flip};
 
-/// Cells in a run of one round.
-const SAMPLE: usize = 4;
+/// Batches in a run of one round.
+const SAMPLE: usize = 2;
 const PAYLOADS: &str = "/payloads/";
 
 #[derive(Debug, Clone, Copy)]
@@ -99,6 +100,40 @@ fn is_of_quorum(kind: &str) -> bool {
     kind.contains(".store/") && !kind.contains("/archive") && !kind.contains(PAYLOADS)
 }
 
+/// Damage in one part of a host does not make it replace another.
+fn part(kind: &str) -> Option<usize> {
+    let parts: [&[&str]; 6] = [
+        &[".copy/"],
+        &[".guest/", ".checks/"],
+        &["/archive", PAYLOADS],
+        &["/tls/"],
+        &["/etcd"],
+        &[".store/"],
+    ];
+    parts
+        .iter()
+        .position(|words| words.iter().any(|word| kind.contains(word)))
+}
+
+fn batches(cells: Vec<Cell>) -> Vec<Vec<Cell>> {
+    let mut batches: Vec<Vec<Cell>> = Vec::new();
+    let setting = |cell: &Cell| {
+        (
+            cell.moment,
+            cell.hosts,
+            cell.hosts.len() == 2 && is_of_quorum(&cell.kind),
+        )
+    };
+    for cell in cells {
+        let fits = |other: &Cell| setting(other) == setting(&cell) && part(&other.kind) != part(&cell.kind);
+        match batches.iter_mut().find(|batch| batch.iter().all(fits)) {
+            Some(batch) => batch.push(cell),
+            None => batches.push(vec![cell]),
+        }
+    }
+    batches
+}
+
 struct Matrix {
     site: Site,
     random: StdRng,
@@ -151,7 +186,8 @@ impl Matrix {
         (*Vec::from_iter(others).choose(&mut self.random).unwrap()).clone()
     }
 
-    fn run(&mut self, cell: &Cell) {
+    fn run(&mut self, batch: &[Cell]) {
+        let cell = &batch[0];
         let (hosts, page) = (cell.hosts, self.random.random_range(0..8).to_string());
         self.site.works("b", &page);
         self.site.checkpoint(self.site.lab.nodes);
@@ -159,17 +195,20 @@ impl Matrix {
             self.site.lab.exchange("c");
             self.site.lab.on("b", "quorate node replace c")
         });
-        if cell.kind.contains(PAYLOADS) {
+        if batch.iter().any(|cell| cell.kind.contains(PAYLOADS)) {
             make_payloads(&self.site, hosts[0]);
         }
         hosts
             .iter()
             .filter(|_| cell.moment == Moment::Stopped)
             .for_each(|host| self.site.stop(host));
-        self.strike(hosts[0], &cell.kind, cell.harm);
-        if hosts.len() == 2 {
+        let mut parts = BTreeSet::new();
+        for cell in batch {
+            self.strike(hosts[0], &cell.kind, cell.harm);
             let kind = self.second_kind(cell);
-            self.strike("b", &kind, HARMS[(cell.harm as usize + 1) % HARMS.len()]);
+            if hosts.len() == 2 && parts.insert(part(&kind)) {
+                self.strike("b", &kind, HARMS[(cell.harm as usize + 1) % HARMS.len()]);
+            }
         }
         invitation
             .iter()
@@ -218,6 +257,7 @@ fn run(nodes: usize) {
         return;
     };
     site.checkpoint(site.lab.nodes);
+    crate::age::etcd(&site.lab, "a").compact();
     let (mut older, mut all) = (BTreeMap::new(), Vec::new());
     let of_witness: &[&[&str]] = if nodes == 2 { &[&["c"]] } else { &[] };
     for (host, places) in [("a", &[&["a"][..], &["a", "b"]][..]), ("b", &[]), ("c", of_witness)] {
@@ -234,10 +274,15 @@ fn run(nodes: usize) {
     assert!(!cells.is_empty(), "no cell matches QUORATE_CELLS");
     cells.shuffle(&mut random);
     let mut matrix = Matrix { site, random, older };
-    for (number, cell) in cells.iter().take(SAMPLE * harness::lab::rounds(1)).enumerate() {
-        eprintln!("QUORATE_SEED={seed}: cell {} of {}: {cell:?}", number + 1, cells.len());
+    let batches = batches(cells);
+    for (number, batch) in batches.iter().take(SAMPLE * harness::lab::rounds(1)).enumerate() {
+        eprintln!(
+            "QUORATE_SEED={seed}: batch {} of {}: {batch:?}",
+            number + 1,
+            batches.len()
+        );
         let begun = std::time::Instant::now();
-        matrix.run(cell);
+        matrix.run(batch);
         eprintln!("  healed after {:.0?}", begun.elapsed());
     }
 }

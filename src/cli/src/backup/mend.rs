@@ -1,6 +1,6 @@
 //! `quorate backup mend`: takes damaged blocks of this host from backups.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -27,7 +27,11 @@ pub(super) struct MendArgs {
 
 /// The node may have put links into its directories, so root opens their files with the node's rights.
 fn as_node<T>(config: &Config, open: impl FnOnce() -> T) -> Result<T, Failure> {
-    let owner = config.state_dir.metadata().map_err(at(&config.state_dir))?;
+    let copy = Directory::of(&config.state_dir, &config.cluster.machine);
+    let owner = copy.path().symlink_metadata().ok().filter(Metadata::is_dir);
+    let owner = owner
+        .map_or_else(|| config.state_dir.metadata(), Ok)
+        .map_err(at(&config.state_dir))?;
     let (group, user) = (
         setfsgid(Gid::from_raw(owner.gid())),
         setfsuid(Uid::from_raw(owner.uid())),

@@ -119,6 +119,16 @@ impl At<'_> {
         Ok(())
     }
 
+    /// The revision at which it has applied all that is committed, if it has the store of this `generation`.
+    pub(crate) async fn revision(&self, generation: u64) -> Option<u64> {
+        let answer = self
+            .call("KV/Txn", Txn::default().get(GENERATION).message())
+            .await
+            .ok()?;
+        let (header, found) = (answer.message(1).ok()?, Outcome::of(&answer).ok()?.one());
+        (keys::number(found) == generation).then(|| header.number(3))
+    }
+
     /// The hash of all keys and values up to `revision`, and the revision of the last compaction, on which the hash depends.
     pub(crate) async fn hash(&self, revision: u64) -> Result<(u64, u64), CallError> {
         let answer = self

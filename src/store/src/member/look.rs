@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use quorate_membership::version::Version;
 use quorate_membership::{Etcd, Hashes, Look, Process, Reason, Report, Stage, Step, View, source};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::backlog::Backlog;
 use super::{LOOK_SOON, Member, version};
@@ -208,18 +208,21 @@ impl Member {
             .collect();
         let (revision, asked) = (status.origin.revision, Some(peers.len()).filter(|count| *count > 0)?);
         sleep(APPLIED_WITHIN).await;
-        let own = At(&self.client, self.me);
+        let me = At(&self.client, self.me);
         let (own, others) = tokio::join!(
-            own.hash(revision),
+            me.hash(revision),
             join_all(peers.iter().map(|peer| peer.hash(revision)))
         );
-        let (own, compacted) = own.ok()?;
-        let others: Vec<u64> = others
-            .into_iter()
-            .flatten()
-            .filter(|it| it.1 == compacted)
-            .map(|it| it.0)
-            .collect();
+        let is_comparable = |other: &(u64, u64)| own.as_ref().is_ok_and(|own| own.1 == other.1);
+        let others = Vec::from_iter(others.into_iter().flatten().filter(is_comparable).map(|it| it.0));
+        if others.is_empty() {
+            let mut revisions = Vec::new();
+            for member in [&me].into_iter().chain(&peers).cycle().take(2 * (1 + asked)) {
+                revisions.push(timeout(COMPARE_SOON, member.revision(view.generation)).await.ok()??);
+            }
+            return Hashes::of_revisions(&revisions);
+        }
+        let own = own.ok()?.0;
         if others.len() == asked && others.iter().all(|hash| *hash == own) {
             self.looks.compare_at = Instant::now() + COMPARE_EVERY;
         }

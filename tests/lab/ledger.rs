@@ -25,10 +25,10 @@ pub fn serves(lab: &Lab, host: &str) {
 
 /// Sends frames that make entries long enough for payloads. The guest ignores them.
 pub fn flood() {
-    let address = harness::network::FLOATING[0];
-    sh(&format!(
-        "ip netns exec client ping -qc 64 -l 64 -W 0.05 -s 1400 {address} >/dev/null || true"
-    ));
+    let socket = std::net::UdpSocket::bind("0.0.0.0:0").unwrap();
+    for _ in 0..48 {
+        let _ = socket.send_to(&[7; 1400], (harness::network::FLOATING[0], 9)); // it fails while no host answers ARP
+    }
 }
 
 impl Ledger {

@@ -118,11 +118,11 @@ pub(super) fn export(arguments: &ExportArgs, config: &Config) -> Result<(), Fail
 
 fn rescued(config: &Config) -> Result<Rescued, Failure> {
     let copy = Directory::of(&config.state_dir, &config.cluster.machine);
-    let _lock = crate::backup::mend::lock(config, &copy)?;
-    let rescued = crate::recover::damage::rescued(config, &copy)?;
+    let lock = crate::backup::mend::lock(config, &copy)?;
+    let rescued = crate::recover::damage::rescued(config, &copy, &lock.0)?;
     if rescued.stops_early {
         eprintln!(
-            "the disks are those of {} by the guest's clock: then it has needed a damaged block",
+            "the disks are those of {} by the guest's clock, just before it needed a lost block",
             rfc3339(rescued.guest.time())
         );
     }

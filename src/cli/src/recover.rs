@@ -215,6 +215,7 @@ impl Own<'_> {
     /// What to write over what was `found`, its blocks, and what is lost: how much is known to be, and in words. Fails unless that is
     /// accepted.
     async fn judge(&self, found: Option<(&AnyLog, &Standing)>) -> Result<(Plan, u64, u64, Vec<String>), Failure> {
+        self.check_others_are_stopped()?;
         let mut plan = self.plan(found).await?;
         if let Some((log, _)) = found.filter(|_| plan.replaces) {
             self.salvage(log).await?;
@@ -515,7 +516,11 @@ impl From<RestoreError> for Failure {
                 what,
                 "stop this node, and run the command on another host; if none is left, see docs/how-to/damage.md",
             ),
-            RestoreError::Contended => Failure::new(Exit::Temporary, what, "run the command again, on one host only"),
+            RestoreError::Contended => Failure::new(
+                Exit::Temporary,
+                what,
+                "unless that succeeds, run the command again, on one host only",
+            ),
         }
     }
 }

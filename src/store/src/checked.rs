@@ -2,16 +2,17 @@
 //!
 //! ```text
 //!   STATE_DIR/MACHINE.checks/
-//!     KEY.table     1 KiB for each piece that is not zero, with the CRC-32 of its blocks; a sealed `Head`; its length in 8 bytes
+//!     KEY.hashes    a sealed `Head`, and KEY.spare the same
+//!     KEY.table     1 KiB for each piece that is not zero, with the CRC-32 of its blocks
 //!     KEY.mended    sound pieces, at their offsets. The node may not write the file itself
 //! ```
-//! A node writes a table after the log has confirmed the file that it was made from. The hashes in its head decide whether a piece is
-//! sound. The checksums only spare a short read the whole piece.
+//! A node writes these after the log has confirmed the file. The hashes decide whether a piece is sound. The table only spares a short read
+//! the whole piece, and is mended from the sound pieces.
 
 #![allow(missing_docs, clippy::missing_errors_doc, clippy::must_use_candidate)] // only our own crates use it
 
 use std::fs::File;
-use std::io;
+use std::io::{self, Seek};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -19,6 +20,7 @@ use std::path::{Path, PathBuf};
 use machine::state::parts::BLOCK_BYTES;
 use nix::errno::Errno;
 use nix::unistd::{Whence, lseek};
+use quorate_host::durable::replace;
 use serde::{Deserialize, Serialize};
 
 use crate::copies::{seal, unseal};
@@ -27,6 +29,10 @@ use crate::notes::{Notes, Spot};
 pub const PIECE_BYTES: u64 = 1 << 20;
 const BLOCK: u64 = BLOCK_BYTES as u64;
 const SUMS_BYTES: u64 = PIECE_BYTES / BLOCK * 4;
+const HEADS: [&str; 2] = ["hashes", "spare"];
+
+/// A file's length, and the hashes of its pieces.
+pub type Hashes = (u64, Vec<(u64, [u8; 32])>);
 
 pub fn directory(state_dir: &Path, machine: &str) -> PathBuf {
     state_dir.join(format!("{machine}.checks"))
@@ -35,7 +41,7 @@ pub fn directory(state_dir: &Path, machine: &str) -> PathBuf {
 /// A file's inode, and the time of its last change.
 type Stamp = (u64, i64, i64);
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Head {
     key: u64,
     bytes: u64,
@@ -50,8 +56,8 @@ pub struct CheckedFile {
     path: PathBuf,
     directory: PathBuf,
     head: Head,
-    table: File,
-    /// Either may be missing.
+    /// Each may be missing.
+    table: Option<File>,
     original: Option<File>,
     mended: Option<File>,
 }
@@ -92,35 +98,57 @@ pub(crate) fn hole_end(file: &File, offset: u64) -> u64 {
     }
 }
 
-fn open_own(directory: &Path, (key, ending): (u64, &str), writes: bool) -> io::Result<File> {
-    let path = directory.join(format!("{key:016x}.{ending}"));
+fn own(directory: &Path, (key, ending): (u64, &str)) -> PathBuf {
+    directory.join(format!("{key:016x}.{ending}"))
+}
+
+fn read_head(directory: &Path, name: (u64, &str)) -> Option<Head> {
+    unseal(&std::fs::read(own(directory, name)).ok()?).filter(|head: &Head| head.key == name.0)
+}
+
+fn open_own(directory: &Path, name: (u64, &str), writes: bool) -> io::Result<File> {
     File::options()
         .read(true)
         .write(writes)
-        .create(writes && ending == "mended")
+        .create(writes)
         .mode(0o600)
-        .open(path)
+        .open(own(directory, name))
 }
 
 impl CheckedFile {
-    /// `None`: `directory` has no sound table of the file at `path`. Only the node opens it so that it `mends`.
+    /// `None`: `directory` has no sound hashes of the file at `path`. Only the node opens it so that it `mends`.
     pub fn open(directory: &Path, path: &Path, mends: bool) -> Option<CheckedFile> {
-        let (key, mut length) = (key(path), [0; 8]);
-        let table = open_own(directory, (key, "table"), mends).ok()?;
-        let end = table.metadata().ok()?.len().checked_sub(8)?;
-        table.read_exact_at(&mut length, end).ok()?;
-        let start = end.checked_sub(u64::from_le_bytes(length))?;
-        let mut sealed = vec![0; (end - start) as usize];
-        table.read_exact_at(&mut sealed, start).ok()?;
-        let (head, original): (Head, _) = (unseal(&sealed)?, File::open(path).ok());
-        let is_same = head.stamp.is_none() || head.stamp == original.as_ref().and_then(|file| stamp(file).ok());
-        (head.key == key && is_same).then(|| CheckedFile {
+        let (key, original) = (key(path), File::open(path).ok());
+        let is_same =
+            |head: &Head| head.stamp.is_none() || head.stamp == original.as_ref().and_then(|file| stamp(file).ok());
+        Some(CheckedFile {
+            head: HEADS
+                .iter()
+                .filter_map(|ending| read_head(directory, (key, ending)))
+                .find(is_same)?,
+            table: open_own(directory, (key, "table"), mends).ok(),
             mended: open_own(directory, (key, "mended"), mends).ok(),
             path: path.to_owned(),
             directory: directory.to_owned(),
-            head,
-            table,
             original,
+        })
+    }
+
+    /// One of our files with the hashes that another host has. Reads fill the empty `table`.
+    pub fn with_hashes(directory: &Path, path: &Path, (bytes, pieces): Hashes, table: File) -> io::Result<CheckedFile> {
+        let (key, stamp) = (key(path), None);
+        Ok(CheckedFile {
+            head: Head {
+                key,
+                bytes,
+                stamp,
+                pieces,
+            },
+            table: Some(table),
+            mended: Some(open_own(directory, (key, "mended"), true)?),
+            path: path.to_owned(),
+            directory: directory.to_owned(),
+            original: File::open(path).ok(),
         })
     }
 
@@ -131,7 +159,7 @@ impl CheckedFile {
         is_ours: bool,
         table: File,
     ) -> io::Result<CheckedFile> {
-        let (key, original, mut pieces) = (key(path), File::open(path)?, Vec::new());
+        let (original, mut pieces) = (File::open(path)?, Vec::new());
         let stamp = Some(stamp(&original)?).filter(|_| !is_ours);
         let (mut number, mut piece) = (hole_end(&original, 0) / PIECE_BYTES, vec![0; PIECE_BYTES as usize]);
         while number < bytes.div_ceil(PIECE_BYTES) {
@@ -142,42 +170,29 @@ impl CheckedFile {
             }
             number = hole_end(&original, (number + 1) * PIECE_BYTES) / PIECE_BYTES;
         }
-        Ok(CheckedFile {
-            mended: Some(open_own(directory, (key, "mended"), true)?),
-            path: path.to_owned(),
-            directory: directory.to_owned(),
-            head: Head {
-                key,
-                bytes,
-                stamp,
-                pieces,
-            },
-            table,
-            original: Some(original),
-        })
+        let mut file = CheckedFile::with_hashes(directory, path, (bytes, pieces), table)?;
+        (file.head.stamp, file.original) = (stamp, Some(original));
+        Ok(file)
     }
 
-    /// Puts its table into the directory, unless that is there. A block device gets none, because no stamp shows its changes.
+    /// Puts into the directory what that lacks. A block device gets nothing, because no stamp shows its changes.
     pub fn publish(&self) -> io::Result<()> {
-        let is_there =
-            CheckedFile::open(&self.directory, &self.path, false).is_some_and(|it| it.digest() == self.digest());
-        if is_there || self.head.stamp.is_some() && !self.path.is_file() {
+        if self.head.stamp.is_some() && !self.path.is_file() {
             return Ok(());
         }
-        let copy_sums = |mut to: &File| {
-            let (mut sums, bytes) = ([0; SUMS_BYTES as usize], self.table.metadata()?.len());
-            (0..self.head.pieces.len() as u64).try_for_each(|rank| {
-                read_padded(&self.table, bytes, rank * SUMS_BYTES, &mut sums)?;
-                io::Write::write_all(&mut to, &sums)
-            })
-        };
-        let mut head = seal(&self.head);
-        head.extend((head.len() as u64).to_le_bytes());
-        quorate_host::durable::replace(
-            &self.directory.join(format!("{:016x}.table", self.key())),
-            &head,
-            copy_sums,
-        )
+        let mut lacking = Vec::from(HEADS.map(|ending| (self.key(), ending)));
+        lacking.retain(|name| read_head(&self.directory, *name).as_ref() != Some(&self.head));
+        if let Some(mut table) = self.table.as_ref().filter(|_| lacking.len() == HEADS.len()) {
+            let copy = |mut to: &File| table.rewind().and_then(|()| io::copy(&mut table, &mut to)).map(drop);
+            replace(&own(&self.directory, (self.key(), "table")), &[], copy)?;
+        }
+        lacking
+            .into_iter()
+            .try_for_each(|name| replace(&own(&self.directory, name), &seal(&self.head), |_| Ok(())))
+    }
+
+    pub(crate) fn hashes(&self) -> Hashes {
+        (self.head.bytes, self.head.pieces.clone())
     }
 
     pub fn path(&self) -> &Path {
@@ -228,9 +243,8 @@ impl CheckedFile {
             return is_sound;
         }
         let stored = &mut [0; SUMS_BYTES as usize][..buffer.len() / BLOCK_BYTES * 4];
-        self.table
-            .read_exact_at(stored, rank as u64 * SUMS_BYTES + offset % PIECE_BYTES / BLOCK * 4)
-            .is_ok()
+        let at = rank as u64 * SUMS_BYTES + offset % PIECE_BYTES / BLOCK * 4;
+        self.table.iter().any(|table| table.read_exact_at(stored, at).is_ok())
             && self.read_sound(offset, buffer, |blocks| sums(blocks) == *stored)
     }
 
@@ -257,7 +271,10 @@ impl CheckedFile {
         let Some(rank) = self.rank(number).filter(|_| !self.read(offset, &mut found)) else {
             return Ok(());
         };
-        self.table.write_all_at(&sums(piece), rank as u64 * SUMS_BYTES)?;
+        self.table
+            .as_ref()
+            .ok_or(io::ErrorKind::NotFound)?
+            .write_all_at(&sums(piece), rank as u64 * SUMS_BYTES)?;
         if !self.read(offset, &mut found) {
             let mended = self.mended.as_ref().ok_or(io::ErrorKind::NotFound)?;
             mended.write_all_at(piece, offset).and_then(|()| mended.sync_data())?;

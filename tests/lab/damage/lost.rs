@@ -1,12 +1,17 @@
-//! Blocks that no host has any more. The settings are those of `init`.
+//! Blocks that no host has any more.
 
-use super::IMAGE;
 use super::site::{Site, flip};
+use super::{FORGETFUL, IMAGE};
 use crate::hosts::join;
 use crate::ledger::{IMAGE_BYTES, PAGE_BYTES};
 use crate::procedures::refuses;
 
 const SKIP: &str = "quorate db recover --skip-damaged --timeout 5";
+
+/// Waits until the log cannot give again what the guest has written.
+fn forget(site: &Site) {
+    (0..4).for_each(|_| site.checkpoint(&["a"]));
+}
 
 /// The guest reads a damaged block, and never answers.
 fn stumble(site: &mut Site) {
@@ -17,17 +22,22 @@ fn stumble(site: &mut Site) {
 /// Returns what the command says.
 fn skip(site: &Site) -> String {
     let said = site.lab.on("a", &format!("{SKIP} --accept-data-loss"));
+    refuses(&site.lab, "a", SKIP, "the store has a newer state");
     site.run("a");
     said
 }
 
 #[test]
 fn the_last_of_three_hosts_gives_up_a_block_and_gets_company() {
-    let Some(mut site) = Site::start(3, "") else { return };
+    let Some(mut site) = Site::start(3, FORGETFUL) else {
+        return;
+    };
     site.works("a", "01");
-    site.checkpoint(&["a"]);
+    forget(&site);
     refuses(&site.lab, "a", SKIP, "systemctl stop quorate@door");
-    site.lab.on("a", "systemctl stop quorate@door");
+    for host in ["c", "b", "a"] {
+        site.lab.on(host, "systemctl stop quorate@door");
+    }
     site.flip_page("a", 1);
     refuses(&site.lab, "a", SKIP, "no block that the guest needs is lost");
 
@@ -64,6 +74,8 @@ fn one_lost_block_costs_one_block_wherever_it_lies() {
     site.run("a");
     site.works("a", "r");
 
+    site.set(FORGETFUL);
+    forget(&site);
     site.flip_page("a", 1);
     flip(&site.file("a", IMAGE), 40 * PAGE_BYTES as u64);
     stumble(&mut site);
@@ -76,6 +88,7 @@ fn one_lost_block_costs_one_block_wherever_it_lies() {
 
     site.lab.on("a", "quorate snapshot create one");
     site.works("a", "0");
+    forget(&site);
     site.lab.on("a", "systemctl stop quorate@door");
     site.flip_block("a", false, 0x6000);
     assert!(skip(&site).contains("the guest is reset"));

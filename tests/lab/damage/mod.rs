@@ -11,7 +11,6 @@ use harness::hosts::Lab;
 use harness::network::Layout;
 use harness::shell::sh;
 
-use crate::ledger::{IMAGE_BYTES, PAGE_BYTES};
 use crate::procedures::refuses;
 use site::{Site, files_below, flip};
 
@@ -121,6 +120,13 @@ fn a_new_host_gets_sound_data_past_a_damaged_one() {
     crate::hosts::join(&site.lab, &said, "c");
     site.heals();
     site.works("c", "2");
+    // As at the first start after 0.3.0, which had no hashes.
+    site.lab.on(
+        "a",
+        "systemctl stop quorate@door quorate-store@door; rm -r /var/lib/quorate/door/door.checks",
+    );
+    site.run("a");
+    site.works("a", "3");
     site.has_sound_copy("a");
 }
 
@@ -159,18 +165,16 @@ fn the_only_host_outlives_a_full_disk_and_damage() {
         &site.lab,
         "a",
         "quorate backup mend /root/backups",
-        "has 1 of the damaged blocks",
+        "lack 1 of the damaged blocks",
     );
 
     let said = site
         .lab
         .on("a", "quorate guest export /root/out --format raw --skip-damaged");
-    let (mut expected, lost) = (site.ledger.disk.clone(), IMAGE_BYTES + 2 * PAGE_BYTES);
-    expected[lost..lost + 4096].fill(0);
-    assert!(said.contains(&format!("at offset {lost} are lost")), "{said}");
-    assert!(fs::read(site.lab.root("a").join("root/out/door-disk0.raw")).unwrap() == expected);
+    assert!(!said.contains("are lost"), "the log gives that block again: {said}");
+    assert!(fs::read(site.lab.root("a").join("root/out/door-disk0.raw")).unwrap() == site.ledger.disk);
     site.run("a");
-    site.works("a", "2");
+    site.works("a", "r");
     site.heals();
 }
 

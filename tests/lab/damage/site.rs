@@ -41,13 +41,17 @@ impl Site {
         let site = Site { lab, ledger };
         site.boots();
         if !checkpoint.is_empty() {
-            site.lab.on(
-                "a",
-                &format!("quorate config show | sed '/^sql_blocks = false/a {checkpoint}' | quorate config apply -"),
-            );
-            site.heals();
+            site.set(checkpoint);
         }
         site
+    }
+
+    pub fn set(&self, checkpoint: &str) {
+        self.lab.on(
+            "a",
+            &format!("quorate config show | sed '/^sql_blocks = false/a {checkpoint}' | quorate config apply -"),
+        );
+        self.heals();
     }
 
     pub fn boots(&self) {

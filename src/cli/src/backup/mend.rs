@@ -83,7 +83,7 @@ pub(super) fn mend(arguments: &MendArgs, config: &Config) -> Result<(), Failure>
         0 => Ok(()),
         _ => Err(Failure::new(
             Exit::Data,
-            format!("no backup in this directory has {lost} of the damaged blocks"),
+            format!("the backups in this directory lack {lost} of the damaged blocks"),
             fix,
         )),
     }

@@ -227,7 +227,7 @@ fn install(arguments: &RestoreArgs, backups: &Backups, (name, manifest): (&str, 
     let planned = plan(arguments, backups, manifest, machine)?;
     if planned.nodes.len() == 2 && arguments.store.is_none() && arguments.witness.is_none() {
         eprintln!(
-            "warning: without --witness, the guest pauses if either host fails; a former witness is not restored by itself"
+            "warning: without --witness, the guest pauses if either host fails; to get one, run `quorate destroy`, and restore again"
         );
     }
     prove(backups, name)?;

@@ -22,7 +22,7 @@ pub(super) fn checkpoint(status: &Status) -> Option<Finding> {
 }
 
 pub(super) fn copy(status: &Status) -> Option<Finding> {
-    let remedy = "start the other hosts, from which damage is mended; state_dir needs free space on a healthy disk; see docs/how-to/damage.md";
+    let remedy = "start the other hosts, from which damage is mended, or use `quorate backup mend`; state_dir needs free space on a healthy disk; see docs/how-to/damage.md";
     Some(Finding::new("copy", status.copy_fault.clone()?, Verdict::Wrong, remedy))
 }
 

@@ -7,13 +7,14 @@ use machine::disk::BLOCK_BYTES;
 use quorate_guest::config::Config;
 use quorate_guest::copy::Directory;
 use quorate_guest::files::images::GuestFiles;
+use quorate_guest::recovery::blocks_are_missing;
 use quorate_guest::recovery::rescue::{Rescued, rescue};
 use quorate_guest::recovery::restore::Plan;
 use quorate_guest::state::Guest;
 use quorate_host::build;
-use quorate_protocol::log::Entry;
+use quorate_protocol::log::{Entry, Lease, Log};
 use quorate_store::member::archive_file;
-use quorate_store::{self as store, Missing};
+use quorate_store::{self as store, AnyLog, Missing, Store};
 
 use super::{FORMER_TIMEOUT, Own};
 use crate::waiting::runtime;
@@ -32,15 +33,39 @@ pub(super) struct Remains {
     _lock: (File, Option<File>),
 }
 
-/// The caller has locked the `copy`.
-pub(crate) fn rescued(config: &Config, copy: &Directory) -> Result<Rescued, Failure> {
+/// The caller has locked the `blocks` of the `copy`.
+pub(crate) fn rescued(config: &Config, copy: &Directory, blocks: &File) -> Result<Rescued, Failure> {
     let fix =
         "set TMPDIR to a directory with room for the guest's disks, or restore a backup; see docs/how-to/damage.md";
     let unusable = |error| Failure::unchanged(Exit::Data, format!("{}: {error}", copy.path().display()), fix);
-    rescue(copy, config, &GuestFiles::of_host(config)?).map_err(unusable)
+    rescue((copy, blocks), config, &GuestFiles::of_host(config)?).map_err(unusable)
 }
 
 impl Own<'_> {
+    /// Their heartbeats do not show nodes that have only just started.
+    pub(super) fn check_others_are_stopped(&self) -> Result<(), Failure> {
+        let fix = format!(
+            "run `systemctl stop quorate@{}` on its host first",
+            self.config.cluster.machine
+        );
+        let runs = |other| Err(Failure::unchanged(Exit::Temporary, format!("node {other} runs"), fix));
+        self.remains.and_then(|_| self.other_node()).map_or(Ok(()), runs)
+    }
+
+    /// Fails if `log` has a state that replaces the copy, as after this very command.
+    async fn check_copy_counts(&self, log: &AnyLog) -> Result<(), Failure> {
+        let oldest = log.agreed().await.unwrap_or_default().first().map(|it| it.index);
+        let is_newer = oldest > self.directory.kept().map(|it| it.entry.index)
+            && log.watch().await.is_ok_and(|it| it.0.incarnation != Lease::RECOVERING)
+            && blocks_are_missing(log, None).await == Ok(None);
+        let why = "the store has a newer state than this copy, perhaps from a recovery";
+        if is_newer {
+            Err(Failure::unchanged(Exit::Temporary, why, "start the nodes"))
+        } else {
+            Ok(())
+        }
+    }
+
     /// `None`: no block may be given up. An only node that replaces its store has nothing else to try.
     pub(super) fn remains(&self) -> Result<Option<Remains>, Failure> {
         let (config, machine) = (self.config, &self.config.cluster.machine);
@@ -60,16 +85,19 @@ impl Own<'_> {
             .chain([config.cluster.store.url()])
         {
             if let Ok(log) = runtime.block_on(store::open(&url, machine, FORMER_TIMEOUT, Missing::Refuse)) {
+                if url == config.cluster.store.url() {
+                    runtime.block_on(self.check_copy_counts(&log))?;
+                }
                 runtime.block_on(self.salvage(&log))?;
             }
         }
-        let mut rescued = rescued(config, &self.directory)?;
+        let mut rescued = rescued(config, &self.directory, &lock.0)?;
         let losses = losses(&rescued);
         if losses.is_empty() {
-            let fix = format!("run `systemctl start quorate@{machine}`: the node fetches what is damaged");
-            return Err(Failure::unchanged(
+            let fix = format!("run `systemctl start quorate@{machine}`: the node fetches what is still damaged");
+            return Err(Failure::new(
                 Exit::Data,
-                "no block that the guest needs is lost",
+                "no block that the guest needs is lost, so none was given up",
                 fix,
             ));
         }

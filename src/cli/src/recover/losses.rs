@@ -87,6 +87,10 @@ impl Own<'_> {
                  persists, add --accept-data-loss"
             }
         };
-        Err(Failure::unchanged(Exit::Data, losses.join("; "), fix))
+        Err(Failure::unchanged(
+            Exit::Data,
+            losses.join(self.remains.map_or("; ", |_| ";\n  ")),
+            fix,
+        ))
     }
 }

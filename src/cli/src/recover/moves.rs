@@ -16,7 +16,7 @@ const ANSWERS_WITHIN: Duration = Duration::from_millis(500);
 
 impl Own<'_> {
     /// One that listens at its address.
-    fn other_node(&self) -> Option<&str> {
+    pub(super) fn other_node(&self) -> Option<&str> {
         let mut others = self
             .config
             .cluster

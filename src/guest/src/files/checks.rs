@@ -25,6 +25,8 @@ use mender::{Job, Shared, State};
 pub struct Checks {
     shared: Arc<Shared>,
     directory: PathBuf,
+    /// This host does not begin the machine.
+    follows: bool,
     jobs: Sender<Job>,
 }
 
@@ -59,6 +61,11 @@ impl Checks {
         }
         Checks {
             shared,
+            follows: config.invited_by.is_some()
+                || config
+                    .state_dir
+                    .join(format!("{}.copy", config.cluster.machine))
+                    .exists(),
             directory,
             jobs,
         }
@@ -79,7 +86,9 @@ impl Checks {
             mender::publish(file);
         }
         let is_needed = |name: &str| match name.split_once('.') {
-            Some((key, "table" | "mended")) => u64::from_str_radix(key, 16).is_ok_and(|key| keys.contains(&key)),
+            Some((key, "hashes" | "spare" | "table" | "mended")) => {
+                u64::from_str_radix(key, 16).is_ok_and(|key| keys.contains(&key))
+            }
             _ => state.surveys.contains(name),
         };
         for file in fs::read_dir(&self.directory).into_iter().flatten().flatten() {
@@ -93,8 +102,8 @@ impl Checks {
         (state.confirmed, state.url) = (keys, config.cluster.store.url());
     }
 
+    /// The file may be damaged already, so the hashes of another host come first. The log confirms either.
     fn survey(&self, path: &Path) -> io::Result<CheckedFile> {
-        let bytes = OnDisk::open(path)?.bytes();
         let table = fs::create_dir_all(&self.directory).and_then(|()| tempfile::tempfile_in(&self.directory));
         let unwritable = |error: io::Error| {
             io::Error::new(
@@ -105,12 +114,14 @@ impl Checks {
                 ),
             )
         };
-        CheckedFile::survey(
-            &self.directory,
-            (path, bytes),
-            self.shared.is_ours(path),
-            table.map_err(unwritable)?,
-        )
+        let (table, is_ours) = (table.map_err(unwritable)?, self.shared.is_ours(path));
+        match (is_ours && self.follows)
+            .then(|| self.shared.hashes_of_others(path))
+            .flatten()
+        {
+            Some(hashes) => CheckedFile::with_hashes(&self.directory, path, hashes, table),
+            None => CheckedFile::survey(&self.directory, (path, OnDisk::open(path)?.bytes()), is_ours, table),
+        }
     }
 
     fn survey_file(&self, key: [u8; 32]) -> PathBuf {

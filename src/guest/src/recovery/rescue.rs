@@ -1,8 +1,10 @@
 //! Rebuilds the guest from a node's copy although no host has some of its blocks, so that the rest can be exported or go on.
 
+mod recompute;
 mod watch;
 
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::io;
 use std::num::NonZeroU128;
 use std::sync::Arc;
@@ -77,11 +79,11 @@ impl Rescued {
     }
 }
 
-/// The newest state that the copy in `directory` gives. Its damaged blocks come from the store if possible.
+/// The newest state that the copy in `directory` gives. Its file of `blocks` is locked. Damaged ones come from the store if possible.
 ///
 /// # Errors
 /// Its index or the guest's flash is damaged, or there is no room for temporary files.
-pub fn rescue(directory: &Directory, config: &Config, files: &GuestFiles) -> io::Result<Rescued> {
+pub fn rescue((directory, blocks): (&Directory, &File), config: &Config, files: &GuestFiles) -> io::Result<Rescued> {
     let (genesis, kept) = directory
         .genesis()
         .zip(directory.kept())
@@ -97,6 +99,7 @@ pub fn rescue(directory: &Directory, config: &Config, files: &GuestFiles) -> io:
         store,
         runtime,
     };
+    rescue.recompute(blocks)?;
     let (mut rescued, has_read) = rescue.rebuild(Index(u64::MAX))?;
     if has_read {
         let end = rescued.last.index;

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::client::Client;
 use super::service::{RETRY_AFTER, Request, request};
-use crate::checked::{self, CheckedFile, PIECE_BYTES, hole_end, read_padded};
+use crate::checked::{self, CheckedFile, Hashes, PIECE_BYTES, hole_end, read_padded};
 use crate::rpc::Refusal;
 
 /// A node keeps the files that it has fetched in `STATE_DIR/MACHINE.files`, where its member finds them.
@@ -84,8 +84,8 @@ impl Sender {
         last.as_ref().map(|(_, file)| Arc::clone(file))
     }
 
-    /// A piece of the file `name`. A file has no table until this host's node has run with it.
-    pub(crate) fn piece(&self, name: &str, number: u64, has: [u8; 32]) -> Result<Piece, Refusal> {
+    /// A file has no hashes until this host's node has run with it.
+    fn find(&self, name: &str) -> Result<(Option<Arc<CheckedFile>>, PathBuf), Refusal> {
         let is_plain = Path::new(name).file_name() == Some(name.as_ref());
         let paths = self
             .directories
@@ -95,7 +95,15 @@ impl Sender {
         let found = paths
             .map(|path| (self.checked(&path), path))
             .find(|(checked, path)| checked.is_some() || path.exists());
-        let ((checked, path), next) = (found.ok_or(Refusal::Lacks)?, number.saturating_add(1));
+        found.ok_or(Refusal::Lacks)
+    }
+
+    pub(crate) fn hashes(&self, name: &str) -> Result<Hashes, Refusal> {
+        Ok(self.find(name)?.0.ok_or(Refusal::Lacks)?.hashes())
+    }
+
+    pub(crate) fn piece(&self, name: &str, number: u64, has: [u8; 32]) -> Result<Piece, Refusal> {
+        let ((checked, path), next) = (self.find(name)?, number.saturating_add(1));
         let piece = || {
             let (bytes, file_bytes, hole_end) = match checked {
                 Some(file) => {
@@ -144,6 +152,18 @@ pub async fn piece(url: &str, name: &str, (number, hash): (u64, [u8; 32]), time_
     };
     let first = futures_util::future::select_ok(client.nearest().iter().map(|member| Box::pin(ask(*member))));
     first.await.ok().map(|(bytes, _)| bytes)
+}
+
+/// The hashes of the file `name`, from the member that sends them first.
+#[doc(hidden)]
+pub async fn hashes(url: &str, name: String, time_limit: Duration) -> Option<Hashes> {
+    let (client, asked) = (&Client::of(url).ok()?, &Request::Hashes { name });
+    let ask = |member: &usize| Box::pin(request::<Hashes>(client, *member, asked, time_limit));
+    let ((bytes, pieces), _) = futures_util::future::select_ok(client.nearest().iter().map(ask))
+        .await
+        .ok()?;
+    let is_inside = pieces.last().is_none_or(|last| last.0 < bytes.div_ceil(PIECE_BYTES));
+    (is_inside && pieces.is_sorted_by(|one, next| one.0 < next.0)).then_some((bytes, pieces))
 }
 
 /// Whether some member sends the file `name`.

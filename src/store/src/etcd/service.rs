@@ -53,6 +53,8 @@ pub(crate) enum Request {
     GetPayload(Name),
     /// The member and its etcd stand still for the [`OUTAGE`](quorate_protocol::drill::OUTAGE) of a drill. Release 0.2.0 refuses it.
     Pause,
+    /// Returns the confirmed [`Hashes`](crate::checked::Hashes) of one of the guest's files. Release 0.3.0 refuses it.
+    Hashes { name: String },
 }
 
 /// Unless said otherwise, each returns what the method of [`Store`](crate::Store) with its name does.

@@ -179,6 +179,14 @@ impl Service {
                 };
                 self.background.spawn(answered).await.map_err(failed)?
             }
+            (Request::Hashes { name }, _) => {
+                let files = Arc::clone(&self.files);
+                self.background
+                    .spawn_blocking(move || files.hashes(&name))
+                    .await
+                    .map_err(failed)?
+                    .map(answer)
+            }
             (Request::File { name, number, has }, _) => {
                 let files = Arc::clone(&self.files);
                 let piece = self.background.spawn_blocking(move || files.piece(&name, number, has));

@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use quorate_store::checked::{CheckedFile, PIECE_BYTES};
+use quorate_store::checked::{CheckedFile, Hashes, PIECE_BYTES};
 use quorate_store::etcd::files::{self as members, DIRECTORY_EXTENSION};
 use quorate_store::etcd::url::SCHEME;
 use quorate_store::notes::{Notes, SCRUBBED_BYTES_PER_S, Spot};
@@ -53,6 +53,10 @@ pub(super) fn publish(file: &CheckedFile) {
     if let Err(error) = file.publish() {
         warn!(%error, file = %file.path().display(), "the checksums of one of the guest's files cannot be stored");
     }
+}
+
+fn runtime() -> Option<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().ok()
 }
 
 impl Shared {
@@ -140,6 +144,14 @@ impl Shared {
         Some(piece)
     }
 
+    pub(super) fn hashes_of_others(&self, path: &Path) -> Option<Hashes> {
+        let url = Some(self.state().url.clone()).filter(|url| url.starts_with(SCHEME))?;
+        let name = path.file_name()?.to_string_lossy().into_owned();
+        // The caller may be on a runtime's thread.
+        let ask = move || runtime()?.block_on(members::hashes(&url, name, TICK));
+        std::thread::Builder::new().spawn(ask).ok()?.join().ok()?
+    }
+
     fn fetch(&self, file: &CheckedFile, number: u64) -> Option<Arc<Vec<u8>>> {
         let (hash, path, url) = (file.hash(number)?, file.path(), self.state().url.clone());
         if let Some((_, piece)) = self.state().fetched.clone().filter(|last| last.0 == hash) {
@@ -163,13 +175,7 @@ impl Shared {
                 .await
                 .filter(|piece| blake3::hash(piece) == hash)
         };
-        let (runtime, file) = (
-            tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-                .ok()?,
-            path.display(),
-        );
+        let (runtime, file) = (runtime()?, path.display());
         let Some(piece) = runtime.block_on(fetched).map(Arc::new) else {
             error!(%file, mib = number, "one of the guest's files is damaged, and no other host sends that part");
             self.state().refused = Some(hash);

@@ -25,7 +25,7 @@ pub fn serves(lab: &Lab, host: &str) {
 
 /// Sends frames that make entries long enough for payloads. The guest ignores them.
 pub fn flood() {
-    let socket = std::net::UdpSocket::bind("0.0.0.0:0").unwrap();
+    let socket = quorate::demo::topology::inside("client", || std::net::UdpSocket::bind("0.0.0.0:0")).unwrap();
     for _ in 0..48 {
         let _ = socket.send_to(&[7; 1400], (harness::network::FLOATING[0], 9)); // it fails while no host answers ARP
     }

@@ -25,6 +25,11 @@ pub fn read(file: &Path) -> io::Result<Option<[u8; 32]>> {
     Ok(hex::decode_to_slice(text.trim_ascii(), &mut id).is_ok().then_some(id))
 }
 
+/// Whether `known` is `id`, perhaps with some damage. The ids of two logs have hardly a byte in common.
+pub(super) fn is_same(known: &[u8; 32], id: &[u8; 32]) -> bool {
+    2 * known.iter().zip(id).filter(|(known, byte)| known == byte).count() > id.len()
+}
+
 /// Remembers `id`. After a power cut the file holds either the old or the new id.
 ///
 /// # Errors
@@ -51,6 +56,14 @@ pub fn forget(file: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_flipped_bit_names_no_other_log() {
+        let [id, other]: [[u8; 32]; 2] = [b"a", b"b"].map(|it| blake3::hash(it).into());
+        let mut flipped = id;
+        flipped[9] ^= 4;
+        assert!(is_same(&flipped, &id) && !is_same(&other, &id));
+    }
 
     #[test]
     fn an_id_is_remembered_until_it_is_forgotten() {

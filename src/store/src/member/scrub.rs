@@ -7,18 +7,21 @@ use std::time::Duration;
 
 use quorate_protocol::log::{Entry, Index, Log, LogError};
 use tokio::time::{Instant, sleep};
+use tracing::warn;
 
 use super::TIMEOUT;
 use super::archive::Archive;
 use super::archived::ArchivedMachine;
-use crate::Sqlite;
 use crate::etcd::service::Holding;
 use crate::etcd::{Etcd, archives};
 use crate::notes::{RETRY_EVERY, SCRUB_EVERY};
+use crate::{Sqlite, Store};
 
 const ROWS_AT_ONCE: u32 = 256;
 /// The scrub rests so many times as long as it has read.
 const REST: u32 = 20;
+
+struct Unreadable;
 
 pub(super) async fn run(archive: Arc<Archive>, machine: String) {
     let (mut due, mut rest) = (Instant::now(), Duration::ZERO);
@@ -34,15 +37,17 @@ pub(super) async fn run(archive: Arc<Archive>, machine: String) {
             .await
             .unwrap_or_default();
         rest = REST * begun.elapsed();
-        let damage = if is_replaced || is_corrupt {
-            archive.board.get().drops_archive = has_substitute(&archive, &machine).await == Ok(true);
-            Some("its file cannot be read".to_owned())
-        } else if let Some(archived) = archived {
-            mend_log(&archived)
-                .await
-                .map(|index| format!("no host sends its entry {} again", index.0))
-        } else {
-            continue;
+        let lost = match archived {
+            _ if is_replaced || is_corrupt => Err(Unreadable),
+            Some(archived) => mend_log(&archived).await,
+            None => continue,
+        };
+        let damage = match lost {
+            Ok(lost) => lost.map(|index| format!("no host sends its entry {} again", index.0)),
+            Err(Unreadable) => {
+                archive.board.get().drops_archive = has_substitute(&archive, &machine).await == Ok(true);
+                Some("its file cannot be read".to_owned())
+            }
         };
         due = begun + SCRUB_EVERY;
         archive.note_damage(damage);
@@ -68,27 +73,50 @@ async fn has_substitute(archive: &Archive, machine: &str) -> Result<bool, LogErr
 }
 
 /// Returns the first entry that stays damaged.
-async fn mend_log(archived: &ArchivedMachine) -> Option<Index> {
+async fn mend_log(archived: &ArchivedMachine) -> Result<Option<Index>, Unreadable> {
     let (mut next, last) = (Index(1), archived.holding.borrow().last);
     let first = || archived.holding.borrow().first;
-    loop {
-        next = Some(next.max(first())).filter(|next| *next <= last)?;
-        let (begun, rows) = (
-            Instant::now(),
-            archived.file.tail(next, ROWS_AT_ONCE).await.unwrap_or_default(),
-        );
+    while next.max(first()) <= last {
+        next = next.max(first());
+        let begun = Instant::now();
+        let rows = match archived.file.tail(next, ROWS_AT_ONCE).await {
+            Err(LogError::Refused(_)) => return Err(Unreadable),
+            rows => rows.unwrap_or_default(),
+        };
         let sound = rows.iter().take_while(|row| Entry::decode(row).is_ok()).count();
         sleep(REST * begun.elapsed()).await;
-        next.0 += sound as u64;
         if sound == 0 {
             // This asks the own archive first, and gives it what another one sends.
             let _ = archived
                 .store
                 .archived_rows(archived.marker, (next, ROWS_AT_ONCE))
                 .await; // the next line has the result
-            if !archived.has_sound(next).await && next >= first() {
-                return Some(next);
+            if !archived.has_sound(next).await && next >= first() && give_up_until(archived, next).await != Ok(true) {
+                return Ok(Some(next));
             }
         }
+        next.0 += sound.max(1) as u64;
     }
+    Ok(None)
+}
+
+/// Lets the archive begin at the checkpoint after a `lost` entry, if all archives answer and have got that far. Only time travel needs it.
+async fn give_up_until(archived: &ArchivedMachine, lost: Index) -> Result<bool, LogError> {
+    let (store, own) = (&archived.store, archived.file.agreed().await?);
+    let Some(first) = own.iter().map(|it| it.index).find(|index| *index > lost) else {
+        return Ok(false);
+    };
+    let holdings = store
+        .holdings(&archives(store.client(), TIMEOUT).await?, archived.marker)
+        .await;
+    let is_past = |it: &Holding| it.last >= first && it.checkpoint.is_some_and(|(index, _)| index > first);
+    if !holdings.iter().all(|it| it.as_ref().is_some_and(is_past)) {
+        return Ok(false);
+    }
+    warn!(
+        entry = lost.0,
+        "no host has a damaged entry, so time travel begins after it; check this host's disk"
+    );
+    archived.holding.send_modify(|it| it.first = it.first.max(first));
+    archived.file.set_origin(archived.marker, first).await.map(|()| true)
 }

@@ -53,7 +53,7 @@ impl NodeSetup {
             false => log.tail(Index(0), 1).await?.pop(),
         };
         let genesis = Entry::decode(&first.ok_or_else(|| other("the machine's log is empty".into()))?)?;
-        if known.is_some_and(|id| id != genesis.chain.0) {
+        if known.is_some_and(|id| !log_id::is_same(&id, &genesis.chain.0)) {
             return Err(other("the machine's log has a different first entry".into()));
         }
         let begun = self.directory.begin(&genesis);
@@ -69,10 +69,12 @@ impl NodeSetup {
     /// would decide alone what the guest has.
     pub(super) async fn follow(&self, log: &AnyLog, genesis: &Entry, guest: &Guest) -> Result<(), NodeError> {
         let file = log_id::file(&self.config.state_dir, &self.config.cluster.machine);
-        if log_id::read(&file).is_ok_and(|known| known.is_some()) {
+        let known = log_id::read(&file).unwrap_or_default();
+        if known == Some(genesis.chain.0) {
             return Ok(());
         }
         if let (Some(device_config), Some(own)) = (guest.device_config(), guest.other_settings())
+            && known.is_none()
             && self.config.cluster.revised_at() <= guest.applied()
             && !own.continues(device_config)
             && !is_proposed(log, guest.applied(), own).await?

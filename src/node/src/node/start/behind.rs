@@ -58,7 +58,7 @@ pub(super) async fn until_whole(setup: &NodeSetup, mut may_mend: bool) -> Result
     };
     let (url, machine) = (config.cluster.store.url(), &config.cluster.machine);
     let file = log_id::file(&config.state_dir, machine);
-    let is_bound = log_id::read(&file).ok() == Some(Some(genesis.chain.0));
+    let is_bound = matches!(log_id::read(&file), Ok(Some(id)) if log_id::is_same(&id, &genesis.chain.0));
     let (mut room, mut waited) = (None::<Room>, Waited::No);
     let mut arrival = pin!(moving::arrival(config, directory, (&genesis, &reached)));
     let waited = loop {

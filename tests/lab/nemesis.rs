@@ -26,7 +26,7 @@ const STEPS: usize = 8;
 /// It makes entries that are long enough for payloads.
 const UPLOAD_BYTES: usize = 60_000;
 /// A member compares its data with the others' every ten seconds.
-const DAMAGE_SHOWS_WITHIN: Duration = Duration::from_secs(15);
+pub const DAMAGE_SHOWS_WITHIN: Duration = Duration::from_secs(15);
 const STATE: &str = "/var/lib/quorate/door";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -14,6 +14,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
 use super::site::{Site, files_below, flip};
+use crate::nemesis::DAMAGE_SHOWS_WITHIN;
 
 /// Batches in a run of one round.
 const SAMPLE: usize = 2;
@@ -137,6 +138,8 @@ fn batches(cells: Vec<Cell>) -> Vec<Vec<Cell>> {
 struct Matrix {
     site: Site,
     random: StdRng,
+    /// An etcd may vote with damaged data. It must have noticed that before another one is harmed.
+    is_hidden: bool,
     /// What each host's newest file of each kind held at first.
     older: BTreeMap<(&'static str, String), Vec<u8>>,
 }
@@ -168,6 +171,7 @@ impl Matrix {
         // SQLite removes its log when it stops.
         if let Some(file) = kinds(&self.site, host).get(kind) {
             eprintln!("  {host}: {harm:?} {}", file.file_name().unwrap().display());
+            self.is_hidden |= kind.ends_with("snap/db") && matches!(harm, Harm::Flipped);
             let older = self.older.get(&(host, kind.to_owned())).map_or(&[][..], Vec::as_slice);
             harm.apply(file, older, self.random.random::<u32>() as usize);
         }
@@ -220,6 +224,10 @@ impl Matrix {
             hosts.iter().for_each(|host| self.site.stop(host));
         }
         hosts.iter().for_each(|host| self.site.run(host));
+        if std::mem::take(&mut self.is_hidden) {
+            self.site.heals();
+            std::thread::sleep(DAMAGE_SHOWS_WITHIN);
+        }
         for host in hosts {
             let host = if self.site.lab.nodes.contains(host) { host } else { "a" };
             self.site.heals();
@@ -273,7 +281,12 @@ fn run(nodes: usize) {
     let (mut cells, mut random) = (all, StdRng::seed_from_u64(seed));
     assert!(!cells.is_empty(), "no cell matches QUORATE_CELLS");
     cells.shuffle(&mut random);
-    let mut matrix = Matrix { site, random, older };
+    let mut matrix = Matrix {
+        site,
+        random,
+        older,
+        is_hidden: false,
+    };
     let batches = batches(cells);
     for (number, batch) in batches.iter().take(SAMPLE * harness::lab::rounds(1)).enumerate() {
         eprintln!(

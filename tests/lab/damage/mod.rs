@@ -218,3 +218,21 @@ fn history_gives_way(site: &mut Site) {
         site.works("a", "r");
     }
 }
+
+/// The host that stops last has the only copy of the final checkpoint.
+#[test]
+#[ignore = "make soak"]
+fn a_final_checkpoint_that_rots_stops_nobody() {
+    let Some(mut site) = Site::start(2, "") else { return };
+    for (part, key) in [("/checkpoint.", "0"), (".index$", "1")] {
+        site.works("a", key);
+        site.checkpoint(&["a", "b"]);
+        ["a", "b"].iter().for_each(|host| site.stop(host));
+        for file in site.of_copy("b", part) {
+            flip(&file, file.metadata().unwrap().len() - 20);
+        }
+        ["a", "b"].iter().for_each(|host| site.run(host));
+        site.heals();
+        site.works("b", "r");
+    }
+}

@@ -309,6 +309,11 @@ impl Directory {
         RunWriter::new(name, |name| self.create(name))
     }
 
+    pub(super) fn has_sound_index(&self, head: &Head) -> bool {
+        let records = self.checkpoints().runs(&head.runs).and_then(|runs| runs.from(0));
+        records.is_ok_and(|mut all| all.all(|record| record.is_ok()))
+    }
+
     pub(super) fn runs_without_sums(&self, names: &[String]) -> io::Result<Runs> {
         Runs::open(names, |name| match name.ends_with(SUMS) {
             true => Err(io::ErrorKind::NotFound.into()),

@@ -12,7 +12,7 @@ use std::time::Instant;
 use machine::Definition;
 use machine::disk::{BLOCK_BYTES, Slot};
 use machine::state::parts::{REMOVED_BLOCK, REMOVED_CONTENTS, Space, ZERO_BLOCK};
-use quorate_protocol::log::{Index, Log};
+use quorate_protocol::log::{Index, Log, LogError};
 use quorate_store::checkpoints::unpack;
 use quorate_store::copies::Listing;
 use quorate_store::transfer::{At, Picked, Whole};
@@ -29,6 +29,8 @@ use crate::checkpoint::{LoadError, Loaded, Trust};
 use crate::state::{Guest, GuestAssembly, GuestError, NetworkConfig};
 
 const CHANGES_AT_ONCE: u32 = 8192;
+/// So many checkpoints that no host sends are skipped.
+const UNSENT_MAX: usize = 4;
 
 /// Where a guest comes from.
 pub struct Loader<'a, S> {
@@ -62,28 +64,50 @@ impl<S: Changes + Log> Loader<'_, S> {
         let (head, mut begun) = (self.directory.head(), None);
         if let Some(head) = &head
             && is_newest(self.store, self.trust, head).await?
+            && let Some(loaded) = self.own(head).await?
         {
-            let (index, digest, packed) = (head.index(), head.digest, head.description.clone());
-            if let Some(loaded) = self
-                .by_copy(head, &Wanted { index, digest, packed }, &mut begun)
-                .await?
-            {
-                return Ok(Some(loaded));
-            }
+            return Ok(Some(loaded));
         }
-        let load = async |index| {
-            let wanted = self.wanted(index).await?;
-            if let Some(head) = head.as_ref().filter(|head| head.index() < index)
-                && let Some(loaded) = self.by_copy(head, &wanted, &mut begun).await?
+        // The hosts that have a checkpoint may be unable to send it. The log also leads on from an earlier one.
+        let mut unsent = Vec::new();
+        let load = async |index| match (self.listed(head.as_ref(), index, &mut begun).await, &head) {
+            (Err(LoadError::Log(LogError::Unavailable(what))), Some(head))
+                if unsent.len() < UNSENT_MAX && self.directory.partial().is_none() =>
             {
-                return Ok(loaded);
+                begun = None;
+                unsent.push(what.clone());
+                let is_usable = unsent.len() == 1 && is_in_log(self.store, head).await?;
+                let own = if is_usable { self.own(head).await? } else { None };
+                own.ok_or(LoadError::Damaged { index, what })
             }
-            if let Some(loaded) = self.by_partial(&wanted, &mut begun).await? {
-                return Ok(loaded);
-            }
-            self.checked(self.fetch_all(&wanted, true).await?, &wanted).await
+            (loaded, _) => loaded,
         };
-        newest_by(self.store, None, Some(self.trust), load).await
+        let loaded = newest_by(self.store, None, Some(self.trust), load).await;
+        loaded.map_err(|error| {
+            unsent
+                .into_iter()
+                .next()
+                .map_or(error, |why| LogError::Unavailable(why).into())
+        })
+    }
+
+    async fn own(&self, head: &Head) -> Result<Option<WithCopy>, LoadError> {
+        let (index, digest, packed) = (head.index(), head.digest, head.description.clone());
+        self.by_copy(head, &Wanted { index, digest, packed }, &mut None).await
+    }
+
+    /// The store's checkpoint at `index`.
+    async fn listed(&self, head: Option<&Head>, index: Index, begun: &mut Begun) -> Result<WithCopy, LoadError> {
+        let wanted = self.wanted(index).await?;
+        if let Some(head) = head.filter(|head| head.index() < index)
+            && let Some(loaded) = self.by_copy(head, &wanted, begun).await?
+        {
+            return Ok(loaded);
+        }
+        if let Some(loaded) = self.by_partial(&wanted, begun).await? {
+            return Ok(loaded);
+        }
+        self.checked(self.fetch_all(&wanted, true).await?, &wanted).await
     }
 
     /// The guest at the database's newest checkpoint, which another version may have stored, in new files beside those of a running
@@ -139,6 +163,8 @@ impl<S: Changes + Log> Loader<'_, S> {
                     warn!(%error, "the node's copy is not used: fetching the whole checkpoint");
                     break;
                 }
+                // A damaged index names blocks that no host has.
+                Err(LoadError::Log(_)) if reads_all && !self.directory.has_sound_index(head) => break,
                 loaded => return loaded.map(Some),
             }
         }
@@ -342,12 +368,15 @@ impl<S: Changes + Log> Loader<'_, S> {
 
 /// Whether the copy's checkpoint belongs to the database's log, which has no later one.
 async fn is_newest(store: &(impl Changes + Log), trust: Trust<'_>, head: &Head) -> Result<bool, LoadError> {
+    Ok(is_in_log(store, head).await? && newest_vouched(store, trust).await? <= Some(head.index()))
+}
+
+async fn is_in_log(store: &impl Log, head: &Head) -> Result<bool, LogError> {
     let rows = store.tail(head.index(), 1).await?;
-    let is_in_log = rows
+    Ok(rows
         .first()
         .zip(head.entry())
-        .is_some_and(|(row, own)| row.id == own.id);
-    Ok(is_in_log && newest_vouched(store, trust).await? <= Some(head.index()))
+        .is_some_and(|(row, own)| row.id == own.id))
 }
 
 /// The description with which [`Loader::newest`] would begin, if it can be read. Nothing has confirmed it yet.

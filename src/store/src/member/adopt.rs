@@ -19,7 +19,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 impl ArchivedMachine {
     fn is_in_copy(&self, (index, digest): Named) -> bool {
         let copy = self.file.copy();
-        copy.0.file_stem().is_some_and(|name| name == self.store.machine()) && copy.open(index, Some(digest)).is_some()
+        copy.0.file_stem().is_some_and(|name| name == self.store.machine())
+            && copy.open(index, Some(digest)).is_some()
+            && copy.details(index, digest).is_some()
     }
 
     /// Returns when the copy has one of these checkpoints.

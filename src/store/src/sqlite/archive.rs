@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_protocol::log::{Index, LogError, Row};
-use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension, Transaction, TransactionBehavior, params};
+use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension, Transaction, TransactionBehavior, ffi, params};
 
 use super::{Failure, Sqlite, call, column, connect, number, persist};
 use crate::checkpoints::{Named, Readable};
@@ -61,8 +61,18 @@ impl Sqlite {
         };
         // The last one is that of a missing table.
         let codes = [ErrorCode::DatabaseCorrupt, ErrorCode::NotADatabase, ErrorCode::Unknown].map(Some);
+        let unreadable = [
+            ffi::SQLITE_IOERR_READ,
+            ffi::SQLITE_IOERR_SHORT_READ,
+            ffi::SQLITE_IOERR_CORRUPTFS,
+        ];
         check().map_or_else(
-            |error| codes.contains(&error.sqlite_error_code()),
+            |error| {
+                codes.contains(&error.sqlite_error_code())
+                    || error
+                        .sqlite_error()
+                        .is_some_and(|it| unreadable.contains(&it.extended_code))
+            },
             |found| found != "ok",
         )
     }

@@ -1,6 +1,6 @@
 //! `quorate backup`: makes, lists and verifies backups.
 
-pub(super) mod mend;
+mod mend;
 pub(super) mod restore;
 mod settings;
 

@@ -118,7 +118,7 @@ pub(super) fn export(arguments: &ExportArgs, config: &Config) -> Result<(), Fail
 
 fn rescued(config: &Config) -> Result<Rescued, Failure> {
     let copy = Directory::of(&config.state_dir, &config.cluster.machine);
-    let lock = crate::backup::mend::lock(config, &copy)?;
+    let lock = crate::node_files::lock(config, &copy)?;
     let rescued = crate::recover::damage::rescued(config, &copy, &lock.0)?;
     if rescued.stops_early {
         eprintln!(

@@ -31,6 +31,7 @@ mod meter;
 mod migrate;
 mod moving;
 mod node;
+mod node_files;
 mod operator;
 mod output;
 mod power;

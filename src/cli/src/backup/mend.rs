@@ -1,18 +1,14 @@
 //! `quorate backup mend`: takes damaged blocks of this host from backups.
 
-use std::fs::{File, Metadata};
-use std::io::ErrorKind;
-use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
 use clap::Args;
-use nix::unistd::{Gid, Uid, setfsgid, setfsuid};
 use quorate_guest::backup::{Backups, Mended};
 use quorate_guest::config::Config;
 use quorate_guest::copy::Directory;
 use quorate_store::checked::{self, CheckedFile};
 
-use crate::install::at;
+use crate::node_files::{as_node, lock};
 use crate::output::{print, print_json, progress};
 use crate::{Exit, Failure};
 
@@ -23,36 +19,6 @@ pub(super) struct MendArgs {
     /// Print one JSON object
     #[arg(long)]
     json: bool,
-}
-
-/// The node may have put links into its directories, so root opens their files with the node's rights.
-fn as_node<T>(config: &Config, open: impl FnOnce() -> T) -> Result<T, Failure> {
-    let copy = Directory::of(&config.state_dir, &config.cluster.machine);
-    let owner = copy.path().symlink_metadata().ok().filter(Metadata::is_dir);
-    let owner = owner
-        .map_or_else(|| config.state_dir.metadata(), Ok)
-        .map_err(at(&config.state_dir))?;
-    let (group, user) = (
-        setfsgid(Gid::from_raw(owner.gid())),
-        setfsuid(Uid::from_raw(owner.uid())),
-    );
-    let opened = open();
-    setfsuid(user);
-    setfsgid(group);
-    Ok(opened)
-}
-
-/// See [`Directory::lock_blocks`].
-pub(crate) fn lock(config: &Config, copy: &Directory) -> Result<(File, Option<File>), Failure> {
-    let stop = format!("run `systemctl stop quorate@{}` first", config.cluster.machine);
-    as_node(config, || copy.lock_blocks())?.map_err(|error| match error.kind() {
-        ErrorKind::WouldBlock => Failure::unchanged(Exit::Temporary, "this host's node runs", stop),
-        _ => Failure::new(
-            Exit::Data,
-            format!("{}: {error}", copy.path().display()),
-            "run the command as root, or restore a backup",
-        ),
-    })
 }
 
 pub(super) fn mend(arguments: &MendArgs, config: &Config) -> Result<(), Failure> {

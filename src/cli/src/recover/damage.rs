@@ -75,7 +75,7 @@ impl Own<'_> {
         if !self.arguments.skip_damaged && !is_last_resort {
             return Ok(None);
         }
-        let lock = crate::backup::mend::lock(config, &self.directory)?;
+        let lock = crate::node_files::lock(config, &self.directory)?;
         let archive = format!("sqlite:{}", archive_file(&config.state_dir, machine).display());
         let runtime = runtime()?;
         for url in self

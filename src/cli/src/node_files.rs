@@ -1,0 +1,42 @@
+//! Opens the files of a stopped node for a command that runs as root.
+
+use std::fs::{File, Metadata};
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+
+use nix::unistd::{Gid, Uid, setfsgid, setfsuid};
+use quorate_guest::config::Config;
+use quorate_guest::copy::Directory;
+
+use crate::install::at;
+use crate::{Exit, Failure};
+
+/// The node may have put links into its directories, so root opens their files with the node's rights.
+pub(crate) fn as_node<T>(config: &Config, open: impl FnOnce() -> T) -> Result<T, Failure> {
+    let copy = Directory::of(&config.state_dir, &config.cluster.machine);
+    let owner = copy.path().symlink_metadata().ok().filter(Metadata::is_dir);
+    let owner = owner
+        .map_or_else(|| config.state_dir.metadata(), Ok)
+        .map_err(at(&config.state_dir))?;
+    let (group, user) = (
+        setfsgid(Gid::from_raw(owner.gid())),
+        setfsuid(Uid::from_raw(owner.uid())),
+    );
+    let opened = open();
+    setfsuid(user);
+    setfsgid(group);
+    Ok(opened)
+}
+
+/// See [`Directory::lock_blocks`].
+pub(crate) fn lock(config: &Config, copy: &Directory) -> Result<(File, Option<File>), Failure> {
+    let stop = format!("run `systemctl stop quorate@{}` first", config.cluster.machine);
+    as_node(config, || copy.lock_blocks())?.map_err(|error| match error.kind() {
+        ErrorKind::WouldBlock => Failure::unchanged(Exit::Temporary, "this host's node runs", stop),
+        _ => Failure::new(
+            Exit::Data,
+            format!("{}: {error}", copy.path().display()),
+            "run the command as root, or restore a backup",
+        ),
+    })
+}

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use harness::lab::guests::debian_on;
 use harness::lab::{GuestKind, Setup};
-use quorate::demo::ssh;
 
 use crate::turns::{Turn, in_turns};
 use crate::{Figures, baseline, default_installation, median};
@@ -40,10 +39,9 @@ fn rounds(turn: &Turn, program: Option<PathBuf>, image: &Path) -> Vec<[Duration;
         program,
         ..Setup::default_installation()
     });
-    let key = debian_on("pc-x86-64").ssh_key();
     let run = |command: &str| {
         let start = Instant::now();
-        ssh::run(&key, command).expect("the guest takes commands");
+        harness::lab::guests::in_default_guest(command);
         start.elapsed()
     };
     let round = |_| {

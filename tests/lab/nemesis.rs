@@ -25,7 +25,7 @@ use crate::ledger::{Ledger, flood};
 const STEPS: usize = 8;
 /// It makes entries that are long enough for payloads.
 const UPLOAD_BYTES: usize = 60_000;
-/// A member compares its data with the others' every ten seconds.
+/// A member compares its data with the others' every ten seconds, and scrubs its archive as long after its start.
 pub const DAMAGE_SHOWS_WITHIN: Duration = Duration::from_secs(15);
 const STATE: &str = "/var/lib/quorate/door";
 
@@ -206,9 +206,6 @@ impl Site {
                 bytes[used[choice % used.len()]] ^= 1 << bit;
                 std::fs::write(file, bytes).unwrap();
                 self.lab.on(host, &format!("sync -f {STATE}; {start}"));
-                // etcd may vote before it comes upon the damage. No verdict can know of it until then.
-                wait_for_verdict(&self.lab, "any one host may fail");
-                std::thread::sleep(DAMAGE_SHOWS_WITHIN);
             }
             LostPayloads => {
                 let harm = "while read -r one; do rm $one; read -r other && echo damage 1<>$other; done";
@@ -221,6 +218,11 @@ impl Site {
                 host,
                 &format!("rm -r {STATE}/door.store; cp -a /root/image {STATE}/door.store; sync -f {STATE}; {start}"),
             )),
+        }
+        // No verdict knows of damage before something has read it. Two nodes have only one further archive.
+        if fault == FlippedBit || fault == LostPayloads && self.lab.nodes.len() == 2 {
+            wait_for_verdict(&self.lab, "any one host may fail");
+            std::thread::sleep(DAMAGE_SHOWS_WITHIN);
         }
     }
 

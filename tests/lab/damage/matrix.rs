@@ -156,7 +156,7 @@ fn kinds(site: &Site, host: &str) -> BTreeMap<String, PathBuf> {
 }
 
 /// Returns the kinds at a moment at which `host` has payloads.
-fn make_payloads(site: &Site, host: &str) -> BTreeMap<String, PathBuf> {
+pub fn make_payloads(site: &Site, host: &str) -> BTreeMap<String, PathBuf> {
     let found = OnceCell::new();
     site.lab.wait("a payload", |_| {
         crate::ledger::flood();
@@ -174,6 +174,8 @@ impl Matrix {
             self.is_hidden |= kind.ends_with("snap/db") && matches!(harm, Harm::Flipped);
             let older = self.older.get(&(host, kind.to_owned())).map_or(&[][..], Vec::as_slice);
             harm.apply(file, older, self.random.random::<u32>() as usize);
+        } else {
+            eprintln!("  {host}: has no {kind} now");
         }
     }
 

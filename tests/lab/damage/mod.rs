@@ -236,3 +236,28 @@ fn a_final_checkpoint_that_rots_stops_nobody() {
         site.works("b", "r");
     }
 }
+
+#[test]
+#[ignore = "make soak"]
+fn a_member_finds_others_that_have_lost_their_certificates_and_history() {
+    let Some(site) = Site::start(2, "every_s = 1") else {
+        return;
+    };
+    matrix::make_payloads(&site, "a");
+    (0..3).for_each(|_| site.checkpoint(&["a", "b"]));
+    for host in ["a", "b"] {
+        site.lab.on(
+            host,
+            "cd /var/lib/quorate/door/door.store; rm -r tls; find payloads -type f -delete",
+        );
+    }
+    for host in ["c", "a", "b"] {
+        site.stop(host);
+        site.run(host);
+        site.heals();
+    }
+    site.lab.wait("a history that can be verified", |lab| {
+        lab.try_on("a", "quorate log verify").is_ok()
+    });
+    site.heals();
+}

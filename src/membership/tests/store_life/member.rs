@@ -141,9 +141,17 @@ impl World {
             order: host.disk.order,
             is_recovering: host.recovery.is_some() || obeys,
             other: source(&reports, &process, random).and_then(view_of),
-            hashes: current.map(|_| Hashes {
-                own: damage(at),
-                others: (0..self.hosts.len()).filter(is_peer).map(damage).collect(),
+            hashes: current.map(|_| {
+                let (own, others) = (
+                    damage(at),
+                    Vec::from_iter((0..self.hosts.len()).filter(is_peer).map(damage)),
+                );
+                // Damage may also shift the revisions, which grow while they are read.
+                let round = [&[own], &others[..]].concat();
+                let revisions = Vec::from_iter((0..).zip(round.repeat(2)).map(|(writes, shift)| writes + (shift << 8)));
+                Hashes::of_revisions(&revisions)
+                    .filter(|_| random % 2 == 0)
+                    .unwrap_or(Hashes { own, others })
             }),
             reports,
             caller,

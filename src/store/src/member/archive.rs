@@ -61,16 +61,26 @@ impl Archive {
         })
     }
 
-    /// Keeps a shelf for each machine in etcd, and no other.
-    pub(super) async fn follow(self: Arc<Archive>) {
-        let mut known = loop {
+    /// Creates the file unless it exists, and returns the machines in it.
+    async fn prepare(&self) -> Vec<String> {
+        loop {
             match Sqlite::prepare_archive(&self.path, TIMEOUT) {
-                Ok(names) => break BTreeSet::from_iter(names),
+                Ok(names) => return names,
                 Err(error) => self.note(Some(error)),
             }
             sleep(LOOK_EVERY).await;
-        };
+        }
+    }
+
+    /// Keeps a shelf for each machine in etcd, and no other.
+    pub(super) async fn follow(self: Arc<Archive>) {
+        let (mut known, mut has_failed) = (BTreeSet::new(), true);
         loop {
+            // The file may have been removed before a shelf has opened it.
+            if has_failed && lock(&self.machines).is_empty() {
+                known.extend(self.prepare().await);
+                has_failed = false;
+            }
             let changed = self.client.watch(MACHINES).await;
             let key = format!("{ARCHIVES}{}", self.client.name(self.me));
             let listed = async {
@@ -92,7 +102,7 @@ impl Archive {
             for name in &known {
                 failure = self.adopt(name).await.err().or(failure);
             }
-            let has_failed = failure.is_some();
+            has_failed = failure.is_some();
             self.note(failure);
             if has_failed {
                 sleep(LOOK_EVERY).await;
@@ -229,7 +239,11 @@ impl Archive {
     }
 
     pub(super) fn is_well(&self, machine: &str) -> bool {
-        self.failure(machine).is_none() && lock(&self.damage).is_none()
+        self.failure(machine).is_none() && !self.is_damaged()
+    }
+
+    pub(super) fn is_damaged(&self) -> bool {
+        lock(&self.damage).is_some()
     }
 
     pub(super) fn note_damage(&self, damage: Option<String>) {

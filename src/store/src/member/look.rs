@@ -164,6 +164,7 @@ impl Member {
             (self.process, self.failure) = (None, Some(why));
             return (Process::Ended, None);
         }
+        let _ = super::process::keep_certificates(self); // the probe reports a disk that takes no writes
         let Ok(status) = self.client.status_at(self.me).await else {
             return (Process::Silent, None);
         };
@@ -180,7 +181,10 @@ impl Member {
             is_learner: status.is_learner,
             leads: status.leads(),
             has_alarm: status.has_alarm,
-            is_at_quota: process.is_at_quota(status.file_bytes),
+            is_at_quota: self
+                .process
+                .as_ref()
+                .is_some_and(|it| it.is_at_quota(status.file_bytes)),
             view,
             is_current,
         };
@@ -257,6 +261,7 @@ impl Member {
             Step::Wait(reason) if !matches!(reason, Reason::Well | Reason::NoQuorum) => Some(reason.to_string()),
             _ if self.failure.is_some() => self.failure.clone(),
             _ if status.is_some_and(|status| status.has_alarm) => Some("etcd is full, and takes no writes".to_owned()),
+            _ if self.controller.doubts() => Some("its etcd has other data than most members".to_owned()),
             _ if !look.has_room => Some("its disk is nearly full".to_owned()),
             _ => self
                 .probe

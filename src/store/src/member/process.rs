@@ -144,6 +144,20 @@ fn sync_time(file: &Path) -> io::Result<Duration> {
     file.sync_data().map(|()| begun.elapsed())
 }
 
+/// Writes the files of the authority, the certificate and the key unless they are right. etcd reads them again for each connection.
+pub(super) fn keep_certificates(member: &Member) -> Result<[PathBuf; 3], MemberError> {
+    let tls = member.directory.path().join("tls");
+    let files = ["ca.crt", "member.crt", "member.key"].map(|name| tls.join(name));
+    for (file, text) in files.iter().zip(member.identity.pem()) {
+        if !fs::read(file).is_ok_and(|found| found == text.as_bytes()) {
+            fs::create_dir_all(&tls)
+                .and_then(|()| fs::write(file, text))
+                .map_err(io_error("write", file))?;
+        }
+    }
+    Ok(files)
+}
+
 /// It is killed when this is dropped, and when the thread ends that has started it.
 pub(super) struct Process {
     child: Child,
@@ -159,18 +173,17 @@ impl Process {
             let what = format!("listen on {address}");
             TcpListener::bind(address).map_err(|error| MemberError::Io { what, error })?;
         }
-        let (program, tls) = (program()?, directory.join("tls"));
+        let program = program()?;
         let mut command = Command::new(&program);
         command
             .env_clear()
             .envs(FIXED)
             .envs([any_peer_address(member.looks.version)])
             .env("ETCD_DATA_DIR", directory.join("etcd"));
-        fs::create_dir_all(&tls).map_err(io_error("create", &tls))?;
-        let files = [("ca.crt", "TRUSTED_CA"), ("member.crt", "CERT"), ("member.key", "KEY")];
-        for ((name, kind), text) in files.into_iter().zip(member.identity.pem()) {
-            let file = tls.join(name);
-            fs::write(&file, text).map_err(io_error("write", &file))?;
+        for (file, kind) in keep_certificates(member)?
+            .into_iter()
+            .zip(["TRUSTED_CA", "CERT", "KEY"])
+        {
             command.envs(["ETCD", "ETCD_PEER"].map(|side| (format!("{side}_{kind}_FILE"), &file)));
         }
         let alone = format!("{}={}", own.name, raft_url(own.address));
@@ -265,14 +278,16 @@ impl Process {
     }
 }
 
-/// The message of one of etcd's lines; `None` for a line of a stack trace.
+/// The message of one of etcd's lines; `None` for a line of a stack trace, or about its settings.
 fn in_short(line: &str) -> Option<String> {
     let text = match serde_json::from_str::<serde_json::Value>(line) {
         Ok(record) => ["msg", "error"]
             .map(|key| record[key].as_str().unwrap_or_default())
             .join(" "),
-        Err(_) if line.starts_with("panic") || line.contains(" | ") => line.to_owned(),
+        Err(_) if ["panic", "fatal error"].iter().any(|word| line.starts_with(word)) || line.contains(" | ") => {
+            line.to_owned()
+        }
         Err(_) => return None,
     };
-    Some(text.trim().chars().take(SAID_CHARACTERS_MAX).collect())
+    (!text.contains("environment variable")).then(|| text.trim().chars().take(SAID_CHARACTERS_MAX).collect())
 }

@@ -39,7 +39,7 @@ pub(super) async fn run(archive: Arc<Archive>, machine: String) {
         rest = REST * begun.elapsed();
         let lost = match archived {
             _ if is_replaced || is_corrupt => Err(Unreadable),
-            Some(archived) => mend_log(&archived).await,
+            Some(archived) => mend_log(&archive, &archived).await,
             None => continue,
         };
         let damage = match lost {
@@ -73,7 +73,7 @@ async fn has_substitute(archive: &Archive, machine: &str) -> Result<bool, LogErr
 }
 
 /// Returns the first entry that stays damaged.
-async fn mend_log(archived: &ArchivedMachine) -> Result<Option<Index>, Unreadable> {
+async fn mend_log(archive: &Archive, archived: &ArchivedMachine) -> Result<Option<Index>, Unreadable> {
     let (mut next, last) = (Index(1), archived.holding.borrow().last);
     let first = || archived.holding.borrow().first;
     while next.max(first()) <= last {
@@ -84,7 +84,11 @@ async fn mend_log(archived: &ArchivedMachine) -> Result<Option<Index>, Unreadabl
             rows => rows.unwrap_or_default(),
         };
         let sound = rows.iter().take_while(|row| Entry::decode(row).is_ok()).count();
-        sleep(REST * begun.elapsed()).await;
+        if sound < rows.len() && !archive.is_damaged() {
+            archive.note_damage(Some("its entries are being mended".to_owned()));
+        }
+        // Until it is done, one more damaged disk can lose entries.
+        sleep(if archive.is_damaged() { 1 } else { REST } * begun.elapsed()).await;
         if sound == 0 {
             // This asks the own archive first, and gives it what another one sends.
             let _ = archived

@@ -145,7 +145,6 @@ fn a_snapshot_brings_a_lost_block_back_as_lost() {
     let Some(definition) = definition(QUOTA_BLOCKS, 7) else {
         return;
     };
-    let mut machine = Machine::new(&definition).unwrap();
     let act = |machine: &mut Machine, action| {
         let (inputs, grant) = (
             vec![Input::Snapshot {
@@ -157,11 +156,19 @@ fn a_snapshot_brings_a_lost_block_back_as_lost() {
         assert_eq!(machine.apply(&Entry { inputs, grant }).failure, None);
     };
     let lost = |machine: &Machine| Vec::from_iter(machine.disks().next().unwrap().lost_blocks());
-    run(&mut machine, 30 * LONG);
-    act(&mut machine, machine::SnapshotAction::Create { real_ns: 0 });
-    machine.lose((0, 5), 7.try_into().unwrap()).unwrap();
-    machine.disk_mut(0).unwrap().write(5 * 4096, &[1; 4096]).unwrap();
-    assert!(lost(&machine).is_empty());
-    act(&mut machine, machine::SnapshotAction::Revert);
-    assert_eq!(lost(&machine), [5]);
+    let [once, twice, cut] = [false, false, true].map(|is_cut| {
+        let mut machine = Machine::new(&definition).unwrap();
+        run(&mut machine, 30 * LONG);
+        act(&mut machine, machine::SnapshotAction::Create { real_ns: 0 });
+        machine.lose((0, 5), 7.try_into().unwrap()).unwrap();
+        machine.disk_mut(0).unwrap().write(5 * 4096, &[1; 4096]).unwrap();
+        assert!(lost(&machine).is_empty());
+        if is_cut {
+            machine = Machine::restore(&definition, &machine.save()).unwrap();
+        }
+        act(&mut machine, machine::SnapshotAction::Revert);
+        assert_eq!(lost(&machine), [5]);
+        machine.digest()
+    });
+    assert_eq!([twice, cut], [once; 2]);
 }

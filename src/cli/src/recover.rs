@@ -215,7 +215,9 @@ impl Own<'_> {
     /// What to write over what was `found`, its blocks, and what is lost: how much is known to be, and in words. Fails unless that is
     /// accepted.
     async fn judge(&self, found: Option<(&AnyLog, &Standing)>) -> Result<(Plan, u64, u64, Vec<String>), Failure> {
-        self.check_others_are_stopped()?;
+        if self.remains.is_some() {
+            self.check_others_are_stopped()?;
+        }
         let mut plan = self.plan(found).await?;
         if let Some((log, _)) = found.filter(|_| plan.replaces) {
             self.salvage(log).await?;

@@ -276,6 +276,7 @@ impl Changes for AnyLog {
         fn changes(after: ChangeKey, until: Index, limit: u32) -> Vec<(Index, Place)>;
         fn contents(hashes: Vec<Hash>) -> Vec<Content>;
         fn contents_at(index: Index, places: Vec<Place>) -> Vec<Content>;
+        fn available_at(index: Index, places: Vec<Place>) -> Vec<Content>;
     }
 }
 

@@ -61,4 +61,13 @@ pub trait Changes: Store {
     ) -> impl Future<Output = Result<Vec<Content>, LogError>> + Send {
         self.contents(Vec::from_iter(hashes(&places)))
     }
+    /// The same, but a host that does not answer counts as one that has none of them.
+    #[doc(hidden)]
+    fn available_at(
+        &self,
+        index: Index,
+        places: Vec<Place>,
+    ) -> impl Future<Output = Result<Vec<Content>, LogError>> + Send {
+        self.contents_at(index, places)
+    }
 }

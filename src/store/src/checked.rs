@@ -76,11 +76,14 @@ fn stamp(file: &File) -> io::Result<Stamp> {
     file.metadata().map(|it| (it.ino(), it.ctime(), it.ctime_nsec()))
 }
 
-fn sums(blocks: &[u8]) -> Vec<u8> {
+fn sums(blocks: &[u8]) -> impl Iterator<Item = [u8; 4]> {
     blocks
         .chunks(BLOCK_BYTES)
-        .flat_map(|block| crc32fast::hash(block).to_le_bytes())
-        .collect()
+        .map(|block| crc32fast::hash(block).to_le_bytes())
+}
+
+fn write_sums(table: &File, rank: usize, piece: &[u8]) -> io::Result<()> {
+    table.write_all_at(Vec::from_iter(sums(piece)).as_flattened(), rank as u64 * SUMS_BYTES)
 }
 
 /// Fills `buffer` from a file that ends after so many `bytes`, and then with zeroes.
@@ -165,7 +168,7 @@ impl CheckedFile {
         while number < bytes.div_ceil(PIECE_BYTES) {
             read_padded(&original, bytes, number * PIECE_BYTES, &mut piece)?;
             if piece.chunks(BLOCK_BYTES).any(|block| block != [0; BLOCK_BYTES]) {
-                table.write_all_at(&sums(&piece), pieces.len() as u64 * SUMS_BYTES)?;
+                write_sums(&table, pieces.len(), &piece)?;
                 pieces.push((number, blake3::hash(&piece).into()));
             }
             number = hole_end(&original, (number + 1) * PIECE_BYTES) / PIECE_BYTES;
@@ -245,7 +248,7 @@ impl CheckedFile {
         let stored = &mut [0; SUMS_BYTES as usize][..buffer.len() / BLOCK_BYTES * 4];
         let at = rank as u64 * SUMS_BYTES + offset % PIECE_BYTES / BLOCK * 4;
         self.table.iter().any(|table| table.read_exact_at(stored, at).is_ok())
-            && self.read_sound(offset, buffer, |blocks| sums(blocks) == *stored)
+            && self.read_sound(offset, buffer, |blocks| sums(blocks).eq(stored.chunks(4)))
     }
 
     /// `None`: the piece is zero.
@@ -271,10 +274,7 @@ impl CheckedFile {
         let Some(rank) = self.rank(number).filter(|_| !self.read(offset, &mut found)) else {
             return Ok(());
         };
-        self.table
-            .as_ref()
-            .ok_or(io::ErrorKind::NotFound)?
-            .write_all_at(&sums(piece), rank as u64 * SUMS_BYTES)?;
+        write_sums(self.table.as_ref().ok_or(io::ErrorKind::NotFound)?, rank, piece)?;
         if !self.read(offset, &mut found) {
             let mended = self.mended.as_ref().ok_or(io::ErrorKind::NotFound)?;
             mended.write_all_at(piece, offset).and_then(|()| mended.sync_data())?;

@@ -9,7 +9,7 @@ use crate::{Content, Place, StoredBlock};
 /// The caller asks one host after the other while anything is `lacking`.
 pub(crate) struct Gathering {
     pub lacking: BTreeSet<[u8; 32]>,
-    found: Vec<Content>,
+    pub found: Vec<Content>,
     failure: Option<String>,
 }
 

@@ -77,9 +77,16 @@ impl Site {
 
     /// The same at this offset of the disk or the memory.
     pub fn flip_block(&self, host: &str, is_of_disk: bool, offset: usize) {
+        self.flip_slot(host, self.slot(host, is_of_disk, offset));
+    }
+
+    pub fn slot(&self, host: &str, is_of_disk: bool, offset: usize) -> u32 {
         let kept = Directory::of(&self.file(host, "door"), "door").kept().unwrap();
         let (mut blocks, wanted) = (kept.blocks().unwrap().flatten(), (is_of_disk, offset as i64 / 4096));
-        let (_, slot) = blocks.find(|(it, _)| (it.space >= 0, it.number) == wanted).unwrap();
+        blocks.find(|(it, _)| (it.space >= 0, it.number) == wanted).unwrap().1
+    }
+
+    pub fn flip_slot(&self, host: &str, slot: u32) {
         flip(&self.of_copy(host, ".blocks$")[0], u64::from(slot) * 4096 + 9);
     }
 

@@ -49,7 +49,7 @@ impl Own<'_> {
             self.config.cluster.machine
         );
         let runs = |other| Err(Failure::unchanged(Exit::Temporary, format!("node {other} runs"), fix));
-        self.remains.and_then(|_| self.other_node()).map_or(Ok(()), runs)
+        self.other_node().map_or(Ok(()), runs)
     }
 
     /// Fails if `log` has a state that replaces the copy, as after this very command.
@@ -76,6 +76,7 @@ impl Own<'_> {
             return Ok(None);
         }
         let lock = crate::node_files::lock(config, &self.directory)?;
+        self.check_others_are_stopped()?;
         let archive = format!("sqlite:{}", archive_file(&config.state_dir, machine).display());
         let runtime = runtime()?;
         for url in self

@@ -12,7 +12,7 @@ use machine::disk::BLOCK_BYTES;
 use quorate_protocol::log::Entry;
 use quorate_store::copies::Holders;
 use quorate_store::notes::{Notes, SCRUBBED_BYTES_PER_S, SPOT_BLOCKS, Spot};
-use quorate_store::transfer::{At, Block, Picked, Source as _};
+use quorate_store::transfer::{Block, available};
 use quorate_store::{self as store, Missing};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
@@ -203,7 +203,7 @@ impl Work {
         if let Some(Record { place, .. }) = left.first() {
             let why = fetched
                 .err()
-                .map_or("no host has it".to_owned(), |error| error.to_string());
+                .map_or("no host that answers has it".to_owned(), |error| error.to_string());
             error!(
                 space = place.space,
                 block = place.number,
@@ -229,12 +229,8 @@ impl Work {
     async fn fetch(&self, damaged: &[Record]) -> io::Result<()> {
         let store = store::open(&self.source.url, &self.source.machine, TIMEOUT, Missing::Refuse).await;
         let store = store.map_err(io::Error::other)?.with_holders(self.holders.clone());
-        let source = Picked(
-            At(&store, self.copy.checkpoint().unwrap_or_default()),
-            std::iter::empty(),
-        );
-        let blocks = source
-            .read(damaged.iter().map(|it| (it.place, ())).collect())
+        let places = damaged.iter().map(|it| it.place).collect();
+        let blocks = available(&store, self.copy.checkpoint().unwrap_or_default(), places)
             .await
             .map_err(io::Error::other)?;
         let state = self.copy.state(); // no slot of its checkpoint is reused meanwhile

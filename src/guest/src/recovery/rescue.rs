@@ -1,6 +1,6 @@
 //! Rebuilds the guest from a node's copy although no host has some of its blocks, so that the rest can be exported or go on.
 
-mod recompute;
+mod mend;
 mod watch;
 
 use std::collections::BTreeSet;
@@ -8,30 +8,26 @@ use std::fs::File;
 use std::io;
 use std::num::NonZeroU128;
 use std::sync::Arc;
-use std::time::Duration;
 
 use machine::disk::{BLOCK_BYTES, DiskError, IN_MEMORY_MAX, Slot, Slots};
 use machine::state::parts::{Space, ZERO_BLOCK};
 use machine::{Input, SnapshotAction};
 use quorate_protocol::log::{Entry, Index};
 use quorate_store::checkpoints::unpack;
-use quorate_store::transfer::{At, Page, Picked, Source as _};
-use quorate_store::{AnyLog, Missing, Place, space_of};
-use tokio::runtime::Runtime;
+use quorate_store::{Place, space_of};
 
 use super::following;
 use crate::checkpoint::load;
 use crate::config::Config;
-use crate::copy::{Directory, Kept, journal, open_store};
+use crate::copy::{Directory, Kept, journal};
 use crate::files::images::{GuestFiles, networks};
 use crate::files::scratch::ScratchFile;
 use crate::files::unpacked::temporary_directory;
 use crate::state::{Guest, GuestAssembly};
 use watch::{Watch, Watched, lost_in_image};
 
-/// How long the other hosts are tried for the damaged ones among so many blocks.
-const TIMEOUT: Duration = Duration::from_secs(5);
-const PAGE_BLOCKS: usize = 2048;
+/// Zeroes and lost blocks have no contents.
+type Block = (Place, Option<Vec<u8>>);
 
 /// A guest whose lost blocks read as zeroes.
 pub struct Rescued {
@@ -79,7 +75,7 @@ impl Rescued {
     }
 }
 
-/// The newest state that the copy in `directory` gives. Its file of `blocks` is locked. Damaged ones come from the store if possible.
+/// The newest state that the copy in `directory` gives. Its file of `blocks` is locked. Damaged ones are mended if possible.
 ///
 /// # Errors
 /// Its index or the guest's flash is damaged, or there is no room for temporary files.
@@ -88,18 +84,14 @@ pub fn rescue((directory, blocks): (&Directory, &File), config: &Config, files: 
         .genesis()
         .zip(directory.kept())
         .ok_or_else(|| io::Error::other("it has no checkpoint"))?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let store = runtime.block_on(open_store(config, TIMEOUT, Missing::Refuse)).ok();
     let rescue = Rescue {
         directory,
         config,
         files,
         genesis,
         kept,
-        store,
-        runtime,
     };
-    rescue.recompute(blocks)?;
+    rescue.mend(blocks)?;
     let (mut rescued, has_read) = rescue.rebuild(Index(u64::MAX))?;
     if has_read {
         let end = rescued.last.index;
@@ -120,15 +112,18 @@ struct Rescue<'a> {
     files: &'a GuestFiles,
     genesis: Entry,
     kept: Kept,
-    store: Option<AnyLog>,
-    runtime: Runtime,
 }
 
 impl Rescue<'_> {
     /// Executes the entries before `end`, but none after one that reads a lost block. Also returns whether there was such a one.
     fn rebuild(&self, end: Index) -> io::Result<(Rescued, bool)> {
         let watch = Arc::<Watch>::default();
-        let (mut guest, slots, lacks_memory) = self.assemble(&watch)?;
+        let read = |(place, slot): (Place, u32)| match place.hash {
+            ZERO_BLOCK => (place, None),
+            _ => (place, self.kept.read(place, slot).map(Vec::from)),
+        };
+        let blocks = self.kept.blocks()?.map(|block| block.map(read));
+        let (mut guest, slots, lacks_memory) = self.assemble(&self.kept.description, blocks, &watch)?;
         // The description has the digests of the disks, so these are checked in any case.
         if guest.current_digest().digest != self.kept.digest && !lacks_memory {
             return Err(io::Error::other("its checkpoint differs from its digest"));
@@ -166,8 +161,13 @@ impl Rescue<'_> {
         ))
     }
 
-    /// The guest at the checkpoint, the slots of its lost blocks, and whether it lacks pages of memory.
-    fn assemble(&self, watch: &Arc<Watch>) -> io::Result<(Guest, Vec<Slot>, bool)> {
+    /// The guest at a checkpoint, the slots of its lost blocks, and whether it lacks pages of memory.
+    fn assemble(
+        &self,
+        description: &[u8],
+        blocks: impl Iterator<Item = io::Result<Block>>,
+        watch: &Arc<Watch>,
+    ) -> io::Result<(Guest, Vec<Slot>, bool)> {
         let (cluster, file) = (
             &self.config.cluster,
             Arc::new(ScratchFile::create(&temporary_directory())?),
@@ -178,51 +178,30 @@ impl Rescue<'_> {
             disk.slots = Arc::clone(&slots);
             disk.image = Arc::new(Watched(Arc::clone(&disk.image), Arc::clone(watch)));
         }
-        let description = unpack(&self.kept.description).map_err(io::Error::other)?;
+        let description = unpack(description).map_err(io::Error::other)?;
         let mut assembly =
             GuestAssembly::new(&definition, &networks(cluster), &description).map_err(io::Error::other)?;
-        let (disks, mut blocks) = (assembly.machine().disks_in(&slots), self.kept.blocks()?.peekable());
+        let disks = assembly.machine().disks_in(&slots);
         let (mut lost, mut lacks_memory) = (Vec::new(), false);
-        while blocks.peek().is_some() {
-            for (place, bytes) in self.read(blocks.by_ref().take(PAGE_BLOCKS))? {
-                match space_of(place.space) {
-                    _ if bytes.is_some() || place.hash == ZERO_BLOCK => {
-                        load::put(&mut assembly, (place, bytes), self.kept.entry.index).map_err(io::Error::other)?;
-                    }
-                    Some(Space::Disk(disk)) if disks.contains(&disk) => {
-                        let slot = slots.adopt(slots.reserve(1)[0]);
-                        file.store(slot.number(), &[0; BLOCK_BYTES])?;
-                        lost.push(slot.share());
-                        let adopted = assembly
-                            .machine()
-                            .adopt(disk, place.number.cast_unsigned(), place.hash, slot);
-                        adopted.map_err(io::Error::other)?;
-                    }
-                    Some(Space::Memory) => lacks_memory = true,
-                    _ => return Err(io::Error::other("a block of the guest's flash is damaged")),
+        for block in blocks {
+            let (place, bytes) = block?;
+            match space_of(place.space) {
+                _ if bytes.is_some() || place.hash == ZERO_BLOCK => {
+                    load::put(&mut assembly, (place, bytes), self.kept.entry.index).map_err(io::Error::other)?;
                 }
+                Some(Space::Disk(disk)) if disks.contains(&disk) => {
+                    let slot = slots.adopt(slots.reserve(1)[0]);
+                    file.store(slot.number(), &[0; BLOCK_BYTES])?;
+                    lost.push(slot.share());
+                    let adopted = assembly
+                        .machine()
+                        .adopt(disk, place.number.cast_unsigned(), place.hash, slot);
+                    adopted.map_err(io::Error::other)?;
+                }
+                Some(Space::Memory) => lacks_memory = true,
+                _ => return Err(io::Error::other("a block of the guest's flash is damaged")),
             }
         }
         Ok((assembly.finish().map_err(io::Error::other)?, lost, lacks_memory))
-    }
-
-    /// Zeroes and lost blocks get no contents.
-    fn read(&self, blocks: impl Iterator<Item = io::Result<(Place, u32)>>) -> io::Result<Page> {
-        let read = |(place, slot): (Place, u32)| match place.hash {
-            ZERO_BLOCK => (place, None),
-            _ => (place, self.kept.read(place, slot).map(Vec::from)),
-        };
-        let mut page: Page = blocks.map(|block| block.map(read)).collect::<Result<_, _>>()?;
-        let damaged = Vec::from_iter(page.iter_mut().filter(|it| it.1.is_none() && it.0.hash != ZERO_BLOCK));
-        if let Some(store) = self.store.as_ref().filter(|_| !damaged.is_empty()) {
-            let source = Picked(At(store, self.kept.entry.index), std::iter::empty());
-            let sent = self
-                .runtime
-                .block_on(source.read(damaged.iter().map(|it| (it.0, ())).collect()));
-            for ((_, bytes), block) in damaged.into_iter().zip(sent.unwrap_or_default()) {
-                *bytes = block.ok().map(|it| it.bytes);
-            }
-        }
-        Ok(page)
     }
 }

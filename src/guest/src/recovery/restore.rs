@@ -179,11 +179,7 @@ impl Writer<'_> {
             return Err(RestoreError::Contended);
         }
         if let Some((kept, cluster_state)) = &plan.checkpoint {
-            for node in (0..self.nodes).map(NodeId) {
-                store
-                    .raise_incarnation(node, cluster_state.marks().incarnation(node))
-                    .await?;
-            }
+            self.raise_incarnations(store, cluster_state).await?;
             self.write_checkpoint(store, (kept, blocks), wrote).await?;
             store.put_row(kept.entry.to_row_again()).await?;
         }
@@ -200,6 +196,13 @@ impl Writer<'_> {
         }
         let opened = take_in(store, claim, self.me, 0).await?;
         opened.map(drop).ok_or(RestoreError::Contended)
+    }
+
+    pub(super) async fn raise_incarnations(&self, store: &impl Restore, state: &ClusterState) -> Result<(), LogError> {
+        for node in (0..self.nodes).map(NodeId) {
+            store.raise_incarnation(node, state.marks().incarnation(node)).await?;
+        }
+        Ok(())
     }
 
     /// Makes nodes wait that still name `former`, from which the machine moves. They would become a second machine.

@@ -7,7 +7,7 @@
 //!   N + 3  this node's vote on it, and the word that it is stored
 //! ```
 
-use quorate_protocol::log::{Appended, Entry, Grant, Input, InputId, Keys, NodeId, Payload, Term};
+use quorate_protocol::log::{Appended, Entry, Grant, Input, InputId, Keys, Payload, Term};
 use quorate_store::{AGREED, Restore, Store};
 
 use super::restore::{RestoreError, Writer};
@@ -71,11 +71,7 @@ impl Writer<'_> {
         store.clear_in(claim).await?;
         store.clear_contents_in(claim).await?;
         alone(store.watch().await?.0.term == claim)?;
-        for node in (0..self.nodes).map(NodeId) {
-            store
-                .raise_incarnation(node, guest.cluster_state().marks().incarnation(node))
-                .await?;
-        }
+        self.raise_incarnations(store, guest.cluster_state()).await?;
         alone(store_at_pace(store, origin, &draft, |_| std::future::ready(())).await?)?;
         alone(store.raise(index, AGREED).await?)?;
         store.put_row(asking.to_row()).await?;

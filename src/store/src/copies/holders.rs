@@ -19,7 +19,7 @@ use crate::gathering::{Gathering, hashes, mend};
 use crate::rpc::channel::{CallError, Channel, framed};
 use crate::rpc::tls::Identity;
 use crate::rpc::{Refusal, encode};
-use crate::{ChangeKey, Content, Place, StoredBlock};
+use crate::{ChangeKey, Place, StoredBlock};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
@@ -131,7 +131,7 @@ impl Reach {
         let is_damaged = |block: &&mut StoredBlock| block.data.is_none() && block.place.hash != ZERO_BLOCK;
         let damaged = Vec::from_iter(blocks.iter_mut().filter(is_damaged));
         let places = Vec::from_iter(damaged.iter().map(|it| it.place));
-        mend(damaged, &self.contents_at(of.0, places).await?);
+        mend(damaged, &self.gather(of.0, places).await.finish()?);
         Ok(blocks)
     }
 
@@ -144,7 +144,7 @@ impl Reach {
         self.ask_any(of.0, Question::Changes(of, after, limit)).await
     }
 
-    pub(crate) async fn contents_at(&self, index: Index, places: Vec<Place>) -> Result<Vec<Content>, LogError> {
+    pub(crate) async fn gather(&self, index: Index, places: Vec<Place>) -> Gathering {
         let mut gathering = Gathering::of(hashes(&places));
         for at in self.order() {
             if gathering.lacking.is_empty() {
@@ -156,7 +156,7 @@ impl Reach {
             gathering
                 .take(answer.map_err(|error| format!("the copy of {}: {}", self.holders.nodes[at].name, error.what)));
         }
-        gathering.finish()
+        gathering
     }
 
     /// The names of the nodes that lack the checkpoint; `None`: enough have it. The caller has `waited` so long already.

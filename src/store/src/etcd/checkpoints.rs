@@ -368,11 +368,15 @@ impl Changes for Etcd {
     }
 
     async fn contents(&self, hashes: Vec<[u8; 32]>) -> Result<Vec<Content>, LogError> {
-        self.gather(hashes.into_iter().collect(), None).await
+        self.gather(hashes.into_iter().collect(), None).await?.finish()
     }
 
     async fn contents_at(&self, index: Index, places: Vec<Place>) -> Result<Vec<Content>, LogError> {
-        self.gather(hashes(&places), Some((index, places))).await
+        self.gather(hashes(&places), Some((index, places))).await?.finish()
+    }
+
+    async fn available_at(&self, index: Index, places: Vec<Place>) -> Result<Vec<Content>, LogError> {
+        Ok(self.gather(hashes(&places), Some((index, places))).await?.found)
     }
 }
 
@@ -382,7 +386,7 @@ impl Etcd {
         &self,
         lacking: BTreeSet<[u8; 32]>,
         at: Option<(Index, Vec<Place>)>,
-    ) -> Result<Vec<Content>, LogError> {
+    ) -> Result<Gathering, LogError> {
         let (marker, mut gathering) = (self.read(|txn| txn).await?.0, Gathering::of(lacking));
         for member in archives(&self.client, self.time_limit).await? {
             if gathering.lacking.is_empty() {
@@ -404,6 +408,6 @@ impl Etcd {
             };
             gathering.take(answer.map_err(|refusal| format!("the archive of {}: {refusal}", self.client.name(member))));
         }
-        gathering.finish()
+        Ok(gathering)
     }
 }

@@ -82,10 +82,17 @@ impl Changes for Postgres {
 
     async fn contents_at(&self, index: Index, places: Vec<Place>) -> Result<Vec<Content>, LogError> {
         if self.hollow(index).await?.is_some() {
-            let answer = self.copies()?.contents_at(index, places).await;
+            let answer = self.copies()?.gather(index, places).await.finish();
             return self.unless_removed(index, answer).await;
         }
         self.contents(Vec::from_iter(hashes(&places))).await
+    }
+
+    async fn available_at(&self, index: Index, places: Vec<Place>) -> Result<Vec<Content>, LogError> {
+        match self.hollow(index).await? {
+            Some(_) => Ok(self.copies()?.gather(index, places).await.found),
+            None => self.contents(Vec::from_iter(hashes(&places))).await,
+        }
     }
 }
 

@@ -26,7 +26,7 @@ use crate::checkpoints::contents;
 use crate::{Place, StoredBlock};
 
 pub use local::{GROUP_BLOCKS, Local, Page, Pages, at_once};
-pub use stored::{At, Changed, Lists, Picked, Whole};
+pub use stored::{At, Changed, Lists, Picked, Whole, available};
 pub use upload::{Upload, store_whole};
 
 /// The fastest level; blocks are mostly code and heaps.

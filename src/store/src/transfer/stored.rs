@@ -71,9 +71,19 @@ impl<S: Changes> Lists for At<'_, S> {
 async fn read(from: &impl Lists, blocks: Vec<(Place, ())>) -> Result<Vec<Read>, LogError> {
     let places = Vec::from_iter(blocks.into_iter().map(|(place, ())| place));
     let found = from.contents(places.clone()).await?;
+    Ok(unpacked(places, found))
+}
+
+/// Reads what the hosts that answer have of these blocks of the checkpoint at `index`.
+pub async fn available(store: &impl Changes, index: Index, places: Vec<Place>) -> Result<Vec<Read>, LogError> {
+    let found = store.available_at(index, places.clone()).await?;
+    Ok(unpacked(places, found))
+}
+
+fn unpacked(places: Vec<Place>, found: Vec<Content>) -> Vec<Read> {
     let found = BTreeMap::from_iter(found.into_iter().map(|it| (it.hash, it.data)));
     let unpack = |place: Place| Block::unpack(place, found.get(&place.hash).cloned());
-    Ok(places.into_iter().map(unpack).collect())
+    places.into_iter().map(unpack).collect()
 }
 
 /// Some blocks of a checkpoint.

@@ -243,8 +243,10 @@ fn a_member_finds_others_that_have_lost_their_certificates_and_history() {
     let Some(site) = Site::start(2, "every_s = 1") else {
         return;
     };
-    matrix::make_payloads(&site, "a");
-    (0..3).for_each(|_| site.checkpoint(&["a", "b"]));
+    for _ in 0..12 {
+        matrix::make_payloads(&site, "a");
+        site.checkpoint(&["a", "b"]);
+    }
     for host in ["a", "b"] {
         site.lab.on(
             host,

@@ -46,8 +46,13 @@ impl Etcd {
     }
 
     /// At least one of the `wanted` rows. A damaged one comes only if no host has another. Hosts that have failed get the sound ones.
-    pub(crate) async fn archived_rows(&self, marker: Marker, wanted: (Index, u32)) -> Result<Vec<Row>, LogError> {
-        let (until, mut order) = (Instant::now() + self.time_limit, self.client.nearest().to_vec());
+    pub(crate) async fn archived_rows(
+        &self,
+        marker: Marker,
+        wanted: (Index, u32),
+        retries_for: Duration,
+    ) -> Result<Vec<Row>, LogError> {
+        let (until, mut order) = (Instant::now() + retries_for, self.client.nearest().to_vec());
         let sender = self.sources.sender.load(Ordering::Relaxed);
         order[1..].sort_by_key(|member| *member != sender);
         loop {

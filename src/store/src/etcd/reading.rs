@@ -149,7 +149,10 @@ impl Etcd {
         }
         if from > Index(0) && from < extent.floor {
             let limit = u32::try_from(limit.min(extent.floor.0 - from.0)).expect("at most ROWS_AT_ONCE");
-            return Ok((extent, self.archived_rows(marker, (from, limit)).await?));
+            return Ok((
+                extent,
+                self.archived_rows(marker, (from, limit), self.time_limit).await?,
+            ));
         }
         let mut wanted = metas(&found.all())?;
         wanted.retain(|meta| extent.head.is_some_and(|head| meta.index <= head.index));

@@ -20,6 +20,8 @@ use crate::{Sqlite, Store};
 const ROWS_AT_ONCE: u32 = 256;
 /// The scrub rests so many times as long as it has read.
 const REST: u32 = 20;
+/// It may have to give up one checkpoint after the other.
+const RETRIES_FOR: Duration = Duration::from_millis(200);
 
 struct Unreadable;
 
@@ -93,7 +95,7 @@ async fn mend_log(archive: &Archive, archived: &ArchivedMachine) -> Result<Optio
             // This asks the own archive first, and gives it what another one sends.
             let _ = archived
                 .store
-                .archived_rows(archived.marker, (next, ROWS_AT_ONCE))
+                .archived_rows(archived.marker, (next, ROWS_AT_ONCE), RETRIES_FOR)
                 .await; // the next line has the result
             if !archived.has_sound(next).await && next >= first() && give_up_until(archived, next).await != Ok(true) {
                 return Ok(Some(next));

@@ -373,6 +373,10 @@ impl Records {
         let key = lowest.map(|lowest| lowest.key());
         for cursor in &mut self.0 {
             cursor.read.pop_front_if(|record| Some(record.key()) == key);
+            // Without checksums, a run of zeroes can still give the right digest.
+            if cursor.peek()?.is_some_and(|next| Some(next.key()) <= key) {
+                return Err(damaged(cursor.run.as_ref().map_or("", |run| &run.name)));
+            }
         }
         Ok(lowest)
     }

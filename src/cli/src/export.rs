@@ -120,12 +120,15 @@ fn rescued(config: &Config) -> Result<Rescued, Failure> {
     let copy = Directory::of(&config.state_dir, &config.cluster.machine);
     let lock = crate::node_files::lock(config, &copy)?;
     let rescued = crate::recover::damage::rescued(config, &copy, &lock.0)?;
-    if rescued.stops_early {
-        eprintln!(
-            "the disks are those of {} by the guest's clock, just before it needed a lost block",
-            rfc3339(rescued.guest.time())
-        );
-    }
+    let when = if rescued.stops_early {
+        "just before it needed a lost block"
+    } else {
+        "when this node stopped"
+    };
+    eprintln!(
+        "the disks are those of {} by the guest's clock, {when}",
+        rfc3339(rescued.guest.time())
+    );
     Ok(rescued)
 }
 

@@ -130,6 +130,12 @@ pub(super) fn recover(arguments: &RecoverArgs, config: &Config) -> Result<(), Fa
         ..own
     };
     let recovered = runtime()?.block_on(own.recover())?;
+    if let (None, Some(damage)) = (
+        &recovered,
+        quorate_store::notes::Notes::beside(own.directory.path()).summary(),
+    ) {
+        eprintln!("on this host, {damage}: see docs/how-to/damage.md");
+    }
     match (&recovered, arguments.json) {
         (_, true) => print_json(&recovered),
         (None, _) => print(b"the database has all that this node has run: there is nothing to recover\n"),

@@ -56,6 +56,7 @@ fn the_last_of_three_hosts_gives_up_a_block_and_gets_company() {
     site.flip_page("a", 1); // the command has mended it
     site.lab.exchange("b");
     site.lab.power_off("c");
+    refuses(&site.lab, "a", SKIP, "would begin a new one");
     let lost = IMAGE_BYTES + PAGE_BYTES;
     assert!(skip(&site).contains(&format!("at offset {lost} of disk 0 are lost")));
     site.ledger.unreadable.push(lost);

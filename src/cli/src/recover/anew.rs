@@ -73,8 +73,11 @@ impl Own<'_> {
             self.salvage(&archive).await?;
         }
         let archive = self.usable(&url).await;
+        let warning =
+            "the store has no quorum, so this would begin a new one: switch off the hosts that are only cut off";
         self.judge(archive.as_ref().map(|(log, standing)| (log, standing)))
-            .await?;
+            .await
+            .inspect_err(|_| self.remains.iter().for_each(|_| eprintln!("{warning}")))?;
         drop(archive);
         let (file, begun) = (found_file(state_dir, machine), Instant::now());
         let unwritable = |error| Failure::of_file(&error, format!("{}: {error}", file.display()));

@@ -58,9 +58,10 @@ impl Own<'_> {
         let is_newer = oldest > self.directory.kept().map(|it| it.entry.index)
             && log.watch().await.is_ok_and(|it| it.0.incarnation != Lease::RECOVERING)
             && blocks_are_missing(log, None).await == Ok(None);
-        let why = "the store has a newer state than this copy, perhaps from a recovery";
+        let why = "the store has a newer state than this copy";
+        let fix = "run the command on the host whose node stopped last; if it has succeeded already, start the nodes";
         if is_newer {
-            Err(Failure::unchanged(Exit::Temporary, why, "start the nodes"))
+            Err(Failure::unchanged(Exit::Temporary, why, fix))
         } else {
             Ok(())
         }
@@ -95,10 +96,12 @@ impl Own<'_> {
         let mut rescued = rescued(config, &self.directory, &lock.0)?;
         let losses = losses(&rescued);
         if losses.is_empty() {
-            let fix = format!("run `systemctl start quorate@{machine}`: the node fetches what is still damaged");
+            let fix = format!(
+                "run `systemctl start quorate@{machine}`; if most hosts are lost, then run `quorate db recover` without --skip-damaged"
+            );
             return Err(Failure::new(
                 Exit::Data,
-                "no block that the guest needs is lost, so none was given up",
+                "no block that the guest needs is lost: any damage in the copy is mended, and nothing was given up",
                 fix,
             ));
         }

@@ -389,3 +389,16 @@ impl Iterator for Records {
         self.lowest().inspect_err(|_| self.0.clear()).transpose()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_of_zeroes_is_damaged_also_without_checksums() {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("run"), [0; 2 * RECORD_BYTES]).unwrap();
+        let runs = Runs::open(&["run".to_owned()], |name| File::open(directory.path().join(name))).unwrap();
+        assert!(runs.from(0).unwrap().any(|record| record.is_err()));
+    }
+}

@@ -221,6 +221,11 @@ impl Matrix {
             .for_each(|said| crate::hosts::join(&self.site.lab, said, "c"));
         // Some damage shows when the guest reads, and some only at the next start.
         if cell.moment != Moment::Stopped {
+            // Node b ends its consoles when it misses one of these files, and a key would get no answer.
+            let is_back = |name: &&str| !self.site.of_copy("b", name).is_empty();
+            self.site.lab.wait("b's files", |_| {
+                [".blocks$", "/genesis$", "/reached$"].iter().all(is_back)
+            });
             self.site.heals();
             self.site.works("b", "r");
             hosts.iter().for_each(|host| self.site.stop(host));

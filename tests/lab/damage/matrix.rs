@@ -236,6 +236,8 @@ impl Matrix {
             std::thread::sleep(DAMAGE_SHOWS_WITHIN);
         }
         for host in hosts {
+            // What the nodes know of a witness may still be from before its restart.
+            self.site.says(host, "any one host may fail\n");
             let host = if self.site.lab.nodes.contains(host) { host } else { "a" };
             self.site.heals();
             self.site.has_sound_copy(host);

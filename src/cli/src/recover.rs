@@ -130,10 +130,8 @@ pub(super) fn recover(arguments: &RecoverArgs, config: &Config) -> Result<(), Fa
         ..own
     };
     let recovered = runtime()?.block_on(own.recover())?;
-    if let (None, Some(damage)) = (
-        &recovered,
-        quorate_store::notes::Notes::beside(own.directory.path()).summary(),
-    ) {
+    let notes = quorate_store::notes::Notes::beside(own.directory.path());
+    if let Some(damage) = notes.summary().filter(|_| remains.is_none()) {
         eprintln!("on this host, {damage}: see docs/how-to/damage.md");
     }
     match (&recovered, arguments.json) {

@@ -97,7 +97,7 @@ impl Own<'_> {
         let losses = losses(&rescued);
         if losses.is_empty() {
             let fix = format!(
-                "run `systemctl start quorate@{machine}`; if most hosts are lost, then run `quorate db recover` without --skip-damaged"
+                "run `systemctl start --no-block quorate@{machine}`; if most hosts are lost, go on with docs/how-to/recovery.md"
             );
             return Err(Failure::new(
                 Exit::Data,

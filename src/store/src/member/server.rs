@@ -46,15 +46,22 @@ struct Service {
 
 pub(super) struct Server {
     workers: [Worker; 2],
+    socket: socket2::Socket,
     pub payloads: Arc<Payloads>,
 }
 
 impl Server {
     /// Returns when its port is free, and no file is being written.
     pub(super) async fn close(self) {
+        self.free_port();
         for worker in self.workers {
             worker.close().await;
         }
+    }
+
+    /// A child that another thread is starting has a copy of the descriptor, and would keep the port.
+    pub(super) fn free_port(&self) {
+        let _ = self.socket.shutdown(std::net::Shutdown::Both); // if that fails, closing still frees it
     }
 }
 
@@ -81,7 +88,7 @@ pub(super) fn start(
     let back = Worker::start("archive", lower_priority).map_err(failed)?;
     let listener = {
         let _entered = front.runtime.enter();
-        TcpListener::from_std(socket).map_err(failed)?
+        socket.try_clone().and_then(TcpListener::from_std).map_err(failed)?
     };
     let payloads = Payloads::beside(&file);
     let archive = settings.guest_files.as_ref();
@@ -113,8 +120,12 @@ pub(super) fn start(
         background: back.runtime.clone(),
     };
     front.runtime.spawn(accept(listener, acceptor, Arc::new(service)));
-    let workers = [front, back];
-    Ok(Server { workers, payloads })
+    let (workers, socket) = ([front, back], socket.into());
+    Ok(Server {
+        workers,
+        socket,
+        payloads,
+    })
 }
 
 async fn accept(listener: TcpListener, acceptor: TlsAcceptor, service: Arc<Service>) {

@@ -60,6 +60,9 @@ fn a_packet_that_is_lost_between_two_cities_holds_nothing_up() {
         "{status}"
     );
 
+    // A stall of the host's disk would count as a repetition.
+    lab.sql("ALTER SYSTEM SET fsync = off");
+    lab.sql("SELECT pg_reload_conf()");
     // How many echoes waited for TCP to repeat something, which takes a round trip at least.
     let held_up = |has_udp: bool| {
         let segments = Arc::new(AtomicU64::new(0));

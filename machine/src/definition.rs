@@ -236,7 +236,7 @@ pub(crate) fn load(
     let Placed { flash, loaded } = placed(board, definition, memory)?;
     for segment in flash {
         let block = cpu.engine_mut().memory_mut(segment.block);
-        block[segment.offset..][..segment.bytes.len()].copy_from_slice(segment.bytes);
+        block.write(segment.offset, segment.bytes);
     }
     Ok(loaded.map(Loaded::into_owned))
 }

@@ -39,6 +39,7 @@ pub fn generate(header: &Path, to: &Path) {
         .parse_callbacks(Box::new(Renamer))
         .derive_ord(true)
         .derive_eq(true)
+        .no_partialeq("uc_tracked")
         .use_core()
         .generate()
         .unwrap_or_else(|error| fail(format_args!("bindings (Debian: libclang-common-14-dev): {error}")));

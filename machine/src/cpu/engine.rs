@@ -77,6 +77,12 @@ impl Engine {
                 ram.keep_pages_small();
             }
         }
+        for (_, ram) in handle.blocks().iter().filter(|(block, _)| block.writable) {
+            // SAFETY: the engine is open, and the memory lives until it is closed.
+            check("track writes", unsafe {
+                sys::uc_track_writes(handle.pointer(), ram.tracked())
+            });
+        }
         for (index, region) in regions.iter().enumerate().filter(|(_, region)| region.bytes != 0) {
             // SAFETY: `region_hooks` has one element a region.
             hooks::map_region(handle, region, unsafe { region_hooks.cast::<RegionHook>().add(index) });
@@ -184,24 +190,25 @@ impl Engine {
         self.writable().map(|(_, ram)| ram::root(ram))
     }
 
-    /// The same hashes, kept: only what changed since the last call is read. With the numbers of the blocks.
-    pub fn current_trees(&mut self) -> &mut [(usize, Tree)] {
+    /// The same hashes, kept, each with its block and that one's number.
+    pub fn trees_mut(&mut self) -> impl Iterator<Item = (usize, &mut Tree, &(MemoryBlock, Ram))> {
         if self.trees.is_empty() {
             self.trees = self.writable().map(|(number, ram)| (number, Tree::new(ram))).collect();
         }
         let blocks = self.handle.blocks();
-        for (number, tree) in &mut self.trees {
-            let (block, ram) = &blocks[*number];
-            let zeroes = tree.update(ram);
-            // Other memory never shrinks, and the guest soon fills a page that it has cleared.
-            if matches!(block.base, PLUGGABLE_BASE | HIGH_PLUGGABLE_BASE) {
-                zeroes.into_iter().for_each(|pages| ram.give_back(pages));
-            }
-        }
-        &mut self.trees
+        self.trees
+            .iter_mut()
+            .map(move |(number, tree)| (*number, tree, &blocks[*number]))
     }
 
-    /// As [`Engine::current_trees`] left them.
+    /// These ascending `pages` of memory block `block` were hashed: it has to report its next write to each.
+    pub fn await_writes(&mut self, block: usize, pages: &[u32]) {
+        let start = self.handle.blocks()[block].1.as_ptr().cast();
+        // SAFETY: the engine is open and at rest, and the pages are those of that memory's tree.
+        unsafe { sys::uc_await_writes(self.handle.pointer(), start, pages.as_ptr(), pages.len()) };
+    }
+
+    /// As of their last update.
     pub fn trees(&self) -> &[(usize, Tree)] {
         &self.trees
     }
@@ -212,11 +219,11 @@ impl Engine {
         bytes.first_chunk().expect("memory is whole pages")
     }
 
-    /// Contents of memory block `block` of the map, to fill it; only before the first run.
-    pub fn memory_mut(&mut self, block: usize) -> &mut [u8] {
+    /// Memory block `block` of the map, to fill it; only before the first run.
+    pub fn memory_mut(&mut self, block: usize) -> &mut Ram {
         // SAFETY: leaked by `several`, freed by `drop`; no callback runs, as `&mut self` is not inside `run`.
         let blocks = unsafe { self.handle.blocks.as_mut() };
-        blocks[block].1.bytes_mut()
+        &mut blocks[block].1
     }
 
     /// Forgets all translated code. Must never be seen in a digest; tests use it.

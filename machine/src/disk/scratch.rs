@@ -292,6 +292,13 @@ impl Lent {
         self.used.as_ref().expect("it is not being dropped").number
     }
 
+    /// Another owner of the same contents.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn share(&self) -> Slot {
+        Slot(self.clone())
+    }
+
     /// The bytes.
     pub fn read(&self) -> [u8; BLOCK_BYTES] {
         let mut bytes = [0; BLOCK_BYTES];

@@ -83,5 +83,21 @@ impl Machine {
         if disturbance.flush == Flush::TranslationsAndTlb && random % 5 == 0 {
             self.cpu.flush(Engine::flush_tlb);
         }
+        if random % 11 == 0 {
+            self.update_trees();
+        }
+    }
+
+    /// A disturbed machine hashes its written pages at some of its stops. This compares the result with a full scan.
+    pub(crate) fn check_tracking(&self) {
+        let engine = self.cpu.engine();
+        for ((block, tree), (_, ram)) in engine
+            .trees()
+            .iter()
+            .zip(engine.writable())
+            .filter(|_| self.disturbance.is_some())
+        {
+            assert_eq!(tree.untracked(ram), None, "a write to block {block} was not reported");
+        }
     }
 }

@@ -5,17 +5,23 @@
 //! must drop its translations of overwritten code. Only a machine that has not run yet is filled directly.
 #![allow(unsafe_code)]
 
-mod changes;
+mod frozen;
+mod leaf;
+mod pages;
+mod resident;
 mod tree;
 
-pub use changes::Changes;
-pub use tree::{Mark, Tree, root, root_of};
+pub use frozen::FrozenPage;
+pub use leaf::Mark;
+pub use pages::View;
+pub use tree::{Tree, root, root_of};
 
+use pages::Pages;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use std::ptr::NonNull;
+use std::sync::Arc;
 
 /// Unit in which memory is saved, digested and mapped.
 pub const PAGE_BYTES: usize = 4096;
@@ -59,16 +65,12 @@ fn host_page_bytes() -> usize {
 }
 
 /// One block of guest memory.
-#[derive(Debug)]
 pub struct Ram {
-    pages: NonNull<u8>,
+    pages: Arc<Pages>,
     length: usize,
     /// Which pages the host has; opened when the memory is made, because the thread that asks later may open nothing.
     pagemap: Option<File>,
 }
-
-// SAFETY: the mapping belongs to this value alone and no thread is special to it.
-unsafe impl Send for Ram {}
 
 impl Ram {
     /// `length` zero bytes; a multiple of [`PAGE_BYTES`], not 0. Panics when the host has no memory left, as allocation
@@ -78,22 +80,8 @@ impl Ram {
             length != 0 && length.is_multiple_of(PAGE_BYTES),
             "{length} bytes are not whole pages"
         );
-        // A private mapping rather than the allocator: page-aligned, and pages the guest never touched cost nothing,
-        // neither memory nor time to read as zero.
-        // SAFETY: an anonymous mapping at an address the kernel chooses touches nothing that exists.
-        let pages = unsafe {
-            libc::mmap(
-                std::ptr::null_mut(),
-                length,
-                libc::PROT_READ | libc::PROT_WRITE,
-                libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE,
-                -1,
-                0,
-            )
-        };
-        assert_ne!(pages, libc::MAP_FAILED, "no memory for {length} bytes of guest RAM");
         Ram {
-            pages: NonNull::new(pages.cast()).expect("mmap never maps page 0 unasked"),
+            pages: Arc::new(Pages::new(length)),
             length,
             pagemap: File::open("/proc/self/pagemap").ok(),
         }
@@ -103,13 +91,27 @@ impl Ram {
     pub fn bytes(&self) -> &[u8] {
         // SAFETY: the mapping is `length` bytes long, initialized (zero), and lives as long as `self`. The engine, which
         // also writes it, runs only inside `Cpu::run(&mut self)`, and the CPU owns this value.
-        unsafe { std::slice::from_raw_parts(self.pages.as_ptr(), self.length) }
+        unsafe { std::slice::from_raw_parts(self.as_ptr(), self.length) }
     }
 
-    /// The contents, to fill them before the engine ran.
-    pub fn bytes_mut(&mut self) -> &mut [u8] {
-        // SAFETY: as for `bytes`, and `&mut self` makes it the only reference.
-        unsafe { std::slice::from_raw_parts_mut(self.pages.as_ptr(), self.length) }
+    /// Puts `bytes` at `offset`, past the engine.
+    pub fn write(&mut self, offset: usize, bytes: &[u8]) {
+        assert!(offset + bytes.len() <= self.length);
+        (offset / PAGE_BYTES..(offset + bytes.len()).div_ceil(PAGE_BYTES))
+            .for_each(|page| self.pages.before_write(page));
+        // SAFETY: they are in the mapping, `&mut self` excludes references to it, and no view reads these pages any more.
+        unsafe {
+            self.as_ptr()
+                .add(offset)
+                .copy_from_nonoverlapping(bytes.as_ptr(), bytes.len())
+        };
+    }
+
+    /// Makes it zero. Pages that were never touched stay so.
+    pub fn clear(&mut self) {
+        for number in Vec::from_iter(self.nonzero_pages().map(|(number, _)| number)) {
+            self.write(number * PAGE_BYTES, &[0; PAGE_BYTES]);
+        }
     }
 
     /// The pages that hold something: their numbers and contents, ascending.
@@ -117,7 +119,7 @@ impl Ram {
     /// Most of a large memory was never touched, and reading it costs a page fault each. The host knows which pages it
     /// has; where it does not tell, all are read. What comes out is the same.
     pub fn nonzero_pages(&self) -> impl Iterator<Item = (usize, &[u8])> {
-        let touched = changes::look(self).into_iter().flatten();
+        let touched = resident::look(self).into_iter().flatten();
         let pages = touched.map(|number| (number, &self.bytes()[number * PAGE_BYTES..][..PAGE_BYTES]));
         pages.filter(|(_, page)| !is_zero(page))
     }
@@ -126,7 +128,7 @@ impl Ram {
     /// are zero. This reads an entry for each page.
     fn touched(&self) -> Option<Vec<Range<usize>>> {
         let (unit, pagemap) = (host_page_bytes(), self.pagemap.as_ref()?);
-        let (first, count) = (self.pages.as_ptr() as usize / unit, self.length.div_ceil(unit));
+        let (first, count) = (self.as_ptr() as usize / unit, self.length.div_ceil(unit));
         let page = |number: usize| (number * unit).min(self.length) / PAGE_BYTES;
         let mut entries = vec![[0; PAGEMAP_ENTRY_BYTES]; count.min(PAGEMAP_ENTRIES_MAX)];
         let mut runs: Vec<Range<usize>> = Vec::new();
@@ -163,15 +165,18 @@ impl Ram {
 
     /// Where it is, for the engine.
     pub fn as_ptr(&self) -> *mut u8 {
-        self.pages.as_ptr()
+        self.pages.start.as_ptr()
     }
-}
 
-impl Drop for Ram {
-    fn drop(&mut self) {
-        // SAFETY: `new` mapped exactly this, and nobody uses it after the owner is gone: the CPU closes its engine first.
-        let result = unsafe { libc::munmap(self.pages.as_ptr().cast(), self.length) };
-        assert_eq!(result, 0, "unmapping what new() mapped");
+    /// What an engine needs to report its writes.
+    pub fn tracked(&self) -> unicorn_engine_sys::uc_tracked {
+        self.pages.tracked()
+    }
+
+    /// Otherwise the guest would wait while the host copies its page tables for each child of the node.
+    fn keep_from_children(&self) {
+        // SAFETY: advice about our own mapping changes none of its contents.
+        unsafe { libc::madvise(self.as_ptr().cast(), self.length, libc::MADV_DONTFORK) };
     }
 }
 
@@ -183,9 +188,9 @@ mod test {
     fn pages_that_hold_something_are_found() {
         let mut ram = Ram::new(64 * PAGE_BYTES);
         assert_eq!(ram.nonzero_pages().count(), 0);
-        let bytes = ram.bytes_mut();
-        (bytes[3 * PAGE_BYTES + 7], bytes[63 * PAGE_BYTES]) = (1, 2);
-        bytes[5 * PAGE_BYTES] = 0; // touched, but zero
+        ram.write(3 * PAGE_BYTES + 7, &[1]);
+        ram.write(63 * PAGE_BYTES, &[2]);
+        ram.write(5 * PAGE_BYTES, &[0]); // touched, but zero
         let found: Vec<_> = ram
             .nonzero_pages()
             .map(|(number, page)| (number, page[7] + page[0]))
@@ -203,7 +208,7 @@ mod test {
             PAGEMAP_ENTRIES_MAX + 63,
         ];
         for page in written {
-            ram.bytes_mut()[page * PAGE_BYTES] = 1;
+            ram.write(page * PAGE_BYTES, &[1]);
         }
         // Where the host tells nothing, there is nothing to check.
         if let Some(touched) = ram.touched() {
@@ -212,7 +217,7 @@ mod test {
                 touched
                     .into_iter()
                     .flatten()
-                    .eq(changes::look(&ram).into_iter().flatten())
+                    .eq(resident::look(&ram).into_iter().flatten())
             );
         }
     }

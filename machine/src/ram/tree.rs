@@ -8,10 +8,13 @@
 //! The hashes are stored by **branch**, 16 MiB of memory. In a large memory each branch also has a hash over its groups, and the
 //! memory's hash is over those.
 
-use super::{Changes, PAGE_BYTES, Ram, is_zero};
+use super::leaf::{LEAF_PAGES, Leaf, Mark, ZERO_PAGE};
+use super::pages::{View, in_word};
+use super::{PAGE_BYTES, Ram, is_zero};
 use crate::Digest;
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Pages that share a hash.
 const GROUP_PAGES: usize = 16;
@@ -20,38 +23,30 @@ const BRANCH_GROUPS: usize = 256;
 const BRANCH_PAGES: usize = BRANCH_GROUPS * GROUP_PAGES;
 /// Released versions hash memory of up to this length without branches, and its digests must stay.
 const FLAT_BYTES_MAX: usize = 16 << 30;
-/// Stands for the hash of a page of zeroes.
-const ZERO_PAGE: Digest = [0; 32];
+const BRANCH_LEAVES: usize = BRANCH_PAGES / LEAF_PAGES;
 /// Begins what a memory's hash is made from, so that no other hash of ours is over the same bytes.
 const TAG: &[u8] = b"quorate memory 1";
 
-/// A point in a memory's history: see [`Tree::mark`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Mark(u32);
-
-impl Mark {
-    /// No mark is earlier.
-    pub const FIRST: Mark = Mark(1);
-}
-
 /// The hashes of one block of memory, and when each page last changed.
 pub struct Tree {
-    changes: Changes,
+    /// A bit for each page that was hashed since the last update began. If the guest writes one again, it mostly goes on doing so.
+    hot: Vec<u64>,
+    /// The next page to [scrub](Tree::scrub).
+    scrubbed: usize,
     /// Only those in which a page has ever held something, by their numbers.
     branches: BTreeMap<usize, Branch>,
     root: Digest,
+    is_root_stale: bool,
     /// What pages that are found changed now are marked with.
-    now: u32,
+    now: Mark,
     /// How many pages are not zero.
     used: u64,
 }
 
 /// The same of [`BRANCH_PAGES`] pages.
 struct Branch {
-    pages: Vec<Digest>,
-    changed: Vec<u32>,
-    /// The highest of `changed`.
-    last_changed: u32,
+    /// Those in which a page has ever held something, each with its last change.
+    leaves: Vec<Option<(Arc<Leaf>, Mark)>>,
     /// Of the groups that hold something, ascending.
     groups: Vec<Record>,
     /// Over `groups`, if the memory [has such hashes](has_branch_hashes).
@@ -62,48 +57,117 @@ struct Branch {
 type Record = [u8; 8 + size_of::<Digest>()];
 
 impl Tree {
-    /// Nothing is known of `ram` yet: the first [`Tree::update`] looks at all of it.
+    /// The only tree that `ram` ever gets.
     pub fn new(ram: &Ram) -> Self {
-        Self::with(Changes::new(ram))
-    }
-
-    /// With another way to find changes.
-    pub fn with(changes: Changes) -> Self {
+        ram.keep_from_children();
         Tree {
-            changes,
+            hot: vec![0; ram.pages.written.len()],
+            scrubbed: 0,
             branches: BTreeMap::new(),
             root: blake3::hash(TAG).into(),
-            now: 0,
+            is_root_stale: false,
+            now: Mark(0),
             used: 0,
         }
     }
 
-    /// Updates the hashes of all pages that changed since the last call. Returns pages of zeroes that the host may have back.
-    pub fn update(&mut self, ram: &Ram) -> Vec<Range<usize>> {
-        let (mut zeroes, mut groups) = (Vec::<Range<usize>>::new(), Vec::new());
-        for number in self.changes.take(ram).into_iter().flatten() {
-            let hash = page_hash(&ram.bytes()[number * PAGE_BYTES..][..PAGE_BYTES]);
-            let before = self.page_hash(number).copied().unwrap_or(ZERO_PAGE);
-            // If the host does not say which pages it has, all are read each time: to give those back would be work in vain.
-            if hash == ZERO_PAGE && (ram.pagemap.is_some() || before != hash) {
-                let run = zeroes.pop_if(|run| run.end == number);
-                zeroes.push(run.map_or(number, |run| run.start)..number + 1);
+    /// Hashes all written pages, and returns them in ascending order. Each engine must learn of them before it runs again.
+    pub fn update(&mut self, ram: &Ram) -> Vec<u32> {
+        self.hot.fill(0);
+        let pages = self.hash_ahead(ram, usize::MAX);
+        if std::mem::take(&mut self.is_root_stale) {
+            let mut hasher = blake3::Hasher::new();
+            hasher.update(TAG);
+            for branch in self.branches.values() {
+                hasher.update(branch.hash.as_ref().map_or(branch.groups.as_flattened(), |hash| hash));
             }
+            self.root = hasher.finalize().into();
+        }
+        pages
+    }
+
+    /// The written pages that are not hot.
+    pub fn backlog(&self, ram: &Ram) -> impl Iterator<Item = usize> {
+        let words = ram
+            .pages
+            .written
+            .iter()
+            .zip(&self.hot)
+            .map(|(written, hot)| written.load(Relaxed) & !hot);
+        words
+            .enumerate()
+            .filter(|(_, bits)| *bits != 0)
+            .flat_map(|(number, bits)| in_word(number, bits))
+    }
+
+    /// Does a part of the next update's work: at most `count` pages of the backlog. It returns them in the same way.
+    pub fn hash_ahead(&mut self, ram: &Ram, count: usize) -> Vec<u32> {
+        let (pages, mut groups) = (
+            Vec::from_iter(self.backlog(ram).take(count).map(|page| page as u32)),
+            Vec::new(),
+        );
+        for number in pages.iter().map(|page| *page as usize) {
+            let (hash, before) = (
+                hash_in(ram, number),
+                self.page_hash(number).copied().unwrap_or(ZERO_PAGE),
+            );
+            ram.pages.written[number / LEAF_PAGES].fetch_and(!(1 << (number % LEAF_PAGES)), Relaxed);
+            // A system clears a page before a program fills it.
+            self.hot[number / LEAF_PAGES] |= u64::from(hash != ZERO_PAGE) << (number % LEAF_PAGES);
             if before == hash {
                 continue;
             }
             self.used = self.used + u64::from(hash != ZERO_PAGE) - u64::from(before != ZERO_PAGE);
-            let branch = self.branches.entry(number / BRANCH_PAGES).or_insert_with(Branch::new);
-            branch.pages[number % BRANCH_PAGES] = hash;
-            (branch.changed[number % BRANCH_PAGES], branch.last_changed) = (self.now, self.now);
+            self.branches
+                .entry(number / BRANCH_PAGES)
+                .or_insert_with(Branch::new)
+                .set(number, hash, self.now);
             if groups.last() != Some(&(number / GROUP_PAGES)) {
                 groups.push(number / GROUP_PAGES);
             }
         }
-        if !groups.is_empty() {
-            self.hash_above(&groups, has_branch_hashes(ram));
-        }
-        zeroes
+        self.hash_above(&groups, has_branch_hashes(ram));
+        pages
+    }
+
+    /// Reads the next `count` pages that are not zero. One that has changed without a write counts as written.
+    pub fn scrub(&mut self, ram: &Ram, count: usize) {
+        let pages = Vec::from_iter(self.used_from(self.scrubbed).take(count));
+        self.scrubbed = pages.last().filter(|_| pages.len() == count).map_or(0, |last| last + 1);
+        pages
+            .into_iter()
+            .filter(|page| !self.accounts_for(ram, *page))
+            .for_each(|page| ram.pages.before_write(page));
+    }
+
+    fn accounts_for(&self, ram: &Ram, page: usize) -> bool {
+        ram.pages.is_written(page) || *self.page_hash(page).unwrap_or(&ZERO_PAGE) == hash_in(ram, page)
+    }
+
+    /// A page that has changed without a write. This reads all of them.
+    pub fn untracked(&self, ram: &Ram) -> Option<usize> {
+        super::resident::look(ram)
+            .into_iter()
+            .flatten()
+            .find(|page| !self.accounts_for(ram, *page))
+    }
+
+    /// The pages of [`Tree::changed_since`]. Nothing may have been written since the last update, and an earlier view must be gone.
+    pub fn freeze(&self, ram: &Ram, mark: Option<Mark>) -> View {
+        assert!(ram.pages.written.iter().all(|bits| bits.load(Relaxed) == 0));
+        ram.pages.frozen.begin(
+            self.leaves_since(mark).map(|(number, leaf)| (number, Arc::clone(leaf))),
+            mark,
+        );
+        View(Arc::clone(&ram.pages))
+    }
+
+    fn leaves_since(&self, mark: Option<Mark>) -> impl Iterator<Item = (usize, &Arc<Leaf>)> {
+        let leaves = self
+            .branches
+            .iter()
+            .flat_map(|(number, branch)| (number * BRANCH_LEAVES..).zip(&branch.leaves));
+        leaves.filter_map(move |(number, leaf)| Some((number, &leaf.as_ref().filter(|it| Some(it.1) >= mark)?.0)))
     }
 
     /// Pages of these `groups` have other hashes. They are in ascending order.
@@ -115,13 +179,8 @@ impl Tree {
                 .expect("it has a changed page");
             groups.iter().for_each(|group| branch.hash_group(*group));
             branch.hash = has_branch_hashes.then(|| branch_record(&branch.groups)).flatten();
+            self.is_root_stale = true;
         }
-        let mut hasher = blake3::Hasher::new();
-        hasher.update(TAG);
-        for branch in self.branches.values() {
-            hasher.update(branch.hash.as_ref().map_or(branch.groups.as_flattened(), |hash| hash));
-        }
-        self.root = hasher.finalize().into();
     }
 
     /// The size of the pages that are not zero, as of the last update.
@@ -132,21 +191,16 @@ impl Tree {
     /// A mark of this moment: [`Tree::changed_since`] gives what is found changed by later updates. Marks are this tree's
     /// own.
     pub fn mark(&mut self) -> Mark {
-        self.now += 1;
-        Mark(self.now)
+        self.now.0 += 1;
+        self.now
     }
 
     /// The pages that changed after `mark` (`None`: that are not zero), as of the last update, ascending: their
     /// numbers, and their hashes; `None` for pages of zeroes.
     pub fn changed_since(&self, mark: Option<Mark>) -> impl Iterator<Item = (usize, Option<&Digest>)> {
-        let branches = self.branches.iter();
-        let branches = branches.filter(move |(_, branch)| mark.is_none_or(|mark| branch.last_changed >= mark.0));
-        branches.flat_map(move |(number, branch)| {
-            let changed = (0..BRANCH_PAGES).filter(move |page| match mark {
-                Some(mark) => branch.changed[*page] >= mark.0,
-                None => branch.pages[*page] != ZERO_PAGE,
-            });
-            changed.map(move |page| (number * BRANCH_PAGES + page, branch.page_hash(page)))
+        self.leaves_since(mark).flat_map(move |(number, leaf)| {
+            let changed = in_word(number, u64::MAX).filter(move |page| leaf.has_changed(*page, mark));
+            changed.map(|page| (page, Some(leaf.hash(page)).filter(|hash| **hash != ZERO_PAGE)))
         })
     }
 
@@ -174,16 +228,22 @@ impl Tree {
 impl Branch {
     fn new() -> Branch {
         Branch {
-            pages: vec![ZERO_PAGE; BRANCH_PAGES],
-            changed: vec![0; BRANCH_PAGES],
-            last_changed: 0,
+            leaves: vec![None; BRANCH_LEAVES],
             groups: Vec::new(),
             hash: None,
         }
     }
 
     fn page_hash(&self, number: usize) -> Option<&Digest> {
-        Some(&self.pages[number % BRANCH_PAGES]).filter(|hash| **hash != ZERO_PAGE)
+        let (leaf, _) = self.leaves[number / LEAF_PAGES % BRANCH_LEAVES].as_ref()?;
+        Some(leaf.hash(number)).filter(|hash| **hash != ZERO_PAGE)
+    }
+
+    fn set(&mut self, number: usize, hash: Digest, now: Mark) {
+        let (leaf, changed) =
+            self.leaves[number / LEAF_PAGES % BRANCH_LEAVES].get_or_insert_with(|| (Arc::new(Leaf::EMPTY), now));
+        Arc::make_mut(leaf).set(number, hash, now);
+        *changed = now;
     }
 
     fn hash_group(&mut self, group: usize) {
@@ -242,6 +302,10 @@ fn branch_record(groups: &[Record]) -> Option<Record> {
     Some(record(number, blake3::hash(groups.as_flattened()).as_bytes()))
 }
 
+fn hash_in(ram: &Ram, page: usize) -> Digest {
+    page_hash(&ram.bytes()[page * PAGE_BYTES..][..PAGE_BYTES])
+}
+
 /// The hash of one page; [`ZERO_PAGE`] if it is all zero.
 fn page_hash(page: &[u8]) -> Digest {
     if is_zero(page) {
@@ -264,7 +328,7 @@ fn group_hash(pages: impl Iterator<Item = (usize, Digest)>) -> Option<Digest> {
 
 #[cfg(test)]
 mod test {
-    use super::super::changes::Method;
+    use super::super::frozen::SAVED_MAX;
     use super::*;
 
     /// A generator of numbers that is good enough to scatter writes (Vigna's xorshift64*).
@@ -277,24 +341,22 @@ mod test {
 
     #[test]
     fn kept_current_it_is_what_the_contents_say() {
-        for method in [Method::WriteProtect, Method::Look] {
+        for ahead in [0, 7] {
             let mut ram = Ram::new(1000 * PAGE_BYTES);
-            let mut tree = Tree::with(Changes::by(method, &ram));
+            let mut tree = Tree::new(&ram);
             let mut seed = 7;
             for round in 0..50 {
                 for _ in 0..random(&mut seed) % 40 {
                     let (page, byte) = (random(&mut seed) % 1000, random(&mut seed) % PAGE_BYTES);
                     // Often back to zero, and often the same again.
-                    ram.bytes_mut()[page * PAGE_BYTES + byte] = (random(&mut seed) % 3) as u8;
+                    ram.write(page * PAGE_BYTES + byte, &[(random(&mut seed) % 3) as u8]);
                     if random(&mut seed).is_multiple_of(4) {
-                        ram.bytes_mut()[page * PAGE_BYTES..][..PAGE_BYTES].fill(0);
+                        ram.write(page * PAGE_BYTES, &[0; PAGE_BYTES]);
                     }
+                    tree.hash_ahead(&ram, ahead);
                 }
-                let zeroes = tree.update(&ram);
-                if round % 2 == 1 {
-                    zeroes.into_iter().for_each(|pages| ram.give_back(pages));
-                }
-                assert_eq!(tree.root(), root(&ram), "{method:?}, round {round}");
+                tree.update(&ram);
+                assert_eq!(tree.root(), root(&ram), "{ahead}, round {round}");
                 assert_eq!(tree.used_bytes(), (ram.nonzero_pages().count() * PAGE_BYTES) as u64);
             }
         }
@@ -308,7 +370,7 @@ mod test {
             let pages = [0, BRANCH_PAGES - 1, BRANCH_PAGES, bytes / PAGE_BYTES - 1];
             for (value, page) in [1, 0].into_iter().flat_map(|value| pages.map(|page| (value, page))) {
                 let (mark, before) = (tree.mark(), tree.root());
-                ram.bytes_mut()[page * PAGE_BYTES] = value;
+                ram.write(page * PAGE_BYTES, &[value]);
                 tree.update(&ram);
                 assert!(tree.root() == root(&ram) && tree.root() != before);
                 assert!(tree.changed_since(Some(mark)).map(|(number, _)| number).eq([page]));
@@ -317,17 +379,14 @@ mod test {
                         .eq(ram.nonzero_pages().map(|it| it.0).filter(|page| *page >= 1))
                 );
             }
-            assert_eq!(
-                (tree.branches.len(), tree.root()),
-                (3, Tree::with(Changes::Look).root())
-            );
+            assert_eq!((tree.branches.len(), tree.root()), (3, root(&Ram::new(PAGE_BYTES))));
         }
     }
 
     #[test]
     fn the_longest_memory_of_released_versions_keeps_its_hash() {
         let mut ram = Ram::new(16 << 30);
-        ram.bytes_mut()[(1 << 30) + PAGE_BYTES..][..PAGE_BYTES].fill(7);
+        ram.write((1 << 30) + PAGE_BYTES, &[7; PAGE_BYTES]);
         let group = blake3::hash(&[&[1][..], blake3::hash(&[7; PAGE_BYTES]).as_bytes()].concat());
         let all = [b"quorate memory 1", &16384_u64.to_le_bytes()[..], group.as_bytes()].concat();
         assert_eq!(blake3::hash(&all), root(&ram));
@@ -337,13 +396,13 @@ mod test {
     fn what_changed_since_a_mark_makes_the_later_memory() {
         let mut ram = Ram::new(64 * PAGE_BYTES);
         let mut tree = Tree::new(&ram);
-        ram.bytes_mut()[3 * PAGE_BYTES] = 1;
-        ram.bytes_mut()[4 * PAGE_BYTES] = 1;
+        ram.write(3 * PAGE_BYTES, &[1]);
+        ram.write(4 * PAGE_BYTES, &[1]);
         tree.update(&ram);
         let mark = tree.mark();
-        ram.bytes_mut()[3 * PAGE_BYTES] = 0;
-        ram.bytes_mut()[9 * PAGE_BYTES] = 2;
-        ram.bytes_mut()[4 * PAGE_BYTES] = 1; // as it was
+        ram.write(3 * PAGE_BYTES, &[0]);
+        ram.write(9 * PAGE_BYTES, &[2]);
+        ram.write(4 * PAGE_BYTES, &[1]); // as it was
         tree.update(&ram);
         let changed: Vec<_> = tree
             .changed_since(Some(mark))
@@ -357,19 +416,56 @@ mod test {
     }
 
     #[test]
-    fn a_page_is_given_back_once() {
-        for has_pagemap in [true, false] {
-            let mut ram = Ram::new(64 * PAGE_BYTES);
-            ram.keep_pages_small();
-            ram.pagemap.take_if(|_| !has_pagemap);
-            let mut tree = Tree::with(Changes::Look);
-            ram.bytes_mut()[..16 * PAGE_BYTES].fill(1);
-            assert_eq!(tree.update(&ram), []);
-            ram.bytes_mut()[..16 * PAGE_BYTES].fill(0);
-            assert_eq!(tree.update(&ram).pop(), Some(0..16));
-            ram.give_back(0..16);
-            assert_eq!(tree.update(&ram), []);
+    fn a_page_that_keeps_changing_waits_for_the_update() {
+        let mut ram = Ram::new(64 * PAGE_BYTES);
+        let mut tree = Tree::new(&ram);
+        for (value, hashed) in [(0, 1), (1, 1), (2, 0)] {
+            ram.write(PAGE_BYTES, &[value]);
+            assert_eq!(tree.hash_ahead(&ram, 9).len(), hashed);
         }
+        assert_eq!([tree.update(&ram), tree.update(&ram)], [vec![1], vec![]]);
+    }
+
+    #[test]
+    fn a_scrub_finds_a_bit_that_has_flipped_by_itself() {
+        let mut ram = Ram::new(64 * PAGE_BYTES);
+        let mut tree = Tree::new(&ram);
+        ram.write(0, &[1; 10 * PAGE_BYTES]);
+        tree.update(&ram);
+        for page in [9, 8] {
+            // SAFETY: it is in the mapping, and nobody else uses that.
+            unsafe { ram.as_ptr().add(page * PAGE_BYTES).write(3) };
+            assert_eq!(tree.untracked(&ram), Some(page));
+            let found = [(); 3].map(|()| {
+                tree.scrub(&ram, 4);
+                tree.update(&ram).len()
+            });
+            assert_eq!((found, tree.root()), ([0, 0, 1], root(&ram)));
+        }
+    }
+
+    #[test]
+    fn a_view_has_its_moment_and_holds_a_fast_writer_back() {
+        const PAGES: usize = SAVED_MAX + 500;
+        let mut ram = Ram::new(PAGES * PAGE_BYTES);
+        let (mut tree, pages) = (Tree::new(&ram), Arc::clone(&ram.pages));
+        (0..PAGES).for_each(|page| ram.write(page * PAGE_BYTES, &[1]));
+        tree.update(&ram);
+        let (view, hash) = (tree.freeze(&ram, None), hash_in(&ram, 0));
+        let mut found = std::thread::scope(|scope| {
+            scope.spawn(move || (0..PAGES).for_each(|page| ram.write(page * PAGE_BYTES, &[2])));
+            while !pages.is_written(SAVED_MAX - 1) {
+                std::thread::yield_now();
+            }
+            std::thread::sleep(std::time::Duration::from_millis(20));
+            assert!(!pages.is_written(SAVED_MAX));
+            Vec::from_iter(
+                view.flatten()
+                    .map(|page| (page.number, page.hash, page.contents.unwrap()[0])),
+            )
+        });
+        found.sort_unstable();
+        assert!(found.into_iter().eq((0..PAGES as u64).map(|page| (page, hash, 1))));
     }
 
     #[test]
@@ -377,9 +473,9 @@ mod test {
         let mut ram = Ram::new(40 * PAGE_BYTES);
         let before = root(&ram);
         for place in [0, 17 * PAGE_BYTES + 4095, 40 * PAGE_BYTES - 1] {
-            ram.bytes_mut()[place] ^= 0x10;
+            ram.write(place, &[0x10]);
             assert_ne!(root(&ram), before);
-            ram.bytes_mut()[place] ^= 0x10;
+            ram.write(place, &[0]);
         }
         assert_eq!(root(&ram), before);
     }

@@ -20,6 +20,7 @@
 //! Only memory that the guest can write is included. Flash follows from the definition, whose digest is in the description.
 
 mod lost;
+mod memory;
 pub mod old;
 pub mod parts;
 mod rebuild;
@@ -156,6 +157,7 @@ impl Machine {
     ///
     /// Reads all memory; [`Machine::current_digest`] gives the same at a fraction of that.
     pub fn digest(&self) -> Digest {
+        self.check_tracking();
         digest_of(&self.description(), self.cpu.engine().memory_hashes())
     }
 
@@ -385,15 +387,11 @@ impl Machine {
 
     /// Zeroes in all memory that the guest may write.
     fn clear_memory(&mut self) {
-        // What the firmware put into RAM at power on is not necessarily there any more. Only pages that hold something
-        // are touched: the others then stay untouched, and cost neither memory nor time.
+        // What the firmware put into RAM at power on is not necessarily there any more.
         let engine = self.cpu.engine_mut();
         let blocks: Vec<MemoryBlock> = engine.blocks().copied().collect();
         for index in (0..blocks.len()).filter(|&index| blocks[index].writable) {
-            let filled: Vec<usize> = engine.nonzero_pages(index).map(|(number, _)| number).collect();
-            for number in filled {
-                engine.memory_mut(index)[number * PAGE_BYTES..][..PAGE_BYTES].fill(0);
-            }
+            engine.memory_mut(index).clear();
         }
     }
 
@@ -425,7 +423,7 @@ impl Machine {
         let Some((index, offset)) = place else {
             return Err(StateError::Impossible(format!("a page at {address:#010x}")));
         };
-        engine.memory_mut(index)[offset..offset + PAGE_BYTES].copy_from_slice(page);
+        engine.memory_mut(index).write(offset, page);
         Ok(())
     }
 

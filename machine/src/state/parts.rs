@@ -6,10 +6,11 @@
 //! The order of calls at one index is [`Machine::current_digest`], [`Machine::changed_since`] with the mark of an earlier
 //! index, [`Machine::mark`].
 
+mod frozen;
 mod hashed;
 
 #[doc(hidden)]
-pub use hashed::Hashed;
+pub use {crate::ram::FrozenPage, frozen::FrozenMemory, hashed::Hashed};
 
 use super::{SNAPSHOT, StateError, digest_of, engine_identity, read_description};
 use crate::cpu::{Engine, MemoryBlock};
@@ -88,15 +89,21 @@ impl Machine {
     /// all memory.
     pub fn current_digest(&mut self) -> Digest {
         let description = self.description();
-        let trees = self.cpu.engine_mut().current_trees();
+        self.update_trees();
+        let trees = self.cpu.engine().trees();
         digest_of(&description, trees.iter().map(|(_, tree)| tree.root()))
     }
 
     /// A mark of the current moment. Call [`Machine::current_digest`] after the last entry first. A mark is only valid for
     /// this machine, not for another or a restored one.
     pub fn mark(&mut self) -> Mark {
-        let trees = self.cpu.engine_mut().current_trees();
-        let memory = trees.iter_mut().map(|(_, tree)| tree.mark()).collect();
+        self.update_trees();
+        let memory = self
+            .cpu
+            .engine_mut()
+            .trees_mut()
+            .map(|(_, tree, _)| tree.mark())
+            .collect();
         let disk_changes = self.disk_changes();
         let layers = self.layers_mut().map(|(key, layer)| (key, layer.mark())).collect();
         let disks = self.system.bus.disks_mut();
@@ -140,9 +147,15 @@ impl Machine {
     ///
     /// This includes each memory block that became zero, and each block that was [removed](REMOVED_BLOCK).
     pub fn changed_since(&self, mark: Option<&Mark>) -> impl Iterator<Item = Block<'_>> {
+        self.memory_since(mark).chain(self.changed_beside_memory(mark))
+    }
+
+    /// The same without the pages that [`Machine::freeze_memory`] gives.
+    #[doc(hidden)]
+    pub fn changed_beside_memory(&self, mark: Option<&Mark>) -> impl Iterator<Item = Block<'_>> {
         let rebuilds = mark.map_or(0, |mark| mark.rebuilds);
         let lost = self.lost_since(rebuilds, self.present_since(mark));
-        self.present_since(mark).chain(lost)
+        self.disks_since(mark).chain(lost)
     }
 
     /// The blocks that a checkpoint at any earlier mark may have: also the pages that have become zero since.
@@ -161,11 +174,14 @@ impl Machine {
 
     /// [`Machine::changed_since`] without the blocks of former hardware.
     fn present_since(&self, mark: Option<&Mark>) -> impl Iterator<Item = Block<'_>> {
-        let of_disk = move |number: usize| mark.filter(|mark| self.rebuilds.has_kept(number, mark.rebuilds));
+        self.memory_since(mark).chain(self.disks_since(mark))
+    }
+
+    fn memory_since(&self, mark: Option<&Mark>) -> impl Iterator<Item = Block<'_>> {
         let of_memory = mark.filter(|mark| mark.rebuilds == self.rebuilds.count);
         let engine = self.cpu.engine();
         let blocks: Vec<MemoryBlock> = engine.blocks().copied().collect();
-        let memory = engine
+        engine
             .trees()
             .iter()
             .enumerate()
@@ -178,7 +194,11 @@ impl Machine {
                     hash: hash.copied().unwrap_or(ZERO_BLOCK),
                     contents: hash.map(|_| Contents::Memory(engine.page(*index, page))),
                 })
-            });
+            })
+    }
+
+    fn disks_since(&self, mark: Option<&Mark>) -> impl Iterator<Item = Block<'_>> {
+        let of_disk = move |number: usize| mark.filter(|mark| self.rebuilds.has_kept(number, mark.rebuilds));
         let disks = (0..).zip(self.system.bus.disks()).flat_map(move |(number, disk)| {
             let marked = of_disk(number.into()).and_then(|mark| mark.disks.get(usize::from(number))); // not one that was added since
             changed_in(disk, (number, 0), marked)
@@ -190,7 +210,7 @@ impl Machine {
                 .and_then(|mark| mark.layers.get(&(id, number)));
             changed_in(layer, (SNAPSHOT_SPACES + id, u64::from(number) << 32), marked)
         });
-        memory.chain(disks).chain(snapshots)
+        disks.chain(snapshots)
     }
 
     /// Registers, core and devices, with the engine's identity; the blocks are apart.

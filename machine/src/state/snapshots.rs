@@ -97,7 +97,7 @@ impl Machine {
         for ((_, block), layer) in self.snapshots.memory.range((id, 0)..=(id, u16::MAX)) {
             let memory = engine.memory_mut(usize::from(*block));
             for (page, contents) in layer.blocks().filter_map(|(page, it)| Some((page as usize, it?))) {
-                memory[page * PAGE_BYTES..][..PAGE_BYTES].copy_from_slice(&contents.bytes()[..]);
+                memory.write(page * PAGE_BYTES, &contents.bytes()[..]);
             }
         }
         self.cpu.flush(crate::cpu::Engine::flush_translations);
@@ -143,7 +143,7 @@ impl Machine {
 
     /// Copies at most `pages_max` pages that differ from those of snapshot `id`. Returns whether the pass has ended.
     fn copy_memory(&mut self, id: u8, copying: &mut Copying, mut pages_max: u64) -> bool {
-        self.cpu.engine_mut().current_trees();
+        self.update_trees();
         let (engine, (first_block, first_page)) = (self.cpu.engine(), std::mem::take(&mut copying.next));
         for (index, tree) in engine.trees() {
             let block = u16::try_from(*index).expect("a board has few blocks of memory");

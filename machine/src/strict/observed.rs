@@ -58,14 +58,11 @@ impl Observed {
         let engine = self.copy.engine_mut();
         let blocks: Vec<MemoryBlock> = engine.blocks().copied().collect();
         for (index, block) in blocks.iter().enumerate().filter(|(_, block)| block.writable) {
-            let filled: Vec<usize> = engine.nonzero_pages(index).map(|(number, _)| number).collect();
             let memory = engine.memory_mut(index);
-            for number in filled {
-                memory[number * PAGE_BYTES..][..PAGE_BYTES].fill(0);
-            }
+            memory.clear();
             for (address, word) in self.model.contents(block.base as u32, block.bytes as u32) {
                 let offset = (address - block.base as u32) as usize;
-                memory[offset..offset + 4].copy_from_slice(&word.to_le_bytes());
+                memory.write(offset, &word.to_le_bytes());
             }
         }
         for register in SAVED_REGISTERS {

@@ -132,3 +132,32 @@ fn parts_of_another_machine_are_refused() {
         );
     }
 }
+
+#[test]
+fn frozen_memory_stays_while_the_guest_goes_on_and_changes_no_digest() {
+    let Some(definition) = program("mixture") else { return };
+    let [mut machine, mut plain] = [(); 2].map(|()| Machine::new(&definition).unwrap());
+    let mut mark = None;
+    for entries in entries().chunks(4) {
+        let frozen = machine.freeze_memory(mark.as_ref());
+        let expected = Vec::from_iter(
+            machine
+                .changed_since(mark.as_ref())
+                .map(|it| (it.number, it.hash, it.contents.map(|it| it.bytes().to_vec()))),
+        );
+        mark = Some(machine.mark());
+        for entry in entries {
+            assert_eq!(
+                (machine.apply(entry), machine.current_digest()),
+                (plain.apply(entry), plain.digest())
+            );
+        }
+        let mut found = Vec::from_iter(
+            frozen
+                .flatten()
+                .map(|it| (it.number, it.hash, it.contents.map(Vec::from))),
+        );
+        found.sort();
+        assert!(found == expected);
+    }
+}

@@ -9,7 +9,7 @@ use std::os::unix::fs::FileExt;
 const FLIPS: usize = 16;
 const PAGE_BYTES: u64 = 4096;
 
-/// Where a process keeps guest memory: what it has registered for write tracking (`uw` in VmFlags of smaps).
+/// Where a process keeps guest memory: what its children do not inherit (`dc` in VmFlags of smaps).
 fn guest_memory(pid: u32) -> Vec<Range<u64>> {
     let smaps = fs::read_to_string(format!("/proc/{pid}/smaps")).unwrap();
     let (mut found, mut range) = (Vec::new(), 0..0);
@@ -19,11 +19,11 @@ fn guest_memory(pid: u32) -> Vec<Range<u64>> {
         if let Some((Some(start), Some(end))) = first.split_once('-').map(|(a, b)| (parse(a), parse(b))) {
             range = start..end;
         }
-        if line.starts_with("VmFlags:") && line.split_whitespace().any(|flag| flag == "uw") {
+        if line.starts_with("VmFlags:") && line.split_whitespace().any(|flag| flag == "dc") {
             found.push(range.clone());
         }
     }
-    assert!(!found.is_empty(), "no tracked memory in process {pid}");
+    assert!(!found.is_empty(), "no guest memory in process {pid}");
     found
 }
 
@@ -35,30 +35,27 @@ pub fn flip_bits(pid: u32) {
         .write(true)
         .open(format!("/proc/{pid}/mem"))
         .unwrap();
-    let pages: Vec<u64> = memory
-        .into_iter()
-        .flat_map(|range| range.step_by(PAGE_BYTES as usize))
-        .collect();
-    let mut flipped = 0;
-    for (number, &page) in pages.iter().enumerate() {
-        // Ever further apart, from the end, where a Linux kernel puts what it allocates first.
-        let page = if number % 2 == 0 {
-            page
-        } else {
-            pages[pages.len() - number]
-        };
-        if number % (pages.len() / 256).max(1) != 0 {
-            continue;
-        }
+    let first_used = |page: u64| {
         let mut bytes = [0; PAGE_BYTES as usize];
         file.read_exact_at(&mut bytes, page).unwrap();
-        if let Some(at) = bytes.iter().position(|byte| *byte != 0) {
-            file.write_all_at(&[bytes[at] ^ 0x10], page + at as u64).unwrap();
-            flipped += 1;
-            if flipped == FLIPS {
-                return;
-            }
-        }
+        let at = (bytes != [0; PAGE_BYTES as usize]).then(|| bytes.iter().position(|byte| *byte != 0))??;
+        Some((page + at as u64, bytes[at]))
+    };
+    let mut pages = Vec::from_iter(memory.into_iter().flat_map(|range| range.step_by(PAGE_BYTES as usize)));
+    pages = Vec::from_iter(
+        pages
+            .iter()
+            .copied()
+            .step_by(pages.len().div_ceil(4096))
+            .filter(|page| first_used(*page).is_some()),
+    );
+    assert!(!pages.is_empty(), "no page holds anything");
+    for (at, byte) in pages
+        .iter()
+        .copied()
+        .step_by(pages.len().div_ceil(FLIPS))
+        .filter_map(first_used)
+    {
+        file.write_all_at(&[byte ^ 0x10], at).unwrap();
     }
-    assert!(flipped > 0, "no page of {} holds anything", pages.len());
 }

@@ -122,6 +122,7 @@ static void smp_take(UcSmp *smp, MemoryRegion *mr, uint64_t page, bool write)
     uint64_t i;
 
     smp->run.taken++;
+    uc_before_write(mr->uc, &smp->holders[first], UC_SMP_FRESH);
     if (smp->holders[page] == 0) {
         for (i = MAX(first, mr->addr >> 12); i < MIN(first + UC_SMP_FRESH, mr->end >> 12); i++) {
             smp->holders[i] = smp->holders[i] ?: smp->bit;

@@ -19,6 +19,7 @@
 #include "exec/cpu_ldst.h"
 #include "exec/tb-hash.h"
 #include "exec/uc-costs.h"
+#include "exec/uc-writes.h"
 #include "exec/uc-second-tlb.h"
 #include "tcg/tcg.h"
 #include "uc_priv.h"

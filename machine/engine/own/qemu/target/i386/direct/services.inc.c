@@ -151,6 +151,7 @@ static uint64_t begin_access(uint64_t address, CPUX86State *env, Frame *frame, R
     Direct *direct = env->direct;
 
     if (writes && pays_beside_code(env, mmu_idx, address, request)) {
+        uc_before_write(env->uc, (void *)(address + entry->addend), 1);
         return address + entry->addend;
     }
     publish(env, frame);

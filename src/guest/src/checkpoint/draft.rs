@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use machine::disk::{Contents, Lent};
-use machine::state::parts::{BLOCK_BYTES, Mark, REMOVED_BLOCK, REMOVED_CONTENTS, Space};
+use machine::state::parts::{BLOCK_BYTES, Block, Mark, REMOVED_BLOCK, REMOVED_CONTENTS, Space};
 use quorate_protocol::log::{AgreedTime, Index, StateDigest};
 use quorate_store::{Frame, Place, ReadableState, Serial, space_number};
 use serde_json::Value;
@@ -117,19 +117,19 @@ impl Draft {
     /// Takes a draft of `guest`, whose digest was just computed; `base`: a checkpoint and the mark that was taken there.
     #[must_use]
     pub fn take(guest: &Guest, digest: StateDigest, base: Option<(Index, &Mark)>, record: &mut Record) -> Draft {
-        Draft::take_with(guest, digest, base, record, |_| None)
+        let blocks = guest.changed_since(base.map(|(_, mark)| mark));
+        Draft::of_blocks(guest, digest, (base.map(|(index, _)| index), blocks), record)
     }
 
-    /// The same, but a block in memory is not copied if `elsewhere` can lend its contents.
-    pub(crate) fn take_with(
+    /// The same with only these `blocks`.
+    pub(crate) fn of_blocks<'a>(
         guest: &Guest,
         digest: StateDigest,
-        base: Option<(Index, &Mark)>,
+        (base, blocks): (Option<Index>, impl Iterator<Item = Block<'a>>),
         record: &mut Record,
-        elsewhere: impl Fn(&Place) -> Option<Lent>,
     ) -> Draft {
         let (mut places, mut contents, mut lent) = (Vec::new(), Vec::new(), Vec::new());
-        for block in guest.changed_since(base.map(|(_, mark)| mark)) {
+        for block in blocks {
             let place = Place {
                 space: space_number(block.space),
                 number: i64::try_from(block.number).expect("an address in units of blocks"),
@@ -137,13 +137,10 @@ impl Draft {
             };
             match block.contents {
                 Some(Contents::Scratch(slot)) => lent.push((place, slot.lend())),
-                Some(Contents::Memory(bytes)) => match elsewhere(&place) {
-                    Some(slot) => lent.push((place, slot)),
-                    None => {
-                        places.push(place);
-                        contents.extend_from_slice(bytes);
-                    }
-                },
+                Some(Contents::Memory(bytes)) => {
+                    places.push(place);
+                    contents.extend_from_slice(bytes);
+                }
                 None => places.push(place),
             }
         }
@@ -152,7 +149,7 @@ impl Draft {
             index: digest.index,
             at_ns: guest.time().0,
             digest: digest.digest,
-            base: base.map(|(index, _)| index),
+            base,
             description: guest.describe(),
             places,
             contents,

@@ -1,53 +1,67 @@
-//! Takes snapshots in bounded memory, and without a long pause.
+//! Takes drafts in bounded memory.
 //!
-//! A snapshot copies at most [`COPIED_MAX`] pages of the guest's memory. If more have changed, they go into the copy's file. Those that
-//! have stayed the same for a second go there ahead of the snapshot, so the guest stands still only for the pages that it keeps writing.
+//! A draft copies at most [`COPIED_MAX`] pages of the guest's memory. If more have changed, they go into the copy's file.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use machine::disk::{Contents, Slot};
-use machine::state::parts::{Block, Mark, Space};
-use quorate_protocol::log::{Entry, Index, StateDigest};
+use machine::disk::{BLOCK_BYTES, Hold, Lent};
+use machine::state::parts::{FrozenMemory, FrozenPage, Mark, Space};
+use quorate_protocol::log::{Entry, Index, Row, StateDigest};
 use quorate_store::{Place, space_number};
 use tracing::debug;
 
-use super::{LocalCopy, Taken};
+use super::{LocalCopy, PagesInFile, Taken};
 use crate::checkpoint::{Draft, Record};
 use crate::state::Guest;
 
-/// 32 MiB.
-const COPIED_MAX: usize = 8192;
-/// Between two looks at the memory, in nanoseconds of agreed time. Votes come once a second, a little sooner or later.
-const LOOK_EVERY_NS: u64 = 500_000_000;
+/// 8 MiB. So much is also written at a time.
+const COPIED_MAX: usize = 2048;
 
-/// Pages of the guest's memory that are in the file already.
+/// A draft that lacks the memory. Only this part stops the guest.
+pub struct Begun {
+    draft: Draft,
+    memory: FrozenMemory,
+    row: Row,
+    hold: Hold,
+}
+
+impl Begun {
+    /// The draft of `guest` after `entry`; see [`Draft::take`]. An earlier one must be finished or dropped.
+    pub fn new(
+        copy: &LocalCopy,
+        (guest, entry): (&mut Guest, &Entry),
+        digest: StateDigest,
+        base: Option<(Index, &Mark)>,
+        record: &mut Record,
+    ) -> Begun {
+        let (base, mark) = base.unzip();
+        guest.machine_mut().spill_to(&copy.slots);
+        let memory = guest.machine_mut().freeze_memory(mark);
+        let draft = Draft::of_blocks(
+            guest,
+            digest,
+            (base, guest.machine().changed_beside_memory(mark)),
+            record,
+        );
+        Begun {
+            draft,
+            memory,
+            row: entry.to_row_again(),
+            hold: copy.slots.hold(),
+        }
+    }
+}
+
+/// Pages of the guest's memory that are in the file already, because the last draft had them.
 #[derive(Default)]
 pub struct Ahead {
-    /// By their numbers, with their hashes.
-    written: BTreeMap<i64, ([u8; 32], Arc<Slot>)>,
-    /// The other changed pages at the last look, ascending, with a part of their hashes.
-    seen: Vec<(i64, u64)>,
-    looked_at_ns: u64,
+    written: Arc<PagesInFile>,
 }
 
 impl Ahead {
-    /// Writes some of the pages that changed `since`. The guest's digest was just computed.
-    pub fn look(&mut self, copy: &LocalCopy, guest: &Guest, since: Option<&Mark>) {
-        if guest.time().0 < self.looked_at_ns + LOOK_EVERY_NS {
-            return;
-        }
-        self.looked_at_ns = guest.time().0;
-        let mut pages = self.unwritten(copy, guest, since);
-        let seen = std::mem::take(&mut self.seen);
-        if pages.len() > COPIED_MAX / 2 {
-            let short = |(number, hash, _): &Page<'_>| (*number, u64::from_le_bytes(*hash.first_chunk().expect("32")));
-            self.seen = pages.iter().map(short).collect();
-            self.seen.sort_unstable();
-            pages.retain(|page| seen.binary_search(&short(page)).is_ok());
-            self.write(copy, &pages);
-        }
-    }
+    /// Does nothing: a draft needs no preparation.
+    pub fn look(&mut self, _copy: &LocalCopy, _guest: &Guest, _since: Option<&Mark>) {}
 
     /// The draft of `guest` after `entry`; see [`Draft::take`].
     pub fn take(
@@ -58,81 +72,91 @@ impl Ahead {
         base: Option<(Index, &Mark)>,
         record: &mut Record,
     ) -> Taken {
-        guest.machine_mut().spill_to(&copy.slots);
-        let pages = self.unwritten(copy, guest, base.map(|(_, mark)| mark));
-        self.write(copy, pages.get(COPIED_MAX..).unwrap_or_default());
-        let in_file = |place: &Place| {
-            let (hash, slot) = self.written.get(&place.number)?;
-            (place.space == space_number(Space::Memory) && *hash == place.hash).then_some(slot)
-        };
-        let draft = Draft::take_with(guest, digest, base, record, |place| {
-            in_file(place).map(|slot| slot.lend())
-        });
-        let lent = draft
+        let begun = Begun::new(copy, (guest, entry), digest, base, record);
+        self.finish(copy, begun, || true).expect("it always goes on")
+    }
+
+    /// Adds the memory. After each write to the file, it asks whether it `goes_on`.
+    pub(super) fn finish(&mut self, copy: &LocalCopy, begun: Begun, goes_on: impl Fn() -> bool) -> Option<Taken> {
+        let Begun {
+            mut draft,
+            memory,
+            row,
+            hold,
+        } = begun;
+        if copy.base() != copy.checkpoint() {
+            self.written = Arc::default(); // they may be what is damaged
+        }
+        // The guest's page cache has what it has written to its disks.
+        // Release 0.2.0 takes a slot with two owners for damage, and runs with no listed copy.
+        let on_disks = draft
             .lent
             .iter()
-            .filter_map(|(place, _)| Some((place, Arc::clone(in_file(place)?))));
-        let lent: Vec<(&Place, Arc<Slot>)> = lent.collect();
-        let again = |(place, slot): &(&Place, Arc<Slot>)| (place.number, (place.hash, Arc::clone(slot)));
-        self.written = lent.iter().map(again).collect();
-        Taken {
-            pages: lent.into_iter().map(|(place, slot)| (place.number, slot)).collect(),
-            snapshot: Arc::new(draft),
-            row: entry.to_row_again(),
-            hold: Arc::new(copy.slots.hold()),
-        }
-    }
-
-    /// The pages that changed `since`, are not zero, and are not in the file.
-    fn unwritten<'a>(&mut self, copy: &LocalCopy, guest: &'a Guest, since: Option<&Mark>) -> Vec<Page<'a>> {
-        let page = |block: Block<'a>| {
-            let (number, Some(Contents::Memory(bytes))) = (block.number.cast_signed(), block.contents) else {
-                return None;
-            };
-            let is_written = self.written.get(&number).is_some_and(|(hash, _)| *hash == block.hash);
-            (!is_written).then_some((number, block.hash, bytes.as_slice()))
-        };
-        let memory = guest
-            .changed_since(since)
-            .take_while(|block| block.space == Space::Memory);
-        let mut pages: Vec<Page<'a>> = memory.filter_map(page).collect();
-        // Release 0.2.0 takes a slot with two owners for damage, and runs with no listed copy.
-        if copy.is_listed() && !pages.is_empty() {
-            self.share(copy, guest.changed_since(since), &mut pages);
-        }
-        pages
-    }
-
-    /// Takes out the `pages` that are in the file as one of the `changed` blocks of a disk. The guest's page cache has what it has written.
-    fn share<'a>(&mut self, copy: &LocalCopy, changed: impl Iterator<Item = Block<'a>>, pages: &mut Vec<Page<'_>>) {
-        let in_file = |block: Block<'a>| match block.contents? {
-            Contents::Scratch(slot) => Some((block.hash, slot)),
-            Contents::Memory(_) => None,
-        };
-        let on_disks: BTreeMap<[u8; 32], &Slot> = changed.filter_map(in_file).collect();
-        pages.retain(|(number, hash, _)| {
-            let slot = on_disks
-                .get(hash)
-                .filter(|slot| slot.lend().number_in(&copy.slots).is_some());
-            self.written
-                .extend(slot.map(|slot| (*number, (*hash, Arc::new(slot.share())))));
-            slot.is_none()
-        });
-    }
-
-    /// If the disk is full, they are copied like the others, and keeping the checkpoint says so.
-    fn write(&mut self, copy: &LocalCopy, pages: &[Page<'_>]) {
-        let contents: Vec<&[u8]> = pages.iter().map(|(_, _, bytes)| *bytes).collect();
-        match copy.store(&contents) {
-            Ok(slots) => {
-                copy.offer(pages.iter().map(|(_, hash, _)| *hash).zip(&slots));
-                let written = |((number, hash, _), slot): (&Page<'_>, Slot)| (*number, (*hash, Arc::new(slot)));
-                self.written.extend(pages.iter().zip(slots).map(written));
+            .filter(|(_, lent)| copy.is_listed() && lent.number_in(&copy.slots).is_some());
+        let on_disks: BTreeMap<[u8; 32], &Lent> = on_disks.map(|(place, lent)| (place.hash, lent)).collect();
+        let (mut written, mut copied) = (PagesInFile::new(), Vec::new());
+        for FrozenPage { number, hash, contents } in memory.flatten() {
+            let number = number.cast_signed();
+            let earlier = self
+                .written
+                .get(&number)
+                .filter(|it| it.0 == hash)
+                .map(|it| Arc::clone(&it.1));
+            match (
+                contents,
+                earlier.or_else(|| Some(Arc::new(on_disks.get(&hash)?.share()))),
+            ) {
+                (None, _) => draft.places.push(place(number, hash)),
+                (_, Some(slot)) => drop(written.insert(number, (hash, slot))),
+                (Some(bytes), None) => {
+                    copied.push((place(number, hash), bytes));
+                    if copied.len() == COPIED_MAX {
+                        write(copy, &mut copied, &mut written);
+                        goes_on().then_some(())?;
+                    }
+                }
             }
-            Err(error) => debug!(%error, "the guest's memory pages cannot be written ahead of the checkpoint"),
         }
+        draft.contents.reserve_exact(copied.len() * BLOCK_BYTES);
+        for (place, bytes) in copied {
+            draft.places.push(place);
+            draft.contents.extend_from_slice(&bytes);
+        }
+        draft.lent.extend(
+            written
+                .iter()
+                .map(|(number, (hash, slot))| (place(*number, *hash), slot.lend())),
+        );
+        self.written = Arc::new(written);
+        Some(Taken {
+            snapshot: Arc::new(draft),
+            row,
+            pages: Arc::clone(&self.written),
+            hold: Arc::new(hold),
+        })
     }
 }
 
-/// Number, hash and contents.
-type Page<'a> = (i64, [u8; 32], &'a [u8]);
+fn place(number: i64, hash: [u8; 32]) -> Place {
+    Place {
+        space: space_number(Space::Memory),
+        number,
+        hash,
+    }
+}
+
+/// If the disk is full, these and all further `pages` stay copied, and keeping the checkpoint says so.
+fn write(copy: &LocalCopy, pages: &mut Vec<(Place, Box<[u8]>)>, written: &mut PagesInFile) {
+    match copy.store(&Vec::from_iter(pages.iter().map(|(_, bytes)| &**bytes))) {
+        Ok(slots) => {
+            copy.offer(pages.iter().map(|(place, _)| place.hash).zip(&slots));
+            written.extend(
+                pages
+                    .drain(..)
+                    .zip(slots)
+                    .map(|((place, _), slot)| (place.number, (place.hash, Arc::new(slot)))),
+            );
+        }
+        Err(error) => debug!(%error, "the guest's memory cannot be written into the node's copy"),
+    }
+}

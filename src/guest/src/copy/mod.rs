@@ -23,6 +23,8 @@
 mod ahead;
 mod copier;
 mod directory;
+#[doc(hidden)]
+pub mod drafter;
 mod fetching;
 mod history;
 mod holders;
@@ -114,10 +116,13 @@ pub struct Taken {
     pub snapshot: Arc<Draft>,
     /// Its entry.
     row: Row,
-    /// Owners of the pages of memory that it has borrowed, by their numbers.
-    pages: BTreeMap<i64, Arc<Slot>>,
+    /// Owners of the pages of memory that it has borrowed.
+    pages: Arc<PagesInFile>,
     hold: Arc<Hold>,
 }
+
+/// Pages of memory by their numbers, with their hashes.
+type PagesInFile = BTreeMap<i64, ([u8; 32], Arc<Slot>)>;
 
 impl LocalCopy {
     /// New files in `directory`, without a checkpoint. What is there stays until this one has a checkpoint.
@@ -235,7 +240,11 @@ impl LocalCopy {
             match filled {
                 Filled::Lent(lent) if let Some(slot) = lent.number_in(&self.slots) => {
                     records.push(self.record(*place, slot));
-                    let page = taken.pages.get(&place.number).filter(|page| page.number() == slot);
+                    let page = taken
+                        .pages
+                        .get(&place.number)
+                        .map(|it| &it.1)
+                        .filter(|page| page.number() == slot);
                     own.extend(page.map(|page| (index::key(place), Arc::clone(page))));
                 }
                 _ => copied.push((*place, filled.bytes())),

@@ -317,14 +317,49 @@ async fn a_draft_of_much_memory_copies_little() {
     while node.guest.current_digest().index < Index(1000) && node.guest.changed_since(None).count() < 12_288 {
         site.run(&mut node, vec![]);
         node.guest.current_digest();
-        node.ahead.look(&node.copy, &node.guest, None);
     }
     let (taken, state) = site.draft(&mut node).await;
-    assert!(taken.snapshot.bytes() >= 48 << 20 && taken.snapshot.contents.len() <= 32 << 20);
+    assert!(taken.snapshot.bytes() >= 48 << 20 && taken.snapshot.contents.len() <= 8 << 20);
     node.copy.keep(taken).unwrap();
     drop(node);
     let mut node = site.start(&site.bare_store().await.unwrap()).await.unwrap();
     assert_eq!(node.guest.current_digest(), state);
+}
+
+#[tokio::test]
+async fn a_draft_keeps_its_moment_while_the_guest_overwrites_its_memory() {
+    let (mut site, mut node) = Site::new().await;
+    let mut drafter = drafter::Drafter::start(Arc::clone(&node.copy));
+    let (mut entry, mut state) = (site.genesis.clone(), node.guest.current_digest());
+    while node.guest.changed_since(None).count() < 6000 {
+        (entry, state) = (site.run(&mut node, vec![]), node.guest.current_digest());
+    }
+    let expected = Draft::take(&node.guest, state, None, &mut Record::default());
+    let begun = drafter::Begun::new(
+        &node.copy,
+        (&mut node.guest, &entry),
+        state,
+        None,
+        &mut Record::default(),
+    );
+    (0..3 * entry.index.0).for_each(|_| drop(site.run(&mut node, vec![])));
+    drafter.finish(begun, true);
+    let taken = loop {
+        site.run(&mut node, vec![]);
+        node.guest.machine_mut().hash_ahead(300);
+        if let Some(taken) = drafter.collect(drafter::Wait::Never) {
+            break taken;
+        }
+    };
+    let blocks = |draft: &Draft| {
+        BTreeMap::from_iter(
+            draft
+                .blocks()
+                .map(|(at, it)| (at.number, (at.hash, it.bytes().to_vec()))),
+        )
+    };
+    assert!(blocks(&taken.snapshot) == blocks(&expected));
+    assert_eq!(node.guest.current_digest(), node.guest.digest());
 }
 
 #[tokio::test]

@@ -32,6 +32,8 @@ pub(crate) struct ScratchFile {
     /// lock, because the thread that stores checkpoints reads, too, and must not hold up the guest.
     sums: Box<[OnceLock<Box<[AtomicU32]>>]>,
     mend: Mutex<Option<Mend>>,
+    /// Of a write-back, until a sync reports it. The kernel does so only once.
+    failure: Mutex<Option<io::Error>>,
 }
 
 impl ScratchFile {
@@ -48,6 +50,7 @@ impl ScratchFile {
                 .map(|_| OnceLock::new())
                 .collect(),
             mend: Mutex::default(),
+            failure: Mutex::default(),
         }
     }
 
@@ -92,7 +95,14 @@ impl ScratchFile {
 
     /// Waits until all that was written is on the disk.
     pub(crate) fn sync(&self) -> io::Result<()> {
-        self.file.sync_data()
+        let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        failure.take().map_or_else(|| self.file.sync_data(), Err)
+    }
+
+    /// The same in the middle of much writing. The log's commits would wait behind gigabytes that the kernel writes at once.
+    pub(crate) fn write_back(&self) {
+        let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        *failure = self.file.sync_data().err().or(failure.take());
     }
 
     /// Writes blocks, the first of them at `first`.

@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use quorate_guest::copy::drafter::News;
 use quorate_guest::copy::{Condition, Copier};
 use quorate_protocol::log::{AgreedTime, Index, Log, Payload};
 use quorate_protocol::replica::{Event, Readiness, Written};
@@ -93,6 +94,26 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         match std::mem::replace(&mut self.checkpoints.written, report.written) == report.written {
             true => Ok(()),
             false => self.handle(Event::Written(report.written)),
+        }
+    }
+
+    pub(super) fn look_at_drafts(&mut self) -> Result<(), Stop> {
+        let (news, newest) = (
+            self.executor.drafts.news().take(),
+            self.replica.cluster_state().requested(),
+        );
+        match news {
+            Some(News::More) => self.uploaded(Uploaded::More),
+            Some(News::Done(draft)) => {
+                let draft = draft.filter(|draft| Some(draft.index) >= newest.map(|it| it.index));
+                self.uploader
+                    .iter()
+                    .zip(draft)
+                    .for_each(|(uploader, draft)| uploader.store(draft));
+                // After any command, the executor collects it.
+                Ok(self.executor.command(Command::Pictures)?)
+            }
+            None => Ok(()),
         }
     }
 

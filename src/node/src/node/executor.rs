@@ -16,6 +16,7 @@ use std::time::Instant;
 use machine::disk::Overlay;
 use quorate_guest::checkpoint::{Draft, Record};
 use quorate_guest::config::Release;
+use quorate_guest::copy::drafter::{Progress, Wait};
 use quorate_guest::state::{Effect, Outcome, Output, Stopped};
 use quorate_host::clock::mono_ns;
 use quorate_protocol::log::{AgreedTime, Entry, Index, NodeId, Payload, StateDigest};
@@ -155,6 +156,7 @@ pub struct Executor {
     left: Receiver<RunningGuest>,
     /// Entries that were handed over and not reported, and when the node learned of them.
     under_way: VecDeque<(Index, u64)>,
+    pub(super) drafts: Arc<Progress>,
 }
 
 /// The executor's thread ended by itself.
@@ -175,7 +177,7 @@ impl Executor {
         frame_capture: FrameCapture,
         report: impl Fn(Report) + Send + 'static,
     ) -> std::io::Result<Executor> {
-        let (commands, queue) = sync_channel(QUEUE_MAX);
+        let ((commands, queue), drafts) = (sync_channel(QUEUE_MAX), warm.draft_progress());
         let (guest, helpers) = (&warm.guest, std::mem::take(&mut warm.helpers));
         guest.vlans().for_each(|(nic, vlans)| egress.speaks_in(nic, vlans));
         // A checkpoint's members may be those of the log's end: then no entry says so again.
@@ -205,6 +207,7 @@ impl Executor {
             thread: Some(ExecutorPriority::new(thread, helpers, yields, mono_ns())),
             left,
             under_way: VecDeque::new(),
+            drafts,
         })
     }
 
@@ -357,6 +360,7 @@ impl Work {
                     self.ports.follow(&self.warm.guest, &mut self.egress);
                     self.answer_digests();
                     self.frame_capture.ran(entry.seats_used());
+                    self.warm.look_ahead();
                 }
                 Command::Evidence { reply } => {
                     let digest = self.warm.guest.current_digest();
@@ -368,6 +372,7 @@ impl Work {
                 Command::Pictures => {}
                 Command::Digest { at, reply } => self.digest(at, reply),
             }
+            self.warm.collect(Wait::Never);
         }
     }
 
@@ -406,9 +411,6 @@ impl Work {
             draft_ns,
             differs,
         } = self.conclude(entry, &outcome.turns, vote, stands);
-        if vote.is_some() && draft_ns.is_none() {
-            self.warm.look_ahead();
-        }
         let views = self.warm.guest.views_since(&self.views);
         let generations = views.iter().map(|(nic, view)| (*nic, view.generation()));
         self.views.extend(generations);

@@ -499,6 +499,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             return Err(Stop::Tap);
         }
         self.look_at_copy()?;
+        self.look_at_drafts()?;
         self.look_at_log();
         self.look_at_networks();
         self.look_at_room();

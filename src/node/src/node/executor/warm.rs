@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
 use machine::Definition;
 use machine::state::parts::{BLOCK_BYTES, Mark};
 use quorate_guest::checkpoint::{Draft, Record};
-use quorate_guest::copy::{Ahead, Keeping, LocalCopy, Taken};
+use quorate_guest::copy::drafter::{Begun, Drafter, Progress, Wait};
+use quorate_guest::copy::{Keeping, LocalCopy, Taken};
 use quorate_guest::files::helpers;
 use quorate_guest::state::{Effect, Guest, GuestError, NetworkConfig, Outcome};
 use quorate_protocol::log::{AgreedTime, Entry, Index, StateDigest};
@@ -17,6 +19,12 @@ use super::{Crashes, confine_this_thread};
 
 /// Snapshots that are remembered until a later one is stored.
 const MARKS_MAX: usize = 16;
+/// The guest runs for so long between two slices of hashing, of which each has at most so many pages.
+const SLICE_EVERY: Duration = Duration::from_millis(5);
+const SLICE_PAGES: usize = 1536;
+/// The scrub of the memory reads 8 MiB a second. It does not make up for a long pause.
+const SCRUBBED_PAGES_PER_MS: u64 = 2;
+const SCRUBBED_PAGES_MAX: u64 = 512;
 
 /// A guest that is ready to run.
 pub struct RunningGuest {
@@ -31,7 +39,10 @@ pub struct RunningGuest {
     /// The way to the thread of that copy, while this process is the node.
     pub(in crate::node) keeping: Option<Keeping>,
     pub(in crate::node) crashes: Crashes,
-    ahead: Ahead,
+    drafter: Option<Drafter>,
+    /// The entry of its draft, and the digest that the nodes have confirmed there.
+    drafted: (Index, Option<[u8; 32]>),
+    sliced_at: Instant,
     /// The newest snapshot, until the nodes confirm it.
     taken: Option<Taken>,
     /// It is for this node to store.
@@ -59,7 +70,9 @@ impl RunningGuest {
             copy: None,
             keeping: None,
             crashes: Crashes::default(),
-            ahead: Ahead::default(),
+            drafter: None,
+            drafted: (start, None),
+            sliced_at: Instant::now(),
             taken: None,
             uploads: false,
             base_lost: false,
@@ -69,9 +82,9 @@ impl RunningGuest {
     /// The same for a guest whose disks write into `copy`.
     #[must_use]
     pub fn with_copy(guest: Guest, copy: Arc<LocalCopy>) -> RunningGuest {
-        let copy = Some(copy);
         RunningGuest {
-            copy,
+            drafter: Some(Drafter::start(Arc::clone(&copy))),
+            copy: Some(copy),
             ..RunningGuest::new(guest)
         }
     }
@@ -132,47 +145,83 @@ impl RunningGuest {
             .requested()
             .filter(|requested| requested.index == stored);
         self.stored_at = requested.map_or(self.stored_at, |requested| requested.at);
-        let is_confirmed = |taken: &Taken| self.guest.cluster_state().sealed() == Some((stored, taken.snapshot.digest));
-        if let (Some(taken), Some(keeping)) = (self.taken.take_if(|taken| is_confirmed(taken)), &self.keeping) {
+        if let Some((_, digest)) = self
+            .guest
+            .cluster_state()
+            .sealed()
+            .filter(|it| it.0 == stored && stored == self.drafted.0)
+        {
+            self.drafted.1 = Some(digest);
+            self.collect(Wait::Briefly);
+        }
+    }
+
+    /// Passes a finished draft on to the copy's thread: at once, and again when it is confirmed.
+    pub(super) fn collect(&mut self, wait: Wait) {
+        if let Some(taken) = self.drafter.as_mut().and_then(|drafter| drafter.collect(wait)) {
+            self.taken = Some(taken);
+            self.prepare();
+        }
+        let confirmed = self
+            .taken
+            .take_if(|taken| self.drafted.1 == Some(taken.snapshot.digest));
+        if let (Some(taken), Some(keeping)) = (confirmed, &self.keeping) {
             keeping.keep(taken);
         }
     }
 
-    /// A digest was just computed: see [`Ahead::look`].
+    pub(super) fn draft_progress(&self) -> Arc<Progress> {
+        self.drafter.as_ref().map(Drafter::progress).unwrap_or_default()
+    }
+
+    /// Call this between two entries. It does a slice of the next digest's work, if one is due.
     pub fn look_ahead(&mut self) {
-        if let (Some(copy), Some(_)) = (&self.copy, self.guest.cluster_state().requested()) {
-            let since = self.kept().map(|kept| &self.marks[&kept]);
-            self.ahead.look(copy, &self.guest, since);
+        let (passed, machine) = (self.sliced_at.elapsed(), self.guest.machine_mut());
+        if passed >= SLICE_EVERY {
+            machine.hash_ahead(SLICE_PAGES);
+            machine.scrub_memory((passed.as_millis() as u64 * SCRUBBED_PAGES_PER_MS).min(SCRUBBED_PAGES_MAX));
+            self.sliced_at = Instant::now();
         }
     }
 
-    /// `entry` asks every node for its state, which has this `digest`. Returns the draft if it `is_mine` to store, and can be.
+    /// `entry` asks every node for its state, which has this `digest`. A draft that `is_mine` to store comes with the drafter's news.
+    /// Only a guest without a copy returns it here.
     pub(super) fn draft(
         &mut self,
         (entry, digest): (&Entry, StateDigest),
         is_mine: bool,
         record: &mut Record,
     ) -> Option<Arc<Draft>> {
-        let stored = self.guest.cluster_state().stored();
+        // After the final draft, the guest has nothing to wait for.
+        self.collect(if entry.grant.ticks == 0 {
+            Wait::UntilDone
+        } else {
+            Wait::Briefly
+        });
+        let (stored, kept) = (self.guest.cluster_state().stored(), self.kept());
         let base = stored.filter(|stored| self.marks.contains_key(stored) && !self.base_lost);
         // Without a mark where the last one is, this node leaves it to others: everything is a lot.
         // But after a switch at which all nodes took over a whole state, none has such a mark.
         let is_newer = stored < self.marks.keys().next().copied();
         let uploads = is_mine && (self.base_lost || is_newer || base.is_some() == stored.is_some());
         let marked = |index: Index| (index, &self.marks[&index]);
-        let draft = match &self.copy {
+        let draft = match self.copy.as_ref().zip(self.drafter.as_mut()) {
             None => uploads.then(|| Arc::new(Draft::take(&self.guest, digest, base.map(marked), record))),
-            Some(copy) => {
+            // Its next draft has these changes, too. If too many nodes leave this one out, the sequencer asks again.
+            Some((_, drafter)) if drafter.is_busy() => None,
+            Some((copy, drafter)) => {
                 // One snapshot serves both: what changed since an earlier mark includes what changed since a later one.
-                let base = if uploads { base } else { self.kept() };
-                let since = base.zip(self.kept().min(base).map(|since| marked(since).1));
-                let taken = self.ahead.take(copy, (&mut self.guest, entry), digest, since, record);
-                Some(Arc::clone(&self.taken.insert(taken).snapshot)).filter(|_| uploads)
+                let base = if uploads { base } else { kept };
+                let since = base.zip(kept.min(base).map(|since| marked(since).1));
+                drafter.finish(
+                    Begun::new(copy, (&mut self.guest, entry), digest, since, record),
+                    uploads,
+                );
+                (self.drafted, self.taken, self.uploads) = ((entry.index, None), None, uploads);
+                None
             }
         };
-        self.uploads = uploads;
         self.mark();
-        self.prepare();
         draft
     }
 

@@ -148,6 +148,7 @@ impl Compared {
         if !self.agrees {
             return;
         }
+        warm.look_ahead();
         let outcome = warm.guest.apply(entry);
         self.agrees = entry.index < shadow_since || warm.guest.agrees_to_proposal();
         let is_frame = |input: &Input| matches!(input.payload, Payload::Frame { .. });
@@ -156,7 +157,6 @@ impl Compared {
         }
         if outcome.vote {
             own.insert(entry.index, warm.guest.current_digest().digest);
-            warm.look_ahead();
         }
         if own.len() > OWN_MAX {
             own.pop_first();

@@ -146,6 +146,7 @@ fn the_sequencer_moves_to_where_appends_are_fastest_and_stays() {
         assert_eq!(world.reigns.len(), reigns, "seed {seed}");
         // For long, while a client keeps the guest at work.
         world.log.distances_ns[usize::from(near.0)] = 10 * MS;
+        stream(&mut world, first, 100, 300);
         world.longest_pause_ns = 0;
         for _ in 0..14_000 {
             world.input(first);

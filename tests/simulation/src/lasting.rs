@@ -18,7 +18,7 @@ const SETTLING_MS: u64 = 15_000;
 const WATCHED_MS: u64 = 20_000;
 /// Of the client, between two questions.
 const PAUSE_NS: u64 = 100 * MS;
-/// An idle guest makes 20 entries a second.
+/// An idle guest makes more than 10 entries a second.
 const ENTRIES: u64 = 10 * WATCHED_MS / 1_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,6 +68,7 @@ fn break_host(world: &mut World, dice: &mut Dice, node: NodeId) -> State {
 fn endure(seed: u64, nodes: u16) -> Option<String> {
     let mut dice = Dice::new(seed ^ 0x5eed);
     let mut world = settled(seed, nodes);
+    world.retention.count = 2; // a node without links would miss trimmed entries, and its restart would mend the links
     let mut states = vec![State::Sound; usize::from(nodes)];
     world.visit(seed, PAUSE_NS);
     let (began, mut told) = (world.now, Vec::new());

@@ -10,6 +10,8 @@ use crate::world::{Mutation, World};
 const OUTAGE_NS: u64 = 660_000 * MS;
 /// An idle guest's entry leads by as much, and the append of the next one takes a moment.
 const LEAD_NS: i64 = 50 * MS as i64;
+/// While no timer is due, its clock may be behind by so much.
+const REST_NS: i64 = 45_000_000;
 const APPEND_NS: i64 = 5 * MS as i64;
 
 /// Three nodes whose clocks are right, on a store that answers in about 0.6 ms.
@@ -46,7 +48,7 @@ fn ahead_ns(world: &World) -> (i64, i64) {
 fn assert_right(world: &World, what: &str) {
     let (_, real) = ahead_ns(world);
     assert!(
-        (-APPEND_NS..=LEAD_NS + APPEND_NS).contains(&real),
+        (-REST_NS - APPEND_NS..=LEAD_NS + APPEND_NS).contains(&real),
         "{what}: {real} ns off"
     );
 }

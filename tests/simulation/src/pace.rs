@@ -139,3 +139,51 @@ fn a_node_that_claims_the_last_term_does_not_stop_the_machine() {
         assert!(entries >= 50, "{entries} entries in 5 s after {times} claims");
     }
 }
+
+#[test]
+fn nodes_that_are_all_slow_stay_ready_and_one_that_is_slow_alone_does_not() {
+    for seed in 0..4 {
+        let mut world = crate::disasters::with_disks(seed, [3, 1][seed as usize % 2], Mutation::None);
+        let is_ready = |world: &World, node| world.replica(node).map(Replica::readiness) == Some(Readiness::Ready);
+        world.draft_ns = 4_000 * MS;
+        let drafts = world.drafts.len();
+        for _ in 0..1_200 {
+            run(&mut world, 10);
+            assert!(
+                world.nodes().into_iter().all(|node| is_ready(&world, node)),
+                "seed {seed}"
+            );
+        }
+        assert!(world.drafts.len() > drafts);
+    }
+    let mut world = fast(6);
+    let slow = NodeId((world.sequencer().expect("one sequences").0 + 1) % 3);
+    world.set_speed(slow, FAST / 400);
+    granted(&mut world, 2, |_| ());
+    assert_eq!(world.replica(slow).map(Replica::readiness), Some(Readiness::CatchingUp));
+}
+
+#[test]
+fn a_steady_guest_gets_about_one_grant_for_each_input_of_a_call_and_keeps_its_speed() {
+    let mut world = fast(6);
+    let sequencer = world.sequencer().expect("one sequences");
+    granted(&mut world, 3, |world| (0..100).for_each(|_| _ = world.input(sequencer))); // work for ten seconds
+    let committed = |world: &World| world.replica(sequencer).expect("it runs").committed().0;
+    for has_call in [true, false] {
+        let mut before = (0, 0);
+        for step in 0..150 {
+            before = if step == 50 {
+                (committed(&world), world.granted)
+            } else {
+                before
+            };
+            has_call.then(|| world.input(sequencer));
+            run(&mut world, 20);
+        }
+        let (entries, ticks) = (committed(&world) - before.0, world.granted - before.1);
+        assert!(
+            entries < 200 && ticks > 2 * FAST * 9 / 10,
+            "{has_call}: {entries} entries, {ticks} instructions"
+        );
+    }
+}

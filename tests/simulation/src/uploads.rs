@@ -42,12 +42,12 @@ fn the_vote_of_a_node_that_a_draft_leaves_behind_counts() {
     for seed in seeds(3) {
         let mut world = with_disks(seed, 1, Mutation::None);
         assert!(until_stored(&mut world, 10_000), "seed {seed}");
-        world.draft_ns = 2_000 * MS;
+        world.draft_ns = 31_000 * MS;
         let asked = world.drafts.len();
         while world.drafts.len() == asked {
             run(&mut world, 10);
         }
-        run(&mut world, 1_900);
+        run(&mut world, 30_900);
         let readiness = world.replica(NodeId(0)).expect("it runs").readiness();
         assert_eq!(readiness, Readiness::CatchingUp, "seed {seed}");
         assert!(until_stored(&mut world, 2_000), "seed {seed}: it is not confirmed");
@@ -84,5 +84,37 @@ fn nodes_that_end_leave_a_checkpoint_of_their_last_entry() {
         );
         world.heal();
         is_served(&mut world, seed);
+    }
+}
+
+#[test]
+fn a_dear_checkpoint_comes_for_any_nodes_wish_also_after_a_loss_of_the_sequencer() {
+    for seed in seeds(6).map(|seed| 2 * seed + 1) {
+        let mut world = with_disks(seed, 3, Mutation::None);
+        world.checkpoint_cost = Some(3_000_000_000);
+        run(&mut world, 2_000);
+        assert!(
+            !until_stored(&mut world, 20_000),
+            "seed {seed}: it is beyond the budget"
+        );
+        for node in world.nodes() {
+            world.wish_checkpoint(node);
+            assert!(
+                until_stored(&mut world, 5_000) && !until_stored(&mut world, 5_000),
+                "seed {seed}: {node:?}"
+            );
+        }
+        let sequencer = world.sequencer().expect("one sequences");
+        let wished = world.last_run();
+        world.wish_checkpoint(NodeId((sequencer.0 + 1) % 3));
+        run(&mut world, seed % 12 * 9);
+        let before = world.happened.checkpoints;
+        world.crash(sequencer, true);
+        run(&mut world, 30_000);
+        assert!(
+            world.cluster_state.stored() == world.drafts.last().copied() && world.happened.checkpoints <= before + 2,
+            "seed {seed}"
+        );
+        assert!(world.cluster_state.stored() > Some(wished), "seed {seed}");
     }
 }

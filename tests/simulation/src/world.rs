@@ -288,6 +288,8 @@ pub struct World {
     outside: Option<Outside>,
     policy: Policy,
     pub checkpoint_every: Option<Duration>,
+    /// Checkpoints come by need, and each costs so many bytes. The budget has a million a second.
+    pub checkpoint_cost: Option<u64>,
     pub apart: Apart,
     /// For how many appends at once the store has sessions.
     pub sessions: u8,
@@ -300,7 +302,7 @@ pub struct World {
     /// The first node does as if it did not hear what the second one offers.
     pub leaves_out: Option<(NodeId, NodeId)>,
     votes_urgent: bool,
-    retention: Retention,
+    pub retention: Retention,
     /// How often a fault was drawn, and which draws are left out.
     pub draws: u64,
     pub skip: Skip,
@@ -374,6 +376,7 @@ impl World {
             outside: None,
             policy,
             checkpoint_every,
+            checkpoint_cost: (seed % 2 == 1).then_some(8_000),
             apart: Apart::default(),
             sessions: APPENDS_MAX,
             upload_call_ns: 0,

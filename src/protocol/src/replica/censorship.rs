@@ -15,13 +15,15 @@ use std::collections::BTreeMap;
 use super::Mono;
 use super::context::Context;
 use super::schedule::Schedule;
-use crate::log::{APPENDS_MAX, Index, InputId, NodeId, Offer, Term};
+use crate::log::{APPENDS_MAX, Entry, Index, InputId, NodeId, Offer, Term};
 use crate::replica::cluster_state::Place;
 
 /// An input waits for so long at most, in nanoseconds, while the log gets so many entries. Both: the database may be slow.
 /// Entries that were under way before it came do not count.
 const OVERDUE_NS: u64 = 1_500_000_000;
 const OVERDUE_ENTRIES: u64 = 16 + APPENDS_MAX as u64;
+/// Fewer are enough while entries have no frames, behind which it could have to wait. An idle guest gets few entries.
+const QUIET_OVERDUE_ENTRIES: u64 = 4 + APPENDS_MAX as u64;
 /// A neglected node repeats its offer this often, and the others look at it no more often than that: they check its signature.
 const TELL_EVERY_NS: u64 = 500_000_000;
 /// A node that was voted out is suspected for so long when it sequences.
@@ -38,8 +40,16 @@ struct Wait {
 }
 
 impl Wait {
-    fn is_overdue(&self, end: Index, now_mono: Mono) -> bool {
-        now_mono.since(self.since) >= OVERDUE_NS && end.0.saturating_sub(self.end.0) >= OVERDUE_ENTRIES
+    fn is_overdue(&self, end: &Entry, now_mono: Mono) -> bool {
+        let is_quiet = || !end.inputs.iter().any(|input| input.payload.is_for_guest());
+        let entries = end.index.0.saturating_sub(self.end.0);
+        now_mono.since(self.since) >= OVERDUE_NS
+            && entries
+                >= if is_quiet() {
+                    QUIET_OVERDUE_ENTRIES
+                } else {
+                    OVERDUE_ENTRIES
+                }
     }
 }
 
@@ -97,7 +107,7 @@ impl Censorship {
     /// Sees whether the sequencer appends what is offered to it. `oldest`: the oldest input that this node has on offer.
     pub fn watch(&mut self, context: Context<'_>, oldest: Option<InputId>, schedule: &mut Schedule) -> Alarms {
         let mut alarms = Alarms::default();
-        let (now, me, end) = (context.now, context.settings.me, context.follower.end().index);
+        let (now, me, end) = (context.now, context.settings.me, context.follower.end());
         let (term, holder) = match context.holder.sequencer() {
             Some(known) if context.readiness.votes() && known.1 != me => known,
             _ => {
@@ -115,7 +125,7 @@ impl Censorship {
         match oldest {
             None => drop(self.waits.remove(&me)),
             Some(oldest) => {
-                let wait = self.note(me, oldest, end, now);
+                let wait = self.note(me, oldest, end.index, now);
                 if !wait.is_overdue(end, now) {
                     let at = wait.since + OVERDUE_NS;
                     if now < at {
@@ -139,7 +149,7 @@ impl Censorship {
     /// The term whose sequencer leaves something out, as far as this node can tell.
     pub fn suspects(&self, context: Context<'_>) -> Option<Term> {
         let (term, holder) = context.holder.sequencer()?;
-        let (now, end) = (context.now, context.follower.end().index);
+        let (now, end) = (context.now, context.follower.end());
         let was_voted_out = self.distrusts(holder, now);
         let is_overdue = self.waits.values().any(|wait| wait.is_overdue(end, now));
         let is_out = context.cluster_state().is_evicted(holder);

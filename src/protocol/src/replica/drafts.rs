@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 
 use super::cluster_state::ClusterState;
 use super::context::Context;
+use super::demand::Demand;
+use super::need::Occasion;
 use super::offers::Offers;
 use super::throttle::Throttle;
 use super::{Mono, Written, ns};
@@ -37,6 +39,10 @@ pub(super) struct Drafts {
     /// The newest entry that may have let the guest run.
     ran_last: Index,
     throttle: Throttle,
+    /// `None`: the settings name the interval.
+    pub demand: Option<Demand>,
+    /// The age at which the newest checkpoint is or was due to be followed.
+    pub interval_ns: u64,
 }
 
 impl Drafts {
@@ -50,11 +56,14 @@ impl Drafts {
             got_on: None,
             ran_last: start,
             throttle: Throttle::default(),
+            demand: None,
+            interval_ns: 0,
         }
     }
 
     /// This entry is the log's end now.
     pub fn committed(&mut self, entry: &Entry) {
+        self.demand.iter_mut().for_each(|demand| demand.committed(entry));
         if entry.grant.ticks > 0 {
             self.ran_last = entry.index;
         }
@@ -68,11 +77,44 @@ impl Drafts {
     /// The newest snapshot is stored, `took_ns` of agreed time after it was taken.
     pub fn note_stored(&mut self, took_ns: u64) {
         (self.unstored, self.took_ns) = (0, took_ns);
+        self.demand.iter_mut().for_each(Demand::note_stored);
     }
 
     /// The executor's newest figures about the disks.
     pub fn note_written(&mut self, written: Written) {
-        self.throttle.note(written);
+        match &self.demand {
+            Some(demand) => self
+                .throttle
+                .note(demand.discounted(written), demand.host_backlog_bytes()),
+            None => self.throttle.note(written, 0),
+        }
+    }
+
+    /// Whether a new checkpoint would save much work, and could be confirmed.
+    pub fn is_worth_waiting(&self, context: Context<'_>) -> bool {
+        self.demand.as_ref().is_some_and(Demand::is_replay_long) && can_checkpoint(context)
+    }
+
+    /// This node needs a checkpoint of the present state.
+    pub fn wish(&mut self, me: NodeId, is_sequencer: bool, offers: &mut Offers) {
+        if let Some(demand) = &mut self.demand
+            && (is_sequencer || offers.draft_waits() || offers.push(Payload::Snapshot { uploader: me }).is_ok())
+        {
+            demand.occasion = Occasion::Wish;
+        }
+    }
+
+    /// Keeps `interval_ns` current. Only the sequencer's measurements decide, so no checkpoint is late before it asks for one.
+    pub fn review(&mut self, context: Context<'_>) {
+        let state = context.cluster_state();
+        if let (Some(demand), Some(last)) = (&self.demand, state.requested())
+            && state.stored() == Some(last.index)
+            && can_checkpoint(context)
+        {
+            self.interval_ns = demand
+                .interval_ns(state)
+                .max(context.follower.end().grant.until.0.saturating_sub(last.at.0));
+        }
     }
 
     /// See [`Event::Part`](super::Event::Part).
@@ -141,7 +183,7 @@ impl Drafts {
         let age_ns = context.follower.end().grant.until.0.saturating_sub(last.at.0);
         if cluster_state.stored() == Some(last.index) {
             self.uploader_lost_at = None;
-            return age_ns >= every_ns || self.throttle.wants_checkpoint(last.index);
+            return age_ns >= every_ns.max(self.interval_ns) || self.throttle.wants_checkpoint(last.index);
         }
         let is_lost = !cluster_state.present().any(|node| node == last.uploader) || !is_there(context, last.uploader);
         // It took over from nobody yet: a node that leaves for a moment comes back.

@@ -119,6 +119,11 @@ pub fn busy_ns(rate: u64, between: Between, quiet: bool) -> u64 {
         .max(quiet_ns)
 }
 
+/// Below [`GRANT_RATE_MIN`], a grant takes longer than its time. This is the time of one that takes `busy_ns`, or of the shortest one.
+pub(super) fn for_slow_guest(rate: u64, busy_ns: u64) -> u64 {
+    (busy_ns * rate.min(GRANT_RATE_MIN) / GRANT_RATE_MIN).max(BUSY_NS_LIMITS.0)
+}
+
 /// Instructions that take `duration_ns` at `rate` a second.
 #[must_use]
 pub fn ticks(rate: u64, duration_ns: u64) -> u64 {
@@ -213,6 +218,15 @@ pub fn grant(situation: &Situation) -> Grant {
             .min(CORE_TICKS_MAX / situation.cpus_per_core),
         until: AgreedTime(until.clamp(end.0, end.0.saturating_add(situation.purpose.step_ns_max()))),
     }
+}
+
+/// The same with up to so many `more` instructions, and how many it has got.
+pub(super) fn stretched(situation: &Situation, more: u64) -> (Grant, u64) {
+    let short = grant(situation).ticks;
+    let more = more.min((CORE_TICKS_MAX / situation.cpus_per_core).saturating_sub(short));
+    let busy_ns = situation.busy_ns + duration_ns(situation.rate.max(GRANT_RATE_MIN), more);
+    let long = grant(&Situation { busy_ns, ..*situation });
+    (long, long.ticks - short)
 }
 
 /// A guest that works lives in real time, one grant ahead at most. When an idle grant has already led further, its clock

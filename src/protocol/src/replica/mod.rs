@@ -25,6 +25,7 @@
 mod appending;
 mod bandwidth;
 mod censorship;
+mod checkpoints;
 mod clock;
 pub mod cluster_state;
 mod commit_notice;
@@ -33,6 +34,7 @@ mod confirmation;
 mod context;
 mod contract;
 mod cutover;
+mod demand;
 mod distance;
 mod drafts;
 mod failure_detector;
@@ -40,6 +42,8 @@ mod fair;
 mod follower;
 pub mod grants;
 mod holder;
+mod lag;
+mod need;
 mod offers;
 mod pace;
 mod peers;
@@ -60,6 +64,7 @@ mod silence;
 mod sparse;
 mod status;
 mod stored;
+mod stretch;
 mod tenure;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod test;
@@ -74,6 +79,8 @@ pub use contract::*;
 pub use failure_detector::{PeerStatus, PeerView};
 pub use fair::flow_of;
 pub use follower::{FollowError, Start};
+#[doc(hidden)]
+pub use need::{Budget, Unsaved};
 pub use throttle::CHECKPOINT_BYTES;
 pub use votes::Votes;
 
@@ -90,6 +97,7 @@ use drafts::Drafts;
 use failure_detector::Peers;
 use follower::Follower;
 use holder::Holder;
+use lag::Lag;
 use offers::Offers;
 use pace::{Latency, Work};
 use placement::Locality;
@@ -119,6 +127,7 @@ pub struct Replica {
     requests: Requests,
     reads: Reads,
     work: Work,
+    lag: Lag,
     latency: Latency,
     locality: Locality,
     role_state: RoleState,
@@ -150,6 +159,7 @@ impl Replica {
             requests: Requests::new(),
             reads: Reads::default(),
             work: Work::default(),
+            lag: Lag::default(),
             latency: Latency::default(),
             locality: Locality::default(),
             role_state: RoleState::Follower,
@@ -220,7 +230,13 @@ impl Replica {
             Event::Written(written) => self.drafts.note_written(written),
             Event::Part => self.drafts.part(),
             Event::Applied(applied) => match self.follower.applied_one(applied.index) {
-                Ok(()) => self.work.note(applied, self.rate(), self.now.mono),
+                Ok(()) => {
+                    self.work.note(applied, self.rate(), self.now.mono);
+                    self.drafts
+                        .demand
+                        .iter_mut()
+                        .for_each(|demand| demand.note_applied(applied));
+                }
                 Err(what) => self.fatal(what, actions),
             },
         }
@@ -492,7 +508,12 @@ impl Replica {
 
     fn announce_readiness(&mut self, actions: &mut Vec<Action>) {
         self.confirmation.reaches(self.follower.end().index);
-        let (now, me, lag_ns_max) = (self.now.mono, self.settings.me, ns(self.settings.lag_max));
+        let (now, me, is_sequencer) = (
+            self.now.mono,
+            self.settings.me,
+            self.role_state.sequencing_term().is_some(),
+        );
+        let lag_ns_max = self.lag.limit_ns(context!(self), is_sequencer);
         let (is_confirmed, is_outrun) = (self.is_confirmed(), context!(self).is_outrun());
         let is_current = self.kept.is_current(is_outrun, self.confirmation.at(), now);
         let is_caught_up = self.follower.caught_up(now, lag_ns_max, is_confirmed && is_current);

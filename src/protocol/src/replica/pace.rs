@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 
+use super::stretch::Steadiness;
 use super::{Activity, Applied, Mono};
 use crate::log::Index;
 
@@ -41,6 +42,7 @@ pub struct Work {
     done_at: Mono,
     /// The lowest rate lately, and when that was.
     lowest: Option<(u64, Mono)>,
+    pub steadiness: Steadiness,
 }
 
 impl Work {
@@ -57,6 +59,13 @@ impl Work {
         let takes_ns = super::grants::duration_ns(rate, applied.executed);
         let done_at = self.done_at.max(started_at) + takes_ns;
         self.done_at = done_at.min(now_mono + LEFT_NS_MAX);
+        self.sample(applied);
+        let is_busy = applied.activity == Activity::Busy;
+        self.steadiness
+            .note(if is_busy { self.ticks_per_s() } else { 0 }, now_mono);
+    }
+
+    fn sample(&mut self, applied: Applied) {
         if applied.yielded {
             self.sampled = (0, 0);
         }
@@ -122,7 +131,13 @@ pub struct Latency {
 impl Latency {
     /// An append took this long.
     pub fn note(&mut self, ns: u64) {
-        self.average_ns = average(self.average_ns, ns.max(1));
+        // Grants follow the average, so one stall of a disk would make many later inputs wait.
+        let most_ns = if self.average_ns == 0 {
+            u64::MAX
+        } else {
+            (3 * self.average_ns).max(SAMPLE_NS)
+        };
+        self.average_ns = average(self.average_ns, ns.clamp(1, most_ns));
     }
 
     /// Moving average in nanoseconds; 0: none yet.

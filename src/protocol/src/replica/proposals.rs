@@ -49,7 +49,12 @@ impl Replica {
             usual_ns: self.latency.average_ns() / if is_alone { 1 } else { depth },
             shortest_ns: pipeline.distance().lately_ns().unwrap_or(0) / depth,
         };
-        grants::busy_ns(rate, between, own.sequencer.is_quiet(self.now.mono))
+        let busy_ns = grants::busy_ns(rate, between, own.sequencer.is_quiet(self.now.mono));
+        if self.work.activity() == Activity::Busy && depth == 1 {
+            grants::for_slow_guest(rate, busy_ns)
+        } else {
+            busy_ns
+        }
     }
 
     fn early_ns(&self) -> u64 {
@@ -64,6 +69,7 @@ impl Replica {
         let reserve_ns = self.early_ns().saturating_sub(self.latency.average_ns());
         if let (RoleState::Sequencer(own), Activity::Busy) = (&mut self.role_state, self.work.activity()) {
             let behind = own.backlog.after(applied).saturating_sub(own.backlog.after(known));
+            let behind = behind.saturating_sub(own.sequencer.stretch.added_after(applied));
             let behind_ns = grants::duration_ns(rate, behind).saturating_sub(reserve_ns);
             own.share.note(behind_ns, grants::takes_ns(rate, busy_ns));
         }
@@ -74,6 +80,7 @@ impl Replica {
         let (context, is_sequencer) = (context!(self), self.role_state.sequencing_term().is_some());
         self.roster
             .propose(context, is_sequencer, &mut self.offers, &mut self.schedule);
+        self.drafts.review(context);
         if is_sequencer {
             self.drafts.propose(context, &mut self.offers);
         }
@@ -253,19 +260,29 @@ impl Replica {
         } else {
             0
         };
+        let done_ticks = own
+            .sequencer
+            .stretch
+            .done_after(self.follower.applied(), &self.work.steadiness, now);
         let rate = self.rate();
         Some(Outlook {
             now: self.now,
             end: until,
             until_max,
             ahead_entries,
-            work_ns: self.work.left_ns(now) + grants::duration_ns(rate, ahead_ticks + coming_ticks),
+            work_ns: self.work.left_ns(now)
+                + grants::duration_ns(rate, (ahead_ticks + coming_ticks).saturating_sub(done_ticks)),
             early_ns: self.early_ns(),
             activity,
             gateway_pending: self.work.gateway_pending(),
             frozen,
             busy_ns: self.busy_ns(rate),
             rate,
+            steady_rate: if depth == 1 {
+                self.work.steadiness.speed().min(rate)
+            } else {
+                0
+            },
             rate_min: self.work.lowest_rate(rate),
             cpus_per_core: self.settings.cpus_per_core,
             lead_ns_max: ns(self.settings.lead_max),

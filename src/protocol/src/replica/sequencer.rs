@@ -1,12 +1,13 @@
 //! The work of a sequencer during its term: collect inputs, decide when the next entry is due, and build it. `pipeline.rs` takes it
 //! from there.
 
-use crate::log::{AgreedTime, Entry, INPUTS_MAX, Input, NodeId, Offer, OfferSignature, Payload, Term};
+use crate::log::{AgreedTime, Entry, Grant, INPUTS_MAX, Index, Input, NodeId, Offer, OfferSignature, Payload, Term};
 
 use super::clock::AgreedClock;
 use super::grants::{self, Purpose};
 use super::pipeline::Pipeline;
 use super::queue::Queue;
+use super::stretch::Stretch;
 use super::{Activity, Mono, Now};
 use crate::replica::cluster_state::{ClusterState, Marks, Place};
 
@@ -19,6 +20,9 @@ const NEAR_BYTES_MAX: usize = 768 << 10;
 const REAL_TIME_OFF_NS: u64 = 1_000_000;
 /// But no more often than this, in nanoseconds: a wall clock that jumps about does not fill the log.
 const REAL_TIME_EVERY_NS: u64 = 1_000_000_000;
+
+/// An idle guest's lead and its rest together stay below [`grants::STEP_NS_MAX`].
+const IDLE_NS_MAX: u64 = 95_000_000;
 
 /// The data for the decision about the next entry.
 #[derive(Debug, Clone, Copy)]
@@ -45,12 +49,32 @@ pub struct Outlook {
     pub busy_ns: u64,
     /// [`grants::rate`].
     pub rate: u64,
+    /// The same as the nodes really run it, if grants may be [stretched](super::stretch); otherwise 0.
+    pub steady_rate: u64,
     /// The lowest it was lately.
     pub rate_min: u64,
     /// How far an idle grant leads.
     pub lead_ns_max: u64,
     /// See [`grants::Situation::cpus_per_core`].
     pub cpus_per_core: u64,
+}
+
+impl Outlook {
+    /// Up to when an idle guest needs no entry. The next input would meet a clock that is late by that much, and make it catch up.
+    fn rests_until(&self) -> AgreedTime {
+        let Activity::Idle { next_timer } = self.activity else {
+            return self.end;
+        };
+        let latest = AgreedTime(
+            self.end
+                .0
+                .saturating_add(self.lead_ns_max.min(IDLE_NS_MAX.saturating_sub(self.lead_ns_max))),
+        );
+        // The timer must not wait for the append.
+        next_timer.map_or(latest, |at| {
+            AgreedTime(at.0.saturating_sub(self.busy_ns + self.early_ns)).clamp(self.end, latest)
+        })
+    }
 }
 
 /// When the next entry is due.
@@ -77,8 +101,7 @@ pub struct Sequencer {
     queue: Queue,
     /// So many of them cannot wait for an entry that is due anyway.
     queue_urgent: usize,
-    /// When an input for the guest was last put into an entry.
-    input_at: Mono,
+    pub stretch: Stretch,
     /// The appends under way.
     pub pipeline: Pipeline,
     /// Offered inputs that were dropped: known already, early, too large, or too many.
@@ -97,7 +120,7 @@ impl Sequencer {
             votes_urgent,
             queue: Queue::default(),
             queue_urgent: 0,
-            input_at: now.mono,
+            stretch: Stretch::new(now.mono),
             pipeline: Pipeline::default(),
             dropped: 0,
         }
@@ -148,7 +171,7 @@ impl Sequencer {
     /// Nothing came in for the guest lately.
     #[must_use]
     pub fn is_quiet(&self, now_mono: Mono) -> bool {
-        self.queue_urgent == 0 && now_mono.since(self.input_at) > grants::QUIET_NS
+        self.queue_urgent == 0 && now_mono.since(self.stretch.input_at) > grants::QUIET_NS
     }
 
     /// When the next entry is due, if the pipeline has room (rule 4 of ARCHITECTURE.md).
@@ -191,7 +214,7 @@ impl Sequencer {
             _ if ahead_entries > 0 => Due::WhenApplied,
             Activity::Busy => within(1000),
             _ if end >= outlook.until_max => Due::WhenApplied,
-            Activity::Idle { .. } => match end.0.saturating_sub(read(Purpose::Idle).0) {
+            Activity::Idle { .. } => match outlook.rests_until().0.saturating_sub(read(Purpose::Idle).0) {
                 0 => Due::Now(Purpose::Idle),
                 lead_ns => Due::At(now.mono + lead_ns),
             },
@@ -217,17 +240,7 @@ impl Sequencer {
         bytes_max: usize,
         membership: &Payload,
     ) -> (Entry, Vec<OfferSignature>) {
-        let mut grant = grants::grant(&grants::Situation {
-            purpose,
-            end: outlook.end,
-            now: self.clock.read(outlook.now, outlook.end, purpose.step_ns_max()),
-            rate: outlook.rate,
-            rate_min: outlook.rate_min,
-            busy_ns: outlook.busy_ns,
-            lead_ns_max: outlook.lead_ns_max,
-            cpus_per_core: outlook.cpus_per_core,
-        });
-        grant.until = grant.until.min(outlook.until_max);
+        self.clock.read(outlook.now, outlook.end, purpose.step_ns_max()); // for the real time among the inputs
         let near_bytes_max = if self.pipeline.distance().is_far() {
             bytes_max
         } else {
@@ -235,10 +248,45 @@ impl Sequencer {
         };
         let (inputs, signatures) = self.dequeue(bytes_max.min(near_bytes_max), membership, outlook.now.mono);
         if inputs.iter().any(|input| input.payload.is_for_guest()) {
-            self.input_at = outlook.now.mono;
+            self.stretch.note_input(outlook.now.mono);
         }
+        let grant = self.grant(self.pipeline.newest().unwrap_or(end).index.next(), purpose, outlook);
         let end = self.pipeline.newest().unwrap_or(end);
         (Entry::by(self.me, end, (term, id), inputs, grant), signatures)
+    }
+
+    fn grant(&mut self, index: Index, purpose: Purpose, outlook: &Outlook) -> Grant {
+        let Outlook { now, rate, busy_ns, .. } = *outlook;
+        let situation = grants::Situation {
+            purpose,
+            end: outlook.end,
+            now: self.clock.read(now, outlook.end, purpose.step_ns_max()),
+            rate,
+            rate_min: outlook.rate_min,
+            busy_ns,
+            lead_ns_max: outlook.lead_ns_max,
+            cpus_per_core: outlook.cpus_per_core,
+        };
+        let silence_ns = self.stretch.silence_ns(now.mono);
+        // The expected input finds as much work before it as it would with short grants.
+        let surplus_ns = outlook.work_ns.saturating_sub(grants::takes_ns(rate, busy_ns) * 3 / 2);
+        let more = grants::ticks(outlook.steady_rate, silence_ns.saturating_sub(surplus_ns));
+        let (mut grant, added) = grants::stretched(&situation, more);
+        self.stretch.note_built(index, now.mono, added);
+        if purpose == Purpose::Work && matches!(outlook.activity, Activity::Idle { .. }) && silence_ns > 2 * busy_ns {
+            // The timers that this input sets then need no entry before the next input.
+            let lead_ns_max = outlook.lead_ns_max.min(silence_ns * 3 / 2);
+            grant.until = grant.until.max(
+                grants::grant(&grants::Situation {
+                    purpose: Purpose::Idle,
+                    lead_ns_max,
+                    ..situation
+                })
+                .until,
+            );
+        }
+        grant.until = grant.until.min(outlook.until_max);
+        grant
     }
 
     fn dequeue(&mut self, bytes_max: usize, membership: &Payload, now_mono: Mono) -> (Vec<Input>, Vec<OfferSignature>) {

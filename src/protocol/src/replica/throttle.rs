@@ -37,11 +37,11 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
-    /// The executor's newest figures.
-    pub fn note(&mut self, written: Written) {
+    /// The executor's newest figures. The backlog counts as `least_bytes` at least.
+    pub fn note(&mut self, written: Written, least_bytes: u64) {
         let more_bytes = written.bytes.saturating_sub(self.written.bytes);
         self.written = written;
-        self.owed_ns = match written.unstored_bytes.checked_sub(free_bytes(written)) {
+        self.owed_ns = match written.unstored_bytes.max(least_bytes).checked_sub(free_bytes(written)) {
             None => 0,
             Some(beyond) => {
                 let bytes_per_s = (FIRST_BYTES_PER_S >> (beyond / HALVED_BYTES).min(63)).max(LEAST_BYTES_PER_S);
@@ -112,7 +112,7 @@ mod tests {
                 let bytes = written.unstored_bytes;
                 upload = Some((ms + bytes * 1000 / (stores_mib * MIB), bytes));
             }
-            throttle.note(written);
+            throttle.note(written, 0);
             if let Some(pause) = throttle.next_pause(AgreedTime(ms * 1_000_000)) {
                 paused_until = paused_until.max(ms) + u64::from(pause);
             }

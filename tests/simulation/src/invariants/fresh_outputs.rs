@@ -29,6 +29,12 @@ impl Invariant for FreshOutputs {
                 self.recent.push_back((*at, entry.index));
                 return Ok(());
             }
+            // A node that has forgotten the lost entries cannot tell them from new ones when another node writes them again.
+            Fact::DatabaseLost { end } => {
+                self.recent.retain(|(_, index)| index <= end);
+                self.old = self.old.min(*end);
+                return Ok(());
+            }
             Fact::Emitted { node, at, index, .. } => (node, *at, *index),
             _ => return Ok(()),
         };

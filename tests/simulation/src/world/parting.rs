@@ -60,6 +60,7 @@ impl World {
         let Some(since) = parting.since else {
             parting.since = Some(self.now);
             self.note(|| format!("node {} parts", node.0));
+            self.drain(node, true);
             self.tell(node, Event::Part);
             return false;
         };

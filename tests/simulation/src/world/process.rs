@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_protocol::log::{Entry, Index, Log, NodeId, Payload, StateDigest};
 use quorate_protocol::replica::cluster_state::ClusterEvent;
 use quorate_protocol::replica::{
-    Action, Applied, Cause, Detect, Event, Readiness, Replica, Role, Settings, Start, Votes, flow_of,
+    Action, Applied, Budget, Cause, Detect, Event, Readiness, Replica, Role, Settings, Start, Unsaved, Votes, flow_of,
 };
 
 use super::checkpoints::{Job, Uploader};
@@ -18,6 +18,11 @@ use crate::facts::Fact;
 use crate::fake_log::now_or_never;
 use crate::fake_net::Sent;
 use crate::guest::{Guest, NOISE, Ran};
+
+const BUDGET: Budget = Budget {
+    bytes_per_day: 86_400_000_000,
+    log_bytes_max: None,
+};
 
 impl World {
     pub(super) fn begin(&mut self, node: NodeId, guest: Guest, start: &Start, uploader: Uploader) {
@@ -55,7 +60,12 @@ impl World {
         let mono = self.read_clock(node).mono.0;
         let process = Process {
             edge: Edge::new(node, self.policy, &start.roll, mono),
-            replica: self.open_disk(node, &start.end, incarnation, Replica::new(settings, start)),
+            replica: self.open_disk(
+                node,
+                &start.end,
+                incarnation,
+                Replica::new(settings, start).with_budget(self.checkpoint_cost.map(|_| BUDGET)),
+            ),
             guest,
             queue: VecDeque::new(),
             running: false,
@@ -209,6 +219,13 @@ impl World {
         self.host(node).shared = parts;
         self.note(|| format!("node {} is {parts} times slower for {} ms", node.0, duration / MS));
         self.later(duration, move |world| world.host(node).shared = 1);
+    }
+
+    pub fn wish_checkpoint(&mut self, node: NodeId) {
+        self.host(node)
+            .process
+            .iter_mut()
+            .for_each(|it| it.replica.wish_checkpoint());
     }
 
     pub fn is_paused(&self, node: NodeId) -> bool {
@@ -484,7 +501,13 @@ impl World {
     }
 
     pub(super) fn ran(&mut self, node: NodeId, index: Index, ran: &Ran, ran_ns: u64, jobs: Vec<Job>) {
+        let rewritten_bytes = self.checkpoint_cost.unwrap_or(0);
         if let Some(process) = &mut self.host(node).process {
+            process.replica.note_unsaved(Unsaved {
+                at: index,
+                rewritten_bytes,
+                ..Unsaved::default()
+            });
             process.running = false;
         }
         self.fact(&Fact::Applied {

@@ -290,6 +290,15 @@ impl Bus {
         self.next_event
     }
 
+    /// The same without the PIT.
+    pub(crate) fn next_event_beside_pit(&self) -> Option<AgreedTime> {
+        self.slots
+            .iter()
+            .filter(|slot| slot.kind != Kind::Pit)
+            .filter_map(|slot| slot.next_event)
+            .min()
+    }
+
     /// Levels of the interrupt lines.
     pub fn lines(&self) -> u32 {
         match self.pci {

@@ -256,8 +256,17 @@ impl Machine {
         if self.system.core.is_stopped() {
             Activity::Stopped
         } else if self.system.core.is_sleeping() {
+            // Systems leave the PIT running as the firmware has set it.
+            let devices = match &self.system.core {
+                Core::Pc(chipset) if !chipset.hears_pit() => self.system.bus.next_event_beside_pit(),
+                _ => self.system.bus.next_event(),
+            };
+            let snapshot = self.snapshots.listed.as_ref().and_then(|it| Some(it.copying?.due));
             Activity::Idle {
-                next_timer: self.system.next_event(),
+                next_timer: [self.system.core.next_event(), devices, snapshot]
+                    .into_iter()
+                    .flatten()
+                    .min(),
             }
         } else {
             Activity::Busy

@@ -69,6 +69,8 @@ pub(crate) struct Snapshots {
     /// `None`: the machine has never had one.
     pub listed: Option<Listed>,
     pub memory: BTreeMap<LayerId, Overlay>,
+    /// The trees know which pages may differ from the snapshot that is being taken. This is not state.
+    pub knows_uncopied: bool,
     /// Those of all shelves.
     pub slots: Arc<Slots>,
 }
@@ -79,6 +81,7 @@ impl Snapshots {
         Snapshots {
             listed: None,
             memory: BTreeMap::new(),
+            knows_uncopied: false,
             slots: slots.unwrap_or_else(Slots::in_memory),
         }
     }
@@ -89,8 +92,7 @@ impl Snapshots {
 
     pub(crate) fn forget_memory(&mut self, id: u8) {
         for (_, layer) in self.memory.range_mut((id, 0)..=(id, u16::MAX)) {
-            let numbers: Vec<u32> = layer.blocks().map(|(number, _)| number).collect();
-            numbers.into_iter().for_each(|number| layer.remove(number));
+            layer.remove_all();
         }
     }
 }

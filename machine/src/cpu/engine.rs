@@ -201,7 +201,7 @@ impl Engine {
             .map(move |(number, tree)| (*number, tree, &blocks[*number]))
     }
 
-    /// These ascending `pages` of memory block `block` were hashed: it has to report its next write to each.
+    /// These ascending `pages` of memory block `block` have lost their bits: it has to report its next write to each.
     pub fn await_writes(&mut self, block: usize, pages: &[u32]) {
         let start = self.handle.blocks()[block].1.as_ptr().cast();
         // SAFETY: the engine is open and at rest, and the pages are those of that memory's tree.
@@ -215,8 +215,7 @@ impl Engine {
 
     /// Page `page` of memory block `block`.
     pub fn page(&self, block: usize, page: usize) -> &[u8; PAGE_BYTES] {
-        let bytes = &self.handle.blocks()[block].1.bytes()[page * PAGE_BYTES..];
-        bytes.first_chunk().expect("memory is whole pages")
+        self.handle.blocks()[block].1.page(page)
     }
 
     /// Memory block `block` of the map, to fill it; only before the first run.

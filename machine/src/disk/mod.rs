@@ -20,6 +20,7 @@ mod scratch;
 #[cfg(test)]
 mod test;
 
+pub(crate) use overlay::frozen::FrozenBlocks;
 pub(crate) use overlay::lost::Pattern;
 pub use overlay::{Mark, Overlay};
 pub use scratch::{Contents, Hold, IN_MEMORY_MAX, Lent, Scratch, Slot, Slots};

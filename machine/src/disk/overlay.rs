@@ -8,6 +8,7 @@
 //! 5. Each block whose contents are in memory is in `recent`. So their number is bounded; the others are in the disk's slots.
 //! 6. `written` is what all blocks together count, and at most the disk's `written_bytes_max`.
 
+pub(crate) mod frozen;
 mod hashed;
 pub(crate) mod lost;
 mod undo;
@@ -15,14 +16,12 @@ mod undo;
 use super::scratch::{Contents, Slot};
 use super::{BLOCK_BYTES, Disk, DiskError};
 use crate::Digest;
-use std::cell::OnceCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, OnceLock};
 
 /// Blocks that share a hash: a digest hashes the hashes of the groups, so this balances how many there are (1,024 on a
 /// disk of 1 GiB) against what one write makes to be hashed again (8 KiB of hashes).
 const GROUP_BLOCKS: u32 = 256;
-/// Begins what a digest is made from, so that no other hash of ours is over the same bytes.
-const DIGEST_TAG: &[u8] = b"quorate disk 1";
 /// Blocks that leave memory together.
 const SPILLED_AT_ONCE: usize = 16;
 /// Stands for the hash of a block of zeroes.
@@ -47,6 +46,8 @@ pub struct Overlay {
     disk: Disk,
     bytes: u64,
     groups: BTreeMap<u32, Group>,
+    /// Those that may lack their hash.
+    unhashed: BTreeSet<u32>,
     /// What blocks written now are marked with.
     now: Mark,
     written: u64,
@@ -61,20 +62,21 @@ pub struct Overlay {
 
 /// Written blocks whose numbers differ in the lowest 8 bits only.
 struct Group {
-    /// Ascending by number.
-    blocks: Vec<Block>,
+    /// Ascending by number. A view shares them until one changes.
+    blocks: Arc<Vec<Block>>,
     /// The latest of its blocks' marks.
     written: Mark,
-    hash: OnceCell<Digest>,
+    hash: OnceLock<Digest>,
 }
 
+#[derive(Clone)]
 struct Block {
     /// The lowest 8 bits.
     number: u8,
     /// None: all zero.
     held: Option<Held>,
     written: Mark,
-    hash: OnceCell<Digest>,
+    hash: OnceLock<Digest>,
 }
 
 enum Held {
@@ -90,6 +92,7 @@ impl Overlay {
             disk: disk.clone(),
             bytes: disk.image.bytes(),
             groups: BTreeMap::new(),
+            unhashed: BTreeSet::new(),
             now: Mark::START,
             written: 0,
             changes: 0,
@@ -106,7 +109,7 @@ impl Overlay {
     pub fn enlarge(&mut self, disk: &Disk) {
         assert!(self.disk.can_become(disk), "the caller compares");
         // What was written lies in the slots that it has.
-        let slots = std::sync::Arc::clone(&self.disk.slots);
+        let slots = Arc::clone(&self.disk.slots);
         (self.disk, self.bytes) = (Disk { slots, ..disk.clone() }, disk.image.bytes());
     }
 
@@ -218,21 +221,6 @@ impl Overlay {
         Ok(())
     }
 
-    /// A hash over the base's digest and all written blocks: equal for equal disks, and cheap when little was written
-    /// since the last one.
-    pub fn digest(&self) -> Digest {
-        let mut hasher = blake3::Hasher::new();
-        hasher.update(DIGEST_TAG);
-        hasher.update(&self.disk.digest);
-        hasher.update(&self.bytes.to_le_bytes());
-        hasher.update(&[u8::from(self.disk.read_only)]);
-        for (number, group) in &self.groups {
-            hasher.update(&number.to_le_bytes());
-            hasher.update(group.hash());
-        }
-        hasher.finalize().into()
-    }
-
     /// A mark of the current moment: [`Overlay::written_since`] returns the blocks written after it. A mark is only valid
     /// for this overlay, and not after [`Overlay::restore`].
     pub fn mark(&mut self) -> Mark {
@@ -298,12 +286,12 @@ impl Overlay {
     /// order.
     pub fn adopt_block(&mut self, number: u32, hash: Digest, slot: Slot) -> Result<(), DiskError> {
         self.check_block(number, FILLED_COUNTS)?;
-        let group = changed_group(&mut self.groups, number, self.now);
-        if group.blocks.last().is_some_and(|last| last.number >= in_group(number)) {
+        let blocks = changed_blocks((&mut self.groups, &mut self.unhashed), number, self.now);
+        if blocks.last().is_some_and(|last| last.number >= in_group(number)) {
             let reason = "out of order";
             return Err(DiskError::Impossible { number, reason });
         }
-        group.blocks.push(Block {
+        blocks.push(Block {
             number: in_group(number),
             held: Some(Held::Scratch(slot)),
             written: self.now,
@@ -401,12 +389,11 @@ impl Overlay {
     /// Writes inside one block.
     fn write_block(&mut self, number: u32, start: usize, bytes: &[u8]) {
         self.keep(number, bytes.len() == BLOCK_BYTES);
+        self.note_back(number);
         let now = self.now;
-        let group = changed_group(&mut self.groups, number, now);
-        let found = group
-            .blocks
-            .binary_search_by_key(&in_group(number), |block| block.number);
-        let before = found.ok().map(|place| &group.blocks[place]);
+        let blocks = changed_blocks((&mut self.groups, &mut self.unhashed), number, now);
+        let found = blocks.binary_search_by_key(&in_group(number), |block| block.number);
+        let before = found.ok().map(|place| &blocks[place]);
         self.written -= before.map_or(0, Block::counts);
         self.changes += u64::from(before.is_none_or(|block| block.written < now));
         let was_in_memory = before.is_some_and(Block::is_in_memory);
@@ -416,14 +403,14 @@ impl Overlay {
                 number: in_group(number),
                 held: base.map(Held::Memory),
                 written: now,
-                hash: OnceCell::new(),
+                hash: OnceLock::new(),
             };
-            group.blocks.insert(place, block);
+            blocks.insert(place, block);
             place
         });
-        let block = &mut group.blocks[place];
+        let block = &mut blocks[place];
         block.written = now;
-        block.hash = OnceCell::new();
+        block.hash = OnceLock::new();
         block.write(start, bytes);
         self.written += block.counts();
         if block.is_in_memory() && !was_in_memory {
@@ -468,16 +455,26 @@ impl Overlay {
 /// The group of a block that changes `now`.
 fn changed_group(groups: &mut BTreeMap<u32, Group>, number: u32, now: Mark) -> &mut Group {
     let group = groups.entry(number / GROUP_BLOCKS).or_insert_with(|| Group {
-        blocks: Vec::new(),
+        blocks: Arc::default(),
         written: now,
-        hash: OnceCell::new(),
+        hash: OnceLock::new(),
     });
-    (group.written, group.hash) = (now, OnceCell::new());
+    (group.written, group.hash) = (now, OnceLock::new());
     group
 }
 
+/// The blocks of that group.
+fn changed_blocks<'a>(
+    (groups, unhashed): (&'a mut BTreeMap<u32, Group>, &mut BTreeSet<u32>),
+    number: u32,
+    now: Mark,
+) -> &'a mut Vec<Block> {
+    unhashed.insert(number / GROUP_BLOCKS);
+    Arc::make_mut(&mut changed_group(groups, number, now).blocks)
+}
+
 fn block_mut(groups: &mut BTreeMap<u32, Group>, number: u32) -> Option<&mut Block> {
-    let blocks = &mut groups.get_mut(&(number / GROUP_BLOCKS))?.blocks;
+    let blocks = Arc::make_mut(&mut groups.get_mut(&(number / GROUP_BLOCKS))?.blocks);
     let place = blocks.binary_search_by_key(&in_group(number), |block| block.number);
     Some(&mut blocks[place.ok()?])
 }

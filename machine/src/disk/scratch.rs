@@ -53,6 +53,15 @@ pub struct Slots {
     scratch: Box<dyn Scratch>,
     in_memory_max: usize,
     room: Mutex<Room>,
+    /// By the first byte of their hashes, so that nobody has a lock for long.
+    offered: Vec<Mutex<Offered>>,
+}
+
+/// See [`Slots::offer`]. Those that are free again are removed when there are twice as many as after the last time.
+#[derive(Default)]
+struct Offered {
+    slots: BTreeMap<Digest, Weak<Use>>,
+    count_max: usize,
 }
 
 /// A thread that only reads what it borrowed does not lock it: it may have a low priority, and must not hold up a machine.
@@ -68,9 +77,6 @@ struct Room {
     holds_made: u32,
     /// Those that may still exist, ascending.
     holds: Vec<Held>,
-    /// See [`Slots::offer`]. Those that are free again are removed when there are twice as many as after the last time.
-    offered: BTreeMap<Digest, Weak<Use>>,
-    offered_max: usize,
 }
 
 /// What the room knows of a [`Hold`].
@@ -102,6 +108,7 @@ impl Slots {
             scratch,
             in_memory_max,
             room: Mutex::default(),
+            offered: (0..=u8::MAX).map(|_| Mutex::default()).collect(),
         })
     }
 
@@ -135,17 +142,29 @@ impl Slots {
     /// While such a slot is in use, the next block of a disk with that hash shares it, and is not written.
     #[doc(hidden)]
     pub fn offer<'a>(&self, slots: impl Iterator<Item = (Digest, &'a Slot)>) {
-        let mut room = self.room();
-        room.offered
-            .extend(slots.filter_map(|(hash, slot)| Some((hash, Arc::downgrade(slot.0.used.as_ref()?)))));
-        if room.offered.len() > room.offered_max {
-            room.offered.retain(|_, used| used.strong_count() > 0);
-            room.offered_max = 2 * room.offered.len();
+        for (hash, slot) in slots {
+            let mut offered = self.offered(&hash);
+            offered
+                .slots
+                .extend(slot.0.used.as_ref().map(|used| (hash, Arc::downgrade(used))));
+            if offered.slots.len() > offered.count_max {
+                offered.slots.retain(|_, used| used.strong_count() > 0);
+                offered.count_max = 2 * offered.slots.len();
+            }
         }
     }
 
+    fn offered(&self, hash: &Digest) -> MutexGuard<'_, Offered> {
+        self.offered[usize::from(hash[0])]
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) fn take_offered(self: &Arc<Slots>, hash: &Digest) -> Option<Slot> {
-        let (used, slots) = (Some(self.room().offered.remove(hash)?.upgrade()?), Arc::clone(self));
+        let (used, slots) = (
+            Some(self.offered(hash).slots.remove(hash)?.upgrade()?),
+            Arc::clone(self),
+        );
         Some(Slot(Lent { slots, used }))
     }
 

@@ -84,7 +84,9 @@ impl Machine {
             self.cpu.flush(Engine::flush_tlb);
         }
         if random % 11 == 0 {
-            self.update_trees();
+            self.hash_some(usize::MAX);
+            self.begin_updates(crate::ram::Part::ALL);
+            self.hash_some(random as usize % 64);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-use super::leaf::{LEAF_PAGES, Leaf, Mark, ZERO_PAGE};
+use super::leaf::{LEAF_PAGES, Leaf, Mark, ZERO_PAGE, bit, page_hash};
 use crate::Digest;
 
 /// A writer waits while so many pages are saved: 64 MiB.
@@ -16,6 +16,8 @@ pub struct FrozenPage {
     pub hash: Digest,
     /// `None`: it is zero.
     pub contents: Option<Box<[u8]>>,
+    /// It has changed without a write, so digests have another hash of it.
+    pub is_damaged: bool,
 }
 
 #[derive(Default)]
@@ -26,25 +28,72 @@ pub(super) struct Frozen {
 
 struct Rest {
     since: Option<Mark>,
-    /// By their numbers, descending, with a bit for each page that was saved.
-    leaves: Vec<(usize, Arc<Leaf>, u64)>,
-    saved: Vec<FrozenPage>,
+    /// Descending.
+    leaves: Vec<Wanted>,
+    saved: Vec<Saved>,
+}
+
+/// A leaf with pages that a view gives.
+pub(super) struct Wanted {
+    pub number: usize,
+    pub hashes: Option<Arc<Leaf>>,
+    /// The pages that were written after it got these hashes.
+    pub unhashed: u64,
+    pub saved: u64,
+}
+
+struct Saved {
+    number: u64,
+    /// That of the tree, if it has the present one.
+    hash: Option<Digest>,
+    contents: Option<Box<[u8]>>,
+}
+
+impl Saved {
+    fn hashed(self) -> FrozenPage {
+        let hash = self.contents.as_deref().map_or(ZERO_PAGE, page_hash);
+        FrozenPage {
+            number: self.number,
+            hash,
+            contents: self.contents.filter(|_| hash != ZERO_PAGE),
+            is_damaged: self.hash.is_some_and(|it| it != hash),
+        }
+    }
 }
 
 impl Rest {
     /// `None`: the page of the leaf `at` is not wanted, or not any more.
-    fn take(&mut self, at: usize, page: usize, copy: impl FnOnce() -> Box<[u8]>) -> Option<FrozenPage> {
-        let ((_, leaf, taken), bit) = (&mut self.leaves[at], 1 << (page % LEAF_PAGES));
-        let (is_wanted, hash) = (
-            *taken & bit == 0 && leaf.has_changed(page, self.since),
-            *leaf.hash(page),
-        );
-        *taken |= bit;
-        is_wanted.then(|| FrozenPage {
-            number: page as u64,
+    fn take(&mut self, at: usize, page: usize, copy: impl FnOnce() -> Box<[u8]>) -> Option<Saved> {
+        let (leaf, number) = (&mut self.leaves[at], page as u64);
+        (leaf.saved & bit(page) == 0).then(|| leaf.saved |= bit(page))?;
+        let hash = match leaf.unhashed & bit(page) {
+            0 => Some(
+                *leaf
+                    .hashes
+                    .as_ref()
+                    .filter(|it| it.has_changed(page, self.since))?
+                    .hash(page),
+            ),
+            _ => None,
+        };
+        Some(Saved {
+            number,
             hash,
-            contents: (hash != ZERO_PAGE).then(copy),
+            contents: (hash != Some(ZERO_PAGE)).then(copy),
         })
+    }
+
+    /// A few pages, the saved ones first.
+    fn take_some(&mut self, copy: impl Fn(usize) -> Box<[u8]>) -> Option<Vec<Saved>> {
+        if !self.saved.is_empty() {
+            return Some(self.saved.split_off(self.saved.len().saturating_sub(LEAF_PAGES)));
+        }
+        let (first, at) = (self.leaves.last()?.number * LEAF_PAGES, self.leaves.len() - 1);
+        let pages = (first..first + LEAF_PAGES)
+            .filter_map(|page| self.take(at, page, || copy(page)))
+            .collect();
+        self.leaves.pop();
+        Some(pages)
     }
 }
 
@@ -54,8 +103,7 @@ impl Frozen {
     }
 
     /// Wants the pages of the ascending `leaves` that have changed `since`.
-    pub(super) fn begin(&self, leaves: impl Iterator<Item = (usize, Arc<Leaf>)>, since: Option<Mark>) {
-        let mut leaves = Vec::from_iter(leaves.map(|(number, leaf)| (number, leaf, 0)));
+    pub(super) fn begin(&self, mut leaves: Vec<Wanted>, since: Option<Mark>) {
         leaves.reverse();
         let mut rest = self.rest();
         assert!(rest.is_none(), "a memory has one view at a time");
@@ -73,27 +121,25 @@ impl Frozen {
             .wait_while(self.rest(), is_full)
             .unwrap_or_else(PoisonError::into_inner);
         if let Some(rest) = rest.as_mut()
-            && let Ok(at) = rest.leaves.binary_search_by(|leaf| (page / LEAF_PAGES).cmp(&leaf.0))
+            && let Ok(at) = rest
+                .leaves
+                .binary_search_by(|leaf| (page / LEAF_PAGES).cmp(&leaf.number))
             && let Some(page) = rest.take(at, page, copy)
         {
             rest.saved.push(page);
         }
     }
 
-    /// A few pages, the saved ones first. `None`: there are no more. No writer gets past [`Frozen::save`] during a `copy`.
+    /// `None`: there are no more pages. No writer gets past [`Frozen::save`] during a `copy`.
     pub(super) fn next(&self, copy: impl Fn(usize) -> Box<[u8]>) -> Option<Vec<FrozenPage>> {
-        let mut rest = self.rest();
-        let rest = rest.as_mut()?;
-        if !rest.saved.is_empty() {
-            self.has_room.notify_all();
-            return Some(rest.saved.split_off(rest.saved.len().saturating_sub(LEAF_PAGES)));
-        }
-        let (first, at) = (rest.leaves.last()?.0 * LEAF_PAGES, rest.leaves.len() - 1);
-        let pages = (first..first + LEAF_PAGES)
-            .filter_map(|page| rest.take(at, page, || copy(page)))
-            .collect();
-        rest.leaves.pop();
-        Some(pages)
+        let (pages, since) = self.rest().as_mut().map(|rest| (rest.take_some(copy), rest.since))?;
+        self.has_room.notify_all();
+        let pages = pages?.into_iter().map(Saved::hashed);
+        Some(
+            pages
+                .filter(|page| since.is_some() || page.contents.is_some() || page.is_damaged)
+                .collect(),
+        )
     }
 
     pub(super) fn end(&self) {

@@ -6,6 +6,20 @@ pub(super) const LEAF_PAGES: usize = u64::BITS as usize;
 /// Stands for the hash of a page of zeroes.
 pub(super) const ZERO_PAGE: Digest = [0; 32];
 
+/// That of `page` in the word of its leaf.
+pub(super) fn bit(page: usize) -> u64 {
+    1 << (page % LEAF_PAGES)
+}
+
+/// [`ZERO_PAGE`] if it is all zero.
+pub(super) fn page_hash(page: &[u8]) -> Digest {
+    if super::is_zero(page) {
+        ZERO_PAGE
+    } else {
+        blake3::hash(page).into()
+    }
+}
+
 /// A point in a memory's history: see [`Tree::mark`](super::Tree::mark).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Mark(pub(super) u32);
@@ -18,7 +32,7 @@ impl Mark {
 /// Its methods take a page's number in the whole memory.
 #[derive(Clone)]
 pub(super) struct Leaf {
-    hashes: [Digest; LEAF_PAGES],
+    pub hashes: [Digest; LEAF_PAGES],
     changed: [Mark; LEAF_PAGES],
 }
 

@@ -7,14 +7,17 @@
 
 mod frozen;
 mod leaf;
+mod owed;
 mod pages;
 mod resident;
 mod tree;
+mod written;
 
 pub use frozen::FrozenPage;
 pub use leaf::Mark;
 pub use pages::View;
-pub use tree::{Tree, root, root_of};
+pub use tree::{LateHash, Tree, root, root_of};
+pub use written::{Part, SAMPLE_EVERY};
 
 use pages::Pages;
 use std::fs::File;
@@ -92,6 +95,11 @@ impl Ram {
         // SAFETY: the mapping is `length` bytes long, initialized (zero), and lives as long as `self`. The engine, which
         // also writes it, runs only inside `Cpu::run(&mut self)`, and the CPU owns this value.
         unsafe { std::slice::from_raw_parts(self.as_ptr(), self.length) }
+    }
+
+    /// Those of one page.
+    pub fn page(&self, number: usize) -> &[u8; PAGE_BYTES] {
+        &self.bytes().as_chunks().0[number]
     }
 
     /// Puts `bytes` at `offset`, past the engine.

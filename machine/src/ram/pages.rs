@@ -5,13 +5,14 @@
 use std::ffi::c_void;
 use std::ptr::NonNull;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use unicorn_engine_sys::uc_tracked;
 
 use super::PAGE_BYTES;
 use super::frozen::{Frozen, FrozenPage};
-use super::leaf::LEAF_PAGES;
+use super::leaf::{LEAF_PAGES, bit, page_hash};
+use super::owed::Owed;
 
 pub(super) struct Pages {
     pub start: NonNull<u8>,
@@ -19,11 +20,14 @@ pub(super) struct Pages {
     /// A word for each leaf.
     pub written: Box<[AtomicU64]>,
     pub frozen: Frozen,
+    pub owed: Owed,
+    /// The next page to [scrub](super::Tree::scrub).
+    pub scrubbed: AtomicUsize,
 }
 
 // SAFETY: no thread is special to the mapping.
 unsafe impl Send for Pages {}
-// SAFETY: other threads than those of the guest read only through `copy`.
+// SAFETY: other threads than those of the guest read only through `page`.
 unsafe impl Sync for Pages {}
 
 /// The pages that have their `bits` in the word with this `number`, ascending.
@@ -52,25 +56,25 @@ impl Pages {
                 .map(|_| AtomicU64::new(0))
                 .collect(),
             frozen: Frozen::default(),
+            scrubbed: AtomicUsize::new(0),
+            owed: Owed::new(length.div_ceil(PAGE_BYTES * LEAF_PAGES)),
         }
-    }
-
-    pub(super) fn is_written(&self, page: usize) -> bool {
-        self.written[page / LEAF_PAGES].load(Relaxed) >> (page % LEAF_PAGES) & 1 != 0
     }
 
     pub(super) fn before_write(&self, page: usize) {
         // SAFETY: a view wants only pages for which this function has not returned yet.
-        self.frozen.save(page, || unsafe { self.copy(page) });
-        self.written[page / LEAF_PAGES].fetch_or(1 << (page % LEAF_PAGES), Relaxed);
+        self.frozen.save(page, || unsafe { self.page(page) }.into());
+        // SAFETY: the same holds for a digest.
+        self.owed.pay(page, || page_hash(unsafe { self.page(page) }));
+        self.written[page / LEAF_PAGES].fetch_or(bit(page), Relaxed);
     }
 
     /// # Safety
-    /// Nobody writes to the page meanwhile.
-    unsafe fn copy(&self, page: usize) -> Box<[u8]> {
+    /// Nobody writes to the page while the caller reads it.
+    unsafe fn page(&self, page: usize) -> &[u8] {
         assert!(page < self.length / PAGE_BYTES);
         // SAFETY: it is in the mapping.
-        unsafe { std::slice::from_raw_parts(self.start.as_ptr().add(page * PAGE_BYTES), PAGE_BYTES) }.into()
+        unsafe { std::slice::from_raw_parts(self.start.as_ptr().add(page * PAGE_BYTES), PAGE_BYTES) }
     }
 
     /// For an engine, which must not outlive these pages.
@@ -105,7 +109,11 @@ impl Iterator for View {
 
     fn next(&mut self) -> Option<Vec<FrozenPage>> {
         // SAFETY: the page lacks its bit, and a writer would have to save it first.
-        self.0.frozen.next(|page| unsafe { self.0.copy(page) })
+        let pages = self.0.frozen.next(|page| unsafe { self.0.page(page) }.into())?;
+        if let Some(page) = pages.iter().find(|page| page.is_damaged) {
+            self.0.scrubbed.store(page.number as usize, Relaxed);
+        }
+        Some(pages)
     }
 }
 

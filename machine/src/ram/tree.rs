@@ -7,14 +7,18 @@
 //!
 //! The hashes are stored by **branch**, 16 MiB of memory. In a large memory each branch also has a hash over its groups, and the
 //! memory's hash is over those.
+//!
+//! An **update** brings the tree to the moment at which it began, while the guest goes on. Updates end in their order.
 
-use super::leaf::{LEAF_PAGES, Leaf, Mark, ZERO_PAGE};
+use super::frozen::Wanted;
+use super::leaf::{LEAF_PAGES, Leaf, Mark, ZERO_PAGE, bit, page_hash};
 use super::pages::{View, in_word};
-use super::{PAGE_BYTES, Ram, is_zero};
+use super::written::{Part, Written};
+use super::{PAGE_BYTES, Ram};
 use crate::Digest;
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
 
 /// Pages that share a hash.
 const GROUP_PAGES: usize = 16;
@@ -26,21 +30,36 @@ const FLAT_BYTES_MAX: usize = 16 << 30;
 const BRANCH_LEAVES: usize = BRANCH_PAGES / LEAF_PAGES;
 /// Begins what a memory's hash is made from, so that no other hash of ours is over the same bytes.
 const TAG: &[u8] = b"quorate memory 1";
+const PART_TAG: &[u8] = b"quorate part of memory 1";
+/// Hashing a branch's groups takes as long as so many pages.
+const BRANCH_WORK: usize = 3;
+
+/// It is there when its update has ended.
+pub type LateHash = Arc<OnceLock<Digest>>;
 
 /// The hashes of one block of memory, and when each page last changed.
 pub struct Tree {
-    /// A bit for each page that was hashed since the last update began. If the guest writes one again, it mostly goes on doing so.
-    hot: Vec<u64>,
-    /// The next page to [scrub](Tree::scrub).
-    scrubbed: usize,
+    pub written: Written,
+    updates: VecDeque<Update>,
     /// Only those in which a page has ever held something, by their numbers.
     branches: BTreeMap<usize, Branch>,
-    root: Digest,
-    is_root_stale: bool,
+    /// `None`: a page has changed since.
+    root: Option<Digest>,
     /// What pages that are found changed now are marked with.
     now: Mark,
     /// How many pages are not zero.
     used: u64,
+}
+
+struct Update {
+    part: Part,
+    mark: Mark,
+    /// Its remaining pages, by ascending leaves.
+    pages: VecDeque<(usize, u64)>,
+    /// It has the branches before `next_branch`.
+    hasher: blake3::Hasher,
+    next_branch: usize,
+    hash: LateHash,
 }
 
 /// The same of [`BRANCH_PAGES`] pages.
@@ -61,79 +80,125 @@ impl Tree {
     pub fn new(ram: &Ram) -> Self {
         ram.keep_from_children();
         Tree {
-            hot: vec![0; ram.pages.written.len()],
-            scrubbed: 0,
+            written: Written::new(ram),
+            updates: VecDeque::new(),
+
             branches: BTreeMap::new(),
-            root: blake3::hash(TAG).into(),
-            is_root_stale: false,
+            root: None,
             now: Mark(0),
             used: 0,
         }
     }
 
-    /// Hashes all written pages, and returns them in ascending order. Each engine must learn of them before it runs again.
-    pub fn update(&mut self, ram: &Ram) -> Vec<u32> {
-        self.hot.fill(0);
-        let pages = self.hash_ahead(ram, usize::MAX);
-        if std::mem::take(&mut self.is_root_stale) {
-            let mut hasher = blake3::Hasher::new();
-            hasher.update(TAG);
-            for branch in self.branches.values() {
-                hasher.update(branch.hash.as_ref().map_or(branch.groups.as_flattened(), |hash| hash));
-            }
-            self.root = hasher.finalize().into();
+    /// Begins an update of `part`, whose written pages were just [collected](Written::collect).
+    pub fn begin_update(&mut self, ram: &Ram, part: Part) -> LateHash {
+        let stale = &mut self.written.stale;
+        let pages = VecDeque::from_iter(part.leaves(ram).map(|leaf| (leaf, stale[leaf])).filter(|it| it.1 != 0));
+        for (leaf, bits) in &pages {
+            ram.pages.owed.add(*leaf, *bits);
+            stale[*leaf] = 0;
         }
-        pages
+        let (hash, mut hasher) = (LateHash::default(), blake3::Hasher::new());
+        hasher.update(if part == Part::ALL { TAG } else { PART_TAG });
+        self.updates.push_back(Update {
+            part,
+            mark: self.now,
+            pages,
+            hasher,
+            next_branch: 0,
+            hash: Arc::clone(&hash),
+        });
+        hash
     }
 
-    /// The written pages that are not hot.
-    pub fn backlog(&self, ram: &Ram) -> impl Iterator<Item = usize> {
-        let words = ram
-            .pages
-            .written
-            .iter()
-            .zip(&self.hot)
-            .map(|(written, hot)| written.load(Relaxed) & !hot);
-        words
-            .enumerate()
-            .filter(|(_, bits)| *bits != 0)
-            .flat_map(|(number, bits)| in_word(number, bits))
-    }
-
-    /// Does a part of the next update's work: at most `count` pages of the backlog. It returns them in the same way.
-    pub fn hash_ahead(&mut self, ram: &Ram, count: usize) -> Vec<u32> {
-        let (pages, mut groups) = (
-            Vec::from_iter(self.backlog(ram).take(count).map(|page| page as u32)),
-            Vec::new(),
-        );
-        for number in pages.iter().map(|page| *page as usize) {
-            let (hash, before) = (
-                hash_in(ram, number),
-                self.page_hash(number).copied().unwrap_or(ZERO_PAGE),
-            );
-            ram.pages.written[number / LEAF_PAGES].fetch_and(!(1 << (number % LEAF_PAGES)), Relaxed);
-            // A system clears a page before a program fills it.
-            self.hot[number / LEAF_PAGES] |= u64::from(hash != ZERO_PAGE) << (number % LEAF_PAGES);
-            if before == hash {
-                continue;
+    /// Spends `work`, in pages, on its updates. Some is left only if all have ended. Returns the hashed pages that are zero now.
+    pub fn go_on(&mut self, ram: &Ram, work: &mut usize) -> Vec<usize> {
+        let mut zeroes = Vec::new();
+        while let Some(mut update) = self.updates.pop_front_if(|_| *work > 0) {
+            let mut groups = Vec::new();
+            while let Some((leaf, bits)) = update.pages.pop_front_if(|_| *work > 0) {
+                *work = work.saturating_sub(bits.count_ones() as usize);
+                for page in in_word(leaf, bits) {
+                    let hash = ram.pages.owed.take(page, || page_hash(ram.page(page)));
+                    zeroes.extend((hash == ZERO_PAGE && self.is_current(ram, page)).then_some(page));
+                    groups.extend(self.set(page, hash, update.mark).then_some(page / GROUP_PAGES));
+                }
             }
+            groups.dedup();
+            self.hash_above(&groups, has_branch_hashes(ram));
+            match (*work > 0).then(|| self.hash_top(ram, &mut update, work)).flatten() {
+                Some(hash) => update.hash.set(hash).expect("an update ends once"),
+                None => self.updates.push_front(update),
+            }
+        }
+        zeroes
+    }
+
+    /// Returns whether the page has changed.
+    fn set(&mut self, page: usize, hash: Digest, mark: Mark) -> bool {
+        let before = self.page_hash(page).copied().unwrap_or(ZERO_PAGE);
+        if before != hash {
             self.used = self.used + u64::from(hash != ZERO_PAGE) - u64::from(before != ZERO_PAGE);
             self.branches
-                .entry(number / BRANCH_PAGES)
+                .entry(page / BRANCH_PAGES)
                 .or_insert_with(Branch::new)
-                .set(number, hash, self.now);
-            if groups.last() != Some(&(number / GROUP_PAGES)) {
-                groups.push(number / GROUP_PAGES);
-            }
+                .set(page, hash, mark);
         }
-        self.hash_above(&groups, has_branch_hashes(ram));
-        pages
+        before != hash
+    }
+
+    /// The hash of an `update` that has all its pages. `None`: that takes more `work`.
+    fn hash_top(&mut self, ram: &Ram, update: &mut Update, work: &mut usize) -> Option<Digest> {
+        if update.part != Part::ALL {
+            let leaves = update
+                .part
+                .leaves(ram)
+                .filter_map(|number| Some((number, &self.leaf(number)?.0)));
+            for (number, leaf) in leaves.filter(|(_, leaf)| leaf.hashes != Leaf::EMPTY.hashes) {
+                update
+                    .hasher
+                    .update(&record(number, blake3::hash(leaf.hashes.as_flattened()).as_bytes()));
+            }
+            return Some(update.hasher.finalize().into());
+        }
+        if self.root.is_none() {
+            for (number, branch) in self.branches.range(update.next_branch..) {
+                (*work, update.next_branch) = (work.saturating_sub(BRANCH_WORK), number + 1);
+                update
+                    .hasher
+                    .update(branch.hash.as_ref().map_or(branch.groups.as_flattened(), |hash| hash));
+                (*work > 0).then_some(())?;
+            }
+            self.root = Some(update.hasher.finalize().into());
+        }
+        self.root
+    }
+
+    fn leaf(&self, number: usize) -> Option<&(Arc<Leaf>, Mark)> {
+        self.branches.get(&(number / BRANCH_LEAVES))?.leaves[number % BRANCH_LEAVES].as_ref()
+    }
+
+    /// Whether the tree has the hash of the page as it is now.
+    fn is_current(&self, ram: &Ram, page: usize) -> bool {
+        let leaf = page / LEAF_PAGES;
+        (ram.pages.written[leaf].load(Relaxed) | self.written.stale[leaf] | ram.pages.owed.in_leaf(leaf)) & bit(page)
+            == 0
+    }
+
+    /// That hash in any case; `None` for a page of zeroes, and beyond the memory.
+    pub fn current_hash(&self, ram: &Ram, page: usize) -> Option<Digest> {
+        match page >= ram.length / PAGE_BYTES || self.is_current(ram, page) {
+            true => self.page_hash(page).copied(),
+            false => Some(page_hash(ram.page(page))).filter(|hash| *hash != ZERO_PAGE),
+        }
     }
 
     /// Reads the next `count` pages that are not zero. One that has changed without a write counts as written.
     pub fn scrub(&mut self, ram: &Ram, count: usize) {
-        let pages = Vec::from_iter(self.used_from(self.scrubbed).take(count));
-        self.scrubbed = pages.last().filter(|_| pages.len() == count).map_or(0, |last| last + 1);
+        let first = ram.pages.scrubbed.load(Relaxed);
+        let pages = Vec::from_iter(self.used_from(first).take(count));
+        let next = pages.last().filter(|_| pages.len() == count).map_or(0, |last| last + 1);
+        let _ = ram.pages.scrubbed.compare_exchange(first, next, Relaxed, Relaxed); // a view has found a damaged page
         pages
             .into_iter()
             .filter(|page| !self.accounts_for(ram, *page))
@@ -141,7 +206,7 @@ impl Tree {
     }
 
     fn accounts_for(&self, ram: &Ram, page: usize) -> bool {
-        ram.pages.is_written(page) || *self.page_hash(page).unwrap_or(&ZERO_PAGE) == hash_in(ram, page)
+        !self.is_current(ram, page) || *self.page_hash(page).unwrap_or(&ZERO_PAGE) == page_hash(ram.page(page))
     }
 
     /// A page that has changed without a write. This reads all of them.
@@ -152,13 +217,21 @@ impl Tree {
             .find(|page| !self.accounts_for(ram, *page))
     }
 
-    /// The pages of [`Tree::changed_since`]. Nothing may have been written since the last update, and an earlier view must be gone.
+    /// The pages that [`Tree::changed_since`] gives after an update of all memory that has just begun, and perhaps more that were written.
+    /// An earlier view must be gone.
     pub fn freeze(&self, ram: &Ram, mark: Option<Mark>) -> View {
-        assert!(ram.pages.written.iter().all(|bits| bits.load(Relaxed) == 0));
-        ram.pages.frozen.begin(
-            self.leaves_since(mark).map(|(number, leaf)| (number, Arc::clone(leaf))),
-            mark,
-        );
+        let mut changed = self.leaves_since(mark).peekable();
+        let leaves = Part::ALL.leaves(ram).filter_map(|number| {
+            let hashes = changed.next_if(|it| it.0 == number).map(|it| Arc::clone(it.1));
+            let unhashed = ram.pages.owed.in_leaf(number);
+            (hashes.is_some() || unhashed != 0).then_some(Wanted {
+                number,
+                hashes,
+                unhashed,
+                saved: 0,
+            })
+        });
+        ram.pages.frozen.begin(leaves.collect(), mark);
         View(Arc::clone(&ram.pages))
     }
 
@@ -179,7 +252,7 @@ impl Tree {
                 .expect("it has a changed page");
             groups.iter().for_each(|group| branch.hash_group(*group));
             branch.hash = has_branch_hashes.then(|| branch_record(&branch.groups)).flatten();
-            self.is_root_stale = true;
+            self.root = None;
         }
     }
 
@@ -188,9 +261,10 @@ impl Tree {
         self.used * PAGE_BYTES as u64
     }
 
-    /// A mark of this moment: [`Tree::changed_since`] gives what is found changed by later updates. Marks are this tree's
+    /// A mark of this moment: [`Tree::changed_since`] gives what is found changed by updates that begin later. Marks are this tree's
     /// own.
     pub fn mark(&mut self) -> Mark {
+        self.written.mark();
         self.now.0 += 1;
         self.now
     }
@@ -217,11 +291,6 @@ impl Tree {
                 (first.max(number * BRANCH_PAGES)..(number + 1) * BRANCH_PAGES)
                     .filter(|page| branch.page_hash(*page).is_some())
             })
-    }
-
-    /// The hash of the memory as of the last update.
-    pub fn root(&self) -> Digest {
-        self.root
     }
 }
 
@@ -302,19 +371,6 @@ fn branch_record(groups: &[Record]) -> Option<Record> {
     Some(record(number, blake3::hash(groups.as_flattened()).as_bytes()))
 }
 
-fn hash_in(ram: &Ram, page: usize) -> Digest {
-    page_hash(&ram.bytes()[page * PAGE_BYTES..][..PAGE_BYTES])
-}
-
-/// The hash of one page; [`ZERO_PAGE`] if it is all zero.
-fn page_hash(page: &[u8]) -> Digest {
-    if is_zero(page) {
-        ZERO_PAGE
-    } else {
-        blake3::hash(page).into()
-    }
-}
-
 /// The hash over those of the pages of a group that hold something; `None` if none does.
 fn group_hash(pages: impl Iterator<Item = (usize, Digest)>) -> Option<Digest> {
     let mut hasher = blake3::Hasher::new();
@@ -327,156 +383,4 @@ fn group_hash(pages: impl Iterator<Item = (usize, Digest)>) -> Option<Digest> {
 }
 
 #[cfg(test)]
-mod test {
-    use super::super::frozen::SAVED_MAX;
-    use super::*;
-
-    /// A generator of numbers that is good enough to scatter writes (Vigna's xorshift64*).
-    fn random(state: &mut u64) -> usize {
-        *state ^= *state >> 12;
-        *state ^= *state << 25;
-        *state ^= *state >> 27;
-        (state.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 33) as usize
-    }
-
-    #[test]
-    fn kept_current_it_is_what_the_contents_say() {
-        for ahead in [0, 7] {
-            let mut ram = Ram::new(1000 * PAGE_BYTES);
-            let mut tree = Tree::new(&ram);
-            let mut seed = 7;
-            for round in 0..50 {
-                for _ in 0..random(&mut seed) % 40 {
-                    let (page, byte) = (random(&mut seed) % 1000, random(&mut seed) % PAGE_BYTES);
-                    // Often back to zero, and often the same again.
-                    ram.write(page * PAGE_BYTES + byte, &[(random(&mut seed) % 3) as u8]);
-                    if random(&mut seed).is_multiple_of(4) {
-                        ram.write(page * PAGE_BYTES, &[0; PAGE_BYTES]);
-                    }
-                    tree.hash_ahead(&ram, ahead);
-                }
-                tree.update(&ram);
-                assert_eq!(tree.root(), root(&ram), "{ahead}, round {round}");
-                assert_eq!(tree.used_bytes(), (ram.nonzero_pages().count() * PAGE_BYTES) as u64);
-            }
-        }
-    }
-
-    #[test]
-    fn a_large_memory_has_hashes_only_where_it_is_used() {
-        for bytes in [FLAT_BYTES_MAX, 64 << 30] {
-            let mut ram = Ram::new(bytes);
-            let mut tree = Tree::new(&ram);
-            let pages = [0, BRANCH_PAGES - 1, BRANCH_PAGES, bytes / PAGE_BYTES - 1];
-            for (value, page) in [1, 0].into_iter().flat_map(|value| pages.map(|page| (value, page))) {
-                let (mark, before) = (tree.mark(), tree.root());
-                ram.write(page * PAGE_BYTES, &[value]);
-                tree.update(&ram);
-                assert!(tree.root() == root(&ram) && tree.root() != before);
-                assert!(tree.changed_since(Some(mark)).map(|(number, _)| number).eq([page]));
-                assert!(
-                    tree.used_from(1)
-                        .eq(ram.nonzero_pages().map(|it| it.0).filter(|page| *page >= 1))
-                );
-            }
-            assert_eq!((tree.branches.len(), tree.root()), (3, root(&Ram::new(PAGE_BYTES))));
-        }
-    }
-
-    #[test]
-    fn the_longest_memory_of_released_versions_keeps_its_hash() {
-        let mut ram = Ram::new(16 << 30);
-        ram.write((1 << 30) + PAGE_BYTES, &[7; PAGE_BYTES]);
-        let group = blake3::hash(&[&[1][..], blake3::hash(&[7; PAGE_BYTES]).as_bytes()].concat());
-        let all = [b"quorate memory 1", &16384_u64.to_le_bytes()[..], group.as_bytes()].concat();
-        assert_eq!(blake3::hash(&all), root(&ram));
-    }
-
-    #[test]
-    fn what_changed_since_a_mark_makes_the_later_memory() {
-        let mut ram = Ram::new(64 * PAGE_BYTES);
-        let mut tree = Tree::new(&ram);
-        ram.write(3 * PAGE_BYTES, &[1]);
-        ram.write(4 * PAGE_BYTES, &[1]);
-        tree.update(&ram);
-        let mark = tree.mark();
-        ram.write(3 * PAGE_BYTES, &[0]);
-        ram.write(9 * PAGE_BYTES, &[2]);
-        ram.write(4 * PAGE_BYTES, &[1]); // as it was
-        tree.update(&ram);
-        let changed: Vec<_> = tree
-            .changed_since(Some(mark))
-            .map(|(number, hash)| (number, hash.is_some()))
-            .collect();
-        assert_eq!(changed, [(3, false), (9, true)]);
-        let all: Vec<_> = tree.changed_since(None).map(|(number, _)| number).collect();
-        assert_eq!(all, [4, 9]);
-        let later = tree.mark();
-        assert_eq!(tree.changed_since(Some(later)).count(), 0);
-    }
-
-    #[test]
-    fn a_page_that_keeps_changing_waits_for_the_update() {
-        let mut ram = Ram::new(64 * PAGE_BYTES);
-        let mut tree = Tree::new(&ram);
-        for (value, hashed) in [(0, 1), (1, 1), (2, 0)] {
-            ram.write(PAGE_BYTES, &[value]);
-            assert_eq!(tree.hash_ahead(&ram, 9).len(), hashed);
-        }
-        assert_eq!([tree.update(&ram), tree.update(&ram)], [vec![1], vec![]]);
-    }
-
-    #[test]
-    fn a_scrub_finds_a_bit_that_has_flipped_by_itself() {
-        let mut ram = Ram::new(64 * PAGE_BYTES);
-        let mut tree = Tree::new(&ram);
-        ram.write(0, &[1; 10 * PAGE_BYTES]);
-        tree.update(&ram);
-        for page in [9, 8] {
-            // SAFETY: it is in the mapping, and nobody else uses that.
-            unsafe { ram.as_ptr().add(page * PAGE_BYTES).write(3) };
-            assert_eq!(tree.untracked(&ram), Some(page));
-            let found = [(); 3].map(|()| {
-                tree.scrub(&ram, 4);
-                tree.update(&ram).len()
-            });
-            assert_eq!((found, tree.root()), ([0, 0, 1], root(&ram)));
-        }
-    }
-
-    #[test]
-    fn a_view_has_its_moment_and_holds_a_fast_writer_back() {
-        const PAGES: usize = SAVED_MAX + 500;
-        let mut ram = Ram::new(PAGES * PAGE_BYTES);
-        let (mut tree, pages) = (Tree::new(&ram), Arc::clone(&ram.pages));
-        (0..PAGES).for_each(|page| ram.write(page * PAGE_BYTES, &[1]));
-        tree.update(&ram);
-        let (view, hash) = (tree.freeze(&ram, None), hash_in(&ram, 0));
-        let mut found = std::thread::scope(|scope| {
-            scope.spawn(move || (0..PAGES).for_each(|page| ram.write(page * PAGE_BYTES, &[2])));
-            while !pages.is_written(SAVED_MAX - 1) {
-                std::thread::yield_now();
-            }
-            std::thread::sleep(std::time::Duration::from_millis(20));
-            assert!(!pages.is_written(SAVED_MAX));
-            Vec::from_iter(
-                view.flatten()
-                    .map(|page| (page.number, page.hash, page.contents.unwrap()[0])),
-            )
-        });
-        found.sort_unstable();
-        assert!(found.into_iter().eq((0..PAGES as u64).map(|page| (page, hash, 1))));
-    }
-
-    #[test]
-    fn one_bit_anywhere_is_another_memory() {
-        let mut ram = Ram::new(40 * PAGE_BYTES);
-        let before = root(&ram);
-        for place in [0, 17 * PAGE_BYTES + 4095, 40 * PAGE_BYTES - 1] {
-            ram.write(place, &[0x10]);
-            assert_ne!(root(&ram), before);
-            ram.write(place, &[0]);
-        }
-        assert_eq!(root(&ram), before);
-    }
-}
+mod test;

@@ -27,6 +27,12 @@ mod rebuild;
 mod snapshots;
 mod transplant;
 
+#[doc(hidden)]
+pub use {
+    crate::ram::Part,
+    memory::{LateDigest, Turns},
+};
+
 use crate::core::Core;
 use crate::cpu::{ENGINE_ID, Engine, MProfile, MemoryBlock, Register};
 use crate::definition::DefinitionError;

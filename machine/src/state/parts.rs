@@ -10,9 +10,13 @@ mod frozen;
 mod hashed;
 
 #[doc(hidden)]
-pub use {crate::ram::FrozenPage, frozen::FrozenMemory, hashed::Hashed};
+pub use {
+    crate::ram::FrozenPage,
+    frozen::{FrozenDisks, FrozenMemory},
+    hashed::Hashed,
+};
 
-use super::{SNAPSHOT, StateError, digest_of, engine_identity, read_description};
+use super::{SNAPSHOT, StateError, engine_identity, read_description};
 use crate::cpu::{Engine, MemoryBlock};
 use crate::disk::{self, Contents, Overlay, Slot};
 use crate::machine::Machine;
@@ -88,16 +92,15 @@ impl Machine {
     /// The digest, as [`Machine::digest`] gives it, at the cost of what changed since the last call. The first call reads
     /// all memory.
     pub fn current_digest(&mut self) -> Digest {
-        let description = self.description();
-        self.update_trees();
-        let trees = self.cpu.engine().trees();
-        digest_of(&description, trees.iter().map(|(_, tree)| tree.root()))
+        let digest = self.begin_digest(ram::Part::ALL);
+        self.hash_some(usize::MAX);
+        digest.get().expect("all is hashed")
     }
 
     /// A mark of the current moment. Call [`Machine::current_digest`] after the last entry first. A mark is only valid for
     /// this machine, not for another or a restored one.
     pub fn mark(&mut self) -> Mark {
-        self.update_trees();
+        self.begin_updates(ram::Part::ALL);
         let memory = self
             .cpu
             .engine_mut()
@@ -147,15 +150,9 @@ impl Machine {
     ///
     /// This includes each memory block that became zero, and each block that was [removed](REMOVED_BLOCK).
     pub fn changed_since(&self, mark: Option<&Mark>) -> impl Iterator<Item = Block<'_>> {
-        self.memory_since(mark).chain(self.changed_beside_memory(mark))
-    }
-
-    /// The same without the pages that [`Machine::freeze_memory`] gives.
-    #[doc(hidden)]
-    pub fn changed_beside_memory(&self, mark: Option<&Mark>) -> impl Iterator<Item = Block<'_>> {
         let rebuilds = mark.map_or(0, |mark| mark.rebuilds);
         let lost = self.lost_since(rebuilds, self.present_since(mark));
-        self.disks_since(mark).chain(lost)
+        self.present_since(mark).chain(lost)
     }
 
     /// The blocks that a checkpoint at any earlier mark may have: also the pages that have become zero since.
@@ -174,7 +171,8 @@ impl Machine {
 
     /// [`Machine::changed_since`] without the blocks of former hardware.
     fn present_since(&self, mark: Option<&Mark>) -> impl Iterator<Item = Block<'_>> {
-        self.memory_since(mark).chain(self.disks_since(mark))
+        self.memory_since(mark)
+            .chain(self.overlays_since(mark).flat_map(changed_in))
     }
 
     fn memory_since(&self, mark: Option<&Mark>) -> impl Iterator<Item = Block<'_>> {
@@ -197,18 +195,22 @@ impl Machine {
             })
     }
 
-    fn disks_since(&self, mark: Option<&Mark>) -> impl Iterator<Item = Block<'_>> {
+    fn overlays_since(&self, mark: Option<&Mark>) -> impl Iterator<Item = Changes<'_>> {
         let of_disk = move |number: usize| mark.filter(|mark| self.rebuilds.has_kept(number, mark.rebuilds));
-        let disks = (0..).zip(self.system.bus.disks()).flat_map(move |(number, disk)| {
+        let disks = (0..).zip(self.system.bus.disks()).map(move |(number, disk)| {
             let marked = of_disk(number.into()).and_then(|mark| mark.disks.get(usize::from(number))); // not one that was added since
-            changed_in(disk, (number, 0), marked)
+            (disk, (number, 0), marked.copied().unwrap_or(disk::Mark::START))
         });
-        let snapshots = self.layers().flat_map(move |((id, number), layer)| {
+        let snapshots = self.layers().map(move |((id, number), layer)| {
             let disk = number.checked_sub(DISK_LAYERS).map(|layer| usize::from(layer / 2));
             let marked = disk
                 .map_or(mark, of_disk)
                 .and_then(|mark| mark.layers.get(&(id, number)));
-            changed_in(layer, (SNAPSHOT_SPACES + id, u64::from(number) << 32), marked)
+            (
+                layer,
+                (SNAPSHOT_SPACES + id, u64::from(number) << 32),
+                marked.copied().unwrap_or(disk::Mark::START),
+            )
         });
         disks.chain(snapshots)
     }
@@ -228,13 +230,10 @@ impl Machine {
     }
 }
 
-/// The blocks of `overlay` that changed after `mark`. They are those of `space` from number `first` on.
-fn changed_in<'a>(
-    overlay: &'a Overlay,
-    (space, first): (u8, u64),
-    mark: Option<&disk::Mark>,
-) -> impl Iterator<Item = Block<'a>> + use<'a> {
-    let since = mark.copied().unwrap_or(disk::Mark::START);
+/// An overlay, its space and the number of its first block there, and the mark after which its changes are wanted.
+type Changes<'a> = (&'a Overlay, (u8, u64), disk::Mark);
+
+fn changed_in((overlay, (space, first), since): Changes<'_>) -> impl Iterator<Item = Block<'_>> {
     let removed = overlay.removed_since(since).map(|number| (number, None));
     overlay
         .written_since(since)

@@ -49,6 +49,7 @@ impl Machine {
         }
         rebuilds.disk_changes += changes - next.disk_changes();
         std::mem::swap(&mut self.snapshots, &mut next.snapshots);
+        next.snapshots.knows_uncopied = false;
         next.set_revision(self.revision);
         next.keep_for_snapshots();
         next.catch_up(self.now);

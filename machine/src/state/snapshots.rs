@@ -9,7 +9,7 @@
 
 use super::{StateError, read_description};
 use crate::disk::Overlay;
-use crate::ram::PAGE_BYTES;
+use crate::ram::{PAGE_BYTES, Part};
 use crate::snapshots::{Copying, DISK_LAYERS, LayerId, SNAPSHOTS_MAX, Snapshot, SnapshotInfo, Snapshots};
 use crate::{Activity, AgreedTime, Digest, Machine, SnapshotAction};
 
@@ -45,7 +45,7 @@ impl Machine {
         let is_free = |id: &u8| listed.all.iter().all(|snapshot| snapshot.id != *id);
         match (action, found, (0..SNAPSHOTS_MAX as u8).find(is_free)) {
             (SnapshotAction::Create { real_ns }, None, Some(id)) if listed.copying.is_none() => {
-                listed.copying = Some(Copying::default());
+                (listed.copying, self.snapshots.knows_uncopied) = (Some(Copying::default()), false);
                 listed.all.push(Snapshot {
                     name: name.to_owned(),
                     id,
@@ -143,34 +143,41 @@ impl Machine {
 
     /// Copies at most `pages_max` pages that differ from those of snapshot `id`. Returns whether the pass has ended.
     fn copy_memory(&mut self, id: u8, copying: &mut Copying, mut pages_max: u64) -> bool {
-        self.update_trees();
-        let (engine, (first_block, first_page)) = (self.cpu.engine(), std::mem::take(&mut copying.next));
-        for (index, tree) in engine.trees() {
-            let block = u16::try_from(*index).expect("a board has few blocks of memory");
+        self.collect_written(Part::ALL);
+        if !std::mem::replace(&mut self.snapshots.knows_uncopied, true) {
+            for (block, tree, _) in self.cpu.engine_mut().trees_mut() {
+                let kept = self
+                    .snapshots
+                    .memory
+                    .get(&(id, block as u16))
+                    .into_iter()
+                    .flat_map(Overlay::blocks);
+                tree.written.forget_copies(kept.map(|(page, _)| page as usize));
+            }
+        }
+        let (first_block, first_page) = std::mem::take(&mut copying.next);
+        for (index, tree, (_, ram)) in self.cpu.engine_mut().trees_mut() {
+            let block = u16::try_from(index).expect("a board has few blocks of memory");
             if block < first_block {
                 continue;
             }
             let layer = self.snapshots.memory((id, block));
-            let first = if block == first_block { first_page } else { 0 };
-            let mut used = tree.used_from(first as usize).map(|page| page as u32).peekable();
-            let mut kept = layer.first_block_from(first);
-            while let Some(page) = used.peek().copied().into_iter().chain(kept).min() {
-                let hash = used.next_if_eq(&page).and_then(|_| tree.page_hash(page as usize));
-                if kept == Some(page) {
-                    kept = page.checked_add(1).and_then(|next| layer.first_block_from(next));
+            let mut next = if block == first_block { first_page as usize } else { 0 };
+            while let Some(page) = tree.written.next_uncopied(next) {
+                let (number, hash) = (page as u32, tree.current_hash(ram, page));
+                if layer.block_hash(number) != hash.as_ref() {
+                    if pages_max == 0 {
+                        copying.next = (block, number);
+                        return false;
+                    }
+                    (pages_max, copying.pages) = (pages_max - 1, copying.pages.saturating_add(1));
+                    match hash {
+                        Some(hash) => layer.put_page(number, ram.page(page), hash),
+                        None => layer.remove(number),
+                    }
                 }
-                if layer.block_hash(page) == hash {
-                    continue;
-                }
-                if pages_max == 0 {
-                    copying.next = (block, page);
-                    return false;
-                }
-                (pages_max, copying.pages) = (pages_max - 1, copying.pages.saturating_add(1));
-                match hash {
-                    Some(hash) => layer.put_page(page, engine.page(*index, page as usize), *hash),
-                    None => layer.remove(page),
-                }
+                tree.written.note_copied(page);
+                next = page + 1;
             }
         }
         true

@@ -28,6 +28,7 @@ impl Machine {
             std::mem::swap(old, new);
         }
         std::mem::swap(&mut self.snapshots, &mut next.snapshots);
+        next.snapshots.knows_uncopied = false;
         next.load_whole_description(description)?;
         next.catch_up(definition.start);
         Ok(next)

@@ -25,3 +25,4 @@ mod registers_on_qemu;
 mod snapshots;
 mod speed;
 mod strict;
+mod turns;

@@ -139,6 +139,7 @@ fn frozen_memory_stays_while_the_guest_goes_on_and_changes_no_digest() {
     let [mut machine, mut plain] = [(); 2].map(|()| Machine::new(&definition).unwrap());
     let mut mark = None;
     for entries in entries().chunks(4) {
+        machine.current_digest();
         let frozen = machine.freeze_memory(mark.as_ref());
         let expected = Vec::from_iter(
             machine

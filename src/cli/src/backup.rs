@@ -126,6 +126,7 @@ fn make(arguments: &BackupArgs, directory: &Path, file: &Path) -> Result<(), Fai
     }
     yield_to_others();
     let copy = &Directory::of(&config.state_dir, &config.cluster.machine);
+    wait_for_checkpoint(&config);
     wait_for_hardware(&config, copy)?;
     let (texts, files) = settings::gather(file, &config)?;
     let origin = Origin {
@@ -264,12 +265,31 @@ fn check_directory(directory: &Path) -> Result<(), Failure> {
     }
 }
 
+/// Without one, the backup has more of the log, and is as whole.
+fn wait_for_checkpoint(config: &Config) {
+    let waits = || {
+        admin::Client::connect(&config.admin.socket)
+            .and_then(admin::Client::awaits_checkpoint)
+            .unwrap_or(false)
+    };
+    if waits() {
+        eprintln!("waiting for a new checkpoint, so that a restore need not replay for long");
+        while waits() {
+            std::thread::sleep(CHECKPOINT_WITHIN / 60);
+        }
+    }
+}
+
 /// A backup has the files of the present hardware, so its checkpoint must be of that, too.
 fn wait_for_hardware(config: &Config, copy: &Directory) -> Result<(), Failure> {
     let (Some(hardware), Some(genesis), begun) = (config.cluster.hardware(), copy.genesis(), Instant::now()) else {
         return Ok(());
     };
-    while Plan::best(copy, &genesis, None).first.index.0 <= hardware.entry {
+    let is_old = || Plan::best(copy, &genesis, None).first.index.0 <= hardware.entry;
+    if is_old() {
+        let _ = admin::Client::connect(&config.admin.socket).and_then(admin::Client::wish_checkpoint); // the wait fails then
+    }
+    while is_old() {
         if begun.elapsed() > CHECKPOINT_WITHIN {
             let what = "this node has no checkpoint since the guest got other hardware";
             return Err(Failure::new(

@@ -57,7 +57,7 @@ pub(super) struct CheckArgs {
 }
 
 pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<(), Failure> {
-    let (status, Measured { paths, hosts }) =
+    let (status, Measured { paths, hosts, writes }) =
         match admin::Client::connect(&config.admin.socket).and_then(admin::Client::whole_status) {
             Ok((status, measured)) => (Ok(status), measured),
             Err(error) => (Err(error), Measured::default()),
@@ -78,6 +78,7 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
     findings.extend(service::ownership(config));
     findings.extend(status.ok().and_then(recovery::checkpoint));
     findings.extend(status.iter().flat_map(|status| slow::findings(status, &hosts)));
+    findings.extend(writes.iter().map(slow::wear));
     findings.extend(status.ok().and_then(recovery::copy));
     let standing = recovery::standing(config, arguments.time_limit);
     let needs_recovery = standing.as_ref().is_some_and(|it| it.verdict == Verdict::Wrong);

@@ -130,7 +130,7 @@ pub(super) fn recover(arguments: &RecoverArgs, config: &Config) -> Result<(), Fa
         ..own
     };
     let recovered = runtime()?.block_on(own.recover())?;
-    let notes = quorate_store::notes::Notes::beside(own.directory.path());
+    let notes = own.directory.notes();
     if let Some(damage) = notes.summary().filter(|_| remains.is_none()) {
         eprintln!("on this host, {damage}: see docs/how-to/damage.md");
     }

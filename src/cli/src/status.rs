@@ -14,7 +14,7 @@ use quorate_node::admin::probes::{Measured, PathStatus};
 use quorate_node::admin::{
     CheckpointStatus, EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Process, Status, StoppedMachine, word,
 };
-use quorate_node::load::HostCondition;
+use quorate_node::load::{HostCondition, HostWrites};
 use quorate_protocol::log::AgreedTime;
 use quorate_protocol::replica::Readiness;
 use serde::Serialize;
@@ -50,7 +50,7 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
     if arguments.from_database || arguments.store.is_named() {
         return database::from_database(arguments, config);
     }
-    let (mut status, Measured { paths, hosts }) = arguments.socket.connect(config)?.whole_status()?;
+    let (mut status, Measured { paths, hosts, writes }) = arguments.socket.connect(config)?.whole_status()?;
     if arguments.json {
         // The first release's name of this counter. Metrics have only one name, so that their sum is right.
         let dropped = &mut status.edge.dropped;
@@ -63,13 +63,18 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
             tolerance,
             paths,
             hosts,
+            writes,
         });
     }
+    let writes: String = writes
+        .iter()
+        .map(|it| format!("Host {} writes {}.\n", it.host, it.rate))
+        .collect();
     let show_members = |tolerance| super::member::show(&status.store_members, &tolerance);
     let members = status.tolerance().map(show_members).unwrap_or_default();
     print(
         format!(
-            "{}\n{}{}{}{members}",
+            "{}\n{}{}{}{writes}{members}",
             show(&status),
             show_nodes(&status.nodes),
             show_paths(&paths),
@@ -89,6 +94,8 @@ struct Judged {
     paths: Vec<PathStatus>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     hosts: Vec<HostCondition>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    writes: Vec<HostWrites>,
 }
 
 fn show_slow(hosts: &[HostCondition]) -> String {
@@ -363,6 +370,12 @@ pub(super) fn show_checkpoints(status: &Status) -> Option<String> {
     };
     if all.is_overdue() {
         text += ": overdue";
+    } else if all.every_s >= 60 {
+        let _ = write!(
+            text,
+            "; at the present need, the next comes when it is {} min old",
+            all.every_s.div_ceil(60)
+        );
     }
     if all.unstored_bytes >= 1 << 20 {
         let _ = write!(text, "; the guest has written {} MiB since", all.unstored_bytes >> 20);

@@ -14,3 +14,5 @@ pub mod mounts;
 pub mod space;
 pub mod text;
 pub mod tls;
+#[doc(hidden)]
+pub mod writes;

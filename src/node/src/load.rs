@@ -73,6 +73,16 @@ pub struct HostCondition {
     pub slow: Vec<Slow>,
 }
 
+/// What the node, the member and etcd write on one host.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostWrites {
+    /// Its name.
+    pub host: String,
+    /// All three together.
+    #[serde(flatten)]
+    pub rate: quorate_host::writes::Rate,
+}
+
 /// Judges the `loads` of the nodes that are heard. `is_apart`: they are meant to be far from each other.
 pub(crate) fn judge(loads: &[(NodeId, &Load)], is_apart: bool, name: impl Fn(NodeId) -> String) -> Vec<HostCondition> {
     let slow_links = |load: &Load| {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use quorate_host::writes::{REMEDY, Rate};
 use quorate_protocol::log::{Entry, Index, Log, LogError, Row};
 
 use crate::etcd::status;
@@ -12,8 +13,8 @@ use crate::{AnyLog, Missing, Store, postgres};
 /// Entries by which the log's growth is told.
 const SAMPLE: u32 = 256;
 const DAY_NS: f64 = 86_400e9;
-/// Thirty times the default interval.
-const CHECKPOINT_AGE_S_MAX: u64 = 300;
+/// With the default budget, only a guest that keeps changing more than 16 GB of memory waits longer.
+const CHECKPOINT_AGE_S_MAX: u64 = 7200;
 
 /// Checks the database at `url` from this host, and how fast the log of `machine` grows, if it exists.
 ///
@@ -62,15 +63,15 @@ async fn growth(log: &AnyLog) -> Result<Option<Finding>, LogError> {
     let entries = rows.iter().map(|row| row.entry.len() as u64).sum();
     let log_bytes = per_day(entries, time(last).saturating_sub(time(first)));
     let stored = log.agreed().await?;
-    let stored_bytes = match &stored[..] {
-        [first, later @ .., last] => {
-            let brought = later.iter().chain([last]).map(|header| header.bytes).sum();
-            per_day(brought, last.at_ns.saturating_sub(first.at_ns))
-        }
-        _ => 0.0,
-    };
+    let over_ns = stored
+        .first()
+        .map_or(0, |oldest| time(last).saturating_sub(oldest.at_ns));
+    let (stored_bytes, over_s) = (
+        per_day(stored.iter().skip(1).map(|header| header.bytes).sum(), over_ns),
+        over_ns / 1_000_000_000,
+    );
     let found = format!(
-        "log {}, checkpoints {} a day before compression; {} checkpoints are kept, and the log since the oldest of them",
+        "log {}, checkpoints {} a day before compression, measured over {over_s} s; {} checkpoints are kept, and the log since the oldest of them",
         megabytes(log_bytes),
         megabytes(stored_bytes),
         stored.len()
@@ -80,10 +81,18 @@ async fn growth(log: &AnyLog) -> Result<Option<Finding>, LogError> {
         None => log.tail(Index(0), 1).await?.first().map_or(0, time),
     };
     let age_s = time(last).saturating_sub(newest_ns) / 1_000_000_000;
+    if (Rate {
+        bytes_per_day: stored_bytes as u64,
+        over_s,
+    })
+    .wears_out()
+    {
+        return Ok(Some(Finding::new("written", found, Verdict::Look, REMEDY)));
+    }
     if age_s <= CHECKPOINT_AGE_S_MAX {
         return Ok(Some(Finding::good("written", found)));
     }
     let found = format!("{found}; none was confirmed in the last {age_s} s");
-    let remedy = "unless `every_s` in [checkpoint] explains that, run `quorate check`";
+    let remedy = "unless `every_s` or `budget_gb_per_day` in [checkpoint] explains that, run `quorate check`";
     Ok(Some(Finding::new("written", found, Verdict::Look, remedy)))
 }

@@ -8,11 +8,10 @@
 //! 1. No block is in both halves of an [`Undo`].
 //! 2. A block that leaves an overlay is remembered, because checkpoints have it: see [`Overlay::removed_since`].
 
-use std::cell::OnceCell;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use super::{Block, GROUP_BLOCKS, Held, Mark, Overlay, changed_group, in_group};
+use super::{Block, GROUP_BLOCKS, Held, Mark, Overlay, SPILLED_AT_ONCE, changed_blocks, in_group};
 use crate::Digest;
 use crate::disk::{BLOCK_BYTES, Disk, IMAGE_BYTES_MAX, Slots};
 
@@ -23,7 +22,7 @@ pub(super) struct Past {
     undos: BTreeMap<u8, Undo>,
     /// The newest snapshot.
     newest: Option<u8>,
-    /// By groups: when a block was last removed, and a bit for each block that ever was. Not state.
+    /// By groups: when a block was last removed, and a bit for each block that was. Not state.
     removed: BTreeMap<u32, (Mark, [u64; 4])>,
 }
 
@@ -36,7 +35,7 @@ struct Undo {
 }
 
 /// What a block holds, and its hash if that is known.
-type Taken = (Option<Held>, OnceCell<Digest>);
+type Taken = (Option<Held>, OnceLock<Digest>);
 
 impl Undo {
     fn has(&self, number: u32) -> bool {
@@ -46,7 +45,7 @@ impl Undo {
     fn put(&mut self, number: u32, block: Option<Taken>) {
         match block {
             Some(block) => self.written.put_block(number, block),
-            None => self.unwritten.put_block(number, (None, OnceCell::new())),
+            None => self.unwritten.put_block(number, (None, OnceLock::new())),
         }
     }
 
@@ -156,13 +155,21 @@ impl Overlay {
     /// Removes a block, whether it is there or not.
     pub(crate) fn remove(&mut self, number: u32) {
         if self.take_block(number).is_none() {
-            self.note_removed(number);
+            self.note_removed(number / GROUP_BLOCKS, [in_group(number)]);
         }
+    }
+
+    pub(crate) fn remove_all(&mut self) {
+        for (high, group) in std::mem::take(&mut self.groups) {
+            self.note_removed(high, group.blocks.iter().map(|block| block.number));
+        }
+        self.clear();
     }
 
     /// Stores `contents`, which are not all zero and have this `hash`.
     pub(crate) fn put_page(&mut self, number: u32, contents: &[u8; BLOCK_BYTES], hash: Digest) {
         self.put_block(number, (Some(Held::Memory(Box::new(*contents))), hash.into()));
+        self.spill_down_to(SPILLED_AT_ONCE); // nobody reads it soon
     }
 
     /// A block is about to change. If it `is_replaced` as a whole, its contents need no copy.
@@ -181,6 +188,17 @@ impl Overlay {
             .put(number, block);
     }
 
+    /// Spares [`Overlay::removed_since`] a block that is there again.
+    pub(super) fn note_back(&mut self, number: u32) {
+        let group = number / GROUP_BLOCKS;
+        if let Some((_, bits)) = self.past.removed.get_mut(&group) {
+            bits[usize::from(in_group(number)) / 64] &= !(1 << (number % 64));
+            if *bits == [0; 4] {
+                self.past.removed.remove(&group);
+            }
+        }
+    }
+
     fn copy_block(&self, number: u32) -> Option<Taken> {
         let block = self.block(number)?;
         let held = block.contents().map(|it| Held::Memory(Box::new(*it.bytes())));
@@ -189,28 +207,27 @@ impl Overlay {
 
     fn take_block(&mut self, number: u32) -> Option<Taken> {
         self.block(number)?;
-        let blocks = &mut changed_group(&mut self.groups, number, self.now).blocks;
+        let blocks = changed_blocks((&mut self.groups, &mut self.unhashed), number, self.now);
         let block = blocks.remove(blocks.partition_point(|block| block.number < in_group(number)));
         if blocks.is_empty() {
             self.groups.remove(&(number / GROUP_BLOCKS));
         }
         self.written -= block.counts();
-        self.note_removed(number);
+        self.note_removed(number / GROUP_BLOCKS, [in_group(number)]);
         Some((block.held, block.hash))
     }
 
-    fn note_removed(&mut self, number: u32) {
-        let (at, bits) = self
-            .past
-            .removed
-            .entry(number / GROUP_BLOCKS)
-            .or_insert((self.now, [0; 4]));
+    fn note_removed(&mut self, group: u32, blocks: impl IntoIterator<Item = u8>) {
+        let (at, bits) = self.past.removed.entry(group).or_insert((self.now, [0; 4]));
         *at = self.now;
-        bits[usize::from(in_group(number)) / 64] |= 1 << (number % 64);
+        blocks
+            .into_iter()
+            .for_each(|low| bits[usize::from(low) / 64] |= 1 << (low % 64));
     }
 
     fn put_block(&mut self, number: u32, (held, hash): Taken) {
         self.take_block(number);
+        self.note_back(number);
         let held = held.map(|held| match held {
             Held::Scratch(slot) if slot.lend().number_in(&self.disk.slots).is_none() => {
                 Held::Memory(Box::new(slot.lend().read()))
@@ -225,7 +242,7 @@ impl Overlay {
         };
         self.written += block.counts();
         self.recent.extend(block.is_in_memory().then_some(number));
-        let blocks = &mut changed_group(&mut self.groups, number, self.now).blocks;
+        let blocks = changed_blocks((&mut self.groups, &mut self.unhashed), number, self.now);
         blocks.insert(blocks.partition_point(|other| other.number < block.number), block);
         self.spill_down_to(self.disk.slots.in_memory_max());
     }

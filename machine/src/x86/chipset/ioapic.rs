@@ -69,6 +69,10 @@ impl IoApic {
         entry & MASKED == 0 && Delivery::of(entry) == Delivery::External
     }
 
+    pub(super) fn masks(&self, input: usize) -> bool {
+        self.entries[input][0] & MASKED != 0
+    }
+
     pub(super) fn end(&mut self, vector: u8) {
         for [low, _] in self.entries.iter_mut().filter(|[low, _]| *low as u8 == vector) {
             *low &= !IN_SERVICE;

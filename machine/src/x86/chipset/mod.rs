@@ -238,6 +238,12 @@ impl Chipset {
         self.settle(pulses);
     }
 
+    /// False: the HPET has taken the PIT's line, or both controllers mask it.
+    pub fn hears_pit(&self) -> bool {
+        self.hpet.route(1) != self.hpet.route(0)
+            && !(self.pic.masks_timer() && self.io_apic.masks(TIMER_INPUT as usize))
+    }
+
     pub fn next_event(&self) -> Option<AgreedTime> {
         let local = self.each.iter().filter_map(|vcpu| vcpu.apic.next_event());
         let due = local.chain(self.hpet.next_event()).min().filter(|_| !self.off)?;

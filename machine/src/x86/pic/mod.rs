@@ -190,6 +190,10 @@ impl Chip {
 }
 
 impl Pic {
+    pub(crate) fn masks_timer(&self) -> bool {
+        self.chips[0].mask & 1 != 0
+    }
+
     /// Reset: the levels of the lines stay, as devices drive them.
     pub fn reset(&mut self) {
         let lines = self.lines();

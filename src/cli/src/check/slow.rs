@@ -1,7 +1,7 @@
-//! Why a cluster falls behind.
+//! Why a cluster falls behind, and whether it wears its disks out.
 
 use quorate_node::admin::{NodeState, Status, word};
-use quorate_node::load::{HostCondition, Part, Slow};
+use quorate_node::load::{HostCondition, HostWrites, Part, Slow};
 use quorate_store::{Finding, Verdict};
 
 /// A line for all that is slow, unless the cluster keeps up nevertheless.
@@ -19,6 +19,16 @@ pub(super) fn findings(status: &Status, hosts: &[HostCondition]) -> Vec<Finding>
     hosts
         .flat_map(|host| host.slow.iter().map(|slow| finding(&host.node, slow)))
         .collect()
+}
+
+pub(super) fn wear(HostWrites { host, rate }: &HostWrites) -> Finding {
+    let verdict = if rate.wears_out() { Verdict::Look } else { Verdict::Good };
+    Finding::new(
+        &format!("writes on {host}"),
+        rate.to_string(),
+        verdict,
+        quorate_host::writes::REMEDY,
+    )
 }
 
 fn falls_behind(status: &Status) -> bool {

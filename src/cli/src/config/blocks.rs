@@ -6,7 +6,7 @@ use quorate_store::etcd::status;
 use crate::waiting::runtime;
 use crate::{Exit, Failure};
 
-/// Refuses to leave the blocks on the nodes while a member may not know that. Returns a note if a key is set that this store ignores.
+/// Refuses to leave the blocks on the nodes while a member may not know that. Returns a note if a key is set that has no effect.
 pub(super) fn check(config: &Config, wanted: &SharedSettings, changes: &[Difference]) -> Result<&'static str, Failure> {
     let sets = |key: &str| changes.iter().any(|it| it.key == key && it.after.is_some());
     let cluster = &config.cluster;
@@ -37,6 +37,11 @@ pub(super) fn check(config: &Config, wanted: &SharedSettings, changes: &[Differe
         }
         Store::Postgresql(_) if sets("checkpoint.sql_blocks") => {
             Ok("a database ignores sql_blocks: its key is database_blocks\n")
+        }
+        _ if sets("checkpoint.budget_gb_per_day")
+            && wanted.0.get("checkpoint").is_some_and(|it| it.get("every_s").is_some()) =>
+        {
+            Ok("budget_gb_per_day has no effect until you remove every_s\n")
         }
         _ => Ok(""),
     }

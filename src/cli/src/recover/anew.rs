@@ -10,7 +10,7 @@ use quorate_membership::recovery::{Action, Command, Refusal, may_begin};
 use quorate_store::etcd::standing::has_archive;
 use quorate_store::etcd::status;
 use quorate_store::etcd::url::Url;
-use quorate_store::member::{archive_file, found_file, order_recovery};
+use quorate_store::member::{archive_url, found_file, order_recovery};
 use quorate_store::{self as store, AnyLog, Missing, Store as _};
 
 use super::{Own, Recovered, last_entry, lock};
@@ -68,7 +68,7 @@ impl Own<'_> {
         let _lock =
             lock(self.config)?.ok_or_else(|| Failure::unchanged(Exit::Temporary, why, "wait until it has ended"))?;
         self.check_others_are_heard()?;
-        let url = format!("sqlite:{}", archive_file(state_dir, machine).display());
+        let url = archive_url(state_dir, machine);
         if let Ok(archive) = store::open(&url, machine, self.arguments.time_limit, Missing::Refuse).await {
             self.salvage(&archive).await?;
         }
@@ -77,7 +77,7 @@ impl Own<'_> {
             "the store has no quorum, so this would begin a new one: switch off the hosts that are only cut off";
         self.judge(archive.as_ref().map(|(log, standing)| (log, standing)))
             .await
-            .inspect_err(|_| self.remains.iter().for_each(|_| eprintln!("{warning}")))?;
+            .inspect_err(|_| eprintln!("{warning}"))?;
         drop(archive);
         let (file, begun) = (found_file(state_dir, machine), Instant::now());
         let unwritable = |error| Failure::of_file(&error, format!("{}: {error}", file.display()));

@@ -13,7 +13,7 @@ use quorate_guest::recovery::restore::Plan;
 use quorate_guest::state::Guest;
 use quorate_host::build;
 use quorate_protocol::log::{Entry, Lease, Log};
-use quorate_store::member::archive_file;
+use quorate_store::member::archive_url;
 use quorate_store::{self as store, AnyLog, Missing, Store};
 
 use super::{FORMER_TIMEOUT, Own};
@@ -78,7 +78,7 @@ impl Own<'_> {
         }
         let lock = crate::node_files::lock(config, &self.directory)?;
         self.check_others_are_stopped()?;
-        let archive = format!("sqlite:{}", archive_file(&config.state_dir, machine).display());
+        let archive = archive_url(&config.state_dir, machine);
         let runtime = runtime()?;
         for url in self
             .built_in()

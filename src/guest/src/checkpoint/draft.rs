@@ -117,18 +117,20 @@ impl Draft {
     /// Takes a draft of `guest`, whose digest was just computed; `base`: a checkpoint and the mark that was taken there.
     #[must_use]
     pub fn take(guest: &Guest, digest: StateDigest, base: Option<(Index, &Mark)>, record: &mut Record) -> Draft {
-        let blocks = guest.changed_since(base.map(|(_, mark)| mark));
-        Draft::of_blocks(guest, digest, (base.map(|(index, _)| index), blocks), record)
+        let ((base, mark), StateDigest { index, digest }) = (base.unzip(), digest);
+        let mut draft = Draft {
+            index,
+            digest,
+            ..Draft::outline(guest, base, record)
+        };
+        draft.add(guest.changed_since(mark));
+        draft
     }
 
-    /// The same with only these `blocks`.
-    pub(crate) fn of_blocks<'a>(
-        guest: &Guest,
-        digest: StateDigest,
-        (base, blocks): (Option<Index>, impl Iterator<Item = Block<'a>>),
-        record: &mut Record,
-    ) -> Draft {
-        let (mut places, mut contents, mut lent) = (Vec::new(), Vec::new(), Vec::new());
+    pub(crate) fn add<'a>(&mut self, blocks: impl Iterator<Item = Block<'a>>) {
+        let Draft {
+            places, contents, lent, ..
+        } = self;
         for block in blocks {
             let place = Place {
                 space: space_number(block.space),
@@ -144,16 +146,20 @@ impl Draft {
                 None => places.push(place),
             }
         }
+    }
+
+    /// It lacks its blocks and its digest.
+    pub(crate) fn outline(guest: &Guest, base: Option<Index>, record: &mut Record) -> Draft {
         record.shorten();
         Draft {
-            index: digest.index,
+            index: guest.applied(),
             at_ns: guest.time().0,
-            digest: digest.digest,
+            digest: [0; 32],
             base,
             description: guest.describe(),
-            places,
-            contents,
-            lent,
+            places: Vec::new(),
+            contents: Vec::new(),
+            lent: Vec::new(),
             readable: ReadableState {
                 registers: registers(guest),
                 devices: devices(guest),

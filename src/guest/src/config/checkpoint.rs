@@ -1,8 +1,15 @@
-//! The table `[checkpoint]` as written. It has two keys more than [`Checkpoints`], which others can build.
+//! The table `[checkpoint]` as written. It has three keys more than [`Checkpoints`], which others can build.
 
+use quorate_protocol::replica::Budget;
 use serde::Deserialize;
 
 use super::{Bounded, Checkpoints, Config, Store};
+use quorate_store::Retention;
+
+/// With the log, that lets an SSD which bears 600 TB last for seven years.
+const BUDGET_GB: i64 = 200;
+/// Each checkpoint that comes by need may have all of the memory.
+const KEPT_BY_NEED: u64 = 2;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -12,6 +19,8 @@ pub(super) struct CheckpointTable {
     keep_s: Option<Bounded<0, 31_536_000>>,
     keep_mb: Option<Bounded<0, 100_000_000>>,
     log_max_mb: Option<Bounded<0, 100_000_000>>,
+    #[serde(rename = "budget_gb_per_day")]
+    _budget: Option<Bounded<1, 1_000_000>>,
     #[serde(rename = "sql_blocks")]
     _sql_blocks: Option<bool>,
     #[serde(rename = "database_blocks")]
@@ -32,6 +41,41 @@ impl CheckpointTable {
 }
 
 impl Config {
+    fn named(&self, key: &str) -> Option<&toml::Value> {
+        self.shared.0.get("checkpoint")?.get(key)
+    }
+
+    /// Which checkpoints are kept.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn retention(&self) -> Retention {
+        let retention = self.cluster.checkpoint.retention();
+        match self.checkpoint_budget().is_some() && self.named("keep").is_none() {
+            true => Retention {
+                count: KEPT_BY_NEED,
+                ..retention
+            },
+            false => retention,
+        }
+    }
+
+    /// `None`: the settings name an interval.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn checkpoint_budget(&self) -> Option<Budget> {
+        let Checkpoints {
+            every_s, log_max_mb, ..
+        } = self.cluster.checkpoint;
+        let gb = self
+            .named("budget_gb_per_day")
+            .and_then(toml::Value::as_integer)
+            .unwrap_or(BUDGET_GB);
+        (self.named("every_s").is_none() && every_s == Checkpoints::default().every_s).then(|| Budget {
+            bytes_per_day: gb.unsigned_abs() * 1_000_000_000,
+            log_bytes_max: Some(log_max_mb.get() * 1_000_000).filter(|bytes| *bytes > 0),
+        })
+    }
+
     /// Whether only the nodes' copies have the blocks of checkpoints.
     #[doc(hidden)]
     #[must_use]
@@ -48,6 +92,6 @@ impl Config {
             Store::Postgresql(_) => "database_blocks",
             Store::Etcd(_) => "sql_blocks",
         };
-        self.shared.0.get("checkpoint")?.get(key)?.as_bool()
+        self.named(key)?.as_bool()
     }
 }

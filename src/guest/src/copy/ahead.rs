@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use machine::disk::{BLOCK_BYTES, Hold, Lent};
-use machine::state::parts::{FrozenMemory, FrozenPage, Mark, Space};
+use machine::disk::{BLOCK_BYTES, Hold, Lent, Slot};
+use machine::state::parts::{FrozenDisks, FrozenMemory, FrozenPage, Mark, Space};
 use quorate_protocol::log::{Entry, Index, Row, StateDigest};
 use quorate_store::{Place, space_number};
 use tracing::debug;
@@ -15,12 +15,13 @@ use super::{LocalCopy, PagesInFile, Taken};
 use crate::checkpoint::{Draft, Record};
 use crate::state::Guest;
 
-/// 8 MiB. So much is also written at a time.
-const COPIED_MAX: usize = 2048;
+/// 4 MiB. So much is also written at a time.
+const COPIED_MAX: usize = 1024;
 
-/// A draft that lacks the memory. Only this part stops the guest.
+/// A draft that lacks its blocks and its digest. Only this part stops the guest.
 pub struct Begun {
     draft: Draft,
+    disks: FrozenDisks,
     memory: FrozenMemory,
     row: Row,
     hold: Hold,
@@ -31,29 +32,22 @@ impl Begun {
     pub fn new(
         copy: &LocalCopy,
         (guest, entry): (&mut Guest, &Entry),
-        digest: StateDigest,
         base: Option<(Index, &Mark)>,
         record: &mut Record,
     ) -> Begun {
         let (base, mark) = base.unzip();
         guest.machine_mut().spill_to(&copy.slots);
-        let memory = guest.machine_mut().freeze_memory(mark);
-        let draft = Draft::of_blocks(
-            guest,
-            digest,
-            (base, guest.machine().changed_beside_memory(mark)),
-            record,
-        );
         Begun {
-            draft,
-            memory,
+            draft: Draft::outline(guest, base, record),
+            disks: guest.machine_mut().freeze_disks(mark),
+            memory: guest.machine_mut().freeze_memory(mark),
             row: entry.to_row_again(),
             hold: copy.slots.hold(),
         }
     }
 }
 
-/// Pages of the guest's memory that are in the file already, because the last draft had them.
+/// Pages of the guest's memory that are in the file already, because the last draft had all of them.
 #[derive(Default)]
 pub struct Ahead {
     written: Arc<PagesInFile>,
@@ -72,18 +66,28 @@ impl Ahead {
         base: Option<(Index, &Mark)>,
         record: &mut Record,
     ) -> Taken {
-        let begun = Begun::new(copy, (guest, entry), digest, base, record);
-        self.finish(copy, begun, || true).expect("it always goes on")
+        let begun = Begun::new(copy, (guest, entry), base, record);
+        self.finish(copy, begun, || true, || Some(digest))
+            .expect("it always goes on")
     }
 
-    /// Adds the memory. After each write to the file, it asks whether it `goes_on`.
-    pub(super) fn finish(&mut self, copy: &LocalCopy, begun: Begun, goes_on: impl Fn() -> bool) -> Option<Taken> {
+    /// Adds the blocks, and then the `digest`. After each write to the file, it asks whether it `goes_on`.
+    pub(super) fn finish(
+        &mut self,
+        copy: &LocalCopy,
+        begun: Begun,
+        goes_on: impl Fn() -> bool,
+        digest: impl FnOnce() -> Option<StateDigest>,
+    ) -> Option<Taken> {
         let Begun {
             mut draft,
+            disks,
             memory,
             row,
             hold,
         } = begun;
+        draft.add(disks.blocks());
+        drop(disks);
         if copy.base() != copy.checkpoint() {
             self.written = Arc::default(); // they may be what is damaged
         }
@@ -95,7 +99,11 @@ impl Ahead {
             .filter(|(_, lent)| copy.is_listed() && lent.number_in(&copy.slots).is_some());
         let on_disks: BTreeMap<[u8; 32], &Lent> = on_disks.map(|(place, lent)| (place.hash, lent)).collect();
         let (mut written, mut copied) = (PagesInFile::new(), Vec::new());
-        for FrozenPage { number, hash, contents } in memory.flatten() {
+        let mut is_damaged = false;
+        for FrozenPage {
+            number, hash, contents, ..
+        } in memory.flatten().inspect(|page| is_damaged |= page.is_damaged)
+        {
             let number = number.cast_signed();
             let earlier = self
                 .written
@@ -111,30 +119,45 @@ impl Ahead {
                 (Some(bytes), None) => {
                     copied.push((place(number, hash), bytes));
                     if copied.len() == COPIED_MAX {
-                        write(copy, &mut copied, &mut written);
+                        let slots = write(copy, &mut copied, &mut written);
                         goes_on().then_some(())?;
+                        if copy.is_listed() {
+                            copy.file.uncache(&slots); // no upload reads them
+                        }
                     }
                 }
             }
         }
-        draft.contents.reserve_exact(copied.len() * BLOCK_BYTES);
-        for (place, bytes) in copied {
-            draft.places.push(place);
-            draft.contents.extend_from_slice(&bytes);
-        }
-        draft.lent.extend(
-            written
-                .iter()
-                .map(|(number, (hash, slot))| (place(*number, *hash), slot.lend())),
-        );
-        self.written = Arc::new(written);
+        add_memory(&mut draft, copied, &written);
+        draft.digest = digest()?.digest;
+        let pages = Arc::new(written);
+        // The next draft's hold keeps these slots. That pays only if most of them stay as they are.
+        self.written = if draft.base.is_none() {
+            Arc::clone(&pages)
+        } else {
+            Arc::default()
+        };
         Some(Taken {
             snapshot: Arc::new(draft),
             row,
-            pages: Arc::clone(&self.written),
+            pages,
+            is_damaged,
             hold: Arc::new(hold),
         })
     }
+}
+
+fn add_memory(draft: &mut Draft, copied: Vec<(Place, Box<[u8]>)>, written: &PagesInFile) {
+    draft.contents.reserve_exact(copied.len() * BLOCK_BYTES);
+    for (place, bytes) in copied {
+        draft.places.push(place);
+        draft.contents.extend_from_slice(&bytes);
+    }
+    draft.lent.extend(
+        written
+            .iter()
+            .map(|(number, (hash, slot))| (place(*number, *hash), slot.lend())),
+    );
 }
 
 fn place(number: i64, hash: [u8; 32]) -> Place {
@@ -145,10 +168,12 @@ fn place(number: i64, hash: [u8; 32]) -> Place {
     }
 }
 
-/// If the disk is full, these and all further `pages` stay copied, and keeping the checkpoint says so.
-fn write(copy: &LocalCopy, pages: &mut Vec<(Place, Box<[u8]>)>, written: &mut PagesInFile) {
+/// Returns their slots. If the disk is full, these and all further `pages` stay copied, and keeping the checkpoint says so.
+fn write(copy: &LocalCopy, pages: &mut Vec<(Place, Box<[u8]>)>, written: &mut PagesInFile) -> Vec<u32> {
+    let mut numbers = Vec::new();
     match copy.store(&Vec::from_iter(pages.iter().map(|(_, bytes)| &**bytes))) {
         Ok(slots) => {
+            numbers.extend(slots.iter().map(Slot::number));
             copy.offer(pages.iter().map(|(place, _)| place.hash).zip(&slots));
             written.extend(
                 pages
@@ -159,4 +184,5 @@ fn write(copy: &LocalCopy, pages: &mut Vec<(Place, Box<[u8]>)>, written: &mut Pa
         }
         Err(error) => debug!(%error, "the guest's memory cannot be written into the node's copy"),
     }
+    numbers
 }

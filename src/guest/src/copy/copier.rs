@@ -20,6 +20,9 @@ use crate::checkpoint::LoadError;
 
 /// The journal is synchronized this often.
 const TICK: Duration = Duration::from_secs(1);
+/// Blocks go to the disk in pieces of this size, because the log's commits wait behind each. While there are such, it looks more often.
+const WRITE_BACK_BYTES: u64 = 4 << 20;
+const WRITE_BACK_EVERY: Duration = Duration::from_millis(20);
 /// How long the database is tried.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -203,9 +206,18 @@ impl Work {
     fn run(&mut self, queue: &Receiver<Job>) {
         let settled = self.copy.settle();
         self.report(settled);
-        let mut due = Instant::now() + TICK;
+        let (mut due, mut busy_until) = (Instant::now() + TICK, Instant::now());
         loop {
-            let first = match queue.recv_timeout(due.saturating_duration_since(Instant::now())) {
+            if self.copy.unsynced_bytes() >= WRITE_BACK_BYTES {
+                self.copy.file.write_back();
+                busy_until = Instant::now() + 10 * TICK;
+            }
+            let longest = if Instant::now() < busy_until {
+                WRITE_BACK_EVERY
+            } else {
+                TICK / 4
+            };
+            let first = match queue.recv_timeout(due.saturating_duration_since(Instant::now()).min(longest)) {
                 Err(RecvTimeoutError::Timeout) => None,
                 job => Some(job.unwrap_or(Job::End)),
             };

@@ -321,7 +321,9 @@ impl Directory {
         })
     }
 
-    pub(crate) fn notes(&self) -> Notes {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn notes(&self) -> Notes {
         Notes::beside(&self.0)
     }
 

@@ -11,8 +11,12 @@ use std::time::Duration;
 pub use super::ahead::Begun;
 use super::{Ahead, LocalCopy, Taken};
 use crate::checkpoint::Draft;
+use crate::state::LateDigest;
 
 const LOOK_EVERY: Duration = Duration::from_millis(1);
+
+/// A draft, its digest, and whether this node uploads it.
+type Job = (Begun, LateDigest, bool);
 
 /// For the main loop.
 pub enum News {
@@ -26,7 +30,7 @@ pub enum News {
 #[derive(Default)]
 pub struct Progress {
     news: Mutex<Option<News>>,
-    /// The present draft waits for the disk.
+    /// The present draft waits for the disk or for its digest.
     is_long: AtomicBool,
     ends: AtomicBool,
 }
@@ -43,15 +47,15 @@ impl Progress {
 pub enum Wait {
     /// It does not.
     Never,
-    /// Only for a draft that needs no disk.
+    /// Only for a draft that waits for nothing itself.
     Briefly,
-    /// For any draft.
+    /// For any draft. Its digest must be complete.
     UntilDone,
 }
 
 /// The thread's handle. Dropping it gives up the present draft.
 pub struct Drafter {
-    thread: Option<(Sender<(Begun, bool)>, JoinHandle<()>)>,
+    thread: Option<(Sender<Job>, JoinHandle<()>)>,
     done: Receiver<Taken>,
     progress: Arc<Progress>,
     is_busy: bool,
@@ -61,22 +65,33 @@ impl Drafter {
     /// # Panics
     /// The host cannot make a thread.
     pub fn start(copy: Arc<LocalCopy>) -> Drafter {
-        let ((jobs, queue), (give, done)) = (channel::<(Begun, bool)>(), channel()); // each has one draft at most
+        let ((jobs, queue), (give, done)) = (channel::<Job>(), channel()); // each has one draft at most
         let progress = Arc::<Progress>::default();
         let shared = Arc::clone(&progress);
         let work = move || {
             let mut ahead = Ahead::default();
-            for (begun, uploads) in queue {
+            for (begun, digest, uploads) in queue {
                 let goes_on = || {
                     shared.is_long.store(true, Ordering::Relaxed);
                     *shared.news() = uploads.then_some(News::More);
-                    copy.file.write_back();
                     !shared.ends.load(Ordering::Relaxed)
                 };
-                let Some(taken) = ahead.finish(&copy, begun, goes_on) else {
+                let wait = || {
+                    while digest.get().is_none() && goes_on() {
+                        std::thread::sleep(LOOK_EVERY);
+                    }
+                    digest.get()
+                };
+                let write_back = || goes_on().then(|| copy.file.write_back()).is_some();
+                let Some(taken) = ahead.finish(&copy, begun, write_back, wait) else {
                     return;
                 };
-                let draft = uploads.then(|| Arc::clone(&taken.snapshot));
+                if taken.is_damaged {
+                    tracing::error!(
+                        "a page of the guest has changed by itself, so this node leaves a checkpoint out; check this host's memory"
+                    );
+                }
+                let draft = (uploads && !taken.is_damaged).then(|| Arc::clone(&taken.snapshot));
                 let _ = give.send(taken); // the handle outlives this thread
                 *shared.news() = Some(News::Done(draft));
             }
@@ -101,11 +116,11 @@ impl Drafter {
     }
 
     /// Hands over a draft, which this node perhaps `uploads`.
-    pub fn finish(&mut self, begun: Begun, uploads: bool) {
+    pub fn finish(&mut self, begun: Begun, digest: LateDigest, uploads: bool) {
         self.progress.is_long.store(false, Ordering::Relaxed);
         self.is_busy = true;
         if let Some((jobs, _)) = &self.thread {
-            let _ = jobs.send((begun, uploads)); // `collect` finds that the thread is gone
+            let _ = jobs.send((begun, digest, uploads)); // `collect` finds that the thread is gone
         }
     }
 
@@ -122,7 +137,7 @@ impl Drafter {
                 Err(RecvTimeoutError::Timeout) => break,
                 taken => {
                     self.is_busy = false;
-                    return Some(taken.expect("the thread for drafts runs"));
+                    return Some(taken.expect("the thread for drafts runs")).filter(|taken| !taken.is_damaged);
                 }
             }
         }

@@ -63,8 +63,8 @@ pub use reached::Reached;
 #[doc(hidden)]
 pub use room::make_room;
 
-/// Blocks of each disk that a node has in memory: 16 MiB. They are written at every snapshot, while the guest stands still.
-const IN_MEMORY_MAX: usize = 4096;
+/// Blocks of each disk that a node has in memory: 8 MiB. They are written at every draft, while the guest stands still.
+const IN_MEMORY_MAX: usize = 2048;
 /// So many free slots keep their space, because the next checkpoint needs them: 64 MiB. Of the others, 1 GiB is discarded at a time.
 const SPARE_SLOTS: usize = 16 << 10;
 const DISCARDED_AT_ONCE: usize = 256 << 10;
@@ -118,6 +118,8 @@ pub struct Taken {
     row: Row,
     /// Owners of the pages of memory that it has borrowed.
     pages: Arc<PagesInFile>,
+    /// A bit has flipped in one of its pages, so it does not have its digest.
+    is_damaged: bool,
     hold: Arc<Hold>,
 }
 
@@ -169,6 +171,13 @@ impl LocalCopy {
     #[must_use]
     pub fn base(&self) -> Option<Index> {
         self.checkpoint().filter(|_| !self.needs_all.load(Ordering::Relaxed))
+    }
+
+    /// What the host's disk has yet to take of its blocks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unsynced_bytes(&self) -> u64 {
+        self.file.unsynced_bytes()
     }
 
     fn give_up_index(&self, error: &io::Error) {

@@ -334,19 +334,19 @@ async fn a_draft_keeps_its_moment_while_the_guest_overwrites_its_memory() {
     while node.guest.changed_since(None).count() < 6000 {
         (entry, state) = (site.run(&mut node, vec![]), node.guest.current_digest());
     }
-    let expected = Draft::take(&node.guest, state, None, &mut Record::default());
-    let begun = drafter::Begun::new(
-        &node.copy,
-        (&mut node.guest, &entry),
-        state,
-        None,
-        &mut Record::default(),
-    );
+    let mut twin = Site::new().await;
+    (0..entry.index.0 + 9).for_each(|_| drop(twin.0.run(&mut twin.1, vec![])));
+    (0..9).for_each(|_| entry = site.run(&mut node, vec![]));
+    twin.1.guest.current_digest();
+    assert_ne!(state, node.guest.digest());
+    let expected = Draft::take(&twin.1.guest, node.guest.digest(), None, &mut Record::default());
+    let digest = node.guest.begin_digest(machine::state::Part::ALL);
+    let begun = drafter::Begun::new(&node.copy, (&mut node.guest, &entry), None, &mut Record::default());
     (0..3 * entry.index.0).for_each(|_| drop(site.run(&mut node, vec![])));
-    drafter.finish(begun, true);
+    drafter.finish(begun, digest, true);
     let taken = loop {
         site.run(&mut node, vec![]);
-        node.guest.machine_mut().hash_ahead(300);
+        node.guest.machine_mut().hash_some(300);
         if let Some(taken) = drafter.collect(drafter::Wait::Never) {
             break taken;
         }
@@ -358,7 +358,7 @@ async fn a_draft_keeps_its_moment_while_the_guest_overwrites_its_memory() {
                 .map(|(at, it)| (at.number, (at.hash, it.bytes().to_vec()))),
         )
     };
-    assert!(blocks(&taken.snapshot) == blocks(&expected));
+    assert!(blocks(&taken.snapshot) == blocks(&expected) && taken.snapshot.digest == expected.digest);
     assert_eq!(node.guest.current_digest(), node.guest.digest());
 }
 

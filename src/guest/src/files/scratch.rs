@@ -6,11 +6,11 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use machine::disk::{BLOCK_BYTES, Scratch};
-use nix::fcntl::{FallocateFlags, fallocate};
+use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise};
 use tracing::{debug, error};
 
 /// EX_TEMPFAIL of sysexits.h: the service starts the node again.
@@ -34,6 +34,7 @@ pub(crate) struct ScratchFile {
     mend: Mutex<Option<Mend>>,
     /// Of a write-back, until a sync reports it. The kernel does so only once.
     failure: Mutex<Option<io::Error>>,
+    unsynced_bytes: AtomicU64,
 }
 
 impl ScratchFile {
@@ -51,6 +52,7 @@ impl ScratchFile {
                 .collect(),
             mend: Mutex::default(),
             failure: Mutex::default(),
+            unsynced_bytes: AtomicU64::new(0),
         }
     }
 
@@ -96,22 +98,42 @@ impl ScratchFile {
     /// Waits until all that was written is on the disk.
     pub(crate) fn sync(&self) -> io::Result<()> {
         let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
-        failure.take().map_or_else(|| self.file.sync_data(), Err)
+        failure.take().map_or_else(|| self.sync_data(), Err)
     }
 
     /// The same in the middle of much writing. The log's commits would wait behind gigabytes that the kernel writes at once.
     pub(crate) fn write_back(&self) {
         let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
-        *failure = self.file.sync_data().err().or(failure.take());
+        *failure = self.sync_data().err().or(failure.take());
+    }
+
+    /// The caller has the lock of `failure`.
+    fn sync_data(&self) -> io::Result<()> {
+        let (bytes, synced) = (self.unsynced_bytes(), self.file.sync_data());
+        self.unsynced_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        synced
+    }
+
+    pub(crate) fn unsynced_bytes(&self) -> u64 {
+        self.unsynced_bytes.load(Ordering::Relaxed)
     }
 
     /// Writes blocks, the first of them at `first`.
     pub(crate) fn store(&self, first: u32, contents: &[u8]) -> io::Result<()> {
         self.file.write_all_at(contents, offset(first))?;
+        self.unsynced_bytes.fetch_add(contents.len() as u64, Ordering::Relaxed);
         for (sum, of_block) in self.sums(first, contents) {
             sum.store(of_block, Ordering::Release);
         }
         Ok(())
+    }
+
+    /// Takes these blocks, which are on the disk, out of the host's cache.
+    pub(crate) fn uncache(&self, numbers: &[u32]) {
+        for run in numbers.chunk_by(|number, next| number + 1 == *next) {
+            let (at, bytes) = (offset(run[0]).cast_signed(), (run.len() * BLOCK_BYTES) as i64);
+            let _ = posix_fadvise(&self.file, at, bytes, PosixFadviseAdvice::POSIX_FADV_DONTNEED); // it is only advice
+        }
     }
 
     /// Makes holes of these ascending blocks. A file system that cannot do that keeps them.

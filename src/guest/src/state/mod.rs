@@ -12,6 +12,7 @@
 
 mod change;
 mod device_config;
+mod digest;
 mod error;
 mod inputs;
 mod network;
@@ -31,7 +32,7 @@ use std::net::IpAddr;
 use machine::state::parts::{Block, Mark};
 use machine::strict::{Accesses, HalError};
 use machine::{Definition, Machine, State};
-use quorate_protocol::log::{ActRef, AgreedTime, Entry, Index, NodeId, Payload, StateDigest};
+use quorate_protocol::log::{ActRef, AgreedTime, Entry, Index, NodeId, Payload};
 use quorate_protocol::replica::Activity;
 use quorate_protocol::replica::cluster_state::{ClusterEvent, ClusterState};
 
@@ -41,6 +42,8 @@ use network::Networks;
 use people::People;
 
 pub use device_config::{DeviceConfig, DeviceConfigError};
+#[doc(hidden)]
+pub use digest::LateDigest;
 pub use error::GuestError;
 pub use network::{Dropped, Translation};
 pub use network_config::NetworkConfig;
@@ -466,41 +469,6 @@ impl Guest {
     /// The VLANs in which the guest has sent, of each transparent network card.
     pub fn vlans(&self) -> impl Iterator<Item = (u8, &BTreeSet<u16>)> {
         self.networks.vlans()
-    }
-
-    /// The digest of all of it. Costs a pass over the guest's memory; [`Guest::current_digest`] gives the same.
-    #[must_use]
-    pub fn digest(&self) -> StateDigest {
-        self.digest_with(self.machine.digest())
-    }
-
-    /// The digest of the whole guest. Only changes since the last call are hashed.
-    pub fn current_digest(&mut self) -> StateDigest {
-        let machine = self.machine.current_digest();
-        self.networks.settle();
-        self.digest_with(machine)
-    }
-
-    fn digest_with(&self, machine: machine::Digest) -> StateDigest {
-        let mut hash = blake3::Hasher::new();
-        hash.update(&machine);
-        self.networks.digest(&mut hash);
-        let rest = (self.networks.waiting(), &self.cluster_state, &self.people);
-        let rest = match &self.changes {
-            Some(changes) => postcard::to_stdvec(&(rest, &changes.device_configs)),
-            None => postcard::to_stdvec(&rest),
-        };
-        let rest = rest.expect("plain data: postcard cannot refuse it");
-        hash.update(&self.outputs);
-        hash.update(&(rest.len() as u64).to_le_bytes()).update(&rest);
-        hash.update(&self.chain);
-        if let Some(Stopped { index, why }) = &self.stopped {
-            hash.update(&index.0.to_le_bytes()).update(why.as_bytes());
-        }
-        StateDigest {
-            index: self.applied,
-            digest: *hash.finalize().as_bytes(),
-        }
     }
 
     /// The machine, to look at.

@@ -152,14 +152,16 @@ impl Networks {
     }
 
     /// Adds the digest of each to `hash`, without the answers that wait.
-    pub(super) fn digest(&self, hash: &mut blake3::Hasher) {
+    pub(super) fn digested(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
         for attached in &self.0 {
-            match &attached.network {
-                Network::Nat(nat) => hash.update(&nat.digest()),
-                Network::L2(owners) => hash.update(&owners.digest()),
-            };
-            hash.update(&attached.port.as_ref().map(saved_port).unwrap_or_default());
+            bytes.extend(match &attached.network {
+                Network::Nat(nat) => nat.digest(),
+                Network::L2(owners) => owners.digest(),
+            });
+            bytes.extend(attached.port.as_ref().map(saved_port).unwrap_or_default());
         }
+        bytes
     }
 
     /// Makes the next digests cheap.

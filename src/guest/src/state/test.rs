@@ -15,6 +15,7 @@ use quorate_protocol::log::signing::NodeKey;
 use quorate_protocol::log::{Act, Button, Operator};
 
 use super::*;
+use quorate_protocol::log::StateDigest;
 
 fn fresh(genesis: &Entry) -> Guest {
     let mut guest = Guest::new(&definition(), &[NetworkConfig::L2], None, genesis).unwrap();

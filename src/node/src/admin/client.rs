@@ -290,6 +290,25 @@ impl Client {
         self.ask(request)
     }
 
+    /// Whether a backup should wait for a checkpoint. Ask again until it need not.
+    ///
+    /// # Errors
+    /// See [`Client::status`].
+    #[doc(hidden)]
+    pub fn awaits_checkpoint(mut self) -> Result<bool, AdminError> {
+        self.ask(&super::any_request::AnyRequest::Checkpoint { always: false })
+    }
+
+    /// Asks for a checkpoint, unless the settings name an interval.
+    ///
+    /// # Errors
+    /// See [`Client::status`].
+    #[doc(hidden)]
+    pub fn wish_checkpoint(mut self) -> Result<(), AdminError> {
+        self.ask::<bool>(&super::any_request::AnyRequest::Checkpoint { always: true })
+            .map(drop)
+    }
+
     fn ask<T: DeserializeOwned>(&mut self, request: &impl Serialize) -> Result<T, AdminError> {
         let mut line = serde_json::to_vec(request).expect("requests have string keys and no custom code");
         line.push(b'\n');

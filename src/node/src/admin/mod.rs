@@ -8,6 +8,7 @@
 //! This module contains the protocol, the server and the client. The node's runtime produces the answers
 //! ([`AdminBackend`]), and `cli` prints them.
 
+mod any_request;
 pub mod client;
 #[doc(hidden)]
 pub mod drill;
@@ -93,6 +94,11 @@ pub trait AdminBackend: Send + Sync + 'static {
     #[doc(hidden)]
     fn probes(&self) -> Option<&probes::Probes> {
         None
+    }
+    /// Whether a backup should wait for a checkpoint, which the node then asks for. With `always`, it asks in any case.
+    #[doc(hidden)]
+    fn checkpoint(&self, _always: bool) -> impl Future<Output = Result<bool, Refusal>> + Send {
+        async { Ok(false) }
     }
     /// Ask all nodes for a round of a drill.
     #[doc(hidden)]

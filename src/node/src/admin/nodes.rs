@@ -143,7 +143,7 @@ pub struct CheckpointStatus {
 /// How far checkpoints are behind the guest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckpointsStatus {
-    /// Seconds between two, by the settings.
+    /// Seconds from the newest to the next one: by the settings, or by need.
     pub every_s: u64,
     /// Agreed time since the newest confirmed one, or since the log began.
     pub age_ms: u64,

@@ -64,6 +64,8 @@ pub struct Measured {
     pub paths: Vec<PathStatus>,
     /// The hosts whose nodes are heard.
     pub hosts: Vec<HostCondition>,
+    /// This host, and the witnesses.
+    pub writes: Vec<crate::load::HostWrites>,
 }
 
 /// The answer to [`Request::Status`](super::Request::Status).

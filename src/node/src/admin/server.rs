@@ -16,6 +16,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::any_request::AnyRequest;
 use super::probes::{Instructions, WholeStatus};
 use super::{AdminBackend, AdminError, CONSOLE_PORT, Feed, Received, Refusal, Reply, Request, UNKNOWN_REQUEST};
 use crate::screen::{self, Access};
@@ -142,10 +143,11 @@ async fn answer<B: AdminBackend>(stream: UnixStream, backend: &B) -> io::Result<
     let mut line = Vec::new();
     let mut bounded = (&mut stream).take(REQUEST_BYTES_MAX);
     timeout(REQUEST_MAX, bounded.read_until(b'\n', &mut line)).await??;
-    let request = match serde_json::from_slice(&line) {
-        Ok(request) => request,
-        Err(_) if let Ok(request) = serde_json::from_slice(&line) => {
-            return reply(stream.get_mut(), backend.drill(request).await).await;
+    let request = match AnyRequest::parse(&line) {
+        Ok(AnyRequest::Released(request)) => *request,
+        Ok(AnyRequest::Drill(request)) => return reply(stream.get_mut(), backend.drill(request).await).await,
+        Ok(AnyRequest::Checkpoint { always }) => {
+            return reply(stream.get_mut(), backend.checkpoint(always).await).await;
         }
         Err(error) => {
             return reply::<()>(stream.get_mut(), Err(Refusal(format!("{UNKNOWN_REQUEST}: {error}")))).await;

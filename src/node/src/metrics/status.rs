@@ -252,7 +252,7 @@ impl Collected {
             gauge(to, "checkpoint_age", help, Some(Unit::Seconds), seconds(age_ms))?;
         }
         let Some(all) = status.checkpoints else { return Ok(()) };
-        let help = "Configured interval between checkpoints";
+        let help = "Present interval between checkpoints";
         gauge(to, "checkpoint_interval", help, Some(Unit::Seconds), all.every_s as f64)?;
         let help = "Bytes that the guest has written to its disks since the newest agreed checkpoint";
         gauge(

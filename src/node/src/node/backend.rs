@@ -63,6 +63,7 @@ pub(super) enum Call {
     Offer(Payload, oneshot::Sender<Result<(), Refusal>>),
     Drain(Option<Duration>, bool, oneshot::Sender<Result<(), Refusal>>),
     Undrain,
+    Checkpoint(bool, oneshot::Sender<bool>),
     Drill(DrillRequest, oneshot::Sender<Result<Consent, Refusal>>),
     Move(Box<MoveNotice>, oneshot::Sender<Result<MoveChecks, Refusal>>),
     Readmit(String, Option<Box<Order>>, ReadmitReply),
@@ -90,6 +91,7 @@ impl fmt::Debug for Call {
             Call::Drain(back_after, ..) => write!(to, "drain, back after {back_after:?}"),
             Call::Move(notice, _) => write!(to, "{notice:?}"),
             Call::Undrain => to.write_str("undrain"),
+            Call::Checkpoint(..) => to.write_str("checkpoint"),
             Call::Drill(request, _) => write!(to, "{request:?}"),
             Call::Readmit(node, ..) => write!(to, "readmit {node}"),
         }
@@ -195,6 +197,12 @@ impl AdminBackend for Backend {
 
     async fn undrain(&self) -> Result<(), Refusal> {
         self.call(Call::Undrain).await
+    }
+
+    async fn checkpoint(&self, always: bool) -> Result<bool, Refusal> {
+        let (reply, answer) = oneshot::channel();
+        self.call(Call::Checkpoint(always, reply)).await?;
+        answer.await.map_err(|_| stopping())
     }
 
     async fn drill(&self, request: DrillRequest) -> Result<Consent, Refusal> {
@@ -396,8 +404,9 @@ pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call
     match call {
         Call::Status(reply) => {
             node.post_paths();
-            let hosts = node.hosts();
+            let (hosts, writes) = (node.hosts(), node.writes());
             node.admin.probes.get().measured.hosts = hosts;
+            node.admin.probes.get().measured.writes = writes;
             drop(reply.send(status(node))); // the client hung up: nobody to tell
         }
         Call::Digest(at, reply) => node.executor.command(Command::Digest { at, reply })?,
@@ -439,6 +448,11 @@ pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call
             }
         }
         Call::Undrain => node.undrain()?,
+        Call::Checkpoint(true, reply) => {
+            node.replica.wish_checkpoint();
+            let _ = reply.send(true); // the client hung up: nobody to tell
+        }
+        Call::Checkpoint(false, reply) => drop(reply.send(node.awaits_checkpoint())),
         Call::Drill(request, reply) => node.ask_for_round(request, reply),
         Call::Move(notice, reply) => {
             let linked = status(node).peers.into_iter().filter(|peer| peer.link_up);

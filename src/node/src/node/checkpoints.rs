@@ -11,10 +11,12 @@ use quorate_protocol::log::{AgreedTime, Index, Log, Payload};
 use quorate_protocol::replica::{Event, Readiness, Written};
 use quorate_store::heartbeats::Heartbeats;
 use quorate_store::{AGREED, Store};
+use tokio::sync::mpsc;
 use tracing::{error, info, warn};
 
-use super::executor::{Command, Report};
+use super::executor::{Command, Notice, Report, RunningGuest};
 use super::uploader::Uploaded;
+use super::wishes::Wishes;
 use super::{Node, Stop, watched};
 use crate::admin::CheckpointsStatus;
 
@@ -34,14 +36,20 @@ pub(super) struct Checkpoints {
     /// The node parts, and last got on with that then.
     parts_since: Option<Instant>,
     uploaded_at: Option<Instant>,
+    pub(super) notices: mpsc::UnboundedReceiver<Notice>,
+    pub(super) wishes: Wishes,
 }
 
 impl Checkpoints {
-    /// Of a node that starts from the state of this time.
-    pub(super) fn new(newest_at: AgreedTime) -> Checkpoints {
+    /// Of a node that starts with `warm`.
+    pub(super) fn new(warm: &mut RunningGuest) -> Checkpoints {
+        let (to, notices) = mpsc::unbounded_channel(); // two for each entry at most, and the replica bounds those
+        warm.notices = Some(to);
         Checkpoints {
+            notices,
+            wishes: Wishes::default(),
             written: Written::default(),
-            newest_at,
+            newest_at: warm.stored_at(),
             parts_since: None,
             uploaded_at: None,
         }
@@ -69,7 +77,7 @@ impl<L: Log> Node<L> {
     }
 
     pub(super) fn checkpoints_status(&self) -> Option<CheckpointsStatus> {
-        let every = self.admin.config().cluster.checkpoint.every()?;
+        let every = self.replica.checkpoint_interval()?;
         let age_ns = self
             .statistics
             .committed_time
@@ -97,6 +105,14 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         }
     }
 
+    pub(super) fn noticed(&mut self, notice: Notice) -> Result<(), Stop> {
+        match notice {
+            Notice::Vote(vote) => return self.vote(vote),
+            Notice::Unsaved(unsaved) => self.replica.note_unsaved(unsaved),
+        }
+        Ok(())
+    }
+
     pub(super) fn look_at_drafts(&mut self) -> Result<(), Stop> {
         let (news, newest) = (
             self.executor.drafts.news().take(),
@@ -106,10 +122,9 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             Some(News::More) => self.uploaded(Uploaded::More),
             Some(News::Done(draft)) => {
                 let draft = draft.filter(|draft| Some(draft.index) >= newest.map(|it| it.index));
-                self.uploader
-                    .iter()
-                    .zip(draft)
-                    .for_each(|(uploader, draft)| uploader.store(draft));
+                if let Some((uploader, draft)) = self.uploader.as_ref().zip(draft) {
+                    uploader.store(draft);
+                }
                 // After any command, the executor collects it.
                 Ok(self.executor.command(Command::Pictures)?)
             }
@@ -157,6 +172,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
 
     /// Somebody has stored more of a checkpoint.
     pub(super) fn gets_on(&mut self) {
+        self.checkpoints.wishes.got_on_at = Some(Instant::now());
         if let Some(since) = &mut self.checkpoints.parts_since {
             *since = Instant::now();
             watched::ends_within(GETS_ON_WITHIN);
@@ -165,6 +181,10 @@ impl<L: Log + Store + Heartbeats> Node<L> {
 
     /// This node is about to end. True: it can, because it has left a checkpoint, or need not, or cannot.
     pub(super) fn part(&mut self) -> Result<bool, Stop> {
+        if self.others_serve() && self.awaits_checkpoint() {
+            watched::ends_within(GETS_ON_WITHIN);
+            return Ok(false);
+        }
         let readiness = self.replica.readiness();
         let can = readiness.votes() || readiness == Readiness::CatchingUp;
         let (Some(uploader), true) = (&self.uploader, can && !self.others_serve()) else {

@@ -2,22 +2,25 @@
 //!
 //! Entries arrive over a bounded channel. The replica ensures that they are committed and in index order. Each entry is
 //! applied to the guest; its effects go to the [`Egress`] at once, on this thread, and a [`Report`] goes back to the
-//! node. Digests are also computed here, between two entries, because only here is the state at rest.
+//! node. Digests are also computed here, in slices between entries.
 
 mod crashes;
+mod digests;
+mod held;
 mod ports;
 mod warm;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::time::Instant;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TryRecvError, sync_channel};
+use std::time::{Duration, Instant};
 
 use machine::disk::Overlay;
+use machine::state::Part;
 use quorate_guest::checkpoint::{Draft, Record};
 use quorate_guest::config::Release;
 use quorate_guest::copy::drafter::{Progress, Wait};
-use quorate_guest::state::{Effect, Outcome, Output, Stopped};
+use quorate_guest::state::{Effect, LateDigest, Outcome, Stopped};
 use quorate_host::clock::mono_ns;
 use quorate_protocol::log::{AgreedTime, Entry, Index, NodeId, Payload, StateDigest};
 use quorate_protocol::replica::cluster_state::ClusterEvent;
@@ -30,8 +33,10 @@ use crate::node::egress::Egress;
 use crate::node::flows::Listed;
 use crate::node::scheduling::{Duty, ExecutorPriority, Yields};
 use crate::screen::FrameCapture;
+use held::{Held, OwnDigests};
 
 pub(super) use crashes::Crashes;
+pub(super) use warm::Notice;
 pub use warm::RunningGuest;
 
 // Names of release 0.1.0.
@@ -41,10 +46,6 @@ pub use RunningGuest as Warm;
 /// Commands that may wait in front of the executor. The replica hands out at most 64 entries ahead (its flow control);
 /// the rest is room for digest requests.
 const QUEUE_MAX: usize = 256;
-/// Outputs that wait for a majority at most: a second of a fast network.
-const HELD_MAX: usize = 65_536;
-/// Own digests that are remembered: as many as indexes can be voted on.
-const OWN_MAX: usize = 64;
 /// Digest requests that may wait for a later index: consoles and tests ask for a few, never for many.
 const DIGESTS_WAITING_MAX: usize = 32;
 /// A guest can let its watchdog run out in every entry, and must not fill the host's journal.
@@ -281,49 +282,6 @@ impl Drop for Executor {
     }
 }
 
-/// Outputs that wait for a majority, in order.
-#[derive(Debug, Default)]
-struct Held {
-    outputs: VecDeque<(Index, u64, Output)>,
-}
-
-impl Held {
-    /// Too many wait only while there is no majority: what is older than the newest of them is stale by then. True: one was dropped.
-    fn push(&mut self, index: Index, received: u64, output: &Output) -> bool {
-        self.outputs.push_back((index, received, output.clone()));
-        self.outputs.len() > HELD_MAX && self.outputs.pop_front().is_some()
-    }
-
-    fn newest(&self) -> Option<Index> {
-        self.outputs.back().map(|(index, ..)| *index)
-    }
-
-    /// Takes those up to the entry at `agreed`: when the node learned of their entry, and what they are.
-    fn until(&mut self, agreed: Index) -> Vec<(u64, Output)> {
-        let count = self.outputs.partition_point(|(index, ..)| *index <= agreed);
-        let released = self.outputs.drain(..count);
-        released.map(|(_, received, output)| (received, output)).collect()
-    }
-}
-
-/// Digests of this node's last states that were voted on.
-#[derive(Debug, Default)]
-struct OwnDigests(BTreeMap<Index, [u8; 32]>);
-
-impl OwnDigests {
-    fn note(&mut self, state: StateDigest) {
-        self.0.insert(state.index, state.digest);
-        while self.0.len() > OWN_MAX {
-            self.0.pop_first();
-        }
-    }
-
-    /// Whether this node's state was the one with `digest`; `None`: that is not known any more.
-    fn is(&self, index: Index, digest: [u8; 32]) -> Option<bool> {
-        self.0.get(&index).map(|own| *own == digest)
-    }
-}
-
 /// What an entry says of the cluster, for the node; see [`Report`].
 struct Concluded {
     draft: Option<Arc<Draft>>,
@@ -363,6 +321,7 @@ impl Work {
                     self.warm.look_ahead();
                 }
                 Command::Evidence { reply } => {
+                    self.warm.guest.machine_mut().scrub_all_memory();
                     let digest = self.warm.guest.current_digest();
                     let draft = Draft::take(&self.warm.guest, digest, None, &mut self.record);
                     let _ = reply.send(Box::new(draft)); // the node gave up waiting
@@ -378,7 +337,14 @@ impl Work {
 
     /// Takes the pictures that are due, and waits for the next command.
     fn next(&mut self, queue: &Receiver<Command>) -> Option<Command> {
-        let Some(due) = self.frame_capture.look(self.warm.guest.machine()) else {
+        let due = self.frame_capture.look(self.warm.guest.machine());
+        while self.warm.digests.are_waiting() {
+            match queue.try_recv() {
+                Err(TryRecvError::Empty) => self.vote_late(Duration::ZERO),
+                command => return command.ok(),
+            }
+        }
+        let Some(due) = due else {
             return queue.recv().ok();
         };
         match queue.recv_timeout(due.saturating_duration_since(Instant::now())) {
@@ -391,6 +357,7 @@ impl Work {
         let (start, yielded) = (Instant::now(), yields.now());
         let had_timed_out = self.warm.guest.machine().has_watchdog_timed_out();
         let outcome = self.execute(entry, received);
+        self.vote_late(start.elapsed()); // it is a part of the guest's speed, by which the nodes keep in step
         let ran_ns = u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let yielded = yielded || yields.now();
         self.record(entry, &outcome);
@@ -398,19 +365,16 @@ impl Work {
             self.report_watchdog(entry.index, received);
         }
         outcome.drops.iter().for_each(|dropped| self.egress.dropped(dropped));
-        // What waits for a majority is voted on.
-        let waits = self
-            .held
-            .as_ref()
-            .is_some_and(|held| held.newest() == Some(entry.index));
         let stands = Instant::now();
-        let vote = (outcome.vote || waits).then(|| self.warm.guest.current_digest());
-        vote.into_iter().for_each(|vote| self.own.note(vote));
+        let (digest, vote) = self.begin_vote(entry.index, &outcome);
         let Concluded {
             draft,
             draft_ns,
             differs,
-        } = self.conclude(entry, &outcome.turns, vote, stands);
+        } = self.conclude(entry, &outcome.turns, digest, stands);
+        if outcome.vote {
+            self.warm.tell_unsaved();
+        }
         let views = self.warm.guest.views_since(&self.views);
         let generations = views.iter().map(|(nic, view)| (*nic, view.generation()));
         self.views.extend(generations);
@@ -430,7 +394,7 @@ impl Work {
             wrong_source: outcome.wrong_source,
             received,
             views,
-            vote: vote.filter(|_| !self.warm.crashes.abstains(entry.index)),
+            vote,
             snapshot_ns: draft_ns,
             snapshot: draft,
             differs,
@@ -443,6 +407,45 @@ impl Work {
             network_failure: outcome.network_failure,
             is_switch: outcome.turns.contains(&ClusterEvent::Switched),
         }
+    }
+
+    /// The digest after the entry at `index` if it is voted on, and the vote if that is known at once.
+    fn begin_vote(&mut self, index: Index, outcome: &Outcome) -> (Option<LateDigest>, Option<StateDigest>) {
+        let RunningGuest {
+            guest,
+            digests,
+            notices,
+            crashes,
+            ..
+        } = &mut self.warm;
+        // What waits for a majority is voted on.
+        let waits = self.held.as_ref().is_some_and(|held| held.newest() == Some(index));
+        let Some(part) = digests.part(guest, outcome).or(waits.then_some(Part::ALL)) else {
+            return (None, None);
+        };
+        let digest = digests.begin(guest, part);
+        // After a crash of the engine, the node must know its digest before it reads the votes of others.
+        let is_doubtful = crashes.abstains(index) || crashes.has_given_up();
+        if waits || is_doubtful || notices.is_none() || outcome.turns.contains(&ClusterEvent::Switched) {
+            guest.machine_mut().hash_some(usize::MAX);
+        }
+        let mut votes = self.votes(Duration::ZERO);
+        let vote = votes.pop_if(|vote| vote.index == index);
+        votes.into_iter().for_each(|vote| self.warm.tell(Notice::Vote(vote)));
+        (Some(digest), vote)
+    }
+
+    fn votes(&mut self, ran: Duration) -> Vec<StateDigest> {
+        let mut votes = self.warm.digests.work(&mut self.warm.guest, ran);
+        votes.iter().for_each(|vote| self.own.note(*vote));
+        votes.retain(|vote| !self.warm.crashes.abstains(vote.index));
+        votes
+    }
+
+    fn vote_late(&mut self, ran: Duration) {
+        self.votes(ran)
+            .into_iter()
+            .for_each(|vote| self.warm.tell(Notice::Vote(vote)));
     }
 
     /// Lets the guest apply `entry`, and carries out its effects.
@@ -476,7 +479,7 @@ impl Work {
         &mut self,
         entry: &Entry,
         turns: &[ClusterEvent],
-        vote: Option<StateDigest>,
+        vote: Option<LateDigest>,
         stands: Instant,
     ) -> Concluded {
         let (mut draft, mut draft_ns) = (None, None);
@@ -485,7 +488,7 @@ impl Work {
         for turn in turns {
             match turn {
                 ClusterEvent::Snapshot(uploader) => {
-                    let digest = vote.expect("a draft is voted on");
+                    let digest = vote.clone().expect("a draft is voted on");
                     // An uploader votes when it is done.
                     let uploads = *uploader == self.me && !self.warm.crashes.abstains(entry.index);
                     draft = self.warm.draft((entry, digest), uploads, &mut self.record);

@@ -5,10 +5,11 @@ use std::ffi::OsString;
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use nix::sys::statvfs::statvfs;
+use quorate_host::space::Space;
+use quorate_host::writes::{Meter, Rate};
 
 use crate::load::HostLoad;
 
@@ -46,7 +47,18 @@ impl Latency {
     }
 }
 
-type Shared = Mutex<(HostLoad, Latency)>;
+#[derive(Default)]
+struct Readings {
+    load: HostLoad,
+    disk: Latency,
+    is_space_short: bool,
+    writes: Option<Rate>,
+}
+
+/// It measures the process, which outlives a main loop.
+static WRITES: LazyLock<Mutex<Meter>> = LazyLock::new(Mutex::default);
+
+type Shared = Mutex<Readings>;
 
 /// The thread ends after this is dropped.
 pub(super) struct Gauges(Arc<Shared>);
@@ -62,8 +74,17 @@ impl Gauges {
         gauges
     }
 
+    pub(super) fn is_space_short(&self) -> bool {
+        lock(&self.0).is_space_short
+    }
+
+    /// Those of this process.
+    pub(super) fn writes(&self) -> Option<Rate> {
+        lock(&self.0).writes
+    }
+
     pub(super) fn read(&self) -> HostLoad {
-        let (load, disk) = &*lock(&self.0);
+        let Readings { load, disk, .. } = &*lock(&self.0);
         HostLoad {
             disk_ms: disk.ms(),
             ..*load
@@ -71,7 +92,7 @@ impl Gauges {
     }
 }
 
-fn lock(shared: &Shared) -> MutexGuard<'_, (HostLoad, Latency)> {
+fn lock(shared: &Shared) -> MutexGuard<'_, Readings> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -82,21 +103,24 @@ fn measure(state_dir: &Path, shared: &Weak<Shared>) {
         let [runs_percent, waits_percent] = samples.front().map_or([0; 2], |first| now.percent_since(first));
         samples.push_back(now);
         samples.drain(..samples.len().saturating_sub(KEPT));
-        let free_disk_bytes = statvfs(state_dir)
-            .ok()
-            .map(|disk| disk.blocks_available() * disk.fragment_size());
-        lock(&shared).0 = HostLoad {
+        let (space, writes) = (
+            Space::at(state_dir),
+            WRITES.lock().unwrap_or_else(PoisonError::into_inner).read(None),
+        );
+        lock(&shared).writes = writes;
+        lock(&shared).is_space_short = space.is_some_and(|it| it.free_bytes < it.reserve_bytes);
+        lock(&shared).load = HostLoad {
             waits_percent,
             runs_percent,
             disk_ms: 0,
-            free_disk_bytes,
+            free_disk_bytes: space.map(|it| it.free_bytes),
         };
         let begun = Instant::now();
-        lock(&shared).1.begin();
+        lock(&shared).disk.begin();
         // A disk that fails is not slow, and the node's copy reports it.
         file = file.or_else(|| tempfile::tempfile_in(state_dir).ok());
         file = file.filter(|it| it.write_all_at(b"\n", 0).and_then(|()| it.sync_data()).is_ok());
-        lock(&shared).1.end(begun.elapsed());
+        lock(&shared).disk.end(begun.elapsed());
         drop(shared);
         std::thread::sleep(MEASURE_EVERY);
     }

@@ -229,6 +229,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             age_ns: seen.age_ms.saturating_mul(1_000_000),
         });
         let beats = beats.collect();
+        self.look_for_starting_nodes(&rows);
         self.health.rows = rows;
         self.handle(Event::Heartbeats(beats))
     }

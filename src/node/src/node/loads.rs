@@ -14,7 +14,7 @@ use super::executor::Report;
 use super::gauges::{Gauges, Latency, MEASURE_EVERY};
 use super::snapshot_times::SnapshotTimes;
 use crate::admin::word;
-use crate::load::{HostCondition, Load, judge};
+use crate::load::{HostCondition, HostWrites, Load, judge};
 
 /// What a node has told counts for so long.
 const COUNTS: Duration = Duration::from_secs(10);
@@ -30,6 +30,10 @@ pub(super) struct Loads {
 }
 
 impl Loads {
+    pub(super) fn is_space_short(&self) -> bool {
+        self.gauges.is_space_short()
+    }
+
     pub(super) fn new(config: &Config) -> Loads {
         Loads {
             gauges: Gauges::start(config.state_dir.clone()),
@@ -89,6 +93,27 @@ impl<L: Log> Node<L> {
         let (all, is_apart) = (self.all_loads(), self.admin.config().shared.0.contains_key("apart"));
         let all = Vec::from_iter(all.iter().map(|(node, load)| (*node, &**load)));
         judge(&all, is_apart, |node| self.admin.node_name(node).into_owned())
+    }
+
+    /// What this host and the witnesses write.
+    pub(super) fn writes(&self) -> Vec<HostWrites> {
+        let (mut all, me) = (self.members.writes(), &self.admin.config().node);
+        let own = self
+            .loads
+            .gauges
+            .writes()
+            .map(|node| (me.clone(), all.remove(me).map_or(node, |member| node.and(member))));
+        let witnesses = self
+            .admin
+            .config()
+            .cluster
+            .witnesses()
+            .into_iter()
+            .filter_map(|it| all.remove_entry(&it.name));
+        own.into_iter()
+            .chain(witnesses)
+            .map(|(host, rate)| HostWrites { host, rate })
+            .collect()
     }
 
     fn nodes(&self) -> impl Iterator<Item = NodeId> {

@@ -1,9 +1,11 @@
 //! What a node knows of the members of the built-in store, and what it asks of them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_guest::config::{Config, ConfigError};
+use quorate_host::writes::Rate;
 use quorate_protocol::log::Index;
 use quorate_store::AnyLog;
 use quorate_store::etcd::status::MemberStatus;
@@ -15,12 +17,14 @@ use super::NodeError;
 
 /// How often the members are asked.
 const ASK_EVERY: Duration = Duration::from_secs(2);
+const WRITES_EVERY: Duration = Duration::from_secs(10);
 /// How often they are told who belongs to them: a store that was recovered has forgotten that.
 const FOLLOW_EVERY: Duration = Duration::from_secs(30);
 
 /// With another store, it has nothing to do. Dropping it ends its tasks.
 pub(super) struct Members {
     seen: watch::Receiver<Vec<MemberStatus>>,
+    writes: watch::Receiver<BTreeMap<String, Rate>>,
     leaves: Arc<Notify>,
     _tasks: JoinSet<()>,
 }
@@ -37,7 +41,7 @@ impl Members {
             Vec::from_iter(witnesses.into_iter().map(|it| it.name)),
         );
         let ((tell, seen), leaves, mut tasks) = (watch::channel(Vec::new()), Arc::new(Notify::new()), JoinSet::new());
-        let (log, told) = (Arc::clone(log), Arc::clone(&leaves));
+        let (log, told, (measured, writes)) = (Arc::clone(log), Arc::clone(&leaves), watch::channel(BTreeMap::new()));
         tasks.spawn(async move {
             let AnyLog::Etcd(store) = &*log else { return };
             let ask = async {
@@ -61,10 +65,17 @@ impl Members {
                     tokio::time::sleep(pause).await;
                 }
             };
-            tokio::join!(ask, leave, follow);
+            let measure = async {
+                loop {
+                    measured.send_replace(store.writes().await);
+                    tokio::time::sleep(WRITES_EVERY).await;
+                }
+            };
+            tokio::join!(ask, leave, follow, measure);
         });
         Members {
             seen,
+            writes,
             leaves,
             _tasks: tasks,
         }
@@ -73,6 +84,10 @@ impl Members {
     /// As of a moment ago.
     pub(super) fn status(&self) -> Vec<MemberStatus> {
         self.seen.borrow().clone()
+    }
+
+    pub(super) fn writes(&self) -> BTreeMap<String, Rate> {
+        self.writes.borrow().clone()
     }
 
     /// This host is drained, so another one should lead the store.

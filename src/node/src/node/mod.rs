@@ -56,6 +56,7 @@ mod waiting;
 mod watched;
 mod web;
 mod wire;
+mod wishes;
 
 pub use quorate_host::{build, confine, lifetime};
 
@@ -234,6 +235,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                     }
                 }
                 Some(report) = self.reports.recv() => self.applied(report)?,
+                Some(notice) = self.checkpoints.notices.recv() => self.noticed(notice)?,
                 Some((tag, started, answer)) = self.answers.next() => self.answered(tag, started, answer)?,
                 Some(event) = self.peer_events.recv() => self.peer(event)?,
                 Some(call) = self.admin.next() => self.call(call)?,
@@ -500,6 +502,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         }
         self.look_at_copy()?;
         self.look_at_drafts()?;
+        self.look_at_repairs();
         self.look_at_log();
         self.look_at_networks();
         self.look_at_room();

@@ -158,7 +158,10 @@ async fn prepare(
     let mut begun = patiently(async || begin(setup).await).await?;
     let mut built = match loading::resume((&setup.config, warm.map(|left| left.warm)), &begun, line).await? {
         Some(built) => built,
-        None => setup.load(&begun, line).await?,
+        None => {
+            super::wishes::before_loading(&setup.config, &begun.log, begun.incarnation).await;
+            setup.load(&begun, line).await?
+        }
     };
     if setup.apply_settings((&mut built.0, &begun.genesis), line, None).await? {
         if setup.is_removed() {
@@ -490,7 +493,7 @@ async fn open(
     let device_config = warm.guest.device_config().map(DeviceConfig::encode);
     let settings_change = SettingsChange::new(setup, line.settings_file(), genesis, &warm.guest);
     let copier = Some(copier(config, &mut warm, &start.end, incarnation)?);
-    let checkpoints = Checkpoints::new(warm.stored_at());
+    let checkpoints = Checkpoints::new(&mut warm);
     let (uploader, uploads) = uploader(config, &warm)?;
     let (executor, reports) = executor(config, warm, egress, &viewers)?;
     let (peers, peer_events) = peers(config, incarnation, genesis, &begun.keys, stopped.clone()).await?;
@@ -551,7 +554,8 @@ fn replica(
     start: &Start,
     reached: Option<Reached>,
 ) -> Result<Replica, NodeError> {
-    let replica = Replica::new(config.replica(incarnation, random_seed()?, keys), start);
+    let replica =
+        Replica::new(config.replica(incarnation, random_seed()?, keys), start).with_budget(config.checkpoint_budget());
     Ok(match reached {
         Some(reached) => replica.having_run(reached.index, reached.chain),
         None => replica,

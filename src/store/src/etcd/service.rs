@@ -55,6 +55,8 @@ pub(crate) enum Request {
     Pause,
     /// Returns the confirmed [`Hashes`](crate::checked::Hashes) of one of the guest's files. Release 0.3.0 refuses it.
     Hashes { name: String },
+    /// Returns the `Option<Rate>` of the member and its etcd. Release 0.3.0 refuses it.
+    Writes,
 }
 
 /// Unless said otherwise, each returns what the method of [`Store`](crate::Store) with its name does.

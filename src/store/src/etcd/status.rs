@@ -1,9 +1,11 @@
 //! What the members say of themselves, and what that means: for `quorate status`, `quorate check` and the metrics.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use quorate_host::writes::Rate;
 use quorate_membership::tolerance::tolerance;
 use quorate_membership::version::Version;
 use quorate_membership::{Host, Rank, Reason, Report, Roster};
@@ -226,6 +228,22 @@ pub async fn members_beside(witness: &str, mut url: Url, machine: &str) -> Resul
 }
 
 impl Etcd {
+    /// What each member that answers writes to its disk.
+    #[doc(hidden)]
+    pub async fn writes(&self) -> BTreeMap<String, Rate> {
+        let ask = async |member: usize| {
+            let rate: Option<Rate> = request(self.client(), member, &Request::Writes, ANSWER_WITHIN)
+                .await
+                .ok()?;
+            Some((self.client().name(member).to_owned(), rate?))
+        };
+        join_all((0..self.client().url().members.len()).map(ask))
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
     /// See [`members`].
     pub async fn members(&self) -> Vec<MemberStatus> {
         ask_all(&self.client, &self.machine).await

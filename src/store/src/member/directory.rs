@@ -36,6 +36,12 @@ pub fn archive_file(state_dir: &Path, machine: &str) -> PathBuf {
     directory(state_dir, machine).join("archive.sqlite")
 }
 
+/// The same as the URL of an SQLite store.
+#[must_use]
+pub fn archive_url(state_dir: &Path, machine: &str) -> String {
+    format!("sqlite:{}", archive_file(state_dir, machine).display())
+}
+
 /// This file asks the member to begin the store, unless one of the members has done so before. Then it removes the file.
 #[must_use]
 pub fn found_file(state_dir: &Path, machine: &str) -> PathBuf {

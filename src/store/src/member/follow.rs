@@ -3,14 +3,15 @@
 //! An archive that is new, or was away for longer than checkpoints are kept, begins at the newest checkpoint. Otherwise it fetches all
 //! that it has missed. Contents stay when a fetch is interrupted, so the next one goes on from there.
 
+use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_host::space;
 use quorate_membership::keeping::Keeps;
-use quorate_protocol::log::{Index, Log, LogError};
-use tokio::time::{Instant, sleep};
+use quorate_protocol::log::{Index, Log, LogError, NodeId};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::LOOK_EVERY;
@@ -20,35 +21,54 @@ use crate::checkpoints::Named;
 use crate::etcd::archives;
 use crate::etcd::reading::Extent;
 use crate::etcd::service::Holding;
-use crate::heartbeats::Heartbeats;
+use crate::heartbeats::{Heartbeats, Seen};
+use crate::payloads::Name;
 use crate::rpc::is_too_old;
 use crate::{AGREED, Removal};
 
-/// While entries keep coming, they are archived this often: one commit then serves many.
-const ARCHIVE_EVERY: Duration = Duration::from_millis(200);
-const HEARTBEATS_EVERY: Duration = Duration::from_secs(1);
+/// A commit writes some 40 KB beside its rows, so it waits for this many bytes of them, within these limits. etcd has them meanwhile.
+const BATCH_BYTES: usize = 128 << 10;
+const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
+const HEARTBEATS_EVERY: Duration = Duration::from_secs(30);
+/// An older heartbeat is of a node that has ended.
+const HEARTBEAT_AGE_MS_MAX: u64 = 2000;
 /// Pages of old data that are removed between two looks at the checkpoints.
 const PAGES_AT_ONCE: usize = 8;
 
+/// When the heartbeat of each node was copied, and its incarnation, readiness and role then.
+type Copies = BTreeMap<NodeId, (Instant, (u64, String, String))>;
+
 /// Follows the log.
 pub(super) async fn log(archived: Arc<ArchivedMachine>) {
-    let (mut is_idle, mut beaten_at) = (false, Instant::now() - HEARTBEATS_EVERY);
+    let (mut is_idle, mut pause, mut copies) = (false, PAUSES.0, Copies::new());
     loop {
         let changed = match is_idle {
             true => Some(archived.store.client().watch(&archived.store.keys().data).await),
             false => None,
         };
         let copied = archived.archive_rows().await;
-        is_idle = copied == Ok(false);
-        if copied == Ok(true) && beaten_at.elapsed() >= HEARTBEATS_EVERY {
-            beaten_at = Instant::now();
-            let _ = archived.copy_heartbeats().await; // they are for people, and for a recovery
+        is_idle = copied == Ok(0);
+        pause = match copied {
+            Ok(bytes @ 1..) => pause
+                .mul_f64((BATCH_BYTES as f64 / bytes as f64).min(2.0))
+                .clamp(PAUSES.0, PAUSES.1),
+            _ => PAUSES.0,
+        };
+        if matches!(copied, Ok(1..)) {
+            let _ = archived.copy_heartbeats(&mut copies).await; // they are for people, and for a recovery
         }
         archived.note(Holding::LOG, copied.err()).await;
         if let Some(changed) = changed.filter(|_| is_idle) {
             changed.await;
         }
-        sleep(ARCHIVE_EVERY).await;
+        // A new checkpoint is of no use without its entry.
+        let (mut holding, known) = (archived.holding.subscribe(), archived.holding.borrow().checkpoint);
+        if timeout(pause, holding.wait_for(|it| it.checkpoint != known))
+            .await
+            .is_ok()
+        {
+            pause = PAUSES.0;
+        }
     }
 }
 
@@ -120,8 +140,8 @@ impl ArchivedMachine {
         Ok(())
     }
 
-    /// Stores the rows that the archive lacks. Returns whether there were any.
-    async fn archive_rows(&self) -> Result<bool, LogError> {
+    /// Stores the rows that the archive lacks. Returns their bytes, of which a payload counts as a whole batch.
+    async fn archive_rows(&self) -> Result<usize, LogError> {
         if self.file.tail(Index(0), 1).await?.is_empty() {
             let (extent, genesis) = self.store.page(Index(0), 1, None).await?;
             self.own(extent)?;
@@ -130,7 +150,7 @@ impl ArchivedMachine {
         if self.holding.borrow().last == Index(0) {
             self.skip_past(self.own(self.store.extent().await?)?, false).await?;
         }
-        let mut has_stored = false;
+        let mut bytes = 0;
         loop {
             let next = self.holding.borrow().last.next();
             let (extent, mut rows) = match self.store.page(next, u64::MAX, Some(self.me)).await {
@@ -143,25 +163,34 @@ impl ArchivedMachine {
             };
             self.skip_past(self.own(extent)?, false).await?;
             let Some(last) = rows.last().map(|row| row.index) else {
-                return Ok(has_stored);
+                return Ok(bytes);
             };
             for row in &mut rows {
                 self.payloads.keep(&self.store, self.marker, row).await?;
+                bytes += Name::in_stub(&row.entry).map_or(row.entry.len(), |_| BATCH_BYTES);
             }
             self.file.put_rows(rows).await?;
             self.holding
                 .send_modify(|it| (it.last, it.faults[Holding::LOG]) = (it.last.max(last), None));
-            has_stored = true;
             if extent.head.is_none_or(|head| head.index <= last) {
-                return Ok(true);
+                return Ok(bytes);
             }
         }
     }
 
-    async fn copy_heartbeats(&self) -> Result<(), LogError> {
-        for seen in self.store.heartbeats().await? {
-            if u128::from(seen.age_ms) <= 2 * HEARTBEATS_EVERY.as_millis() {
-                self.file.beat(&seen.heartbeat).await?;
+    async fn copy_heartbeats(&self, copies: &mut Copies) -> Result<(), LogError> {
+        for Seen { heartbeat, age_ms, .. } in self.store.heartbeats().await? {
+            let says = (
+                heartbeat.incarnation,
+                heartbeat.readiness.clone(),
+                heartbeat.role.clone(),
+            );
+            let is_due = copies
+                .get(&heartbeat.node)
+                .is_none_or(|(at, said)| *said != says || at.elapsed() >= HEARTBEATS_EVERY);
+            if is_due && age_ms <= HEARTBEAT_AGE_MS_MAX {
+                self.file.beat(&heartbeat).await?;
+                copies.insert(heartbeat.node, (Instant::now(), says));
             }
         }
         Ok(())

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use quorate_host::writes::Meter;
 use quorate_membership::version::Version;
 use quorate_membership::{Etcd, Hashes, Look, Process, Reason, Report, Stage, Step, View, source};
 use tokio::task::JoinSet;
@@ -41,6 +42,8 @@ pub(super) struct Looks {
     /// The leader's call to the removed hosts.
     call: JoinSet<()>,
     compare_at: Instant,
+    writes: Meter,
+    tended_at: Instant,
     /// Of this process.
     control_groups: String,
 }
@@ -56,6 +59,8 @@ impl Looks {
             surveyed_at: now,
             call: JoinSet::new(),
             compare_at: now,
+            writes: Meter::default(),
+            tended_at: now,
             control_groups: std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default(),
         }
     }
@@ -164,7 +169,10 @@ impl Member {
             (self.process, self.failure) = (None, Some(why));
             return (Process::Ended, None);
         }
-        let _ = super::process::keep_certificates(self); // the probe reports a disk that takes no writes
+        if self.looks.tended_at.elapsed() >= SURVEY_EVERY {
+            (self.board.get().writes, self.looks.tended_at) = (self.looks.writes.read(process.id()), Instant::now());
+            let _ = super::process::keep_certificates(self); // the probe reports a disk that takes no writes
+        }
         let Ok(status) = self.client.status_at(self.me).await else {
             return (Process::Silent, None);
         };

@@ -58,7 +58,7 @@ use process::Process;
 
 pub use directory::{archive_file, found_file, left_over};
 #[doc(hidden)]
-pub use directory::{order_recovery, set_aside};
+pub use directory::{archive_url, order_recovery, set_aside};
 pub use process::program;
 #[doc(hidden)]
 pub use process::version;
@@ -126,6 +126,7 @@ struct Posted {
     generation: u64,
     /// See [`Look::caller`](quorate_membership::Look::caller).
     caller: Option<(SocketAddr, Rank)>,
+    writes: Option<quorate_host::writes::Rate>,
     /// The archive is damaged, and begins anew.
     drops_archive: bool,
     /// Until when a drill wants the member to stand still.

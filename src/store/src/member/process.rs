@@ -24,8 +24,9 @@ use crate::etcd::url::{self, Url};
 
 /// Names another etcd than the one on `PATH`.
 const PROGRAM: &str = "QUORATE_ETCD";
-/// The same on all members, whatever election timeout each has measured.
-const HEARTBEAT_MS: u64 = 20;
+/// The same on all members, whatever election timeout each has measured. Heartbeats are most of an idle host's work, and etcd
+/// needs five in a timeout.
+const HEARTBEAT_MS: u64 = 30;
 const ELECTION_MIN: Duration = Duration::from_millis(150);
 const ELECTION_MAX: Duration = Duration::from_secs(3);
 /// Measurements of the disk and of each other host; the median counts.
@@ -39,7 +40,7 @@ pub(super) const QUOTA_BYTES: u64 = 2 << 30;
 /// An etcd whose file has reached its quota cannot even be trimmed. So the quota is at least this far above the file's size at the start.
 const HEADROOM_BYTES: u64 = 1 << 30;
 
-const FIXED: [(&str, &str); 17] = [
+const FIXED: [(&str, &str); 18] = [
     ("ETCD_CLIENT_CERT_AUTH", "true"),
     ("ETCD_PEER_CLIENT_CERT_AUTH", "true"),
     ("ETCD_ENABLE_GRPC_GATEWAY", "false"),
@@ -52,7 +53,9 @@ const FIXED: [(&str, &str); 17] = [
     ("ETCD_SNAPSHOT_COUNT", "1000"),
     ("ETCD_MAX_WALS", "2"),
     // Its write-ahead log makes a request durable. Each commit of its database writes some pages more, also while the guest is idle.
-    ("ETCD_BACKEND_BATCH_INTERVAL", "500ms"),
+    ("ETCD_BACKEND_BATCH_INTERVAL", "10s"),
+    // Each read copies the changes that wait for that.
+    ("ETCD_BACKEND_BATCH_LIMIT", "500"),
     // The longest entry has 120 pieces, and a recovery writes it at once.
     ("ETCD_MAX_TXN_OPS", "512"),
     ("ETCD_MAX_REQUEST_BYTES", "8388608"),
@@ -248,6 +251,10 @@ impl Process {
         file_bytes + HEADROOM_BYTES / 16 > self.quota_bytes
     }
 
+    pub(super) fn id(&self) -> Option<u32> {
+        self.child.id()
+    }
+
     pub(super) fn memory_bytes(&self) -> u64 {
         let read = || {
             let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()?)).ok()?;
@@ -284,10 +291,10 @@ fn in_short(line: &str) -> Option<String> {
         Ok(record) => ["msg", "error"]
             .map(|key| record[key].as_str().unwrap_or_default())
             .join(" "),
-        Err(_) if ["panic", "fatal error"].iter().any(|word| line.starts_with(word)) || line.contains(" | ") => {
+        Err(_) if ["panic:", "fatal error"].iter().any(|word| line.starts_with(word)) || line.contains(" | ") => {
             line.to_owned()
         }
         Err(_) => return None,
     };
-    (!text.contains("environment variable")).then(|| text.trim().chars().take(SAID_CHARACTERS_MAX).collect())
+    (!text.contains("recognized")).then(|| text.trim().chars().take(SAID_CHARACTERS_MAX).collect())
 }

@@ -170,6 +170,7 @@ impl Service {
             }
             (Request::PutPayload { name, .. }, _) => self.payloads.put(name, rest).await.map(answer),
             (Request::GetPayload(name), _) => Ok([answer(()), self.payloads.get(name).await?].concat()),
+            (Request::Writes, _) => Ok(answer(self.board.get().writes)),
             (Request::Pause, _) => {
                 let until = Instant::now() + OUTAGE;
                 self.board.get().pause.send_replace(Some(until));

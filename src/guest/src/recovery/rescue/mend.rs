@@ -10,7 +10,7 @@ use std::time::Duration;
 use machine::disk::BLOCK_BYTES;
 use quorate_protocol::log::{Entry, Index, Log};
 use quorate_store::checkpoints::contents;
-use quorate_store::member::archive_file;
+use quorate_store::member::archive_url;
 use quorate_store::transfer::available;
 use quorate_store::{AnyLog, Header, Missing, Place, Store};
 use tokio::runtime::Runtime;
@@ -63,12 +63,15 @@ impl Rescue<'_> {
                     .push(slot);
             }
         }
+        if damage.by_hash.is_empty() {
+            return Ok(());
+        }
         let (runtime, machine) = (
             &tokio::runtime::Builder::new_current_thread().enable_all().build()?,
             &self.config.cluster.machine,
         );
         // The archive answers without a quorum, too.
-        let archive = format!("sqlite:{}", archive_file(&self.config.state_dir, machine).display());
+        let archive = archive_url(&self.config.state_dir, machine);
         let stores = [
             runtime.block_on(open_store(self.config, TIMEOUT, Missing::Refuse)).ok(),
             runtime

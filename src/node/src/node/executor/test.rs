@@ -14,6 +14,7 @@ use quorate_guest::state::Guest;
 use quorate_guest::state::NetworkConfig;
 use quorate_protocol::log::Button;
 
+use super::held::OWN_MAX;
 use super::*;
 use crate::node::capture::Capture;
 use crate::node::edge::{Edge, Uplinks};

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
 
 use machine::Definition;
 use machine::state::parts::{BLOCK_BYTES, Mark};
@@ -11,20 +10,22 @@ use quorate_guest::checkpoint::{Draft, Record};
 use quorate_guest::copy::drafter::{Begun, Drafter, Progress, Wait};
 use quorate_guest::copy::{Keeping, LocalCopy, Taken};
 use quorate_guest::files::helpers;
-use quorate_guest::state::{Effect, Guest, GuestError, NetworkConfig, Outcome};
+use quorate_guest::state::{Effect, Guest, GuestError, LateDigest, NetworkConfig, Outcome};
 use quorate_protocol::log::{AgreedTime, Entry, Index, StateDigest};
-use quorate_protocol::replica::Written;
+use quorate_protocol::replica::{Unsaved, Written};
+use tokio::sync::mpsc::UnboundedSender;
 
+use super::digests::Digests;
 use super::{Crashes, confine_this_thread};
 
 /// Snapshots that are remembered until a later one is stored.
 const MARKS_MAX: usize = 16;
-/// The guest runs for so long between two slices of hashing, of which each has at most so many pages.
-const SLICE_EVERY: Duration = Duration::from_millis(5);
-const SLICE_PAGES: usize = 1536;
-/// The scrub of the memory reads 8 MiB a second. It does not make up for a long pause.
-const SCRUBBED_PAGES_PER_MS: u64 = 2;
-const SCRUBBED_PAGES_MAX: u64 = 512;
+
+/// What an executor finds out between its reports.
+pub(in crate::node) enum Notice {
+    Vote(StateDigest),
+    Unsaved(Unsaved),
+}
 
 /// A guest that is ready to run.
 pub struct RunningGuest {
@@ -42,7 +43,9 @@ pub struct RunningGuest {
     drafter: Option<Drafter>,
     /// The entry of its draft, and the digest that the nodes have confirmed there.
     drafted: (Index, Option<[u8; 32]>),
-    sliced_at: Instant,
+    pub(in crate::node) digests: Digests,
+    /// `None`: the guest waits for each digest, which is in the report of its entry.
+    pub(in crate::node) notices: Option<UnboundedSender<Notice>>,
     /// The newest snapshot, until the nodes confirm it.
     taken: Option<Taken>,
     /// It is for this node to store.
@@ -63,6 +66,7 @@ impl RunningGuest {
         let start = guest.current_digest().index;
         RunningGuest {
             marks: BTreeMap::from([(start, guest.mark())]),
+            digests: Digests::new(&mut guest),
             lost_at: start,
             stored_at: guest.time(),
             helpers: helpers::start(guest.machine(), confine_this_thread),
@@ -72,7 +76,7 @@ impl RunningGuest {
             crashes: Crashes::default(),
             drafter: None,
             drafted: (start, None),
-            sliced_at: Instant::now(),
+            notices: None,
             taken: None,
             uploads: false,
             base_lost: false,
@@ -176,28 +180,41 @@ impl RunningGuest {
 
     /// Call this between two entries. It does a slice of the next digest's work, if one is due.
     pub fn look_ahead(&mut self) {
-        let (passed, machine) = (self.sliced_at.elapsed(), self.guest.machine_mut());
-        if passed >= SLICE_EVERY {
-            machine.hash_ahead(SLICE_PAGES);
-            machine.scrub_memory((passed.as_millis() as u64 * SCRUBBED_PAGES_PER_MS).min(SCRUBBED_PAGES_MAX));
-            self.sliced_at = Instant::now();
-        }
+        self.digests.look_ahead(&mut self.guest);
+    }
+
+    pub(super) fn tell(&self, notice: Notice) {
+        let _ = self.notices.as_ref().map(|to| to.send(notice)); // the main loop has ended
+    }
+
+    pub(super) fn tell_unsaved(&mut self) {
+        let [fresh_bytes, rewritten_bytes] = self.guest.machine_mut().memory_written_bytes();
+        // A draft that has to bring everything protects what no checkpoint has.
+        let rewritten_bytes = if self.base_lost { 0 } else { rewritten_bytes };
+        let unsynced_bytes = self.copy.as_ref().map_or(0, |copy| copy.unsynced_bytes());
+        self.tell(Notice::Unsaved(Unsaved {
+            at: self.guest.applied(),
+            fresh_bytes,
+            rewritten_bytes,
+            unsynced_bytes,
+        }));
     }
 
     /// `entry` asks every node for its state, which has this `digest`. A draft that `is_mine` to store comes with the drafter's news.
     /// Only a guest without a copy returns it here.
     pub(super) fn draft(
         &mut self,
-        (entry, digest): (&Entry, StateDigest),
+        (entry, digest): (&Entry, LateDigest),
         is_mine: bool,
         record: &mut Record,
     ) -> Option<Arc<Draft>> {
         // After the final draft, the guest has nothing to wait for.
-        self.collect(if entry.grant.ticks == 0 {
-            Wait::UntilDone
-        } else {
-            Wait::Briefly
-        });
+        let mut wait = Wait::Briefly;
+        if entry.grant.ticks == 0 {
+            self.guest.machine_mut().hash_some(usize::MAX);
+            wait = Wait::UntilDone;
+        }
+        self.collect(wait);
         let (stored, kept) = (self.guest.cluster_state().stored(), self.kept());
         let base = stored.filter(|stored| self.marks.contains_key(stored) && !self.base_lost);
         // Without a mark where the last one is, this node leaves it to others: everything is a lot.
@@ -206,7 +223,10 @@ impl RunningGuest {
         let uploads = is_mine && (self.base_lost || is_newer || base.is_some() == stored.is_some());
         let marked = |index: Index| (index, &self.marks[&index]);
         let draft = match self.copy.as_ref().zip(self.drafter.as_mut()) {
-            None => uploads.then(|| Arc::new(Draft::take(&self.guest, digest, base.map(marked), record))),
+            None => {
+                let digest = self.guest.current_digest();
+                uploads.then(|| Arc::new(Draft::take(&self.guest, digest, base.map(marked), record)))
+            }
             // Its next draft has these changes, too. If too many nodes leave this one out, the sequencer asks again.
             Some((_, drafter)) if drafter.is_busy() => None,
             Some((copy, drafter)) => {
@@ -214,7 +234,8 @@ impl RunningGuest {
                 let base = if uploads { base } else { kept };
                 let since = base.zip(kept.min(base).map(|since| marked(since).1));
                 drafter.finish(
-                    Begun::new(copy, (&mut self.guest, entry), digest, since, record),
+                    Begun::new(copy, (&mut self.guest, entry), since, record),
+                    digest,
                     uploads,
                 );
                 (self.drafted, self.taken, self.uploads) = ((entry.index, None), None, uploads);

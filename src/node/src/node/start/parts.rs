@@ -37,7 +37,7 @@ pub(super) fn uploader(
         url: config.cluster.store.url(),
         machine: config.cluster.machine.clone(),
         me: config.me,
-        retention: checkpoint.retention(),
+        retention: config.retention(),
     };
     let report = move |uploaded| {
         let _ = to.send(uploaded); // the node is ending: nobody waits for it

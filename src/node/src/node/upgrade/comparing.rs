@@ -155,7 +155,7 @@ impl Compared {
         if entry.inputs.iter().any(is_frame) {
             self.frame_at = Some(entry.index);
         }
-        if outcome.vote {
+        if warm.digests.part(&mut warm.guest, &outcome) == Some(machine::state::Part::ALL) {
             own.insert(entry.index, warm.guest.current_digest().digest);
         }
         if own.len() > OWN_MAX {

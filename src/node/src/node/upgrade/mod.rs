@@ -166,6 +166,9 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     /// What the shadow of `proposal` has found; `None`: it cannot be started yet.
     fn try_version(&mut self, proposal: &ActiveProposal) -> Option<Finding> {
         if self.upgrade.shadow_run.is_none() && self.upgrade.started_at.is_none_or(|at| at.elapsed() >= START_EVERY) {
+            if self.awaits_checkpoint() {
+                return Some(Finding::Behind);
+            }
             self.upgrade.started_at = Some(Instant::now());
             self.upgrade.shadow_run = Some((proposal.since, self.start_shadow(&proposal.version, proposal.since)));
         }

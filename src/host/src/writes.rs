@@ -1,0 +1,115 @@
+//! How much a service writes to its host's disks in a day.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+
+const DAY_S: u64 = 86_400;
+const SAMPLE_EVERY: Duration = Duration::from_secs(3600);
+const SAMPLES_MAX: usize = 24;
+/// A usual SSD of 1 TB bears 600 TB, and should last for five years.
+const BEARABLE_BYTES_PER_DAY: u64 = 330_000_000_000;
+/// A guest that boots writes less.
+const TELLING_BYTES: u64 = 5_000_000_000;
+
+/// What to do if a [`Rate`] wears disks out.
+pub const REMEDY: &str = "that wears a usual SSD out: in [checkpoint], remove every_s or lower budget_gb_per_day, or use a disk \
+                          that bears it; see docs/reference/sizing.md";
+
+/// An average.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rate {
+    /// Without what the file system adds.
+    pub bytes_per_day: u64,
+    /// For how long it was measured.
+    pub over_s: u64,
+}
+
+impl Rate {
+    /// That of two services together.
+    #[must_use]
+    pub fn and(self, other: Rate) -> Rate {
+        Rate {
+            bytes_per_day: self.bytes_per_day.saturating_add(other.bytes_per_day),
+            over_s: self.over_s.min(other.over_s),
+        }
+    }
+
+    /// Whether it wears a usual SSD out, and is more than a burst.
+    #[must_use]
+    pub fn wears_out(self) -> bool {
+        self.bytes_per_day > BEARABLE_BYTES_PER_DAY
+            && (self.bytes_per_day / DAY_S).saturating_mul(self.over_s) > TELLING_BYTES
+    }
+}
+
+impl fmt::Display for Rate {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (count, unit) = match self.over_s {
+            ..120 => (self.over_s, "s"),
+            120..7200 => (self.over_s / 60, "minutes"),
+            _ => (self.over_s / 3600, "hours"),
+        };
+        let gb = self.bytes_per_day as f64 / 1e9;
+        write!(to, "{gb:.0} GB a day, measured over {count} {unit}")?;
+        match self.bytes_per_day > BEARABLE_BYTES_PER_DAY && !self.wears_out() {
+            true => write!(to, ", which is too short to judge"),
+            false => write!(to, " ({:.0} TB in five years)", gb * 1.826),
+        }
+    }
+}
+
+/// It remembers a day.
+#[derive(Debug, Default)]
+pub struct Meter(VecDeque<(Instant, u64)>);
+
+impl Meter {
+    /// The rate of this process and its running `child`. `None`: the kernel does not count, or the first call was a moment ago.
+    pub fn read(&mut self, child: Option<u32>) -> Option<Rate> {
+        // The kernel adds the children that have ended.
+        let bytes = written_by("self")? + child.map_or(Some(0), written_by)?;
+        self.note(Instant::now(), bytes)
+    }
+
+    fn note(&mut self, now: Instant, bytes: u64) -> Option<Rate> {
+        if self.0.back().is_none_or(|(at, _)| now - *at >= SAMPLE_EVERY) {
+            self.0.drain(..(self.0.len() + 1).saturating_sub(SAMPLES_MAX));
+            self.0.push_back((now, bytes));
+        }
+        let (since, before) = self.0.front()?;
+        let over_s = (now - *since).as_secs();
+        Some(Rate {
+            bytes_per_day: bytes.saturating_sub(*before).checked_div(over_s)? * DAY_S,
+            over_s,
+        })
+    }
+}
+
+fn written_by(process: impl fmt::Display) -> Option<u64> {
+    let text = std::fs::read_to_string(format!("/proc/{process}/io")).ok()?;
+    text.lines()
+        .find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_boot_is_no_wear_and_a_bad_hour_is_forgotten_after_a_day() {
+        let (mut meter, begun) = (Meter::default(), Instant::now());
+        let mut at = |seconds: u64, gb: u64| meter.note(begun + Duration::from_secs(seconds), gb * 1_000_000_000);
+        assert_eq!(at(0, 7), None);
+        assert!(!at(20, 8).unwrap().wears_out());
+        let rate = at(240, 17).unwrap();
+        assert!(rate.wears_out());
+        assert_eq!(
+            rate.to_string(),
+            "3600 GB a day, measured over 4 minutes (6574 TB in five years)"
+        );
+        let hours = Vec::from_iter((1..=24).map(|hour| at(hour * 3600, 500 + hour).unwrap()));
+        assert!(hours[22].wears_out() && hours[23].to_string().starts_with("24 GB"));
+    }
+}

@@ -27,8 +27,8 @@ const KEEP_MB: f64 = 10_000.0;
 /// The table in docs/reference/sizing.md: MB of disk space and of memory, for a guest that has written so many MB.
 fn sizing(written_mb: f64) -> [f64; 2] {
     [
-        written_mb + 2.0 * RAM_MB + 1000.0 + KEEP_MB + 3000.0,
-        RAM_MB + 600.0 + 35.0 * written_mb / 1000.0 + 700.0,
+        written_mb + 3.0 * RAM_MB + 1000.0 + KEEP_MB + 3000.0,
+        1.125 * RAM_MB + 600.0 + 35.0 * written_mb / 1000.0 + 700.0,
     ]
 }
 

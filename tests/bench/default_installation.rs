@@ -30,7 +30,6 @@ const FAULTS: usize = 5;
 const TRANSFERS: u16 = 2;
 /// Twice what a guest may write before its disks are slowed.
 const WRITTEN_MIB: u64 = 512;
-/// Two intervals between checkpoints.
 const IDLE: Duration = Duration::from_secs(20);
 
 /// The guest, booted once and saved. Its second disk is empty.

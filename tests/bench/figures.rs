@@ -53,6 +53,7 @@ mod sizes;
 mod smp;
 mod snapshots;
 mod spent;
+mod steady;
 mod strict;
 #[path = "../../machine/tests/support/mod.rs"]
 mod support;
@@ -61,6 +62,7 @@ mod throughput;
 mod transfers;
 mod turns;
 mod upgrade;
+mod wear;
 mod worst;
 
 use std::io::ErrorKind;
@@ -90,6 +92,10 @@ const GROUPS: &[(&str, Group)] = &[
     ("probes", default_installation::measure_probes),
     ("crowd", crowd::measure),
     ("release", release::measure),
+    ("steady", steady::measure),
+    ("scatter", steady::measure_scatter),
+    ("quiet", wear::measure_beside_release),
+    ("wear", wear::measure),
     ("naive", naive::measure),
     ("strict", strict::measure),
     ("clock", clock::measure),
@@ -131,6 +137,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("database", database::measure),
     ("upgrade", upgrade::measure),
     ("busy", busy::measure),
+    ("steady_large", steady::measure_large),
     ("kept", bytes::measure_kept),
     ("backups", backups::measure),
     ("sizes", sizes::measure),

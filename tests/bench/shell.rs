@@ -48,6 +48,16 @@ impl Shell {
         self.type_in("");
     }
 
+    /// Runs `command`, and returns the host's time between two `lines` that it prints.
+    pub fn time_between(&mut self, command: &str, lines: [&str; 2]) -> std::time::Duration {
+        self.type_in(command);
+        let [first, second] = lines.map(|line| {
+            while !self.step_until(line) {}
+            std::time::Instant::now()
+        });
+        second - first
+    }
+
     /// Runs one step; whether the command has ended.
     pub fn step(&mut self) -> bool {
         self.step_until(ENDED)

@@ -9,10 +9,10 @@ use quorate::demo::client::Transcript;
 use crate::checkpoints::{debian_stored_often, directory_client, ended_well, goes_on, wait_for_checkpoints};
 
 /// Exit code of a node whose state differs.
-const DIVERGENCE: i32 = 70;
+pub const DIVERGENCE: i32 = 70;
 
 /// Waits until node `victim` has stopped by itself; how, and after which time.
-fn wait_for_end(lab: &mut Lab, victim: usize) -> (Option<i32>, Duration) {
+pub fn wait_for_end(lab: &mut Lab, victim: usize) -> (Option<i32>, Duration) {
     let start = Instant::now();
     while start.elapsed() < TIMEOUT {
         if let Some(status) = lab.cluster.ended(victim) {

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
 mod browser;
+mod busy;
 mod change;
 mod checkpoints;
 mod cities;

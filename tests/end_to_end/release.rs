@@ -7,7 +7,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use harness::lab::guests::{built_with, directory_client};
+use harness::lab::busy::BusyGuest;
+use harness::lab::guests::{built_with, directory_client, in_default_guest};
 use harness::lab::{GuestKind, HARDWARE_OF_0_2, Lab, Setup, StoreKind, TIMEOUT, python};
 use harness::terminal::Terminal;
 use quorate::admin::{Client, DigestVerdict, NodeStatus};
@@ -148,6 +149,30 @@ fn the_default_installation_of_the_latest_release_is_upgraded_under_a_connection
     upgrade_and_restart_hosts(&mut lab, |lab| goes_on(lab, &client, 20));
     let (acknowledged, found) = ended_well(&client.finish());
     assert_eq!(found, Some(acknowledged), "every acknowledged write is there");
+}
+
+/// Each version's shadow process follows a snapshot that the other takes, and the release's also meets votes on parts of the memory.
+#[test]
+#[ignore = "builds the release: make soak"]
+fn a_busy_guest_of_the_latest_release_is_upgraded_and_rolled_back() {
+    let guest = BusyGuest::new(1024, &[]);
+    let Some((lab, _versions)) = start_release(LATEST, guest.setup(1)) else {
+        return;
+    };
+    lab.install_loads();
+    in_default_guest("load store 400 30000");
+    for (version, snapshot) in [(NEW, "one"), (LATEST.version, "two")] {
+        lab.wait_for_checkpoint();
+        in_default_guest("sleep 4");
+        lab.prints(0, &["upgrade", "--try", version, "--wait", "300"]);
+        lab.prints(0, &["snapshot", "create", snapshot]);
+        in_default_guest("sleep 4");
+        lab.prints(0, &["upgrade", version, "--wait", "300"]);
+        lab.cluster.wait_ready(TIMEOUT).unwrap();
+        assert!(lab.cluster.status(0).unwrap().version.starts_with(version));
+    }
+    assert!(!lab.log(0).contains("different state at the cutover"));
+    lab.prints(0, &["log", "verify"]);
 }
 
 /// Its blocks leave the archives when all members are new.

@@ -18,6 +18,7 @@ use crate::patroni::Patroni;
 use crate::postgres::{Options, Postgres};
 use crate::skip;
 
+pub mod busy;
 pub mod guests;
 pub mod lan;
 mod setup;
@@ -234,10 +235,12 @@ impl Lab {
         host
     }
 
-    /// Waits until the nodes have agreed on a checkpoint of a later entry than the present one.
+    /// Asks for a checkpoint of a later entry than the present one, and waits until the nodes have agreed on it.
     pub fn wait_for_checkpoint(&self) {
         let status = || self.cluster.status(self.cluster.running()[0]);
         let now = status().unwrap().committed;
+        let node = quorate::admin::Client::connect(&self.cluster.admin_socket(self.cluster.running()[0]));
+        let _ = node.and_then(quorate::admin::Client::wish_checkpoint); // a release refuses, and takes one every ten seconds
         let is_new = || status().and_then(|it| it.checkpoint).is_some_and(|it| it.index > now);
         self.cluster.wait_for("a checkpoint", 3 * TIMEOUT, is_new).unwrap();
     }

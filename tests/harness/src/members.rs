@@ -81,10 +81,7 @@ impl Members {
 
     /// The URL of a member's archive, as an SQLite store.
     pub fn archive(&self, at: usize) -> String {
-        format!(
-            "sqlite:{}",
-            member::archive_file(&self.state_dir(at), MACHINE).display()
-        )
+        member::archive_url(&self.state_dir(at), MACHINE)
     }
 
     /// The process of a member's etcd.

@@ -91,13 +91,7 @@ impl Ahead {
         if copy.base() != copy.checkpoint() {
             self.written = Arc::default(); // they may be what is damaged
         }
-        // The guest's page cache has what it has written to its disks.
-        // Release 0.2.0 takes a slot with two owners for damage, and runs with no listed copy.
-        let on_disks = draft
-            .lent
-            .iter()
-            .filter(|(_, lent)| copy.is_listed() && lent.number_in(&copy.slots).is_some());
-        let on_disks: BTreeMap<[u8; 32], &Lent> = on_disks.map(|(place, lent)| (place.hash, lent)).collect();
+        let on_disks = on_disks(copy, &draft.lent);
         let (mut written, mut copied) = (PagesInFile::new(), Vec::new());
         let mut is_damaged = false;
         for FrozenPage {
@@ -145,6 +139,15 @@ impl Ahead {
             hold: Arc::new(hold),
         })
     }
+}
+
+/// The guest's page cache has what it has written to its disks.
+/// Release 0.2.0 takes a slot with two owners for damage, and runs with no listed copy.
+fn on_disks<'a>(copy: &LocalCopy, blocks: &'a [(Place, Lent)]) -> BTreeMap<[u8; 32], &'a Lent> {
+    let shared = blocks
+        .iter()
+        .filter(|(_, lent)| copy.is_listed() && lent.number_in(&copy.slots).is_some());
+    shared.map(|(place, lent)| (place.hash, lent)).collect()
 }
 
 fn add_memory(draft: &mut Draft, copied: Vec<(Place, Box<[u8]>)>, written: &PagesInFile) {

@@ -146,6 +146,12 @@ const GUARDS: &[(&str, Bound)] = &[
     ("default_out_over_postgres", AtLeast(0.42)),
     ("default_disk_over_postgres", AtLeast(1.2)),
     ("default_gap_powered_off_p50_ms", AtMost(450.0)),
+    // A server of real size.
+    ("steady_lost", AtMost(0.0)),
+    ("steady_withdrawals", AtMost(0.0)),
+    ("steady_pgbench_p99_ratio", AtMost(1.5)),
+    ("scatter_over_alone", AtMost(1.5)),
+    ("wear_key_value_gb", AtMost(300.0)),
     // The manual's table of what a host needs.
     ("kept_disk_over_sizing", AtMost(0.75)),
     ("kept_memory_over_sizing", AtMost(0.92)),

@@ -79,8 +79,8 @@ pub enum Fact {
         id: u128,
         at: u64,
     },
-    /// The store has lost some of what it had; the log had come as far as `end`.
-    DatabaseLost { end: Index },
+    /// The store has lost some of what it had; the log had come as far as `end`, and the entries up to `left` remain.
+    DatabaseLost { end: Index, left: Index },
     /// The store has another entry in the place of the first of these: the proposed row of this id, or one from a node's disk.
     Replaced {
         lost: Vec<(Index, Chain)>,

@@ -1,9 +1,10 @@
 //! A ready node is not far behind: what it lets out was the newest there was a few seconds before. A node that was stopped,
 //! cut off or restarted must not tell the world of the past.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
 
-use quorate_protocol::log::Index;
+use quorate_protocol::log::{Index, NodeId};
 
 use super::Invariant;
 use crate::facts::Fact;
@@ -16,6 +17,8 @@ pub struct FreshOutputs {
     /// Commits of the last seconds, oldest first, and the newest one before those.
     recent: VecDeque<(u64, Index)>,
     old: Index,
+    lost: Vec<RangeInclusive<Index>>,
+    restarted: BTreeSet<NodeId>,
 }
 
 impl Invariant for FreshOutputs {
@@ -29,10 +32,12 @@ impl Invariant for FreshOutputs {
                 self.recent.push_back((*at, entry.index));
                 return Ok(());
             }
-            // A node that has forgotten the lost entries cannot tell them from new ones when another node writes them again.
-            Fact::DatabaseLost { end } => {
-                self.recent.retain(|(_, index)| index <= end);
-                self.old = self.old.min(*end);
+            Fact::DatabaseLost { end, left } => {
+                self.lost.push(left.next()..=*end);
+                return Ok(());
+            }
+            Fact::Loaded { node, .. } => {
+                self.restarted.insert(*node);
                 return Ok(());
             }
             Fact::Emitted { node, at, index, .. } => (node, *at, *index),
@@ -41,7 +46,9 @@ impl Invariant for FreshOutputs {
         while let Some((_, index)) = self.recent.pop_front_if(|(then, _)| *then + AGE_NS_MAX < at) {
             self.old = index;
         }
-        if index < self.old {
+        // After a loss of power, a node cannot tell lost entries that another one writes again from new ones.
+        let looks_new = self.restarted.contains(node) && self.lost.iter().any(|lost| lost.contains(&index));
+        if index < self.old && !looks_new {
             return Err(format!(
                 "node {} emits of entry {}, {} is old already",
                 node.0, index.0, self.old.0

@@ -59,7 +59,7 @@ impl Invariant for KeptCheckpoints {
             } if !self.flipped.contains(node) => {
                 self.right.insert(*index, **hashes);
             }
-            Fact::DatabaseLost { end } => {
+            Fact::DatabaseLost { end, .. } => {
                 self.agreed.clear();
                 self.lost_until = Some(*end);
             }

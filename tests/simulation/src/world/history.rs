@@ -208,6 +208,6 @@ impl World {
     pub(super) fn note_loss(&mut self) {
         let (end, left) = (self.history.as_ref().expect("nodes have disks").end(), self.log.end());
         self.note(|| format!("the database goes back from {} to {}", end.0, left.0));
-        self.fact(&Fact::DatabaseLost { end });
+        self.fact(&Fact::DatabaseLost { end, left });
     }
 }

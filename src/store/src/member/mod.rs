@@ -244,7 +244,7 @@ async fn run_until(
         ended = member.keep_running() => ended,
     };
     member.stop_etcd().await;
-    member.server.iter().for_each(server::Server::free_port);
+    member.server.iter().for_each(|it| server::free_port(&it.socket));
     ended
 }
 

@@ -18,6 +18,7 @@ use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
+use super::server::free_port;
 use super::{Member, MemberError, io_error};
 use crate::etcd::quorum::raft_url;
 use crate::etcd::url::{self, Url};
@@ -174,7 +175,7 @@ impl Process {
         let (own, directory) = (&member.settings.url.members[member.me], member.directory.path());
         for address in [own.address, own.raft()] {
             let what = format!("listen on {address}");
-            TcpListener::bind(address).map_err(|error| MemberError::Io { what, error })?;
+            free_port(&TcpListener::bind(address).map_err(|error| MemberError::Io { what, error })?);
         }
         let program = program()?;
         let mut command = Command::new(&program);

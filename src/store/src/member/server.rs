@@ -46,23 +46,23 @@ struct Service {
 
 pub(super) struct Server {
     workers: [Worker; 2],
-    socket: socket2::Socket,
+    pub socket: std::net::TcpListener,
     pub payloads: Arc<Payloads>,
 }
 
 impl Server {
     /// Returns when its port is free, and no file is being written.
     pub(super) async fn close(self) {
-        self.free_port();
+        free_port(&self.socket);
         for worker in self.workers {
             worker.close().await;
         }
     }
+}
 
-    /// A child that another thread is starting has a copy of the descriptor, and would keep the port.
-    pub(super) fn free_port(&self) {
-        let _ = self.socket.shutdown(std::net::Shutdown::Both); // if that fails, closing still frees it
-    }
+/// A child that another thread is starting has a copy of the descriptor, and would keep the port.
+pub(super) fn free_port(socket: &std::net::TcpListener) {
+    let _ = socket2::SockRef::from(socket).shutdown(std::net::Shutdown::Both); // if that fails, closing still frees it
 }
 
 pub(super) fn start(
@@ -120,7 +120,7 @@ pub(super) fn start(
         background: back.runtime.clone(),
     };
     front.runtime.spawn(accept(listener, acceptor, Arc::new(service)));
-    let (workers, socket) = ([front, back], socket.into());
+    let workers = [front, back];
     Ok(Server {
         workers,
         socket,
@@ -210,5 +210,21 @@ impl Service {
                 self.background.spawn(answered).await.map_err(failed)?
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    #[test]
+    fn a_port_is_free_although_a_copy_of_its_socket_is_open() {
+        let socket = (7200..7300)
+            .find_map(|port| TcpListener::bind(("127.91.0.1", port)).ok())
+            .unwrap();
+        let copy = socket.try_clone().unwrap();
+        assert!(TcpListener::bind(copy.local_addr().unwrap()).is_err());
+        super::free_port(&socket);
+        TcpListener::bind(copy.local_addr().unwrap()).unwrap();
     }
 }

@@ -19,6 +19,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 /// the time.
 pub const IN_MEMORY_MAX: usize = 16 * 1024;
 
+/// The guest may wait for the lock meanwhile.
+const COLLECTED_AT_ONCE: usize = 16 * 1024;
+
 /// Room for blocks outside of this process's memory.
 ///
 /// Neither operation can fail, because without the contents this machine cannot go on like those of the other nodes. If the host
@@ -184,8 +187,8 @@ impl Slots {
     /// Passes at most `count` free blocks to `discard`, ascending, each once until it is used again. It leaves `spare` for the next writes.
     #[doc(hidden)]
     pub fn shrink(&self, spare: usize, count: usize, discard: impl FnOnce(&[u32])) {
+        while self.room().collect(COLLECTED_AT_ONCE) {}
         let mut room = self.room();
-        room.collect();
         let count = count.min(room.free.len().saturating_sub(spare));
         let mut free = std::mem::take(&mut room.free).into_vec();
         if count < free.len() {
@@ -245,16 +248,24 @@ impl Room {
         }
     }
 
-    /// Frees what is not held any more.
-    fn collect(&mut self) {
+    /// Frees at most `count` blocks that are not held any more. Returns whether there are more.
+    fn collect(&mut self, mut count: usize) -> bool {
         while let Some(at) = self.holds.iter().position(|hold| hold.exists.strong_count() == 0) {
-            let Held { number, blocks, .. } = self.holds.remove(at);
-            blocks.into_iter().for_each(|used| self.give_back(used, number));
+            match (count, self.holds[at].blocks.last().copied()) {
+                (_, None) => drop(self.holds.remove(at)),
+                (0, _) => return true,
+                (_, Some(used)) => {
+                    self.holds[at].blocks.pop();
+                    self.give_back(used, self.holds[at].number);
+                    count -= 1;
+                }
+            }
         }
+        false
     }
 
     fn take(&mut self, count: usize) -> Vec<u32> {
-        self.collect();
+        self.collect(count + COLLECTED_AT_ONCE);
         let mut take_one = || match self.free.pop().or_else(|| self.holes.pop()) {
             Some(Reverse(number)) => number,
             None => {

@@ -116,6 +116,15 @@ impl Machine {
         self.layers_mut().for_each(|(_, layer)| layer.hash_ahead(&mut blocks));
     }
 
+    /// Moves about so many `blocks` of snapshots out of memory, so that the next step of a snapshot need not.
+    #[doc(hidden)]
+    pub fn spill_snapshots(&mut self, mut blocks: usize) {
+        self.snapshots
+            .memory
+            .values_mut()
+            .for_each(|layer| layer.spill_ahead(&mut blocks));
+    }
+
     /// The bytes of memory that were written since the last mark: for the first time, and again. They depend on the host.
     #[doc(hidden)]
     pub fn memory_written_bytes(&mut self) -> [u64; 2] {

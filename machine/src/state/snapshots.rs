@@ -112,6 +112,7 @@ impl Machine {
 
     /// Takes the next step of a snapshot that is being taken, if one is due. An entry has just ended.
     pub(crate) fn go_on_with_snapshot(&mut self) {
+        self.layers_mut().for_each(|(_, layer)| layer.free_some());
         let listed = self.snapshots.listed.as_ref();
         let Some((mut copying, id)) = listed.and_then(|it| Some((it.copying?, it.all.last()?.id))) else {
             return;
@@ -120,6 +121,7 @@ impl Machine {
             return;
         }
         copying.due = AgreedTime(self.now.0.saturating_add(STEP_EVERY_NS));
+        self.spill_snapshots(usize::MAX); // what a node has not spilled between the steps
         let is_off = self.activity() == Activity::Stopped;
         let mut is_complete = is_off;
         if is_off {

@@ -11,9 +11,12 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use super::{Block, GROUP_BLOCKS, Held, Mark, Overlay, SPILLED_AT_ONCE, changed_blocks, in_group};
+use super::{Block, GROUP_BLOCKS, Held, Mark, Overlay, changed_blocks, in_group};
 use crate::Digest;
 use crate::disk::{BLOCK_BYTES, Disk, IMAGE_BYTES_MAX, Slots};
+
+/// Freeing so many takes about half a millisecond.
+const FREED_GROUPS: usize = 32;
 
 /// What an overlay has beside its blocks.
 #[derive(Default)]
@@ -24,6 +27,8 @@ pub(super) struct Past {
     newest: Option<u8>,
     /// By groups: when a block was last removed, and a bit for each block that was. Not state.
     removed: BTreeMap<u32, (Mark, [u64; 4])>,
+    /// The groups that [`Overlay::remove_all`] has removed last. They keep their slots until [`Overlay::free_some`] comes to them.
+    garbage: Vec<Arc<Vec<Block>>>,
 }
 
 /// The blocks in which a snapshot differs from the next newer state.
@@ -131,14 +136,18 @@ impl Overlay {
         };
         if let Some(older) = older {
             self.undo_layers(older, &undo.written.disk.slots);
-        }
-        let mut older = older.and_then(|older| self.past.undos.get_mut(&older));
-        for number in undo.numbers() {
-            let block = undo.take(number);
-            if let Some(older) = older.as_mut().filter(|older| !older.has(number)) {
-                older.put(number, block);
+            let older = self.past.undos.get_mut(&older).expect("it was just made");
+            for number in undo.numbers() {
+                if !older.has(number) {
+                    older.put(
+                        number,
+                        undo.written.block(number).map(|it| (it.held.clone(), it.hash.clone())),
+                    );
+                }
             }
         }
+        undo.written.remove_all();
+        undo.unwritten.remove_all();
         self.past.undos.insert(id, undo);
     }
 
@@ -160,16 +169,33 @@ impl Overlay {
     }
 
     pub(crate) fn remove_all(&mut self) {
+        self.past.garbage.clear();
         for (high, group) in std::mem::take(&mut self.groups) {
-            self.note_removed(high, group.blocks.iter().map(|block| block.number));
+            match group.blocks.len() as u32 {
+                GROUP_BLOCKS => drop(self.past.removed.insert(high, (self.now, [u64::MAX; 4]))),
+                _ => self.note_removed(high, group.blocks.iter().map(|block| block.number)),
+            }
+            self.past.garbage.push(group.blocks);
         }
         self.clear();
+    }
+
+    pub(crate) fn free_some(&mut self) {
+        self.past
+            .garbage
+            .truncate(self.past.garbage.len().saturating_sub(FREED_GROUPS));
     }
 
     /// Stores `contents`, which are not all zero and have this `hash`.
     pub(crate) fn put_page(&mut self, number: u32, contents: &[u8; BLOCK_BYTES], hash: Digest) {
         self.put_block(number, (Some(Held::Memory(Box::new(*contents))), hash.into()));
-        self.spill_down_to(SPILLED_AT_ONCE); // nobody reads it soon
+    }
+
+    /// Spends `work`, in blocks, on moving contents out of memory that nobody reads soon.
+    pub(crate) fn spill_ahead(&mut self, work: &mut usize) {
+        let count = self.recent.len().min(*work);
+        self.spill_down_to(self.recent.len() - count);
+        *work -= count;
     }
 
     /// A block is about to change. If it `is_replaced` as a whole, its contents need no copy.

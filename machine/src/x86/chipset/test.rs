@@ -43,6 +43,23 @@ fn periodic_timers_cannot_keep_a_host_busy() {
 }
 
 #[test]
+fn the_pit_wakes_a_guest_unless_both_controllers_mask_it_or_the_hpet_has_its_line() {
+    let mut chipset = enabled();
+    write(&mut chipset, PIC, &[(1, 0xfe)]);
+    assert!(chipset.hears_pit());
+    write(&mut chipset, PIC, &[(1, 0xff)]);
+    assert!(!chipset.hears_pit());
+    write(
+        &mut chipset,
+        IO_APIC,
+        &[(0, 0x10 + 2 * u32::from(TIMER_INPUT)), (0x10, 0x30)],
+    );
+    assert!(chipset.hears_pit());
+    write(&mut chipset, HPET, &[(0x10, 3)]);
+    assert!(!chipset.hears_pit());
+}
+
+#[test]
 fn a_wide_read_of_the_hpet_is_not_torn() {
     let mut chipset = enabled();
     write(&mut chipset, HPET, &[(0xf0, u32::MAX), (0x10, 1)]);

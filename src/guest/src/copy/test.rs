@@ -1,6 +1,7 @@
 //! A real guest on a real file system, with a store in memory: restarts, damage, and what a power cut may leave.
 
 mod backups;
+mod drafts;
 mod history;
 
 use std::fs::{self, OpenOptions};

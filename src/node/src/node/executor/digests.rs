@@ -21,6 +21,8 @@ const WAITING_MAX: usize = 32;
 /// Disks are hashed ahead, and the memory is scrubbed, at most this often.
 const AHEAD_EVERY: Duration = Duration::from_millis(5);
 const AHEAD_BLOCKS: usize = 256;
+/// A quarter of a snapshot's step.
+const SPILLED_BLOCKS: usize = 512;
 /// The scrub reads 8 MiB a second. It does not make up for a long pause.
 const SCRUBBED_PAGES_PER_MS: u64 = 2;
 const SCRUBBED_PAGES_MAX: u64 = 320;
@@ -97,6 +99,7 @@ impl Digests {
         let (passed, machine) = (self.looked_at.elapsed(), guest.machine_mut());
         if passed >= AHEAD_EVERY {
             machine.hash_disks_ahead(AHEAD_BLOCKS);
+            machine.spill_snapshots(SPILLED_BLOCKS);
             machine.scrub_memory((passed.as_millis() as u64 * SCRUBBED_PAGES_PER_MS).min(SCRUBBED_PAGES_MAX));
             self.looked_at = Instant::now();
         }

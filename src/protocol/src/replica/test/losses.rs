@@ -164,3 +164,28 @@ fn disks_pause_only_beyond_the_free_backlog_and_only_with_checkpoints() {
     assert_eq!(payloads(&entries_of(&mut node, 100, written(400, 97))), []);
     assert_eq!(payloads(&entries_of(&mut sequencer(1), 100, written(400, 400))), []);
 }
+
+#[test]
+fn disks_pause_when_the_disk_of_the_host_falls_behind() {
+    use crate::replica::{Budget, Unsaved};
+    for (unsynced_mib, pauses) in [(60, false), (70, true)] {
+        let mut node = with_checkpoints();
+        node.replica = node.replica.with_budget(Some(Budget {
+            bytes_per_day: 1 << 30,
+            log_bytes_max: None,
+        }));
+        node.replica.note_unsaved(Unsaved {
+            at: node.replica.committed(),
+            unsynced_bytes: unsynced_mib << 20,
+            ..Unsaved::default()
+        });
+        let written = Event::Written(Written {
+            bytes: 16 << 20,
+            ..Written::default()
+        });
+        assert_eq!(
+            payloads(&entries_of(&mut node, 100, written)).contains(&Payload::DiskPause { ms: 250 }),
+            pauses
+        );
+    }
+}

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use harness::lab::{Lab, Setup, StoreKind, debian};
+use quorate::admin::Client;
 use quorate::demo::ssh;
 
 fn run(command: &str) -> String {
@@ -50,6 +51,22 @@ fn debian_goes_back_and_forth_between_its_snapshots() {
     }
     lab.fails(1, &["snapshot", "create", "first"], 64, "already");
     lab.fails(1, &["snapshot", "revert", "third"], 64, "snapshot list");
+    run("yes | head -c 200M >/run/t/ballast");
+    std::thread::scope(|scope| {
+        scope.spawn(|| lab.fails(0, &["snapshot", "create", "third"], 75, "deleted meanwhile"));
+        let copied = || {
+            Some(
+                Client::connect(&lab.cluster.admin_socket(0))
+                    .ok()?
+                    .snapshots()
+                    .ok()?
+                    .get(2)?
+                    .bytes,
+            )
+        };
+        lab.wait("the copy to begin", || copied() > Some(48 << 20));
+        lab.prints(0, &["snapshot", "delete", "third"]);
+    });
     run("rm -rf /run/t/word /var/word /usr/bin; sync || true");
     reverts(&lab, 2, "first");
     lab.prints(0, &["snapshot", "delete", "first"]);

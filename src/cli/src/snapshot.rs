@@ -1,7 +1,7 @@
 //! `quorate snapshot`: each command goes into the log, and waits until this node's machine has carried it out.
 
 use std::path::Path;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
 use comfy_table::Table;
@@ -14,6 +14,9 @@ use super::admin::{ButtonArgs, ask_soon};
 use super::{Exit, Failure};
 use crate::output::{print, print_json, progress};
 use crate::waiting::{poll, seconds};
+
+/// After so long it says what it waits for.
+const TELL_AFTER: Duration = Duration::from_secs(5);
 
 /// What `quorate snapshot` can do.
 #[derive(Debug, Subcommand)]
@@ -131,14 +134,29 @@ fn wait(
     is_done: impl Fn(Option<&SnapshotInfo>) -> bool,
 ) -> Result<Option<SnapshotInfo>, Failure> {
     let (name, progress) = (arguments.name.as_str(), progress("snapshot", 0));
+    let (mut was_listed, mut answered_at) = (false, Some(Instant::now()));
     let done = poll(arguments.wait, || {
         // The node falls behind during a long revert.
-        let all = Client::connect(socket).and_then(Client::snapshots).ok()?;
+        let Ok(all) = Client::connect(socket).and_then(Client::snapshots) else {
+            if answered_at.take_if(|at| at.elapsed() >= TELL_AFTER).is_some() {
+                progress.suspend(|| eprintln!("waiting for this host's node, which is behind or does not run"));
+            }
+            return None;
+        };
         let now = all.into_iter().find(|it| it.name == name);
         progress.set_position(now.as_ref().map_or(0, |it| it.bytes));
-        is_done(now.as_ref()).then_some(now)
+        let is_gone = std::mem::replace(&mut was_listed, now.is_some()) && now.is_none();
+        answered_at = Some(Instant::now());
+        (is_gone || is_done(now.as_ref())).then_some(now)
     });
     progress.finish_and_clear();
+    if matches!(done, Some(None)) && !is_done(None) {
+        return Err(Failure::new(
+            Exit::Temporary,
+            format!("snapshot {name} was deleted meanwhile"),
+            "`quorate snapshot list` shows the others",
+        ));
+    }
     let what = format!("the command is not done after {} s", arguments.wait.as_secs());
     let fix = "it may still take effect: see `quorate snapshot list` and `quorate status`";
     done.ok_or_else(|| Failure::new(Exit::Temporary, what, fix))

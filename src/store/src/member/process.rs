@@ -215,7 +215,10 @@ impl Process {
             ("ETCD_INITIAL_CLUSTER_STATE", state.to_owned()),
             // It decides the cluster's id, by which members of different generations refuse each other.
             ("ETCD_INITIAL_CLUSTER_TOKEN", crate::etcd::keys::random()?.to_string()),
-            ("ETCD_HEARTBEAT_INTERVAL", HEARTBEAT_MS.to_string()),
+            (
+                "ETCD_HEARTBEAT_INTERVAL",
+                HEARTBEAT_MS.min(election.as_millis() as u64 / 5).to_string(),
+            ),
             ("ETCD_ELECTION_TIMEOUT", election.as_millis().to_string()),
             ("ETCD_QUOTA_BACKEND_BYTES", quota_bytes.to_string()),
         ]);

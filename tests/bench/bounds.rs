@@ -48,6 +48,7 @@ const GOALS: &[(&str, Bound)] = &[
     ("steady_snapshot_longest_ms", AtMost(50.0)),
     ("steady_lost", AtMost(0.0)),
     ("steady_withdrawals", AtMost(0.0)),
+    ("steady_disk_withdrawals", AtMost(0.0)),
     ("steady_large_longest_ratio", AtMost(1.5)),
     ("wear_idle_gb", AtMost(5.0)),
     ("wear_call_gb", AtMost(30.0)),
@@ -149,6 +150,7 @@ const GUARDS: &[(&str, Bound)] = &[
     // A server of real size.
     ("steady_lost", AtMost(0.0)),
     ("steady_withdrawals", AtMost(0.0)),
+    ("steady_disk_withdrawals", AtMost(0.0)),
     ("steady_pgbench_p99_ratio", AtMost(1.5)),
     ("scatter_over_alone", AtMost(1.5)),
     ("wear_key_value_gb", AtMost(300.0)),

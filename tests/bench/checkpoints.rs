@@ -42,9 +42,12 @@ pub fn measure(figures: &mut Figures) {
             "checkpoint_append_p99_ratio",
             with.append_p99_us / without.append_p99_us,
         );
-        round.add("evict_s", apart(eviction_s));
     });
     figures.add("replay_ratio", apart(replay_ratio));
+}
+
+pub fn measure_eviction(figures: &mut Figures) {
+    figures.medians("evict", 3, |round| round.add("evict_s", eviction_s()));
 }
 
 /// The directory's address.

@@ -5,9 +5,9 @@ use std::net::TcpStream;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use harness::lab::Lab;
 use harness::lab::busy::{BusyGuest, Call, INSTALL, rest};
 use harness::lab::guests::{built, in_default_guest};
+use harness::lab::{Lab, Setup, StoreKind};
 use quorate::config::Cluster;
 use quorate::demo::cluster::Spec;
 use quorate::demo::debian::Debian;
@@ -16,7 +16,9 @@ use quorate::guest::images::GuestFiles;
 use quorate::guest::solo::Solo;
 use quorate::log::AgreedTime;
 
+use crate::default_installation::Booted;
 use crate::shell::Shell;
+use crate::sizes::{both, write_command};
 use crate::{Figures, apart};
 
 const ROUNDS: usize = 3;
@@ -64,6 +66,13 @@ pub fn measure(figures: &mut Figures) {
                 lab.wait_for_checkpoint();
             }),
         ));
+        calls.push((
+            "deletion",
+            lab.call(|| {
+                lab.prints(0, &["snapshot", "delete", "one"]);
+                sleep(CALL / 4);
+            }),
+        ));
         rest();
         for (name, [prepare, work]) in [("redis", REDIS), ("pgbench", PGBENCH)] {
             in_default_guest(prepare);
@@ -90,6 +99,22 @@ pub fn measure_large(figures: &mut Figures) {
         round.add("steady_large_p99_ratio", large.p99_ms / small.p99_ms);
         round.add("steady_large_lost", large.lost as f64);
     });
+}
+
+/// Two nodes share the cores and the disk, so both are slow. One round, because it takes long and counts events.
+pub fn measure_disk(figures: &mut Figures) {
+    let mib = both()[1] << 10;
+    let booted = Booted::new(mib);
+    let lab = crate::default_installation::start(&Setup {
+        nodes: 2,
+        ..booted.setup(StoreKind::BuiltIn)
+    });
+    let before = lab.withdrawals();
+    in_default_guest(&write_command(mib));
+    lab.wait_for_checkpoint();
+    figures.add("steady_disk_gb", (mib >> 10) as f64);
+    figures.add("steady_disk_withdrawals", (lab.withdrawals() - before) as f64);
+    lab.assert_digests_equal();
 }
 
 pub fn measure_scatter(figures: &mut Figures) {

@@ -49,26 +49,24 @@ fn wear(guest: &BusyGuest, (_, nodes, load, has_call): (&str, usize, &str, bool)
 
 /// One round, because it takes long and counts bytes. The guests that leave the cores mostly idle run at once.
 pub fn measure(figures: &mut Figures) {
+    at_once(figures, &[("computing", 1, "load compute", false)]);
+    at_once(figures, &[("computing_call", 1, "load compute", true)]);
+    at_once(figures, &[("idle", 3, "true", false), ("call", 3, "true", true)]);
+}
+
+pub fn measure_key_value(figures: &mut Figures) {
+    at_once(figures, &[("key_value", 1, KEY_VALUE, true)]);
+}
+
+fn at_once(figures: &mut Figures, cases: &[(&str, usize, &str, bool)]) {
     let guest = &BusyGuest::new(RAM_MB, &[]);
-    let groups: [&[_]; 3] = [
-        &[("computing", 1, "load compute", false)],
-        &[("computing_call", 1, "load compute", true)],
-        &[
-            ("idle", 3, "true", false),
-            ("call", 3, "true", true),
-            ("key_value", 1, KEY_VALUE, true),
-        ],
-    ];
-    for cases in groups {
-        std::thread::scope(|scope| {
-            for (name, thread) in Vec::from_iter(cases.iter().map(|case| (case.0, scope.spawn(|| wear(guest, *case)))))
-            {
-                let [gb, seconds] = thread.join().expect("a measurement failed");
-                figures.add(&format!("wear_{name}_gb"), gb);
-                figures.add(&format!("wear_{name}_interval_s"), seconds);
-            }
-        });
-    }
+    std::thread::scope(|scope| {
+        for (name, thread) in Vec::from_iter(cases.iter().map(|case| (case.0, scope.spawn(|| wear(guest, *case))))) {
+            let [gb, seconds] = thread.join().expect("a measurement failed");
+            figures.add(&format!("wear_{name}_gb"), gb);
+            figures.add(&format!("wear_{name}_interval_s"), seconds);
+        }
+    });
 }
 
 pub fn measure_beside_release(figures: &mut Figures) {

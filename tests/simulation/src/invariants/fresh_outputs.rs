@@ -36,7 +36,7 @@ impl Invariant for FreshOutputs {
                 self.lost.push(left.next()..=*end);
                 return Ok(());
             }
-            Fact::Loaded { node, .. } => {
+            Fact::Ended { node } => {
                 self.restarted.insert(*node);
                 return Ok(());
             }

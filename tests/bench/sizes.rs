@@ -79,6 +79,7 @@ pub fn write(gb: u64) -> Written {
     let (shell, begun) = (Guest::log_in(), Instant::now());
     shell.run(&write_command(gb << 10));
     let written = lab.cluster.status(0).unwrap().applied;
+    lab.wish_checkpoint();
     let kept = |lab: &Lab| lab.cluster.status(0)?.checkpoints?.copy;
     lab.cluster
         .wait_for("a checkpoint", TIMEOUT, || kept(&lab) >= Some(written))

@@ -15,11 +15,6 @@ const TRANSACTIONS: usize = 20;
 pub fn measure(figures: &mut Figures) {
     figures.medians("snapshots", ROUNDS, |round| {
         let lab = Lab::start(&setups::debian()).expect("the benchmarks need root and PostgreSQL");
-        let stored = || lab.cluster.status(0)?.checkpoint.map(|it| it.index);
-        let next_checkpoint = || {
-            let applied = lab.cluster.status(0).map(|status| status.applied);
-            lab.wait("a checkpoint", || stored() > applied);
-        };
         let timed = |verb: &str| {
             let begun = Instant::now();
             lab.prints(0, &["snapshot", verb, "one"]);
@@ -31,19 +26,19 @@ pub fn measure(figures: &mut Figures) {
             lab.wait("the client to begin", || client.done() > TRANSACTIONS);
             let begun = Instant::now();
             act();
-            next_checkpoint();
+            lab.wait_for_checkpoint();
             let transcript = client.finish();
             assert_eq!(transcript.broken(), None);
             transcript.longest_gap(Some(begun))
         };
-        next_checkpoint();
+        lab.wait_for_checkpoint();
         let without = longest_gap(&mut || ());
         let with = longest_gap(&mut || round.add("snapshot_create_s", timed("create")));
         round.add("snapshot_gap_ms", with.as_secs_f64() * 1000.0);
         round.add("snapshot_none_gap_ms", without.as_secs_f64() * 1000.0);
         round.add("snapshot_revert_s", timed("revert"));
         lab.wait_answering();
-        next_checkpoint();
+        lab.wait_for_checkpoint();
 
         let removed = longest_gap(&mut || drop(lab.prints(0, &["node", "remove", "node2"])));
         let file = lab.cluster.node_directory(0).join("new.key");

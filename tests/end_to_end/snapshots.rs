@@ -27,9 +27,7 @@ fn reverts(lab: &Lab, node: usize, word: &str) {
 
 /// Stops all nodes after a checkpoint. One of them loses its copy, and loads everything from the database.
 fn restart_all(lab: &mut Lab) {
-    let applied = lab.cluster.status(0).unwrap().applied;
-    let newest = |lab: &Lab| lab.cluster.status(0)?.checkpoint.map(|it| it.index);
-    lab.wait("a checkpoint", || newest(lab) > Some(applied));
+    lab.wait_for_checkpoint();
     for index in 0..3 {
         lab.cluster.kill(index);
     }

@@ -29,6 +29,7 @@ fn settle(lab: &Lab) {
 fn wait_until_archived(lab: &Lab) {
     let running = lab.cluster.running();
     let now = lab.cluster.status(running[0]).unwrap().committed;
+    lab.wish_checkpoint();
     lab.wait("a checkpoint", || {
         let (members, status) = (lab.cluster.members(), lab.cluster.status(running[0]));
         running.iter().all(|at| members[*at].checkpoint > Some(now))

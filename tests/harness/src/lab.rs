@@ -235,12 +235,16 @@ impl Lab {
         host
     }
 
+    pub fn wish_checkpoint(&self) {
+        let node = quorate::admin::Client::connect(&self.cluster.admin_socket(self.cluster.running()[0]));
+        let _ = node.and_then(quorate::admin::Client::wish_checkpoint); // a release refuses, and takes one every ten seconds
+    }
+
     /// Asks for a checkpoint of a later entry than the present one, and waits until the nodes have agreed on it.
     pub fn wait_for_checkpoint(&self) {
         let status = || self.cluster.status(self.cluster.running()[0]);
         let now = status().unwrap().committed;
-        let node = quorate::admin::Client::connect(&self.cluster.admin_socket(self.cluster.running()[0]));
-        let _ = node.and_then(quorate::admin::Client::wish_checkpoint); // a release refuses, and takes one every ten seconds
+        self.wish_checkpoint();
         let is_new = || status().and_then(|it| it.checkpoint).is_some_and(|it| it.index > now);
         self.cluster.wait_for("a checkpoint", 3 * TIMEOUT, is_new).unwrap();
     }

@@ -205,6 +205,7 @@ impl Process {
             .metadata()
             .map_or(0, |file| file.len());
         let quota_bytes = QUOTA_BYTES.max(file_bytes + HEADROOM_BYTES);
+        let heartbeat_ms = HEARTBEAT_MS.min(election.as_millis() as u64 / 5);
         command.envs([
             ("ETCD_NAME", own.name.clone()),
             ("ETCD_LISTEN_CLIENT_URLS", format!("https://{}", own.address)),
@@ -215,10 +216,7 @@ impl Process {
             ("ETCD_INITIAL_CLUSTER_STATE", state.to_owned()),
             // It decides the cluster's id, by which members of different generations refuse each other.
             ("ETCD_INITIAL_CLUSTER_TOKEN", crate::etcd::keys::random()?.to_string()),
-            (
-                "ETCD_HEARTBEAT_INTERVAL",
-                HEARTBEAT_MS.min(election.as_millis() as u64 / 5).to_string(),
-            ),
+            ("ETCD_HEARTBEAT_INTERVAL", heartbeat_ms.to_string()),
             ("ETCD_ELECTION_TIMEOUT", election.as_millis().to_string()),
             ("ETCD_QUOTA_BACKEND_BYTES", quota_bytes.to_string()),
         ]);

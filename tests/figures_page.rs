@@ -89,7 +89,6 @@ fn only_a_figure_beyond_its_guard_breaks_it() {
 fn a_figure_that_gets_worse_by_half_breaks_its_guard_and_so_does_a_time_that_doubles() {
     let expected = [
         "checkpoint_slowdown_percent", // a small difference of two times: its guard allows 3 % more time
-        "evict_s",                     // the fault comes anywhere between two votes
         "flood_log_inputs_per_s",      // a difference of two counts, and usually zero
         "native_pc_ratio_openssl_sha256", // 5.5 on a host with instructions for SHA, which x86-64-v3 lacks
     ];

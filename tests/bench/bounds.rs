@@ -193,7 +193,7 @@ const GUARDS: &[(&str, Bound)] = &[
     ("gap_sequencer_silent_streaming_p50_ms", AtMost(230.0)),
     ("gap_sequencer_cut_streaming_p50_ms", AtMost(210.0)),
     ("switch_gap_powered_off_p50_ms", AtMost(210.0)),
-    ("pc_postgres_gap_powered_off_p50_ms", AtMost(380.0)),
+    ("pc_postgres_gap_powered_off_p50_ms", AtMost(225.0)),
     // From the settings.
     ("evict_s", AtMost(1.2 * VOTE_S)),
     ("written_1gb_peak_mb", AtMost(NODE_MB + PER_GB_MB)),

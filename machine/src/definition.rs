@@ -235,7 +235,7 @@ pub(crate) fn load(
 ) -> Result<Option<Loaded<'static>>, DefinitionError> {
     let Placed { flash, loaded } = placed(board, definition, memory)?;
     for segment in flash {
-        let block = cpu.engine_mut().memory_mut(segment.block);
+        let block = cpu.engine_mut().ram_mut(segment.block);
         block.write(segment.offset, segment.bytes);
     }
     Ok(loaded.map(Loaded::into_owned))

@@ -25,7 +25,7 @@ use super::{
     PLUGGABLE_BASE, Region,
 };
 use crate::Digest;
-use crate::ram::{self, PAGE_BYTES, Ram, Tree};
+use crate::ram::{self, PAGE_BYTES, Part, Ram, Tree};
 use std::ffi::c_int;
 use std::panic::resume_unwind;
 use std::ptr::{self, NonNull};
@@ -190,8 +190,36 @@ impl Engine {
         self.writable().map(|(_, ram)| ram::root(ram))
     }
 
-    /// The same hashes, kept, each with its block and that one's number.
-    pub fn trees_mut(&mut self) -> impl Iterator<Item = (usize, &mut Tree, &(MemoryBlock, Ram))> {
+    /// The same hashes, kept: only what changed since the last call is read. With the numbers of the blocks.
+    // It serves a CPU outside a machine. A machine may have several engines, and has to tell each of the collected pages.
+    pub fn current_trees(&mut self) -> &mut [(usize, Tree)] {
+        let mut written = Vec::new();
+        for (block, tree, (_, ram)) in self.trees_mut() {
+            written.push((block, tree.written.collect(ram, Part::ALL)));
+            tree.begin_update(ram, Part::ALL);
+        }
+        for (block, pages) in written {
+            self.await_writes(block, &pages);
+        }
+        self.hash_some(usize::MAX);
+        &mut self.trees
+    }
+
+    /// Hashes about so many `pages` for the updates that have begun.
+    pub(crate) fn hash_some(&mut self, mut pages: usize) {
+        for (_, tree, (block, ram)) in self.trees_mut() {
+            let zeroes = tree.go_on(ram, &mut pages);
+            // Other memory never shrinks, and the guest soon fills a page that it has cleared.
+            if matches!(block.base, PLUGGABLE_BASE | HIGH_PLUGGABLE_BASE) {
+                zeroes
+                    .chunk_by(|page, next| page + 1 == *next)
+                    .for_each(|run| ram.give_back(run[0]..run[0] + run.len()));
+            }
+        }
+    }
+
+    /// The kept hashes, each with its block and that one's number.
+    pub(crate) fn trees_mut(&mut self) -> impl Iterator<Item = (usize, &mut Tree, &(MemoryBlock, Ram))> {
         if self.trees.is_empty() {
             self.trees = self.writable().map(|(number, ram)| (number, Tree::new(ram))).collect();
         }
@@ -202,7 +230,7 @@ impl Engine {
     }
 
     /// These ascending `pages` of memory block `block` have lost their bits: it has to report its next write to each.
-    pub fn await_writes(&mut self, block: usize, pages: &[u32]) {
+    pub(crate) fn await_writes(&mut self, block: usize, pages: &[u32]) {
         let start = self.handle.blocks()[block].1.as_ptr().cast();
         // SAFETY: the engine is open and at rest, and the pages are those of that memory's tree.
         unsafe { sys::uc_await_writes(self.handle.pointer(), start, pages.as_ptr(), pages.len()) };
@@ -218,8 +246,14 @@ impl Engine {
         self.handle.blocks()[block].1.page(page)
     }
 
-    /// Memory block `block` of the map, to fill it; only before the first run.
-    pub fn memory_mut(&mut self, block: usize) -> &mut Ram {
+    /// Contents of memory block `block` of the map, to fill it; only before the first run. All its pages count as written.
+    pub fn memory_mut(&mut self, block: usize) -> &mut [u8] {
+        let ram = self.ram_mut(block);
+        ram.bytes_mut(0, ram.bytes().len())
+    }
+
+    /// The same block, of which only the pages that the caller writes count as written.
+    pub(crate) fn ram_mut(&mut self, block: usize) -> &mut Ram {
         // SAFETY: leaked by `several`, freed by `drop`; no callback runs, as `&mut self` is not inside `run`.
         let blocks = unsafe { self.handle.blocks.as_mut() };
         &mut blocks[block].1

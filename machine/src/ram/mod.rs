@@ -104,15 +104,15 @@ impl Ram {
 
     /// Puts `bytes` at `offset`, past the engine.
     pub fn write(&mut self, offset: usize, bytes: &[u8]) {
-        assert!(offset + bytes.len() <= self.length);
-        (offset / PAGE_BYTES..(offset + bytes.len()).div_ceil(PAGE_BYTES))
-            .for_each(|page| self.pages.before_write(page));
+        self.bytes_mut(offset, bytes.len()).copy_from_slice(bytes);
+    }
+
+    /// The `length` bytes at `offset`. Their pages count as written.
+    pub fn bytes_mut(&mut self, offset: usize, length: usize) -> &mut [u8] {
+        assert!(offset + length <= self.length);
+        (offset / PAGE_BYTES..(offset + length).div_ceil(PAGE_BYTES)).for_each(|page| self.pages.before_write(page));
         // SAFETY: they are in the mapping, `&mut self` excludes references to it, and no view reads these pages any more.
-        unsafe {
-            self.as_ptr()
-                .add(offset)
-                .copy_from_nonoverlapping(bytes.as_ptr(), bytes.len())
-        };
+        unsafe { std::slice::from_raw_parts_mut(self.as_ptr().add(offset), length) }
     }
 
     /// Makes it zero. Pages that were never touched stay so.

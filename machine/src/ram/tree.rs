@@ -39,7 +39,7 @@ pub type LateHash = Arc<OnceLock<Digest>>;
 
 /// The hashes of one block of memory, and when each page last changed.
 pub struct Tree {
-    pub written: Written,
+    pub(crate) written: Written,
     updates: VecDeque<Update>,
     /// Only those in which a page has ever held something, by their numbers.
     branches: BTreeMap<usize, Branch>,
@@ -254,6 +254,11 @@ impl Tree {
             branch.hash = has_branch_hashes.then(|| branch_record(&branch.groups)).flatten();
             self.root = None;
         }
+    }
+
+    /// The hash of the memory, for a caller of [`Engine::current_trees`](crate::cpu::Engine::current_trees).
+    pub fn root(&self) -> Digest {
+        self.root.expect("the last update covered all memory, and has ended")
     }
 
     /// The size of the pages that are not zero, as of the last update.

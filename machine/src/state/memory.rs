@@ -1,7 +1,6 @@
 //! Digests that are computed in slices between later entries. No guest can tell when that happens.
 
 use super::digest_of;
-use crate::cpu::{HIGH_PLUGGABLE_BASE, PLUGGABLE_BASE};
 use crate::ram::{LateHash, PAGE_BYTES, Part, SAMPLE_EVERY};
 use crate::{Digest, Machine};
 
@@ -94,16 +93,8 @@ impl Machine {
 
     /// Hashes about so many `pages` for the digests that have begun.
     #[doc(hidden)]
-    pub fn hash_some(&mut self, mut pages: usize) {
-        for (_, tree, (block, ram)) in self.cpu.engine_mut().trees_mut() {
-            let zeroes = tree.go_on(ram, &mut pages);
-            // Other memory never shrinks, and the guest soon fills a page that it has cleared.
-            if matches!(block.base, PLUGGABLE_BASE | HIGH_PLUGGABLE_BASE) {
-                zeroes
-                    .chunk_by(|page, next| page + 1 == *next)
-                    .for_each(|run| ram.give_back(run[0]..run[0] + run.len()));
-            }
-        }
+    pub fn hash_some(&mut self, pages: usize) {
+        self.cpu.engine_mut().hash_some(pages);
     }
 
     /// Hashes about so many written `blocks` of disks and snapshots, so that the next digest need not.

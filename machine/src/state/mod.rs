@@ -397,7 +397,7 @@ impl Machine {
         let engine = self.cpu.engine_mut();
         let blocks: Vec<MemoryBlock> = engine.blocks().copied().collect();
         for index in (0..blocks.len()).filter(|&index| blocks[index].writable) {
-            engine.memory_mut(index).clear();
+            engine.ram_mut(index).clear();
         }
     }
 
@@ -429,7 +429,7 @@ impl Machine {
         let Some((index, offset)) = place else {
             return Err(StateError::Impossible(format!("a page at {address:#010x}")));
         };
-        engine.memory_mut(index).write(offset, page);
+        engine.ram_mut(index).write(offset, page);
         Ok(())
     }
 

@@ -95,7 +95,7 @@ impl Machine {
         self.clear_memory();
         let (engine, id) = (self.cpu.engine_mut(), snapshot.id);
         for ((_, block), layer) in self.snapshots.memory.range((id, 0)..=(id, u16::MAX)) {
-            let memory = engine.memory_mut(usize::from(*block));
+            let memory = engine.ram_mut(usize::from(*block));
             for (page, contents) in layer.blocks().filter_map(|(page, it)| Some((page as usize, it?))) {
                 memory.write(page * PAGE_BYTES, &contents.bytes()[..]);
             }

@@ -58,7 +58,7 @@ impl Observed {
         let engine = self.copy.engine_mut();
         let blocks: Vec<MemoryBlock> = engine.blocks().copied().collect();
         for (index, block) in blocks.iter().enumerate().filter(|(_, block)| block.writable) {
-            let memory = engine.memory_mut(index);
+            let memory = engine.ram_mut(index);
             memory.clear();
             for (address, word) in self.model.contents(block.base as u32, block.bytes as u32) {
                 let offset = (address - block.base as u32) as usize;

@@ -105,3 +105,26 @@ fn only_memory_that_is_there_and_writable_is_written() {
     assert_eq!(cpu.read_memory(u64::from(FLASH), &mut [0; 4]), Ok(()));
     assert!(cpu.read_memory(end - 1, &mut [0; 2]).is_err());
 }
+
+#[test]
+fn the_kept_hashes_follow_the_host_a_device_and_the_guest() {
+    let mut cpu = cpu();
+    let memory: &mut [u8] = cpu.engine_mut().memory_mut(0);
+    memory[..4].copy_from_slice(&[0x08, 0x60, 0x30, 0xbf]); // str r0, [r1]; wfi
+    let mut seen = Vec::new();
+    let mut check = |cpu: &mut CortexM0| {
+        let root = cpu.engine_mut().current_trees()[0].1.root();
+        assert!(cpu.engine().memory_hashes().eq([root]) && !seen.contains(&root));
+        seen.push(root);
+    };
+    check(&mut cpu);
+    cpu.engine_mut().memory_mut(1)[7] = 1;
+    check(&mut cpu);
+    for (value, address) in (1..).zip([DATA, DATA, DEVICE, DATA]) {
+        cpu.set_register(Register::R(0), value);
+        cpu.set_register(Register::R(1), address);
+        cpu.set_register(Register::Pc, FLASH | 1);
+        assert_eq!(cpu.run(&mut Writer), Stop::Waiting);
+        check(&mut cpu);
+    }
+}

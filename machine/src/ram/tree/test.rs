@@ -13,10 +13,6 @@ impl Tree {
         self.go_on(ram, &mut { usize::MAX });
         pages
     }
-
-    fn root(&self) -> Option<Digest> {
-        self.root
-    }
 }
 
 fn root(ram: &Ram) -> Option<Digest> {
@@ -84,17 +80,17 @@ fn a_large_memory_has_hashes_only_where_it_is_used() {
         let mut tree = Tree::new(&ram);
         let pages = [0, BRANCH_PAGES - 1, BRANCH_PAGES, bytes / PAGE_BYTES - 1];
         for (value, page) in [1, 0].into_iter().flat_map(|value| pages.map(|page| (value, page))) {
-            let (mark, before) = (tree.mark(), tree.root());
+            let (mark, before) = (tree.mark(), tree.root);
             ram.write(page * PAGE_BYTES, &[value]);
             tree.update(&ram);
-            assert!(tree.root() == root(&ram) && tree.root() != before);
+            assert!(tree.root == root(&ram) && tree.root != before);
             assert!(tree.changed_since(Some(mark)).map(|(number, _)| number).eq([page]));
             assert!(
                 tree.used_from(1)
                     .eq(ram.nonzero_pages().map(|it| it.0).filter(|page| *page >= 1))
             );
         }
-        assert_eq!((tree.branches.len(), tree.root()), (3, root(&Ram::new(PAGE_BYTES))));
+        assert_eq!((tree.branches.len(), tree.root), (3, root(&Ram::new(PAGE_BYTES))));
     }
 }
 
@@ -132,6 +128,23 @@ fn what_changed_since_a_mark_makes_the_later_memory() {
 }
 
 #[test]
+fn a_page_is_given_back_once() {
+    let mut ram = Ram::new(64 * PAGE_BYTES);
+    ram.keep_pages_small();
+    let mut tree = Tree::new(&ram);
+    let mut zeroes = |ram: &Ram| {
+        tree.begin(ram, Part::ALL);
+        tree.go_on(ram, &mut { usize::MAX })
+    };
+    ram.write(0, &vec![1; 16 * PAGE_BYTES]);
+    assert!(zeroes(&ram).is_empty());
+    ram.clear();
+    assert_eq!(zeroes(&ram), Vec::from_iter(0..16));
+    ram.give_back(0..16);
+    assert!(zeroes(&ram).is_empty());
+}
+
+#[test]
 fn each_page_is_in_one_part() {
     let mut ram = Ram::new(700 * PAGE_BYTES);
     let (mut tree, mut before) = (Tree::new(&ram), None::<[LateHash; 4]>);
@@ -158,7 +171,7 @@ fn a_scrub_finds_a_bit_that_has_flipped_by_itself() {
             tree.scrub(&ram, 4);
             tree.update(&ram).len()
         });
-        assert_eq!((found, tree.root()), ([0, 0, 1], root(&ram)));
+        assert_eq!((found, tree.root), ([0, 0, 1], root(&ram)));
     }
 }
 

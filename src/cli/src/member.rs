@@ -12,7 +12,7 @@ use quorate_node::node::scheduling::yield_to_others;
 use quorate_protocol::log::LogError;
 use quorate_store::etcd::standing::standings;
 use quorate_store::etcd::status::{self, MemberStatus};
-use quorate_store::member::{self, MemberError, Settings, archive_file};
+use quorate_store::member::{self, MemberError, Settings, archive_file, archive_url};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{Exit, Failure, logging};
@@ -208,7 +208,7 @@ pub(super) fn readable_url(config: &Config) -> Result<String, Failure> {
         return Ok(url);
     }
     eprintln!("the store has no quorum: reading this host's archive, which may lack the newest entries");
-    Ok(format!("sqlite:{}", archive.display()))
+    Ok(archive_url(&config.state_dir, machine))
 }
 
 impl From<MemberError> for Failure {

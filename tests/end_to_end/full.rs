@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
 use harness::shell::sh;
+use quorate::demo::topology::{node, output};
 
 use harness::bulk;
 
@@ -17,6 +18,11 @@ fn unknown_sources_are_refused_before_the_database_is_full() {
         return;
     };
     let entry = lab.cluster.router.route().node.unwrap();
+    let checked = output(&node(entry), &mut lab.quorate(entry, &["check"])).unwrap();
+    assert!(
+        String::from_utf8_lossy(&checked.stdout).contains("remove `every_s = 0`"),
+        "{checked:?}"
+    );
     let conversation = lab.converse();
     bulk::echo(guest(7), &bulk::payload(3_000_000)).unwrap();
     lab.cluster

@@ -77,6 +77,7 @@ fn goes_back(definition: &Definition) {
         }
         let outputs = apply(&mut machine, inputs, 20_000);
         assert_eq!(apply(&mut restored, inputs, 20_000), outputs, "entry {number}");
+        machine.spill_snapshots(number); // as a node does between entries
         assert_eq!(restored.digest(), machine.digest(), "entry {number}");
         assert!(machine.snapshots().iter().all(|it| it.complete), "entry {number}");
         if number == 1 {

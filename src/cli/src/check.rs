@@ -77,6 +77,7 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
     }
     findings.extend(service::ownership(config));
     findings.extend(status.ok().and_then(recovery::checkpoint));
+    findings.extend(recovery::no_checkpoints(config));
     findings.extend(status.iter().flat_map(|status| slow::findings(status, &hosts)));
     findings.extend(writes.iter().map(slow::wear));
     findings.extend(status.ok().and_then(recovery::copy));

@@ -13,6 +13,8 @@ const SAMPLES_MAX: usize = 24;
 const BEARABLE_BYTES_PER_DAY: u64 = 330_000_000_000;
 /// A guest that boots writes less.
 const TELLING_BYTES: u64 = 5_000_000_000;
+/// A shorter time may lack the checkpoints.
+const TELLING_S: u64 = 3600;
 
 /// What to do if a [`Rate`] wears disks out.
 pub const REMEDY: &str = "that wears a usual SSD out: in [checkpoint], remove every_s or lower budget_gb_per_day, or use a disk \
@@ -54,7 +56,7 @@ impl fmt::Display for Rate {
         };
         let gb = self.bytes_per_day as f64 / 1e9;
         write!(to, "{gb:.0} GB a day, measured over {count} {unit}")?;
-        match self.bytes_per_day > BEARABLE_BYTES_PER_DAY && !self.wears_out() {
+        match (self.over_s < TELLING_S || self.bytes_per_day > BEARABLE_BYTES_PER_DAY) && !self.wears_out() {
             true => write!(to, ", which is too short to judge"),
             false => write!(to, " ({:.0} TB in five years)", gb * 1.826),
         }
@@ -102,6 +104,7 @@ mod tests {
         let (mut meter, begun) = (Meter::default(), Instant::now());
         let mut at = |seconds: u64, gb: u64| meter.note(begun + Duration::from_secs(seconds), gb * 1_000_000_000);
         assert_eq!(at(0, 7), None);
+        assert!(at(10, 7).unwrap().to_string().ends_with("too short to judge"));
         assert!(!at(20, 8).unwrap().wears_out());
         let rate = at(240, 17).unwrap();
         assert!(rate.wears_out());

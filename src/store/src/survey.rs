@@ -71,7 +71,7 @@ async fn growth(log: &AnyLog) -> Result<Option<Finding>, LogError> {
         over_ns / 1_000_000_000,
     );
     let found = format!(
-        "log {}, checkpoints {} a day before compression, measured over {over_s} s; {} checkpoints are kept, and the log since the oldest of them",
+        "the data alone, before compression: log {}, checkpoints {} a day, measured over {over_s} s; {} checkpoints are kept, and the log since the oldest of them",
         megabytes(log_bytes),
         megabytes(stored_bytes),
         stored.len()

@@ -21,6 +21,13 @@ pub(super) fn checkpoint(status: &Status) -> Option<Finding> {
     Some(Finding::new("checkpoint", show_checkpoints(status)?, verdict, remedy))
 }
 
+pub(super) fn no_checkpoints(config: &Config) -> Option<Finding> {
+    let found = "there are none, so the log grows, and a node that starts replays all of it";
+    let remedy = "remove `every_s = 0` from [checkpoint]";
+    (config.checkpoint_key("every_s") == Some(&0.into()))
+        .then(|| Finding::new("checkpoint", found, Verdict::Look, remedy))
+}
+
 pub(super) fn copy(status: &Status) -> Option<Finding> {
     let remedy = "start the other hosts, from which damage is mended, or use `quorate backup mend`; state_dir needs free space on a healthy disk; see docs/how-to/damage.md";
     Some(Finding::new("copy", status.copy_fault.clone()?, Verdict::Wrong, remedy))

@@ -8,7 +8,6 @@ use crate::{Exit, Failure};
 
 /// Refuses to leave the blocks on the nodes while a member may not know that. Returns a note if a key is set that has no effect.
 pub(super) fn check(config: &Config, wanted: &SharedSettings, changes: &[Difference]) -> Result<&'static str, Failure> {
-    let named = |key: &str| wanted.0.get("checkpoint")?.get(key);
     let sets = |key: &str| changes.iter().any(|it| it.key == key && it.after.is_some());
     let cluster = &config.cluster;
     let mut planned = config.clone();
@@ -39,11 +38,14 @@ pub(super) fn check(config: &Config, wanted: &SharedSettings, changes: &[Differe
         Store::Postgresql(_) if sets("checkpoint.sql_blocks") => {
             Ok("a database ignores sql_blocks: its key is database_blocks\n")
         }
-        _ if sets("checkpoint.every_s") && named("every_s") == Some(&0.into()) => {
+        _ if sets("checkpoint.every_s") && planned.checkpoint_key("every_s") == Some(&0.into()) => {
             Ok("with every_s = 0 there are no checkpoints, and the log grows; without the key, they come by need\n")
         }
         _ if (sets("checkpoint.budget_gb_per_day") || sets("checkpoint.every_s"))
-            && named("every_s").and(named("budget_gb_per_day")).is_some() =>
+            && planned
+                .checkpoint_key("every_s")
+                .and(planned.checkpoint_key("budget_gb_per_day"))
+                .is_some() =>
         {
             Ok("budget_gb_per_day has no effect until you remove every_s\n")
         }

@@ -415,7 +415,11 @@ impl<'a> Change<'a> {
         let (mut text, mut failure) = (String::new(), None);
         for TriedStatus { node, finding, .. } in &proposed.nodes {
             let (found, fix) = match finding {
-                None | Some(Finding::Behind) => ("away; it takes the settings when it is back", None),
+                None => (
+                    "no answer; it takes the settings when it has caught up with the log",
+                    None,
+                ),
+                Some(Finding::Behind) => ("behind; it takes the settings when it has caught up with the log", None),
                 Some(Finding::Same(_)) => ("checked", None),
                 Some(Finding::OtherSettings) => ("the guest is running", Some("run `quorate guest stop` first")),
                 Some(Finding::Declined) => (

@@ -41,7 +41,10 @@ impl CheckpointTable {
 }
 
 impl Config {
-    fn named(&self, key: &str) -> Option<&toml::Value> {
+    /// What the settings say for `key` of `[checkpoint]`, without defaults.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn checkpoint_key(&self, key: &str) -> Option<&toml::Value> {
         self.shared.0.get("checkpoint")?.get(key)
     }
 
@@ -50,7 +53,7 @@ impl Config {
     #[must_use]
     pub fn retention(&self) -> Retention {
         let retention = self.cluster.checkpoint.retention();
-        match self.checkpoint_budget().is_some() && self.named("keep").is_none() {
+        match self.checkpoint_budget().is_some() && self.checkpoint_key("keep").is_none() {
             true => Retention {
                 count: KEPT_BY_NEED,
                 ..retention
@@ -67,10 +70,10 @@ impl Config {
             every_s, log_max_mb, ..
         } = self.cluster.checkpoint;
         let gb = self
-            .named("budget_gb_per_day")
+            .checkpoint_key("budget_gb_per_day")
             .and_then(toml::Value::as_integer)
             .unwrap_or(BUDGET_GB);
-        (self.named("every_s").is_none() && every_s == Checkpoints::default().every_s).then(|| Budget {
+        (self.checkpoint_key("every_s").is_none() && every_s == Checkpoints::default().every_s).then(|| Budget {
             bytes_per_day: gb.unsigned_abs() * 1_000_000_000,
             log_bytes_max: Some(log_max_mb.get() * 1_000_000).filter(|bytes| *bytes > 0),
         })
@@ -92,6 +95,6 @@ impl Config {
             Store::Postgresql(_) => "database_blocks",
             Store::Etcd(_) => "sql_blocks",
         };
-        self.named(key)?.as_bool()
+        self.checkpoint_key(key)?.as_bool()
     }
 }

@@ -128,7 +128,7 @@ struct History<'a> {
 impl History<'_> {
     /// The newest checkpoint before `end` that has as few of the `damaged` blocks as the oldest. `None`: that has all of them.
     fn before(&self, damaged: &[Place], end: Index) -> Option<Index> {
-        damaged.first()?;
+        let any = damaged.first()?;
         let has = |header: &Header, place: &Place| {
             let found = self.runtime.block_on(self.store.blocks(
                 header.index,
@@ -138,6 +138,8 @@ impl History<'_> {
             found.map(|found| found.iter().any(|it| it.place == *place))
         };
         let agreed = self.runtime.block_on(self.store.agreed()).ok()?;
+        // A damaged index spoils all checkpoints up to the one that has replaced it.
+        let agreed = &agreed[agreed.partition_point(|it| has(it, any).is_err())..];
         let oldest = agreed.first()?;
         if damaged.len() > PAGE_BLOCKS {
             return Some(oldest.index);

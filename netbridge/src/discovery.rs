@@ -169,15 +169,19 @@ pub fn announcement_of(address: Ipv6Addr, mac: Mac) -> Vec<u8> {
 
 /// Asks whether anybody has `address` (RFC 4862 section 5.4.2).
 pub fn probe(address: Ipv6Addr, mac: Mac) -> Vec<u8> {
+    solicitation(address, (Ipv6Addr::UNSPECIFIED, mac))
+}
+
+/// Asks who has `address`.
+pub(crate) fn solicitation(address: Ipv6Addr, from: (Ipv6Addr, Mac)) -> Vec<u8> {
     let [.., a, b, c] = address.octets();
     let group = [0xff, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0xff, a, b, c];
     let to = (group.into(), Mac([0x33, 0x33, 0xff, a, b, c]));
-    frame(
-        (Ipv6Addr::UNSPECIFIED, mac),
-        to,
-        (NEIGHBOUR_SOLICITATION, 0),
-        &address.octets(),
-    )
+    let mut body = address.octets().to_vec();
+    if !from.0.is_unspecified() {
+        body.extend([1, 1].into_iter().chain(from.1.0)); // option: the sender's station address
+    }
+    frame(from, to, (NEIGHBOUR_SOLICITATION, 0), &body)
 }
 
 fn advertisement(target: Ipv6Addr, mac: Mac, to: (Ipv6Addr, Mac), flags: u8) -> Vec<u8> {

@@ -121,6 +121,15 @@ impl Lan {
         });
     }
 
+    /// Asks who has `address`. Whoever answers is a [`Heard::Rival`].
+    #[doc(hidden)]
+    pub fn ask(&self, address: IpAddr) {
+        self.send(&match address {
+            IpAddr::V4(address) => arp::probe(address, self.mac),
+            IpAddr::V6(address) => discovery::probe(address, self.mac),
+        });
+    }
+
     /// Asks who has `address`, and listens for a moment. Returns the other hosts that answer.
     pub fn probe(&self, address: IpAddr) -> BTreeSet<Mac> {
         const TIMES: u32 = 3;
@@ -130,10 +139,7 @@ impl Lan {
         };
         let (began, mut owners) = (Instant::now(), BTreeSet::new());
         for round in 1..=TIMES {
-            self.send(&match address {
-                IpAddr::V4(address) => arp::probe(address, self.mac),
-                IpAddr::V6(address) => discovery::probe(address, self.mac),
-            });
+            self.ask(address);
             while began.elapsed() < PROBE * round / TIMES {
                 std::thread::sleep(PROBE / 30);
                 owners.extend(self.hear(&claim).into_iter().filter_map(|heard| match heard {

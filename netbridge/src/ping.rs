@@ -4,14 +4,13 @@
 
 use std::fs::File;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 
 use etherparse::{EtherType, IpNumber, PacketBuilder};
 
 use crate::tap;
 
 const IP_AT: u32 = 14;
-const PAYLOAD_AT: u32 = IP_AT + 20;
 const ALL_INTERFACES: u32 = 0;
 const TIME_TO_LIVE: u8 = 64;
 
@@ -19,7 +18,7 @@ const TIME_TO_LIVE: u8 = 64;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ping {
     /// The guest's address.
-    pub to: Ipv4Addr,
+    pub to: IpAddr,
     /// Its TCP port. `None`: ICMP.
     pub port: Option<u16>,
     /// The client's port, or the identifier of its echo requests.
@@ -28,10 +27,17 @@ pub struct Ping {
 
 impl Ping {
     /// The IP packets of one ping. A reset goes before each SYN, so no program of the guest gets a connection, and none piles up.
-    pub fn packets(self, from: Ipv4Addr, number: u16) -> Vec<Vec<u8>> {
-        let ip = || PacketBuilder::ipv4(from.octets(), self.to.octets(), TIME_TO_LIVE);
+    pub fn packets(self, from: IpAddr, number: u16) -> Vec<Vec<u8>> {
+        let ip = || match (from, self.to) {
+            (IpAddr::V4(from), IpAddr::V4(to)) => PacketBuilder::ipv4(from.octets(), to.octets(), TIME_TO_LIVE),
+            (IpAddr::V6(from), IpAddr::V6(to)) => PacketBuilder::ipv6(from.octets(), to.octets(), TIME_TO_LIVE),
+            _ => unreachable!("the kernel has chosen the source for this destination"),
+        };
         let (mut reset, mut ping) = (Vec::new(), Vec::new());
         let written = match self.port {
+            None if from.is_ipv6() => ip()
+                .icmpv6_echo_request(self.id, number)
+                .write(&mut ping, b"quorate drill"),
             None => ip()
                 .icmpv4_echo_request(self.id, number)
                 .write(&mut ping, b"quorate drill"),
@@ -50,13 +56,21 @@ impl Ping {
     /// # Errors
     /// EPERM without CAP_NET_RAW.
     pub fn answers(self) -> io::Result<File> {
-        let (protocol, id_at) = match self.port {
-            None => (IpNumber::ICMP, PAYLOAD_AT + 4),
-            Some(_) => (IpNumber::TCP, PAYLOAD_AT + 2),
+        let (ethertype, icmp, source, [protocol_at, source_at, payload_at]) = match self.to {
+            IpAddr::V4(to) => (EtherType::IPV4, IpNumber::ICMP, to.octets().to_vec(), [9, 12, 20]),
+            IpAddr::V6(to) => (EtherType::IPV6, IpNumber::IPV6_ICMP, to.octets().to_vec(), [6, 8, 40]),
         };
-        let source = (IP_AT + 12..).zip(self.to.octets());
-        let bytes = source.chain((id_at..).zip(self.id.to_be_bytes()));
-        let bytes: Vec<(u32, u8)> = bytes.chain([(IP_AT + 9, protocol.0)]).collect();
-        tap::matching_socket(ALL_INTERFACES, EtherType::IPV4.0, &bytes)
+        let (protocol, id_at) = self
+            .port
+            .map_or((icmp, payload_at + 4), |_| (IpNumber::TCP, payload_at + 2));
+        let bytes = (source_at..)
+            .zip(source)
+            .chain((id_at..).zip(self.id.to_be_bytes()))
+            .chain([(protocol_at, protocol.0)]);
+        tap::matching_socket(
+            ALL_INTERFACES,
+            ethertype.0,
+            &Vec::from_iter(bytes.map(|(at, byte)| (IP_AT + at, byte))),
+        )
     }
 }

@@ -29,6 +29,7 @@ mod encodings;
 mod flood;
 mod frames;
 mod gaps;
+mod gray;
 mod hardware;
 mod idle;
 mod image;
@@ -87,6 +88,9 @@ type Group = fn(&mut Figures);
 const GROUPS: &[(&str, Group)] = &[
     ("default", default_installation::measure),
     ("default_failover", default_installation::measure_failover),
+    ("gray", gray::measure),
+    ("gray_silence", gray::measure_silences),
+    ("gray_moves", gray::measure_moves),
     ("bytes", bytes::measure),
     ("lost_network", default_installation::measure_lost_network),
     ("probes", default_installation::measure_probes),

@@ -4,8 +4,8 @@ use std::net::UdpSocket;
 use std::os::unix::process::ExitStatusExt;
 use std::time::Instant;
 
+use harness::lab::gray::start_preloaded;
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
-use harness::shell::sh;
 use quorate::demo::topology::inside;
 use quorate::replica::Readiness;
 use tempfile::TempDir;
@@ -13,24 +13,6 @@ use tempfile::TempDir;
 use crate::paths::{assert_whole, stream};
 
 const DIVERGENCE: i32 = 70;
-
-/// Starts nodes with the library of the C file `source`. A shell runs the `lines` first, with the node's directory in `$node`.
-pub fn start_preloaded(setup: Setup, source: &str, lines: &str) -> Option<(Lab, TempDir)> {
-    let files = tempfile::tempdir().unwrap();
-    let (at, source) = (files.path().display(), harness::source(source));
-    let script = format!(
-        "#!/bin/sh\nnode=$(dirname \"$3\")\n{lines}\nLD_PRELOAD={at}/preloaded.so exec {} \"$@\"\n",
-        harness::program().display()
-    );
-    std::fs::write(files.path().join("script"), script).unwrap();
-    sh(&format!("install {at}/script {at}/quorate"));
-    sh(&format!(
-        "cc -shared -fPIC -fno-builtin -O1 -o {at}/preloaded.so {}",
-        source.display()
-    ));
-    let program = Some(files.path().join("quorate"));
-    Some((Lab::start(&Setup { program, ..setup })?, files))
-}
 
 /// Each node crashes on `a` always, on `f` in its first process, and on its own number.
 fn start(nodes: usize) -> Option<(Lab, TempDir)> {

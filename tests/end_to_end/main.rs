@@ -19,6 +19,7 @@ mod durability;
 mod evict;
 mod faults;
 mod full;
+mod gray;
 mod growing;
 mod health;
 mod hollow;

@@ -126,6 +126,10 @@ fn two_nodes_and_a_witness_beside_debians_own_etcd() {
     lab.survives(FLOATING[0], "the witness is powered off", |lab, _, _| {
         lab.power_off("c")
     });
+    lab.wait("a warning", |lab| {
+        lab.on("a", "journalctl -u quorate@door")
+            .contains("host c does not answer")
+    });
 
     lab.add_host("d");
     let said = lab.on("a", &format!("quorate node replace c=10.9.0.{}", number("d")));

@@ -8,7 +8,6 @@ mod paths;
 pub(super) mod recovery;
 mod segment;
 mod service;
-mod slow;
 
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::MetadataExt;
@@ -21,7 +20,6 @@ use quorate_guest::config::{Config, Disk};
 use quorate_guest::copy::Directory;
 use quorate_guest::files::disks;
 use quorate_host::space::Space;
-use quorate_node::admin::probes::Measured;
 use quorate_node::admin::{self, Status};
 use quorate_node::metrics::kibibytes;
 use quorate_node::web::certificate::SelfSigned;
@@ -57,19 +55,15 @@ pub(super) struct CheckArgs {
 }
 
 pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<(), Failure> {
-    let (status, Measured { paths, hosts, writes }) =
-        match admin::Client::connect(&config.admin.socket).and_then(admin::Client::whole_status) {
-            Ok((status, measured)) => (Ok(status), measured),
-            Err(error) => (Err(error), Measured::default()),
-        };
-    let serves = status.as_ref().is_ok_and(|status| status.readiness.votes());
+    let whole = admin::Client::connect(&config.admin.socket).and_then(admin::Client::whole_status);
+    let (status, paths) = (whole.as_deref(), whole.as_ref().map_or(&[][..], |it| &it.paths));
+    let serves = status.is_ok_and(|status| status.readiness.votes());
     if let Err(failure) = may_run(file, config, serves, arguments.time_limit) {
         if arguments.json {
             print_json(&[Finding::new("node", failure.what(), Verdict::Wrong, failure.fix())])?;
         }
         return Err(failure);
     }
-    let status = status.as_ref();
     let starting = matches!(status, Err(admin::AdminError::NotRunning(_))).then(|| service::starting(config));
     let mut findings = vec![starting.flatten().unwrap_or_else(|| node(config, status))];
     if status.is_err() {
@@ -78,8 +72,7 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
     findings.extend(service::ownership(config));
     findings.extend(status.ok().and_then(recovery::checkpoint));
     findings.extend(recovery::no_checkpoints(config));
-    findings.extend(status.iter().flat_map(|status| slow::findings(status, &hosts)));
-    findings.extend(writes.iter().map(slow::wear));
+    findings.extend(members::health(config, whole.as_ref().ok()));
     findings.extend(status.ok().and_then(recovery::copy));
     let standing = recovery::standing(config, arguments.time_limit);
     let needs_recovery = standing.as_ref().is_some_and(|it| it.verdict == Verdict::Wrong);
@@ -87,14 +80,14 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
     findings.extend(super::moving::unfinished(file));
     findings.extend(edits::unapplied(config));
     findings.extend(network::interfaces(config));
-    if !paths::is_cut_off(config, &paths) {
+    if !paths::is_cut_off(config, paths) {
         findings.extend(network::ways_to_guest(
             &edits::with_agreed_networks(config),
             status.ok(),
         ));
     }
     let is_ready = status.is_ok_and(|status| admin::NodeState::from(status.readiness) == admin::NodeState::Ready);
-    findings.extend(paths::probes(config, &paths, is_ready));
+    findings.extend(paths::probes(config, paths, is_ready));
     findings.extend(status.iter().flat_map(|_| paths::firewall(config)));
     findings.extend(room(config, status.is_ok()));
     findings.extend(config.cluster.guest.cpu.map(processor));
@@ -103,7 +96,7 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
     findings.extend(members::second_copy(config));
     findings.extend(certificate(config));
     findings.extend(peers(config, status.ok()));
-    status
+    whole
         .iter()
         .for_each(|status| members::judge_hosts(&mut findings, config, status));
     if arguments.json {

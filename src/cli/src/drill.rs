@@ -5,18 +5,17 @@
 mod client;
 mod target;
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::num::NonZeroU16;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use quorate_guest::config::{Config, Store};
 use quorate_node::admin::drill::{Consent, DrillRequest};
-use quorate_node::admin::probes::PathStatus;
-use quorate_node::admin::{AdminError, Client, NodeState, Status};
+use quorate_node::admin::{AdminError, Client, NodeState, Status, WholeStatus};
 use quorate_protocol::drill::{BEGINS_WITHIN, HOLD, OUTAGE};
 use quorate_store::etcd::drill::Members;
-use quorate_store::etcd::status::MemberState;
+use quorate_store::etcd::status::{MemberState, WholeMember};
 use serde::Serialize;
 use tokio::runtime::Runtime;
 
@@ -38,9 +37,9 @@ const FIX_FIRST: &str = "`quorate status` and `quorate check` say more";
 /// Arguments of `drill`.
 #[derive(Debug, Args)]
 pub(super) struct DrillArgs {
-    /// The IPv4 address at which clients reach the guest [default: its first one that answers]
+    /// The address at which clients reach the guest [default: its first one that answers]
     #[arg(long)]
-    address: Option<Ipv4Addr>,
+    address: Option<IpAddr>,
     /// Send SYNs to this TCP port instead of pings [default: a forwarded port, if the guest answers no ping]
     #[arg(long)]
     port: Option<NonZeroU16>,
@@ -52,7 +51,7 @@ pub(super) struct DrillArgs {
 /// Scripts read these keys.
 #[derive(Serialize)]
 struct Outcome {
-    address: Ipv4Addr,
+    address: IpAddr,
     port: Option<u16>,
     outage_ms: u128,
     hosts: Vec<Turn>,
@@ -164,9 +163,10 @@ impl Drill<'_> {
     /// The status, or why no host may fail now.
     fn status(&self) -> Result<Result<Status, String>, Failure> {
         let members = self.members.as_ref().map(|it| self.runtime.block_on(it.status()));
-        let (mut status, measured) = self.node()?.whole_status()?;
-        status.store_members = members.unwrap_or_default();
-        Ok(obstacle(&status, &measured.paths).map_or(Ok(status), Err))
+        let mut whole = self.node()?.whole_status()?;
+        whole.members = members.unwrap_or_default();
+        whole.status.store_members = WholeMember::released(&whole.members);
+        Ok(obstacle(&whole).map_or(Ok(whole.status), Err))
     }
 
     /// Gets the consent of all nodes to an outage of `node`, which then begins. Returns when it was asked for, and the guest's addresses.
@@ -277,7 +277,7 @@ impl Drill<'_> {
 }
 
 /// Why the machine may not bear the loss of a host.
-fn obstacle(status: &Status, paths: &[PathStatus]) -> Option<String> {
+fn obstacle(status: &WholeStatus) -> Option<String> {
     let tolerance = status.tolerance();
     Some(match status.nodes.iter().find(|it| it.state != NodeState::Ready) {
         Some(it) => format!("node {} is {}", it.node, it.state),
@@ -287,7 +287,7 @@ fn obstacle(status: &Status, paths: &[PathStatus]) -> Option<String> {
         None if status.upgrade.trial.is_some() => "an upgrade or a change of settings is under way".to_owned(),
         None => format!(
             "no probe reaches node {}",
-            paths.iter().find(|path| path.reached == Some(false))?.node
+            status.paths.iter().find(|path| path.reached == Some(false))?.node
         ),
     })
 }

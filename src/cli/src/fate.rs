@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_guest::config::{Config, Witness};
 use quorate_store::etcd::standing::has_moved;
-use quorate_store::etcd::status::{self, MemberStatus};
+use quorate_store::etcd::status::{self, WholeMember};
 use quorate_store::{Etcd, Missing};
 
 use crate::install::clear_host;
@@ -41,11 +41,11 @@ pub(crate) fn refuse_if_gone(config: &Config, time_limit: Duration) -> Result<()
 
 /// Whether another host has the place of this `witness`.
 pub(crate) fn is_replaced(witness: &Witness) -> Result<bool, Failure> {
-    let members = runtime()?.block_on(status::members(&witness.store.to_string(), &witness.machine))?;
+    let members = runtime()?.block_on(status::whole_members(&witness.store.to_string(), &witness.machine))?;
     Ok(is_elsewhere(witness, &members))
 }
 
 /// The same for a caller that has asked the `members` already.
-pub(crate) fn is_elsewhere(witness: &Witness, members: &[MemberStatus]) -> bool {
+pub(crate) fn is_elsewhere(witness: &Witness, members: &[WholeMember]) -> bool {
     members.iter().any(|it| it.member == witness.name && has_moved(it))
 }

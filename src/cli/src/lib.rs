@@ -19,6 +19,7 @@ mod exit;
 mod export;
 mod fate;
 mod flows;
+mod health;
 mod import;
 mod in_force;
 mod init;

@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use comfy_table::Table;
 use quorate_guest::config::{Config, Witness};
-use quorate_membership::tolerance::Tolerance;
+use quorate_membership::tolerance::{Tolerance, tolerance};
 use quorate_node::admin::{self, AdminError, NodeState};
+use quorate_store::etcd::standing::standings;
 use serde::Serialize;
 
 use super::install::{SETTINGS, check_restored};
@@ -50,6 +51,10 @@ pub(super) fn of_machines(name: &str) -> Vec<PathBuf> {
 fn describe(file: &Path, listed: &mut Listed) -> Result<(), Failure> {
     if file.ends_with(Witness::FILE) {
         let witness = Witness::load(file)?;
+        // Only root may read the store's key.
+        listed.tolerance = crate::health::beside(&witness)
+            .ok()
+            .map(|(members, health)| tolerance(&standings(&members, &health)));
         (listed.machine, listed.node, listed.state) = (witness.machine, witness.name, "witness".to_owned());
         return Ok(());
     }
@@ -61,7 +66,7 @@ fn describe(file: &Path, listed: &mut Listed) -> Result<(), Failure> {
         Some(config.cluster.current_nodes().count()),
     );
     check_restored(file, &config, Exit::Temporary)?;
-    match admin::client::status(&config.admin.socket) {
+    match admin::Client::connect(&config.admin.socket).and_then(admin::Client::whole_status) {
         Err(AdminError::NotRunning(_)) if is_removed => listed.state = "removed".to_owned(),
         Err(AdminError::NotRunning(_)) => listed.state = "not running".to_owned(),
         status => {

@@ -10,8 +10,8 @@ use quorate_host::lifetime::end_with;
 use quorate_membership::tolerance::{Tolerance, tolerance};
 use quorate_node::node::scheduling::yield_to_others;
 use quorate_protocol::log::LogError;
-use quorate_store::etcd::standing::standings;
-use quorate_store::etcd::status::{self, MemberStatus};
+use quorate_store::etcd::standing::{spare_votes, standings};
+use quorate_store::etcd::status::{self, MemberStatus, WholeMember};
 use quorate_store::member::{self, MemberError, Settings, archive_file, archive_url};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -131,11 +131,7 @@ fn of_node(config: Config) -> Result<(Settings, LogSettings), Failure> {
 
 /// `quorate status` and `quorate check` on a witness. Only the latter fails if something `must_be_well` and is not.
 pub(super) fn report(witness: &Witness, json: bool, must_be_well: bool) -> Result<(), Failure> {
-    let members = runtime()?.block_on(status::members_beside(
-        &witness.name,
-        witness.store.clone(),
-        &witness.machine,
-    ))?;
+    let (members, health) = crate::health::beside(witness)?;
     if is_elsewhere(witness, &members) {
         let what = format!("the witness {} runs on another host now", witness.name);
         return Err(Failure::new(
@@ -144,21 +140,29 @@ pub(super) fn report(witness: &Witness, json: bool, must_be_well: bool) -> Resul
             crate::init::built_in::retire_witness(&witness.machine),
         ));
     }
-    let (findings, tolerance) = (
-        status::findings(&members, &witness.machine),
-        tolerance(&standings(&members)),
+    let mut findings = status::whole_findings(&members, &health, &witness.machine);
+    findings.extend(crate::health::findings(&health, None, |name| {
+        members.iter().any(|it| it.member == name && it.state.is_up())
+    }));
+    let (tolerance, members) = (
+        tolerance(&standings(&members, &health)),
+        WholeMember::released(&members),
     );
     match (must_be_well, json) {
         (true, true) => print_json(&findings),
         (true, false) => print(findings_table(&findings).as_bytes()),
-        (false, true) => print_json(
-            &serde_json::json!({ "machine": witness.machine, "store_members": members, "tolerance": tolerance }),
-        ),
+        (false, true) => print_json(&Judged {
+            machine: &witness.machine,
+            store_members: members,
+            tolerance,
+            health: crate::health::keys(&health),
+        }),
         (false, false) => print(
             format!(
-                "{} is a witness of {}\n{}",
+                "{} is a witness of {}\n{}{}",
                 witness.name,
                 witness.machine,
+                crate::health::show(&health),
                 show(&members, &tolerance)
             )
             .as_bytes(),
@@ -172,6 +176,15 @@ pub(super) fn report(witness: &Witness, json: bool, must_be_well: bool) -> Resul
         )),
         _ => Ok(()),
     }
+}
+
+#[derive(serde::Serialize)]
+struct Judged<'a> {
+    machine: &'a str,
+    store_members: Vec<MemberStatus>,
+    tolerance: Tolerance,
+    #[serde(flatten)]
+    health: crate::health::Keys,
 }
 
 /// The members for people.
@@ -201,7 +214,7 @@ pub(super) fn readable_url(config: &Config) -> Result<String, Failure> {
     // A member goes on saying that it leads for some seconds after the others are gone.
     let has_quorum = async || {
         let reach = || quorate_store::open(&url, machine, QUORUM_ANSWERS_WITHIN, quorate_store::Missing::Refuse);
-        let spare = status::spare(&status::members(&url, machine).await?);
+        let spare = spare_votes(&status::whole_members(&url, machine).await?);
         Ok::<_, LogError>(spare > 0 || spare == 0 && !matches!(reach().await, Err(LogError::Unavailable(_))))
     };
     if !matches!(config.cluster.store, Store::Etcd(_)) || !archive.exists() || runtime()?.block_on(has_quorum())? {

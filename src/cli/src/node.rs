@@ -92,7 +92,11 @@ fn drain(
     config: impl Fn() -> Result<Config, Failure>,
 ) -> Result<(), Failure> {
     let for_s = back_after.map(|after| after.as_secs().max(1));
+    let before = socket.connect(&config)?.whole_status()?;
     socket.connect(&config)?.drain(for_s, force)?;
+    if let Some(tolerance) = before.tolerance().filter(|it| !it.may_fail.contains(&before.node)) {
+        eprintln!("warning: do not stop this host now: {}", tolerance.summary);
+    }
     loop {
         let status = socket.connect(&config)?.status()?;
         match (status.service, back_after) {

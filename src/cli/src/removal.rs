@@ -224,7 +224,7 @@ fn check_member_is_out(config: &Config) -> Result<(), Failure> {
     let own = cluster.node(config.me).member().address.to_string();
     let is_out = || {
         let members = runtime
-            .block_on(status::members(&url.to_string(), &cluster.machine))
+            .block_on(status::whole_members(&url.to_string(), &cluster.machine))
             .ok()?;
         (!voters(&members).contains(&own)).then_some(())
     };

@@ -10,11 +10,12 @@ use comfy_table::Table;
 use quorate_guest::config::Config;
 use quorate_guest::explain::rfc3339;
 use quorate_membership::tolerance::Tolerance;
-use quorate_node::admin::probes::{Measured, PathStatus};
+use quorate_node::admin::probes::PathStatus;
 use quorate_node::admin::{
-    CheckpointStatus, EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Process, Status, StoppedMachine, word,
+    CheckpointStatus, EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Process, Status, StoppedMachine,
+    WholeStatus, word,
 };
-use quorate_node::load::{HostCondition, HostWrites};
+use quorate_node::load::HostCondition;
 use quorate_protocol::log::AgreedTime;
 use quorate_protocol::replica::Readiness;
 use serde::Serialize;
@@ -50,35 +51,44 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
     if arguments.from_database || arguments.store.is_named() {
         return database::from_database(arguments, config);
     }
-    let (mut status, Measured { paths, hosts, writes }) = arguments.socket.connect(config)?.whole_status()?;
+    let whole = arguments.socket.connect(config)?.whole_status()?;
+    let (
+        tolerance,
+        WholeStatus {
+            mut status,
+            paths,
+            hosts,
+            health,
+            ..
+        },
+    ) = (whole.tolerance(), whole);
     if arguments.json {
         // The first release's name of this counter. Metrics have only one name, so that their sum is right.
         let dropped = &mut status.edge.dropped;
         if let Some(&count) = dropped.get("not_ip") {
             dropped.insert("not_ipv4".to_owned(), count);
         }
-        let tolerance = status.tolerance();
         return print_json(&Judged {
             status,
             tolerance,
             paths,
             hosts,
-            writes,
+            health: crate::health::keys(&health),
         });
     }
-    let writes: String = writes
-        .iter()
-        .map(|it| format!("Host {} writes {}.\n", it.host, it.rate))
-        .collect();
+    // A node of release 0.3.0 has no verdict, and a host whose datagrams do not arrive is in none.
+    let is_judged = |name: &String| health.iter().any(|it| it.host == *name && it.vitals.is_some());
+    let others = Vec::from_iter(hosts.into_iter().filter(|it| !is_judged(&it.node)));
+    let health = crate::health::show(&health);
     let show_members = |tolerance| super::member::show(&status.store_members, &tolerance);
-    let members = status.tolerance().map(show_members).unwrap_or_default();
+    let members = tolerance.map(show_members).unwrap_or_default();
     print(
         format!(
-            "{}\n{}{}{}{writes}{members}",
+            "{}\n{}{}{}{health}{members}",
             show(&status),
             show_nodes(&status.nodes),
             show_paths(&paths),
-            show_slow(&hosts)
+            show_slow(&others)
         )
         .as_bytes(),
     )
@@ -94,8 +104,8 @@ struct Judged {
     paths: Vec<PathStatus>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     hosts: Vec<HostCondition>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    writes: Vec<HostWrites>,
+    #[serde(flatten)]
+    health: crate::health::Keys,
 }
 
 fn show_slow(hosts: &[HostCondition]) -> String {

@@ -104,6 +104,7 @@ pub(super) fn remove_one(tap: &str) -> Result<(), Failure> {
 }
 
 fn clear_table(table: u32) {
+    while ip(&format!("-4 rule del fwmark {table}")).is_ok() {}
     for family in ["-4", "-6"] {
         while ip(&format!("{family} rule del table {table}")).is_ok() {}
         let _ = ip(&format!("{family} route flush table {table}")); // it never had a route
@@ -142,6 +143,11 @@ fn join_bridge(tap: &Tap) -> Result<(), Failure> {
 /// While the TAP has no carrier, the host finds a floating address on its network, like every neighbour.
 fn step_aside(config: &Config, floating: &Floating) {
     let tap = &config.taps[floating.nic].name;
+    // rp_filter then sees the marks of the bypass. The interface may be gone.
+    let _ = write(
+        &format!("/proc/sys/net/ipv4/conf/{}/src_valid_mark", floating.interface.name),
+        "1",
+    );
     for family in ["ipv4", "ipv6"] {
         // The host may have no IPv6, or no TAP yet.
         let _ = write(
@@ -167,7 +173,13 @@ fn lead_to_guest(tap: &str, to: IpNetwork, remove: bool) -> Result<(), Failure> 
     let led = ip(&format!("{family} route replace {to} {way} table {table}"))
         .and_then(|()| lead(family, &packets, Some(table), ""));
     if to.is_ipv4() {
-        return led.and_then(|()| write(FORWARDS_IPV4, "1"));
+        // A strict rp_filter must expect the guest's packets from the speaker's host, too. The bypass gives them this mark.
+        let expect = |()| {
+            ip(&format!(
+                "-4 rule add {packets} fwmark {table} lookup main protocol kernel"
+            ))
+        };
+        return led.and_then(expect).and_then(|()| write(FORWARDS_IPV4, "1"));
     }
     // A host without IPv6 serves the rest.
     led.and_then(|()| forward_ipv6())

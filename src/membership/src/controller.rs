@@ -19,7 +19,7 @@ use crate::{
 /// An etcd that ends this often in a row, each time this soon, was removed by the others or has damaged data.
 const FAILURES_MAX: u32 = 3;
 const FAILS_WITHIN: Duration = Duration::from_secs(20);
-/// An etcd is given up that is silent for this long, or finds no quorum although the others have one.
+/// An etcd that is silent for this long is restarted. It is given up if nothing but its data can keep it from the others' quorum.
 const ASTRAY_MAX: Duration = Duration::from_secs(60);
 /// Another host's learner that has not caught up after this time is removed, and joins again when it runs.
 const LEARNER_MAX: Duration = Duration::from_secs(30);
@@ -54,6 +54,7 @@ pub struct Controller {
     founding: Option<u64>,
     failures: u32,
     astray_since: Option<Duration>,
+    was_left_out: bool,
     /// The learner that it waits for, and since when.
     queued: Option<(u64, Duration)>,
     outvoted: u32,
@@ -79,6 +80,7 @@ impl Controller {
             founding: None,
             failures: 0,
             astray_since: None,
+            was_left_out: false,
             queued: None,
             outvoted: 0,
             differs: false,
@@ -348,7 +350,17 @@ impl Controller {
 
     fn is_astray(&mut self, look: &Look) -> bool {
         let is_silent = matches!(look.process, Process::Silent);
-        let is_left_out = look.process.current().is_none() && joinable(look).is_some();
+        // A bad network or a slow disk is no reason to give a vote up.
+        let has_no_excuse = |(_, view): (SocketAddr, &View)| {
+            let listed = view
+                .at(self.me.1)
+                .filter(|it| look.process.etcd().is_none_or(|etcd| etcd.id == it.id));
+            look.is_unhindered || listed.is_none_or(|it| it.is_learner)
+        };
+        let is_left_out = look.process.current().is_none() && joinable(look).is_some_and(has_no_excuse);
+        if std::mem::replace(&mut self.was_left_out, is_left_out) != is_left_out {
+            self.astray_since = None;
+        }
         self.astray_since = (is_silent || is_left_out).then(|| self.astray_since.unwrap_or(look.now));
         let is_astray = self.astray_since.is_some_and(|since| look.now >= since + ASTRAY_MAX);
         if is_astray && is_left_out {

@@ -1,5 +1,5 @@
 //! Every decision about the members of the built-in store: who begins a cluster, joins, leaves or gives its data up, what a command may do,
-//! and which hosts may fail. This crate is pure. `quorate-store` carries the decisions out, and its own tests run them against
+//! which hosts are sick, and which may fail. This crate is pure. `quorate-store` carries the decisions out, and its own tests run them against
 //! a model of etcd.
 //!
 //! ```text
@@ -12,6 +12,7 @@
 pub mod backlog;
 pub mod change;
 mod controller;
+pub mod health;
 pub mod keeping;
 mod look;
 pub mod moving;

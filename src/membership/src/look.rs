@@ -38,6 +38,8 @@ pub struct Look {
     pub process: Process,
     /// The current view of the member that [`source`] names, if it has one.
     pub other: Option<(SocketAddr, View)>,
+    /// While its etcd has no quorum: this host is sound, and so are its links to the etcd of all other voters.
+    pub is_unhindered: bool,
     /// The result of a comparison of etcd's data, if one has just ended.
     pub hashes: Option<Hashes>,
 }
@@ -118,7 +120,7 @@ pub fn source(reports: &[Report], own: &Process, random: u64) -> Option<SocketAd
 /// The state of a member's own etcd.
 #[derive(Debug, Clone)]
 pub enum Process {
-    /// It does not run.
+    /// It does not run. Somebody may have killed it, which says nothing about its data.
     Stopped,
     /// It has ended by itself since the last look.
     Ended,

@@ -35,7 +35,6 @@ function card({ node, state, role, lag_ms, digest }, link, isChosen, host) {
   ];
   const free = host?.free_disk_bytes ?? null;
   facts.push(free === null ? ["Disk", "–"] : ["Disk", `${bytes(free)} free`, free < FREE_BYTES_MIN ? "bad" : ""]);
-  for (const { part, found } of host?.slow ?? []) facts.push([`Slow ${part}`, found, "warn"]);
   if (link?.worth) {
     const { peers, store_available, state } = link.report.status;
     const up = peers.filter((peer) => peer.link_up).length;
@@ -84,6 +83,9 @@ export class Cluster {
     if (rights.ages) facts.push(newestBackup(all));
     const { tolerance } = status;
     if (tolerance) facts.push(["Protection", tolerance.summary, tolerance.spare_hosts > 0 ? "" : "bad"]);
+    for (const { host, fitness, ailments } of status.health ?? []) {
+      for (const { part, found } of ailments) facts.push([`The ${part} on ${host}`, found, fitness === "sick" ? "bad" : "warn"]);
+    }
     for (const { member, state, fault } of status.store_members ?? []) {
       const works = /^(leader|follower)$/.test(state) && !fault;
       facts.push([`Store on ${member}`, fault ?? state.replace("-", " "), works ? "" : "bad"]);

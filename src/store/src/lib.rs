@@ -36,6 +36,8 @@ pub mod sqlite;
 mod survey;
 #[doc(hidden)]
 pub mod transfer;
+#[doc(hidden)]
+pub mod watch;
 
 #[doc(hidden)]
 pub use any::migrate_tables;

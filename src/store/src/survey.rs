@@ -24,11 +24,13 @@ pub async fn survey(url: &str, machine: &str, time_limit: Duration) -> Result<Ve
     let mut findings = match url.split_once(':') {
         Some(("postgresql" | "postgres", _)) => postgres::survey(url, time_limit).await?,
         Some(("etcd", _)) => {
-            let members = status::members(url, machine).await?;
-            if status::spare(&members) < 0 {
-                return Ok(status::findings(&members, machine));
+            let (members, health) = tokio::join!(status::whole_members(url, machine), crate::etcd::health::hosts(url));
+            let members = members?;
+            let findings = status::whole_findings(&members, &health, machine);
+            if crate::etcd::standing::spare_votes(&members) < 0 {
+                return Ok(findings);
             }
-            status::findings(&members, machine)
+            findings
         }
         Some((scheme, _)) if scheme != "sqlite" && scheme != "memory" => {
             return crate::open(url, machine, time_limit, Missing::Refuse)

@@ -19,6 +19,7 @@ use crate::postgres::{Options, Postgres};
 use crate::skip;
 
 pub mod busy;
+pub mod gray;
 pub mod guests;
 pub mod lan;
 mod setup;

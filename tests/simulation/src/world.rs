@@ -404,7 +404,7 @@ impl World {
         &mut self.hosts[usize::from(node.0)]
     }
 
-    fn read_clock(&self, node: NodeId) -> Now {
+    pub fn read_clock(&self, node: NodeId) -> Now {
         self.hosts[usize::from(node.0)].clock.read(self.now)
     }
 

@@ -1,30 +1,50 @@
 //! What only the built-in store can say about this host and the others.
 
 use quorate_guest::config::{Config, Store};
-use quorate_node::admin::Status;
-use quorate_store::etcd::{standing, status};
+use quorate_node::admin::WholeStatus;
+use quorate_store::etcd::{self, standing, status};
 use quorate_store::{Finding, Verdict, member};
 
 use crate::waiting::runtime;
 
-/// The store's own line knows nothing of the nodes, and the node has asked the members some seconds ago.
-pub(super) fn judge_hosts(findings: &mut [Finding], config: &Config, status: &Status) {
+/// Without a node's `status`, a member is asked.
+pub(super) fn health(config: &Config, status: Option<&WholeStatus>) -> Vec<Finding> {
+    let ask = || {
+        Some(
+            runtime()
+                .ok()?
+                .block_on(etcd::health::hosts(&config.cluster.store.url())),
+        )
+    };
+    let hosts = status
+        .map(|it| it.health.clone())
+        .filter(|all| !all.is_empty())
+        .or_else(ask);
+    let answers = |name: &str| {
+        status.is_some_and(|status| match status.members.iter().find(|it| it.member == name) {
+            Some(member) => member.state.is_up(),
+            None => status.peers.iter().any(|it| it.node == name && it.link_up),
+        })
+    };
+    crate::health::findings(&hosts.unwrap_or_default(), status.map(|it| &it.status), answers)
+}
+
+/// The node knows more of the other nodes than the store's own line, but it has asked the members some seconds ago.
+pub(super) fn judge_hosts(findings: &mut [Finding], config: &Config, status: &WholeStatus) {
     let url = config.cluster.store.url();
     let ask = || {
         runtime()
             .ok()?
-            .block_on(status::members(&url, &config.cluster.machine))
+            .block_on(status::whole_members(&url, &config.cluster.machine))
             .ok()
     };
     // Until its restart, the node does not use the addresses in this host's files.
-    let outdated = Some(status.store_members.clone()).filter(|members| members.iter().any(standing::has_moved));
-    let status = Status {
-        store_members: outdated.or_else(ask).unwrap_or_default(),
+    let outdated = Some(status.members.clone()).filter(|members| members.iter().any(standing::has_moved));
+    let status = WholeStatus {
+        members: outdated.or_else(ask).unwrap_or_default(),
         ..status.clone()
     };
-    let whole = status
-        .tolerance()
-        .map(|it| standing::finding(&it, &status.store_members));
+    let whole = status.tolerance().map(|it| standing::finding(&it, &status.members));
     if let Some(whole) = whole
         && let Some(line) = findings.iter_mut().rfind(|it| it.about == whole.about)
     {

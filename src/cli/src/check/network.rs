@@ -6,7 +6,7 @@ use std::process::Command;
 
 use netbridge::LinkWatch;
 use nix::unistd::{Uid, User};
-use quorate_guest::config::{Config, Mode, all_external, routed_prefix};
+use quorate_guest::config::{Config, Mode, routed_prefix};
 use quorate_node::admin::Status;
 use quorate_node::lan;
 use quorate_store::{Finding, Verdict};
@@ -58,7 +58,7 @@ pub(super) fn ways_to_guest(config: &Config, status: Option<&Status>) -> Vec<Fin
             continue;
         }
         let has_carrier = LinkWatch::new().and_then(|watch| watch.is_up(tap)).unwrap_or(false);
-        for address in all_external(nat, options) {
+        for address in lan::external(config, nic) {
             let floats = floating
                 .iter()
                 .find(|floating| floating.claim.addresses.contains(&address));
@@ -81,7 +81,7 @@ pub(super) fn ways_to_guest(config: &Config, status: Option<&Status>) -> Vec<Fin
             findings.push(Finding::new(&format!("prefix {prefix}"), found, Verdict::Wrong, remedy));
         }
     }
-    if config.cluster.translated().next().is_none() {
+    if !(0..config.taps.len()).any(|nic| lan::external(config, nic).iter().any(IpAddr::is_ipv4)) {
         return findings;
     }
     let forwards = std::fs::read_to_string("/proc/sys/net/ipv4/ip_forward").is_ok_and(|value| value.trim() == "1");

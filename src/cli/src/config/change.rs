@@ -8,7 +8,6 @@ use clap::Args;
 use quorate_guest::config::{Cluster, Config, Difference, Revised, SharedSettings};
 use quorate_node::admin::{self, AdminError, Client, Process, ProposalStatus, SettingsStatus, Status, TriedStatus};
 use quorate_protocol::log::{Act, EncodedDeviceConfig, Finding, Index, Proposal, Step};
-use quorate_protocol::replica::cluster_state::Obstacle;
 use serde::Serialize;
 
 use super::guest::{self, Host, Planned};
@@ -84,7 +83,7 @@ pub(crate) struct Changed {
 /// One run of such a command.
 pub(crate) struct Change<'a> {
     pub arguments: &'a ChangeArgs,
-    socket: PathBuf,
+    pub socket: PathBuf,
     /// `None`: the node is reached through `--socket`, perhaps from another computer.
     pub host: Option<Host>,
     /// The settings that the node runs with.
@@ -290,17 +289,19 @@ impl<'a> Change<'a> {
         let adopted = self
             .judge(&proposed, &changed.changes)
             .and_then(|()| self.adopt(Index(proposed.since), ends));
-        let is_open = || {
-            self.status()
-                .is_ok_and(|status| status.upgrade.trial.is_some_and(|now| now.since == proposed.since))
-        };
-        // The first failure is the one to tell.
+        let is_open = || self.is_open(proposed.since);
+// The first failure is the one to tell.
         if adopted.is_err() && is_open() && self.order(Step::Cancel).is_ok() {
             poll(REPEAT_AFTER, || (!is_open()).then_some(()));
         }
         (changed.entry, changed.nodes) = (Some(adopted?), proposed.nodes);
         Ok(())
     }
+
+/// Whether the proposal of entry `since` is still being checked.
+fn is_open(&self, since: u64) -> bool {
+self.status().is_ok_and(|status| status.upgrade.trial.is_some_and(|now| now.since == since))
+}
 
     /// Whether this host's settings say that its node is removed; `None`: the node is reached through `--socket`.
     fn is_own_removed(&self) -> Option<bool> {
@@ -320,18 +321,20 @@ impl<'a> Change<'a> {
         let signer = self.arguments.operator.signer(&self.socket)?;
         let order = signer.map(|mut signer| signer.sign(Act::Upgrade(step.clone())));
         // A node ends its main loop at the cutover, and may do so before it has answered.
-        let may_cut_over = matches!(step, Step::Adopt { .. });
+        let adopts = if let Step::Adopt { since } = step { Some(since) } else { None };
+let is_unchanged = || Client::connect(&self.socket).and_then(Client::settings).is_ok_and(|now| now.revision == self.entry);
         Client::connect(&self.socket)?
             .upgrade(step, order)
             .or_else(|error| match error {
-                AdminError::Refused(why) if may_cut_over && why == admin::STOPPING => Ok(()),
+                AdminError::Refused(_) if adopts.is_some() && !is_unchanged() => Ok(()),
                 error => Err(error),
             })
             .map_err(|error| match error {
                 AdminError::Refused(why) => {
                     let is_revised = || settings(&self.socket).is_ok_and(|now| now.revision != self.entry);
-                    let fix = match self.status().is_ok_and(|now| !super::most_follow(&now)) {
-                        _ if why == Obstacle::Outdated.to_string() || is_revised() => {
+                    let is_overtaken = || adopts.is_some_and(|since| !self.is_open(since.0));
+let fix = match self.status().is_ok_and(|now| !super::most_follow(&now)) {
+                        _ if is_revised() || is_overtaken() => {
                             "start again from the new settings, so that you do not undo the other change"
                         }
                         true => "see `quorate status`: more than half of the nodes must be ready; wait for those that catch up, and remove or replace dead ones",

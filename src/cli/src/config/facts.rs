@@ -6,9 +6,10 @@ use std::time::Duration;
 use quorate_guest::config::{Cluster, ClusterNode, Store};
 use quorate_membership::Host;
 use quorate_membership::change::{Facts, Node, Refusal};
+use quorate_node::admin::Client;
 use quorate_node::admin::Status;
 use quorate_store::etcd::standing::{standings, voters};
-use quorate_store::etcd::status::{self, MemberState, MemberStatus};
+use quorate_store::etcd::status::{self, MemberState, WholeMember};
 use quorate_store::etcd::url::{PORT_STEP, SCHEME};
 
 use super::change::Change;
@@ -20,20 +21,20 @@ use crate::{Exit, Failure};
 const ELECTED_WITHIN: Duration = Duration::from_secs(3);
 
 /// What the members say. On a host they are asked now, which also works after its own node has left. It is empty with another store.
-fn members(change: &Change<'_>) -> Result<Vec<MemberStatus>, Failure> {
+fn members(change: &Change<'_>) -> Result<Vec<WholeMember>, Failure> {
     if let Some(cluster) = change.host.as_ref().map(|host| &host.config.cluster) {
         let Store::Etcd(url) = &cluster.store else {
             return Ok(Vec::new());
         };
         let (runtime, url) = (runtime()?, url.to_string());
-        let ask = || runtime.block_on(status::members(&url, &cluster.machine));
-        let elects = |it: &MemberStatus| it.state == MemberState::NoQuorum && it.fault.is_none();
+        let ask = || runtime.block_on(status::whole_members(&url, &cluster.machine));
+        let elects = |it: &WholeMember| it.state == MemberState::NoQuorum && it.fault.is_none();
         let settled = || ask().map(|all| (!all.iter().any(elects)).then_some(all)).transpose();
         return Ok(poll(ELECTED_WITHIN, settled).unwrap_or_else(ask)?);
     }
-    let heard = || match change.status() {
-        Ok(status) if status.store.starts_with(SCHEME) && status.store_members.is_empty() => None,
-        status => Some(status.map_or(Vec::new(), |status| status.store_members)),
+    let heard = || match Client::connect(&change.socket).and_then(Client::whole_status) {
+        Ok(status) if status.store.starts_with(SCHEME) && status.members.is_empty() => None,
+        status => Some(status.map_or(Vec::new(), |status| status.members)),
     };
     change.wait("waiting for the store's members", heard)
 }
@@ -66,7 +67,7 @@ pub(super) fn gather(change: &Change<'_>, status: Option<&Status>) -> Result<Fac
     Ok(Facts {
         nodes: cluster.nodes.iter().map(node).collect(),
         witnesses: unplaced.chain(witnesses(change)).collect(),
-        hosts: standings(&members),
+        hosts: standings(&members, &[]),
         own: change.host.as_ref().map(|host| host.config.node.clone()),
         filed: change.host.as_ref().and_then(|host| minority::filed(&host.file)),
     })

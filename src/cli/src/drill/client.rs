@@ -5,7 +5,7 @@
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use netbridge::ping::Ping;
 use nix::poll::{PollFd, PollFlags, poll};
 use nix::sys::socket::{
-    AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrIn, sendto, setsockopt, socket, sockopt,
+    AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrStorage, sendto, setsockopt, socket, sockopt,
 };
 
 pub(super) const PING_EVERY: Duration = Duration::from_millis(10);
@@ -36,7 +36,7 @@ struct Shared {
 /// One way to the guest.
 struct Way {
     socket: OwnedFd,
-    from: Ipv4Addr,
+    from: IpAddr,
 }
 
 impl Pinger {
@@ -82,28 +82,30 @@ impl Shared {
 }
 
 impl Way {
-    fn open(to: Ipv4Addr, interface: Option<&str>) -> io::Result<Way> {
+    fn open(to: IpAddr, interface: Option<&str>) -> io::Result<Way> {
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
-        let raw = socket(AddressFamily::Inet, SockType::Raw, flags, SockProtocol::Raw)?;
+        let family = if to.is_ipv4() {
+            AddressFamily::Inet
+        } else {
+            AddressFamily::Inet6
+        };
+        let raw = socket(family, SockType::Raw, flags, SockProtocol::Raw)?;
         // It sends nothing, but learns which source address the kernel chooses.
-        let udp = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+        let udp = UdpSocket::from(socket(family, SockType::Datagram, flags, None)?);
         if let Some(name) = interface {
             setsockopt(&raw, sockopt::BindToDevice, &name.into())?;
             setsockopt(&udp, sockopt::BindToDevice, &name.into())?;
         }
         udp.connect((to, 9))?;
-        match udp.local_addr()? {
-            SocketAddr::V4(from) => Ok(Way {
-                socket: raw,
-                from: *from.ip(),
-            }),
-            SocketAddr::V6(_) => unreachable!("the socket is bound to an IPv4 address"),
-        }
+        Ok(Way {
+            socket: raw,
+            from: udp.local_addr()?.ip(),
+        })
     }
 }
 
 fn run(ping: Ping, ways: &[Way; 2], mut answers: &File, shared: &Weak<Shared>) {
-    let (to, mut number) = (SockaddrIn::from(SocketAddrV4::new(ping.to, 0)), 0_u16);
+    let (to, mut number) = (SockaddrStorage::from(SocketAddr::new(ping.to, 0)), 0_u16);
     let mut next = Instant::now();
     while let Some(shared) = shared.upgrade() {
         shared

@@ -1,14 +1,14 @@
 //! Finds an address and a protocol at which the guest answers the drill's client.
 
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 
 use nat::Protocol;
 use netbridge::ping::Ping;
 use quorate_guest::config::Config;
 use quorate_node::admin::Status;
-use quorate_node::lan::floating;
+use quorate_node::lan::{external, floating};
 use quorate_protocol::replica::Readiness;
 
 use super::DrillArgs;
@@ -50,7 +50,7 @@ impl Target {
             true => "no IPv4 address of the guest is known".to_owned(),
             false => format!("this host does not reach the guest ({})", tried.join("; ")),
         };
-        let fix = "start the guest, or name an IPv4 address and an open TCP port of it with --address and --port";
+        let fix = "start the guest, or name an address and an open TCP port of it with --address and --port";
         Err(Failure::unchanged(Exit::Temporary, what, fix))
     }
 
@@ -61,11 +61,14 @@ impl Target {
         self.pinger.has_answer_after(begun)
     }
 
-    fn start(to: Ipv4Addr, port: Option<u16>, config: &Config, status: &Status) -> io::Result<Target> {
+    fn start(to: IpAddr, port: Option<u16>, config: &Config, status: &Status) -> io::Result<Target> {
         let floating = floating(config).into_iter();
-        let mut floating = floating.filter(|it| it.claim.addresses.contains(&to.into()));
+        let mut floating = floating.filter(|it| it.claim.addresses.contains(&to));
         let on_switch = floating.next().map(|it| it.interface.name);
-        let is_routed = config.cluster.translated().any(|(_, nat)| nat.external.contains(&to));
+        let is_routed = config
+            .cluster
+            .translated()
+            .any(|(nic, _)| external(config, nic).contains(&to));
         let floats = on_switch.is_some();
         let interface = match on_switch {
             None if is_routed => {
@@ -96,9 +99,12 @@ fn takes_pings(status: &Status, floats: bool) -> bool {
 }
 
 /// Any other computer would answer during each outage. A machine without ports does not learn a `bridged` guest's addresses.
-pub(super) fn refuse_other_address(address: Ipv4Addr, config: &Config, bridged: &[Ipv4Addr]) -> Result<(), Failure> {
-    let external = config.cluster.translated().flat_map(|(_, nat)| &nat.external);
-    let own: Vec<String> = external.chain(bridged).map(Ipv4Addr::to_string).collect();
+pub(super) fn refuse_other_address(address: IpAddr, config: &Config, bridged: &[Ipv4Addr]) -> Result<(), Failure> {
+    let external = config.cluster.translated().flat_map(|(nic, _)| external(config, nic));
+    let own: Vec<String> = external
+        .chain(bridged.iter().copied().map(IpAddr::V4))
+        .map(|it| it.to_string())
+        .collect();
     let is_unknown = bridged.is_empty() && config.cluster.translated().count() < config.taps.len();
     if is_unknown || own.contains(&address.to_string()) {
         return Ok(());
@@ -111,24 +117,25 @@ pub(super) fn refuse_other_address(address: Ipv4Addr, config: &Config, bridged: 
     ))
 }
 
-pub(super) fn describe(to: Ipv4Addr, port: Option<u16>) -> String {
+pub(super) fn describe(to: IpAddr, port: Option<u16>) -> String {
     match port {
         None => format!("pings to {to}"),
-        Some(port) => format!("SYNs to {to}:{port}"),
+        Some(port) => format!("SYNs to {}", SocketAddr::new(to, port)),
     }
 }
 
 /// ICMP at each address comes first, and then the forwarded TCP ports.
-fn candidates(arguments: &DrillArgs, config: &Config, bridged: &[Ipv4Addr]) -> Vec<(Ipv4Addr, Option<u16>)> {
+fn candidates(arguments: &DrillArgs, config: &Config, bridged: &[Ipv4Addr]) -> Vec<(IpAddr, Option<u16>)> {
     let (mut addresses, mut ports) = (Vec::new(), vec![None]);
     for (nic, nat) in config.cluster.translated() {
-        addresses.extend(nat.external.first());
+        addresses.extend(external(config, nic).into_iter().find(IpAddr::is_ipv4));
+        addresses.extend(external(config, nic).into_iter().find(IpAddr::is_ipv6));
         let plain = nat.forward.iter().filter(|rule| rule.protocol == Protocol::Tcp);
         let others = config.cluster.networks[nic].options.rules.iter();
         let others = others.filter(|rule| rule.protocol == TCP).map(|rule| rule.ports.0);
         ports.extend(plain.map(|rule| rule.ports.0).chain(others).map(Some));
     }
-    addresses.extend(bridged);
+    addresses.extend(bridged.iter().copied().map(IpAddr::V4));
     let addresses = arguments.address.map_or(addresses, |address| vec![address]);
     let ports = arguments.port.map_or(ports, |port| vec![Some(port.get())]);
     let at_each = |port| addresses.iter().map(move |address| (*address, port));

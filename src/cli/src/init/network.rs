@@ -42,13 +42,18 @@ pub(super) struct NetworkArgs {
 }
 
 impl NetworkArgs {
-    /// The IPv4 addresses among the external ones.
+    /// The IPv4 addresses among the external ones. The NAT needs one, even if it leads nowhere.
     pub(super) fn external_ipv4(&self) -> Vec<Ipv4Addr> {
         let ipv4 = |address: &IpAddr| match address {
             IpAddr::V4(address) => Some(*address),
             IpAddr::V6(_) => None,
         };
-        self.external.iter().filter_map(ipv4).collect()
+        let is_ipv6_only = !self.external.is_empty() && self.external.iter().all(IpAddr::is_ipv6);
+        self.external
+            .iter()
+            .filter_map(ipv4)
+            .chain(is_ipv6_only.then_some(netbridge::probe::NO_ADDRESS))
+            .collect()
     }
 
     /// How many NICs the guest gets.
@@ -126,12 +131,6 @@ impl NetworkArgs {
     /// What the settings would refuse, too, but in the words of a file that does not exist yet.
     fn check_usage(&self) -> Result<(), Failure> {
         let wrong = |what: String, fix| Err(Failure::new(Exit::Usage, what, fix));
-        if self.external_ipv4().is_empty() {
-            return wrong(
-                "--external names no IPv4 address".into(),
-                "add one: the guest always has IPv4",
-            );
-        }
         match self.dns.iter().find(|server| !nat::config::is_unicast(**server)) {
             Some(server) => wrong(
                 format!("--dns {server} cannot be reached from the guest"),

@@ -33,8 +33,10 @@ impl Own<'_> {
     pub(super) async fn if_store_is_lost(&self, answers: bool, has_gap: bool) -> Result<Option<Command>, Failure> {
         let (machine, name) = (&self.config.cluster.machine, &self.config.node);
         let Some(url) = self.built_in() else { return Ok(None) };
-        let (members, reports) =
-            tokio::try_join!(status::members(&self.url, machine), status::survey(&self.url, machine))?;
+        let (members, reports) = tokio::try_join!(
+            status::whole_members(&self.url, machine),
+            status::survey(&self.url, machine)
+        )?;
         let has_faults = members.iter().any(|it| it.state.is_up() && it.fault.is_some());
         let is_useless =
             !self.serves && (has_gap || !has_archive(&members) || self.arguments.replace && (!answers || has_faults));

@@ -64,6 +64,13 @@ pub(super) fn script(tap: &str, ways: &Ways) -> String {
             *inbound.entry(interface).or_default() += &rule(&route);
             // With br_netfilter, a bridge shows its packets to connection tracking before they get here.
             let _ = writeln!(untracked, "iifname \"{interface}\" {} daddr {to} notrack", family(to).0);
+            if to.is_ipv4() {
+                let _ = writeln!(
+                    untracked,
+                    "iifname \"{interface}\" ip saddr {to} fib daddr type local meta mark 0 meta mark set {}",
+                    table(tap)
+                );
+            }
         }
         outbound.extend(routes.iter().map(rule));
     }

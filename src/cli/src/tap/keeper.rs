@@ -150,5 +150,6 @@ fn leads_to_guest(tap: &str, to: IpNetwork) -> bool {
         ("-6", FORWARDS_IPV6)
     };
     let has = |what: &str| super::lists(&format!("{family} {what} show to {to} table {}", table(tap)));
-    std::fs::read(forwarding).is_ok_and(|value| value.starts_with(b"1")) && has("rule") && has("route")
+    let is_expected = || to.is_ipv6() || super::lists(&format!("-4 rule show to {to} fwmark {}", table(tap)));
+    is_expected() && std::fs::read(forwarding).is_ok_and(|value| value.starts_with(b"1")) && has("rule") && has("route")
 }

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use quorate_protocol::log::moving::MoveNotice;
 use quorate_protocol::log::{Button, EncodedDeviceConfig, Order, Size, SnapshotCommand, Step};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
+use super::WholeStatus;
 use super::drill::{Consent, DrillRequest};
-use super::probes::Measured;
 use super::{AdminError, Authority, DigestAt, MoveChecks, Readmitted, Reply, Request, Status};
 
 /// A status of the largest cluster has some KB.
@@ -73,15 +73,14 @@ impl Client {
         self.ask(&Request::Status {})
     }
 
-    /// The same, and which nodes the probes reach.
+    /// The same with all that the node knows.
     ///
     /// # Errors
     /// See [`Client::status`].
     #[doc(hidden)]
-    pub fn whole_status(mut self) -> Result<(Status, Measured), AdminError> {
+    pub fn whole_status(mut self) -> Result<WholeStatus, AdminError> {
         let answer: serde_json::Value = self.ask(&Request::Status {})?;
-        let both = Status::deserialize(&answer).and_then(|status| Ok((status, Measured::deserialize(&answer)?)));
-        both.map_err(|error| AdminError::Malformed(error.to_string()))
+        WholeStatus::read(&answer).map_err(|error| AdminError::Malformed(error.to_string()))
     }
 
     /// Whether the node's version can give NICs ports. They came with the probes.

@@ -21,8 +21,8 @@ pub mod probes;
 mod protocol;
 mod server;
 mod settings;
-mod tolerance;
 mod upgrade;
+mod whole;
 
 #[cfg(test)]
 pub(crate) mod test;
@@ -46,6 +46,8 @@ pub use protocol::{
 pub use server::AdminServer;
 pub use settings::SettingsStatus;
 pub use upgrade::{Process, ProposalStatus, TriedStatus, UpgradeStatus};
+#[doc(hidden)]
+pub use whole::WholeStatus;
 
 // Names of release 0.2.0.
 pub use ProposalStatus as TrialStatus;
@@ -62,6 +64,11 @@ pub const CONSOLE_PORT: u8 = 0;
 pub trait AdminBackend: Send + Sync + 'static {
     /// How the node is.
     fn status(&self) -> impl Future<Output = Result<Status, Refusal>> + Send;
+    /// The same with all that it knows.
+    #[doc(hidden)]
+    fn whole_status(&self) -> impl Future<Output = Result<WholeStatus, Refusal>> + Send {
+        async { self.status().await.map(WholeStatus::from) }
+    }
     /// The machine's digest after entry `at`, or after the last entry applied.
     fn digest(&self, at: Option<Index>) -> impl Future<Output = Result<DigestAt, Refusal>> + Send;
     /// Who may type at the console, reset the board and readmit nodes.
@@ -174,6 +181,4 @@ impl AdminError {
     }
 }
 
-/// The refusal of a node whose main loop has ended. The request may have had its effect.
-#[doc(hidden)]
-pub const STOPPING: &str = "the node is stopping";
+

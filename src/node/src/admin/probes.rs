@@ -9,8 +9,7 @@ use quorate_protocol::log::NodeId;
 use quorate_protocol::reach::{Hop, Seen};
 use serde::{Deserialize, Serialize};
 
-use super::{AdminBackend, Refusal, Speaking, Status};
-use crate::load::HostCondition;
+use super::Speaking;
 
 /// What a responder is to probe.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +22,12 @@ pub struct Plan {
     pub neighbours: Vec<(u8, Ipv4Addr)>,
     /// The same for the addresses of a bridged guest.
     pub bridged: Vec<(u8, Ipv4Addr)>,
+    /// The IPv6 addresses of the nodes and the store.
+    #[serde(default)]
+    pub hosts_ipv6: Vec<std::net::Ipv6Addr>,
+    /// The nodes answer probes of full size and of IPv6, which those of release 0.3.0 would pass to the guest.
+    #[serde(default)]
+    pub knows_all_probes: bool,
 }
 
 /// One line from a node to its responder, which answers a `plan` with lines of [`Findings`].
@@ -41,6 +46,12 @@ pub struct Findings {
     pub floats: bool,
     /// By the number of the NIC.
     pub seen: BTreeMap<u8, Seen>,
+    /// How many probes of each node have been lost so far, at all NICs.
+    #[serde(default)]
+    pub lost: BTreeMap<NodeId, u32>,
+    /// The MAC address of a device that claims a floating address.
+    #[serde(default)]
+    pub rival: Option<[u8; 6]>,
 }
 
 /// Whether probes reach one node at one NIC.
@@ -56,38 +67,6 @@ pub struct PathStatus {
     pub hop: Option<Hop>,
 }
 
-/// What a status says beside [`Status`]. An older node leaves it out.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Measured {
-    /// What the probes have found.
-    pub paths: Vec<PathStatus>,
-    /// The hosts whose nodes are heard.
-    pub hosts: Vec<HostCondition>,
-    /// This host, and the witnesses.
-    pub writes: Vec<crate::load::HostWrites>,
-}
-
-/// The answer to [`Request::Status`](super::Request::Status).
-#[derive(Serialize)]
-pub(crate) struct WholeStatus {
-    #[serde(flatten)]
-    pub status: Status,
-    #[serde(flatten)]
-    pub measured: Measured,
-}
-
-impl WholeStatus {
-    pub(crate) async fn of(backend: &impl AdminBackend) -> Result<WholeStatus, Refusal> {
-        let status = backend.status().await?;
-        let measured = backend.probes().map(|probes| probes.get().measured.clone());
-        Ok(WholeStatus {
-            status,
-            measured: measured.unwrap_or_default(),
-        })
-    }
-}
-
 /// What the main loop shares with the admin socket's tasks.
 #[derive(Debug, Default)]
 pub struct Probes(Mutex<Posted>);
@@ -97,8 +76,6 @@ pub(crate) struct Posted {
     pub plan: Plan,
     /// The responder's last line, and when it came.
     pub findings: Option<(Findings, Instant)>,
-    /// As of the last status.
-    pub measured: Measured,
 }
 
 impl Probes {

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::any_request::AnyRequest;
-use super::probes::{Instructions, WholeStatus};
+use super::probes::Instructions;
 use super::{AdminBackend, AdminError, CONSOLE_PORT, Feed, Received, Refusal, Reply, Request, UNKNOWN_REQUEST};
 use crate::screen::{self, Access};
 
@@ -154,7 +154,7 @@ async fn answer<B: AdminBackend>(stream: UnixStream, backend: &B) -> io::Result<
         }
     };
     match request {
-        Request::Status {} => reply(stream.get_mut(), WholeStatus::of(backend).await).await,
+        Request::Status {} => reply(stream.get_mut(), backend.whole_status().await).await,
         Request::Digest { at } => reply(stream.get_mut(), backend.digest(at.map(Index)).await).await,
         Request::Press { button, order } => {
             let payload = order.map_or(Payload::Button(button), Payload::Order);

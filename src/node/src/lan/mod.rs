@@ -39,12 +39,13 @@ pub struct Floating {
     pub claim: Claim,
 }
 
-/// The external addresses of one of the guest's NICs.
+/// The external addresses of one of the guest's NICs, without the dummy address of one that has only IPv6.
 #[must_use]
 pub fn external(config: &Config, nic: usize) -> Vec<IpAddr> {
     let network = &config.cluster.networks[nic];
     let nat = network.translation();
-    nat.map_or_else(Vec::new, |nat| all_external(nat, &network.options))
+    let all = nat.into_iter().flat_map(|nat| all_external(nat, &network.options));
+    all.filter(|address| *address != netbridge::probe::NO_ADDRESS).collect()
 }
 
 /// What floats on this host's interfaces now. A TAP in a bridge answers for itself, and a node's own address does not float.

@@ -26,13 +26,14 @@ const ASKERS_MAX: usize = 4;
 struct Place {
     interface: Interface,
     /// The floating address. `None`: the interface is the TAP's bridge.
-    floating: Option<Ipv4Addr>,
+    floating: Option<IpAddr>,
 }
 
 /// What is probed at one NIC.
 struct ProbedNic {
     me: NodeId,
     tap: String,
+    mtu_bytes: u16,
     tag: Tag,
     /// The MAC address at which the node answers in a bridge.
     bridged_mac: [u8; 6],
@@ -46,9 +47,11 @@ struct ProbedNic {
 struct Post {
     place: Place,
     sockets: Sockets,
+    /// Of a probe of full size.
+    mtu_bytes: usize,
     prober: Prober,
     /// The neighbours that were asked last.
-    asked: BTreeSet<Ipv4Addr>,
+    asked: BTreeSet<IpAddr>,
     /// Only while no node answers: a client that asks for the guest then is a neighbour, too.
     requests: Option<Requests>,
     /// The last of these first.
@@ -83,6 +86,7 @@ impl Probing {
             me: config.me,
             tap: tap.name.clone(),
             tag: probe_tag(config, nic),
+            mtu_bytes: config.cluster.networks[nic].options.mtu_bytes,
             bridged_mac: config::Mac::derived_for(nic, "probe", &config.cluster.machine, &config.node).0,
             was_placed: false,
             was_routed: false,
@@ -91,7 +95,7 @@ impl Probing {
         }));
     }
 
-    /// Opens the interfaces with a `floating` IPv4 address, the TAPs' bridges, or those of `routers`. Returns whether there is any.
+    /// Opens the interfaces with a `floating` address, the TAPs' bridges, or those of `routers`. Returns whether there is any.
     pub(super) fn open(&mut self, floating: &[Floating], routers: &[Router], agreed: &[IpAddr]) -> io::Result<bool> {
         for (nic, probed) in self.nics.iter_mut().enumerate() {
             let place = floating_place(nic, floating, agreed).or_else(|| bridged_place(&probed.tap));
@@ -103,7 +107,10 @@ impl Probing {
             if probed.post.as_ref().map(|post| &post.place) == place.as_ref() {
                 continue;
             }
-            probed.post = match place.map(|place| Post::open(place, probed.tag)).transpose() {
+            probed.post = match place
+                .map(|place| Post::open(place, probed.tag, probed.mtu_bytes))
+                .transpose()
+            {
                 Err(error) if error.raw_os_error() == Some(libc::ENODEV) => None, // it was removed just now
                 post => post?,
             };
@@ -117,6 +124,17 @@ impl Probing {
 
     fn posts(&self) -> impl Iterator<Item = &Post> {
         self.nics.iter().filter_map(|probed| probed.post.as_ref())
+    }
+
+    /// See [`Findings::lost`](crate::admin::probes::Findings::lost).
+    pub(super) fn lost(&self) -> BTreeMap<NodeId, u32> {
+        let mut all = BTreeMap::<NodeId, u32>::new();
+        for (node, lost) in self.posts().flat_map(|post| post.prober.lost()) {
+            all.entry(node)
+                .and_modify(|sum| *sum = sum.wrapping_add(lost))
+                .or_insert(lost);
+        }
+        all
     }
 
     /// What to wait for.
@@ -161,12 +179,14 @@ impl Probing {
 }
 
 impl Post {
-    fn open(place: Place, tag: Tag) -> io::Result<Post> {
+    fn open(place: Place, tag: Tag, mtu_bytes: u16) -> io::Result<Post> {
         let Place { interface, floating } = &place;
-        let is_near = |network: &&ipnetwork::IpNetwork| floating.is_none_or(|it| network.contains(it.into()));
-        let own = interface.networks.iter().filter(is_near).find_map(|it| ipv4(it.ip()));
-        let own = (own.unwrap_or(Ipv4Addr::UNSPECIFIED), interface.mac);
+        let is_near = |network: &&ipnetwork::IpNetwork| floating.map_or(network.is_ipv4(), |it| network.contains(it));
+        let own = interface.networks.iter().find(is_near).map(|it| it.ip());
+        let own = (own.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), interface.mac);
+        let of_host = netbridge::LinkWatch::new().and_then(|watch| watch.mtu_bytes(&interface.name));
         Ok(Post {
+            mtu_bytes: of_host.unwrap_or(0).min(mtu_bytes.into()) as usize,
             sockets: Sockets::open(interface.index, own, tag)?,
             place,
             prober: Prober::default(),
@@ -177,27 +197,43 @@ impl Post {
     }
 
     fn turn(&mut self, (me, nic): (NodeId, u8), plan: &Plan, now: Mono) {
-        let targets = plan.targets.iter().filter(|(of, ..)| *of == nic);
+        let address = self.place.floating.unwrap_or(NO_ADDRESS.into());
+        let targets = plan
+            .targets
+            .iter()
+            .filter(|(of, ..)| *of == nic && (address.is_ipv4() || plan.knows_all_probes));
         let targets: BTreeMap<NodeId, Mac> = targets.map(|(_, node, mac)| (*node, Mac(*mac))).collect();
         self.prober.aim(&Vec::from_iter(targets.keys().copied()), plan.is_busy);
         for answer in self.sockets.answers() {
             match answer {
                 Answer::Node(node) => self.prober.answered(NodeId(node), now),
-                Answer::Neighbour(it, _) if self.asked.contains(&it) => self.prober.neighbour_answered(it.octets()),
+                Answer::Neighbour(it, _) if self.asked.contains(&it) => self.prober.neighbour_answered(it),
                 Answer::Neighbour(..) | Answer::Returned => {}
             }
         }
-        let (due, address) = (self.prober.take_due(now), self.place.floating.unwrap_or(NO_ADDRESS));
+        let due = self.prober.take_due(now);
         for (node, stamp) in due.probes {
-            self.sockets.probe(node.0, (address, targets[&node]), (me.0, stamp));
+            let bytes = if plan.knows_all_probes && self.prober.is_first(node) {
+                self.mtu_bytes
+            } else {
+                0
+            };
+            self.sockets
+                .probe(node.0, (address, targets[&node]), (me.0, stamp), bytes);
         }
         self.hear_askers(nic, plan);
         if due.asks_neighbours {
             let Place { interface, floating } = &self.place;
-            let named = self.askers.iter().copied().chain(of_nic(&plan.neighbours, nic));
-            let is_near = |it: &Ipv4Addr| floating.is_none() || interface.is_near((*it).into());
+            let named = self
+                .askers
+                .iter()
+                .copied()
+                .chain(of_nic(&plan.neighbours, nic))
+                .map(IpAddr::V4);
+            let named = named.chain(plan.hosts_ipv6.iter().copied().map(IpAddr::V6));
+            let is_near = |it: &IpAddr| floating.is_none() || interface.is_near(*it);
             let all = gateways(&interface.name).into_iter().chain(named.filter(is_near));
-            let others = all.filter(|it| !interface.has((*it).into()) && *it != address);
+            let others = all.filter(|it| !interface.has(*it) && *it != address && it.is_ipv4() == address.is_ipv4());
             self.asked = others.take(NEIGHBOURS_MAX).collect();
             self.asked.iter().for_each(|address| self.sockets.ask(*address));
         }
@@ -211,7 +247,9 @@ impl Post {
             .then(|| self.requests.take().or_else(open))
             .flatten();
         let Some(requests) = &self.requests else { return };
-        let guest: Vec<Ipv4Addr> = of_nic(&plan.bridged, nic).chain(self.place.floating).collect();
+        let guest: Vec<Ipv4Addr> = of_nic(&plan.bridged, nic)
+            .chain(self.place.floating.and_then(ipv4))
+            .collect();
         for asker in requests.askers(&guest) {
             self.askers.retain(|other| *other != asker);
             self.askers.insert(0, asker);
@@ -228,11 +266,10 @@ fn of_nic(addresses: &[(u8, Ipv4Addr)], nic: u8) -> impl Iterator<Item = Ipv4Add
 fn floating_place(nic: usize, floating: &[Floating], agreed: &[IpAddr]) -> Option<Place> {
     let of_nic = floating.iter().filter(|it| it.nic == nic);
     let all = of_nic.flat_map(|it| it.claim.addresses.iter().map(move |address| (it, *address)));
-    let all = all.filter(|(_, address)| address.is_ipv4());
-    let (floating, address) = all.min_by_key(|(_, address)| !agreed.contains(address))?;
+    let (floating, address) = all.min_by_key(|(_, address)| (!agreed.contains(address), address.is_ipv6()))?;
     Some(Place {
         interface: floating.interface.clone(),
-        floating: ipv4(address),
+        floating: Some(address),
     })
 }
 
@@ -250,16 +287,23 @@ fn ipv4(address: IpAddr) -> Option<Ipv4Addr> {
     }
 }
 
-/// The routers that the first routes of the main table name on this interface (proc_net(5)).
-fn gateways(interface: &str) -> BTreeSet<Ipv4Addr> {
+/// The routers that the first routes name on this interface (proc_net(5)).
+fn gateways(interface: &str) -> BTreeSet<IpAddr> {
     use io::BufRead;
     const ROUTES_MAX: usize = 64;
     let gateway = |line: String| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        [name, _, gateway, ..] if name == interface => u32::from_str_radix(gateway, 16).ok().filter(|it| *it != 0),
+        [name, _, ipv4, ..] if name == interface => {
+            Some(IpAddr::from(u32::from_str_radix(ipv4, 16).ok()?.to_ne_bytes()))
+        }
+        [_, _, _, _, ipv6, .., name] if name == interface => {
+            Some(u128::from_str_radix(ipv6, 16).ok()?.to_be_bytes().into())
+        }
         _ => None,
     };
-    let file = std::fs::File::open("/proc/thread-self/net/route").map(io::BufReader::new);
-    let lines = file.into_iter().flat_map(BufRead::lines).map_while(Result::ok);
-    let gateways = lines.take(ROUTES_MAX).filter_map(gateway);
-    gateways.map(|it| Ipv4Addr::from(it.to_ne_bytes())).collect()
+    let files = ["route", "ipv6_route"].map(|name| std::fs::File::open(format!("/proc/thread-self/net/{name}")));
+    let lines = files
+        .into_iter()
+        .flatten()
+        .flat_map(|file| io::BufReader::new(file).lines().map_while(Result::ok).take(ROUTES_MAX));
+    lines.filter_map(gateway).filter(|it| !it.is_unspecified()).collect()
 }

@@ -30,6 +30,8 @@ const RETRY_NS: u64 = 100_000_000;
 /// A rival is answered by announcements at most so often, and reported so often, in nanoseconds.
 const DEFEND_EVERY_NS: u64 = 1_000_000_000;
 const REPORT_EVERY_NS: u64 = 60_000_000_000;
+/// A device may take an address without a word, so the speaker asks so often who else has it, in nanoseconds.
+const ASK_EVERY_NS: u64 = 5_000_000_000;
 /// The node is told so often what the probes have found, also if that is the same, in nanoseconds.
 const TELL_EVERY_NS: u64 = 1_000_000_000;
 /// The node's lines are far shorter.
@@ -59,6 +61,9 @@ pub struct Responder {
     announcements: Announcements,
     /// Who has claimed one of the addresses since the node's last line.
     rival: Option<Mac>,
+    /// Who has done so last, and when first. It is forgotten when it answers no more.
+    claimant: Option<(Mac, u64)>,
+    asked_ns: u64,
     defended_ns: u64,
     reported_ns: Option<u64>,
 }
@@ -106,6 +111,8 @@ impl Responder {
             heard_ns: 0,
             announcements: Announcements::begin(),
             rival: None,
+            claimant: None,
+            asked_ns: 0,
             defended_ns: 0,
             reported_ns: None,
         }
@@ -146,6 +153,7 @@ impl Responder {
             self.follow_node(has_news);
             self.answer();
             self.announce();
+            self.look_for_rivals();
             self.probe();
         }
         Ok(())
@@ -271,6 +279,7 @@ impl Responder {
         let Some(mac) = self.rival.take().filter(|_| is_due) else {
             return;
         };
+        self.claimant = self.claimant.filter(|it| it.0 == mac).or(Some((mac, now_ns)));
         // The first claim is usually a late word of the former speaker, or the first one of the next.
         let is_repeated = now_ns - std::mem::replace(&mut self.defended_ns, now_ns) < REPORT_EVERY_NS;
         if is_repeated && self.reported_ns.is_none_or(|at_ns| now_ns - at_ns >= REPORT_EVERY_NS) {
@@ -290,6 +299,23 @@ impl Responder {
         }
     }
 
+    fn look_for_rivals(&mut self) {
+        let now_ns = mono_ns();
+        self.claimant
+            .take_if(|_| now_ns - self.defended_ns > 5 * ASK_EVERY_NS / 2);
+        if !self.speaks() {
+            self.asked_ns = now_ns; // a former speaker would still answer
+        } else if now_ns - self.asked_ns >= ASK_EVERY_NS {
+            self.asked_ns = now_ns;
+            for (floating, lan) in &self.lans {
+                self.claim(floating)
+                    .addresses
+                    .into_iter()
+                    .for_each(|address| lan.ask(address));
+            }
+        }
+    }
+
     fn probe(&mut self) {
         let (now_ns, none) = (mono_ns(), Plan::default());
         let plan = self.plan.as_ref().unwrap_or(&none);
@@ -297,6 +323,11 @@ impl Responder {
         let findings = Findings {
             floats: self.floats,
             seen,
+            lost: self.probing.lost(),
+            rival: self
+                .claimant
+                .filter(|(_, since_ns)| self.defended_ns - since_ns > ASK_EVERY_NS / 2)
+                .map(|it| it.0.0),
         };
         let is_known = |(told, at_ns): &(Findings, u64)| *told == findings && now_ns - at_ns < TELL_EVERY_NS;
         // A node that hangs reads nothing, and a full socket would hold up this thread.

@@ -51,7 +51,7 @@ impl Routers {
         }
         for &router in routers {
             if self.legs.iter().all(|leg| leg.router != *router) {
-                match Sockets::open_both_ways(router.interface.index, (router.own, router.interface.mac), tag) {
+                match Sockets::open_both_ways(router.interface.index, (router.own.into(), router.interface.mac), tag) {
                     Err(error) if error.raw_os_error() == Some(libc::ENODEV) => {} // it was removed just now
                     sockets => self.legs.push(Leg {
                         router: router.clone(),
@@ -93,10 +93,10 @@ impl Routers {
         let due = self.prober.take_due(now);
         for Leg { router, sockets, mac } in &self.legs {
             if due.asks_neighbours || mac.is_none() && !due.probes.is_empty() {
-                sockets.ask(router.address);
+                sockets.ask(router.address.into());
             }
             if let Some(((_, stamp), mac)) = due.probes.first().zip(*mac) {
-                sockets.probe(me.0, (router.own, mac), (me.0, *stamp));
+                sockets.probe(me.0, (router.own.into(), mac), (me.0, *stamp), 0);
             }
         }
         Some(self.prober.seen_through_router(own_mac.0, self.returned_at, now))

@@ -14,7 +14,7 @@ use prometheus_client::encoding::text;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
-use crate::admin::Status;
+use crate::admin::WholeStatus;
 
 /// From a tenth of a millisecond to 3 s.
 const BUCKETS: (f64, f64, u16) = (0.0001, 2.0, 16);
@@ -48,7 +48,7 @@ pub fn observe(histogram: &Histogram, ns: u64) {
 }
 
 /// All metrics in the text format of OpenMetrics 1.0.
-fn text(status: Status, durations: &Durations) -> String {
+fn text(status: WholeStatus, durations: &Durations) -> String {
     let labels = [
         ("machine".into(), status.machine.clone().into()),
         ("node".into(), status.node.clone().into()),
@@ -91,7 +91,7 @@ mod tests {
         });
         status.nodes[0].lag_ms = Some(7);
         status.store_members = vec![Default::default()];
-        let text = text(status, &Durations::default());
+        let text = text(status.into(), &Durations::default());
         let examples = [
             include_str!("../../../../systemd/examples/quorate-alerts.yml"),
             include_str!("../../../../systemd/examples/grafana.json"),

@@ -84,7 +84,7 @@ async fn answer(
     if !matches!(*method, Method::GET | Method::HEAD) {
         return response(StatusCode::METHOD_NOT_ALLOWED, PLAIN, "use GET\n".into());
     }
-    let Ok(Ok(status)) = timeout(ANSWER_MAX, backend.status()).await else {
+    let Ok(Ok(status)) = timeout(ANSWER_MAX, backend.whole_status()).await else {
         return response(
             StatusCode::SERVICE_UNAVAILABLE,
             PLAIN,

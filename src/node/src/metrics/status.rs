@@ -1,4 +1,4 @@
-//! A [`Status`] as metrics.
+//! A [`WholeStatus`] as metrics.
 
 use std::fmt;
 
@@ -7,14 +7,16 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Unit;
+use quorate_membership::health::{Fitness, HostHealth, Part};
 use quorate_protocol::replica::Readiness;
-use quorate_store::etcd::status::{MemberState, MemberStatus, spare};
+use quorate_store::etcd::standing::spare_votes;
+use quorate_store::etcd::status::{MemberState, MemberStatus};
 
-use crate::admin::{DigestVerdict, DiskStatus, NodeRole, NodeState, Service, Status};
+use crate::admin::{DigestVerdict, DiskStatus, NodeRole, NodeState, Service, WholeStatus};
 
 /// What one request for metrics read.
 #[derive(Debug)]
-pub(super) struct Collected(pub(super) Status);
+pub(super) struct Collected(pub(super) WholeStatus);
 
 impl Collector for Collected {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
@@ -24,6 +26,7 @@ impl Collector for Collected {
         self.links(to)?;
         self.log(to)?;
         self.members(to)?;
+        self.hosts(to)?;
         self.checkpoints(to)?;
         self.edge(to)
     }
@@ -164,9 +167,61 @@ impl Collected {
         gauge(to, "append_depth", help, None, status.append_depth.into())
     }
 
+    fn hosts(&self, to: &mut DescriptorEncoder) -> fmt::Result {
+        let Collected(WholeStatus { health, paths, .. }) = self;
+        let mut each = |name, help, value: fn(&HostHealth) -> Option<f64>| {
+            labelled(
+                to,
+                name,
+                help,
+                health
+                    .iter()
+                    .filter_map(|it| Some(([("of", it.host.as_str())], value(it)?))),
+            )
+        };
+        each("host_heard", "Whether a host's datagrams arrive", |it| {
+            Some(it.vitals.is_some().into())
+        })?;
+        each("host_sick", "Whether roles leave a host", |it| {
+            Some((it.fitness == Fitness::Sick).into())
+        })?;
+        each("host_free_disk_bytes", "Free space in a host's state_dir", |it| {
+            Some(it.vitals.as_ref()?.disk.free_bytes? as f64)
+        })?;
+        each("host_fsync_seconds", "Median time of a small write", |it| {
+            Some(f64::from(it.vitals.as_ref()?.disk.usual_us) / 1e6)
+        })?;
+        each(
+            "host_clock_offset_seconds",
+            "How far a host's clock is ahead of the majority's",
+            |it| Some(it.vitals.as_ref()?.clock_ahead_ms as f64 / 1e3),
+        )?;
+        each("host_daily_write_bytes", "What a host writes in a day", |it| {
+            Some(crate::load::HostWrites::of(it)?.rate.bytes_per_day as f64)
+        })?;
+        let parts = health.iter().flat_map(|host| {
+            let is_faulty = |part| host.ailments.iter().any(|it| it.part() == part);
+            Part::ALL.map(|part| {
+                (
+                    [("of", host.host.as_str()), ("part", part.name())],
+                    is_faulty(part).into(),
+                )
+            })
+        });
+        labelled(to, "host_faulty", "Whether a part of a host is slow or wrong", parts)?;
+        let nics = Vec::from_iter(paths.iter().map(|path| path.nic.to_string()));
+        let reached = paths.iter().zip(&nics).filter_map(|(path, nic)| {
+            Some((
+                [("of", path.node.as_str()), ("nic", nic.as_str())],
+                path.reached?.into(),
+            ))
+        });
+        labelled(to, "path_reached", "Whether probes reach a node", reached)
+    }
+
     /// Only the built-in store has these.
     fn members(&self, to: &mut DescriptorEncoder) -> fmt::Result {
-        let members = &self.0.store_members;
+        let members = &self.0.members;
         let Some(tolerance) = self.0.tolerance() else {
             return Ok(());
         };
@@ -175,7 +230,7 @@ impl Collected {
         let each =
             |value: fn(&MemberStatus) -> f64| members.iter().map(move |it| ([("of", it.member.as_str())], value(it)));
         let help = "How many more members of the store may fail before the guest pauses";
-        gauge(to, "store_spare_members", help, None, spare(members) as f64)?;
+        gauge(to, "store_spare_members", help, None, spare_votes(members) as f64)?;
         let up = each(|it| (it.state.is_up() && it.fault.is_none()).into());
         labelled(to, "store_member_up", "Whether a member votes, and has no fault", up)?;
         let leads = each(|it| (it.state == MemberState::Leader).into());
@@ -338,11 +393,11 @@ fn counters<'a>(
 }
 
 /// A gauge for each value of a label.
-fn labelled<'a>(
+fn labelled<'a, const LABELS: usize>(
     to: &mut DescriptorEncoder,
     name: &str,
     help: &str,
-    values: impl IntoIterator<Item = ([(&'a str, &'a str); 1], f64)>,
+    values: impl IntoIterator<Item = ([(&'a str, &'a str); LABELS], f64)>,
 ) -> fmt::Result {
     let mut encoder = to.encode_descriptor(name, help, None, ConstGauge::new(0.0).metric_type())?;
     for (label, value) in values {

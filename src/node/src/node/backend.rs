@@ -28,7 +28,7 @@ use crate::admin::drill::{Consent, DrillRequest};
 use crate::admin::probes::Probes;
 use crate::admin::{
     AdminBackend, AdminServer, Authority, CONSOLE_PORT, DigestAt, Feed, FlowStatus, MoveChecks, Readmitted, Refusal,
-    SettingsStatus, Speaking, Status,
+    SettingsStatus, Speaking, Status, WholeStatus,
 };
 use crate::metrics::{self, Durations};
 use crate::node::capture::Capture;
@@ -50,7 +50,7 @@ const OFFER_EVERY: Duration = Duration::from_millis(10);
 
 /// A request on its way to the main loop.
 pub(super) enum Call {
-    Status(oneshot::Sender<Status>),
+    Status(oneshot::Sender<WholeStatus>),
     Digest(Option<Index>, oneshot::Sender<Result<StateDigest, DigestError>>),
     Flows(Option<(u8, u64)>, oneshot::Sender<Vec<FlowStatus>>),
     Operators(oneshot::Sender<Authority>),
@@ -117,11 +117,15 @@ impl Backend {
 }
 
 pub(super) fn stopping() -> Refusal {
-    Refusal(crate::admin::STOPPING.into())
+    Refusal("the node is stopping".into())
 }
 
 impl AdminBackend for Backend {
     async fn status(&self) -> Result<Status, Refusal> {
+        Ok(self.whole_status().await?.status)
+    }
+
+    async fn whole_status(&self) -> Result<WholeStatus, Refusal> {
         let (reply, answer) = oneshot::channel();
         self.call(Call::Status(reply)).await?;
         answer.await.map_err(|_| stopping())
@@ -403,11 +407,14 @@ impl Admin {
 pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call) -> Result<Option<Event>, Stop> {
     match call {
         Call::Status(reply) => {
-            node.post_paths();
-            let (hosts, writes) = (node.hosts(), node.writes());
-            node.admin.probes.get().measured.hosts = hosts;
-            node.admin.probes.get().measured.writes = writes;
-            drop(reply.send(status(node))); // the client hung up: nobody to tell
+            let whole = WholeStatus {
+                status: status(node),
+                paths: node.paths(),
+                hosts: node.conditions(),
+                health: node.hosts.health.clone(),
+                members: node.members.status(),
+            };
+            drop(reply.send(whole)); // the client hung up: nobody to tell
         }
         Call::Digest(at, reply) => node.executor.command(Command::Digest { at, reply })?,
         Call::Flows(after, reply) => flows::list(node, after, reply)?,

@@ -1,17 +1,14 @@
-//! Measures the host's processor and disk, on a thread of its own: the disk may hang.
+//! Measures the node's threads, its writes and its free space, on a thread of its own: the disk may hang.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::OsString;
 use std::fs;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use quorate_host::space::Space;
 use quorate_host::writes::{Meter, Rate};
-
-use crate::load::HostLoad;
 
 pub(super) const MEASURE_EVERY: Duration = Duration::from_secs(2);
 /// A figure is of so many measurements.
@@ -47,12 +44,14 @@ impl Latency {
     }
 }
 
-#[derive(Default)]
-struct Readings {
-    load: HostLoad,
-    disk: Latency,
-    is_space_short: bool,
-    writes: Option<Rate>,
+#[derive(Default, Clone, Copy)]
+pub(super) struct Readings {
+    /// The share of the time in which a thread was ready but had no core: the highest among the node's threads.
+    pub waits_percent: u8,
+    /// The same for the time in which it ran.
+    pub runs_percent: u8,
+    pub is_space_short: bool,
+    pub writes: Option<Rate>,
 }
 
 /// It measures the process, which outlives a main loop.
@@ -69,26 +68,13 @@ impl Gauges {
         let shared = Arc::downgrade(&gauges.0);
         let thread = std::thread::Builder::new().name("gauges".into());
         if let Err(error) = thread.spawn(move || measure(&state_dir, &shared)) {
-            tracing::warn!(%error, "the status will say nothing of this host's processor and disk");
+            tracing::warn!(%error, "the status will say nothing of this node's threads and writes");
         }
         gauges
     }
 
-    pub(super) fn is_space_short(&self) -> bool {
-        lock(&self.0).is_space_short
-    }
-
-    /// Those of this process.
-    pub(super) fn writes(&self) -> Option<Rate> {
-        lock(&self.0).writes
-    }
-
-    pub(super) fn read(&self) -> HostLoad {
-        let Readings { load, disk, .. } = &*lock(&self.0);
-        HostLoad {
-            disk_ms: disk.ms(),
-            ..*load
-        }
+    pub(super) fn read(&self) -> Readings {
+        *lock(&self.0)
     }
 }
 
@@ -97,7 +83,7 @@ fn lock(shared: &Shared) -> MutexGuard<'_, Readings> {
 }
 
 fn measure(state_dir: &Path, shared: &Weak<Shared>) {
-    let (mut samples, mut file) = (VecDeque::<Threads>::new(), None);
+    let mut samples = VecDeque::<Threads>::new();
     while let Some(shared) = shared.upgrade() {
         let now = Threads::read();
         let [runs_percent, waits_percent] = samples.front().map_or([0; 2], |first| now.percent_since(first));
@@ -107,20 +93,12 @@ fn measure(state_dir: &Path, shared: &Weak<Shared>) {
             Space::at(state_dir),
             WRITES.lock().unwrap_or_else(PoisonError::into_inner).read(None),
         );
-        lock(&shared).writes = writes;
-        lock(&shared).is_space_short = space.is_some_and(|it| it.free_bytes < it.reserve_bytes);
-        lock(&shared).load = HostLoad {
+        *lock(&shared) = Readings {
             waits_percent,
             runs_percent,
-            disk_ms: 0,
-            free_disk_bytes: space.map(|it| it.free_bytes),
+            is_space_short: space.is_some_and(|it| it.free_bytes < it.reserve_bytes),
+            writes,
         };
-        let begun = Instant::now();
-        lock(&shared).disk.begin();
-        // A disk that fails is not slow, and the node's copy reports it.
-        file = file.or_else(|| tempfile::tempfile_in(state_dir).ok());
-        file = file.filter(|it| it.write_all_at(b"\n", 0).and_then(|()| it.sync_data()).is_ok());
-        lock(&shared).disk.end(begun.elapsed());
         drop(shared);
         std::thread::sleep(MEASURE_EVERY);
     }

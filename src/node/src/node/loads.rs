@@ -1,24 +1,26 @@
-//! The main loop's part in [`crate::load`]: it gathers this node's measurements, and exchanges them with the other nodes.
+//! Gathers this node's measurements, and exchanges its [`Load`] with the other nodes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_guest::config::Config;
 use quorate_host::clock;
+use quorate_host::writes::Rate;
+use quorate_membership::health::{NodeVitals, Writes, host_id};
 use quorate_protocol::log::{Log, NodeId};
 use quorate_protocol::replica::{Readiness, Role};
-use tracing::info;
 
 use super::Node;
 use super::executor::Report;
 use super::gauges::{Gauges, Latency, MEASURE_EVERY};
 use super::snapshot_times::SnapshotTimes;
-use crate::admin::word;
-use crate::load::{HostCondition, HostWrites, Load, judge};
+use crate::admin::NodeState;
+use crate::load::{HostCondition, Load};
 
 /// What a node has told counts for so long.
 const COUNTS: Duration = Duration::from_secs(10);
-const LOG_EVERY: Duration = Duration::from_secs(60);
+/// A thread that runs for so much of the time has a whole core.
+const RUNS_PERCENT: u8 = 80;
 
 pub(super) struct Loads {
     gauges: Gauges,
@@ -26,12 +28,11 @@ pub(super) struct Loads {
     pub store: Latency,
     pub snapshot_times: SnapshotTimes,
     told_at: Instant,
-    logged_at: Option<Instant>,
 }
 
 impl Loads {
     pub(super) fn is_space_short(&self) -> bool {
-        self.gauges.is_space_short()
+        self.gauges.read().is_space_short
     }
 
     pub(super) fn new(config: &Config) -> Loads {
@@ -40,7 +41,6 @@ impl Loads {
             store: Latency::default(),
             snapshot_times: SnapshotTimes::of(config),
             told_at: Instant::now(),
-            logged_at: None,
         }
     }
 }
@@ -56,13 +56,7 @@ impl<L: Log> Node<L> {
         let told = all.iter().flat_map(|(_, load)| load.snapshots.iter().copied());
         self.loads.snapshot_times.note(&self.statistics.named_snapshots, told);
         self.peers.broadcast_load(&self.own_load());
-        if self.loads.logged_at.is_none_or(|at| at.elapsed() >= LOG_EVERY) {
-            let own = self.hosts().into_iter().find(|it| it.node == self.admin.config().node);
-            for slow in own.iter().flat_map(|host| &host.slow) {
-                info!("the {} is slow on this host: {}", word(&slow.part), slow.found);
-                self.loads.logged_at = Some(Instant::now());
-            }
-        }
+        self.log_health();
     }
 
     /// Call this before the statistics get the `report`.
@@ -88,32 +82,40 @@ impl<L: Log> Node<L> {
         follows && self.statistics.activity.is_some()
     }
 
-    /// What the status says of the hosts.
-    pub(super) fn hosts(&self) -> Vec<HostCondition> {
-        let (all, is_apart) = (self.all_loads(), self.admin.config().shared.0.contains_key("apart"));
-        let all = Vec::from_iter(all.iter().map(|(node, load)| (*node, &**load)));
-        judge(&all, is_apart, |node| self.admin.node_name(node).into_owned())
+    /// What the status says of the hosts under the key of release 0.3.0.
+    pub(super) fn conditions(&self) -> Vec<HostCondition> {
+        let mut hosts = Vec::from_iter(self.hosts.health.iter().filter_map(HostCondition::of));
+        for told in self.all_loads().into_iter().filter_map(|(_, load)| load.host.clone()) {
+            if hosts.iter().all(|it| it.node != told.node) {
+                hosts.push(told);
+            }
+        }
+        hosts
     }
 
-    /// What this host and the witnesses write.
-    pub(super) fn writes(&self) -> Vec<HostWrites> {
-        let (mut all, me) = (self.members.writes(), &self.admin.config().node);
-        let own = self
-            .loads
-            .gauges
-            .writes()
-            .map(|node| (me.clone(), all.remove(me).map_or(node, |member| node.and(member))));
-        let witnesses = self
-            .admin
-            .config()
-            .cluster
-            .witnesses()
-            .into_iter()
-            .filter_map(|it| all.remove_entry(&it.name));
-        own.into_iter()
-            .chain(witnesses)
-            .map(|(host, rate)| HostWrites { host, rate })
-            .collect()
+    pub(super) fn vitals(&self) -> NodeVitals {
+        let (gauges, readiness, findings) = (
+            self.loads.gauges.read(),
+            self.replica.readiness(),
+            self.findings().unwrap_or_default(),
+        );
+        NodeVitals {
+            unready: (readiness != Readiness::Ready).then(|| NodeState::from(readiness).to_string()),
+            is_busy: self.guest_input_at.elapsed() < super::QUIET_AFTER,
+            is_apart: self.admin.config().shared.0.contains_key("apart"),
+            waits_percent: gauges.waits_percent,
+            is_saturated: readiness == Readiness::CatchingUp && gauges.runs_percent >= RUNS_PERCENT,
+            commit_ms: self.loads.store.ms(),
+            lost_probes: findings
+                .lost
+                .iter()
+                .map(|(node, lost)| (host_id(&self.admin.node_name(*node)), *lost))
+                .collect(),
+            rival: findings.rival,
+            writes: gauges
+                .writes
+                .map(|Rate { bytes_per_day, over_s }| Writes { bytes_per_day, over_s }),
+        }
     }
 
     fn nodes(&self) -> impl Iterator<Item = NodeId> {
@@ -133,17 +135,8 @@ impl<L: Log> Node<L> {
     }
 
     fn own_load(&self) -> Load {
-        let link = |node| {
-            Some((
-                node,
-                u32::try_from(self.peers.traffic(node).round_trip_us? / 1000).ok()?,
-            ))
-        };
         Load {
-            host: self.loads.gauges.read(),
-            lags: self.replica.readiness() == Readiness::CatchingUp,
-            store_ms: self.loads.store.ms(),
-            links_ms: self.nodes().filter(|node| *node != self.me).filter_map(link).collect(),
+            host: self.own_health().and_then(HostCondition::of),
             snapshots: self.loads.snapshot_times.pairs(),
         }
     }

@@ -1,14 +1,12 @@
 //! What a node knows of the members of the built-in store, and what it asks of them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_guest::config::{Config, ConfigError};
-use quorate_host::writes::Rate;
 use quorate_protocol::log::Index;
 use quorate_store::AnyLog;
-use quorate_store::etcd::status::MemberStatus;
+use quorate_store::etcd::status::WholeMember;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tracing::info;
@@ -17,14 +15,13 @@ use super::NodeError;
 
 /// How often the members are asked.
 const ASK_EVERY: Duration = Duration::from_secs(2);
-const WRITES_EVERY: Duration = Duration::from_secs(10);
 /// How often they are told who belongs to them: a store that was recovered has forgotten that.
 const FOLLOW_EVERY: Duration = Duration::from_secs(30);
 
 /// With another store, it has nothing to do. Dropping it ends its tasks.
 pub(super) struct Members {
-    seen: watch::Receiver<Vec<MemberStatus>>,
-    writes: watch::Receiver<BTreeMap<String, Rate>>,
+    seen: watch::Receiver<Vec<WholeMember>>,
+    asks: watch::Sender<()>,
     leaves: Arc<Notify>,
     _tasks: JoinSet<()>,
 }
@@ -41,13 +38,13 @@ impl Members {
             Vec::from_iter(witnesses.into_iter().map(|it| it.name)),
         );
         let ((tell, seen), leaves, mut tasks) = (watch::channel(Vec::new()), Arc::new(Notify::new()), JoinSet::new());
-        let (log, told, (measured, writes)) = (Arc::clone(log), Arc::clone(&leaves), watch::channel(BTreeMap::new()));
+        let (log, told, (asks, mut asked)) = (Arc::clone(log), Arc::clone(&leaves), watch::channel(()));
         tasks.spawn(async move {
             let AnyLog::Etcd(store) = &*log else { return };
             let ask = async {
                 loop {
-                    tell.send_replace(store.members().await);
-                    tokio::time::sleep(ASK_EVERY).await;
+                    tell.send_replace(store.whole_members().await);
+                    let _ = tokio::time::timeout(ASK_EVERY, asked.changed()).await; // either way it is time
                 }
             };
             let leave = async {
@@ -65,29 +62,24 @@ impl Members {
                     tokio::time::sleep(pause).await;
                 }
             };
-            let measure = async {
-                loop {
-                    measured.send_replace(store.writes().await);
-                    tokio::time::sleep(WRITES_EVERY).await;
-                }
-            };
-            tokio::join!(ask, leave, follow, measure);
+            tokio::join!(ask, leave, follow);
         });
         Members {
             seen,
-            writes,
+            asks,
             leaves,
             _tasks: tasks,
         }
     }
 
     /// As of a moment ago.
-    pub(super) fn status(&self) -> Vec<MemberStatus> {
+    pub(super) fn status(&self) -> Vec<WholeMember> {
         self.seen.borrow().clone()
     }
 
-    pub(super) fn writes(&self) -> BTreeMap<String, Rate> {
-        self.writes.borrow().clone()
+    /// A host has come or gone.
+    pub(super) fn ask_again(&self) {
+        self.asks.send_replace(());
     }
 
     /// This host is drained, so another one should lead the store.

@@ -30,6 +30,7 @@ mod gauges;
 mod health;
 mod history;
 mod hook;
+mod hosts;
 mod loads;
 pub mod log_id;
 mod members;
@@ -144,6 +145,7 @@ struct Node<L> {
     sent: Arc<Sent>,
     admin: backend::Admin,
     health: health::Health,
+    hosts: hosts::Hosts,
     members: members::Members,
     moving: moving::Moving,
     rooms: room::Rooms,
@@ -241,6 +243,10 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 Some(call) = self.admin.next() => self.call(call)?,
                 Some(uploaded) = self.uploads.recv() => self.uploaded(uploaded)?,
                 happened = self.health.next() => self.health(happened)?,
+                told = &mut self.hosts.next => {
+                    self.follow_hosts(told);
+                    self.handle(Event::Tick)?;
+                }
                 _ = looks.tick() => {
                     let is_quiet = self.guest_input_at.elapsed() >= QUIET_AFTER;
                     self.note_delay(Mono(clock::mono_ns()));

@@ -5,6 +5,7 @@ use quorate_host::clock;
 use quorate_protocol::log::{AgreedTime, Index, Log, NodeId};
 use quorate_protocol::replica::cluster_state::{Agreement, ClusterState};
 use quorate_protocol::replica::{Activity, Mono, PeerView, Readiness, Role};
+use quorate_store::etcd::status::WholeMember;
 
 use super::statistics::Statistics;
 use super::{Node, build};
@@ -81,7 +82,7 @@ pub(super) fn status<L: Log>(node: &Node<L>) -> Status {
         digest: None,
         store: config.cluster.store.to_string(),
         store_available: statistics.last_log_error.is_none(),
-        store_members: node.members.status(),
+        store_members: WholeMember::released(&node.members.status()),
     }
 }
 

@@ -1,6 +1,6 @@
 //! What the main loop does about probes: it passes on what its responder has seen, tells it whom to probe, and lets the [`Judge`] decide.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use quorate_protocol::replica::{Mono, Readiness};
 use tracing::{info, warn};
 
 use super::Node;
-use crate::admin::probes::PathStatus;
+use crate::admin::probes::{Findings, PathStatus};
 
 /// A responder repeats its findings each second. Older ones are those of a responder that hangs, or has ended.
 const FINDINGS_COUNT: Duration = Duration::from_secs(3);
@@ -28,6 +28,7 @@ pub(super) struct Reach {
     report: Report,
     /// Of the nodes and the store, and so also of a witness.
     hosts: Vec<Ipv4Addr>,
+    hosts_ipv6: Vec<Ipv6Addr>,
     neighbours_at: Instant,
     /// What [`Node::waits_for_probes`] said at the last look.
     pub has_waited: bool,
@@ -38,14 +39,17 @@ impl Reach {
         let store = quorate_store::hosts(&config.cluster.store.url());
         let nodes = config.cluster.current_nodes().map(|(_, node)| node.peer.ip());
         let all = nodes.chain(store.iter().filter_map(|host| host.parse().ok()));
-        let ipv4 = |address| match address {
-            IpAddr::V4(address) => Some(address).filter(|address| !address.is_loopback()),
-            IpAddr::V6(_) => None,
-        };
+        let (mut hosts, mut hosts_ipv6) = (Vec::new(), Vec::new());
+        all.filter(|address| !address.is_loopback())
+            .for_each(|address| match address {
+                IpAddr::V4(address) => hosts.push(address),
+                IpAddr::V6(address) => hosts_ipv6.push(address),
+            });
         Reach {
             judge: Judge::new(config.me),
             report: Report::default(),
-            hosts: all.filter_map(ipv4).collect(),
+            hosts,
+            hosts_ipv6,
             neighbours_at: Instant::now(),
             has_waited: false,
         }
@@ -64,16 +68,20 @@ impl<L: Log> Node<L> {
         self.reach.has_fault() && is_unfit && self.edges.links_up() && self.drain.announces()
     }
 
+    /// Those of a responder that works.
+    pub(super) fn findings(&self) -> Option<Findings> {
+        let (findings, at) = self.admin.probes.get().findings.clone()?;
+        (at.elapsed() < FINDINGS_COUNT).then_some(findings)
+    }
+
     /// `is_busy`: the guest gets input.
     pub(super) fn look_at_reach(&mut self, is_busy: bool) {
-        let findings = self.admin.probes.get().findings.clone();
-        if findings.is_none() {
+        if self.admin.probes.get().findings.is_none() {
             return;
         }
-        let seen = findings.filter(|(_, at)| at.elapsed() < FINDINGS_COUNT);
         let mut report = Report {
             is_willing: self.health.carrier && self.drain.announces() || self.waits_for_probes(),
-            seen: seen.map(|(findings, _)| findings.seen).unwrap_or_default(),
+            seen: self.findings().unwrap_or_default().seen,
             fault: self.reach.judge.fault(),
         };
         let others = self.reports_of_others();
@@ -122,6 +130,7 @@ impl<L: Log> Node<L> {
         if is_new || is_busy && self.reach.neighbours_at.elapsed() >= NEIGHBOURS_EVERY {
             self.reach.neighbours_at = Instant::now();
             (plan.neighbours, plan.bridged) = Default::default();
+            plan.hosts_ipv6.clone_from(&self.reach.hosts_ipv6);
             for (nic, wire) in (0..).zip(self.edges.wires()) {
                 let ingress = wire.ingress();
                 let all = ingress.correspondents().chain(self.reach.hosts.iter().copied());
@@ -136,13 +145,13 @@ impl<L: Log> Node<L> {
             }
         }
         if is_new {
-            (plan.targets, plan.is_busy) = (targets, is_busy);
+            (plan.targets, plan.is_busy, plan.knows_all_probes) = (targets, is_busy, true);
             self.admin.speaking.send_modify(|_| {}); // the responder gets its next line at once
         }
     }
 
-    /// Prepares what the next status says of the probes.
-    pub(super) fn post_paths(&self) {
+    /// What the status says of the probes.
+    pub(super) fn paths(&self) -> Vec<PathStatus> {
         let others = self.reports_of_others();
         let mut all = all((self.me, &self.reach.report), &others);
         all.sort_by_key(|(node, _)| *node);
@@ -158,7 +167,7 @@ impl<L: Log> Node<L> {
                 hop: report.fault.filter(|fault| fault.nic == *nic).map(|fault| fault.hop),
             }));
         }
-        self.admin.probes.get().measured.paths = paths;
+        paths
     }
 }
 

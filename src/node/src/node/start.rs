@@ -508,6 +508,7 @@ async fn open(
         incarnation,
         started_after: start.end.index,
         moving: super::moving::Moving::new(config, genesis),
+        hosts: super::hosts::Hosts::new(&log, parts::watch(config, &peers)?, config),
         members: super::members::Members::start(&log, config, logged.map(|it| it.entry)),
         log,
         sessions: 1,
@@ -554,8 +555,9 @@ fn replica(
     start: &Start,
     reached: Option<Reached>,
 ) -> Result<Replica, NodeError> {
-    let replica =
+    let mut replica =
         Replica::new(config.replica(incarnation, random_seed()?, keys), start).with_budget(config.checkpoint_budget());
+    replica.note_clocks(&[], Default::default());
     Ok(match reached {
         Some(reached) => replica.having_run(reached.index, reached.chain),
         None => replica,

@@ -30,7 +30,7 @@ fn describe(cause: Cause) -> String {
         Cause::Alone => "this node is not ready, and reaches no node that is",
         Cause::VotedOut => "a majority reports that the sequencer omits their inputs",
         Cause::Draining => "this node is draining",
-        Cause::Moved => "the lease moves to a node that writes to the database faster",
+        Cause::Moved => "the lease moves to a healthier host, or to one that writes to the database faster",
         Cause::Replaced => "another node holds the lease",
     };
     text.to_owned()

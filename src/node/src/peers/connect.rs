@@ -51,7 +51,8 @@ pub(super) struct Shared {
     pub(super) counters: Counters,
     complaints: Complaints,
     /// It closes with the tasks, so that the port is free again.
-    udp: Weak<UdpSocket>,
+    pub(super) udp: Weak<UdpSocket>,
+    pub(super) watch: std::sync::OnceLock<quorate_store::watch::Watch>,
     peers: BTreeMap<NodeId, Peer>,
 }
 
@@ -94,6 +95,7 @@ impl Shared {
             .collect();
         Shared {
             udp: udp.map(Arc::downgrade).unwrap_or_default(),
+            watch: std::sync::OnceLock::new(),
             config,
             names,
             counters: Counters::default(),
@@ -103,7 +105,7 @@ impl Shared {
     }
 
     /// What messages call `node`.
-    fn name(&self, node: NodeId) -> String {
+    pub(super) fn name(&self, node: NodeId) -> String {
         let name = self.names.get(usize::from(node.0));
         name.cloned().unwrap_or_else(|| format!("#{}", node.0))
     }
@@ -262,10 +264,12 @@ async fn receive_datagrams(shared: Arc<Shared>, udp: Arc<UdpSocket>) {
     let Ok(receiver) = udp.try_clone().and_then(tokio::net::UdpSocket::from_std) else {
         return; // out of file descriptors: no ping is answered, so no copies are sent
     };
-    let (mut bytes, mut refused) = ([0; DATAGRAM_BYTES_MAX], 0);
+    let (mut bytes, mut refused) = ([0; 4 * DATAGRAM_BYTES_MAX], 0);
     loop {
         let received = receiver.recv(&mut bytes).await;
-        if !received.is_ok_and(|length| shared.take_datagram(&bytes[..length])) {
+        let take =
+            |bytes: &[u8]| shared.watch.get().is_some_and(|watch| watch.receive(bytes)) || shared.take_datagram(bytes);
+        if !received.is_ok_and(|length| take(&bytes[..length])) {
             count(&shared.counters.datagrams_refused);
             refused = (refused + 1) % REFUSED_MAX;
             if refused == 0 {

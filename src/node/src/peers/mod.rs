@@ -30,11 +30,13 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use quorate_membership::health::{Monitor, NODES_EVERY};
 use quorate_protocol::drill::Stance;
 use quorate_protocol::log::NodeId;
 use quorate_protocol::reach::Report;
 use quorate_protocol::replica::PeerMessage;
 use quorate_store::copies::Service;
+use quorate_store::watch::{Port, Watch, now};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
@@ -148,6 +150,29 @@ impl PeersHandle {
     /// Like [`PeersHandle::report`], with the time at which it came.
     pub(crate) fn load(&self, node: NodeId) -> Option<(std::time::Instant, Arc<Load>)> {
         self.shared.newest(node)?.load
+    }
+
+    /// Starts a monitor whose datagrams share the links' UDP port. It measures the disk with `file`.
+    pub(crate) fn start_watch(&self, file: std::path::PathBuf) -> io::Result<Watch> {
+        let Shared { config, udp, watch, .. } = &*self.shared;
+        let hosts = Vec::from_iter(
+            config
+                .nodes
+                .iter()
+                .map(|(node, address)| (self.shared.name(*node), *address)),
+        );
+        let process = getrandom::u32().map_err(|error| io::Error::other(error.to_string()))?;
+        let monitor = Monitor::new(&self.shared.name(config.me), false, NODES_EVERY, process, now());
+        let started = Watch::start(
+            monitor,
+            &hosts,
+            (
+                Port::Shared(udp.clone()),
+                config.key.derived("quorate 1 health datagrams"),
+            ),
+            file,
+        )?;
+        Ok(watch.get_or_init(|| started).clone())
     }
 
     fn send_to_all(&self, frame: &Frame) {

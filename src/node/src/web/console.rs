@@ -13,7 +13,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use super::socket::{End, Socket};
 use super::transcript::Piece;
 use super::{Host, Site, Standing};
-use crate::admin::probes::WholeStatus;
+use crate::admin::WholeStatus;
 use crate::admin::{CheckpointStatus, NodeState, Refusal};
 use crate::screen::Seats;
 
@@ -61,7 +61,7 @@ pub(super) async fn serve<H: Host>(socket: &mut Socket, pass: &Pass, site: &Site
             _ = reports.tick() => {
                 seen = seen.map(|seen| site.transcript.skip_silence(seen));
                 let Standing { anchor, sessions, .. } = site.host.standing(pass.id()).await?;
-                let status = overview(&WholeStatus::of(&*site.host).await?, rights);
+                let status = overview(&site.host.whole_status().await?, rights);
                 let samples = if rights.graphs { site.host.history(sampled_s).await? } else { Vec::new() };
                 sampled_s = samples.last().map_or(sampled_s, |sample| sample.at_s);
                 let snapshots = if rights.snapshots { site.host.snapshots().await.ok() } else { None };
@@ -108,7 +108,7 @@ fn frame(Piece { index, time, bytes }: &Piece, has_gap: bool) -> Vec<u8> {
 }
 
 /// What the page shows. A visitor is no operator, and does not learn where the database is.
-fn overview(WholeStatus { status, measured }: &WholeStatus, rights: Rights) -> serde_json::Value {
+fn overview(status: &WholeStatus, rights: Rights) -> serde_json::Value {
     let checkpoint = status.checkpoint.map(|it| CheckpointStatus {
         age_ms: it.age_ms.filter(|_| rights.ages),
         ..it
@@ -129,6 +129,7 @@ fn overview(WholeStatus { status, measured }: &WholeStatus, rights: Rights) -> s
         "backup": status.backup.filter(|_| rights.ages),
         "nodes": status.nodes,
         "peers": status.peers,
-        "hosts": measured.hosts,
+        "hosts": status.hosts,
+        "health": Vec::from_iter(status.health.iter().map(crate::load::HostVerdict::of)),
     })
 }

@@ -3,6 +3,7 @@
 //! It counts probes, not time: a prober that was held up has missed no answer. The caller reads all answers before it asks what is due.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use super::{Seen, Stamp};
 use crate::log::NodeId;
@@ -44,6 +45,10 @@ struct Target {
     probes: u32,
     stamp: Stamp,
     due: Mono,
+    /// Of the probes with that stamp. A node that was held up answers all of them.
+    unanswered: u32,
+    /// Of those before.
+    lost: u32,
 }
 
 impl Target {
@@ -56,8 +61,8 @@ impl Target {
 struct Asking {
     questions: u32,
     due: Mono,
-    /// The last question that each neighbour has answered, by its IPv4 address.
-    answered: BTreeMap<[u8; 4], u32>,
+    /// The last question that each neighbour has answered.
+    answered: BTreeMap<IpAddr, u32>,
 }
 
 impl Prober {
@@ -80,14 +85,15 @@ impl Prober {
             // All targets share one wake-up.
             let due = Mono(now.0 - now.0 % every_ns) + every_ns;
             (target.has_answered, target.probes, target.due) = (true, 0, due);
+            target.unanswered = target.unanswered.saturating_sub(1);
             self.asking = None;
         }
     }
 
     /// A neighbour that was asked has answered.
-    pub fn neighbour_answered(&mut self, address: [u8; 4]) {
+    pub fn neighbour_answered(&mut self, address: impl Into<IpAddr>) {
         if let Some(asking) = &mut self.asking {
-            asking.answered.insert(address, asking.questions);
+            asking.answered.insert(address.into(), asking.questions);
         }
     }
 
@@ -97,7 +103,11 @@ impl Prober {
         for (node, target) in self.targets.iter_mut().filter(|(_, target)| target.due <= now) {
             if target.probes == 0 {
                 target.stamp = (now.0 / 1_000_000) as Stamp;
+                target.lost = target
+                    .lost
+                    .wrapping_add(std::mem::take(&mut target.unanswered).min(SILENT_AFTER));
             }
+            target.unanswered = target.unanswered.saturating_add(1);
             target.probes = target.probes.saturating_add(1);
             let is_given_up = target.probes > SLOWER_AFTER;
             target.due = now + if is_given_up { SLOWER_EVERY_NS } else { TIMEOUT_NS };
@@ -118,6 +128,17 @@ impl Prober {
             due.asks_neighbours = true;
         }
         due
+    }
+
+    /// Whether the last probe to `node` is no repetition. Only such a probe has full size, so a path that drops these is lossy, not silent.
+    #[must_use]
+    pub fn is_first(&self, node: NodeId) -> bool {
+        self.targets.get(&node).is_some_and(|target| target.probes == 1)
+    }
+
+    /// How many probes to each node have been lost so far. An outage counts as a few.
+    pub fn lost(&self) -> impl Iterator<Item = (NodeId, u32)> {
+        self.targets.iter().map(|(node, target)| (*node, target.lost))
     }
 
     /// When something is due next.

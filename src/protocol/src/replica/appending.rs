@@ -139,6 +139,9 @@ impl Replica {
         let RoleState::Barrier { reign, pending } = std::mem::replace(&mut self.role_state, RoleState::Follower) else {
             unreachable!("only a candidate and a sequencer have pending rows")
         };
+        if !self.real_time.is_known() {
+            self.note_clocks(&[], self.now);
+        }
         let (me, cluster_state, until) = (
             self.settings.me,
             self.follower.cluster_state(),

@@ -60,6 +60,12 @@ impl AgreedClock {
         clock
     }
 
+    /// The term has begun before real time was known. The pause before it is owed now.
+    pub fn learn(&mut self, ahead_ns: i64, now: Now) {
+        self.at.wall = now.wall.saturating_sub(now.mono.since(self.at.mono));
+        self.owe(u64::try_from(self.ahead_ns().saturating_sub(ahead_ns)).unwrap_or(0));
+    }
+
     fn owe(&mut self, more_ns: u64) {
         let owed_ns = self.owed_ns.saturating_add(more_ns);
         self.is_given_up = owed_ns

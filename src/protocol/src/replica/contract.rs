@@ -387,7 +387,7 @@ pub enum Cause {
     VotedOut,
     /// An operator takes it out of service, and another one is ready.
     Draining,
-    /// The sequencer hands over to a node that writes to the database clearly faster.
+    /// The lease goes to a node that writes to the database clearly faster, or leaves a sick host.
     Moved,
     /// Another node has the lease.
     Replaced,

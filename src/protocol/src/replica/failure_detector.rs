@@ -100,6 +100,17 @@ pub struct PeerView {
     pub still: Option<bool>,
 }
 
+/// The verdict on the nodes' hosts. A host that is not measured, or has just recovered, is in neither set.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Fitnesses {
+    /// They are clearly worse than most.
+    pub sick: BTreeSet<NodeId>,
+    /// They are not.
+    pub sound: BTreeSet<NodeId>,
+    /// This node's own disk hangs.
+    pub hangs: bool,
+}
+
 /// All peers.
 #[derive(Debug)]
 pub struct Peers {
@@ -110,6 +121,8 @@ pub struct Peers {
     /// When heartbeats were read last.
     beats_at: Option<Mono>,
     relay: Relay,
+    /// Of all nodes, this one included.
+    pub fitnesses: Fitnesses,
 }
 
 impl Peers {
@@ -124,6 +137,7 @@ impl Peers {
             heartbeat_ns_max: ns(detect.heartbeat_max),
             beats_at: None,
             relay: Relay::default(),
+            fitnesses: Fitnesses::default(),
         }
     }
 
@@ -334,12 +348,12 @@ impl Peers {
         statuses.map(|status| (status.readiness, status.ticks_per_s))
     }
 
-    /// The ready peers on hosts that are fast enough beside `usual`, with the times of their writes in microseconds.
+    /// The ready peers on hosts that are not sick, and fast enough beside `usual`, with the times of their writes in microseconds.
     pub fn fit(&self, now_mono: Mono, usual: u64) -> impl Iterator<Item = (NodeId, Option<u32>)> {
         self.peers.iter().filter_map(move |(node, peer)| {
             let status = peer.status?;
             let is_fit = self.is_ready(*node, peer, now_mono) && !is_hopeless(status.ticks_per_s, usual);
-            is_fit.then_some((*node, status.placement.write_us))
+            (is_fit && !self.fitnesses.sick.contains(node)).then_some((*node, status.placement.write_us))
         })
     }
 

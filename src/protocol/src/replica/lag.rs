@@ -6,6 +6,8 @@ use crate::log::Index;
 
 /// An executor that needs so many times `lag_max` is taken to hang, whatever the others do.
 const SHARED_FACTOR: u64 = 30;
+/// One whose disk hangs gets only this part of it: the others send its answers when it has withdrawn.
+const HANGING_DIVISOR: u64 = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct Lag {
@@ -31,6 +33,9 @@ impl Lag {
             .into_iter()
             .chain(furthest)
             .find(|(index, _)| *index > applied);
+        if context.peers.fitnesses.hangs && self.outpaced.is_some() {
+            return limit_ns / HANGING_DIVISOR;
+        }
         let is_shared = context.readiness.votes()
             && (is_sequencer || heard().any(|it| it.sequencing.is_some()))
             && self

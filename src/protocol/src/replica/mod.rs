@@ -42,6 +42,7 @@ mod fair;
 mod follower;
 pub mod grants;
 mod holder;
+mod hosts;
 mod lag;
 mod need;
 mod offers;
@@ -53,7 +54,9 @@ mod proposals;
 mod queue;
 mod reading;
 mod reads;
+mod real_time;
 mod relay;
+mod relief;
 mod reload;
 mod requests;
 mod roles;
@@ -76,6 +79,8 @@ pub use bandwidth::Bandwidth;
 pub use clock::OWED_NS_MAX;
 pub use commit_notice::Abridged;
 pub use contract::*;
+#[doc(hidden)]
+pub use failure_detector::Fitnesses;
 pub use failure_detector::{PeerStatus, PeerView};
 pub use fair::flow_of;
 pub use follower::{FollowError, Start};
@@ -132,6 +137,8 @@ pub struct Replica {
     locality: Locality,
     role_state: RoleState,
     tenure: Tenure,
+    relief: relief::Relief,
+    real_time: real_time::RealTime,
     confirmation: Confirmation,
     condition: Condition,
     reports: Reports,
@@ -164,6 +171,8 @@ impl Replica {
             locality: Locality::default(),
             role_state: RoleState::Follower,
             tenure: Tenure::new(),
+            relief: relief::Relief::default(),
+            real_time: real_time::RealTime::default(),
             confirmation: Confirmation::default(),
             condition: Condition::new(),
             reports: Reports::default(),
@@ -205,7 +214,7 @@ impl Replica {
         }
         self.now = Now {
             mono: now.mono.max(self.now.mono),
-            wall: now.wall,
+            wall: self.real_time.at(now),
         };
         self.announce_readiness(actions);
         match event {

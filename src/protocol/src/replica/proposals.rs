@@ -95,7 +95,7 @@ impl Replica {
         let RoleState::Sequencer(own) = &self.role_state else {
             return;
         };
-        if cluster_state.split().is_some() {
+        if cluster_state.split().is_some() || !self.real_time.is_known() {
             return;
         }
         if let Some(real_time) = own.sequencer.real_time(cluster_state.ahead_ns(), self.now.mono)

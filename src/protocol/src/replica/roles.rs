@@ -19,7 +19,7 @@ use super::placement::{self, Nomination};
 use super::requests::Kind;
 use super::sequencer::Sequencer;
 use super::tenure::Duties;
-use super::{Action, Cause, LogReply, LogRequest, Mono, Readiness, Replica, Settings, grants, ns};
+use super::{Action, Cause, Fitnesses, LogReply, LogRequest, Mono, Readiness, Replica, Settings, grants, ns};
 
 /// Pause before a question about the lease is repeated that the store could not answer, in nanoseconds.
 const LEASE_PAUSE_NS: u64 = 20_000_000;
@@ -190,18 +190,31 @@ impl Replica {
         // A node cut off from all others must not take the term from a sequencer that serves the rest: the lease decides.
         // Nor one whose own way there is broken, while another ready node hears it.
         // Nor one that could not serve: the other may be able to, and only their link broke.
+        // Nor a sick one for the silence of a sound one.
+        let Fitnesses { sick, sound, .. } = &self.peers.fitnesses;
+        let is_sick = sick.contains(&self.settings.me);
+        let is_unsure = is_sick
+            && matches!(
+                self.holder.doubt(now, ns(self.settings.lease)),
+                Cause::SequencerSilent(_)
+            );
+        let trusts = |node| is_unsure && sound.contains(&node);
         let believed = lost.filter(|(node, at)| {
             voted_out.is_some()
                 || *node != self.settings.me
+                    && !trusts(*node)
                     && !self.condition.own().is_silent_node()
                     && !self.peers.all_silent(now, *node, *at)
                     && !self.peers.is_heard(self.holder.term(), now)
         });
         let usual = context!(self).usual_speed();
         let me_fit = self.condition.own() == Readiness::Ready && !grants::is_hopeless(self.work.ticks_per_s(), usual);
-        let rank = self
-            .peers
-            .rank(now, (me_fit, self.write_us()), usual, lost.map(|(node, _)| node));
+        let rank = self.peers.rank(
+            now,
+            (me_fit && !is_sick, self.write_us()),
+            usual,
+            lost.map(|(node, _)| node),
+        );
         let Settings {
             me, incarnation, lease, ..
         } = self.settings;
@@ -211,9 +224,10 @@ impl Replica {
         at.map(|at| at.max(self.tenure.not_before()))
     }
 
-    /// The sequencer names this node as its nominee, and it can be one.
+    /// The sequencer names this node as its nominee or is sick, and this node can follow it.
     fn is_nominated(&self) -> bool {
         placement::is_nominated(context!(self)) && self.tenure.stuck_lately(self.now.mono) == 0
+            || self.relief.is_due(context!(self))
     }
 
     /// The lease was just read, by a question of `asked_at`: challenge it if that is due.
@@ -227,6 +241,9 @@ impl Replica {
             };
             if matches!(cause, Cause::VotedOut | Cause::Moved) {
                 seen.renewal = Lease::ANY_RENEWAL; // the holder still renews it
+            }
+            if self.relief.is_due(context!(self)) {
+                self.relief.note(self.now.mono);
             }
             self.tenure.note_challenge(cause, self.now.mono);
             self.role_state = RoleState::Taking {

@@ -92,7 +92,7 @@ pub enum Due {
 #[derive(Debug)]
 pub struct Sequencer {
     me: NodeId,
-    clock: AgreedClock,
+    pub clock: AgreedClock,
     /// When an entry got real time last.
     real_time_at: Mono,
     marks: Marks,

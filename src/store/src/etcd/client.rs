@@ -318,11 +318,12 @@ impl Client {
     }
 
     /// Lets another member lead, if `member` does. Members that `prefers` names come first. Returns whether it has handed over.
-    pub(crate) async fn hand_over(&self, member: usize, prefers: impl Fn(&str) -> bool) -> bool {
+    pub(crate) async fn hand_over(&self, member: usize, prefers: impl Fn(&str) -> bool, unfit: &[String]) -> bool {
         if !self.status_at(member).await.is_ok_and(|own| own.leads()) {
             return false;
         }
         let mut others: Vec<usize> = (0..self.0.etcd.len()).filter(|other| *other != member).collect();
+        others.retain(|other| unfit.iter().all(|name| name != self.name(*other)));
         others.sort_by_key(|other| !prefers(self.name(*other)));
         for other in others {
             if let Ok(Ok(status)) = timeout(REPEAT_AFTER / 2, self.status_at(other)).await

@@ -6,7 +6,7 @@ use quorate_protocol::log::LogError;
 
 use super::client::Client;
 use super::service::{Request, request};
-use super::status::{MemberStatus, ask_all};
+use super::status::{WholeMember, ask_all};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
@@ -25,7 +25,7 @@ impl Members {
     }
 
     /// What they say now.
-    pub async fn status(&self) -> Vec<MemberStatus> {
+    pub async fn status(&self) -> Vec<WholeMember> {
         ask_all(&self.client, &self.machine).await
     }
 

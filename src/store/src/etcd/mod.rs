@@ -16,6 +16,8 @@ mod copies;
 #[doc(hidden)]
 pub mod drill;
 pub mod files;
+#[doc(hidden)]
+pub mod health;
 pub(crate) mod keys;
 pub(crate) mod lease;
 pub(crate) mod log;
@@ -189,7 +191,7 @@ impl Etcd {
     /// Makes another member etcd's leader if the one called `name` is. Returns whether it has done so.
     pub async fn hand_over(&self, name: &str) -> bool {
         match self.client.url().position(name) {
-            Some(member) => hand_over(&self.client, member).await,
+            Some(member) => hand_over(&self.client, member, &[]).await,
             None => false,
         }
     }
@@ -199,7 +201,7 @@ impl Etcd {
 pub async fn make_leader(url: &str, name: &str) {
     let Ok(client) = Client::of(url) else { return };
     for member in (0..client.url().members.len()).filter(|member| client.name(*member) != name) {
-        client.hand_over(member, |other| other == name).await;
+        client.hand_over(member, |other| other == name, &[]).await;
     }
 }
 
@@ -233,9 +235,11 @@ async fn names(client: &Client, prefix: &str, time_limit: Duration) -> Result<Ve
     Ok(names.map(str::to_owned).collect())
 }
 
-/// Lets another member lead if `member` does; a witness only if there is no other.
-pub(crate) async fn hand_over(client: &Client, member: usize) -> bool {
+/// Lets another member lead if `member` does; a witness only if there is no other, and none that is `unfit`.
+pub(crate) async fn hand_over(client: &Client, member: usize, unfit: &[String]) -> bool {
     let nodes = names(client, ARCHIVES, Duration::from_millis(500)).await;
     let nodes = nodes.unwrap_or_default();
-    client.hand_over(member, |name| nodes.iter().any(|it| it == name)).await
+    client
+        .hand_over(member, |name| nodes.iter().any(|it| it == name), unfit)
+        .await
 }

@@ -55,8 +55,13 @@ pub(crate) enum Request {
     Pause,
     /// Returns the confirmed [`Hashes`](crate::checked::Hashes) of one of the guest's files. Release 0.3.0 refuses it.
     Hashes { name: String },
-    /// Returns the `Option<Rate>` of the member and its etcd. Release 0.3.0 refuses it.
-    Writes,
+    /// Returns a `Reported` and an `Option<Trouble>`. Release 0.3.0 refuses this and what follows.
+    WholeReport { machine: String },
+    /// See [`Watch::next`](crate::watch::Watch::next).
+    Health {
+        node: Option<quorate_membership::health::NodeVitals>,
+        known: crate::watch::Gist,
+    },
 }
 
 /// Unless said otherwise, each returns what the method of [`Store`](crate::Store) with its name does.

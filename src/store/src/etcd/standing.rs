@@ -1,27 +1,23 @@
 //! What the members' status means for the hosts: the facts on which [`quorate_membership::tolerance`] judges.
 
+use quorate_membership::health::HostHealth;
 use quorate_membership::tolerance::{Standing, Tolerance};
 
-use super::status::{MemberState, MemberStatus, spare};
+use super::status::{MemberState, Trouble, WholeMember};
 use crate::{Finding, Verdict};
 
 /// An archive that lacks more entries than this is catching up.
 pub(super) const BEHIND_ENTRIES: u64 = 10_000;
-/// How a member's fault begins if it is that of its archive.
-pub(crate) const ARCHIVE_FAILS: &str = "its archive fails";
-
-/// The fault of a member that `quorate node replace` has given another address than the URL has.
-pub(super) const MOVED: &str = "it has a new address, and this host still uses the former one";
 
 /// Whether `member` was asked at its former address.
 #[must_use]
-pub fn has_moved(member: &MemberStatus) -> bool {
-    member.fault.as_deref() == Some(MOVED)
+pub fn has_moved(member: &WholeMember) -> bool {
+    member.trouble == Some(Trouble::Moved)
 }
 
 /// The member that is most up to date.
-fn best(members: &[MemberStatus]) -> Option<&MemberStatus> {
-    let rank = |it: &&MemberStatus| {
+fn best(members: &[WholeMember]) -> Option<&WholeMember> {
+    let rank = |it: &&WholeMember| {
         (
             it.generation,
             it.state == MemberState::Leader,
@@ -34,16 +30,27 @@ fn best(members: &[MemberStatus]) -> Option<&MemberStatus> {
 
 /// etcd's voters, by their names. One that the settings do not list has its address.
 #[must_use]
-pub fn voters(members: &[MemberStatus]) -> &[String] {
+pub fn voters(members: &[WholeMember]) -> &[String] {
     best(members).map_or(&[], |best| &best.voters)
 }
 
-/// The hosts of `members`, and those of other voters. Nothing is known of their nodes.
+/// How many more votes the store has than it needs.
 #[must_use]
-pub fn standings(members: &[MemberStatus]) -> Vec<Standing> {
+pub fn spare_votes(members: &[WholeMember]) -> i64 {
+    let up = members.iter().filter(|member| member.state.is_up()).count();
+    let spare = up as i64 - (voters(members).len() / 2 + 1) as i64;
+    // One that knows a leader has a quorum, even if this host cannot ask the others.
+    if up > 0 { spare.max(0) } else { spare }
+}
+
+/// The hosts of `members`, and those of other voters. Only their `health` says anything of their nodes.
+#[must_use]
+pub fn standings(members: &[WholeMember], health: &[HostHealth]) -> Vec<Standing> {
     let (voters, generation) = (voters(members), best(members).map_or(0, |best| best.generation));
     let newest = members.iter().map(|member| member.archived).max().unwrap_or_default();
-    let standing = |it: &MemberStatus| {
+    // Nodes of release 0.3.0 tell their members nothing.
+    let are_nodes_heard = health.iter().flat_map(|host| &host.vitals).any(|it| it.node.is_some());
+    let standing = |it: &WholeMember| {
         let vote = match &it.fault {
             _ if it.state.is_up() && it.generation == generation => Ok(()),
             _ if it.state.is_up() => Err("its member has an earlier store".to_owned()),
@@ -51,7 +58,7 @@ pub fn standings(members: &[MemberStatus]) -> Vec<Standing> {
             _ if it.state == MemberState::Failed => Err("its etcd has failed".to_owned()),
             _ => Err(format!("its member is {}", it.state)),
         };
-        let archive = match it.fault.clone().filter(|fault| fault.starts_with(ARCHIVE_FAILS)) {
+        let archive = match it.fault.clone().filter(|_| it.trouble == Some(Trouble::ArchiveFails)) {
             Some(fault) => Err(fault),
             None if it.fetching.is_some() || newest - it.archived > BEHIND_ENTRIES => {
                 Err("its archive is catching up".to_owned())
@@ -59,12 +66,19 @@ pub fn standings(members: &[MemberStatus]) -> Vec<Standing> {
             None => Ok(()),
         };
         let votes = voters.is_empty() || voters.contains(&it.member);
+        let host = health.iter().find(|host| host.host == it.member);
+        let node = host.filter(|_| are_nodes_heard).and_then(HostHealth::node);
         Standing {
             name: it.member.clone(),
-            risk: vote.clone().err().filter(|_| !votes).or_else(|| it.fault.clone()),
+            risk: vote
+                .clone()
+                .err()
+                .filter(|_| !votes)
+                .or_else(|| it.fault.clone())
+                .or_else(|| Some(host?.risk()?.to_string())),
             archive: (votes && !it.is_witness).then(|| vote.clone().and(archive)),
             vote: votes.then_some(vote),
-            node: None,
+            node,
         }
     };
     let unlisted = voters
@@ -80,16 +94,16 @@ pub fn standings(members: &[MemberStatus]) -> Vec<Standing> {
 
 /// Whether some archive has the machine's newest state.
 #[must_use]
-pub fn has_archive(members: &[MemberStatus]) -> bool {
-    standings(members).iter().any(|host| host.archive == Some(Ok(())))
+pub fn has_archive(members: &[WholeMember]) -> bool {
+    standings(members, &[]).iter().any(|host| host.archive == Some(Ok(())))
 }
 
 /// The line of `quorate check` with this `tolerance`.
 #[must_use]
-pub fn finding(tolerance: &Tolerance, members: &[MemberStatus]) -> Finding {
+pub fn finding(tolerance: &Tolerance, members: &[WholeMember]) -> Finding {
     let (verdict, remedy) = match tolerance.spare_hosts {
         1.. => (Verdict::Good, ""),
-        _ if spare(members) < 0 || !has_archive(members) => (
+        _ if spare_votes(members) < 0 || !has_archive(members) => (
             Verdict::Wrong,
             "start the other hosts; if they are lost for good, run `quorate db recover`",
         ),
@@ -112,20 +126,23 @@ mod tests {
 
     use super::MemberState::{Leader, NoQuorum, Unreachable};
     use super::*;
+    use crate::etcd::status::MemberStatus;
 
     #[test]
     fn no_removal_counts_on_a_member_that_is_not_seen_to_vote() {
         for third in [NoQuorum, Unreachable] {
-            let members = [("a", Unreachable), ("b", Leader), ("c", third)].map(|(name, state)| MemberStatus {
-                member: name.to_owned(),
-                state,
-                voters: ["a", "b", "c"].map(String::from).to_vec(),
-                ..MemberStatus::default()
-            });
+            let members = [("a", Unreachable), ("b", Leader), ("c", third)]
+                .map(|(name, state)| MemberStatus {
+                    member: name.to_owned(),
+                    state,
+                    voters: ["a", "b", "c"].map(String::from).to_vec(),
+                    ..MemberStatus::default()
+                })
+                .map(|status| WholeMember { status, trouble: None });
             let [a, c] =
                 [("a", Unreachable), ("c", third)].map(|(name, state)| format!("{name}: its member is {state}"));
-            assert_eq!(may_leave(&standings(&members), "c"), Err(vec![a.clone()]));
-            assert_eq!(may_leave(&standings(&members), "b"), Err(vec![a, c]));
+            assert_eq!(may_leave(&standings(&members, &[]), "c"), Err(vec![a.clone()]));
+            assert_eq!(may_leave(&standings(&members, &[]), "b"), Err(vec![a, c]));
         }
     }
 }

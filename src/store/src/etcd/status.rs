@@ -1,11 +1,10 @@
 //! What the members say of themselves, and what that means: for `quorate status`, `quorate check` and the metrics.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorate_host::writes::Rate;
+use quorate_membership::health::HostHealth;
 use quorate_membership::tolerance::tolerance;
 use quorate_membership::version::Version;
 use quorate_membership::{Host, Rank, Reason, Report, Roster};
@@ -15,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::Etcd;
 use super::client::Client;
 use super::service::{Request, request};
-use super::standing::{BEHIND_ENTRIES, MOVED, finding, has_moved, standings, voters};
+use super::standing::{BEHIND_ENTRIES, finding, has_moved, spare_votes, standings, voters};
 use super::url::{Member, Url};
 use crate::rpc::{Refusal, is_too_old};
 use crate::{Finding, Verdict};
@@ -96,6 +95,60 @@ pub struct MemberStatus {
     pub fault: Option<String>,
 }
 
+/// The faults of a member that decide something.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum Trouble {
+    /// `quorate node replace` has given it another address than the URL has.
+    #[error("it has a new address, and this host still uses the former one")]
+    Moved,
+    #[error("{}", Reason::Queued)]
+    Queued,
+    #[error("its archive fails")]
+    ArchiveFails,
+}
+
+/// The complete successor of [`MemberStatus`].
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WholeMember {
+    pub status: MemberStatus,
+    pub trouble: Option<Trouble>,
+}
+
+impl WholeMember {
+    /// The releases name a trouble only in words.
+    #[must_use]
+    pub fn of_released(status: &MemberStatus) -> WholeMember {
+        let is_named = |trouble: &Trouble| {
+            status
+                .fault
+                .as_ref()
+                .is_some_and(|it| it.starts_with(&trouble.to_string()))
+        };
+        WholeMember {
+            status: status.clone(),
+            trouble: [Trouble::Moved, Trouble::Queued, Trouble::ArchiveFails]
+                .into_iter()
+                .find(is_named),
+        }
+    }
+
+    /// As the releases have them.
+    #[must_use]
+    pub fn released(members: &[WholeMember]) -> Vec<MemberStatus> {
+        members.iter().map(|it| it.status.clone()).collect()
+    }
+}
+
+impl std::ops::Deref for WholeMember {
+    type Target = MemberStatus;
+
+    fn deref(&self) -> &MemberStatus {
+        &self.status
+    }
+}
+
 /// What a member tells the others.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Reported {
@@ -171,30 +224,58 @@ pub async fn outdated(url: &str, machine: &str) -> Result<[Vec<String>; 2], LogE
     Ok(names)
 }
 
-pub(super) async fn ask_all(client: &Client, machine: &str) -> Vec<MemberStatus> {
+async fn ask_whole(client: &Client, member: usize, machine: &str) -> Result<(Reported, Option<Trouble>), Refusal> {
+    match request(
+        client,
+        member,
+        &Request::WholeReport {
+            machine: machine.to_owned(),
+        },
+        ANSWER_WITHIN,
+    )
+    .await
+    {
+        answer if is_too_old(&answer) => {
+            let reported = ask(client, member, machine, None).await?;
+            let trouble = WholeMember::of_released(&reported.status).trouble;
+            Ok((reported, trouble))
+        }
+        answer => answer,
+    }
+}
+
+pub(super) async fn ask_all(client: &Client, machine: &str) -> Vec<WholeMember> {
     let hosts = client.url().hosts();
-    let answers = join_all((0..hosts.len()).map(|member| ask(client, member, machine, None))).await;
-    let working = answers.iter().flatten().filter(|it| it.status.state.is_up());
+    let answers = join_all((0..hosts.len()).map(|member| ask_whole(client, member, machine))).await;
+    let working = answers
+        .iter()
+        .flatten()
+        .map(|it| &it.0)
+        .filter(|it| it.status.state.is_up());
     let roster = working
         .max_by_key(|it| (it.rank, it.roster.entry))
         .map(|it| it.roster.clone())
         .unwrap_or_default();
-    let status = |(answer, host): (Result<Reported, Refusal>, &Host)| {
-        answer.map(|it| it.status).unwrap_or_else(|refusal| MemberStatus {
-            member: host.0.clone(),
-            fault: Some(if roster.has_moved(host) {
-                MOVED.to_owned()
-            } else {
-                refusal.to_string()
-            }),
-            ..MemberStatus::default()
-        })
+    let whole = |(answer, host): (Result<(Reported, _), Refusal>, &Host)| match answer {
+        Ok((Reported { status, .. }, trouble)) => WholeMember { status, trouble },
+        Err(refusal) => {
+            let trouble = roster.has_moved(host).then_some(Trouble::Moved);
+            let fault = Some(trouble.map_or(refusal.to_string(), |it| it.to_string()));
+            WholeMember {
+                status: MemberStatus {
+                    member: host.0.clone(),
+                    fault,
+                    ..MemberStatus::default()
+                },
+                trouble,
+            }
+        }
     };
-    let mut members: Vec<MemberStatus> = answers.into_iter().zip(&hosts).map(status).collect();
+    let mut members: Vec<WholeMember> = answers.into_iter().zip(&hosts).map(whole).collect();
     let voters = voters(&members).to_vec();
-    for member in members.iter_mut().filter(|it| !has_moved(it)) {
-        if member.state == MemberState::Unreachable && !voters.is_empty() && !voters.contains(&member.member) {
-            (member.state, member.fault) = (MemberState::NotJoined, None);
+    for WholeMember { status, .. } in members.iter_mut().filter(|it| !has_moved(it)) {
+        if status.state == MemberState::Unreachable && !voters.is_empty() && !voters.contains(&status.member) {
+            (status.state, status.fault) = (MemberState::NotJoined, None);
         }
     }
     members
@@ -205,6 +286,15 @@ pub(super) async fn ask_all(client: &Client, machine: &str) -> Vec<MemberStatus>
 /// # Errors
 /// The URL or the key is of no use.
 pub async fn members(url: &str, machine: &str) -> Result<Vec<MemberStatus>, LogError> {
+    Ok(WholeMember::released(&whole_members(url, machine).await?))
+}
+
+/// The same with all that they say.
+///
+/// # Errors
+/// The URL or the key is of no use.
+#[doc(hidden)]
+pub async fn whole_members(url: &str, machine: &str) -> Result<Vec<WholeMember>, LogError> {
     Ok(ask_all(&Client::of(url)?, machine).await)
 }
 
@@ -213,7 +303,7 @@ pub async fn members(url: &str, machine: &str) -> Result<Vec<MemberStatus>, LogE
 /// # Errors
 /// The key is of no use.
 #[doc(hidden)]
-pub async fn members_beside(witness: &str, mut url: Url, machine: &str) -> Result<Vec<MemberStatus>, LogError> {
+pub async fn members_beside(witness: &str, mut url: Url, machine: &str) -> Result<Vec<WholeMember>, LogError> {
     if let Some(own) = url.position(witness)
         && let Ok(Reported { roster, .. }) = ask(&Client::of(&url.to_string())?, own, machine, None).await
         && roster.members.contains(&url.hosts()[own])
@@ -224,58 +314,56 @@ pub async fn members_beside(witness: &str, mut url: Url, machine: &str) -> Resul
             .map(|(name, address)| Member { name, address })
             .collect();
     }
-    members(&url.to_string(), machine).await
+    whole_members(&url.to_string(), machine).await
 }
 
 impl Etcd {
-    /// What each member that answers writes to its disk.
-    #[doc(hidden)]
-    pub async fn writes(&self) -> BTreeMap<String, Rate> {
-        let ask = async |member: usize| {
-            let rate: Option<Rate> = request(self.client(), member, &Request::Writes, ANSWER_WITHIN)
-                .await
-                .ok()?;
-            Some((self.client().name(member).to_owned(), rate?))
-        };
-        join_all((0..self.client().url().members.len()).map(ask))
-            .await
-            .into_iter()
-            .flatten()
-            .collect()
-    }
-
     /// See [`members`].
     pub async fn members(&self) -> Vec<MemberStatus> {
+        WholeMember::released(&self.whole_members().await)
+    }
+
+    /// See [`whole_members`].
+    #[doc(hidden)]
+    pub async fn whole_members(&self) -> Vec<WholeMember> {
         ask_all(&self.client, &self.machine).await
     }
+}
+
+fn of_released(members: &[MemberStatus]) -> Vec<WholeMember> {
+    members.iter().map(WholeMember::of_released).collect()
 }
 
 /// How many more members may fail before the guest pauses; negative if the store has no quorum.
 #[must_use]
 pub fn spare(members: &[MemberStatus]) -> i64 {
-    let up = members.iter().filter(|member| member.state.is_up()).count();
-    let spare = up as i64 - (voters(members).len() / 2 + 1) as i64;
-    // One that knows a leader has a quorum, even if this host cannot ask the others.
-    if up > 0 { spare.max(0) } else { spare }
+    spare_votes(&of_released(members))
 }
 
 /// What the store withstands now, in a sentence.
 #[must_use]
 pub fn protection(members: &[MemberStatus]) -> String {
-    tolerance(&standings(members)).summary
+    tolerance(&standings(&of_released(members), &[])).summary
 }
 
 /// The lines of `quorate check` about the store of `machine`.
 #[must_use]
 pub fn findings(members: &[MemberStatus], machine: &str) -> Vec<Finding> {
+    whole_findings(&of_released(members), &[], machine)
+}
+
+/// The same from all that is known.
+#[doc(hidden)]
+#[must_use]
+pub fn whole_findings(members: &[WholeMember], health: &[HostHealth], machine: &str) -> Vec<Finding> {
     let newest = members.iter().map(|member| member.archived).max().unwrap_or_default();
-    let whole = finding(&tolerance(&standings(members)), members);
+    let whole = finding(&tolerance(&standings(members, health)), members);
     let each = members.iter().map(|member| of_member(member, newest, machine));
     std::iter::once(whole).chain(each).collect()
 }
 
 /// `newest`: the last entry in any archive.
-fn of_member(it: &MemberStatus, newest: u64, machine: &str) -> Finding {
+fn of_member(it: &WholeMember, newest: u64, machine: &str) -> Finding {
     let (name, state, unit) = (&it.member, it.state, format!("quorate-store@{machine}"));
     let behind = newest.saturating_sub(it.archived);
     let (found, verdict, remedy) = match (&it.fault, it.fetching) {
@@ -285,7 +373,7 @@ fn of_member(it: &MemberStatus, newest: u64, machine: &str) -> Finding {
             format!("start {name}; if it is new, run `quorate join` there, or `quorate db move --finish` after a move"),
         ),
         _ if has_moved(it) => (
-            MOVED.to_owned(),
+            Trouble::Moved.to_string(),
             Verdict::Wrong,
             format!(
                 "copy cluster.toml from the host on which `quorate node replace` ran, and restart quorate@{machine}"
@@ -296,7 +384,7 @@ fn of_member(it: &MemberStatus, newest: u64, machine: &str) -> Finding {
             Verdict::Look,
             format!("start {unit} on {name}, and check the firewalls"),
         ),
-        (Some(fault), _) if *fault == Reason::Queued.to_string() => {
+        (Some(fault), _) if it.trouble == Some(Trouble::Queued) => {
             (format!("{state}: {fault}"), Verdict::Look, "wait".to_owned())
         }
         (Some(fault), _) => (
@@ -325,10 +413,7 @@ fn of_member(it: &MemberStatus, newest: u64, machine: &str) -> Finding {
         ),
         _ => {
             let (witness, mib) = (if it.is_witness { ", witness" } else { "" }, it.database_bytes >> 20);
-            let found = format!(
-                "{state}{witness}; etcd {}, {mib} MiB, elects after {} ms",
-                it.version, it.election_ms
-            );
+            let found = format!("{state}{witness}; etcd {}, {mib} MiB", it.version);
             (found, Verdict::Good, String::new())
         }
     };
@@ -348,7 +433,10 @@ mod tests {
                 fault: Some(reason.to_string()),
                 ..MemberStatus::default()
             };
-            assert_eq!(of_member(&member, 0, "door").verdict, verdict);
+            assert_eq!(
+                of_member(&WholeMember::of_released(&member), 0, "door").verdict,
+                verdict
+            );
         }
     }
 

@@ -63,7 +63,7 @@ pub struct Url {
     pub members: Vec<Member>,
     /// The file with the store's key, from which all certificates follow.
     pub key_file: PathBuf,
-    /// etcd's election timeout; `None`: each member measures its network and disk.
+    /// etcd's election timeout; `None`: one second.
     pub election_ms: Option<u64>,
 }
 

@@ -17,8 +17,7 @@ use super::{Board, LOOK_EVERY, confirm, follow};
 use crate::etcd::client::Client;
 use crate::etcd::keys::{ARCHIVES, GENERATION, MACHINES, Marker};
 use crate::etcd::proto::{Outcome, Txn};
-use crate::etcd::standing::ARCHIVE_FAILS;
-use crate::etcd::status::MemberStatus;
+use crate::etcd::status::{MemberStatus, Trouble};
 use crate::etcd::{Etcd, machines};
 use crate::rpc::{Refusal, encode};
 use crate::{Missing, Restore, Sqlite};
@@ -209,7 +208,7 @@ impl Archive {
     }
 
     /// Adds to `status` what the archive has of `machine`.
-    pub(super) fn describe(&self, machine: &str, status: &mut MemberStatus) {
+    pub(super) fn describe(&self, machine: &str, status: &mut MemberStatus) -> Option<Trouble> {
         let holding = lock(&self.machines)
             .get(machine)
             .map(|archived| archived.holding.borrow().clone());
@@ -217,13 +216,16 @@ impl Archive {
         (status.archived, status.checkpoint) = (holding.last.0, holding.checkpoint.map(|(index, _)| index.0));
         let fetching = holding.fetching.filter(|_| holding.checkpoint.is_none());
         status.fetching = fetching.map(|(_, has, of)| (has, of));
-        if status.state.is_up() {
-            let fault = self.failure(machine).map(|why| format!("{ARCHIVE_FAILS}: {why}"));
-            let damage = lock(&self.damage)
-                .as_ref()
-                .map(|what| format!("its archive is damaged: {what}"));
-            status.fault = fault.or(status.fault.take()).or(damage);
-        }
+        status.state.is_up().then_some(())?;
+        let fault = self
+            .failure(machine)
+            .map(|why| format!("{}: {why}", Trouble::ArchiveFails));
+        let trouble = fault.is_some().then_some(Trouble::ArchiveFails);
+        let damage = lock(&self.damage)
+            .as_ref()
+            .map(|what| format!("its archive is damaged: {what}"));
+        status.fault = fault.or(status.fault.take()).or(damage);
+        trouble
     }
 
     pub(super) fn current(&self, machine: &str) -> Option<Arc<ArchivedMachine>> {

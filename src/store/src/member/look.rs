@@ -4,7 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorate_host::writes::Meter;
+use quorate_host::writes::{Meter, Rate};
+use quorate_membership::health::Writes;
 use quorate_membership::version::Version;
 use quorate_membership::{Etcd, Hashes, Look, Process, Reason, Report, Stage, Step, View, source};
 use tokio::task::JoinSet;
@@ -16,7 +17,7 @@ use crate::etcd::client::Client;
 use crate::etcd::keys::random;
 use crate::etcd::proto::EtcdStatus;
 use crate::etcd::quorum::At;
-use crate::etcd::status::{MemberState, reports};
+use crate::etcd::status::{MemberState, Trouble, reports};
 use crate::etcd::url;
 use crate::notes::Notes;
 
@@ -96,6 +97,10 @@ impl Member {
             (Some(view), Some(status)) => self.compare(view, status, &reports).await,
             _ => None,
         };
+        let is_unhindered = match &other {
+            Some((_, view)) if process.runs() && process.current().is_none() => self.is_unhindered(view).await,
+            _ => false,
+        };
         let look = Look {
             now: self.looks.begun.elapsed(),
             random,
@@ -109,6 +114,7 @@ impl Member {
             caller,
             process,
             other,
+            is_unhindered,
             hashes,
         };
         (look, status)
@@ -165,12 +171,18 @@ impl Member {
         let Some(process) = &mut self.process else {
             return (Process::Stopped, None);
         };
-        if let Some(why) = process.ended().await {
+        if let Some((why, is_killed)) = process.ended().await {
             (self.process, self.failure) = (None, Some(why));
-            return (Process::Ended, None);
+            return (if is_killed { Process::Stopped } else { Process::Ended }, None);
         }
         if self.looks.tended_at.elapsed() >= SURVEY_EVERY {
-            (self.board.get().writes, self.looks.tended_at) = (self.looks.writes.read(process.id()), Instant::now());
+            let writes = self
+                .looks
+                .writes
+                .read(process.id())
+                .map(|Rate { bytes_per_day, over_s }| Writes { bytes_per_day, over_s });
+            self.watch.with(|monitor, _| monitor.writes = writes);
+            self.looks.tended_at = Instant::now();
             let _ = super::process::keep_certificates(self); // the probe reports a disk that takes no writes
         }
         let Ok(status) = self.client.status_at(self.me).await else {
@@ -272,13 +284,13 @@ impl Member {
             _ if self.controller.doubts() => Some("its etcd has other data than most members".to_owned()),
             _ if !look.has_room => Some("its disk is nearly full".to_owned()),
             _ => self
-                .probe
-                .fault()
+                .disk_fault()
                 .or_else(|| self.missing_data())
                 .or_else(|| self.disabled_unit()),
         };
         self.post_record();
         self.board.set(state, fault);
+        self.board.get().trouble = (*step == Step::Wait(Reason::Queued)).then_some(Trouble::Queued);
         let reported = &mut self.board.get().reported;
         // Until its rank is that of the opened store, another recovery must not take this one for given up.
         let opens = look.record.stage == Stage::Provisional && matches!(step, Step::Write(_));

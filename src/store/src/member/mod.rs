@@ -9,7 +9,7 @@
 //!     payloads/        the long entries, which etcd and the archive only name
 //!     backlog/         on a witness, the entries that a node's host has missed
 //!     archive.old/     the last archive that was damaged
-//!     probe            is written every few seconds, to see whether the disk works
+//!     probe            is written again and again, to measure the disk
 //!     etcd.old/        etcd's data before the last repair
 //!     aside/N/         etcd's data, the archive and the payloads of a store that was given up
 //!   STATE_DIR/MACHINE.found   asks the member to begin a new etcd cluster; `quorate init` and `quorate db recover` create it
@@ -23,9 +23,10 @@ mod archived;
 mod backlog;
 mod confirm;
 mod directory;
-mod disk;
+mod election;
 mod fetch;
 mod follow;
+mod health;
 mod look;
 mod payloads;
 mod process;
@@ -49,7 +50,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
 use crate::etcd::client::Client;
-use crate::etcd::status::{MemberState, MemberStatus, Reported};
+use crate::etcd::status::{MemberState, MemberStatus, Reported, Trouble};
 use crate::etcd::url::{self, Url};
 use crate::rpc::tls::Identity;
 use directory::Directory;
@@ -126,7 +127,7 @@ struct Posted {
     generation: u64,
     /// See [`Look::caller`](quorate_membership::Look::caller).
     caller: Option<(SocketAddr, Rank)>,
-    writes: Option<quorate_host::writes::Rate>,
+    trouble: Option<Trouble>,
     /// The archive is damaged, and begins anew.
     drops_archive: bool,
     /// Until when a drill wants the member to stand still.
@@ -167,7 +168,7 @@ struct Member {
     directory: Directory,
     board: Board,
     looks: Looks,
-    probe: disk::Probe,
+    watch: crate::watch::Watch,
     process: Option<Process>,
     /// Why etcd has ended or a step has failed, until etcd answers again.
     failure: Option<String>,
@@ -227,7 +228,7 @@ async fn run_until(
     let mut member = Member {
         controller: Controller::new(roster.members[me].clone(), is_witness, roster, is_removed),
         client: Client::new(settings.url.clone(), Some(me))?,
-        probe: disk::Probe::start(directory.path())?,
+        watch: health::start(&settings, me, &identity, directory.path())?,
         settings,
         me,
         identity,
@@ -299,7 +300,7 @@ impl Member {
     fn serve(&mut self) -> Result<bool, MemberError> {
         if self.server.is_none() {
             self.post_record();
-            let board = self.board.clone();
+            let board = (self.board.clone(), self.watch.clone());
             match server::start(&self.settings, self.me, &self.identity, board, self.lower_priority) {
                 Err(MemberError::Io { error, .. }) if error.kind() == io::ErrorKind::AddrNotAvailable => {
                     let (name, address) = (&self.settings.name, self.address().ip());
@@ -330,6 +331,7 @@ impl Member {
         });
         if members.len() != known.len() || !members.iter().all(|it| known.contains(it)) {
             (self.me, self.settings.url.members) = (me, members);
+            self.watch.set_hosts(&health::hosts(&self.settings.url));
             info!(store = %self.settings.url, "the store has other members now");
             self.reconnect().await?;
         }
@@ -348,7 +350,7 @@ impl Member {
 
     async fn stop_etcd(&mut self) {
         if let Some(process) = self.process.take() {
-            if crate::etcd::hand_over(&self.client, self.me).await {
+            if crate::etcd::hand_over(&self.client, self.me, &[]).await {
                 info!("another member leads now");
             }
             process.stop().await;

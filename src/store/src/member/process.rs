@@ -1,38 +1,31 @@
 //! The etcd process of a member, and its settings. They go through the environment, where a version ignores those that it does not know.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
 use std::net::TcpListener;
-use std::path::{Path, PathBuf};
+use std::os::unix::process::ExitStatusExt;
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use quorate_membership::version::Version;
 use quorate_membership::{Begin, Listed};
 use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::server::free_port;
 use super::{Member, MemberError, io_error};
 use crate::etcd::quorum::raft_url;
-use crate::etcd::url::{self, Url};
 
 /// Names another etcd than the one on `PATH`.
 const PROGRAM: &str = "QUORATE_ETCD";
-/// The same on all members, whatever election timeout each has measured. Heartbeats are most of an idle host's work, and etcd
-/// needs five in a timeout.
-const HEARTBEAT_MS: u64 = 30;
-const ELECTION_MIN: Duration = Duration::from_millis(150);
-const ELECTION_MAX: Duration = Duration::from_secs(3);
-/// Measurements of the disk and of each other host; the median counts.
-const SAMPLES: usize = 5;
-const DIAL_WITHIN: Duration = Duration::from_millis(300);
+/// etcd's default. It outlasts a disk's pauses, and a failover does not wait for it: see `election`.
+pub(super) const ELECTION_MS: u64 = 1000;
+/// A member of release 0.3.0 has a timeout of 150 ms. etcd needs five heartbeats in its own.
+const HEARTBEAT_MS: u64 = 100;
 /// etcd would wait for its clients' watches to end.
 const STOP_WITHIN: Duration = Duration::from_millis(300);
 /// Of etcd's last line.
@@ -41,13 +34,12 @@ pub(super) const QUOTA_BYTES: u64 = 2 << 30;
 /// An etcd whose file has reached its quota cannot even be trimmed. So the quota is at least this far above the file's size at the start.
 const HEADROOM_BYTES: u64 = 1 << 30;
 
-const FIXED: [(&str, &str); 18] = [
+const FIXED: [(&str, &str); 17] = [
     ("ETCD_CLIENT_CERT_AUTH", "true"),
     ("ETCD_PEER_CLIENT_CERT_AUTH", "true"),
     ("ETCD_ENABLE_GRPC_GATEWAY", "false"),
     // A member that comes back does not unseat the leader.
     ("ETCD_PRE_VOTE", "true"),
-    ("ETCD_INITIAL_ELECTION_TICK_ADVANCE", "false"),
     // The controller guards the quorum. This check would refuse a learner while any host is down.
     ("ETCD_STRICT_RECONFIG_CHECK", "false"),
     // etcd keeps this many requests in memory, and 5,000 more.
@@ -110,44 +102,6 @@ fn any_peer_address(version: Option<Version>) -> (&'static str, &'static str) {
     }
 }
 
-/// An election timeout that fits the round trips from member `me` to the others, and the disk of `directory`.
-pub(super) async fn election(url: &Url, me: usize, directory: &Path) -> Duration {
-    if let Some(ms) = url.election_ms {
-        return Duration::from_millis(ms);
-    }
-    let others = url.members.iter().filter(|other| **other != url.members[me]);
-    let round_trip = join_all(others.map(round_trip)).await.into_iter().flatten().max();
-    let file = directory.join("probe");
-    let sync = median((0..SAMPLES).filter_map(|_| sync_time(&file).ok()).collect());
-    let fitting = 10 * round_trip.unwrap_or_default() + 10 * sync.unwrap_or_default();
-    fitting.clamp(ELECTION_MIN, ELECTION_MAX)
-}
-
-/// A host that refuses the connection has answered, too.
-async fn round_trip(member: &url::Member) -> Option<Duration> {
-    let mut times = Vec::new();
-    for _ in 0..SAMPLES {
-        let begun = Instant::now();
-        match timeout(DIAL_WITHIN, TcpStream::connect(member.service())).await {
-            Ok(Ok(_)) => times.push(begun.elapsed()),
-            Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => times.push(begun.elapsed()),
-            _ => break,
-        }
-    }
-    median(times)
-}
-
-fn median(mut times: Vec<Duration>) -> Option<Duration> {
-    times.sort_unstable();
-    times.get(times.len() / 2).copied()
-}
-
-fn sync_time(file: &Path) -> io::Result<Duration> {
-    let (mut file, begun) = (File::create(file)?, Instant::now());
-    file.write_all(&[0; 4096])?;
-    file.sync_data().map(|()| begun.elapsed())
-}
-
 /// Writes the files of the authority, the certificate and the key unless they are right. etcd reads them again for each connection.
 pub(super) fn keep_certificates(member: &Member) -> Result<[PathBuf; 3], MemberError> {
     let tls = member.directory.path().join("tls");
@@ -171,7 +125,7 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn start(member: &Member, begin: &Begin, election: Duration) -> Result<Process, MemberError> {
+    pub(super) fn start(member: &Member, begin: &Begin, election_ms: u64) -> Result<Process, MemberError> {
         let (own, directory) = (&member.settings.url.members[member.me], member.directory.path());
         for address in [own.address, own.raft()] {
             let what = format!("listen on {address}");
@@ -205,7 +159,6 @@ impl Process {
             .metadata()
             .map_or(0, |file| file.len());
         let quota_bytes = QUOTA_BYTES.max(file_bytes + HEADROOM_BYTES);
-        let heartbeat_ms = HEARTBEAT_MS.min(election.as_millis() as u64 / 5);
         command.envs([
             ("ETCD_NAME", own.name.clone()),
             ("ETCD_LISTEN_CLIENT_URLS", format!("https://{}", own.address)),
@@ -216,8 +169,8 @@ impl Process {
             ("ETCD_INITIAL_CLUSTER_STATE", state.to_owned()),
             // It decides the cluster's id, by which members of different generations refuse each other.
             ("ETCD_INITIAL_CLUSTER_TOKEN", crate::etcd::keys::random()?.to_string()),
-            ("ETCD_HEARTBEAT_INTERVAL", heartbeat_ms.to_string()),
-            ("ETCD_ELECTION_TIMEOUT", election.as_millis().to_string()),
+            ("ETCD_HEARTBEAT_INTERVAL", HEARTBEAT_MS.min(election_ms / 5).to_string()),
+            ("ETCD_ELECTION_TIMEOUT", election_ms.to_string()),
             ("ETCD_QUOTA_BACKEND_BYTES", quota_bytes.to_string()),
         ]);
         command
@@ -227,12 +180,14 @@ impl Process {
         quorate_host::lifetime::tie(command.kill_on_drop(true).as_std_mut());
         let mut child = command.spawn().map_err(io_error("start", &program))?;
         let mut lines = BufReader::new(child.stderr.take().expect("it is piped")).lines();
+        let watch = member.watch.clone();
         let said = tokio::spawn(async move {
             let mut last = String::new();
             while let Ok(Some(line)) = lines.next_line().await {
                 tracing::debug!("etcd: {line}");
                 last = in_short(&line).unwrap_or(last);
             }
+            watch.with(|monitor, now| monitor.note_raft(None, now));
             last
         });
         Ok(Process {
@@ -242,11 +197,14 @@ impl Process {
         })
     }
 
-    /// How it has ended, if it has. Call this only once more after that.
-    pub(super) async fn ended(&mut self) -> Option<String> {
+    /// How it has ended, if it has, and whether somebody has killed it. Call this only once more after that.
+    pub(super) async fn ended(&mut self) -> Option<(String, bool)> {
         let status = self.child.try_wait().ok()??;
         let said = (&mut self.said).await.unwrap_or_default();
-        Some(format!("etcd has ended ({status}): {said}"))
+        let is_killed = [Signal::SIGKILL, Signal::SIGTERM]
+            .iter()
+            .any(|it| status.signal() == Some(*it as i32));
+        Some((format!("etcd has ended ({status}): {said}"), is_killed))
     }
 
     pub(super) fn is_at_quota(&self, file_bytes: u64) -> bool {

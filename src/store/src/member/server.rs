@@ -16,14 +16,15 @@ use tokio_rustls::TlsAcceptor;
 use super::archive::Archive;
 use super::backlog::Backlog;
 use super::payloads::{Payloads, Sweeper};
-use super::{Board, MemberError, Settings, TIMEOUT, archive_file, scrub};
+use super::{Board, MemberError, Settings, TIMEOUT, archive_file, election, health, scrub};
 use crate::etcd::client::Client;
 use crate::etcd::service::{Ask, METHOD, Request};
-use crate::etcd::status::Reported;
+use crate::etcd::status::{Reported, Trouble};
 use crate::etcd::{Etcd, files};
 use crate::rpc::Refusal;
 use crate::rpc::serving::{HANDSHAKES_MAX, Worker, answer, serve};
 use crate::rpc::tls::Identity;
+use crate::watch::Watch;
 
 /// After a failure to accept, which usually means that no more files can be opened.
 const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(100);
@@ -31,6 +32,7 @@ const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(100);
 const ANSWERED_WITHIN: Duration = Duration::from_millis(10);
 
 struct Service {
+    watch: Watch,
     board: Board,
     payloads: Arc<Payloads>,
     /// `None`: it is a witness.
@@ -69,7 +71,7 @@ pub(super) fn start(
     settings: &Settings,
     me: usize,
     identity: &Identity,
-    board: Board,
+    (board, watch): (Board, Watch),
     lower_priority: fn(),
 ) -> Result<Server, MemberError> {
     let address = settings.url.members[me].service();
@@ -100,12 +102,19 @@ pub(super) fn start(
         backlog: Backlog::of(settings),
         store: Etcd::new(client.clone(), &settings.machine, TIMEOUT),
     };
-    if let Some(archive) = sweeper.archive.clone() {
-        back.runtime.spawn(Arc::clone(&archive).follow());
-        back.runtime.spawn(scrub::run(archive, settings.machine.clone()));
-    }
-    back.runtime.spawn(sweeper.run());
+    look_after_files(&back.runtime, sweeper, &settings.machine);
+    let own = (Client::new(settings.url.clone(), Some(me))?, me); // the archive's thread may run the other client's connections
+    front.runtime.spawn(election::run(
+        watch.clone(),
+        board.clone(),
+        own,
+        identity.client().map_err(MemberError::Settings)?,
+    ));
+    front
+        .runtime
+        .spawn(health::size_datagrams(watch.clone(), settings.url.clone()));
     let service = Service {
+        watch,
         board,
         payloads: Arc::clone(&payloads),
         archive,
@@ -128,6 +137,14 @@ pub(super) fn start(
     })
 }
 
+fn look_after_files(runtime: &Handle, sweeper: Sweeper, machine: &str) {
+    if let Some(archive) = sweeper.archive.clone() {
+        runtime.spawn(Arc::clone(&archive).follow());
+        runtime.spawn(scrub::run(archive, machine.to_owned()));
+    }
+    runtime.spawn(sweeper.run());
+}
+
 async fn accept(listener: TcpListener, acceptor: TlsAcceptor, service: Arc<Service>) {
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     let answer = move |request, rest| {
@@ -148,31 +165,34 @@ async fn accept(listener: TcpListener, acceptor: TlsAcceptor, service: Arc<Servi
 }
 
 impl Service {
-    fn reported(&self, machine: &str) -> Reported {
+    fn reported(&self, machine: &str) -> (Reported, Option<Trouble>) {
         let mut reported = self.board.get().reported.clone();
-        if let Some(archive) = &self.archive {
-            archive.describe(machine, &mut reported.status);
-        }
-        reported
+        let of_archive = self
+            .archive
+            .as_ref()
+            .and_then(|archive| archive.describe(machine, &mut reported.status));
+        (reported, of_archive.or(self.board.get().trouble))
     }
 
     /// `rest`: the bytes that follow the request.
     async fn answer(&self, request: Request, rest: Bytes) -> Result<Vec<u8>, Refusal> {
         let failed = |error: tokio::task::JoinError| Refusal::Failed(error.to_string());
         match (request, &self.archive) {
-            (Request::Status { machine }, _) => Ok(answer(self.reported(&machine).status)),
+            (Request::Status { machine }, _) => Ok(answer(self.reported(&machine).0.status)),
             (Request::Report { machine, from }, _) => {
                 self.board.note_caller(from);
-                Ok(answer(self.reported(&machine)))
+                Ok(answer(self.reported(&machine).0))
             }
             (Request::PutPayload { generation, .. }, _) if generation != self.board.get().generation => {
                 Err(Refusal::Failed("its member has not joined this store".to_owned()))
             }
             (Request::PutPayload { name, .. }, _) => self.payloads.put(name, rest).await.map(answer),
             (Request::GetPayload(name), _) => Ok([answer(()), self.payloads.get(name).await?].concat()),
-            (Request::Writes, _) => Ok(answer(self.board.get().writes)),
+            (Request::WholeReport { machine }, _) => Ok(answer(self.reported(&machine))),
+            (Request::Health { node, known }, _) => Ok(answer(self.watch.next(node, &known).await)),
             (Request::Pause, _) => {
                 let until = Instant::now() + OUTAGE;
+                self.watch.pause(OUTAGE);
                 self.board.get().pause.send_replace(Some(until));
                 tokio::spawn(async move {
                     sleep(ANSWERED_WITHIN).await;

@@ -135,11 +135,11 @@ impl Member {
             self.directory.discard(Discard::Unused)?; // what a start that failed has left
         }
         self.looks.version = super::version()?;
-        let election = process::election(&self.settings.url, self.me, self.directory.path()).await;
-        self.process = Some(Process::start(self, begin, election)?);
+        let election_ms = self.settings.url.election_ms.unwrap_or(process::ELECTION_MS);
+        self.process = Some(Process::start(self, begin, election_ms)?);
         let generation = self.directory.record().generation;
-        info!(election_ms = election.as_millis(), generation, "etcd is starting");
-        self.board.get().reported.status.election_ms = u64::try_from(election.as_millis()).unwrap_or(u64::MAX);
+        info!(election_ms, generation, "etcd is starting");
+        self.board.get().reported.status.election_ms = election_ms;
         Ok(())
     }
 }

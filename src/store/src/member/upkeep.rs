@@ -124,7 +124,7 @@ impl Upkeep {
         }
         // A witness may be a small host.
         if member.settings.guest_files.is_none() && is_round {
-            hand_over(client, member.me).await;
+            hand_over(client, member.me, &member.unfit_hosts()).await;
         }
         Ok(())
     }
@@ -194,7 +194,7 @@ async fn defragment_one(member: &Member) {
     let Some(at) = large.into_iter().min_by_key(|at| *at == member.me) else {
         return;
     };
-    if at == member.me && hand_over(client, at).await {
+    if at == member.me && hand_over(client, at, &member.unfit_hosts()).await {
         return;
     }
     let request = Message::default();

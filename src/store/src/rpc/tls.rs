@@ -63,6 +63,8 @@ pub(crate) struct Identity {
     authority: CertificateDer<'static>,
     certificate: CertificateDer<'static>,
     key: Vec<u8>,
+    /// It is the same in all processes of a store.
+    pub datagram_key: [u8; 32],
 }
 
 impl Identity {
@@ -100,6 +102,7 @@ impl Identity {
             authority: authority.der().clone(),
             certificate: certificate.map_err(failed)?.der().clone(),
             key: [&PKCS8_PREFIX[..], &secret].concat(),
+            datagram_key: blake3::derive_key("quorate store 1 datagrams", store_key),
         })
     }
 

@@ -48,7 +48,7 @@ impl Lab {
     /// What node `index` knows of the probes.
     pub fn paths(&self, index: usize) -> Vec<PathStatus> {
         let answer = Client::connect(&self.cluster.admin_socket(index)).and_then(Client::whole_status);
-        answer.map(|(_, measured)| measured.paths).unwrap_or_default()
+        answer.map(|status| status.paths).unwrap_or_default()
     }
 
     /// Waits until all nodes serve, and probes reach them.

@@ -12,6 +12,10 @@ use crate::facts::Fact;
 use crate::fake_log::Kind;
 
 impl World {
+    pub fn replica_mut(&mut self, node: NodeId) -> Option<&mut quorate_protocol::replica::Replica> {
+        Some(&mut self.host(node).process.as_mut()?.replica)
+    }
+
     pub(super) fn ask(&mut self, node: NodeId, tag: u64, request: LogRequest) {
         let appends = matches!(request, LogRequest::Append { .. } | LogRequest::Barrier(_));
         let (mono, sessions) = (self.read_clock(node).mono.0, usize::from(self.sessions));

@@ -7,6 +7,7 @@ use quorate_guest::config::Config;
 use quorate_guest::copy::{Copier, Source, holders};
 use quorate_protocol::log::{Entry, Keys};
 use quorate_store::copies::Service;
+use quorate_store::watch::Watch;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
@@ -141,4 +142,12 @@ pub(super) async fn listen_for_metrics(
     let listener = TcpListener::bind(address).await;
     let listener = listener.map_err(io_error(format!("listen on {address} for metrics.listen")))?;
     Ok(Some((listener, statistics.durations.clone())))
+}
+
+/// The monitor of this host's health, unless its member of the built-in store has that.
+pub(super) fn watch(config: &Config, peers: &PeersHandle) -> Result<Option<Watch>, NodeError> {
+    let file = config.state_dir.join(format!("{}.probe", config.cluster.machine));
+    let watch =
+        (!matches!(config.cluster.store, quorate_guest::config::Store::Etcd(_))).then(|| peers.start_watch(file));
+    watch.transpose().map_err(io_error("watch this host's health".into()))
 }

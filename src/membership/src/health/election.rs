@@ -1,0 +1,94 @@
+//! Decides when this host's etcd stands for election without waiting for its timeout.
+//!
+//! etcd has one timeout for a dead leader and for one whose disk pauses, and reads it only at its start. So that one is long, and the hosts
+//! call an election when most voters have lost the leader or find it sick. Raft decides who wins, so a needless call costs only a pause.
+
+use super::vitals::{HostId, Vitals};
+use super::{Fitness, HostHealth, MS};
+
+/// A candidate has so long to win, and so many commits of the slowest voter that it needs. It loses if it lacks an entry.
+const TURN: u64 = 60 * MS;
+const TURN_COMMITS: u64 = 4;
+/// The turns double with each round, so often at most.
+const DOUBLED_MAX: u32 = 5;
+
+/// What a voter's etcd says.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Raft {
+    /// Its own.
+    pub id: u64,
+    /// 0: it knows none.
+    pub leader: u64,
+    /// How many there are.
+    pub voters: usize,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Election {
+    /// When the present round has begun.
+    since: Option<u64>,
+    round: u32,
+    /// This host's turn in it.
+    pub due: Option<u64>,
+    /// From that turn to the end of the round.
+    length: u64,
+}
+
+/// The hosts that are heard and vote, the best leader first.
+fn voters(hosts: &[HostHealth]) -> Vec<(Fitness, &Vitals)> {
+    let mut all = Vec::from_iter(
+        hosts
+            .iter()
+            .filter_map(|host| Some((host.fitness, host.vitals.as_ref()?))),
+    );
+    all.retain(|(_, vitals)| vitals.voter.is_some());
+    all.sort_by_key(|(fitness, vitals)| (*fitness, vitals.is_witness, vitals.host));
+    all
+}
+
+/// Whether this host wants another leader. `is_known`: the present one's host has ever been heard.
+pub(super) fn doubts(raft: Raft, is_known: bool, hosts: &[HostHealth]) -> bool {
+    let voters = voters(hosts);
+    match voters.iter().find(|(_, vitals)| vitals.voter == Some(raft.leader)) {
+        None => is_known || raft.leader == 0,
+        Some((fitness, _)) => {
+            *fitness == Fitness::Sick && voters[0].0 == Fitness::Sound && 2 * (voters.len() - 1) > raft.voters
+        }
+    }
+}
+
+impl Election {
+    /// `raft`: of this host, if it [`doubts`].
+    pub fn review(&mut self, me: HostId, raft: Option<Raft>, hosts: &[HostHealth], now: u64) {
+        let voters = voters(hosts);
+        let is_wanted = |raft: &Raft| {
+            let agrees = |leader: u64| leader == raft.leader || leader == 0 || raft.leader == 0;
+            2 * voters
+                .iter()
+                .filter(|it| it.1.host == me || it.1.doubts.is_some_and(agrees))
+                .count()
+                > raft.voters
+        };
+        let Some((raft, rank)) = raft.filter(is_wanted).zip(voters.iter().position(|it| it.1.host == me)) else {
+            *self = Election::default();
+            return;
+        };
+        let mut commits = Vec::from_iter(voters.iter().map(|it| it.1.commit_us()));
+        commits.sort_unstable();
+        let turn = (TURN + TURN_COMMITS * commits[raft.voters / 2]) << self.round.min(DOUBLED_MAX);
+        // Without a leader, an election may be under way.
+        let since = *self.since.get_or_insert(now + if raft.leader == 0 { turn } else { 0 });
+        let has_leader = voters.iter().any(|it| it.1.voter == Some(raft.leader));
+        self.due = (!has_leader || voters[rank].0 == Fitness::Sound).then_some(since + rank as u64 * turn);
+        self.length = (voters.len() - rank) as u64 * turn;
+    }
+
+    /// Whether it is this host's turn, which then counts as taken.
+    pub fn take_turn(&mut self, now: u64) -> bool {
+        let is_due = self.due.take_if(|due| *due <= now).is_some();
+        if is_due {
+            (self.since, self.round) = (Some(now + self.length), self.round + 1);
+        }
+        is_due
+    }
+}

@@ -1,0 +1,102 @@
+//! What a member does for its host's [`Watch`], and what it concludes from the verdict.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_membership::health::{Ailment, Fitness, MEMBERS_EVERY, Monitor};
+use quorate_membership::{Host, View};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use super::{Member, MemberError, Settings, io_error};
+use crate::etcd::keys::random;
+use crate::etcd::url::Url;
+use crate::rpc::tls::Identity;
+use crate::watch::{Port, Watch, now};
+
+const DIAL_WITHIN: Duration = Duration::from_millis(500);
+const SIZE_EVERY: Duration = Duration::from_secs(10);
+/// A busy disk is faster.
+const WRITE_WITHIN_MS: u32 = 10_000;
+
+pub(super) fn start(
+    settings: &Settings,
+    me: usize,
+    identity: &Identity,
+    directory: &Path,
+) -> Result<Watch, MemberError> {
+    let monitor = Monitor::new(
+        &settings.name,
+        settings.guest_files.is_none(),
+        MEMBERS_EVERY,
+        random()? as u32,
+        now(),
+    );
+    let port = (Port::Own(settings.url.members[me].service()), identity.datagram_key);
+    Watch::start(monitor, &hosts(&settings.url), port, directory.join("probe")).map_err(io_error("watch", directory))
+}
+
+pub(super) fn hosts(url: &Url) -> Vec<Host> {
+    url.members.iter().map(|it| (it.name.clone(), it.service())).collect()
+}
+
+/// Makes large datagrams as long as TCP's packets, which follow jumbo frames and a tunnel's clamped MSS.
+pub(super) async fn size_datagrams(watch: Watch, url: Url) {
+    // TCP's header is so much longer than UDP's.
+    let has_timestamps = std::fs::read("/proc/sys/net/ipv4/tcp_timestamps").is_ok_and(|it| !it.starts_with(b"0"));
+    let more_bytes = if has_timestamps { 24 } else { 12 };
+    loop {
+        for (_, address) in hosts(&url) {
+            if let Some(mss) = dial(address)
+                .await
+                .and_then(|it| socket2::SockRef::from(&it).tcp_mss().ok())
+            {
+                watch.set_large(address, mss as usize + more_bytes);
+            }
+        }
+        sleep(SIZE_EVERY).await;
+    }
+}
+
+async fn dial(address: SocketAddr) -> Option<TcpStream> {
+    timeout(DIAL_WITHIN, TcpStream::connect(address)).await.ok()?.ok()
+}
+
+impl Member {
+    /// See [`Look::is_unhindered`](quorate_membership::Look::is_unhindered). `view` is that of the others.
+    pub(super) async fn is_unhindered(&self, view: &View) -> bool {
+        for (member, host) in self.settings.url.members.iter().zip(self.watch.health().hosts) {
+            let is_well = host.vitals.is_some() && host.risk().is_none();
+            let is_unhindered = match view.at(member.address) {
+                _ if member.name == self.settings.name => is_well && host.fitness != Fitness::Sick,
+                Some(listed) if !listed.is_learner => is_well && dial(member.raft()).await.is_some(),
+                _ => true,
+            };
+            if !is_unhindered {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// A follower's etcd that waits for its disk does not say so.
+    pub(super) fn disk_fault(&self) -> Option<String> {
+        let hangs = |it: &Ailment| matches!(it, Ailment::DiskHangs { ms: WRITE_WITHIN_MS.. });
+        match self.watch.health().hosts[self.me].ailments.iter().any(hangs) {
+            true => Some("its disk hangs".to_owned()),
+            false => self.watch.disk_error().map(|error| format!("its disk fails: {error}")),
+        }
+    }
+
+    /// The hosts that should not get the lead.
+    pub(super) fn unfit_hosts(&self) -> Vec<String> {
+        let unfit = self
+            .watch
+            .health()
+            .hosts
+            .into_iter()
+            .filter(|it| matches!(it.fitness, Fitness::Sick | Fitness::Recovering));
+        unfit.map(|it| it.host).collect()
+    }
+}

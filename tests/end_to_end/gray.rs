@@ -1,0 +1,188 @@
+//! Hosts that fail half-way. The benchmark `gray` has the times.
+
+use std::net::UdpSocket;
+use std::time::Duration;
+
+use harness::lab::busy::BusyGuest;
+use harness::lab::gray::{Fault, Knob, ROLES, Role, SLOWNESS, STALLS, small, start};
+use harness::lab::guests::in_default_guest;
+use harness::lab::lan::nft;
+use harness::lab::{Lab, Setup};
+use harness::shell::sh;
+use quorate::demo::topology::switch::{FLOATING, FLOATING_IPV6};
+use quorate::demo::topology::{PEERS, inside, node, output, peer_address};
+
+use crate::paths::{assert_whole, stream};
+
+/// A thread cannot leave a cluster's namespaces again.
+fn with_lab(test: impl FnOnce(&mut Lab) + Send) {
+    std::thread::scope(|scope| {
+        scope
+            .spawn(|| start(small()).map(|(mut lab, _files)| test(&mut lab)))
+            .join()
+            .unwrap()
+    });
+}
+
+fn assert_recovers(lab: &Lab) {
+    lab.cluster.wait_members().unwrap();
+    lab.wait_answering();
+    lab.assert_digests_equal();
+    assert!((0..3).all(|host| !lab.log(host).contains("anew") && !lab.log(host).contains("takes no call")));
+}
+
+fn table(faults: &[Fault], roles: &[Role], lasts: Duration) {
+    for (fault, role) in faults.iter().flat_map(|fault| roles.iter().map(|role| (*fault, *role))) {
+        with_lab(|lab| {
+            lab.suffer(fault, role, lasts);
+            assert_recovers(lab);
+        });
+    }
+}
+
+fn checked(lab: &Lab, host: usize) -> String {
+    String::from_utf8(
+        output(&node(host), &mut lab.quorate(host, &["check", "--json"]))
+            .unwrap()
+            .stdout,
+    )
+    .unwrap()
+}
+
+#[test]
+fn all_roles_leave_a_host_that_drops_large_packets_or_has_a_slow_disk() {
+    table(&[Fault::DropsLarge, Fault::Fsync(200)], &[Role::All], Duration::ZERO);
+}
+
+#[test]
+#[ignore = "make soak"]
+fn each_role_leaves_a_host_that_stalls() {
+    table(&STALLS, &ROLES, Duration::ZERO);
+}
+
+#[test]
+#[ignore = "make soak"]
+fn each_role_leaves_a_slow_host() {
+    table(&SLOWNESS, &ROLES, Duration::ZERO);
+}
+
+#[test]
+#[ignore = "make soak"]
+fn no_member_gives_its_vote_up_in_two_minutes() {
+    std::thread::scope(|scope| {
+        for fault in [Fault::Cut, Fault::DropsLarge, Fault::Loss(30), Fault::Frozen] {
+            scope.spawn(move || table(&[fault], &[Role::All], Duration::from_secs(120)));
+        }
+    });
+}
+
+#[test]
+#[ignore = "make soak"]
+fn roles_leave_a_sick_host_beside_a_busy_pc() {
+    let guest = BusyGuest::new(1024, &[]);
+    let Some((lab, _files)) = start(guest.setup(3)) else {
+        return;
+    };
+    lab.install_loads();
+    in_default_guest("busybox nc -ll -p 7 -e /bin/cat >/dev/null 2>&1 </dev/null & load store 300 10000");
+    for fault in STALLS.into_iter().chain(SLOWNESS) {
+        lab.suffer(fault, Role::All, Duration::ZERO);
+        assert_recovers(&lab);
+    }
+}
+
+#[test]
+#[ignore = "make soak"]
+fn a_slow_or_far_voter_carries_a_failover_and_one_that_could_not_counts_against_it() {
+    for fault in [Fault::Fsync(200), Fault::Far(80)] {
+        with_lab(|lab| println!("{fault:?}: {:?}", lab.lose_beside_voter(fault)));
+    }
+    with_lab(|lab| {
+        let slow = lab.cast(Role::Follower);
+        lab.with_fault(slow, Fault::Fsync(500), || {
+            for host in 0..3 {
+                lab.wait("the verdict", || {
+                    lab.json(host, "status")["tolerance"]["may_fail"] == serde_json::json!([node(slow)])
+                });
+                assert!(checked(lab, host).contains("too long for a failover"));
+            }
+            let drained = lab.quorate((slow + 1) % 3, &["node", "drain"]).output().unwrap();
+            assert!(String::from_utf8_lossy(&drained.stderr).contains("do not stop this host"));
+        });
+    });
+}
+
+#[test]
+fn a_wrong_clock_and_a_rival_for_the_address_are_named_and_the_time_stays() {
+    with_lab(|lab| {
+        let wrong = lab.sequencer();
+        lab.turn_knob(wrong, Knob::AheadS, 8 * 365 * 86_400);
+        sh(&format!("ip -n {PEERS} addr add {FLOATING}/24 dev br0"));
+        let other = (wrong + 1) % 3;
+        lab.wait("the rival", || {
+            lab.prints(other, &["status"]).contains("claims it, too")
+        });
+        assert!(checked(lab, other).contains(&format!("clock on {}", node(wrong))));
+        assert!(!lab.names(wrong, other, "clock"));
+        let told = output(
+            &node(other),
+            &mut lab.quorate(other, &["log", "tail", "-n", "2000", "--json"]),
+        )
+        .unwrap();
+        assert!(told.status.success());
+        for before in String::from_utf8_lossy(&told.stdout).rsplit(" ns ahead").skip(1) {
+            let ahead_ns: i64 = before.rsplit(' ').next().unwrap().parse().unwrap();
+            assert!(ahead_ns.abs() < 60_000_000_000, "{ahead_ns}");
+        }
+    });
+}
+
+#[test]
+#[ignore = "make soak"]
+fn a_host_with_a_strict_rp_filter_takes_the_packets_that_another_one_sends_for_the_guest() {
+    let Some(lab) = Lab::start(&small()) else { return };
+    let _services = lab.start_lan_services();
+    sh(&format!(
+        "ip netns exec {} sysctl -qw net.ipv4.conf.all.rp_filter=1; ip -n {PEERS} addr add {FLOATING}/32 dev lo",
+        node(0)
+    ));
+    sh(&format!(
+        "ip netns exec {PEERS} sysctl -qw net.ipv4.conf.all.arp_announce=2 net.ipv4.conf.all.arp_ignore=1"
+    ));
+    let server = inside(&node(0), || UdpSocket::bind((peer_address(0), 53))).unwrap();
+    let speaker = inside(PEERS, || UdpSocket::bind((FLOATING, 0))).unwrap();
+    server.set_nonblocking(true).unwrap();
+    lab.wait("the query", || {
+        speaker.send_to(b"?", server.local_addr().unwrap()).is_ok() && server.recv(&mut [0]).is_ok()
+    });
+}
+
+#[test]
+#[ignore = "make soak"]
+fn a_guest_with_only_ipv6_is_probed_and_drilled() {
+    let network_extra = small().network_extra.replace(&FLOATING.to_string(), "192.0.0.8").leak();
+    let Some(lab) = Lab::start_nodes(&Setup {
+        network_extra,
+        ..small()
+    }) else {
+        return;
+    };
+    lab.wait_answering_at((FLOATING_IPV6, 80).into());
+    lab.wait_reached();
+    let conversation = stream((FLOATING_IPV6, 7).into());
+    lab.wait("a drill", || {
+        output(&node(0), &mut lab.quorate(0, &["drill"]))
+            .unwrap()
+            .status
+            .success()
+    });
+    let speaker = lab.speaker();
+    let rule = format!("oifname \"p{speaker}\" ip6 daddr {FLOATING_IPV6} drop;");
+    nft(
+        PEERS,
+        &format!("table bridge cut {{ chain cut {{ type filter hook forward priority 0; {rule} }}; }}"),
+    );
+    lab.goes_on(&conversation);
+    assert_ne!(lab.speaker(), speaker);
+    assert_whole(conversation);
+}

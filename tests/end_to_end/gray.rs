@@ -58,6 +58,8 @@ fn all_roles_leave_a_host_that_drops_large_packets_or_has_a_slow_disk() {
 #[ignore = "make soak"]
 fn each_role_leaves_a_host_that_stalls() {
     table(&STALLS, &ROLES, Duration::ZERO);
+    table(&[Fault::Mute, Fault::Flaps], &[Role::All], Duration::from_secs(5));
+    table(&[Fault::EtcdHangs], &[Role::Leader], Duration::ZERO);
 }
 
 #[test]
@@ -94,8 +96,19 @@ fn roles_leave_a_sick_host_beside_a_busy_pc() {
 #[test]
 #[ignore = "make soak"]
 fn a_slow_or_far_voter_carries_a_failover_and_one_that_could_not_counts_against_it() {
-    for fault in [Fault::Fsync(200), Fault::Far(80)] {
-        with_lab(|lab| println!("{fault:?}: {:?}", lab.lose_beside_voter(fault)));
+    for fault in [Fault::Fsync(200), Fault::Far(80), Fault::SdCard] {
+        with_lab(|lab| {
+            let survivor = (lab.cast(Role::All) + 2) % 3;
+            println!("{fault:?}: {:?}", lab.lose_beside_voter(fault));
+            let log = lab.log(survivor);
+            assert!(
+                !log.split_once("becomes the ARP speaker")
+                    .unwrap()
+                    .1
+                    .contains("log not confirmed"),
+                "{log}"
+            );
+        });
     }
     with_lab(|lab| {
         let slow = lab.cast(Role::Follower);

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use quorate_membership::health::{Datagram, Fitness, HostHealth, MEMBERS_EVERY, Monitor, NodeVitals, Raft, host_id};
+use quorate_membership::health::{
+    Datagram, Fitness, HostHealth, MEMBERS_EVERY, Monitor, NodeVitals, Raft, host_id, slack,
+};
 use quorate_protocol::log::NodeId;
 use quorate_protocol::replica::Fitnesses;
 
-use crate::adversary::settled;
-use crate::dice::MS;
+use crate::adversary::settle;
+use crate::dice::{MS, US};
 use crate::partial::run;
-use crate::world::World;
+use crate::world::{Mutation, World};
 
 /// What is wrong with a host. Numbers are milliseconds, or percent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +73,10 @@ pub fn node(host: usize) -> NodeId {
 impl Monitors {
     /// One host has all roles.
     pub fn new(seed: u64, count: u16, flaw: Flaw) -> Monitors {
-        let world = settled(seed, count);
+        let mut world = World::new(seed, count, Mutation::None, true);
+        world.log.latency_ns = 600 * US;
+        world.set_clocks_right();
+        settle(&mut world);
         let host = |_| Host {
             fault: Fault::None,
             monitor: None,
@@ -90,7 +95,7 @@ impl Monitors {
             flaw,
             under_way: BTreeMap::new(),
         };
-        all.world.set_clocks_right();
+
         (0..count).for_each(|at| all.start(at.into()));
         all.run(3000);
         all
@@ -249,6 +254,7 @@ impl Monitors {
             sick: those(Fitness::Sick),
             sound: those(Fitness::Sound),
             hangs: self.verdict(at)[at].hangs(),
+            slack_ns: 1000 * slack(self.verdict(at)),
         };
         let clocks = self.hosts[at].monitor.iter().flat_map(|it| &it.health().clocks);
         let (clocks, now) = (

@@ -290,7 +290,7 @@ impl<'a> Change<'a> {
             .judge(&proposed, &changed.changes)
             .and_then(|()| self.adopt(Index(proposed.since), ends));
         let is_open = || self.is_open(proposed.since);
-// The first failure is the one to tell.
+        // The first failure is the one to tell.
         if adopted.is_err() && is_open() && self.order(Step::Cancel).is_ok() {
             poll(REPEAT_AFTER, || (!is_open()).then_some(()));
         }
@@ -298,10 +298,11 @@ impl<'a> Change<'a> {
         Ok(())
     }
 
-/// Whether the proposal of entry `since` is still being checked.
-fn is_open(&self, since: u64) -> bool {
-self.status().is_ok_and(|status| status.upgrade.trial.is_some_and(|now| now.since == since))
-}
+    /// Whether the proposal of entry `since` is still being checked.
+    fn is_open(&self, since: u64) -> bool {
+        self.status()
+            .is_ok_and(|status| status.upgrade.trial.is_some_and(|now| now.since == since))
+    }
 
     /// Whether this host's settings say that its node is removed; `None`: the node is reached through `--socket`.
     fn is_own_removed(&self) -> Option<bool> {
@@ -321,8 +322,16 @@ self.status().is_ok_and(|status| status.upgrade.trial.is_some_and(|now| now.sinc
         let signer = self.arguments.operator.signer(&self.socket)?;
         let order = signer.map(|mut signer| signer.sign(Act::Upgrade(step.clone())));
         // A node ends its main loop at the cutover, and may do so before it has answered.
-        let adopts = if let Step::Adopt { since } = step { Some(since) } else { None };
-let is_unchanged = || Client::connect(&self.socket).and_then(Client::settings).is_ok_and(|now| now.revision == self.entry);
+        let adopts = if let Step::Adopt { since } = step {
+            Some(since)
+        } else {
+            None
+        };
+        let is_unchanged = || {
+            Client::connect(&self.socket)
+                .and_then(Client::settings)
+                .is_ok_and(|now| now.revision == self.entry)
+        };
         Client::connect(&self.socket)?
             .upgrade(step, order)
             .or_else(|error| match error {

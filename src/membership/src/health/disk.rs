@@ -57,6 +57,9 @@ impl DiskGauge {
         // They reach back beyond that time, and one alone proves nothing.
         let last = all.get(..=count.max(1)).unwrap_or_default();
         let (least_us, most_us) = (last.iter().copied().min(), last.iter().copied().fold(newest, u32::max));
+        // The present one takes at least as long as so far.
+        let with_present = all.get(..=count).map(|it| it.iter().copied().fold(so_far, u32::min));
+        let least_us = least_us.max(with_present);
         all.sort_unstable();
         let usual_us = all.get(all.len().saturating_sub(1) / 2).copied().unwrap_or(0);
         Disk {

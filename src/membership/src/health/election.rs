@@ -11,6 +11,9 @@ const TURN: u64 = 60 * MS;
 const TURN_COMMITS: u64 = 4;
 /// The turns double with each round, so often at most.
 const DOUBLED_MAX: u32 = 5;
+/// From one question to the answer to the next, each of which waits for the commit before it.
+const SLACK_COMMITS: u64 = 4;
+const SLACK_MAX: u64 = 4000 * MS;
 
 /// What a voter's etcd says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,15 +49,37 @@ fn voters(hosts: &[HostHealth]) -> Vec<(Fitness, &Vitals)> {
     all
 }
 
-/// Whether this host wants another leader. `is_known`: the present one's host has ever been heard.
-pub(super) fn doubts(raft: Raft, is_known: bool, hosts: &[HostHealth]) -> bool {
-    let voters = voters(hosts);
-    match voters.iter().find(|(_, vitals)| vitals.voter == Some(raft.leader)) {
-        None => is_known || raft.leader == 0,
-        Some((fitness, _)) => {
-            *fitness == Fitness::Sick && voters[0].0 == Fitness::Sound && 2 * (voters.len() - 1) > raft.voters
-        }
-    }
+/// `None`: its host is not heard.
+pub(super) fn leader(raft: Raft, hosts: &[HostHealth]) -> Option<&HostHealth> {
+    hosts
+        .iter()
+        .find(|host| host.vitals.as_ref().is_some_and(|it| it.voter == Some(raft.leader)))
+}
+
+/// Whether this host wants another leader. `is_known`: the present one's host has ever been heard. `is_spared`: it may be slow.
+pub(super) fn doubts(raft: Raft, is_known: bool, is_spared: bool, hosts: &[HostHealth]) -> bool {
+    let Some(leader) = leader(raft, hosts) else {
+        return is_known || raft.leader == 0;
+    };
+    let (voters, is_unfit) = (
+        voters(hosts),
+        leader.stalls() || leader.fitness == Fitness::Sick && !is_spared,
+    );
+    is_unfit && voters[0].0 == Fitness::Sound && 2 * (voters.len() - 1) > raft.voters
+}
+
+/// How much longer than usual a node waits for the store, by the slowest voter that a commit needs now. It is 0 if no majority is heard.
+#[must_use]
+pub fn slack(hosts: &[HostHealth]) -> u64 {
+    let mut waits = Vec::from_iter(
+        voters(hosts)
+            .iter()
+            .map(|it| it.1.commit_us().max(it.1.disk.most_us.into())),
+    );
+    waits.sort_unstable();
+    waits
+        .get(hosts.len() / 2)
+        .map_or(0, |wait| SLACK_MAX.min(SLACK_COMMITS * wait))
 }
 
 impl Election {

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 pub use ailment::{Ailment, Part};
 pub use disk::DiskGauge;
-pub use election::Raft;
+pub use election::{Raft, slack};
 pub use monitor::{MEMBERS_EVERY, Monitor, NODES_EVERY};
 pub use peer::Datagram;
 pub use vitals::{Disk, HostId, Link, Losses, NodeVitals, Vitals, Writes, host_id};
@@ -57,7 +57,7 @@ pub struct HostHealth {
 pub enum Fitness {
     /// It is no worse than most hosts.
     Sound,
-    /// It was sick a moment ago. It keeps its roles, and relieves no other host.
+    /// It was sick a moment ago. It keeps its roles, and relieves no other host. While one [stalls](HostHealth::stalls), none counts as this.
     Recovering,
     /// It is clearly worse than most hosts, so its roles leave.
     Sick,
@@ -87,6 +87,18 @@ impl HostHealth {
         let node = &self.vitals.as_ref().filter(|it| !it.is_witness)?.node;
         let state = node.as_ref().map_or(Some("lost"), |node| node.unready.as_deref());
         Some(state.map_or(Ok(()), |state| Err(format!("its node is {state}"))))
+    }
+
+    /// Whether a role on it would stop the guest, and not only slow it down.
+    #[must_use]
+    pub fn stalls(&self) -> bool {
+        let stalls = |it: &Ailment| {
+            matches!(
+                it,
+                Ailment::DiskHangs { .. } | Ailment::DropsLarge { .. } | Ailment::Deaf | Ailment::Cut { .. }
+            )
+        };
+        self.fitness == Fitness::Sick && self.ailments.iter().any(stalls)
     }
 
     /// Whether its node may be waiting for its disk, while other hosts have theirs.

@@ -23,6 +23,9 @@ const ALERT_DATAGRAMS: u64 = 4;
 const RECOVERS_FOR: u64 = 10 * SECOND;
 /// The hosts that run have been heard by then.
 const HEARD_WITHIN: u64 = SECOND;
+/// A verdict on slowness can be so old, so a leader keeps its role for as long, unless it stalls.
+const LEADS_FOR: u64 = 2 * SECOND;
+const EXCUSES_US: u32 = 100_000;
 /// What the node has said counts for so long.
 const NODE_COUNTS: u64 = 3 * SECOND;
 
@@ -48,6 +51,8 @@ pub struct Monitor {
     spells: BTreeMap<HostId, (Option<u64>, u64)>,
     health: Health,
     raft: Option<Raft>,
+    /// When a leader has got its role although it was sick.
+    led_sick_at: Option<u64>,
     election: Election,
 }
 
@@ -80,6 +85,7 @@ impl Monitor {
             spells: BTreeMap::new(),
             health: Health::default(),
             raft: None,
+            led_sick_at: None,
             election: Election::default(),
         }
     }
@@ -120,9 +126,20 @@ impl Monitor {
     pub fn note_raft(&mut self, raft: Option<Raft>, now: u64) {
         if raft.is_some_and(|new| new.leader != 0 && Some(new) != self.raft) {
             self.election = Election::default();
+            let leader = raft.and_then(|raft| election::leader(raft, &self.health.hosts));
+            self.led_sick_at = leader
+                .filter(|it| it.fitness == Fitness::Sick && !it.stalls())
+                .map(|_| now);
         }
         self.raft = raft;
         self.review_election(now);
+    }
+
+    /// This host's etcd has not answered in time. It hangs, unless the disk or the processor explains that.
+    pub fn note_silent_raft(&mut self, now: u64) {
+        if self.disk.read(now).most_us.max(self.lateness.most(now)) < EXCUSES_US {
+            self.note_raft(None, now);
+        }
     }
 
     /// Whether it wants another leader. The caller then asks etcd often.
@@ -299,12 +316,21 @@ impl Monitor {
             }
         };
         self.health.hosts = named().map(host).collect();
+        if self.health.hosts.iter().any(HostHealth::stalls) {
+            let recovering = self
+                .health
+                .hosts
+                .iter_mut()
+                .filter(|it| it.fitness == Fitness::Recovering);
+            recovering.for_each(|it| it.fitness = Fitness::Sound);
+        }
     }
 
     fn doubted(&self) -> Option<Raft> {
+        let is_spared = self.led_sick_at.is_some_and(|at| self.reviewed_at < at + LEADS_FOR);
         let is_known = |leader| self.peers.values().any(|peer| peer.voter == Some(leader));
         self.raft
-            .filter(|raft| election::doubts(*raft, is_known(raft.leader), &self.health.hosts))
+            .filter(|raft| election::doubts(*raft, is_known(raft.leader), is_spared, &self.health.hosts))
     }
 
     fn review_election(&mut self, now: u64) {

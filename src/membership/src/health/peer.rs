@@ -7,8 +7,8 @@ use super::vitals::{HostId, Link, Vitals};
 use super::window::Window;
 use super::{MS, SECOND};
 
-/// So many datagrams of full size in a row are not lost by chance.
-const LARGE_LOST: u64 = 8;
+/// So many datagrams of full size in a row are not lost by chance, while all short ones arrive.
+const LARGE_LOST: u64 = 4;
 /// See [`Losses`](super::Losses).
 const RUN_MAX: u64 = 3;
 /// A host that was held up for no longer than this may be silent for twice as long during the next minute.
@@ -74,7 +74,8 @@ impl Peer {
                     1 => self.learn(now),
                     step => {
                         self.losses.add(now, (step - 1).min(RUN_MAX));
-                        if self.is_silent(now, limit) {
+                        let large = datagram.counts[1].saturating_sub(last.counts[1] + u64::from(datagram.is_large));
+                        if step - 1 > large {
                             self.large_count = datagram.counts[1];
                         }
                     }

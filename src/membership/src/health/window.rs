@@ -30,6 +30,10 @@ impl Window {
             .map(|it| it.1)
     }
 
+    pub fn most(&self, now: u64) -> u32 {
+        self.within(SHORT, now).max().unwrap_or(0)
+    }
+
     pub fn upper_quartile(&self, now: u64) -> u32 {
         let mut values = Vec::from_iter(self.within(SHORT, now));
         match values.len() {

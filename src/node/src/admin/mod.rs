@@ -180,5 +180,3 @@ impl AdminError {
         matches!(self, AdminError::Refused(why) if why.starts_with(UNKNOWN_REQUEST))
     }
 }
-
-

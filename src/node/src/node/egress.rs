@@ -41,6 +41,7 @@ pub struct Gate {
     ready: AtomicBool,
     confirmed_at: AtomicU64,
     confirm_max_ns: u64,
+    slack_ns: AtomicU64,
 }
 
 impl Gate {
@@ -50,6 +51,7 @@ impl Gate {
         Gate {
             ready: AtomicBool::new(false),
             confirmed_at: AtomicU64::new(0),
+            slack_ns: AtomicU64::new(0),
             confirm_max_ns: u64::try_from(confirm_max.as_nanos()).unwrap_or(u64::MAX),
         }
     }
@@ -64,11 +66,19 @@ impl Gate {
         self.confirmed_at.fetch_max(started, Ordering::AcqRel);
     }
 
+    /// A confirmation counts for so much longer.
+    pub(super) fn set_slack(&self, ns: u64) {
+        self.slack_ns.store(ns, Ordering::Release);
+    }
+
     /// Whether outputs may leave at `now` (ns).
     #[must_use]
     pub fn open(&self, now: u64) -> bool {
         self.ready.load(Ordering::Acquire)
-            && now.saturating_sub(self.confirmed_at.load(Ordering::Acquire)) <= self.confirm_max_ns
+            && now.saturating_sub(self.confirmed_at.load(Ordering::Acquire))
+                <= self
+                    .confirm_max_ns
+                    .saturating_add(self.slack_ns.load(Ordering::Acquire))
     }
 }
 

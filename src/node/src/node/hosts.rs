@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::BoxFuture;
 use quorate_guest::config::Config;
 use quorate_host::clock;
-use quorate_membership::health::{Fitness, HostHealth, NodeVitals};
+use quorate_membership::health::{Fitness, HostHealth, NodeVitals, slack};
 use quorate_protocol::log::Log;
 use quorate_protocol::replica::{Fitnesses, Mono, Now};
 use quorate_store::AnyLog;
@@ -110,7 +110,9 @@ impl<L: Log> Node<L> {
             sick: those(Fitness::Sick),
             sound: those(Fitness::Sound),
             hangs: self.own_health().is_some_and(HostHealth::hangs),
+            slack_ns: 1000 * slack(&self.hosts.health),
         };
+        self.gate.set_slack(fitnesses.slack_ns);
         self.replica.note_fitnesses(fitnesses);
         self.hosts.ask(self.vitals(), known);
     }

@@ -130,7 +130,7 @@ impl<L: Log> Node<L> {
 
     /// Tells the edges and the responder at once when this changes: clients wait for the announcement.
     pub(super) fn look_at_speaker(&mut self) {
-        let is_speaker = self.speaker() == Some(self.me);
+        let is_speaker = self.speaker() == Some(self.me) && !self.replica.is_relieved();
         let speaks = is_speaker && (self.health.carrier || self.drain.still_serves());
         self.edges.set_speaker(is_speaker, self.admin.has_responder());
         if self.admin.speaking.borrow().speaks != speaks {

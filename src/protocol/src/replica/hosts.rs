@@ -3,13 +3,27 @@
 use super::failure_detector::Fitnesses;
 use super::real_time::RealTime;
 use super::roles::RoleState;
-use super::{Now, Replica};
+use super::{Now, Replica, confirmation};
 
 #[doc(hidden)]
 impl Replica {
     /// The newest verdict.
     pub fn note_fitnesses(&mut self, fitnesses: Fitnesses) {
         self.peers.fitnesses = fitnesses;
+    }
+
+    pub(super) fn confirm_limit_ns(&self) -> u64 {
+        confirmation::limit_ns(&self.settings, &self.role_state) + self.peers.fitnesses.slack_ns
+    }
+
+    /// Whether this node is sick, and knows of a later term whose entries it lacks. It must then leave the clients to that term's speaker.
+    #[must_use]
+    pub fn is_relieved(&self) -> bool {
+        self.peers.fitnesses.sick.contains(&self.settings.me)
+            && self
+                .holder
+                .newest()
+                .is_some_and(|(_, node)| node != self.settings.me && Some(node) != self.cluster_state().leader())
     }
 
     /// From now on it ignores the wall clock of [`Now`]. `clocks` are real time less monotonic time, in nanoseconds: the majority's, or

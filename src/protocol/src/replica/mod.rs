@@ -511,8 +511,7 @@ impl Replica {
 
     /// Whether the store showed lately that this node knows the whole log.
     fn is_confirmed(&self) -> bool {
-        let limit_ns = confirmation::limit_ns(&self.settings, &self.role_state);
-        self.confirmation.is_within(limit_ns, self.now.mono)
+        self.confirmation.is_within(self.confirm_limit_ns(), self.now.mono)
     }
 
     fn announce_readiness(&mut self, actions: &mut Vec<Action>) {
@@ -527,8 +526,7 @@ impl Replica {
         let is_current = self.kept.is_current(is_outrun, self.confirmation.at(), now);
         let is_caught_up = self.follower.caught_up(now, lag_ns_max, is_confirmed && is_current);
         if is_confirmed && let Some(at) = self.confirmation.at() {
-            self.schedule
-                .wake(at + confirmation::limit_ns(&self.settings, &self.role_state) + 1);
+            self.schedule.wake(at + self.confirm_limit_ns() + 1);
         }
         if is_caught_up && let Some(at) = self.follower.late_at(lag_ns_max) {
             self.schedule.wake(at);

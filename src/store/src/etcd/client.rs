@@ -30,6 +30,8 @@ const PAUSE: Duration = Duration::from_millis(20);
 const PROBE_WITHIN: Duration = Duration::from_secs(2);
 /// A request is repeated after this time although the leader is the same: a follower may have lost it. The time doubles.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
+/// A leader is new for so long.
+const NEW_FOR: Duration = Duration::from_secs(1);
 /// A member is asked for the rank of its store no more often.
 const RANK_EVERY: Duration = Duration::from_secs(1);
 /// Added to a URL before a member's name, it makes the client act for that member.
@@ -77,6 +79,8 @@ struct Shared {
     nearest: Vec<usize>,
     probes: Vec<Mutex<Probe>>,
     target: watch::Sender<Option<Target>>,
+    /// When the term has last risen.
+    elected_at: watch::Sender<Option<Instant>>,
 }
 
 impl Client {
@@ -102,6 +106,7 @@ impl Client {
             services: members.iter().map(|it| Channel::new(it.service(), &tls)).collect(),
             probes: members.iter().map(|_| Mutex::new(probe())).collect(),
             target: watch::Sender::new(None),
+            elected_at: watch::Sender::new(None),
             nearest,
             own,
             url,
@@ -158,6 +163,12 @@ impl Client {
     /// Runs `txn`, perhaps more than once.
     pub(crate) async fn txn(&self, txn: &Txn, time_limit: Duration) -> Result<Outcome, LogError> {
         Outcome::of(&self.call(TXN, txn.message(), time_limit).await?).map_err(unavailable)
+    }
+
+    /// Returns when there has just been an election.
+    pub(super) async fn newly_led(&self) {
+        let is_new = |at: &Option<Instant>| at.is_some_and(|at| at.elapsed() < NEW_FOR);
+        let _ = self.0.elected_at.subscribe().wait_for(is_new).await; // it owns the sender
     }
 
     /// The member that has answered last, if any has.
@@ -289,6 +300,9 @@ impl Client {
                 (Some(found), _) if Some(rank(found)) > before.map(rank) => *target = Some(found),
                 (None, Some(target)) if target.member == member => target.standing = Standing::Silent,
                 _ => {}
+            }
+            if before.zip(*target).is_some_and(|(old, new)| new.term > old.term) {
+                self.0.elected_at.send_replace(Some(Instant::now()));
             }
             target.map(place) != before.map(place)
         });

@@ -89,11 +89,13 @@ impl Etcd {
         };
         let (meta, pieces) = cut(&row, if ahead == 0 { row.index } else { base });
         let mut known = self.counted().covers(base);
-        for _ in 0..ATTEMPTS {
+        for attempt in 0..ATTEMPTS {
+            let guess = is_barrier && attempt == 0;
             let (marker, revision) = match known.take() {
                 Some(marker) => (marker, 0),
-                None => match self.look(&row, base, is_barrier).await? {
+                None => match self.look(&row, base, is_barrier, guess).await? {
                     (marker, Ok(revision)) => (marker, revision),
+                    (_, Err(_)) if guess => continue,
                     (_, Err(appended)) => return Ok(appended),
                 },
             };
@@ -144,12 +146,13 @@ impl Etcd {
         row: &Row,
         base: Index,
         is_barrier: bool,
+        guess: bool,
     ) -> Result<(Marker, Result<u64, Appended>), LogError> {
         let reads = |txn| {
             let txn = Extent::reads(txn, &self.keys).get(&self.keys.row(base));
             txn.get(&self.keys.row(row.index)).get(FULL)
         };
-        let (marker, mut found) = self.read(reads).await?;
+        let (marker, mut found) = self.read_or_guess(guess, reads).await?;
         let extent = Extent::of(marker, &mut found)?;
         let is_in_log = extent.head.is_some_and(|head| base <= head.index) && row.index >= extent.floor;
         let of_base = found

@@ -138,7 +138,24 @@ impl Etcd {
 
     /// Reads the machine's marker, and at the same moment what `reads` adds.
     pub(crate) async fn read(&self, reads: impl FnOnce(Txn) -> Txn) -> Result<(Marker, Outcome), LogError> {
-        self.marked(self.run(&reads(Txn::default().get(&self.keys.marker))).await?)
+        let txn = reads(Txn::default().get(&self.keys.marker));
+        // A read that reaches a leader of etcd 3.4 before its first commit holds up all reads for half a second, but no write.
+        let as_write = async {
+            self.client.newly_led().await;
+            self.run(&txn.clone().delete(&self.keys.named("nothing"), "")).await
+        };
+        tokio::select! {
+        found = self.run(&txn) => self.marked(found?),
+        Ok(found) = Box::pin(as_write) => self.marked(found),
+        }
+    }
+
+    /// The same. A `guess` needs no round trip to a majority, and may be old, so it can only prepare a write that compares.
+    async fn read_or_guess(&self, guess: bool, reads: impl Fn(Txn) -> Txn) -> Result<(Marker, Outcome), LogError> {
+        if guess && let Ok(found) = self.marked(self.run(&reads(Txn::local(true).get(&self.keys.marker))).await?) {
+            return Ok(found);
+        }
+        self.read(reads).await
     }
 
     fn marked(&self, mut outcome: Outcome) -> Result<(Marker, Outcome), LogError> {
@@ -167,8 +184,8 @@ impl Etcd {
         T: Default + Serialize + DeserializeOwned,
     {
         let (until, mut tried) = (Instant::now() + self.time_limit, None);
-        while Instant::now() < until {
-            let (marker, mut found) = self.read(|txn| txn.get(key)).await?;
+        for attempt in (0_u32..).take_while(|_| Instant::now() < until) {
+            let (marker, mut found) = self.read_or_guess(attempt == 0, |txn| txn.get(key)).await?;
             let pair = found.one();
             let (mut value, writer) = pair.as_ref().map(decode::<(T, u64)>).transpose()?.unwrap_or_default();
             // A transaction that was sent twice fails the second time.
@@ -177,8 +194,10 @@ impl Etcd {
             }
             let revision = pair.map_or(0, |pair| pair.revision);
             let (result, txn) = change(&mut value, self.unless_cleared(marker).if_revision(key, revision));
-            let (Some(txn), own) = (txn, keys::random()?) else {
-                return Ok(result);
+            let (txn, own) = match txn {
+                Some(txn) => (txn, keys::random()?),
+                None if attempt == 0 => continue,
+                None => return Ok(result),
             };
             if self.run(&txn.put(key, encode(&(value, own)))).await?.succeeded {
                 return Ok(result);

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_membership::health::Raft;
+use quorate_membership::health::{Monitor, Raft};
 use rustls::ClientConfig;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -22,6 +22,7 @@ use crate::watch::Watch;
 
 /// While the leader is in doubt. The pause grows with a twentieth of that time.
 const ASK_EVERY: Duration = Duration::from_millis(5);
+const ANSWER_WITHIN: Duration = Duration::from_millis(600);
 const SENT_WITHIN: Duration = Duration::from_secs(1);
 /// In `raftpb.MessageType`.
 const TIMEOUT_NOW: u64 = 14;
@@ -30,7 +31,11 @@ pub(super) async fn run(watch: Watch, board: Board, (client, me): (Client, usize
     Arc::make_mut(&mut tls).alpn_protocols.clear();
     let (mut changes, mut content_at) = (watch.changes(), Instant::now());
     loop {
-        if let Ok(status) = client.status_at(me).await {
+        let asked = timeout(ANSWER_WITHIN, client.status_at(me)).await;
+        if asked.is_err() {
+            watch.with(Monitor::note_silent_raft);
+        }
+        if let Ok(Ok(status)) = asked {
             let raft = Raft {
                 id: status.origin.member,
                 leader: status.leader,

@@ -22,8 +22,8 @@ use crate::etcd::quorum::raft_url;
 
 /// Names another etcd than the one on `PATH`.
 const PROGRAM: &str = "QUORATE_ETCD";
-/// etcd's default. It outlasts a disk's pauses, and a failover does not wait for it: see `election`.
-pub(super) const ELECTION_MS: u64 = 1000;
+/// It outlasts an SD card's pauses, and a failover does not wait for it: see `election`.
+pub(super) const ELECTION_MS: u64 = 2000;
 /// A member of release 0.3.0 has a timeout of 150 ms. etcd needs five heartbeats in its own.
 const HEARTBEAT_MS: u64 = 100;
 /// etcd would wait for its clients' watches to end.

@@ -11,7 +11,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use quorate::admin::{Client, WholeStatus, word};
 use quorate::demo::client::{Conversation, Pace, Transcript};
-use quorate::demo::topology::switch::FLOATING;
+use quorate::demo::topology::switch::{FLOATING, set_silent};
 use quorate::demo::topology::{PEERS, UPLINK, inside, node};
 use quorate::store::etcd::status::MemberState;
 use tempfile::TempDir;
@@ -26,6 +26,8 @@ pub enum Fault {
     Fsync(i64),
     /// An fsync takes 5 ms, and pauses for 300 ms every few seconds.
     Ssd,
+    /// An fsync takes 50 ms, and pauses for 1.5 s.
+    SdCard,
     /// No write returns.
     Frozen,
     /// The host runs for a fifth of the time.
@@ -35,6 +37,13 @@ pub enum Fault {
     ClientLoss(u8),
     DropsLarge,
     Deaf,
+    Mute,
+    /// Its link is gone for half a second in two.
+    Flaps,
+    /// Its link carries less than the client sends.
+    Narrow,
+    /// Its etcd stands still, and its member does not.
+    EtcdHangs,
     /// From the next host.
     Cut,
     Far(u64),
@@ -50,7 +59,8 @@ pub enum Role {
 }
 
 pub const STALLS: [Fault; 4] = [Fault::Frozen, Fault::DropsLarge, Fault::Deaf, Fault::Cut];
-pub const SLOWNESS: [Fault; 6] = [
+pub const SLOWNESS: [Fault; 7] = [
+    Fault::Narrow,
     Fault::Fsync(50),
     Fault::Fsync(500),
     Fault::Processor,
@@ -170,16 +180,20 @@ impl Lab {
         sleep(lasts.min(COMPARED_MAX));
         let (struck_at, others) = (Instant::now(), [(sick + 1) % 3, (sick + 2) % 3]);
         let part = match fault {
-            Fault::Fsync(_) | Fault::Ssd | Fault::Frozen => "disk",
-            Fault::Processor => "processor",
-            _ => "link",
+            Fault::Fsync(_) | Fault::Ssd | Fault::SdCard | Fault::Frozen => Some("disk"),
+            Fault::Processor => Some("processor"),
+            // These look like a host or a member that is gone.
+            Fault::Mute | Fault::Flaps | Fault::EtcdHangs => None,
+            _ => Some("link"),
         };
         let is_other = |name: &Option<String>| others.iter().any(|it| *name == Some(node(*it)));
         let has_left = || {
             self.whole_status(others[1])
                 .is_some_and(|it| is_other(&it.sequencer) && is_other(&it.speaker))
                 && others.iter().any(|it| self.leads(*it))
-                && others.iter().all(|by| self.names(*by, sick, part))
+                && others
+                    .iter()
+                    .all(|by| part.is_none_or(|part| self.names(*by, sick, part)))
         };
         let (left_at, healed_at) = self.with_fault(sick, fault, || {
             self.wait(&format!("the roles to leave {} for {fault:?}", node(sick)), has_left);
@@ -237,26 +251,37 @@ impl Lab {
         match fault {
             Fault::Fsync(ms) => self.turn_knob(host, Knob::SyncMs, ms),
             Fault::Frozen => self.turn_knob(host, Knob::Stall, 2),
-            Fault::Ssd => {
-                self.turn_knob(host, Knob::SyncMs, 5);
-                while lasts(3000 + 1100 * host as u64) {
-                    self.turn_knob(host, Knob::Stall, 1);
-                    lasts(300);
-                    self.turn_knob(host, Knob::Stall, 0);
-                }
-            }
+            Fault::Ssd => self.pause_disk(host, [5, 300], &lasts),
+            Fault::SdCard => self.pause_disk(host, [50, 1500], &lasts),
             Fault::Processor => {
-                let pids = printed(&format!("ip netns pids {}", node(host)));
-                let signal = |signal| {
-                    pids.lines()
-                        .for_each(|pid| _ = kill(Pid::from_raw(pid.parse().unwrap()), signal))
-                };
+                let signal = signaller(host, "");
                 while lasts(10) {
                     signal(Signal::SIGSTOP);
                     lasts(40);
                     signal(Signal::SIGCONT);
                 }
             }
+            Fault::EtcdHangs => {
+                let signal = signaller(host, "etcd");
+                signal(Signal::SIGSTOP);
+                while lasts(10) {}
+                signal(Signal::SIGCONT);
+            }
+            Fault::Flaps => {
+                while lasts(1500) {
+                    set_silent(host, true).unwrap();
+                    lasts(500);
+                    set_silent(host, false).unwrap();
+                }
+            }
+            Fault::Narrow => {
+                sh(&format!(
+                    "tc -n {PEERS} qdisc add dev p{host} root tbf rate 500kbit burst 6k latency 100ms"
+                ));
+                while lasts(10) {}
+                sh(&format!("tc -n {PEERS} qdisc del dev p{host} root"));
+            }
+            Fault::Mute => filter(format!("{out} drop;")),
             Fault::Loss(percent) => filter(format!("{out} {0} {into} {0}", some(percent))),
             Fault::ClientLoss(percent) => filter(format!(
                 "{out} ip saddr {FLOATING} {0} {into} ip daddr {FLOATING} {0}",
@@ -277,6 +302,15 @@ impl Lab {
             .for_each(|knob| self.turn_knob(host, knob, 0));
     }
 
+    fn pause_disk(&self, host: usize, [usual_ms, pause_ms]: [u16; 2], lasts: impl Fn(u64) -> bool) {
+        self.turn_knob(host, Knob::SyncMs, usual_ms.into());
+        while lasts(3000 + 1100 * host as u64) {
+            self.turn_knob(host, Knob::Stall, 1);
+            lasts(pause_ms.into());
+            self.turn_knob(host, Knob::Stall, 0);
+        }
+    }
+
     /// The host with all roles is cut off for good, beside a host that only votes and has this `fault`. Returns the client's silence.
     pub fn lose_beside_voter(&mut self, fault: Fault) -> Duration {
         let host = self.cast(Role::All);
@@ -285,7 +319,7 @@ impl Lab {
         let lost_at = self.with_fault(voter, fault, || {
             (0..2).for_each(|_| self.goes_on(&conversation));
             let lost_at = Instant::now();
-            quorate::demo::topology::switch::set_silent(host, true).unwrap();
+            set_silent(host, true).unwrap();
             (0..3).for_each(|_| self.goes_on(&conversation));
             lost_at
         });
@@ -293,6 +327,19 @@ impl Lab {
         assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
         transcript.longest_gap(Some(lost_at))
     }
+}
+
+/// For the processes on `host` whose names begin with `name`.
+fn signaller(host: usize, name: &str) -> impl Fn(Signal) {
+    let is_named =
+        |pid: &&str| std::fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|it| it.starts_with(name));
+    let all = printed(&format!("ip netns pids {}", node(host)));
+    let pids = Vec::from_iter(
+        all.lines()
+            .filter(is_named)
+            .map(|pid| Pid::from_raw(pid.parse().unwrap())),
+    );
+    move |signal| pids.iter().for_each(|pid| _ = kill(*pid, signal))
 }
 
 /// Puts a long cable between `host` and the switch.

@@ -64,10 +64,9 @@ pub fn measure_silences(figures: &mut Figures) {
             );
         }
         for (name, fault) in [("slow", Fault::Fsync(200)), ("far", Fault::Far(80))] {
-            round.add(
-                &format!("gray_{name}_voter_s"),
-                on_lab(|lab| lab.lose_beside_voter(fault)).as_secs_f64(),
-            );
+            let [udp, tcp] = on_lab(|lab| lab.lose_beside_voter(fault));
+            round.add(&format!("gray_{name}_voter_s"), udp.as_secs_f64());
+            round.add(&format!("gray_{name}_voter_tcp_s"), tcp.as_secs_f64());
         }
     });
 }

@@ -71,15 +71,18 @@ pub(super) fn doubts(raft: Raft, is_known: bool, is_spared: bool, hosts: &[HostH
 /// How much longer than usual a node waits for the store, by the slowest voter that a commit needs now. It is 0 if no majority is heard.
 #[must_use]
 pub fn slack(hosts: &[HostHealth]) -> u64 {
+    SLACK_MAX.min(SLACK_COMMITS * commit(hosts, hosts.len()))
+}
+
+/// What a commit of most of so many voters can take now.
+fn commit(hosts: &[HostHealth], count: usize) -> u64 {
     let mut waits = Vec::from_iter(
         voters(hosts)
             .iter()
             .map(|it| it.1.commit_us().max(it.1.disk.most_us.into())),
     );
     waits.sort_unstable();
-    waits
-        .get(hosts.len() / 2)
-        .map_or(0, |wait| SLACK_MAX.min(SLACK_COMMITS * wait))
+    waits.get(count / 2).copied().unwrap_or(0)
 }
 
 impl Election {
@@ -98,9 +101,7 @@ impl Election {
             *self = Election::default();
             return;
         };
-        let mut commits = Vec::from_iter(voters.iter().map(|it| it.1.commit_us()));
-        commits.sort_unstable();
-        let turn = (TURN + TURN_COMMITS * commits[raft.voters / 2]) << self.round.min(DOUBLED_MAX);
+        let turn = (TURN + TURN_COMMITS * commit(hosts, raft.voters)) << self.round.min(DOUBLED_MAX);
         // Without a leader, an election may be under way.
         let since = *self.since.get_or_insert(now + if raft.leader == 0 { turn } else { 0 });
         let has_leader = voters.iter().any(|it| it.1.voter == Some(raft.leader));

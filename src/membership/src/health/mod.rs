@@ -28,6 +28,8 @@ pub use vitals::{Disk, HostId, Link, Losses, NodeVitals, Vitals, Writes, host_id
 
 const MS: u64 = 1000;
 const SECOND: u64 = 1_000_000;
+/// etcd's leader waits so long for a voter's disk.
+const PAUSE_MS_MAX: u32 = 2000;
 
 /// What one host concludes. Hosts that hear the same vitals conclude the same.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,7 +76,7 @@ impl HostHealth {
     pub fn risk(&self) -> Option<&Ailment> {
         self.ailments.iter().find(|ailment| match ailment {
             Ailment::TooSlowToVote { .. } | Ailment::DropsLarge { .. } => true,
-            Ailment::DiskHangs { .. } | Ailment::Lossy { .. } | Ailment::Deaf | Ailment::Cut { .. } => {
+            Ailment::DiskHangs { ms: PAUSE_MS_MAX.. } | Ailment::Lossy { .. } | Ailment::Deaf | Ailment::Cut { .. } => {
                 self.fitness == Fitness::Sick
             }
             _ => false,

@@ -6,7 +6,7 @@ use super::pipeline::{self, Pending, State};
 use super::placement::Nomination;
 use super::roles::{RoleState, SequencerState};
 use super::sequencer::Sequencer;
-use super::{Action, Cause, LogReply, LogRequest, Mono, PeerMessage, Replica, ns};
+use super::{Action, Cause, LogReply, LogRequest, Mono, PeerMessage, Replica};
 use crate::log::{Appended, Entry, LogError, NodeId, Row};
 
 impl Replica {
@@ -49,7 +49,7 @@ impl Replica {
 
     /// Ask for the pending rows that are due, if this node may append.
     pub(super) fn ask_pending(&mut self, actions: &mut Vec<Action>) {
-        let (now, lease_ns) = (self.now.mono, ns(self.settings.lease));
+        let (now, lease_ns) = (self.now.mono, self.lease_ns());
         if !self.role_state.reign().is_some_and(|reign| reign.holds(now, lease_ns)) {
             return;
         }
@@ -117,7 +117,7 @@ impl Replica {
     /// The store has a pending row of `bytes`, as it answered to a request of `asked_at`.
     fn append_stored(&mut self, bytes: usize, asked_at: Mono, actions: &mut Vec<Action>) {
         let now = self.now.mono;
-        if now.since(asked_at) > ns(self.settings.lease) {
+        if now.since(asked_at) > self.lease_ns() {
             self.tenure.note_slow_append(now);
         }
         let RoleState::Sequencer(own) = &mut self.role_state else {
@@ -164,7 +164,7 @@ impl Replica {
 
     /// This row and all before it are in the log.
     fn commit(&mut self, pending: &Pending, asked_at: Mono, actions: &mut Vec<Action>) {
-        let (now, lease_ns) = (self.now.mono, ns(self.settings.lease));
+        let (now, lease_ns) = (self.now.mono, self.lease_ns());
         if let Some(reign) = self.role_state.reign_mut() {
             reign.confirm(asked_at, now, lease_ns);
         }

@@ -49,7 +49,7 @@ impl Context<'_> {
     }
 
     pub fn lease_ns(&self) -> u64 {
-        ns(self.settings.lease)
+        ns(self.settings.lease) + self.peers.fitnesses.slack_ns
     }
 
     /// The nodes that are ready as this one sees them, ascending.

@@ -109,7 +109,7 @@ pub struct Fitnesses {
     pub sound: BTreeSet<NodeId>,
     /// This node's own disk hangs.
     pub hangs: bool,
-    /// The store may take so much longer to confirm the log, because it needs a slow voter.
+    /// A lease and a confirmation last so much longer, because the store needs a slow voter.
     pub slack_ns: u64,
 }
 

@@ -1,5 +1,6 @@
 //! What a node tells its replica about the hosts. It takes effect with the next event.
 
+use super::context::context;
 use super::failure_detector::Fitnesses;
 use super::real_time::RealTime;
 use super::roles::RoleState;
@@ -10,6 +11,10 @@ impl Replica {
     /// The newest verdict.
     pub fn note_fitnesses(&mut self, fitnesses: Fitnesses) {
         self.peers.fitnesses = fitnesses;
+    }
+
+    pub(super) fn lease_ns(&self) -> u64 {
+        context!(self).lease_ns()
     }
 
     pub(super) fn confirm_limit_ns(&self) -> u64 {

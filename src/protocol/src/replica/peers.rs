@@ -7,7 +7,7 @@ use super::commit_notice::{Abridged, commit_notice};
 use super::context::context;
 use super::roles::RoleState;
 use super::status::{self, Said};
-use super::{Action, PeerMessage, PeerStatus, Readiness, Replica, ns, relay};
+use super::{Action, PeerMessage, PeerStatus, Readiness, Replica, relay};
 use crate::log::{Entry, Index, NodeId, Offer, Row, Term};
 
 /// A sequencer whose question the store answered so recently need not believe that it was replaced: the next answer says so, and it
@@ -25,7 +25,7 @@ impl Replica {
         peer.heard_at = now;
         self.holder.found(node);
         actions.push(Action::Send(node, self.status(self.said())));
-        if self.role_state.upheld_term(now, ns(self.settings.lease)).is_some() {
+        if self.role_state.upheld_term(now, self.lease_ns()).is_some() {
             actions.push(Action::Send(node, commit_notice(&self.follower.end().to_row())));
         }
         if self.holder.sequencer().is_some_and(|(_, sequencer)| sequencer == node) {
@@ -48,10 +48,10 @@ impl Replica {
     }
 
     pub(super) fn peer_said(&mut self, node: NodeId, message: PeerMessage, actions: &mut Vec<Action>) {
-        let now = self.now.mono;
+        let (now, lease_ns) = (self.now.mono, self.lease_ns());
         let Some(peer) = self.peers.get_mut(node) else { return };
         peer.heard_at = now;
-        self.holder.heard(node, now, ns(self.settings.lease));
+        self.holder.heard(node, now, lease_ns);
         match message {
             PeerMessage::Offer(offer) => self.take_offer(offer),
             PeerMessage::Overdue(offer) => self.overdue(node, offer, actions),
@@ -257,7 +257,7 @@ impl Replica {
 
     /// Sends the status if it is due, and asks for a tick when it would change by itself.
     pub(super) fn tell_status(&mut self, actions: &mut Vec<Action>) {
-        let (now, lease_ns, said) = (self.now.mono, ns(self.settings.lease), self.said());
+        let (now, lease_ns, said) = (self.now.mono, self.lease_ns(), self.said());
         if let (Some(_), Some(reign)) = (said.sequencing, self.role_state.reign()) {
             self.schedule.wake(reign.confirmed_at + lease_ns + 1);
         }

@@ -243,7 +243,10 @@ impl Replica {
         };
         let (pipeline, end) = (&mut own.sequencer.pipeline, self.follower.end());
         let room_at = pipeline.room_at(depth, self.latency.average_ns(), now);
-        let room_at = room_at.filter(|_| own.reign.holds(now, ns(self.settings.lease)))?;
+        let room_at = room_at.filter(|_| {
+            own.reign
+                .holds(now, ns(self.settings.lease) + self.peers.fitnesses.slack_ns)
+        })?;
         if room_at > now {
             self.schedule.wake(room_at);
             return None;

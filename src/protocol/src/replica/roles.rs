@@ -186,18 +186,14 @@ impl Replica {
         }
         let voted_out = self.censorship.voted_out_at().zip(self.holder.newest());
         let voted_out = voted_out.map(|(at, (_, node))| (node, at));
-        let lost = voted_out.or_else(|| self.holder.lost_holder(now, ns(self.settings.lease)));
+        let lost = voted_out.or_else(|| self.holder.lost_holder(now, self.lease_ns()));
         // A node cut off from all others must not take the term from a sequencer that serves the rest: the lease decides.
         // Nor one whose own way there is broken, while another ready node hears it.
         // Nor one that could not serve: the other may be able to, and only their link broke.
         // Nor a sick one for the silence of a sound one.
         let Fitnesses { sick, sound, .. } = &self.peers.fitnesses;
         let is_sick = sick.contains(&self.settings.me);
-        let is_unsure = is_sick
-            && matches!(
-                self.holder.doubt(now, ns(self.settings.lease)),
-                Cause::SequencerSilent(_)
-            );
+        let is_unsure = is_sick && matches!(self.holder.doubt(now, self.lease_ns()), Cause::SequencerSilent(_));
         let trusts = |node| is_unsure && sound.contains(&node);
         let believed = lost.filter(|(node, at)| {
             voted_out.is_some()
@@ -215,12 +211,10 @@ impl Replica {
             usual,
             lost.map(|(node, _)| node),
         );
-        let Settings {
-            me, incarnation, lease, ..
-        } = self.settings;
+        let Settings { me, incarnation, .. } = self.settings;
         let at = self
             .holder
-            .challenge_at(me, incarnation, ns(lease), rank, believed.map(|(_, at)| at));
+            .challenge_at(me, incarnation, self.lease_ns(), rank, believed.map(|(_, at)| at));
         at.map(|at| at.max(self.tenure.not_before()))
     }
 
@@ -237,7 +231,7 @@ impl Replica {
             let cause = match self.censorship.voted_out_at() {
                 Some(_) => Cause::VotedOut,
                 None if self.is_nominated() => Cause::Moved,
-                None => self.holder.doubt(self.now.mono, ns(self.settings.lease)),
+                None => self.holder.doubt(self.now.mono, self.lease_ns()),
             };
             if matches!(cause, Cause::VotedOut | Cause::Moved) {
                 seen.renewal = Lease::ANY_RENEWAL; // the holder still renews it
@@ -256,7 +250,7 @@ impl Replica {
     /// Renew what is held, a third of the lease after the last time, or at once when it is not confirmed any more.
     pub(super) fn hold_lease(&mut self, actions: &mut Vec<Action>) {
         let (now, lease) = (self.now.mono, self.settings.lease);
-        let lease_ns = ns(lease);
+        let lease_ns = self.lease_ns();
         let Some(reign) = self.role_state.reign_mut() else {
             return;
         };
@@ -271,14 +265,14 @@ impl Replica {
         if now < renew_at {
             return self.schedule.wake(renew_at);
         }
-        reign.renew_at = now + lease_ns / 3;
+        reign.renew_at = now + ns(lease) / 3;
         let wake_at = reign.renew_at;
         self.requests.ask(LogRequest::Renew { term, lease }, now, actions);
         self.schedule.wake(wake_at);
     }
 
     pub(super) fn renew_answered(&mut self, asked_at: Mono, reply: Result<LogReply, LogError>) {
-        let (now, lease_ns) = (self.now.mono, ns(self.settings.lease));
+        let (now, lease_ns) = (self.now.mono, self.lease_ns());
         let (renewing, _) = self.requests.last_renewal();
         let Some(reign) = self.role_state.reign_mut().filter(|reign| reign.term == renewing) else {
             return;
@@ -307,7 +301,8 @@ impl Replica {
                     term,
                     confirmed_at: asked_at,
                     held_since: now,
-                    renew_at: now + ns(self.settings.lease) / 3,
+                    // On a slow disk, a renewal would hold up the term's first entries.
+                    renew_at: now + ns(self.settings.lease) / 3 + self.peers.fitnesses.slack_ns,
                 };
                 self.role_state = RoleState::Reading { reign, since: now };
                 self.reads.hurry_tail(now);

@@ -31,7 +31,7 @@ const PROBE_WITHIN: Duration = Duration::from_secs(2);
 /// A request is repeated after this time although the leader is the same: a follower may have lost it. The time doubles.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
 /// A leader is new for so long.
-const NEW_FOR: Duration = Duration::from_secs(1);
+const NEW_FOR: Duration = Duration::from_millis(1200);
 /// A member is asked for the rank of its store no more often.
 const RANK_EVERY: Duration = Duration::from_secs(1);
 /// Added to a URL before a member's name, it makes the client act for that member.

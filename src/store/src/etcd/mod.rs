@@ -50,6 +50,8 @@ use proto::{Outcome, Txn};
 
 /// A node whose heartbeat is younger still runs.
 const RUNS_MS: u64 = 10_000;
+/// On a LAN, if nothing holds it up.
+const READ_WITHIN: Duration = Duration::from_millis(10);
 
 /// One machine's log in the built-in store.
 #[derive(Debug)]
@@ -141,6 +143,7 @@ impl Etcd {
         let txn = reads(Txn::default().get(&self.keys.marker));
         // A read that reaches a leader of etcd 3.4 before its first commit holds up all reads for half a second, but no write.
         let as_write = async {
+            tokio::time::sleep(READ_WITHIN).await;
             self.client.newly_led().await;
             self.run(&txn.clone().delete(&self.keys.named("nothing"), "")).await
         };

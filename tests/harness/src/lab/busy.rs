@@ -82,6 +82,8 @@ pub fn rest() {
 pub struct Call {
     pub p99_ms: f64,
     pub longest_ms: f64,
+    /// The longest time between two echoes.
+    pub silence: Duration,
     pub lost: usize,
 }
 
@@ -119,23 +121,28 @@ impl Lab {
                             .entry(sent)
                             .or_insert(begun.elapsed().as_micros() - u128::from_le_bytes(sent))
                     }
-                    Err(_) if ends.load(Ordering::Relaxed) => return Vec::from_iter(trips.into_values()),
+                    Err(_) if ends.load(Ordering::Relaxed) => return trips,
                     Err(_) => {}
                 }
             }
         };
-        let (sent, mut trips) = std::thread::scope(|scope| {
+        let (sent, trips) = std::thread::scope(|scope| {
             let (sender, receiver) = (scope.spawn(send), scope.spawn(receive));
             let done = std::panic::catch_unwind(std::panic::AssertUnwindSafe(meanwhile));
             ends.store(true, Ordering::Relaxed);
             done.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
             (sender.join().unwrap(), receiver.join().unwrap())
         });
+        let mut arrivals = Vec::from_iter(trips.iter().map(|(sent, trip)| u128::from_le_bytes(*sent) + trip));
+        arrivals.sort_unstable();
+        let silence_us = arrivals.windows(2).map(|two| two[1] - two[0]).max().unwrap_or(0);
+        let mut trips = Vec::from_iter(trips.into_values());
         trips.sort_unstable();
         let [p99_ms, longest_ms] = [trips.len() * 99 / 100, trips.len() - 1].map(|at| trips[at] as f64 / 1000.0);
         Call {
             p99_ms,
             longest_ms,
+            silence: Duration::from_micros(silence_us as u64),
             lost: sent - trips.len(),
         }
     }

@@ -242,7 +242,7 @@ impl Lab {
         let filter = |rules: String| {
             nft(
                 PEERS,
-                &format!("table bridge gray {{ chain all {{ type filter hook forward priority 0; {rules} }}; }}"),
+                &format!("table bridge gray {{ chain fault {{ type filter hook forward priority 0; {rules} }}; }}"),
             );
             while lasts(10) {}
             nft(PEERS, "delete table bridge gray");
@@ -311,21 +311,22 @@ impl Lab {
         }
     }
 
-    /// The host with all roles is cut off for good, beside a host that only votes and has this `fault`. Returns the client's silence.
-    pub fn lose_beside_voter(&mut self, fault: Fault) -> Duration {
+    /// The host with all roles is cut off for good, beside a host that only votes and has this `fault`. Returns the silences of UDP and TCP.
+    pub fn lose_beside_voter(&mut self, fault: Fault) -> [Duration; 2] {
         let host = self.cast(Role::All);
         let (voter, conversation) = ((host + 1) % 3, self.stream());
         self.cluster.pause(voter);
-        let lost_at = self.with_fault(voter, fault, || {
-            (0..2).for_each(|_| self.goes_on(&conversation));
-            let lost_at = Instant::now();
-            set_silent(host, true).unwrap();
-            (0..3).for_each(|_| self.goes_on(&conversation));
-            lost_at
+        let call = self.with_fault(voter, fault, || {
+            self.goes_on(&conversation);
+            self.call(|| {
+                self.goes_on(&conversation);
+                set_silent(host, true).unwrap();
+                (0..3).for_each(|_| self.goes_on(&conversation));
+            })
         });
         let transcript = conversation.finish();
         assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
-        transcript.longest_gap(Some(lost_at))
+        [call.silence, transcript.longest_gap(None)]
     }
 }
 

@@ -217,7 +217,7 @@ impl Sockets {
         [self.icmp.as_fd(), self.arp.as_fd()]
     }
 
-    /// Probes `node` at the addresses `to`, with an IP packet of at least so many `bytes`. A probe that cannot be sent is lost like any other.
+    /// Probes `node` at the addresses `to`, with an IP packet of at least so many `bytes`. A probe that cannot be sent is lost.
     pub fn probe(&self, node: u16, to: (IpAddr, Mac), sent: (u16, u32), bytes: usize) {
         let probe = Probe {
             from: self.own,

@@ -1,6 +1,6 @@
 //! Every decision about the members of the built-in store: who begins a cluster, joins, leaves or gives its data up, what a command may do,
-//! which hosts are sick, and which may fail. This crate is pure. `quorate-store` carries the decisions out, and its own tests run them against
-//! a model of etcd.
+//! which hosts are sick, and which may fail. This crate is pure. `quorate-store` carries the decisions out, and its own tests run them
+//! against a model of etcd.
 //!
 //! ```text
 //!   disk, own etcd, other members --> Look --> Controller::decide --> Step --> disk, own etcd, the store

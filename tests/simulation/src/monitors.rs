@@ -253,6 +253,7 @@ impl Monitors {
         let fitnesses = Fitnesses {
             sick: those(Fitness::Sick),
             sound: those(Fitness::Sound),
+            silent: those(Fitness::Silent),
             hangs: self.verdict(at)[at].hangs(),
             slack_ns: 1000 * slack(self.verdict(at)),
         };

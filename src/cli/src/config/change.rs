@@ -428,7 +428,7 @@ let fix = match self.status().is_ok_and(|now| !super::most_follow(&now)) {
         for TriedStatus { node, finding, .. } in &proposed.nodes {
             let (found, fix) = match finding {
                 None => (
-                    "no answer; it takes the settings when it has caught up with the log",
+                    "away or behind; it takes the settings when it has caught up with the log",
                     None,
                 ),
                 Some(Finding::Behind) => ("behind; it takes the settings when it has caught up with the log", None),

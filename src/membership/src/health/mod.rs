@@ -59,7 +59,8 @@ pub struct HostHealth {
 pub enum Fitness {
     /// It is no worse than most hosts.
     Sound,
-    /// It was sick a moment ago. It keeps its roles, and relieves no other host. While one [stalls](HostHealth::stalls), none counts as this.
+    /// It was sick a moment ago. It keeps its roles, and relieves no other host.
+    /// While one [stalls](HostHealth::stalls), none counts as this.
     Recovering,
     /// It is clearly worse than most hosts, so its roles leave.
     Sick,

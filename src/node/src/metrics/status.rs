@@ -169,36 +169,28 @@ impl Collected {
 
     fn hosts(&self, to: &mut DescriptorEncoder) -> fmt::Result {
         let Collected(WholeStatus { health, paths, .. }) = self;
-        let mut each = |name, help, value: fn(&HostHealth) -> Option<f64>| {
-            labelled(
-                to,
-                name,
-                help,
-                health
-                    .iter()
-                    .filter_map(|it| Some(([("of", it.host.as_str())], value(it)?))),
-            )
+        let each = |value: fn(&HostHealth) -> Option<f64>| {
+            health
+                .iter()
+                .filter_map(move |it| Some(([("of", it.host.as_str())], value(it)?)))
         };
-        each("host_heard", "Whether a host's datagrams arrive", |it| {
-            Some(it.vitals.is_some().into())
-        })?;
-        each("host_sick", "Whether roles leave a host", |it| {
-            Some((it.fitness == Fitness::Sick).into())
-        })?;
-        each("host_free_disk_bytes", "Free space in a host's state_dir", |it| {
-            Some(it.vitals.as_ref()?.disk.free_bytes? as f64)
-        })?;
-        each("host_fsync_seconds", "Median time of a small write", |it| {
-            Some(f64::from(it.vitals.as_ref()?.disk.usual_us) / 1e6)
-        })?;
-        each(
+        let heard = each(|it| Some(it.vitals.is_some().into()));
+        labelled(to, "host_heard", "Whether a host's datagrams arrive", heard)?;
+        let sick = each(|it| Some((it.fitness == Fitness::Sick).into()));
+        labelled(to, "host_sick", "Whether roles leave a host", sick)?;
+        let free = each(|it| Some(it.vitals.as_ref()?.disk.free_bytes? as f64));
+        labelled(to, "host_free_disk_bytes", "Free space in a host's state_dir", free)?;
+        let fsync = each(|it| Some(f64::from(it.vitals.as_ref()?.disk.usual_us) / 1e6));
+        labelled(to, "host_fsync_seconds", "Median time of a small write", fsync)?;
+        let ahead = each(|it| Some(it.vitals.as_ref()?.clock_ahead_ms as f64 / 1e3));
+        labelled(
+            to,
             "host_clock_offset_seconds",
-            "How far a host's clock is ahead of the majority's",
-            |it| Some(it.vitals.as_ref()?.clock_ahead_ms as f64 / 1e3),
+            "How far a host's clock is ahead",
+            ahead,
         )?;
-        each("host_daily_write_bytes", "What a host writes in a day", |it| {
-            Some(crate::load::HostWrites::of(it)?.rate.bytes_per_day as f64)
-        })?;
+        let writes = each(|it| Some(crate::load::HostWrites::of(it)?.rate.bytes_per_day as f64));
+        labelled(to, "host_daily_write_bytes", "What a host writes in a day", writes)?;
         let parts = health.iter().flat_map(|host| {
             let is_faulty = |part| host.ailments.iter().any(|it| it.part() == part);
             Part::ALL.map(|part| {

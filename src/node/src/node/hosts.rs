@@ -109,6 +109,7 @@ impl<L: Log> Node<L> {
         let fitnesses = Fitnesses {
             sick: those(Fitness::Sick),
             sound: those(Fitness::Sound),
+            silent: those(Fitness::Silent),
             hangs: self.own_health().is_some_and(HostHealth::hangs),
             slack_ns: 1000 * slack(&self.hosts.health),
         };

@@ -100,13 +100,15 @@ pub struct PeerView {
     pub still: Option<bool>,
 }
 
-/// The verdict on the nodes' hosts. A host that is not measured, or has just recovered, is in neither set.
+/// The verdict on the nodes' hosts. A host that is not measured, or has just recovered, is in no set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Fitnesses {
     /// They are clearly worse than most.
     pub sick: BTreeSet<NodeId>,
     /// They are not.
     pub sound: BTreeSet<NodeId>,
+    /// Neither this host hears them, nor any that it hears.
+    pub silent: BTreeSet<NodeId>,
     /// This node's own disk hangs.
     pub hangs: bool,
     /// A lease and a confirmation last so much longer, because the store needs a slow voter.

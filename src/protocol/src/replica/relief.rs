@@ -12,6 +12,19 @@ const REST_NS: u64 = 5_000_000_000;
 const DOUBLED_MAX: u32 = 9;
 const FORGOTTEN_NS: u64 = 86_400_000_000_000;
 
+/// With more slack, a round trip to the store is worth saving.
+const SLACK_NS_MIN: u64 = 100_000_000;
+
+/// Whether this node takes the lease without reading it first: the store is slow, and most hosts miss the sequencer's.
+pub(super) fn is_urgent(context: Context<'_>) -> bool {
+    let Fitnesses {
+        sick, silent, slack_ns, ..
+    } = &context.peers.fitnesses;
+    *slack_ns >= SLACK_NS_MIN
+        && !sick.contains(&context.settings.me)
+        && context.holder.newest().is_some_and(|(_, node)| silent.contains(&node))
+}
+
 /// How often this node has relieved a sequencer lately, and when last.
 #[derive(Debug, Default)]
 pub(super) struct Relief(Option<(u32, Mono)>);

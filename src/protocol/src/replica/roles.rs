@@ -19,7 +19,7 @@ use super::placement::{self, Nomination};
 use super::requests::Kind;
 use super::sequencer::Sequencer;
 use super::tenure::Duties;
-use super::{Action, Cause, Fitnesses, LogReply, LogRequest, Mono, Readiness, Replica, Settings, grants, ns};
+use super::{Action, Cause, Fitnesses, LogReply, LogRequest, Mono, Readiness, Replica, Settings, grants, ns, relief};
 
 /// Pause before a question about the lease is repeated that the store could not answer, in nanoseconds.
 const LEASE_PAUSE_NS: u64 = 20_000_000;
@@ -163,6 +163,9 @@ impl Replica {
         {
             self.step_down(cause);
         }
+        if relief::is_urgent(context!(self)) {
+            self.challenge(self.now.mono);
+        }
     }
 
     /// Back to following. What others offered is forgotten: they offer it again; so are the appends under way:
@@ -233,8 +236,8 @@ impl Replica {
                 None if self.is_nominated() => Cause::Moved,
                 None => self.holder.doubt(self.now.mono, self.lease_ns()),
             };
-            if matches!(cause, Cause::VotedOut | Cause::Moved) {
-                seen.renewal = Lease::ANY_RENEWAL; // the holder still renews it
+            if matches!(cause, Cause::VotedOut | Cause::Moved) || relief::is_urgent(context!(self)) {
+                seen.renewal = Lease::ANY_RENEWAL; // the holder may have renewed it since
             }
             if self.relief.is_due(context!(self)) {
                 self.relief.note(self.now.mono);

@@ -311,7 +311,7 @@ impl Lab {
         }
     }
 
-    /// The host with all roles is cut off for good, beside a host that only votes and has this `fault`. Returns the silences of UDP and TCP.
+    /// The host with all roles is cut off, beside a host that only votes and has this `fault`. Returns the silences of UDP and TCP.
     pub fn lose_beside_voter(&mut self, fault: Fault) -> [Duration; 2] {
         let host = self.cast(Role::All);
         let (voter, conversation) = ((host + 1) % 3, self.stream());

@@ -118,6 +118,10 @@ fn a_slow_or_far_voter_carries_a_failover_and_one_that_could_not_counts_against_
                     lab.json(host, "status")["tolerance"]["may_fail"] == serde_json::json!([node(slow)])
                 });
                 assert!(checked(lab, host).contains("too long for a failover"));
+                assert!(
+                    lab.prints(host, &["list"])
+                        .contains(&format!("the disk is slow on {}", node(slow)))
+                );
             }
             let drained = lab.quorate((slow + 1) % 3, &["node", "drain"]).output().unwrap();
             assert!(String::from_utf8_lossy(&drained.stderr).contains("do not stop this host"));

@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use super::install::{SETTINGS, check_restored};
 use super::{Exit, Failure, power};
+use crate::health::of_sick;
 use crate::output::{print, print_json};
 
 /// Arguments of `list`.
@@ -36,6 +37,9 @@ struct Listed {
     settings: PathBuf,
     #[serde(skip_serializing_if = "Option::is_none")]
     tolerance: Option<Tolerance>,
+    /// What is wrong with the hosts that roles avoid.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ailments: Vec<String>,
 }
 
 /// The files called `name` of all machines on this host.
@@ -52,9 +56,9 @@ fn describe(file: &Path, listed: &mut Listed) -> Result<(), Failure> {
     if file.ends_with(Witness::FILE) {
         let witness = Witness::load(file)?;
         // Only root may read the store's key.
-        listed.tolerance = crate::health::beside(&witness)
-            .ok()
-            .map(|(members, health)| tolerance(&standings(&members, &health)));
+        if let Ok((members, health)) = crate::health::beside(&witness) {
+            (listed.tolerance, listed.ailments) = (Some(tolerance(&standings(&members, &health))), of_sick(&health));
+        }
         (listed.machine, listed.node, listed.state) = (witness.machine, witness.name, "witness".to_owned());
         return Ok(());
     }
@@ -75,7 +79,7 @@ fn describe(file: &Path, listed: &mut Listed) -> Result<(), Failure> {
                 Some(power::state(&status)),
                 NodeState::from(status.readiness).to_string(),
             );
-            listed.tolerance = status.tolerance();
+            (listed.tolerance, listed.ailments) = (status.tolerance(), of_sick(&status.health));
             listed.nodes_ready = Some(status.nodes.iter().filter(|it| it.state == NodeState::Ready).count());
         }
     }
@@ -122,13 +126,13 @@ pub(super) fn list(arguments: &ListArgs, named: Option<&Path>) -> Result<(), Fai
             .map_or("-".to_owned(), |(ready, all)| format!("{ready} of {all}"));
         table.add_row([&it.machine, it.guest.unwrap_or("-"), &ready, &it.node, &it.state]);
     }
-    let verdict = |it: &Listed| Some(format!(" {}: {}\n", it.machine, it.tolerance.as_ref()?.summary));
-    print(
-        format!(
-            "{}\n{}",
-            table.trim_fmt(),
-            all.iter().filter_map(verdict).collect::<String>()
-        )
-        .as_bytes(),
-    )
+    let verdict = |it: &Listed| {
+        let lines = it
+            .tolerance
+            .iter()
+            .map(|tolerance| &tolerance.summary)
+            .chain(&it.ailments);
+        String::from_iter(lines.map(|line| format!(" {}: {line}\n", it.machine)))
+    };
+    print(format!("{}\n{}", table.trim_fmt(), all.iter().map(verdict).collect::<String>()).as_bytes())
 }

@@ -2,6 +2,7 @@
 
 use quorate_membership::health::{Fitness, Part};
 use quorate_protocol::log::Entry;
+use quorate_protocol::replica::Readiness;
 
 use crate::clock::EPOCH;
 use crate::dice::MS;
@@ -198,6 +199,28 @@ fn only_a_voter_that_is_too_slow_for_a_failover_is_a_risk() {
             "{fault:?}"
         );
     }
+}
+
+#[test]
+fn a_node_takes_over_and_stays_ready_while_the_store_needs_a_slow_voter() {
+    let serves = |seed, flaw| {
+        let mut all = Monitors::new(seed, 3, flaw);
+        let [lost, slow, sound] = [0, 1, 2].map(|step| (all.leader + step) % 3);
+        all.hosts[slow].fault = Fault::Fsync(600);
+        all.run(8000);
+        all.power_off(lost);
+        all.world.log.distances_ns = vec![900 * MS; 3];
+        all.run(15_000);
+        (0..100).all(|_| {
+            moves(&mut all, 100) == 0
+                && all
+                    .world
+                    .replica(node(sound))
+                    .is_some_and(|it| it.readiness() == Readiness::Ready)
+        })
+    };
+    (0..SEEDS).for_each(|seed| assert!(serves(seed, Flaw::None), "seed {seed}"));
+    assert!(!serves(0, Flaw::NoSlack));
 }
 
 /// How far the guest's clock or the log's real time get off, in milliseconds, while hosts lose their power in turn.

@@ -46,6 +46,8 @@ pub enum Flaw {
     /// A node takes a host that has just been sick for sound.
     NoRecovery,
     OwnClock,
+    /// A node's timers ignore a slow voter.
+    NoSlack,
 }
 
 pub struct Host {
@@ -255,7 +257,11 @@ impl Monitors {
             sound: those(Fitness::Sound),
             silent: those(Fitness::Silent),
             hangs: self.verdict(at)[at].hangs(),
-            slack_ns: 1000 * slack(self.verdict(at)),
+            slack_ns: if self.flaw == Flaw::NoSlack {
+                0
+            } else {
+                1000 * slack(self.verdict(at))
+            },
         };
         let clocks = self.hosts[at].monitor.iter().flat_map(|it| &it.health().clocks);
         let (clocks, now) = (

@@ -74,6 +74,26 @@ fn rare_orders_break_no_rule() {
 }
 
 #[test]
+fn a_member_that_only_misses_the_leader_keeps_its_vote() {
+    let keeps = |seed, flaw| {
+        let mut world = World::new(seed, flaw);
+        (0..world.hosts.len()).for_each(|at| world.power_on(at));
+        (0..5).for_each(|_| world.rest().unwrap());
+        let id = |world: &World| world.etcds.servers[1].data.as_ref().map(|data| data.id);
+        let before = id(&world).unwrap();
+        (world.etcds.servers[1].side, world.is_cut_partial) = (1, true);
+        world.etcds.settle();
+        for _ in 0..10 {
+            world.hosts[1].clock += std::time::Duration::from_secs(30);
+            world.rest().unwrap();
+        }
+        id(&world) == Some(before)
+    };
+    assert!((0..12).all(|seed| keeps(seed, None)));
+    assert!(!(0..12).all(|seed| keeps(seed, Some(Flaw::BlamesItsData))));
+}
+
+#[test]
 fn a_seed_decides_the_whole_run() {
     assert_eq!(run(7, None).1, run(7, None).1);
     assert_ne!(run(7, None).1, run(8, None).1);

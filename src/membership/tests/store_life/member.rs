@@ -153,7 +153,8 @@ impl World {
                     .filter(|_| random % 2 == 0)
                     .unwrap_or(Hashes { own, others })
             }),
-            is_unhindered: self.etcds.servers.iter().all(|other| other.side == server.side),
+            is_unhindered: self.flaw == Some(Flaw::BlamesItsData)
+                || self.etcds.servers.iter().all(|other| other.side == server.side),
             reports,
             caller,
             process,

@@ -29,6 +29,8 @@ pub enum Flaw {
     NeverDisarms,
     /// The verdict counts members that answer, not those that vote.
     CountsAnswers,
+    /// A member takes a bad network for damage.
+    BlamesItsData,
 }
 
 /// All but etcd's directory.
@@ -97,6 +99,8 @@ pub struct World {
     pub events: u64,
     /// A disk went back in time or was renewed while its data counted, or somebody accepted a loss.
     pub may_lose: bool,
+    /// Only etcd's own messages do not pass between the sides.
+    pub is_cut_partial: bool,
     /// The number of the last address that was given out.
     pub addresses: usize,
     pub trace: Vec<String>,
@@ -114,6 +118,7 @@ impl World {
             acknowledged: Vec::new(),
             events: 0,
             may_lose: false,
+            is_cut_partial: false,
             addresses: 5,
             trace: Vec::new(),
         };
@@ -186,7 +191,9 @@ impl World {
     /// The host at `address`, if it is on, and `from` reaches it.
     pub fn reach(&self, from: usize, address: SocketAddr) -> Option<usize> {
         let side = |at: usize| self.etcds.servers[at].side;
-        let is_it = |at: &usize| self.hosts[*at].is_on && self.hosts[*at].me.1 == address && side(*at) == side(from);
+        let is_it = |at: &usize| {
+            self.hosts[*at].is_on && self.hosts[*at].me.1 == address && (self.is_cut_partial || side(*at) == side(from))
+        };
         (0..self.hosts.len()).find(is_it)
     }
 

@@ -55,6 +55,10 @@ pub(crate) fn show(hosts: &[HostHealth]) -> String {
     {
         text.extend(ailments.iter().map(|it| format!("The {}.\n", it.on(host))));
         text.extend(
+            (*fitness >= Fitness::Silent)
+                .then(|| format!("No datagram of host {host} arrives here, so it is not measured.\n")),
+        );
+        text.extend(
             (*fitness == Fitness::Sick)
                 .then(|| format!("Roles avoid host {host}, because the others are clearly better.\n")),
         );
@@ -87,7 +91,7 @@ pub(crate) fn findings(hosts: &[HostHealth], status: Option<&Status>, answers: i
         }));
         if vitals.is_none() && answers(host) {
             let found = "none of its datagrams arrive, so it is not measured, and a failover takes longer";
-            let remedy = "let firewalls pass UDP on the ports in docs/tutorial/install.md; after an upgrade, restart quorate-store@ there";
+            let remedy = "let firewalls pass UDP in both directions, by default on ports 7100 and 7400; after an upgrade, restart quorate-store@ there";
             findings.push(Finding::new(
                 &format!("health of {host}"),
                 found,

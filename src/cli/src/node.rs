@@ -97,6 +97,10 @@ fn drain(
     if let Some(tolerance) = before.tolerance().filter(|it| !it.may_fail.contains(&before.node)) {
         eprintln!("warning: do not stop this host now: {}", tolerance.summary);
     }
+    let others = Vec::from_iter(before.health.iter().filter(|it| it.host != before.node).cloned());
+    crate::health::of_sick(&others)
+        .iter()
+        .for_each(|ailment| eprintln!("warning: {ailment}"));
     loop {
         let status = socket.connect(&config)?.status()?;
         match (status.service, back_after) {

@@ -90,6 +90,20 @@ fn roles_go_to_the_host_that_reaches_both_ends_of_a_cut() {
 }
 
 #[test]
+fn roles_go_to_the_only_fast_disk() {
+    for seed in 0..SEEDS {
+        let mut all = Monitors::new(seed, 3, Flaw::None);
+        let (slower, slow) = (all.leader, (all.leader + 1) % 3);
+        (all.hosts[slower].fault, all.hosts[slow].fault) = (Fault::Fsync(200), Fault::Fsync(60));
+        all.run(4000);
+        assert!(!has_role(&all, slower) && !has_role(&all, slow), "seed {seed}");
+        all.hosts[slower].fault = Fault::Fsync(400);
+        assert_eq!(moves(&mut all, 2500), 0);
+        assert!(all.verdict(slow)[slower].risk().is_some());
+    }
+}
+
+#[test]
 fn nothing_moves_among_hosts_that_are_equally_sick() {
     let moved = |seed, flaw, fault| {
         let mut all = cluster(seed, flaw);

@@ -22,7 +22,7 @@ pub(super) fn checkpoint(status: &Status) -> Option<Finding> {
 }
 
 pub(super) fn no_checkpoints(config: &Config) -> Option<Finding> {
-    let found = "there are none, so the log grows, and a node that starts replays all of it";
+    let found = "no new ones are taken, so the log and the replay at a start keep growing";
     let remedy = "remove `every_s = 0` from [checkpoint]";
     (config.checkpoint_key("every_s") == Some(&0.into()))
         .then(|| Finding::new("checkpoint", found, Verdict::Look, remedy))

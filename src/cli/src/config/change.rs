@@ -386,8 +386,14 @@ let fix = match self.status().is_ok_and(|now| !super::most_follow(&now)) {
     /// Returns when all ready nodes, and those that are about to leave, have checked `proposal`. `None`: another command has ended the
     /// proposal, and may have put it into force.
     fn propose(&self, proposal: Proposal) -> Result<Option<ProposalStatus>, Failure> {
-        let (before, begun, mut has_begun) = (self.status()?.committed, Instant::now(), false);
+        let status = self.status()?;
+        let (before, begun, mut has_begun) = (status.committed, Instant::now(), false);
         self.order(Step::Propose(Box::new(proposal)))?;
+        if !super::most_follow(&status) {
+            let away = status.nodes.iter().filter(|it| !super::follows(it.state));
+            let away = Vec::from_iter(away.map(|it| format!("{} is {}", it.node, it.state)));
+            eprintln!("warning: this may have to wait for more nodes: {}", away.join(", "));
+        }
         let checked = || {
             let status = match admin::client::status(&self.socket) {
                 Ok(status) => status,

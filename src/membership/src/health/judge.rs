@@ -1,7 +1,7 @@
 //! Finds a host's ailments in the vitals of all, and whether they single it out.
 //!
 //! Invariants:
-//! 1. Only what is clearly worse than on a majority of the hosts singles a host out.
+//! 1. Only what is clearly worse than on a majority of the hosts, or on nodes that could take its roles, singles a host out.
 //! 2. That takes the host's own word, or that of two others.
 
 use std::collections::BTreeMap;
@@ -92,14 +92,21 @@ impl<'a> Judge<'a> {
     }
 
     fn processor(&self, of: &Vitals) -> Option<Symptom> {
-        let is_own = of.late_us >= NOTICEABLE_US && self.most(of, |other| other.late_us <= of.late_us / FACTOR);
+        let is_better = |other: &Vitals| other.late_us <= of.late_us / FACTOR;
+        // A cheap witness is no excuse.
+        let is_own = of.late_us >= NOTICEABLE_US
+            && self.others(of).any(is_better)
+            && self.most(of, |other| other.is_witness || is_better(other));
         (is_own || of.late_us >= LATE_US).then_some((Ailment::Late { ms: of.late_us / 1000 }, is_own))
     }
 
     /// Its fastest write is compared with the others' slowest.
     fn disk(&self, of: &Vitals) -> Option<Symptom> {
         let (us, ms) = (of.disk.least_us, of.disk.least_us / 1000);
-        let is_own = us >= NOTICEABLE_US && self.most(of, |other| other.disk.most_us <= us / FACTOR);
+        let is_better = |other: &Vitals| other.disk.most_us <= us / FACTOR;
+        let is_slow = us >= DISK_US && !of.disk.hangs;
+        let is_own = us >= NOTICEABLE_US && self.most(of, is_better)
+            || is_slow && self.others(of).any(|other| !other.is_witness && is_better(other));
         let ailment = if of.disk.hangs {
             Ailment::DiskHangs { ms }
         } else {

@@ -118,7 +118,9 @@ impl Vitals {
     #[must_use]
     pub fn commit_us(&self) -> u64 {
         let heard = self.links.values().filter(|link| !link.is_silent);
-        u64::from(self.disk.usual_us) + u64::from(heard.map(|link| link.round_trip_us).min().unwrap_or(0))
+        let lately_us = if self.disk.hangs { 0 } else { self.disk.least_us };
+        u64::from(self.disk.usual_us.max(lately_us))
+            + u64::from(heard.map(|link| link.round_trip_us).min().unwrap_or(0))
     }
 }
 

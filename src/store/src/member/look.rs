@@ -185,12 +185,20 @@ impl Member {
             self.looks.tended_at = Instant::now();
             let _ = super::process::keep_certificates(self); // the probe reports a disk that takes no writes
         }
-        let Ok(status) = self.client.status_at(self.me).await else {
+        let Ok(mut status) = self.client.status_at(self.me).await else {
             return (Process::Silent, None);
         };
         let (at, mut view) = (At(&self.client, self.me), None);
         if status.leader != 0 && !status.is_learner {
             view = at.view(false).await.ok();
+            // An election fails the reads that wait for it.
+            if view.is_none()
+                && let Ok(new) = self.client.status_at(self.me).await
+                && new.origin.term > status.origin.term
+                && new.leader != 0
+            {
+                (status, view) = (new, at.view(false).await.ok());
+            }
         }
         let is_current = view.is_some();
         if !is_current && !status.is_learner {
@@ -215,7 +223,9 @@ impl Member {
     /// etcd's own checks stop a member, or all, if any one peer differs. These hashes let a majority decide.
     async fn compare(&mut self, view: &View, status: &EtcdStatus, reports: &[Report]) -> Option<Hashes> {
         let is_due = Instant::now() >= self.looks.compare_at || self.controller.doubts();
-        if !is_due || status.used_bytes > COMPARED_BYTES_MAX {
+        // It may wait for a lost host, so it comes only after the member has said that it is up.
+        let is_up = self.board.get().reported.status.state.is_up() || self.controller.doubts();
+        if !is_due || !is_up || status.used_bytes > COMPARED_BYTES_MAX {
             return None;
         }
         self.looks.compare_at = Instant::now() + COMPARE_SOON;

@@ -56,11 +56,11 @@ pub(crate) fn show(hosts: &[HostHealth]) -> String {
         text.extend(ailments.iter().map(|it| format!("The {}.\n", it.on(host))));
         text.extend(
             (*fitness >= Fitness::Silent)
-                .then(|| format!("No datagram of host {host} arrives here, so it is not measured.\n")),
+                .then(|| format!("No UDP datagram of host {host} arrives here, so it is not measured.\n")),
         );
         text.extend(
             (*fitness == Fitness::Sick)
-                .then(|| format!("Roles avoid host {host}, because the others are clearly better.\n")),
+                .then(|| format!("Roles avoid host {host}, because another one is clearly better.\n")),
         );
     }
     text.extend(

@@ -85,9 +85,12 @@ impl Member {
             && let Some(at) = self.at(address)
         {
             other = at.view(false).await.ok().map(|view| (address, view));
-            // A leader that has just been lost takes longer to time out than the others take to elect the next one.
-            if other.is_none() && process.etcd().is_some() {
-                (process, status) = self.own_etcd().await;
+            // That can take longer than an election. The other view must not be older than its own.
+            if process.etcd().is_some() {
+                let again = self.own_etcd().await;
+                if other.is_none() || !again.0.runs() || source(&reports, &again.0, random).is_none() {
+                    ((process, status), other) = (again, None);
+                }
             }
         }
         if matches!(process, Process::Ended) || self.board.get().reported.status.fault.is_some() && !process.runs() {

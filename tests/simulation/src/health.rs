@@ -1,11 +1,12 @@
 //! Hosts that fail half-way. Each rule has a broken variant, which must fail its test.
 
 use quorate_membership::health::{Fitness, Part};
-use quorate_protocol::log::Entry;
+use quorate_protocol::log::{Entry, Log};
 use quorate_protocol::replica::Readiness;
 
 use crate::clock::EPOCH;
 use crate::dice::MS;
+use crate::fake_log::now_or_never;
 use crate::monitors::{Fault, Flaw, Monitors, node};
 
 const SEEDS: u64 = 4;
@@ -235,6 +236,23 @@ fn a_node_takes_over_and_stays_ready_while_the_store_needs_a_slow_voter() {
     };
     (0..SEEDS).for_each(|seed| assert!(serves(seed, Flaw::None), "seed {seed}"));
     assert!(!serves(0, Flaw::NoSlack));
+}
+
+#[test]
+fn a_node_beside_a_slow_witness_takes_a_lease_whose_last_term_it_has_missed() {
+    let mut all = Monitors::new(0, 3, Flaw::None);
+    let [lost, witness, sound] = [0, 1, 2].map(|step| (all.leader + step) % 3);
+    all.hosts[witness].fault = Fault::Fsync(200);
+    all.world.crash(node(witness), true);
+    all.run(8000);
+    all.power_off(lost);
+    all.world.log.distances_ns = vec![400 * MS; 3];
+    all.run(300);
+    let log = &all.world.log;
+    let taken = now_or_never(log.memory.take(log.lease(), node(lost), 99, std::time::Duration::ZERO));
+    assert!(matches!(taken, Ok(Some(_))));
+    all.run(8000);
+    assert_eq!(all.world.sequencer(), Some(node(sound)));
 }
 
 /// How far the guest's clock or the log's real time get off, in milliseconds, while hosts lose their power in turn.

@@ -128,6 +128,10 @@ impl Reads {
         self.watched_at = self.watched_at.map(|_| now);
     }
 
+    pub fn has_forgotten_lease(&self) -> bool {
+        self.watched_at.is_none()
+    }
+
     /// What was read of the lease is outdated: the next read is due at once.
     pub fn forget_lease(&mut self) {
         self.watched_at = None;

@@ -163,7 +163,8 @@ impl Replica {
         {
             self.step_down(cause);
         }
-        if relief::is_urgent(context!(self)) {
+        // After an attempt that has failed, only a read can show why.
+        if relief::is_urgent(context!(self)) && !self.reads.has_forgotten_lease() {
             self.challenge(self.now.mono);
         }
     }

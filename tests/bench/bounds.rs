@@ -56,8 +56,9 @@ const GOALS: &[(&str, Bound)] = &[
     ("gray_p99_worst_ratio", AtMost(2.0)),
     ("gray_frozen_ratio", AtMost(2.0)),
     ("gray_deaf_ratio", AtMost(2.0)),
-    ("gray_slow_voter_s", AtMost(0.5 + 8.0 * 0.2)),
-    ("gray_far_voter_s", AtMost(0.5 + 8.0 * 0.08)),
+    // Half a second and eight of its commits.
+    ("gray_slow_voter_s", AtMost(2.1)),
+    ("gray_far_voter_s", AtMost(1.14)),
     ("gray_crowded_moves", AtMost(0.0)),
     ("gray_ssd_moves", AtMost(0.0)),
     ("wear_idle_gb", AtMost(5.0)),
@@ -156,7 +157,11 @@ const GUARDS: &[(&str, Bound)] = &[
     ("default_in_over_postgres", AtLeast(0.31)),
     ("default_out_over_postgres", AtLeast(0.42)),
     ("default_disk_over_postgres", AtLeast(1.2)),
-    ("default_gap_powered_off_p50_ms", AtMost(450.0)),
+    ("default_gap_powered_off_p50_ms", AtMost(320.0)),
+    ("gray_deaf_ratio", AtMost(2.0)),
+    ("gray_far_voter_s", AtMost(1.5)),
+    ("gray_crowded_moves", AtMost(0.0)),
+    ("gray_ssd_moves", AtMost(0.0)),
     // A server of real size.
     ("steady_lost", AtMost(0.0)),
     ("steady_withdrawals", AtMost(0.0)),
@@ -203,7 +208,7 @@ const GUARDS: &[(&str, Bound)] = &[
     ("gap_sequencer_silent_streaming_p50_ms", AtMost(230.0)),
     ("gap_sequencer_cut_streaming_p50_ms", AtMost(210.0)),
     ("switch_gap_powered_off_p50_ms", AtMost(210.0)),
-    ("pc_postgres_gap_powered_off_p50_ms", AtMost(225.0)),
+    ("pc_postgres_gap_powered_off_p50_ms", AtMost(220.0)),
     // From the settings.
     ("evict_s", AtMost(1.2 * VOTE_S)),
     ("written_1gb_peak_mb", AtMost(NODE_MB + PER_GB_MB)),

@@ -148,7 +148,7 @@ fn a_wrong_clock_and_a_rival_for_the_address_are_named_and_the_time_stays() {
         .unwrap();
         assert!(told.status.success());
         for before in String::from_utf8_lossy(&told.stdout).rsplit(" ns ahead").skip(1) {
-            let ahead_ns: i64 = before.rsplit(' ').next().unwrap().parse().unwrap();
+            let ahead_ns: i64 = before.rsplit([' ', '"']).next().unwrap().parse().unwrap();
             assert!(ahead_ns.abs() < 60_000_000_000, "{ahead_ns}");
         }
     });

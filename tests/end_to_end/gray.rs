@@ -8,7 +8,7 @@ use harness::lab::gray::{Fault, Knob, ROLES, Role, SLOWNESS, STALLS, small, star
 use harness::lab::guests::in_default_guest;
 use harness::lab::lan::nft;
 use harness::lab::{Lab, Setup};
-use harness::shell::sh;
+use harness::shell::{printed, sh};
 use quorate::demo::topology::switch::{FLOATING, FLOATING_IPV6};
 use quorate::demo::topology::{PEERS, inside, node, output, peer_address};
 
@@ -126,6 +126,23 @@ fn a_slow_or_far_voter_carries_a_failover_and_one_that_could_not_counts_against_
             let drained = lab.quorate((slow + 1) % 3, &["node", "drain"]).output().unwrap();
             assert!(String::from_utf8_lossy(&drained.stderr).contains("do not stop this host"));
         });
+    });
+}
+
+#[test]
+#[ignore = "make soak"]
+fn hosts_are_judged_through_a_firewall_that_passes_no_udp_between_members() {
+    with_lab(|lab| {
+        nft(
+            PEERS,
+            "table bridge wall { chain wall { type filter hook forward priority 0; udp dport 7400 counter drop; }; }",
+        );
+        std::thread::sleep(Duration::from_secs(1));
+        assert!(!printed(&format!("ip netns exec {PEERS} nft list table bridge wall")).contains("packets 0 "));
+        for fault in [Fault::Fsync(200), Fault::Mute] {
+            lab.suffer(fault, Role::All, Duration::ZERO);
+            assert_recovers(lab);
+        }
     });
 }
 

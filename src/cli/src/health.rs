@@ -55,8 +55,7 @@ pub(crate) fn show(hosts: &[HostHealth]) -> String {
     {
         text.extend(ailments.iter().map(|it| format!("The {}.\n", it.on(host))));
         text.extend(
-            (*fitness >= Fitness::Silent)
-                .then(|| format!("No UDP datagram of host {host} arrives here, so it is not measured.\n")),
+            (*fitness >= Fitness::Silent).then(|| format!("Host {host} is not heard here, so it is not measured.\n")),
         );
         text.extend(
             (*fitness == Fitness::Sick)
@@ -91,7 +90,7 @@ pub(crate) fn findings(hosts: &[HostHealth], status: Option<&Status>, answers: i
         }));
         if vitals.is_none() && answers(host) {
             let found = "none of its datagrams arrive, so it is not measured, and a failover takes longer";
-            let remedy = "let firewalls pass UDP in both directions, by default on ports 7100 and 7400; after an upgrade, restart quorate-store@ there";
+            let remedy = "after an upgrade, restart quorate-store@ there; beside a database, let firewalls pass UDP, by default on port 7100";
             findings.push(Finding::new(
                 &format!("health of {host}"),
                 found,

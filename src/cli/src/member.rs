@@ -8,6 +8,7 @@ use comfy_table::Table;
 use quorate_guest::config::{Config, LogSettings, Store, Witness};
 use quorate_host::lifetime::end_with;
 use quorate_membership::tolerance::{Tolerance, tolerance};
+use quorate_node::load::HostCondition;
 use quorate_node::node::scheduling::yield_to_others;
 use quorate_protocol::log::LogError;
 use quorate_store::etcd::standing::{spare_votes, standings};
@@ -155,6 +156,7 @@ pub(super) fn report(witness: &Witness, json: bool, must_be_well: bool) -> Resul
             machine: &witness.machine,
             store_members: members,
             tolerance,
+            hosts: health.iter().filter_map(HostCondition::of).collect(),
             health: crate::health::keys(&health),
         }),
         (false, false) => print(
@@ -183,6 +185,7 @@ struct Judged<'a> {
     machine: &'a str,
     store_members: Vec<MemberStatus>,
     tolerance: Tolerance,
+    hosts: Vec<HostCondition>,
     #[serde(flatten)]
     health: crate::health::Keys,
 }

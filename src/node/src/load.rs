@@ -2,7 +2,7 @@
 
 use quorate_host::writes::Rate;
 pub use quorate_membership::health::Part;
-use quorate_membership::health::{Fitness, HostHealth, Writes};
+use quorate_membership::health::{Fitness, HostHealth};
 use serde::{Deserialize, Serialize};
 
 /// What a node tells the others over its links.
@@ -96,9 +96,7 @@ impl HostWrites {
             .chain(vitals.node.as_ref().and_then(|node| node.writes));
         Some(HostWrites {
             host: health.host.clone(),
-            rate: all
-                .map(|Writes { bytes_per_day, over_s }| Rate { bytes_per_day, over_s })
-                .reduce(Rate::and)?,
+            rate: all.reduce(Rate::and)?,
         })
     }
 }

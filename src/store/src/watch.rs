@@ -1,5 +1,7 @@
 //! Runs a host's [`Monitor`]: one thread exchanges its datagrams, and one writes to the disk, which may hang.
 //!
+//! A member that gets no UDP from another one fetches the same datagrams over TCP.
+//!
 //! ```text
 //! datagram  | 0xff | version | u16 BE length | postcard of a Datagram | 16 bytes of its keyed BLAKE3 | zeroes, if it is large |
 //! ```
@@ -20,7 +22,7 @@ use quorate_host::clock::{mono_ns, wall_ns};
 use quorate_host::space::Space;
 use quorate_membership::Host;
 use quorate_membership::health::{Datagram, Fitness, Health, HostId, Monitor, NodeVitals, host_id};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::rpc::encode;
 
@@ -36,6 +38,8 @@ const LARGE_BYTES: [usize; 2] = [1472, 1452];
 const LARGE_BYTES_MAX: usize = 9200;
 /// A node gets the verdict at least so often.
 const TELL_EVERY: Duration = Duration::from_millis(500);
+/// With so many, nobody fetches them any more.
+const OUTBOX_MAX: usize = 32;
 
 /// Where the datagrams pass.
 pub enum Port {
@@ -72,12 +76,16 @@ struct Shared {
     state: Mutex<State>,
     /// With whether the leader is in doubt.
     gist: watch::Sender<(Gist, bool)>,
+    sent: Notify,
 }
 
 struct State {
     monitor: Monitor,
     addresses: BTreeMap<HostId, SocketAddr>,
     large_bytes: BTreeMap<SocketAddr, usize>,
+    /// When UDP has last come from each host.
+    received_at: BTreeMap<HostId, u64>,
+    outboxes: BTreeMap<HostId, Vec<Vec<u8>>>,
     paused_until: u64,
     disk_error: Option<io::Error>,
 }
@@ -92,6 +100,8 @@ impl Watch {
             monitor,
             addresses: BTreeMap::new(),
             large_bytes: BTreeMap::new(),
+            received_at: BTreeMap::new(),
+            outboxes: BTreeMap::new(),
             paused_until: 0,
             disk_error: None,
         });
@@ -99,6 +109,7 @@ impl Watch {
             key,
             state,
             gist: watch::Sender::default(),
+            sent: Notify::new(),
         }));
         watch.set_hosts(hosts);
         let [one, other] = [(); 2].map(|()| Arc::downgrade(&watch.0));
@@ -161,9 +172,41 @@ impl Watch {
     /// Returns false if `bytes` are no datagram of this cluster's monitors.
     #[must_use]
     pub fn receive(&self, bytes: &[u8]) -> bool {
-        open(bytes, &self.0.key)
-            .map(|datagram| self.with(|monitor, now| monitor.receive(datagram, now)))
-            .is_some()
+        let Some(datagram) = open(bytes, &self.0.key) else {
+            return false;
+        };
+        let (mut state, from) = (self.state(), datagram.vitals.host);
+        if state.addresses.contains_key(&from) {
+            state.received_at.insert(from, now());
+        }
+        state.monitor.receive(datagram, now());
+        true
+    }
+
+    /// The time since UDP has come `from` that host.
+    pub(crate) fn silence(&self, from: HostId) -> Duration {
+        let at = self.state().received_at.get(&from).copied();
+        at.map_or(Duration::MAX, |at| Duration::from_micros(now().saturating_sub(at)))
+    }
+
+    /// The datagrams that were sent `to` that host since it has last asked. It waits for one.
+    pub(crate) async fn outbox(&self, to: HostId) -> Vec<Vec<u8>> {
+        let sent = self.0.sent.notified();
+        if self.state().addresses.contains_key(&to) && self.state().outboxes.entry(to).or_default().is_empty() {
+            sent.await;
+        }
+        self.state()
+            .outboxes
+            .get_mut(&to)
+            .map(std::mem::take)
+            .unwrap_or_default()
+    }
+
+    /// Takes another host's [`Watch::outbox`].
+    pub(crate) fn receive_fetched(&self, outbox: &[Vec<u8>]) {
+        for datagram in outbox.iter().filter_map(|bytes| open(bytes, &self.0.key)) {
+            self.with(|monitor, now| monitor.receive(datagram, now));
+        }
     }
 
     /// Returns when the next one is due.
@@ -178,8 +221,13 @@ impl Watch {
                     .unwrap_or(&LARGE_BYTES[usize::from(to.is_ipv6())]);
                 bytes.resize(bytes.len().max(*large), 0);
             }
+            if let Some(outbox) = state.outboxes.get_mut(&datagram.to) {
+                outbox.push(bytes.clone());
+                self.0.sent.notify_waiters();
+            }
             sealed.push((to, bytes));
         }
+        state.outboxes.retain(|_, outbox| outbox.len() < OUTBOX_MAX);
         let (new, deadline) = (
             (gist(state.monitor.health()), state.monitor.doubts_leader()),
             state.monitor.deadline(),

@@ -342,7 +342,7 @@ impl<'a> Change<'a> {
                 AdminError::Refused(why) => {
                     let is_revised = || settings(&self.socket).is_ok_and(|now| now.revision != self.entry);
                     let is_overtaken = || adopts.is_some_and(|since| !self.is_open(since.0));
-let fix = match self.status().is_ok_and(|now| !super::most_follow(&now)) {
+                    let fix = match self.status().is_ok_and(|now| !super::most_follow(&now)) {
                         _ if is_revised() || is_overtaken() => {
                             "start again from the new settings, so that you do not undo the other change"
                         }

@@ -56,6 +56,24 @@ pub(super) fn leader(raft: Raft, hosts: &[HostHealth]) -> Option<&HostHealth> {
         .find(|host| host.vitals.as_ref().is_some_and(|it| it.voter == Some(raft.leader)))
 }
 
+/// The host whose etcd most hosts follow.
+#[must_use]
+pub fn elected(hosts: &[HostHealth]) -> Option<&HostHealth> {
+    let followers = |id: u64| {
+        hosts
+            .iter()
+            .flat_map(|it| &it.vitals)
+            .filter(|it| it.leader == Some(id))
+            .count()
+    };
+    hosts.iter().find(|host| {
+        host.vitals
+            .iter()
+            .flat_map(|it| it.voter)
+            .any(|id| 2 * followers(id) > hosts.len())
+    })
+}
+
 /// Whether this host wants another leader. `is_known`: the present one's host has ever been heard. `is_spared`: it may be slow.
 pub(super) fn doubts(raft: Raft, is_known: bool, is_spared: bool, hosts: &[HostHealth]) -> bool {
     let Some(leader) = leader(raft, hosts) else {

@@ -202,3 +202,68 @@ fn loses_more(own: Losses, usual: Losses) -> bool {
     let is_more = |own: u16, usual: u16| u32::from(own) >= u32::from(LOSSES_MIN) + FACTOR * u32::from(usual);
     own.short > usual.short && (is_more(own.short, usual.short) || is_more(own.long, usual.long))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Those of the first of three hosts, which has this `node` and is so far from the others.
+    fn symptoms(node: NodeVitals, far_ms: u32) -> Vec<Symptom> {
+        let link = |ends: [HostId; 2]| Link {
+            round_trip_us: if ends.contains(&0) { far_ms * 1000 } else { 100 },
+            ..Link::default()
+        };
+        let all = [0, 1, 2].map(|host| Vitals {
+            host,
+            links: (0..3)
+                .filter(|to| *to != host)
+                .map(|to| (to, link([host, to])))
+                .collect(),
+            node: (host == 0).then(|| node.clone()),
+            ..Vitals::default()
+        });
+        let heard = (0..).zip(["a", "b", "c"].into_iter().zip(&all)).collect();
+        Judge { heard, hosts: 3 }.symptoms(&all[0])
+    }
+
+    #[test]
+    fn hosts_that_are_apart_may_have_long_links_and_commits() {
+        let node = |is_apart| NodeVitals {
+            is_apart,
+            commit_ms: 160,
+            ..NodeVitals::default()
+        };
+        let slow = |ms| {
+            (
+                Ailment::SlowLink {
+                    ms,
+                    to: vec!["b".into(), "c".into()],
+                },
+                true,
+            )
+        };
+        assert_eq!(
+            symptoms(node(false), 80),
+            [slow(80), (Ailment::SlowStore { ms: 160 }, false)]
+        );
+        assert_eq!(symptoms(node(true), 80), []);
+        assert_eq!(symptoms(node(true), 500), [slow(500)]);
+    }
+
+    #[test]
+    fn a_busy_node_is_named_and_keeps_its_roles() {
+        let of = |waits_percent, is_saturated| {
+            symptoms(
+                NodeVitals {
+                    waits_percent,
+                    is_saturated,
+                    ..NodeVitals::default()
+                },
+                0,
+            )
+        };
+        assert_eq!(of(39, false), []);
+        assert_eq!(of(50, true), [(Ailment::Crowded { percent: 50 }, false)]);
+        assert_eq!(of(0, true), [(Ailment::Saturated, false)]);
+    }
+}

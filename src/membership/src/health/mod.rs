@@ -16,15 +16,17 @@ mod peer;
 mod time;
 mod vitals;
 mod window;
+mod writes;
 
 use serde::{Deserialize, Serialize};
 
 pub use ailment::{Ailment, Part};
 pub use disk::DiskGauge;
-pub use election::{Raft, slack};
+pub use election::{Raft, elected, slack};
 pub use monitor::{MEMBERS_EVERY, Monitor, NODES_EVERY};
 pub use peer::Datagram;
-pub use vitals::{Disk, HostId, Link, Losses, NodeVitals, Vitals, Writes, host_id};
+pub use vitals::{Disk, HostId, Link, Losses, NodeVitals, Vitals, host_id};
+pub use writes::Rate;
 
 const MS: u64 = 1000;
 const SECOND: u64 = 1_000_000;

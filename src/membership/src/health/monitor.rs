@@ -8,8 +8,9 @@ use super::election::{self, Election, Raft};
 use super::judge::Judge;
 use super::peer::{Datagram, Peer};
 use super::time::{self, Clock};
-use super::vitals::{HostId, NodeVitals, Vitals, Writes, host_id};
+use super::vitals::{HostId, NodeVitals, Vitals, host_id};
 use super::window::Window;
+use super::writes::Rate;
 use super::{Fitness, Health, HostHealth, MS, SECOND};
 
 /// The time between two ticks of a member. The others miss a leader after three and a half.
@@ -35,7 +36,7 @@ pub struct Monitor {
     /// The caller's thread for the disk writes to it.
     pub disk: DiskGauge,
     /// See [`Vitals::writes`].
-    pub writes: Option<Writes>,
+    pub writes: Option<Rate>,
     own: Vitals,
     process: u32,
     every: u64,
@@ -146,6 +147,12 @@ impl Monitor {
     #[must_use]
     pub fn doubts_leader(&self) -> bool {
         self.doubted().is_some()
+    }
+
+    /// Whether clients wait for this host's etcd. The caller then asks often whether that hangs.
+    #[must_use]
+    pub fn is_awaited(&self) -> bool {
+        self.raft.is_some_and(|raft| raft.id == raft.leader) && self.is_busy()
     }
 
     /// Whether this host's etcd should stand for election now. Call this right after [`Monitor::note_raft`].
@@ -264,6 +271,7 @@ impl Monitor {
         own.node.take_if(|_| now > self.node_at + NODE_COUNTS);
         (own.disk, own.late_us) = (self.disk.read(now), self.lateness.upper_quartile(now));
         (own.writes, own.voter) = (self.writes, self.raft.map(|raft| raft.id));
+        own.leader = self.raft.map(|raft| raft.leader);
         own.links = self
             .peers
             .iter()

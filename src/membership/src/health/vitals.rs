@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::writes::Rate;
+
 /// Stands for a host's name, so that a datagram stays short.
 pub type HostId = u32;
 
@@ -33,11 +35,13 @@ pub struct Vitals {
     /// How far its clock is ahead of the others'.
     pub clock_ahead_ms: i64,
     /// Those of its member and etcd.
-    pub writes: Option<Writes>,
+    pub writes: Option<Rate>,
     /// `None`: its node says nothing.
     pub node: Option<NodeVitals>,
     /// The id of its etcd, while that runs as a voter.
     pub voter: Option<u64>,
+    /// That of the leader that its etcd follows.
+    pub leader: Option<u64>,
     /// The leader that it wants replaced; 0: it knows none.
     pub doubts: Option<u64>,
 }
@@ -81,15 +85,6 @@ pub struct Losses {
     pub long: u16,
 }
 
-/// To a host's disks.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Writes {
-    /// On average.
-    pub bytes_per_day: u64,
-    /// For how long that was measured.
-    pub over_s: u64,
-}
-
 /// What only a node can measure.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeVitals {
@@ -110,7 +105,7 @@ pub struct NodeVitals {
     /// The MAC address of a device that claims a floating address.
     pub rival: Option<[u8; 6]>,
     /// Its own.
-    pub writes: Option<Writes>,
+    pub writes: Option<Rate>,
 }
 
 impl Vitals {

@@ -412,7 +412,7 @@ pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call
                 paths: node.paths(),
                 hosts: node.conditions(),
                 health: node.hosts.health.clone(),
-                members: node.members.status(),
+                members: node.members.status(&node.hosts.health),
             };
             drop(reply.send(whole)); // the client hung up: nobody to tell
         }

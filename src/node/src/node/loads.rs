@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 
 use quorate_guest::config::Config;
 use quorate_host::clock;
-use quorate_host::writes::Rate;
-use quorate_membership::health::{NodeVitals, Writes, host_id};
+use quorate_membership::health::{NodeVitals, host_id};
 use quorate_protocol::log::{Log, NodeId};
 use quorate_protocol::replica::{Readiness, Role};
 
@@ -112,9 +111,7 @@ impl<L: Log> Node<L> {
                 .map(|(node, lost)| (host_id(&self.admin.node_name(*node)), *lost))
                 .collect(),
             rival: findings.rival,
-            writes: gauges
-                .writes
-                .map(|Rate { bytes_per_day, over_s }| Writes { bytes_per_day, over_s }),
+            writes: gauges.writes,
         }
     }
 

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_guest::config::{Config, ConfigError};
+use quorate_membership::health::{Fitness, HostHealth, elected};
 use quorate_protocol::log::Index;
 use quorate_store::AnyLog;
-use quorate_store::etcd::status::WholeMember;
+use quorate_store::etcd::status::{MemberState, WholeMember};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tracing::info;
@@ -72,9 +73,21 @@ impl Members {
         }
     }
 
-    /// As of a moment ago.
-    pub(super) fn status(&self) -> Vec<WholeMember> {
-        self.seen.borrow().clone()
+    /// As of a moment ago. Their answers wait for a lost host, so the monitors know sooner who leads.
+    pub(super) fn status(&self, health: &[HostHealth]) -> Vec<WholeMember> {
+        let mut members = self.seen.borrow().clone();
+        let Some(leader) = elected(health) else { return members };
+        for WholeMember { status, .. } in members.iter_mut().filter(|it| it.state.is_up()) {
+            let is_silent = health
+                .iter()
+                .any(|it| it.host == status.member && it.fitness == Fitness::Silent);
+            status.state = match status.state {
+                _ if status.member == leader.host => MemberState::Leader,
+                MemberState::Leader if is_silent => MemberState::Unreachable,
+                _ => MemberState::Follower,
+            };
+        }
+        members
     }
 
     /// A host has come or gone.

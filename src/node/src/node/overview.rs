@@ -82,7 +82,7 @@ pub(super) fn status<L: Log>(node: &Node<L>) -> Status {
         digest: None,
         store: config.cluster.store.to_string(),
         store_available: statistics.last_log_error.is_none(),
-        store_members: WholeMember::released(&node.members.status()),
+        store_members: WholeMember::released(&node.members.status(&node.hosts.health)),
     }
 }
 

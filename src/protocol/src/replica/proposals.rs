@@ -237,16 +237,13 @@ impl Replica {
 
     /// What decides about the next entry. `None`: this node may not build one now.
     fn outlook(&mut self) -> Option<Outlook> {
-        let (now, depth) = (self.now.mono, self.depth_for_next());
+        let (now, depth, lease_ns) = (self.now.mono, self.depth_for_next(), self.lease_ns());
         let RoleState::Sequencer(own) = &mut self.role_state else {
             return None;
         };
         let (pipeline, end) = (&mut own.sequencer.pipeline, self.follower.end());
         let room_at = pipeline.room_at(depth, self.latency.average_ns(), now);
-        let room_at = room_at.filter(|_| {
-            own.reign
-                .holds(now, ns(self.settings.lease) + self.peers.fitnesses.slack_ns)
-        })?;
+        let room_at = room_at.filter(|_| own.reign.holds(now, lease_ns))?;
         if room_at > now {
             self.schedule.wake(room_at);
             return None;

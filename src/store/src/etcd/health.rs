@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_membership::health::{Health, HostHealth, NodeVitals};
+use quorate_membership::health::{Fitness, Health, HostHealth, NodeVitals};
 
 use super::Etcd;
 use super::client::Client;
@@ -52,7 +52,15 @@ pub async fn hosts(url: &str) -> Vec<HostHealth> {
     nearest(&client).await
 }
 
-async fn nearest(client: &Client) -> Vec<HostHealth> {
+/// The hosts that should not get the lead.
+pub(crate) fn unfit(hosts: Vec<HostHealth>) -> Vec<String> {
+    let unfit = hosts
+        .into_iter()
+        .filter(|it| matches!(it.fitness, Fitness::Sick | Fitness::Recovering));
+    unfit.map(|it| it.host).collect()
+}
+
+pub(super) async fn nearest(client: &Client) -> Vec<HostHealth> {
     let asked = Request::Health {
         node: None,
         known: Gist::default(),

@@ -213,7 +213,14 @@ impl Etcd {
     /// Makes another member etcd's leader if the one called `name` is. Returns whether it has done so.
     pub async fn hand_over(&self, name: &str) -> bool {
         match self.client.url().position(name) {
-            Some(member) => hand_over(&self.client, member, &[]).await,
+            Some(member) => {
+                resign(
+                    &self.client,
+                    member,
+                    &health::unfit(health::nearest(&self.client).await),
+                )
+                .await
+            }
             None => false,
         }
     }
@@ -264,4 +271,9 @@ pub(crate) async fn hand_over(client: &Client, member: usize, unfit: &[String]) 
     client
         .hand_over(member, |name| nodes.iter().any(|it| it == name), unfit)
         .await
+}
+
+/// The same for a member that is about to stop: an unfit leader is better than none.
+pub(crate) async fn resign(client: &Client, member: usize, unfit: &[String]) -> bool {
+    hand_over(client, member, unfit).await || !unfit.is_empty() && hand_over(client, member, &[]).await
 }

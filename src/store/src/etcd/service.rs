@@ -62,6 +62,8 @@ pub(crate) enum Request {
         node: Option<quorate_membership::health::NodeVitals>,
         known: crate::watch::Gist,
     },
+    /// See [`Watch::outbox`](crate::watch::Watch::outbox).
+    Datagrams(quorate_membership::health::HostId),
 }
 
 /// Unless said otherwise, each returns what the method of [`Store`](crate::Store) with its name does.

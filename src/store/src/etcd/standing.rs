@@ -51,12 +51,14 @@ pub fn standings(members: &[WholeMember], health: &[HostHealth]) -> Vec<Standing
     // Nodes of release 0.3.0 tell their members nothing.
     let are_nodes_heard = health.iter().flat_map(|host| &host.vitals).any(|it| it.node.is_some());
     let standing = |it: &WholeMember| {
+        let host = health.iter().find(|host| host.host == it.member);
+        let ailment = host.and_then(HostHealth::risk).map(ToString::to_string);
         let vote = match &it.fault {
             _ if it.state.is_up() && it.generation == generation => Ok(()),
             _ if it.state.is_up() => Err("its member has an earlier store".to_owned()),
             Some(fault) if it.state != MemberState::Unreachable || has_moved(it) => Err(fault.clone()),
             _ if it.state == MemberState::Failed => Err("its etcd has failed".to_owned()),
-            _ => Err(format!("its member is {}", it.state)),
+            _ => Err(ailment.clone().unwrap_or_else(|| format!("its member is {}", it.state))),
         };
         let archive = match it.fault.clone().filter(|_| it.trouble == Some(Trouble::ArchiveFails)) {
             Some(fault) => Err(fault),
@@ -66,7 +68,6 @@ pub fn standings(members: &[WholeMember], health: &[HostHealth]) -> Vec<Standing
             None => Ok(()),
         };
         let votes = voters.is_empty() || voters.contains(&it.member);
-        let host = health.iter().find(|host| host.host == it.member);
         let node = host.filter(|_| are_nodes_heard).and_then(HostHealth::node);
         Standing {
             name: it.member.clone(),
@@ -75,7 +76,7 @@ pub fn standings(members: &[WholeMember], health: &[HostHealth]) -> Vec<Standing
                 .err()
                 .filter(|_| !votes)
                 .or_else(|| it.fault.clone())
-                .or_else(|| Some(host?.risk()?.to_string())),
+                .or(ailment),
             archive: (votes && !it.is_witness).then(|| vote.clone().and(archive)),
             vote: votes.then_some(vote),
             node,

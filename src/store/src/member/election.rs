@@ -22,7 +22,9 @@ use crate::watch::Watch;
 
 /// While the leader is in doubt. The pause grows with a twentieth of that time.
 const ASK_EVERY: Duration = Duration::from_millis(5);
-const ANSWER_WITHIN: Duration = Duration::from_millis(600);
+/// While clients wait for this etcd.
+const CHECK_EVERY: Duration = Duration::from_millis(80);
+const ANSWER_WITHIN: Duration = Duration::from_millis(300);
 const SENT_WITHIN: Duration = Duration::from_secs(1);
 /// In `raftpb.MessageType`.
 const TIMEOUT_NOW: u64 = 14;
@@ -59,6 +61,8 @@ pub(super) async fn run(watch: Watch, board: Board, (client, me): (Client, usize
         let doubts = watch.with(|monitor, _| monitor.doubts_leader());
         let pause = if doubts {
             LOOK_EVERY.min(ASK_EVERY + content_at.elapsed() / 20)
+        } else if watch.with(|monitor, _| monitor.is_awaited()) {
+            CHECK_EVERY
         } else {
             LOOK_EVERY
         };

@@ -4,18 +4,22 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_membership::health::{Ailment, Fitness, MEMBERS_EVERY, Monitor};
+use futures_util::future::join_all;
+use quorate_membership::health::{Ailment, Fitness, MEMBERS_EVERY, Monitor, host_id};
 use quorate_membership::{Host, View};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use super::{Member, MemberError, Settings, io_error};
+use crate::etcd::client::Client;
 use crate::etcd::keys::random;
+use crate::etcd::service::{Request, request};
 use crate::etcd::url::Url;
 use crate::rpc::tls::Identity;
 use crate::watch::{Port, Watch, now};
 
 const DIAL_WITHIN: Duration = Duration::from_millis(500);
+const FETCH_AFTER: Duration = Duration::from_secs(1);
 const SIZE_EVERY: Duration = Duration::from_secs(10);
 /// A busy disk is faster.
 const WRITE_WITHIN_MS: u32 = 10_000;
@@ -41,13 +45,34 @@ pub(super) fn hosts(url: &Url) -> Vec<Host> {
     url.members.iter().map(|it| (it.name.clone(), it.service())).collect()
 }
 
+/// Looks after the datagrams of the member at the position `me`.
+pub(super) async fn serve(watch: Watch, (client, me): (Client, usize)) {
+    let others = (0..client.url().members.len()).filter(|other| *other != me);
+    let fetch = join_all(others.map(|other| fetch_datagrams(&watch, &client, [me, other])));
+    tokio::join!(size_datagrams(&watch, client.url()), fetch);
+}
+
+/// A firewall that was set up for release 0.3.0 may pass only TCP.
+async fn fetch_datagrams(watch: &Watch, client: &Client, [me, other]: [usize; 2]) {
+    let asked = Request::Datagrams(host_id(client.name(me)));
+    loop {
+        sleep(FETCH_AFTER).await;
+        while watch.silence(host_id(client.name(other))) >= FETCH_AFTER
+            && let Ok(outbox) = request::<Vec<_>>(client, other, &asked, FETCH_AFTER).await
+            && !outbox.is_empty()
+        {
+            watch.receive_fetched(&outbox);
+        }
+    }
+}
+
 /// Makes large datagrams as long as TCP's packets, which follow jumbo frames and a tunnel's clamped MSS.
-pub(super) async fn size_datagrams(watch: Watch, url: Url) {
+async fn size_datagrams(watch: &Watch, url: &Url) {
     // TCP's header is so much longer than UDP's.
     let has_timestamps = std::fs::read("/proc/sys/net/ipv4/tcp_timestamps").is_ok_and(|it| !it.starts_with(b"0"));
     let more_bytes = if has_timestamps { 24 } else { 12 };
     loop {
-        for (_, address) in hosts(&url) {
+        for (_, address) in hosts(url) {
             if let Some(mss) = dial(address)
                 .await
                 .and_then(|it| socket2::SockRef::from(&it).tcp_mss().ok())
@@ -91,12 +116,11 @@ impl Member {
 
     /// The hosts that should not get the lead.
     pub(super) fn unfit_hosts(&self) -> Vec<String> {
-        let unfit = self
-            .watch
-            .health()
-            .hosts
-            .into_iter()
-            .filter(|it| matches!(it.fitness, Fitness::Sick | Fitness::Recovering));
-        unfit.map(|it| it.host).collect()
+        crate::etcd::health::unfit(self.watch.health().hosts)
+    }
+
+    /// That of the host at `address`.
+    pub(super) fn fitness(&self, address: SocketAddr) -> Option<Fitness> {
+        Some(self.watch.health().hosts.get(self.at(address)?.1)?.fitness)
     }
 }

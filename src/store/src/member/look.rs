@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorate_host::writes::{Meter, Rate};
-use quorate_membership::health::Writes;
+use quorate_host::writes::Meter;
+use quorate_membership::health::Fitness;
 use quorate_membership::version::Version;
 use quorate_membership::{Etcd, Hashes, Look, Process, Reason, Report, Stage, Step, View, source};
 use tokio::task::JoinSet;
@@ -81,11 +81,13 @@ impl Member {
         let caller = self.board.get().caller.take();
         let (mut process, mut status) = self.own_etcd().await;
         let (random, mut other) = (random().unwrap_or_default(), None);
-        if let Some(address) = source(&reports, &process, random)
+        let sources =
+            (0..reports.len() as u64).filter_map(|step| source(&reports, &process, random.wrapping_add(step)));
+        if let Some(address) = sources.min_by_key(|address| self.fitness(*address) >= Some(Fitness::Sick))
             && let Some(at) = self.at(address)
         {
             other = at.view(false).await.ok().map(|view| (address, view));
-            // That can take longer than an election. The other view must not be older than its own.
+            // An election fails the reads that wait for it, and may be over now. The other view must not be older than its own.
             if process.etcd().is_some() {
                 let again = self.own_etcd().await;
                 if other.is_none() || !again.0.runs() || source(&reports, &again.0, random).is_none() {
@@ -179,29 +181,17 @@ impl Member {
             return (if is_killed { Process::Stopped } else { Process::Ended }, None);
         }
         if self.looks.tended_at.elapsed() >= SURVEY_EVERY {
-            let writes = self
-                .looks
-                .writes
-                .read(process.id())
-                .map(|Rate { bytes_per_day, over_s }| Writes { bytes_per_day, over_s });
+            let writes = self.looks.writes.read(process.id());
             self.watch.with(|monitor, _| monitor.writes = writes);
             self.looks.tended_at = Instant::now();
             let _ = super::process::keep_certificates(self); // the probe reports a disk that takes no writes
         }
-        let Ok(mut status) = self.client.status_at(self.me).await else {
+        let Ok(status) = self.client.status_at(self.me).await else {
             return (Process::Silent, None);
         };
         let (at, mut view) = (At(&self.client, self.me), None);
         if status.leader != 0 && !status.is_learner {
             view = at.view(false).await.ok();
-            // An election fails the reads that wait for it.
-            if view.is_none()
-                && let Ok(new) = self.client.status_at(self.me).await
-                && new.origin.term > status.origin.term
-                && new.leader != 0
-            {
-                (status, view) = (new, at.view(false).await.ok());
-            }
         }
         let is_current = view.is_some();
         if !is_current && !status.is_learner {

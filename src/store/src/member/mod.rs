@@ -350,7 +350,7 @@ impl Member {
 
     async fn stop_etcd(&mut self) {
         if let Some(process) = self.process.take() {
-            if crate::etcd::hand_over(&self.client, self.me, &[]).await {
+            if crate::etcd::resign(&self.client, self.me, &self.unfit_hosts()).await {
                 info!("another member leads now");
             }
             process.stop().await;

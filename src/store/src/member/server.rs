@@ -104,15 +104,13 @@ pub(super) fn start(
     };
     look_after_files(&back.runtime, sweeper, &settings.machine);
     let own = (Client::new(settings.url.clone(), Some(me))?, me); // the archive's thread may run the other client's connections
+    front.runtime.spawn(health::serve(watch.clone(), own.clone()));
     front.runtime.spawn(election::run(
         watch.clone(),
         board.clone(),
         own,
         identity.client().map_err(MemberError::Settings)?,
     ));
-    front
-        .runtime
-        .spawn(health::size_datagrams(watch.clone(), settings.url.clone()));
     let service = Service {
         watch,
         board,
@@ -190,6 +188,7 @@ impl Service {
             (Request::GetPayload(name), _) => Ok([answer(()), self.payloads.get(name).await?].concat()),
             (Request::WholeReport { machine }, _) => Ok(answer(self.reported(&machine))),
             (Request::Health { node, known }, _) => Ok(answer(self.watch.next(node, &known).await)),
+            (Request::Datagrams(to), _) => Ok(answer(self.watch.outbox(to).await)),
             (Request::Pause, _) => {
                 let until = Instant::now() + OUTAGE;
                 self.watch.pause(OUTAGE);

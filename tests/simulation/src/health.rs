@@ -199,6 +199,23 @@ fn a_leader_is_found_whenever_any_host_loses_its_power() {
 }
 
 #[test]
+fn earlier_pauses_of_the_nodes_do_not_delay_the_failover_from_a_silent_host() {
+    let is_replaced = |seed, flaw| {
+        let mut all = Monitors::new(seed, 3, flaw);
+        for _ in 0..3 {
+            all.world
+                .pause(all.world.sequencer().expect("it has settled"), 400 * MS);
+            all.run(3000);
+        }
+        all.power_off(all.world.sequencer().expect("it has settled").0.into());
+        all.run(400);
+        all.world.sequencer().is_some()
+    };
+    (0..SEEDS).for_each(|seed| assert!(is_replaced(seed, Flaw::None), "seed {seed}"));
+    assert!(!is_replaced(0, Flaw::MissesNobody));
+}
+
+#[test]
 fn only_a_voter_that_is_too_slow_for_a_failover_is_a_risk() {
     for (fault, is_risk) in [
         (Fault::Fsync(200), false),

@@ -45,6 +45,8 @@ pub enum Flaw {
     CampaignsAlone,
     /// A node takes a host that has just been sick for sound.
     NoRecovery,
+    /// A node does not learn that a host is silent.
+    MissesNobody,
     OwnClock,
     /// A node's timers ignore a slow voter.
     NoSlack,
@@ -242,6 +244,7 @@ impl Monitors {
         let fitness = |(host, it): (usize, &HostHealth)| match (self.flaw, it.fitness) {
             (Flaw::ComparesNothing, _) if host != at && !it.ailments.is_empty() => Fitness::Sick,
             (Flaw::NoRecovery, Fitness::Recovering) => Fitness::Sound,
+            (Flaw::MissesNobody, Fitness::Silent) => Fitness::Unmeasured,
             (_, fitness) => fitness,
         };
         let those = |wanted| {

@@ -52,6 +52,16 @@ impl Context<'_> {
         ns(self.settings.lease) + self.peers.fitnesses.slack_ns
     }
 
+    /// See [`Holder::lost_holder`]. What a node has learned from earlier silences excuses no host that the monitors miss, too.
+    pub fn lost_holder(&self) -> Option<(NodeId, Mono)> {
+        const MISSED_NS: u64 = 200_000_000;
+        let is_missed = self.peers.fitnesses.silent.contains(&self.holder.newest()?.1);
+        self.holder.lost_holder(
+            self.now,
+            self.lease_ns().min(if is_missed { MISSED_NS } else { u64::MAX }),
+        )
+    }
+
     /// The nodes that are ready as this one sees them, ascending.
     pub fn seen_ready(&self) -> Vec<NodeId> {
         self.peers.ready(self.now, self.readiness.takes_part())

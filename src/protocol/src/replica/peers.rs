@@ -261,7 +261,7 @@ impl Replica {
         if let (Some(_), Some(reign)) = (said.sequencing, self.role_state.reign()) {
             self.schedule.wake(reign.confirmed_at + lease_ns + 1);
         }
-        if let (Some(_), Some((_, at))) = (said.hears, self.holder.lost_holder(now, lease_ns)) {
+        if let (Some(_), Some((_, at))) = (said.hears, context!(self).lost_holder()) {
             self.schedule.wake(at);
         }
         if self.reports.take_due(&said, now, &mut self.schedule) {

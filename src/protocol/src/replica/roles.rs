@@ -190,7 +190,7 @@ impl Replica {
         }
         let voted_out = self.censorship.voted_out_at().zip(self.holder.newest());
         let voted_out = voted_out.map(|(at, (_, node))| (node, at));
-        let lost = voted_out.or_else(|| self.holder.lost_holder(now, self.lease_ns()));
+        let lost = voted_out.or_else(|| context!(self).lost_holder());
         // A node cut off from all others must not take the term from a sequencer that serves the rest: the lease decides.
         // Nor one whose own way there is broken, while another ready node hears it.
         // Nor one that could not serve: the other may be able to, and only their link broke.

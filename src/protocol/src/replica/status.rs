@@ -46,6 +46,6 @@ pub(super) fn heard_term(context: Context<'_>) -> Option<Term> {
     let (term, node) = context.holder.newest()?;
     let reached = context.peers.reaches(node, context.now);
     let status = context.peers.get(node).filter(|_| reached)?.status?;
-    let (_, silent_at) = context.holder.lost_holder(context.now, context.lease_ns())?;
+    let (_, silent_at) = context.lost_holder()?;
     (status.sequencing == Some(term) && context.now < silent_at).then_some(term)
 }

@@ -28,6 +28,7 @@ pub use scratch::{Contents, Hold, IN_MEMORY_MAX, Lent, Scratch, Slot, Slots};
 use crate::Digest;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Unit in which lengths of disks are given: an image is a whole number of them.
 pub const SECTOR_BYTES: u64 = 512;
@@ -193,6 +194,20 @@ impl Disk {
 }
 
 impl Overlay {
+    /// The bytes that the guest has read and written in this process. They are neither saved nor digested.
+    #[doc(hidden)]
+    pub fn traffic(&self) -> [u64; 2] {
+        self.traffic.each_ref().map(|bytes| bytes.load(Relaxed))
+    }
+
+    pub(crate) fn count_read(&self, piece: &[u8]) {
+        self.traffic[0].fetch_add(piece.len() as u64, Relaxed);
+    }
+
+    pub(crate) fn count_write(&self, piece: &[u8]) {
+        self.traffic[1].fetch_add(piece.len() as u64, Relaxed);
+    }
+
     /// As [`Image::zeroes`].
     #[doc(hidden)]
     pub fn zeroes(&self, offset: u64) -> u64 {

@@ -17,6 +17,7 @@ use super::scratch::{Contents, Slot};
 use super::{BLOCK_BYTES, Disk, DiskError};
 use crate::Digest;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
 /// Blocks that share a hash: a digest hashes the hashes of the groups, so this balances how many there are (1,024 on a
@@ -56,6 +57,8 @@ pub struct Overlay {
     /// Blocks that got contents in memory, the oldest first. Some may have lost them since, or be here twice.
     recent: VecDeque<u32>,
     past: undo::Past,
+    /// See [`Overlay::traffic`].
+    pub(super) traffic: [AtomicU64; 2],
     /// The machine's description has it.
     pub(crate) lost: Option<lost::Pattern>,
 }
@@ -98,6 +101,7 @@ impl Overlay {
             changes: 0,
             recent: VecDeque::new(),
             past: undo::Past::default(),
+            traffic: Default::default(),
             lost: None,
         })
     }

@@ -139,6 +139,7 @@ impl<'a> Dma<'a> {
     /// Gives a range of the disk to the driver. The caller has checked it.
     pub fn read_disk(&mut self, disk: &Overlay, offset: u64, length: u64) -> Result<(), Failure> {
         self.in_pieces(length, |dma, start, piece| {
+            disk.count_read(piece);
             match disk
                 .read_unless_lost(offset + start, piece)
                 .expect("the range was checked")
@@ -153,6 +154,7 @@ impl<'a> Dma<'a> {
     pub fn write_disk(&mut self, disk: &mut Overlay, offset: u64, length: u64) -> Result<(), Failure> {
         self.in_pieces(length, |dma, start, piece| {
             dma.receive(piece)?;
+            disk.count_write(piece);
             disk.write(offset + start, piece).expect("the write was checked");
             Ok(())
         })

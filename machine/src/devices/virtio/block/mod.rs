@@ -152,6 +152,7 @@ impl Block {
         let mut rest = request.data_in as usize;
         while rest != 0 {
             let piece = &mut self.buffer[..rest.min(PIECE_BYTES)];
+            self.overlay.count_read(piece);
             if !self
                 .overlay
                 .read_unless_lost(offset, piece)
@@ -189,6 +190,7 @@ impl Block {
         while rest != 0 {
             let piece = &mut self.buffer[..rest.min(PIECE_BYTES)];
             reader.read(cx.memory(), piece)?;
+            self.overlay.count_write(piece);
             let written = self.overlay.write(offset, piece);
             written.expect("the disk takes all of it, as checked above");
             offset += piece.len() as u64;

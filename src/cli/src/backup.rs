@@ -17,6 +17,8 @@ use quorate_guest::config::Config;
 use quorate_guest::copy::Directory;
 use quorate_guest::explain::rfc3339;
 use quorate_guest::recovery::restore::Plan;
+use quorate_history::Event;
+use quorate_host::recorder::record;
 use quorate_node::admin::{self, NodeState};
 use quorate_node::node::scheduling::yield_to_others;
 use serde::Serialize;
@@ -24,6 +26,7 @@ use serde::Serialize;
 use super::{Exit, Failure};
 use crate::in_force::without_edits;
 use crate::output::{print, print_json, progress};
+use crate::recorder::post;
 
 /// File systems and file managers leave these in an empty directory.
 const OF_SYSTEMS: [&str; 4] = ["lost+found", "Thumbs.db", "desktop.ini", "System Volume Information"];
@@ -106,12 +109,26 @@ struct Made {
     removed: Vec<String>,
 }
 
-pub(super) fn backup(arguments: &BackupArgs, file: impl FnOnce() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
+pub(super) fn backup(arguments: &BackupArgs, file: impl Fn() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
+    let note = |failure: &Failure| {
+        file().map(|file| {
+            post(
+                &file,
+                &record(Event::BackupFailed {
+                    why: failure.what().into(),
+                }),
+            )
+        })
+    };
     match (&arguments.command, &arguments.directory) {
         (Some(BackupCommand::List(look)), _) => list(look, false),
-        (Some(BackupCommand::Verify(look)), _) => list(look, true),
+        (Some(BackupCommand::Verify(look)), _) => {
+            list(look, true).inspect_err(|it| drop((it.exit == Exit::Data).then(|| note(it))))
+        }
         (Some(BackupCommand::Mend(from)), _) => mend::mend(from, &Config::load(&file()?)?),
-        (None, directory) => make(arguments, directory.as_deref().expect("clap requires it"), &file()?),
+        (None, directory) => {
+            make(arguments, directory.as_deref().expect("clap requires it"), &file()?).inspect_err(|it| drop(note(it)))
+        }
     }
 }
 
@@ -139,6 +156,12 @@ fn make(arguments: &BackupArgs, directory: &Path, file: &Path) -> Result<(), Fai
     };
     let backups = Backups::create(directory)?;
     let (taken, mut removed) = take(&backups, (&origin, &config), arguments.keep)?;
+    post(
+        file,
+        &record(Event::Backup {
+            name: (&taken.name).into(),
+        }),
+    );
     // Only the status would lack it.
     let _ = admin::Client::connect(&config.admin.socket).and_then(|node| node.backed_up(taken.manifest.entry.0));
     if let Some(count) = arguments.keep {

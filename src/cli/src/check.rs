@@ -2,9 +2,11 @@
 //! to do.
 
 mod edits;
+mod events;
 mod members;
 mod network;
 mod paths;
+mod plugin;
 pub(super) mod recovery;
 mod segment;
 mod service;
@@ -16,7 +18,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use quorate_guest::config::{Config, Disk};
+use quorate_guest::config::{Config, Disk, Witness};
 use quorate_guest::copy::Directory;
 use quorate_guest::files::disks;
 use quorate_host::space::Space;
@@ -25,6 +27,8 @@ use quorate_node::metrics::kibibytes;
 use quorate_node::web::certificate::SelfSigned;
 use quorate_protocol::log::{Entry, Index, LogError};
 use quorate_protocol::replica::Readiness;
+use quorate_recorder::site::Site;
+use quorate_recorder::survey::Survey;
 use quorate_store::{self as store, Finding, Missing, Verdict};
 
 use super::verdict::{Past, judge_on_host};
@@ -51,19 +55,74 @@ pub(super) struct CheckArgs {
     time_limit: Duration,
     /// Print a JSON list
     #[arg(long)]
-    pub(super) json: bool,
+    json: bool,
+    /// Print one line, and exit with 0 (OK), 1 (WARNING), 2 (CRITICAL) or 3 (UNKNOWN), for Nagios, Icinga or Checkmk
+    #[arg(long, alias = "nagios", conflicts_with = "json")]
+    pub(super) plugin: bool,
 }
 
-pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<(), Failure> {
+pub(super) fn check(arguments: &CheckArgs, site: &Site) -> Result<(), Failure> {
+    let findings = match findings(arguments, site) {
+        Err(failure) if arguments.json => return print_json(&[of_failure(&failure, Verdict::Wrong)]).and(Err(failure)),
+        findings => findings?,
+    };
+    if arguments.json {
+        print_json(&findings)?;
+    } else {
+        print(findings_table(&findings).as_bytes())?;
+    }
+    match wrong(&findings) {
+        0 => Ok(()),
+        count => Err(Failure::new(
+            Exit::Config,
+            format!("{count} of the checks failed"),
+            "see the last column",
+        )),
+    }
+}
+
+/// Returns the exit code.
+pub(super) fn as_plugin(arguments: &CheckArgs, site: Result<Site, Failure>) -> u8 {
+    let judged = site.and_then(|site| {
+        let tolerance = runtime()?.block_on(async {
+            let site = site.clone().updated().await?;
+            Ok::<_, LogError>(Survey::take(&site, &site.hosts()?).await.tolerance)
+        })?;
+        // Without a quorum the other checks wait for longer than a plugin may.
+        let is_paused = tolerance.as_ref().is_some_and(|it| it.spare_hosts < 0);
+        let findings = if is_paused {
+            Vec::new()
+        } else {
+            findings(arguments, &site)?
+        };
+        Ok(plugin::judge(&site.machine, findings, tolerance.as_ref()))
+    });
+    let (code, line) =
+        judged.unwrap_or_else(|failure| plugin::judge("", vec![of_failure(&failure, Verdict::Unknown)], None));
+    print(line.as_bytes()).map_or(3, |()| code)
+}
+
+fn of_failure(failure: &Failure, verdict: Verdict) -> Finding {
+    Finding::new("node", failure.what(), verdict, failure.fix())
+}
+
+fn findings(arguments: &CheckArgs, site: &Site) -> Result<Vec<Finding>, Failure> {
+    let own = match &site.node {
+        Some(config) => of_node(arguments, &site.file, config)?,
+        None => crate::member::findings(&Witness::load(&site.file.with_file_name(Witness::FILE))?)?,
+    };
+    Ok([own, events::findings(site, arguments.time_limit)].concat())
+}
+
+fn of_node(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<Vec<Finding>, Failure> {
     let whole = admin::Client::connect(&config.admin.socket).and_then(admin::Client::whole_status);
     let (status, paths) = (whole.as_deref(), whole.as_ref().map_or(&[][..], |it| &it.paths));
-    let serves = status.is_ok_and(|status| status.readiness.votes());
-    if let Err(failure) = may_run(file, config, serves, arguments.time_limit) {
-        if arguments.json {
-            print_json(&[Finding::new("node", failure.what(), Verdict::Wrong, failure.fix())])?;
-        }
-        return Err(failure);
-    }
+    may_run(
+        file,
+        config,
+        status.is_ok_and(|status| status.readiness.votes()),
+        arguments.time_limit,
+    )?;
     let starting = matches!(status, Err(admin::AdminError::NotRunning(_))).then(|| service::starting(config));
     let mut findings = vec![starting.flatten().unwrap_or_else(|| node(config, status))];
     if status.is_err() {
@@ -99,19 +158,7 @@ pub(super) fn check(arguments: &CheckArgs, file: &Path, config: &Config) -> Resu
     whole
         .iter()
         .for_each(|status| members::judge_hosts(&mut findings, config, status));
-    if arguments.json {
-        print_json(&findings)?;
-    } else {
-        print(findings_table(&findings).as_bytes())?;
-    }
-    match wrong(&findings) {
-        0 => Ok(()),
-        count => Err(Failure::new(
-            Exit::Config,
-            format!("{count} of the checks failed"),
-            "see the last column",
-        )),
-    }
+    Ok(findings)
 }
 
 /// Fails if the node must not run yet, or not any more. The other checks would then mislead.

@@ -209,6 +209,9 @@ impl From<AdminError> for Failure {
             AdminError::NotASocket(_) => {
                 Failure::new(Exit::Config, what, "move the file, or name another admin.socket")
             }
+            AdminError::NotRunning(socket) if quorate_node::admin::waits::waits_for(socket).is_some() => {
+                Failure::new(Exit::Temporary, what, "wait, or see `quorate check`")
+            }
             AdminError::NotRunning(_) => Failure::new(
                 Exit::Temporary,
                 what,

@@ -15,6 +15,7 @@ mod db;
 pub mod demo;
 mod diff;
 mod drill;
+mod events;
 mod exit;
 mod export;
 mod fate;
@@ -33,9 +34,11 @@ mod migrate;
 mod moving;
 mod node;
 mod node_files;
+mod notify;
 mod operator;
 mod output;
 mod power;
+mod recorder;
 mod recover;
 mod removal;
 mod replay;
@@ -48,21 +51,23 @@ mod strict;
 mod tap;
 mod upgrade;
 mod verdict;
+mod wait;
 mod waiting;
 mod web;
 
 use std::ffi::OsString;
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use netbridge::guard;
 
 pub use exit::{Exit, Failure};
 
 use quorate_guest::config::{Config, read_node_key};
 use quorate_node::node::HANGS_AFTER;
+use quorate_recorder::site::Site;
+use tracing::Level;
 
 use crate::install::SETTINGS;
 use crate::operator::new_key;
@@ -106,6 +111,13 @@ enum Command {
     Demo(demo::DemoArgs),
     /// Show the state of this node, and what it knows about the other nodes
     Status(status::StatusArgs),
+    /// Show what has happened: lost hosts, failovers, pauses, damage, backups, commands
+    Events(events::EventsArgs),
+    /// Set up and test mail, webhooks and commands that tell you of incidents
+    #[command(subcommand)]
+    Notify(notify::NotifyCommand),
+    /// Wait until this host's machines can bear its loss
+    Wait(wait::WaitArgs),
     /// Show and change the cluster's settings, for all hosts at once
     #[command(subcommand)]
     Config(config::ConfigCommand),
@@ -181,6 +193,9 @@ enum Command {
     /// Run this host's member of the built-in store; quorate-store@.service runs this
     #[command(hide = true)]
     Store(member::MemberArgs),
+    /// Record events and send notifications; quorate-recorder@.service runs this
+    #[command(hide = true)]
+    Recorder,
     /// Write the man pages to a directory
     #[command(hide = true)]
     Man {
@@ -247,31 +262,41 @@ fn key(command: KeyCommand) -> Result<(), Failure> {
 /// The program: parses, does it, prints a failure, and says how it ended.
 #[must_use]
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let cli = match Cli::try_parse_from(arguments) {
-        Ok(cli) => cli,
-        Err(error) => {
-            // Help and version are no errors. Printing fails only when nobody reads.
-            let _ = error.print();
-            return if error.use_stderr() {
-                Exit::Usage.into()
-            } else {
-                Exit::Done.into()
-            };
-        }
-    };
-    match dispatch(cli) {
-        Ok(()) => Exit::Done.into(),
-        Err(failure) => {
-            if !failure.is_told() {
-                let _ = writeln!(io::stderr(), "{failure}");
+    let arguments = Vec::from_iter(arguments);
+    let parsed = Cli::command().try_get_matches_from(&arguments);
+    let (cli, recorded) =
+        match parsed.and_then(|it| Ok((Cli::from_arg_matches(&it)?, recorder::of_command(&it, &arguments)))) {
+            Ok(parsed) => parsed,
+            Err(error) => {
+                // Help and version are no errors. Printing fails only when nobody reads.
+                let _ = error.print();
+                return if error.use_stderr() {
+                    Exit::Usage.into()
+                } else {
+                    Exit::Done.into()
+                };
             }
-            failure.exit.into()
-        }
+        };
+    let own =
+        settings(cli.config.as_deref(), cli.machine.as_deref()).map(|file| member::witness_file(&file).unwrap_or(file));
+    if let Command::Check(arguments @ check::CheckArgs { plugin: true, .. }) = &cli.command {
+        return check::as_plugin(arguments, own.and_then(|file| Ok(Site::load(&file)?))).into();
     }
+    let failure = dispatch(cli, own.clone()).err();
+    failure
+        .iter()
+        .filter(|it| !it.is_told())
+        .for_each(|it| logging::say(Level::ERROR, it));
+    let exit = failure.map_or(Exit::Done, |it| it.exit);
+    if let (Some(record), Ok(file)) = (recorded, own) {
+        recorder::post(&file, &record(exit));
+    }
+    exit.into()
 }
 
-fn dispatch(cli: Cli) -> Result<(), Failure> {
-    if !matches!(cli.command, Command::Run(_) | Command::Store(_)) {
+/// `own`: the settings of this host's node or witness.
+fn dispatch(cli: Cli, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
+    if !matches!(cli.command, Command::Run(_) | Command::Store(_) | Command::Recorder) {
         logging::start_quiet();
         quorate_guest::files::progress::observe(meter::show);
     }
@@ -291,8 +316,11 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Destroy(arguments) => removal::destroy(&arguments, named.transpose()?.as_deref()),
         Command::Invite(arguments) => config::nodes::invite(&arguments, &file()?),
         Command::Config(command) => config::config(&command, file),
-        Command::Check(arguments) if let Some(witness) = witness()? => member::report(&witness, arguments.json, true),
-        Command::Check(arguments) => check::check(&arguments, &file()?, &config()?),
+        Command::Check(arguments) => check::check(&arguments, &Site::load(&own?)?),
+        Command::Recorder => recorder::run(&own?),
+        Command::Events(arguments) => events::events(&arguments, &Site::load(&own?)?),
+        Command::Notify(command) => notify::notify(command, &Site::load(&own?)?),
+        Command::Wait(arguments) => wait::wait(&arguments, named.is_some(), own),
         Command::Drill(_) if witness()?.is_some() => Err(drill::on_witness()),
         Command::Drill(arguments) => drill::drill(&arguments, config),
         Command::Uplinks => tap::uplinks(&of_service()?),
@@ -304,7 +332,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
             if arguments.is_of_this_host()
                 && let Some(witness) = witness()? =>
         {
-            member::report(&witness, arguments.json, false)
+            member::report(&witness, arguments.json)
         }
         Command::Status(arguments) => status::status(&arguments, restored),
         Command::Node(command) => node::node(&command, file),
@@ -332,12 +360,16 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Strict(arguments) => strict::strict(&arguments, config),
         Command::CheckConfig => check_config::check_config(&config()?),
         Command::Completions { shell } => completions(shell),
-        Command::Man { folder } => clap_mangen::generate_to(Cli::command(), &folder).map_err(|error| {
-            let what = format!("{}: {error}", folder.display());
-            Failure::io(&error, what, "name a writable directory")
-        }),
+        Command::Man { folder } => man(&folder),
         Command::Guard => run_guard(),
     }
+}
+
+fn man(folder: &Path) -> Result<(), Failure> {
+    clap_mangen::generate_to(Cli::command(), folder).map_err(|error| {
+        let what = format!("{}: {error}", folder.display());
+        Failure::io(&error, what, "name a writable directory")
+    })
 }
 
 fn run_guard() -> Result<(), Failure> {

@@ -6,6 +6,7 @@ use clap::Args;
 use comfy_table::Table;
 use quorate_guest::config::{Config, Witness};
 use quorate_membership::tolerance::{Tolerance, tolerance};
+use quorate_node::admin::waits::waits_for;
 use quorate_node::admin::{self, AdminError, NodeState};
 use quorate_store::etcd::standing::standings;
 use serde::Serialize;
@@ -31,6 +32,8 @@ struct Listed {
     node: String,
     /// Of this host's node, or why it is not known.
     state: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waits: Option<String>,
     nodes_ready: Option<usize>,
     nodes: Option<usize>,
     #[serde(serialize_with = "crate::output::lossy")]
@@ -50,6 +53,15 @@ pub(super) fn of_machines(name: &str) -> Vec<PathBuf> {
     files.retain(|file| file.exists());
     files.sort_unstable();
     files
+}
+
+/// Those of all nodes and witnesses on this host.
+pub(super) fn all_settings() -> Vec<PathBuf> {
+    let own = Some(Path::new(SETTINGS).join("node.toml")).filter(|file| file.exists());
+    own.into_iter()
+        .chain(of_machines("node.toml"))
+        .chain(of_machines(Witness::FILE))
+        .collect()
 }
 
 fn describe(file: &Path, listed: &mut Listed) -> Result<(), Failure> {
@@ -72,9 +84,13 @@ fn describe(file: &Path, listed: &mut Listed) -> Result<(), Failure> {
     check_restored(file, &config, Exit::Temporary)?;
     match admin::Client::connect(&config.admin.socket).and_then(admin::Client::whole_status) {
         Err(AdminError::NotRunning(_)) if is_removed => listed.state = "removed".to_owned(),
-        Err(AdminError::NotRunning(_)) => listed.state = "not running".to_owned(),
+        Err(AdminError::NotRunning(socket)) => {
+            listed.waits = waits_for(&socket);
+            listed.state = listed.waits.as_ref().map_or("not running", |_| "starting").to_owned();
+        }
         status => {
             let status = status?;
+            listed.waits = status.waits.clone();
             (listed.guest, listed.state) = (
                 Some(power::state(&status)),
                 NodeState::from(status.readiness).to_string(),
@@ -88,16 +104,7 @@ fn describe(file: &Path, listed: &mut Listed) -> Result<(), Failure> {
 
 /// `named`: the only settings to look at.
 pub(super) fn list(arguments: &ListArgs, named: Option<&Path>) -> Result<(), Failure> {
-    let files = match named {
-        Some(file) => vec![file.to_owned()],
-        None => {
-            let own = Some(Path::new(SETTINGS).join("node.toml")).filter(|file| file.exists());
-            own.into_iter()
-                .chain(of_machines("node.toml"))
-                .chain(of_machines(Witness::FILE))
-                .collect()
-        }
-    };
+    let files = named.map_or_else(all_settings, |file| vec![file.to_owned()]);
     let listed = |settings: PathBuf| {
         let directory = settings.parent().and_then(Path::file_name).unwrap_or_default();
         let mut listed = Listed {
@@ -131,6 +138,7 @@ pub(super) fn list(arguments: &ListArgs, named: Option<&Path>) -> Result<(), Fai
             .tolerance
             .iter()
             .map(|tolerance| &tolerance.summary)
+            .chain(&it.waits)
             .chain(&it.ailments);
         String::from_iter(lines.map(|line| format!(" {}: {line}\n", it.machine)))
     };

@@ -1,11 +1,62 @@
 //! What the program says on standard error while it works.
 
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write};
+use std::sync::LazyLock;
 
 use quorate_guest::config::{LogFormat, LogSettings};
+use tracing::{Level, Metadata};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
+
+/// A child inherits the variable also when its output goes elsewhere; see systemd.exec(5).
+static IS_JOURNAL: LazyLock<bool> = LazyLock::new(|| {
+    let own = nix::sys::stat::fstat(io::stderr()).map(|it| format!("{}:{}", it.st_dev, it.st_ino));
+    own.is_ok_and(|own| std::env::var("JOURNAL_STREAM") == Ok(own))
+});
+
+/// It takes whole lines. For the journal it puts their priority before each; see sd-daemon(3).
+struct Stderr(Level);
+
+impl Write for Stderr {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let priority: &[u8] = match self.0 {
+            _ if !*IS_JOURNAL => b"",
+            Level::ERROR => b"<3>",
+            Level::WARN => b"<4>",
+            Level::INFO => b"<6>",
+            _ => b"<7>",
+        };
+        let lines = Vec::from_iter(
+            bytes
+                .split_inclusive(|it| *it == b'\n')
+                .flat_map(|line| [priority, line]),
+        );
+        io::stderr().write_all(&lines.concat()).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl MakeWriter<'_> for Stderr {
+    type Writer = Stderr;
+
+    fn make_writer(&self) -> Stderr {
+        Stderr(self.0)
+    }
+
+    fn make_writer_for(&self, event: &Metadata<'_>) -> Stderr {
+        Stderr(*event.level())
+    }
+}
+
+/// Prints `text` as it is, for a command that may run as a service.
+pub(super) fn say(level: Level, text: impl std::fmt::Display) {
+    let _ = Stderr(level).write_all(format!("{text}\n").as_bytes()); // nobody reads it
+}
 
 /// For a node: as its settings say; `RUST_LOG` goes first.
 pub(super) fn start(settings: &LogSettings) {
@@ -21,10 +72,10 @@ pub(super) fn start(settings: &LogSettings) {
     }
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(io::stderr)
+        .with_writer(Stderr(Level::INFO))
         .with_ansi(io::stderr().is_terminal());
     // Who reads the lines has a clock.
-    let is_journal = std::env::var_os("JOURNAL_STREAM").is_some();
+    let is_journal = *IS_JOURNAL;
     // Fails only if there is a subscriber already, as in tests.
     let _ = match settings.format {
         // Without a journal the lines are better than nothing.

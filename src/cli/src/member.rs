@@ -6,11 +6,15 @@ use std::time::Duration;
 use clap::Args;
 use comfy_table::Table;
 use quorate_guest::config::{Config, LogSettings, Store, Witness};
+use quorate_history::{Event, Service};
 use quorate_host::lifetime::end_with;
+use quorate_host::recorder::{Directory, note};
+use quorate_membership::health::HostHealth;
 use quorate_membership::tolerance::{Tolerance, tolerance};
 use quorate_node::load::HostCondition;
 use quorate_node::node::scheduling::yield_to_others;
 use quorate_protocol::log::LogError;
+use quorate_store::Finding;
 use quorate_store::etcd::standing::{spare_votes, standings};
 use quorate_store::etcd::status::{self, MemberStatus, WholeMember};
 use quorate_store::member::{self, MemberError, Settings, archive_file, archive_url};
@@ -20,7 +24,7 @@ use super::{Exit, Failure, logging};
 use crate::fate::is_elsewhere;
 use crate::install::{SETTINGS, guest_folder};
 use crate::moving::store_of;
-use crate::output::{findings_table, print, print_json, wrong};
+use crate::output::{print, print_json};
 use crate::waiting::runtime;
 
 /// How to run.
@@ -33,15 +37,18 @@ pub(super) struct MemberArgs {
 
 /// This host's settings as a witness, if it is one. `file` is where a node's would be.
 pub(super) fn witness(file: &Path) -> Result<Option<Witness>, Failure> {
+    Ok(witness_file(file).map(|file| Witness::load(&file)).transpose()?)
+}
+
+/// The file with these.
+pub(super) fn witness_file(file: &Path) -> Option<PathBuf> {
     let beside = file.with_file_name(Witness::FILE);
-    let all = super::list::of_machines(Witness::FILE);
-    let found = match &all[..] {
+    match &super::list::of_machines(Witness::FILE)[..] {
         _ if file.exists() && file != beside => None,
-        _ if beside.exists() => Some(&beside),
-        [only] if file.parent() == Some(Path::new(SETTINGS)) => Some(only),
+        _ if beside.exists() => Some(beside),
+        [only] if file.parent() == Some(Path::new(SETTINGS)) => Some(only.clone()),
         _ => None,
-    };
-    Ok(found.map(|file| Witness::load(file)).transpose()?)
+    }
 }
 
 /// `file`, for a command that needs the settings of a node.
@@ -50,7 +57,7 @@ pub(super) fn unless_witness(file: PathBuf) -> Result<PathBuf, Failure> {
         return Ok(file);
     };
     let what = format!("this host is a witness of {}, and has no node", witness.machine);
-    let fix = "run this command on a node's host; `quorate status`, `check`, `list`, `leave` and `destroy` work here";
+    let fix = "run this command on a node's host; `quorate status`, `check`, `list`, `events`, `notify`, `wait`, `leave` and `destroy` work here";
     Err(Failure::new(Exit::Config, what, fix))
 }
 
@@ -88,6 +95,11 @@ pub(super) fn run(file: &Path, arguments: &MemberArgs) -> Result<(), Failure> {
     if let Some(parent) = arguments.parent {
         end_with(parent).map_err(|error| Failure::io(&error, error.to_string(), ""))?;
     }
+    let (events, file) = (
+        Directory::of(&settings.state_dir, &settings.machine),
+        witness_file(file).unwrap_or(file.to_owned()),
+    );
+    let _recorder = crate::recorder::attach(Service::Member, events, Some(&file))?;
     runtime()?.block_on(async {
         let asked = |kind| signal(kind).map_err(|error| Failure::io(&error, format!("watch for signals: {error}"), ""));
         let (mut terminate, mut interrupt) = (asked(SignalKind::terminate())?, asked(SignalKind::interrupt())?);
@@ -96,6 +108,9 @@ pub(super) fn run(file: &Path, arguments: &MemberArgs) -> Result<(), Failure> {
                 _ = terminate.recv() => {}
                 _ = interrupt.recv() => {}
             }
+            note(Event::ServiceStop {
+                service: Service::Member,
+            });
         };
         match member::run_after(settings, past, yield_to_others, Box::pin(stop)).await {
             Err(removed @ MemberError::Removed) => print(format!("{removed}\n").as_bytes()),
@@ -130,8 +145,7 @@ fn of_node(config: Config) -> Result<(Settings, LogSettings), Failure> {
     Ok((settings, config.log))
 }
 
-/// `quorate status` and `quorate check` on a witness. Only the latter fails if something `must_be_well` and is not.
-pub(super) fn report(witness: &Witness, json: bool, must_be_well: bool) -> Result<(), Failure> {
+fn survey(witness: &Witness) -> Result<(Vec<WholeMember>, Vec<HostHealth>), Failure> {
     let (members, health) = crate::health::beside(witness)?;
     if is_elsewhere(witness, &members) {
         let what = format!("the witness {} runs on another host now", witness.name);
@@ -141,25 +155,35 @@ pub(super) fn report(witness: &Witness, json: bool, must_be_well: bool) -> Resul
             crate::init::built_in::retire_witness(&witness.machine),
         ));
     }
+    Ok((members, health))
+}
+
+/// `quorate check` on a witness.
+pub(super) fn findings(witness: &Witness) -> Result<Vec<Finding>, Failure> {
+    let (members, health) = survey(witness)?;
     let mut findings = status::whole_findings(&members, &health, &witness.machine);
     findings.extend(crate::health::findings(&health, None, |name| {
         members.iter().any(|it| it.member == name && it.state.is_up())
     }));
+    Ok(findings)
+}
+
+/// `quorate status` on a witness.
+pub(super) fn report(witness: &Witness, json: bool) -> Result<(), Failure> {
+    let (members, health) = survey(witness)?;
     let (tolerance, members) = (
         tolerance(&standings(&members, &health)),
         WholeMember::released(&members),
     );
-    match (must_be_well, json) {
-        (true, true) => print_json(&findings),
-        (true, false) => print(findings_table(&findings).as_bytes()),
-        (false, true) => print_json(&Judged {
+    match json {
+        true => print_json(&Judged {
             machine: &witness.machine,
             store_members: members,
             tolerance,
             hosts: health.iter().filter_map(HostCondition::of).collect(),
             health: crate::health::keys(&health),
         }),
-        (false, false) => print(
+        false => print(
             format!(
                 "{} is a witness of {}\n{}{}",
                 witness.name,
@@ -169,14 +193,6 @@ pub(super) fn report(witness: &Witness, json: bool, must_be_well: bool) -> Resul
             )
             .as_bytes(),
         ),
-    }?;
-    match wrong(&findings) {
-        count @ 1.. if must_be_well => Err(Failure::new(
-            Exit::Config,
-            format!("{count} of the checks failed"),
-            "see the last column",
-        )),
-        _ => Ok(()),
     }
 }
 

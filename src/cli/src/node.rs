@@ -94,8 +94,16 @@ fn drain(
     let for_s = back_after.map(|after| after.as_secs().max(1));
     let before = socket.connect(&config)?.whole_status()?;
     socket.connect(&config)?.drain(for_s, force)?;
-    if let Some(tolerance) = before.tolerance().filter(|it| !it.may_fail.contains(&before.node)) {
-        eprintln!("warning: do not stop this host now: {}", tolerance.summary);
+    let tolerance = if socket.is_named() {
+        before.tolerance()
+    } else {
+        before.protection(&config()?.cluster.store)
+    };
+    if let Some(tolerance) = tolerance.filter(|it| !it.may_fail.contains(&before.node)) {
+        eprintln!(
+            "warning: do not stop this host before `quorate wait` returns: {}",
+            tolerance.summary
+        );
     }
     let others = Vec::from_iter(before.health.iter().filter(|it| it.host != before.node).cloned());
     crate::health::of_sick(&others)

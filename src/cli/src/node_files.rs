@@ -3,6 +3,7 @@
 use std::fs::{File, Metadata};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 
 use nix::unistd::{Gid, Uid, setfsgid, setfsuid};
 use quorate_guest::config::Config;
@@ -14,10 +15,13 @@ use crate::{Exit, Failure};
 /// The node may have put links into its directories, so root opens their files with the node's rights.
 pub(crate) fn as_node<T>(config: &Config, open: impl FnOnce() -> T) -> Result<T, Failure> {
     let copy = Directory::of(&config.state_dir, &config.cluster.machine);
-    let owner = copy.path().symlink_metadata().ok().filter(Metadata::is_dir);
-    let owner = owner
-        .map_or_else(|| config.state_dir.metadata(), Ok)
-        .map_err(at(&config.state_dir))?;
+    as_owner(copy.path(), &config.state_dir, open)
+}
+
+/// The same with the rights of whoever owns this `directory` in `state_dir`.
+pub(crate) fn as_owner<T>(directory: &Path, state_dir: &Path, open: impl FnOnce() -> T) -> Result<T, Failure> {
+    let owner = directory.symlink_metadata().ok().filter(Metadata::is_dir);
+    let owner = owner.map_or_else(|| state_dir.metadata(), Ok).map_err(at(state_dir))?;
     let (group, user) = (
         setfsgid(Gid::from_raw(owner.gid())),
         setfsuid(Uid::from_raw(owner.uid())),

@@ -6,9 +6,11 @@ use std::path::Path;
 use clap::Args;
 use machine::DefinitionError;
 use quorate_guest::checkpoint::LoadError;
-use quorate_guest::config::{Config, Execution};
+use quorate_guest::config::{Config, Execution, Store};
 use quorate_guest::state::GuestError;
+use quorate_history::{Event, Service};
 use quorate_host::lifetime::end_with;
+use quorate_host::recorder::{Directory, note};
 use quorate_node::node::{self, Launch, NodeError, Shutdown};
 use quorate_protocol::log::{CodecError, Index};
 use tokio::signal::unix::{SignalKind, signal};
@@ -52,6 +54,9 @@ pub(super) fn run(file: &Path, arguments: &RunArgs) -> Result<(), Failure> {
     if let Some(parent) = arguments.parent {
         end_with(parent).map_err(|error| Failure::io(&error, error.to_string(), ""))?;
     }
+    let records = !arguments.successor && !matches!(config.cluster.store, Store::Etcd(_));
+    let events = Directory::of(&config.state_dir, &config.cluster.machine);
+    let _recorder = crate::recorder::attach(Service::Node, events, records.then_some(file))?;
     // One thread: what happens in a node happens in an order, and a wake-up on another core costs more than it brings.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::io(&error, format!("start the runtime: {error}"), ""))?;
@@ -66,6 +71,7 @@ pub(super) fn run(file: &Path, arguments: &RunArgs) -> Result<(), Failure> {
                     _ = terminate.recv() => {}
                     _ = interrupt.recv() => how = Shutdown::Now,
                 }
+                note(Event::ServiceStop { service: Service::Node });
                 let _ = tell.try_send(how); // full: it was told often enough
                 how = Shutdown::Now; // who asks again does not want to wait
             }

@@ -59,6 +59,7 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
             paths,
             hosts,
             health,
+            waits,
             ..
         },
     ) = (whole.tolerance(), whole);
@@ -79,7 +80,10 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
     // A node of release 0.3.0 has no verdict, and a host whose datagrams do not arrive is in none.
     let is_judged = |name: &String| health.iter().any(|it| it.host == *name && it.vitals.is_some());
     let others = Vec::from_iter(hosts.into_iter().filter(|it| !is_judged(&it.node)));
-    let health = crate::health::show(&health);
+    let waits = waits
+        .filter(|_| status.behind.is_none())
+        .map(|what| format!("The node is {what}.\n"));
+    let health = waits.unwrap_or_default() + &crate::health::show(&health);
     let show_members = |tolerance| super::member::show(&status.store_members, &tolerance);
     let members = tolerance.map(show_members).unwrap_or_default();
     print(

@@ -241,7 +241,7 @@ fn table_of(uplink: &Uplink) -> u32 {
 }
 
 fn warn(failure: &Failure) {
-    eprintln!("{failure}");
+    crate::logging::say(tracing::Level::WARN, failure);
 }
 
 /// The number of a routing table that nobody else has: people number theirs up to 255.

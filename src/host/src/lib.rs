@@ -11,6 +11,8 @@ pub mod lifetime;
 #[doc(hidden)]
 pub mod mounts;
 #[doc(hidden)]
+pub mod recorder;
+#[doc(hidden)]
 pub mod space;
 pub mod text;
 pub mod tls;

@@ -27,6 +27,8 @@ pub mod old;
 mod page;
 mod payloads;
 pub mod postgres;
+#[doc(hidden)]
+pub mod recorders;
 pub mod removal;
 mod restore;
 mod retention;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_guest::config::Config;
 use quorate_guest::copy::Directory;
+use quorate_node::admin::waits::waits_for;
 use quorate_store::{Finding, Verdict};
 
 use super::output;
@@ -22,13 +23,10 @@ fn property(unit: &str, name: &str) -> Option<String> {
 /// A node answers only when it has its guest, which a new host first fetches.
 pub(super) fn starting(config: &Config) -> Option<Finding> {
     let unit = format!("quorate@{}", config.cluster.machine);
-    if !["start", "running"].contains(&property(&unit, "SubState")?.trim()) {
-        return None;
-    }
-    let found = format!(
-        "its service runs, but it does not answer yet: {}",
-        property(&unit, "StatusText")?
-    );
+    // Release 0.3.0 tells only systemd.
+    let runs = || property(&unit, "SubState").filter(|state| ["start", "running"].contains(&state.trim()));
+    let awaited = waits_for(&config.admin.socket).or_else(|| runs().and(property(&unit, "StatusText")))?;
+    let found = format!("its service runs, but it does not answer yet: {awaited}");
     let remedy = format!("wait; `journalctl -u {unit}` shows what it does");
     Some(Finding::new(
         "node",

@@ -14,9 +14,10 @@ use crate::install::{SETTINGS, STATE, at, guest_folder, interfaces};
 use crate::{Exit, Failure, tap};
 
 /// In the order in which they stop: the node drains while its member and its network still work.
-const UNITS: [(&str, &str); 7] = [
+const UNITS: [(&str, &str); 8] = [
     ("quorate-backup", "timer"),
     ("quorate-backup", "service"),
+    ("quorate-recorder", "service"),
     ("quorate", "service"),
     ("quorate-store", "service"),
     ("quorate-lan", "service"),

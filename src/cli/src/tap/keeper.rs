@@ -115,7 +115,9 @@ impl Keeper {
             return;
         }
         if let (Err(error), None) = (bypass::apply(tap, &script), made) {
-            eprintln!("the host's firewall sees the packets of the TAP {tap}, because nft has failed: {error}");
+            let what =
+                format!("the host's firewall sees the packets of the TAP {tap}, because nft has failed: {error}");
+            crate::logging::say(tracing::Level::WARN, what);
         }
         self.bypasses.insert(tap.to_owned(), (script, bypass::listing(tap)));
     }

@@ -57,7 +57,10 @@ pub fn check_secret(path: &Path, name: &str) -> Result<(), ConfigError> {
             fix: "run `chmod 600` on it, and generate a new key if others have seen it",
         });
     }
-    if mode & GROUP != 0 {
+    // Since version 254, systemd grants the service's user access by an ACL, whose mask shows as the group's bits.
+    let is_credential =
+        std::env::var_os("CREDENTIALS_DIRECTORY").is_some_and(|directory| path.parent() == Some(directory.as_ref()));
+    if mode & GROUP != 0 && !is_credential {
         tracing::warn!(file = %path.display(), mode = format_args!("{:04o}", mode & 0o7777), "the group can read {name}");
     }
     Ok(())

@@ -12,6 +12,12 @@ use crate::config::{ClusterNode, Config, Store};
 /// `None`: the machine has no database. The built-in store finds the copies by itself.
 #[must_use]
 pub fn holders(config: &Config) -> Option<Holders> {
+    matches!(config.cluster.store, Store::Postgresql(_)).then(|| nodes(config))
+}
+
+/// The same with any store.
+#[must_use]
+pub fn nodes(config: &Config) -> Holders {
     let cluster = &config.cluster;
     let others = cluster
         .current_nodes()
@@ -21,7 +27,7 @@ pub fn holders(config: &Config) -> Option<Holders> {
         name: node.name.clone(),
         address: node.peer,
     };
-    matches!(cluster.store, Store::Postgresql(_)).then(|| Holders {
+    Holders {
         own: Directory::of(&config.state_dir, &cluster.machine).checkpoints(),
         nodes: [cluster.node(config.me)]
             .into_iter()
@@ -32,7 +38,7 @@ pub fn holders(config: &Config) -> Option<Holders> {
             .key()
             .map(|key| key.derived("quorate copies 1"))
             .map_err(|error| error.to_string()),
-    })
+    }
 }
 
 /// Opens the machine's store, so that it can read checkpoints whose blocks are in the copies.

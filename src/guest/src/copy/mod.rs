@@ -44,6 +44,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use machine::Definition;
 use machine::disk::{BLOCK_BYTES, Hold, Slot, Slots};
 use machine::state::parts::{REMOVED_BLOCK, REMOVED_CONTENTS, ZERO_BLOCK};
+use quorate_history::Data;
+use quorate_host::recorder::note_repair;
 use quorate_protocol::log::{Index, Row};
 use quorate_store::copies::index::{self, Record, Runs};
 use quorate_store::notes::Spot;
@@ -58,7 +60,7 @@ pub use ahead::Ahead;
 pub use copier::{Condition, Copier, Keeping, Source};
 pub use directory::{Directory, Kept};
 #[doc(hidden)]
-pub use holders::{holders, open_store};
+pub use holders::{holders, nodes, open_store};
 pub use reached::Reached;
 #[doc(hidden)]
 pub use room::make_room;
@@ -183,6 +185,7 @@ impl LocalCopy {
     fn give_up_index(&self, error: &io::Error) {
         self.directory.notes().add(Spot::Index);
         if !self.needs_all.swap(true, Ordering::Relaxed) {
+            note_repair(Data::Copy);
             warn!(%error, "the node's copy is damaged, and the next checkpoint mends it; check this host's disk");
         }
     }

@@ -9,6 +9,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use machine::disk::BLOCK_BYTES;
+use quorate_history::Data;
+use quorate_host::recorder::note_repair;
 use quorate_protocol::log::Entry;
 use quorate_store::copies::Holders;
 use quorate_store::notes::{Notes, SCRUBBED_BYTES_PER_S, SPOT_BLOCKS, Spot};
@@ -128,6 +130,7 @@ impl Work {
         if let Some(genesis) = self.genesis.as_ref().filter(|_| directory.genesis().is_none())
             && directory.begin(genesis).is_ok()
         {
+            note_repair(Data::Copy);
             warn!("the first entry in the node's copy was damaged; check this host's disk");
         }
     }
@@ -216,6 +219,7 @@ impl Work {
             return false;
         }
         if blocks > 0 {
+            note_repair(Data::Copy);
             warn!(
                 blocks,
                 "damaged blocks of the node's copy were fetched again; check this host's disk"

@@ -22,6 +22,8 @@ mod protocol;
 mod server;
 mod settings;
 mod upgrade;
+#[doc(hidden)]
+pub mod waits;
 mod whole;
 
 #[cfg(test)]
@@ -67,7 +69,17 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// The same with all that it knows.
     #[doc(hidden)]
     fn whole_status(&self) -> impl Future<Output = Result<WholeStatus, Refusal>> + Send {
-        async { self.status().await.map(WholeStatus::from) }
+        async {
+            Ok(WholeStatus {
+                waits: waits::said(),
+                ..self.status().await?.into()
+            })
+        }
+    }
+    /// The directory of this host's recorder.
+    #[doc(hidden)]
+    fn recorder(&self) -> Option<&quorate_host::recorder::Directory> {
+        None
     }
     /// The machine's digest after entry `at`, or after the last entry applied.
     fn digest(&self, at: Option<Index>) -> impl Future<Output = Result<DigestAt, Refusal>> + Send;
@@ -153,7 +165,7 @@ pub enum AdminError {
     #[error("{}: exists, but is not a socket", .0.display())]
     NotASocket(PathBuf),
     /// Nobody serves it.
-    #[error("{}: no node is running here", .0.display())]
+    #[error("{}: {}", .0.display(), absence(.0))]
     NotRunning(PathBuf),
     /// The operating system refused.
     #[error("{}: {error}", path.display())]
@@ -169,6 +181,23 @@ pub enum AdminError {
     /// The answer is no answer: another version.
     #[error("the node's answer cannot be read: {0}")]
     Malformed(String),
+}
+
+fn absence(socket: &std::path::Path) -> String {
+    waits::waits_for(socket).map_or("no node is running here".to_owned(), |what| {
+        format!("the node runs, but does not answer yet: {what}")
+    })
+}
+
+/// Asks this host's recorder without blocking the caller's thread. `None`: it does not answer.
+pub(crate) async fn ask_recorder<T: serde::de::DeserializeOwned + Send + 'static>(
+    backend: &impl AdminBackend,
+    request: quorate_history::request::Request,
+) -> Option<T> {
+    let recorder = backend.recorder()?.clone();
+    tokio::task::spawn_blocking(move || recorder.ask(&request, Duration::from_secs(1)).ok())
+        .await
+        .ok()?
 }
 
 /// How a node begins its answer to a request that it cannot read.

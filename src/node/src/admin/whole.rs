@@ -1,5 +1,7 @@
 //! The complete successor of [`Status`], and which hosts may fail according to it.
 
+use quorate_guest::config::Store;
+use quorate_history::graphs::Usage;
 use quorate_membership::health::HostHealth;
 use quorate_membership::tolerance::{Standing, Tolerance, tolerance};
 use quorate_store::etcd::standing::standings;
@@ -25,6 +27,12 @@ pub struct WholeStatus {
     pub health: Vec<HostHealth>,
     /// Of the built-in store.
     pub members: Vec<WholeMember>,
+    /// `None`: it runs no guest.
+    pub usage: Option<Usage>,
+    /// Why not.
+    pub waits: Option<String>,
+    /// At which clients reach the guest.
+    pub addresses: Vec<std::net::IpAddr>,
 }
 
 impl From<Status> for WholeStatus {
@@ -35,6 +43,9 @@ impl From<Status> for WholeStatus {
             paths: Vec::new(),
             hosts: Vec::new(),
             health: Vec::new(),
+            usage: None,
+            waits: None,
+            addresses: Vec::new(),
         }
     }
 }
@@ -59,6 +70,9 @@ impl WholeStatus {
             hosts: part(&answer["hosts"]).unwrap_or_default(),
             health: part(&answer["health"]).unwrap_or_default(),
             members: part(&answer["members"]).unwrap_or(released.members),
+            usage: part(&answer["usage"]),
+            waits: part(&answer["waits"]),
+            addresses: part(&answer["addresses"]).unwrap_or_default(),
             status: released.status,
         })
     }
@@ -66,13 +80,40 @@ impl WholeStatus {
     /// `None`: no member of the built-in store has answered.
     #[must_use]
     pub fn tolerance(&self) -> Option<Tolerance> {
-        self.members.first()?;
+        self.members.first().map(|_| tolerance(&self.standings()))
+    }
+
+    /// The same for any `store`. Of a database it knows only that it answers.
+    #[must_use]
+    pub fn protection(&self, store: &Store) -> Option<Tolerance> {
+        let mut judged = tolerance(&self.standings());
+        match store {
+            Store::Etcd(_) => return self.tolerance(),
+            _ if judged.spare_hosts < 0 => {}
+            Store::Postgresql(_) => judged.summary += "; `quorate db check` judges the database's own hosts",
+            Store::Sqlite(_) => {
+                (judged.spare_hosts, judged.may_fail) = (0, Vec::new());
+                judged.summary = "the log is in one SQLite file: if its host is lost, the machine is lost".to_owned();
+            }
+        }
+        Some(judged)
+    }
+
+    /// What it knows of each host.
+    #[must_use]
+    pub fn standings(&self) -> Vec<Standing> {
         let mut hosts = standings(&self.members, &self.health);
         // A node hears of the others sooner than the monitors do.
         for node in &self.nodes {
             let at = hosts.iter().position(|host| host.name == node.node).unwrap_or_else(|| {
                 hosts.push(Standing {
                     name: node.node.clone(),
+                    risk: self
+                        .health
+                        .iter()
+                        .find(|it| it.host == node.node)
+                        .and_then(HostHealth::risk)
+                        .map(ToString::to_string),
                     ..Standing::default()
                 });
                 hosts.len() - 1
@@ -80,6 +121,6 @@ impl WholeStatus {
             let fault = || format!("its node is {}", node.state);
             hosts[at].node = Some((node.state == NodeState::Ready).then_some(()).ok_or_else(fault));
         }
-        Some(tolerance(&hosts))
+        hosts
     }
 }

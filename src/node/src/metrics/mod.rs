@@ -13,6 +13,7 @@ pub use status::kibibytes;
 use prometheus_client::encoding::text;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
+use quorate_history::request::State;
 
 use crate::admin::WholeStatus;
 
@@ -48,7 +49,7 @@ pub fn observe(histogram: &Histogram, ns: u64) {
 }
 
 /// All metrics in the text format of OpenMetrics 1.0.
-fn text(status: WholeStatus, durations: &Durations) -> String {
+fn text(status: WholeStatus, recorded: Option<State>, durations: &Durations) -> String {
     let labels = [
         ("machine".into(), status.machine.clone().into()),
         ("node".into(), status.node.clone().into()),
@@ -66,6 +67,7 @@ fn text(status: WholeStatus, durations: &Durations) -> String {
         registry.register_with_unit(name, help, Unit::Seconds, histogram.clone());
     }
     registry.register_collector(Box::new(status::Collected(status)));
+    registry.register_collector(Box::new(status::Recorded(recorded)));
     let mut text = String::new();
     text::encode(&mut text, &registry).expect("writing to a string does not fail");
     text
@@ -91,7 +93,12 @@ mod tests {
         });
         status.nodes[0].lag_ms = Some(7);
         status.store_members = vec![Default::default()];
-        let text = text(status.into(), &Durations::default());
+        let lost = quorate_history::Record::new(0, None, quorate_history::Event::HostLost);
+        let recorded = State {
+            incidents: quorate_history::Line::of([&lost]),
+            ..State::default()
+        };
+        let text = text(status.into(), Some(recorded), &Durations::default());
         let examples = [
             include_str!("../../../../systemd/examples/quorate-alerts.yml"),
             include_str!("../../../../systemd/examples/grafana.json"),

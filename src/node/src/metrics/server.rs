@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{Durations, text};
-use crate::admin::{AdminBackend, NodeState, Service, Status};
+use crate::admin::{AdminBackend, NodeState, Service, Status, ask_recorder};
 
 /// Monitoring systems at the same time; the others wait.
 const CLIENTS_MAX: usize = 64;
@@ -92,7 +92,10 @@ async fn answer(
         );
     };
     match path {
-        "/metrics" => response(StatusCode::OK, OPENMETRICS, text(status, durations)),
+        "/metrics" => {
+            let recorded = ask_recorder(backend, quorate_history::request::Request::State).await;
+            response(StatusCode::OK, OPENMETRICS, text(status, recorded, durations))
+        }
         "/livez" => response(StatusCode::OK, PLAIN, "ok\n".into()),
         _ => readiness(&status),
     }

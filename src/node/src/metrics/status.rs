@@ -18,6 +18,28 @@ use crate::admin::{DigestVerdict, DiskStatus, NodeRole, NodeState, Service, Whol
 #[derive(Debug)]
 pub(super) struct Collected(pub(super) WholeStatus);
 
+/// What this host's recorder has answered.
+#[derive(Debug)]
+pub(super) struct Recorded(pub(super) Option<quorate_history::request::State>);
+
+impl Collector for Recorded {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
+        let to = &mut encoder;
+        flag(
+            to,
+            "recorder_up",
+            "Whether this host's recorder answers",
+            self.0.is_some(),
+        )?;
+        let incidents = self.0.iter().flat_map(|state| &state.incidents);
+        let all = Vec::from_iter(incidents.map(|it| (it.kind(), it.key.host.clone().unwrap_or_default().to_string())));
+        let all = all
+            .iter()
+            .map(|(kind, host)| ([("kind", *kind), ("of", host.as_str())], 1.0));
+        labelled(to, "incident", "A condition that alarms now", all)
+    }
+}
+
 impl Collector for Collected {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let to = &mut encoder;

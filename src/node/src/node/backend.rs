@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use machine::board::Board;
 use quorate_guest::config::Config;
 use quorate_guest::state::Stopped;
+use quorate_host::recorder::Directory;
 use quorate_protocol::log::moving::MoveNotice;
 use quorate_protocol::log::{
     Act, ActRef, Button, EncodedDeviceConfig, Index, Log, NodeId, Order, Payload, StateDigest,
@@ -22,7 +23,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
 use super::crash::CrashWatch;
-use super::overview::status;
+use super::overview::{status, whole_status};
 use super::{Node, NodeError, Stop, flows, web};
 use crate::admin::drill::{Consent, DrillRequest};
 use crate::admin::probes::Probes;
@@ -108,6 +109,7 @@ pub(super) struct Backend {
     device_config: Option<EncodedDeviceConfig>,
     speaking: watch::Sender<Speaking>,
     probes: Arc<Probes>,
+    recorder: Directory,
 }
 
 impl Backend {
@@ -168,6 +170,10 @@ impl AdminBackend for Backend {
 
     fn speaking(&self) -> Option<watch::Receiver<Speaking>> {
         Some(self.speaking.subscribe())
+    }
+
+    fn recorder(&self) -> Option<&Directory> {
+        Some(&self.recorder)
     }
 
     fn probes(&self) -> Option<&Probes> {
@@ -297,6 +303,7 @@ impl Admin {
             device_config,
             speaking: speaking.clone(),
             probes: Arc::clone(&probes),
+            recorder: Directory::of(&config.state_dir, &config.cluster.machine),
         });
         let web = web::start(config, &backend)?;
         if let Some((listener, durations)) = metrics {
@@ -406,16 +413,7 @@ impl Admin {
 /// Carry out a call; the event it becomes, if it changes anything.
 pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call) -> Result<Option<Event>, Stop> {
     match call {
-        Call::Status(reply) => {
-            let whole = WholeStatus {
-                status: status(node),
-                paths: node.paths(),
-                hosts: node.conditions(),
-                health: node.hosts.health.clone(),
-                members: node.members.status(&node.hosts.health),
-            };
-            drop(reply.send(whole)); // the client hung up: nobody to tell
-        }
+        Call::Status(reply) => drop(reply.send(whole_status(node))), // the client hung up: nobody to tell
         Call::Digest(at, reply) => node.executor.command(Command::Digest { at, reply })?,
         Call::Flows(after, reply) => flows::list(node, after, reply)?,
         Call::Snapshots(reply) => {

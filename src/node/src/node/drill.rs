@@ -66,6 +66,7 @@ impl<L: Log> Node<L> {
             }
             Some(Step::StandStill) => {
                 warn!("`quorate drill` stops this node for {} s", OUTAGE.as_secs());
+                quorate_host::recorder::note(quorate_history::Event::Drill);
                 self.hosts.watch.iter().for_each(|watch| watch.pause(OUTAGE));
                 std::thread::sleep(OUTAGE); // nobody is told: the others have to notice it
             }

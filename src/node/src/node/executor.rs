@@ -8,6 +8,7 @@ mod crashes;
 mod digests;
 mod held;
 mod ports;
+mod usage;
 mod warm;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -158,6 +159,7 @@ pub struct Executor {
     /// Entries that were handed over and not reported, and when the node learned of them.
     under_way: VecDeque<(Index, u64)>,
     pub(super) drafts: Arc<Progress>,
+    pub(super) meter: usage::Meter,
 }
 
 /// The executor's thread ended by itself.
@@ -195,8 +197,9 @@ impl Executor {
             held: (release == Release::Vote).then(Held::default),
             own: OwnDigests::default(),
             watchdog_quiet_until: 0,
+            meter: usage::Meter::default(),
         };
-        let yields = Yields::default();
+        let (yields, meter) = (Yields::default(), work.meter.clone());
         let (seen, (leave, left)) = (yields.clone(), sync_channel(1));
         let thread = std::thread::Builder::new().name("executor".into()).spawn(move || {
             confine_this_thread();
@@ -209,6 +212,7 @@ impl Executor {
             left,
             under_way: VecDeque::new(),
             drafts,
+            meter,
         })
     }
 
@@ -306,6 +310,7 @@ struct Work {
     own: OwnDigests,
     /// In ns of the monotonic clock.
     watchdog_quiet_until: u64,
+    meter: usage::Meter,
 }
 
 impl Work {
@@ -356,7 +361,9 @@ impl Work {
     fn apply(&mut self, entry: &Entry, received: u64, yields: &Yields) -> Report {
         let (start, yielded) = (Instant::now(), yields.now());
         let had_timed_out = self.warm.guest.machine().has_watchdog_timed_out();
+        let before = usage::Counts::of(self.warm.guest.machine());
         let outcome = self.execute(entry, received);
+        self.meter.add(entry, &outcome, &before, self.warm.guest.machine());
         self.vote_late(start.elapsed()); // it is a part of the guest's speed, by which the nodes keep in step
         let ran_ns = u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let yielded = yielded || yields.now();

@@ -24,6 +24,7 @@ pub mod edge;
 mod edges;
 pub mod egress;
 mod error;
+mod events;
 pub mod executor;
 pub mod flows;
 mod gauges;
@@ -171,6 +172,7 @@ struct Node<L> {
     upgrade: upgrade::Upgrade,
     settings_change: settings_change::SettingsChange,
     history: history::History,
+    events: events::Events,
     /// When the log last had an input for the guest.
     guest_input_at: std::time::Instant,
     /// When the loop is to look around next.
@@ -333,6 +335,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             }
             Action::Execute(entry) => {
                 self.statistics.committed(&entry);
+                self.note_entry(&entry);
                 if entry.inputs.iter().any(|input| input.payload.is_for_guest()) {
                     self.guest_input_at = std::time::Instant::now();
                 }
@@ -361,11 +364,12 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             }
             Action::Role(role, cause) => {
                 transitions::log_role(&self.admin.config().cluster, role, cause);
+                self.note_role(role, cause);
                 self.look_at_executor();
             }
             Action::Evicted(index) => return Err(Stop::Evicted(index)),
             Action::PeerEvicted(node, index) => self.peer_evicted(node, index),
-            Action::Ordered(operator, deed) => self.admin.ordered(&operator, deed),
+            Action::Ordered(operator, deed) => self.note_order(&operator, deed),
             Action::Ignored(_, Ignored::Repeated) => {}
             Action::Ignored(origin, why) => {
                 self.statistics.ignored += 1;
@@ -416,11 +420,11 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         self.executor.reported(report.applied.index);
         self.look_at_executor();
         self.note_new_snapshot(&report);
-        self.statistics.applied(&report);
         if let Some(index) = report.differs {
             return Err(Stop::Evicted(index));
         }
-        self.admin.serial(&report.serial);
+        self.note_guest(&report);
+        self.statistics.applied(&report);
         web::applied(self.admin.web.as_ref(), &report);
         self.follow_networks(&mut report);
         self.admin.stopped(report.stopped.take());
@@ -513,6 +517,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         self.look_at_networks();
         self.look_at_room();
         self.look_at_load();
+        self.look_at_events();
         self.look_at_move();
         web::look(self);
         self.look_at_upgrade()?;

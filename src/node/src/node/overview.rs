@@ -11,10 +11,31 @@ use super::statistics::Statistics;
 use super::{Node, build};
 use crate::admin::{
     CheckpointStatus, DigestVerdict, EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, SnapshotStatus, Status,
-    StoppedMachine, unword,
+    StoppedMachine, WholeStatus, unword,
 };
 
+const ADDRESSES_MAX: usize = 32;
 const NS_PER_MS: u64 = 1_000_000;
+
+pub(super) fn whole_status<L: Log>(node: &Node<L>) -> WholeStatus {
+    let config = node.admin.config();
+    let external = (0..config.taps.len()).flat_map(|nic| crate::lan::external(config, nic));
+    let bridged = node
+        .edges
+        .wires()
+        .flat_map(|wire| wire.ingress().addresses())
+        .map(Into::into);
+    WholeStatus {
+        status: status(node),
+        paths: node.paths(),
+        hosts: node.conditions(),
+        health: node.hosts.health.clone(),
+        members: node.members.status(&node.hosts.health),
+        usage: Some(node.executor.meter.get().usage),
+        waits: None,
+        addresses: external.chain(bridged).take(ADDRESSES_MAX).collect(),
+    }
+}
 
 pub(super) fn status<L: Log>(node: &Node<L>) -> Status {
     let (config, statistics) = (node.admin.config(), &node.statistics);

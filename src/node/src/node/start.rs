@@ -69,6 +69,7 @@ pub(super) async fn serve(
     predecessor: Option<Predecessor>,
     shutdown: &mut mpsc::Receiver<Shutdown>,
 ) -> Result<Option<u32>, NodeError> {
+    let _sign = crate::admin::waits::Sign::put_up(&config.admin.socket);
     if predecessor.is_none() {
         tokio::select! {
             Some(_) = shutdown.recv() => return Ok(None),
@@ -428,7 +429,7 @@ struct Begun {
 
 /// What needs the database, however long that is away.
 async fn patiently<T>(attempt: impl AsyncFn() -> Result<T, NodeError>) -> Result<T, NodeError> {
-    let mut said = false;
+    let mut wait = super::waiting::ForStore::default();
     loop {
         match attempt().await {
             Err(
@@ -437,11 +438,7 @@ async fn patiently<T>(attempt: impl AsyncFn() -> Result<T, NodeError>) -> Result
             ) => {
                 // Before the node was ready, the first sign of life starts systemd's watchdog.
                 watched::busy_for(LOADING_MAX);
-                watched::wait_for("waiting for the database");
-                if !said {
-                    warn!(why, "waiting for the database");
-                    said = true;
-                }
+                watched::wait_for(&wait.goes_on(&why));
                 tokio::time::sleep(DATABASE_RETRY).await;
             }
             result => return result,
@@ -542,6 +539,7 @@ async fn open(
         upgrade: Upgrade::new(line.clone()),
         settings_change,
         history: Default::default(),
+        events: Default::default(),
         guest_input_at: std::time::Instant::now(),
         look_due: Default::default(),
     })

@@ -31,9 +31,8 @@ impl Samples {
     /// The value `percent` percent of the samples do not exceed, in microseconds.
     pub(super) fn percentile_us(&self, percent: usize) -> Option<u64> {
         let mut sorted: Vec<u64> = self.0.iter().copied().collect();
-        sorted.sort_unstable();
         let last = sorted.len().checked_sub(1)?;
-        sorted.get(last * percent / 100).map(|ns| ns / 1000)
+        Some(*sorted.select_nth_unstable(last * percent / 100).1 / 1000)
     }
 }
 

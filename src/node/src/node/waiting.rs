@@ -8,16 +8,40 @@ use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
 use quorate_guest::config::{Config, Store};
+use quorate_history::Text;
 use quorate_host::mounts;
 use tracing::{info, warn};
 
 use super::{log_id, watched};
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
+const USUAL_WAIT: Duration = Duration::from_secs(20);
 /// The log repeats what is missing so often.
 const SAY_EVERY: Duration = Duration::from_secs(60);
 /// What follows a wait may be long, such as reading the guest's disks. The first sign of life has started systemd's watchdog.
 const AFTERWARDS_MAX: Duration = Duration::from_secs(600);
+
+/// Logs a wait for the store. That is usual while the hosts start, and only then a warning.
+#[derive(Default)]
+pub(super) struct ForStore {
+    since: Option<Instant>,
+    has_warned: bool,
+}
+
+impl ForStore {
+    /// Returns the node's status.
+    pub(super) fn goes_on(&mut self, why: &str) -> String {
+        match self.since {
+            None => info!(why, "waiting for the database"),
+            Some(since) if since.elapsed() >= USUAL_WAIT && !std::mem::replace(&mut self.has_warned, true) => {
+                warn!(why, "still waiting for the database");
+            }
+            Some(_) => {}
+        }
+        self.since.get_or_insert_with(Instant::now);
+        format!("waiting for the database: {}", Text::from(why))
+    }
+}
 
 /// Waits until this host has every address at which the node listens.
 pub(super) async fn for_addresses(config: &Config) {

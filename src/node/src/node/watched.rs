@@ -141,6 +141,7 @@ pub(super) fn is_ready() {
 
 /// What is said while something is waited for that may take for ever.
 pub(super) fn wait_for(what: &str) {
+    crate::admin::waits::say(what);
     say(&[NotifyState::Watchdog, NotifyState::Status(what)]);
 }
 
@@ -154,6 +155,7 @@ pub(super) fn busy_for(time: Duration) {
 
 /// It turns again.
 pub(super) fn busy_no_more() {
+    crate::admin::waits::say(crate::admin::waits::BUSY);
     if let Some(limit) = sd_notify::watchdog_enabled() {
         busy_for(limit);
     }

@@ -2,8 +2,11 @@
 //! the page has chosen also sends serial output, and takes orders.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::StreamExt;
+use quorate_guest::config::Store;
 use quorate_protocol::log::pass::{Rights, Terms};
 use quorate_protocol::log::{Index, Order, Pass, Payload};
 use serde::Deserialize;
@@ -50,6 +53,7 @@ pub(super) async fn serve<H: Host>(socket: &mut Socket, pass: &Pass, site: &Site
     reports.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut seen, mut due) = (None::<Index>, Instant::now());
     let (mut waiting, mut offer_at) = (None, Instant::now());
+    let mut recorded = pin!(super::recorded::messages(&*site.host, rights));
     loop {
         let output = async move {
             if due > Instant::now() + REPORT_EVERY {
@@ -61,7 +65,7 @@ pub(super) async fn serve<H: Host>(socket: &mut Socket, pass: &Pass, site: &Site
             _ = reports.tick() => {
                 seen = seen.map(|seen| site.transcript.skip_silence(seen));
                 let Standing { anchor, sessions, .. } = site.host.standing(pass.id()).await?;
-                let status = overview(&site.host.whole_status().await?, rights);
+                let status = overview(&site.host.whole_status().await?, &site.store, rights);
                 let samples = if rights.graphs { site.host.history(sampled_s).await? } else { Vec::new() };
                 sampled_s = samples.last().map_or(sampled_s, |sample| sample.at_s);
                 let snapshots = if rights.snapshots { site.host.snapshots().await.ok() } else { None };
@@ -70,6 +74,7 @@ pub(super) async fn serve<H: Host>(socket: &mut Socket, pass: &Pass, site: &Site
                 });
                 socket.say(report).await?;
             }
+            Some(message) = recorded.next() => socket.say(message).await?,
             (piece, has_gap) = output, if seen.is_some() => {
                 seen = Some(piece.index);
                 due = due.max(Instant::now()) + Duration::from_nanos(NS_PER_BYTE * piece.bytes.len() as u64);
@@ -108,7 +113,7 @@ fn frame(Piece { index, time, bytes }: &Piece, has_gap: bool) -> Vec<u8> {
 }
 
 /// What the page shows. A visitor is no operator, and does not learn where the database is.
-fn overview(status: &WholeStatus, rights: Rights) -> serde_json::Value {
+fn overview(status: &WholeStatus, store: &Store, rights: Rights) -> serde_json::Value {
     let checkpoint = status.checkpoint.map(|it| CheckpointStatus {
         age_ms: it.age_ms.filter(|_| rights.ages),
         ..it
@@ -124,7 +129,8 @@ fn overview(status: &WholeStatus, rights: Rights) -> serde_json::Value {
         "append_p50_us": status.append_p50_us,
         "store_available": status.store_available,
         "store_members": status.store_members,
-        "tolerance": status.tolerance(),
+        "tolerance": status.protection(store),
+        "addresses": status.addresses,
         "checkpoint": checkpoint,
         "backup": status.backup.filter(|_| rights.ages),
         "nodes": status.nodes,

@@ -13,6 +13,7 @@ mod login;
 pub mod page;
 pub mod past;
 mod places;
+mod recorded;
 mod screen;
 mod server;
 mod socket;
@@ -26,7 +27,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use quorate_guest::config::{Config, ConfigError, Web};
+use quorate_guest::config::{Config, ConfigError, Store, Web};
 use quorate_protocol::log::{AgreedTime, Anchor, Chain, Index, Operator, Payload};
 pub use tls::acceptor;
 pub(crate) use tls::acceptor_of;
@@ -91,6 +92,7 @@ pub enum WebError {
 struct Site<H> {
     host: Arc<H>,
     settings: Web,
+    store: Store,
     tls: TlsAcceptor,
     /// `None`: the program was built without it.
     page: Option<Bytes>,
@@ -116,6 +118,7 @@ impl Server {
         let site = Arc::new(Site {
             host,
             settings: settings.clone(),
+            store: config.cluster.store.clone(),
             tls: acceptor_of(config, settings)?,
             page: page::for_nodes(&settings.urls()).map(Bytes::from),
             door: login::Door::new(config, settings)?,

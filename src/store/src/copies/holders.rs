@@ -47,6 +47,11 @@ impl fmt::Debug for Holders {
 }
 
 impl Holders {
+    pub(crate) fn channels(&self) -> Result<Vec<Channel>, String> {
+        let tls = self.identity(false)?.client()?;
+        Ok(self.nodes.iter().map(|it| Channel::new(it.address, &tls)).collect())
+    }
+
     pub(super) fn identity(&self, is_server: bool) -> Result<Identity, String> {
         let address = self.nodes.first().filter(|_| is_server).map(|own| own.address.ip());
         Identity::of_key(&self.key.clone()?, address)
@@ -73,12 +78,7 @@ impl Reach {
     }
 
     fn channel(&self, at: usize) -> Result<&Channel, CallError> {
-        let channels = self.channels.get_or_init(|| {
-            let tls = self.holders.identity(false)?.client()?;
-            Ok(Vec::from_iter(
-                self.holders.nodes.iter().map(|it| Channel::new(it.address, &tls)),
-            ))
-        });
+        let channels = self.channels.get_or_init(|| self.holders.channels());
         Ok(&channels.as_ref().map_err(CallError::passing)?[at])
     }
 

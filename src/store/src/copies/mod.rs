@@ -39,6 +39,7 @@ pub(crate) use holders::Reach;
 pub use holders::{Holder, Holders};
 pub(crate) use reader::Reader;
 pub use service::Service;
+pub(crate) use service::{METHOD, Question};
 
 pub const BLOCKS: &str = ".blocks";
 pub const FROZEN: &str = ".frozen";

@@ -1,8 +1,9 @@
-//! Serves a node's copy to the other hosts, if a database has only hollow checkpoints.
+//! Serves a node's copy to the other hosts, if a database has only hollow checkpoints, and lets them reach its recorder.
 
 use std::io;
 use std::sync::Arc;
 
+use quorate_host::recorder::Directory;
 use quorate_protocol::log::Index;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
@@ -12,11 +13,12 @@ use tokio_rustls::TlsAcceptor;
 use super::{Checkpoints, Holders};
 use crate::checkpoints::Named;
 use crate::rpc::Refusal;
+use crate::rpc::relay::relay;
 use crate::rpc::serving::{HANDSHAKES_MAX, Worker, answer, serve};
 use crate::{ChangeKey, Place};
 
 /// Has the version of the messages.
-pub(super) const METHOD: &str = "quorate.Copy1/Ask";
+pub(crate) const METHOD: &str = "quorate.Copy1/Ask";
 /// Most blocks or changes in one answer.
 const LIMIT_MAX: u32 = 8192;
 /// So many requests are read at once. Each has its answer in memory.
@@ -30,6 +32,8 @@ pub(crate) enum Question {
     Blocks(Named, (i64, i64), u32),
     Changes(Named, ChangeKey, u32),
     ContentsAt(Index, Vec<Place>),
+    /// See [`relay`]. Release 0.3.0 refuses it.
+    Recorder,
 }
 
 impl Question {
@@ -37,6 +41,7 @@ impl Question {
         let read = move || {
             let open = |(index, digest): Named| copy.open(index, Some(digest)).ok_or(Refusal::Lacks);
             let answered = match self {
+                Question::Recorder => return Err(Refusal::Lacks),
                 Question::Has(named) => Ok(answer(open(named).is_ok())),
                 Question::Blocks(named, after, limit) => open(named)?.blocks(after, limit.min(LIMIT_MAX)).map(answer),
                 Question::Changes(named, after, limit) => open(named)?.changes(after, limit.min(LIMIT_MAX)).map(answer),
@@ -56,6 +61,7 @@ impl Question {
 pub struct Service {
     worker: Worker,
     copy: Checkpoints,
+    recorder: Directory,
     acceptor: TlsAcceptor,
     handshakes: Arc<Semaphore>,
     readers: Arc<Semaphore>,
@@ -66,12 +72,13 @@ impl Service {
     pub const FIRST_BYTE: u8 = 0x16;
 
     /// `begin` runs on the thread first.
-    pub fn start(holders: &Holders, begin: fn()) -> io::Result<Service> {
+    pub fn start(holders: &Holders, recorder: Directory, begin: fn()) -> io::Result<Service> {
         let server = holders.identity(true).and_then(|identity| identity.server());
         Ok(Service {
             acceptor: TlsAcceptor::from(server.map_err(io::Error::other)?),
             worker: Worker::start("blocks", begin)?,
             copy: holders.own.clone(),
+            recorder,
             handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
             readers: Arc::new(Semaphore::new(READERS_MAX)),
         })
@@ -83,9 +90,13 @@ impl Service {
             return;
         };
         let (copy, readers, acceptor) = (self.copy.clone(), Arc::clone(&self.readers), self.acceptor.clone());
-        let answer = move |question: Question, _| {
-            let (copy, readers) = (copy.clone(), Arc::clone(&readers));
+        let recorder = self.recorder.clone();
+        let answer = move |question: Question, rest| {
+            let (copy, readers, recorder) = (copy.clone(), Arc::clone(&readers), recorder.clone());
             async move {
+                if let Question::Recorder = question {
+                    return relay(recorder, rest).await;
+                }
                 let _turn = readers.acquire().await;
                 question.answer(copy).await
             }

@@ -60,7 +60,7 @@ pub(crate) fn unfit(hosts: Vec<HostHealth>) -> Vec<String> {
     unfit.map(|it| it.host).collect()
 }
 
-pub(super) async fn nearest(client: &Client) -> Vec<HostHealth> {
+pub(crate) async fn nearest(client: &Client) -> Vec<HostHealth> {
     let asked = Request::Health {
         node: None,
         known: Gist::default(),

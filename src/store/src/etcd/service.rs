@@ -64,6 +64,8 @@ pub(crate) enum Request {
     },
     /// See [`Watch::outbox`](crate::watch::Watch::outbox).
     Datagrams(quorate_membership::health::HostId),
+    /// See [`relay`](crate::rpc::relay::relay).
+    Recorder,
 }
 
 /// Unless said otherwise, each returns what the method of [`Store`](crate::Store) with its name does.

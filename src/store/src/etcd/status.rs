@@ -244,7 +244,7 @@ async fn ask_whole(client: &Client, member: usize, machine: &str) -> Result<(Rep
     }
 }
 
-pub(super) async fn ask_all(client: &Client, machine: &str) -> Vec<WholeMember> {
+pub(crate) async fn ask_all(client: &Client, machine: &str) -> Vec<WholeMember> {
     let hosts = client.url().hosts();
     let answers = join_all((0..hosts.len()).map(|member| ask_whole(client, member, machine))).await;
     let working = answers
@@ -303,7 +303,16 @@ pub async fn whole_members(url: &str, machine: &str) -> Result<Vec<WholeMember>,
 /// # Errors
 /// The key is of no use.
 #[doc(hidden)]
-pub async fn members_beside(witness: &str, mut url: Url, machine: &str) -> Result<Vec<WholeMember>, LogError> {
+pub async fn members_beside(witness: &str, url: Url, machine: &str) -> Result<Vec<WholeMember>, LogError> {
+    whole_members(&present_url(witness, url, machine).await?.to_string(), machine).await
+}
+
+/// The `url` of a `witness` with the members that it knows now.
+///
+/// # Errors
+/// The key is of no use.
+#[doc(hidden)]
+pub async fn present_url(witness: &str, mut url: Url, machine: &str) -> Result<Url, LogError> {
     if let Some(own) = url.position(witness)
         && let Ok(Reported { roster, .. }) = ask(&Client::of(&url.to_string())?, own, machine, None).await
         && roster.members.contains(&url.hosts()[own])
@@ -314,7 +323,7 @@ pub async fn members_beside(witness: &str, mut url: Url, machine: &str) -> Resul
             .map(|(name, address)| Member { name, address })
             .collect();
     }
-    whole_members(&url.to_string(), machine).await
+    Ok(url)
 }
 
 impl Etcd {

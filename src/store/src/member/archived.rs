@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_history::Data;
+use quorate_host::recorder::note_repair;
 use quorate_protocol::log::{Entry, Index, Log, LogError, Row};
 use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
@@ -136,6 +138,7 @@ impl ArchivedMachine {
         };
         rows.truncate(at + 1);
         rows[at].entry = self.payloads.fetch(&self.store, name).await?.into();
+        note_repair(Data::Archive);
         warn!(
             entry = name.index.0,
             "the archive had a damaged entry; check this host's disk"
@@ -159,6 +162,7 @@ impl ArchivedMachine {
             .filter(|row| (first..=last).contains(&row.index) && archived::is_sound(row))
         {
             if !self.has_sound(row.index).await {
+                note_repair(Data::Archive);
                 warn!(
                     entry = row.index.0,
                     "the archive had a damaged entry; check this host's disk"
@@ -194,6 +198,7 @@ impl ArchivedMachine {
                 .await?;
             let (blocks, mended) = (damaged.len(), sound.len());
             mend(damaged, &sound);
+            note_repair(Data::Archive);
             warn!(blocks, mended, "the archive has damaged blocks; check this host's disk");
             // The node mends its copy itself.
             if !self.is_hollow(Some(index)).await? {

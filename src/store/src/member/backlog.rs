@@ -9,6 +9,8 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::{fs, io};
 
+use quorate_history::Data;
+use quorate_host::recorder::note_repair;
 use quorate_host::{durable, space};
 use quorate_membership::backlog::first_needed;
 use quorate_protocol::log::{Index, LogError};
@@ -170,6 +172,7 @@ impl Backlog {
                 let path = segment.ok_or(Refusal::Lacks)?.path;
                 let Some(mut rows) = unseal::<Vec<StoredRow>>(&fs::read(&path).map_err(|error| self.failed(&error))?)
                 else {
+                    note_repair(Data::Archive);
                     tracing::warn!(file = %path.display(), "a part of the backlog is damaged; check this host's disk");
                     self.remove(|it| it.path == path)?;
                     return Err(Refusal::Lacks);

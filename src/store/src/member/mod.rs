@@ -43,6 +43,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures_util::future::LocalBoxFuture;
+use quorate_history::Data;
+use quorate_host::recorder::note_repair;
 use quorate_membership::{Controller, Host, Rank, Reason, Roster, Step};
 use quorate_protocol::log::LogError;
 use tokio::sync::watch;
@@ -259,6 +261,7 @@ impl Member {
             if self.board.get().drops_archive {
                 self.reconnect().await?;
                 self.directory.drop_archive()?;
+                note_repair(Data::Archive);
                 warn!("the damaged archive is set aside, and a new one follows the other hosts");
             }
             if !self.serve()? {

@@ -5,6 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_history::Data;
+use quorate_host::recorder::note_repair;
 use quorate_protocol::log::{Entry, Index, Log, LogError};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
@@ -119,6 +121,7 @@ async fn give_up_until(archived: &ArchivedMachine, lost: Index) -> Result<bool, 
     if !holdings.iter().all(|it| it.as_ref().is_some_and(is_past)) {
         return Ok(false);
     }
+    note_repair(Data::Archive);
     warn!(
         entry = lost.0,
         "no host has a damaged entry, so time travel begins after it; check this host's disk"

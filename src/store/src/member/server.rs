@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use quorate_history::Event;
+use quorate_host::recorder::{Directory, note};
 use quorate_protocol::drill::OUTAGE;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -22,6 +24,7 @@ use crate::etcd::service::{Ask, METHOD, Request};
 use crate::etcd::status::{Reported, Trouble};
 use crate::etcd::{Etcd, files};
 use crate::rpc::Refusal;
+use crate::rpc::relay::relay;
 use crate::rpc::serving::{HANDSHAKES_MAX, Worker, answer, serve};
 use crate::rpc::tls::Identity;
 use crate::watch::Watch;
@@ -33,6 +36,7 @@ const ANSWERED_WITHIN: Duration = Duration::from_millis(10);
 
 struct Service {
     watch: Watch,
+    recorder: Directory,
     board: Board,
     payloads: Arc<Payloads>,
     /// `None`: it is a witness.
@@ -113,6 +117,7 @@ pub(super) fn start(
     ));
     let service = Service {
         watch,
+        recorder: Directory::of(&settings.state_dir, &settings.machine),
         board,
         payloads: Arc::clone(&payloads),
         archive,
@@ -189,7 +194,9 @@ impl Service {
             (Request::WholeReport { machine }, _) => Ok(answer(self.reported(&machine))),
             (Request::Health { node, known }, _) => Ok(answer(self.watch.next(node, &known).await)),
             (Request::Datagrams(to), _) => Ok(answer(self.watch.outbox(to).await)),
+            (Request::Recorder, _) => relay(self.recorder.clone(), rest).await,
             (Request::Pause, _) => {
+                self.archive.is_none().then(|| note(Event::Drill)); // a node does that itself
                 let until = Instant::now() + OUTAGE;
                 self.watch.pause(OUTAGE);
                 self.board.get().pause.send_replace(Some(until));

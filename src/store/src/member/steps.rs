@@ -1,5 +1,7 @@
 //! Carries out what the controller has decided.
 
+use quorate_history::Data;
+use quorate_host::recorder::note_repair;
 use quorate_membership::{Begin, Discard, Record, Stage, Step};
 use quorate_protocol::log::{Log, LogError, Term};
 use tracing::{info, warn};
@@ -23,6 +25,7 @@ impl Member {
             Step::Start(begin) => self.start_etcd(begin).await,
             Step::Stop => {
                 if self.controller.is_damaged() {
+                    note_repair(Data::Etcd);
                     warn!(
                         "most other members have other data than this one's etcd: it is damaged, and joins them anew"
                     );
@@ -84,6 +87,7 @@ impl Member {
     async fn reset(&mut self, discard: Discard, record: Record) -> Result<(), MemberError> {
         match discard {
             Discard::Broken => {
+                note_repair(Data::Etcd);
                 warn!("etcd cannot go on with its data, and the others have a quorum: this member joins them anew")
             }
             Discard::History => self.end_era().await?,

@@ -1,6 +1,7 @@
 //! Calls between hosts: to etcd, to a member's service, and to a node's copy.
 
 pub(crate) mod channel;
+pub(crate) mod relay;
 pub(crate) mod serving;
 pub(crate) mod tls;
 

@@ -6,6 +6,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use quorate_history::Data;
+use quorate_host::recorder::note_repair;
 use quorate_store::checked::{CheckedFile, Hashes, PIECE_BYTES};
 use quorate_store::etcd::files::{self as members, DIRECTORY_EXTENSION};
 use quorate_store::etcd::url::SCHEME;
@@ -181,6 +183,7 @@ impl Shared {
             self.state().refused = Some(hash);
             return None;
         };
+        note_repair(Data::GuestFile);
         warn!(%file, mib = number, "a damaged part of one of the guest's files was fetched again; check this host's disk");
         self.state().fetched = Some((hash, Arc::clone(&piece)));
         Some(piece)

@@ -24,6 +24,7 @@ use crate::admin::{
 use crate::metrics;
 use crate::node::setup::NodeSetup;
 use crate::node::statistics::Statistics;
+use crate::node::waiting::ForStore;
 use crate::node::{NodeError, build, log_id, moving, waiting, watched};
 use crate::peers::{PeerEvent, PeersHandle};
 
@@ -130,7 +131,7 @@ fn give_up(directory: &Directory, genesis: &Entry, reached: &Reached) -> Result<
 struct Room {
     status: watch::Sender<Status>,
     stop: watch::Sender<()>,
-    is_unavailable: bool,
+    wait: ForStore,
     /// Since when other nodes serve, although this node's database does not have the machine.
     astray_since: Option<Instant>,
 }
@@ -180,7 +181,7 @@ impl Room {
         Ok(Room {
             status,
             stop,
-            is_unavailable: false,
+            wait: ForStore::default(),
             astray_since: None,
         })
     }
@@ -188,19 +189,21 @@ impl Room {
     /// What the database lacks, or why it cannot be asked. What it lacked before then stays true.
     fn say(&mut self, lacks: Result<String, &LogError>) {
         let before = self.status.borrow().behind.clone();
-        let was_unavailable = std::mem::replace(&mut self.is_unavailable, lacks.is_err());
-        match &lacks {
-            Ok(what) if before.as_ref() != Some(what) => {
-                error!("{what}: this node keeps its state and serves nothing; see `quorate db recover --help`");
-                watched::is_ready(); // or `systemctl start` would wait for the operator who waits for it
+        let awaited = match &lacks {
+            Ok(what) => {
+                if before.as_ref() != Some(what) {
+                    error!("{what}: this node keeps its state and serves nothing; see `quorate db recover --help`");
+                    watched::is_ready(); // or `systemctl start` would wait for the operator who waits for it
+                }
+                self.wait = ForStore::default();
+                what.clone()
             }
-            Err(why) if !was_unavailable => warn!(%why, "waiting for the database"),
-            _ => {}
-        }
+            Err(why) => self.wait.goes_on(&why.to_string()),
+        };
         let behind = lacks.as_ref().ok().cloned().or(before);
         // Before the node was ready, the first sign of life starts systemd's watchdog.
         watched::busy_for(LOADING_MAX);
-        watched::wait_for(behind.as_deref().unwrap_or("waiting for the database"));
+        watched::wait_for(behind.as_deref().unwrap_or(&awaited));
         self.status.send_modify(|status| {
             status.readiness = behind
                 .as_ref()

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_guest::config::Config;
-use quorate_guest::copy::{Copier, Source, holders};
+use quorate_guest::config::{Config, Store};
+use quorate_guest::copy::{Copier, Source, holders, nodes};
 use quorate_protocol::log::{Entry, Keys};
 use quorate_store::copies::Service;
 use quorate_store::watch::Watch;
@@ -105,9 +105,11 @@ pub(super) async fn peers(
     let listen = settings.listen;
     let names = config.cluster.nodes.iter().map(|node| node.name.clone()).collect();
     // Checkpoints of before a change of the setting are still in the copy.
-    let serves = holders(config).filter(|it| config.keeps_blocks_on_nodes() || !it.own.indexes().is_empty());
-    let copy = serves
-        .map(|holders| Service::start(&holders, yield_to_others))
+    let has_blocks = holders(config).is_some_and(|it| config.keeps_blocks_on_nodes() || !it.own.indexes().is_empty());
+    let relays = !matches!(config.cluster.store, Store::Etcd(_)) && quorate_host::tls::processor_fits();
+    let recorder = quorate_host::recorder::Directory::of(&config.state_dir, &config.cluster.machine);
+    let copy = (has_blocks || relays)
+        .then(|| Service::start(&nodes(config), recorder, yield_to_others))
         .transpose();
     let copy = copy.map_err(io_error(
         "serve this node's copy, which database_blocks = false needs".into(),

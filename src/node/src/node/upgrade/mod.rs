@@ -118,6 +118,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     pub(super) fn inherit(&mut self, inherited: Inherited) -> Result<(), Stop> {
         self.upgrade.grace = Some((Instant::now(), inherited.duties.serves));
         self.upgrade.predecessor = inherited.predecessor;
+        self.events.is_successor = true;
         self.gate.confirm(inherited.confirmed_at);
         self.readiness(self.replica.readiness());
         self.executor.hurry();

@@ -1,0 +1,57 @@
+//! Whether somebody would be told of an incident, and those incidents that no other check finds.
+
+use std::time::Duration;
+
+use quorate_history::Event;
+use quorate_history::request::{Request, State};
+use quorate_recorder::site::Site;
+use quorate_store::{Finding, Verdict};
+
+pub(super) fn findings(site: &Site, time_limit: Duration) -> Vec<Finding> {
+    let state: State = match crate::recorder::ask(site, &Request::State, time_limit) {
+        Ok(state) => state,
+        Err(failure) => return vec![Finding::new("events", failure.what(), Verdict::Look, failure.fix())],
+    };
+    let mut findings = vec![Finding::good(
+        "events",
+        match state.targets.len() {
+            0 => "they are recorded, but nobody is told: see `quorate notify add`",
+            _ => "they are recorded; `quorate notify test` tries the targets",
+        },
+    )];
+    let machine = &site.machine;
+    for host in state.unheard {
+        let remedy =
+            format!("start quorate-recorder@{machine} there; after an upgrade, restart quorate-store@{machine}");
+        findings.push(Finding::new(
+            &format!("events on {host}"),
+            "its recorder is not heard",
+            Verdict::Look,
+            &remedy,
+        ));
+    }
+    for (name, fault) in state
+        .targets
+        .iter()
+        .filter_map(|(name, it)| Some((name, it.fault.as_ref()?)))
+    {
+        let remedy = format!("correct that, and run `quorate notify test {name}`");
+        findings.push(Finding::new(
+            &format!("target {name}"),
+            fault.to_string(),
+            Verdict::Look,
+            &remedy,
+        ));
+    }
+    for line in state.incidents {
+        let (about, remedy) = match line.key.event {
+            Event::BackupFailed { .. } | Event::BackupOverdue { .. } => {
+                ("backup", "run `quorate backup`, and check its timer")
+            }
+            Event::GuestPanic { .. } => ("guest's kernel", "`quorate reset` starts it again"),
+            _ => continue,
+        };
+        findings.push(Finding::new(about, line.text(), Verdict::Look, remedy));
+    }
+    findings
+}

@@ -1,0 +1,250 @@
+//! `quorate notify`: where messages about incidents go.
+
+use std::time::Duration;
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{ArgGroup, Args, Subcommand};
+use comfy_table::Table;
+use quorate_history::request::{Request, State, Trial};
+use quorate_history::{Change, ChangeError, Format, Target, Text, span};
+use quorate_recorder::delivery;
+use quorate_recorder::site::Site;
+
+use crate::output::{print, print_json};
+use crate::recorder::ask;
+use crate::waiting::seconds;
+use crate::{Exit, Failure};
+
+const ANSWER_WITHIN: Duration = Duration::from_secs(40);
+
+#[derive(Debug, Subcommand)]
+pub(super) enum NotifyCommand {
+    /// Set a target up for all hosts, or replace one
+    Add(AddArgs),
+    /// Remove a target from all hosts
+    Remove {
+        /// Its name
+        name: String,
+    },
+    /// List the targets, without their secrets
+    List {
+        /// Print one JSON object
+        #[arg(long)]
+        json: bool,
+    },
+    /// Send a test from each host
+    Test {
+        /// Only to this target [default: all]
+        name: Option<String>,
+        /// Print a JSON array
+        #[arg(long)]
+        json: bool,
+    },
+    /// Change when something is an incident
+    #[command(group = ArgGroup::new("any").required(true).multiple(true))]
+    Set {
+        /// For how long a host may be drained or reboot; at first 10m
+        #[arg(long, value_name = "TIME", value_parser = milliseconds, group = "any")]
+        grace: Option<u64>,
+        /// When a backup is overdue: a time such as 26h, off, or as at first auto, which follows the last backups
+        #[arg(long, value_name = "TIME", value_parser = backup_within, group = "any")]
+        backup_within: Option<Limit>,
+    },
+}
+
+type Limit = Option<u64>;
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("kind").required(true))]
+pub(super) struct AddArgs {
+    /// A name for the target
+    #[arg(value_parser = name)]
+    name: String,
+    /// Send mail to this address through each host's sendmail; repeat it for several
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',', group = "kind")]
+    mail: Vec<String>,
+    /// The mail's sender [default: the user quorate]
+    #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["webhook", "command"])]
+    from: Option<String>,
+    /// Post to this URL; - reads it from standard input, and then a header from each further line
+    #[arg(long, value_name = "URL", group = "kind")]
+    webhook: Option<String>,
+    /// The webhook's body [default: json]
+    #[arg(long, conflicts_with_all = ["mail", "command"], value_parser = formats())]
+    format: Option<Format>,
+    /// A header for the webhook, such as 'Authorization: Bearer TOKEN'
+    #[arg(long, conflicts_with_all = ["mail", "command"])]
+    header: Vec<String>,
+    /// Run this program, which each host must have, with subject and body as its arguments, and JSON as its input
+    #[arg(long, value_name = "PATH", group = "kind")]
+    command: Option<String>,
+}
+
+fn formats() -> impl TypedValueParser<Value = Format> {
+    PossibleValuesParser::new(["json", "ntfy", "slack"]).try_map(|word| serde_json::from_value(word.into()))
+}
+
+fn name(text: &str) -> Result<String, &'static str> {
+    let fits = (1..=32).contains(&text.len()) && text.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it));
+    fits.then(|| text.to_owned())
+        .ok_or("a name has up to 32 letters, digits, - and _")
+}
+
+fn milliseconds(text: &str) -> Result<u64, String> {
+    u64::try_from(seconds(text)?.as_millis()).map_err(|_| "that is too long".to_owned())
+}
+
+fn backup_within(text: &str) -> Result<Limit, String> {
+    match text {
+        "auto" => Ok(None),
+        "off" => Ok(Some(0)),
+        time => milliseconds(time).map(Some),
+    }
+}
+
+pub(super) fn notify(command: NotifyCommand, site: &Site) -> Result<(), Failure> {
+    match command {
+        NotifyCommand::Add(arguments) => {
+            let (name, target) = (Text::from(&arguments.name), target(arguments)?);
+            let done = format!(
+                "target {name} is set up: {}; try it with `quorate notify test {name}`",
+                delivery::destination(&target)
+            );
+            change(site, vec![Change::Add(name, target)], &done)
+        }
+        NotifyCommand::Remove { name } => change(
+            site,
+            vec![Change::Remove((&name).into())],
+            &format!("target {name} is removed"),
+        ),
+        NotifyCommand::Set { grace, backup_within } => {
+            let changes = grace
+                .map(Change::Grace)
+                .into_iter()
+                .chain(backup_within.map(Change::BackupWithin));
+            change(site, changes.collect(), "the limits are changed")
+        }
+        NotifyCommand::List { json } => list(&ask(site, &Request::State, ANSWER_WITHIN)?, json),
+        NotifyCommand::Test { name, json } => test(site, name.map(Text::from), json),
+    }
+}
+
+fn target(
+    AddArgs {
+        mail,
+        from,
+        webhook,
+        format,
+        header: mut headers,
+        command,
+        ..
+    }: AddArgs,
+) -> Result<Target, Failure> {
+    let target = match (webhook, command) {
+        (Some(mut url), _) => {
+            if url == "-" {
+                let text = quorate_host::text::read("/dev/stdin".as_ref())
+                    .or_else(|_| std::io::read_to_string(std::io::stdin()));
+                let text = text.map_err(|error| {
+                    Failure::io(
+                        &error,
+                        format!("standard input: {error}"),
+                        "pipe the URL into this command",
+                    )
+                })?;
+                let mut lines = text.lines().map(|it| it.trim().to_owned()).filter(|it| !it.is_empty());
+                url = lines.next().unwrap_or_default();
+                headers.extend(lines);
+            }
+            Target::Webhook {
+                url,
+                format: format.unwrap_or(Format::Json),
+                headers,
+            }
+        }
+        (_, Some(program)) => Target::Command { program },
+        _ => Target::Mail {
+            to: mail.iter().map(|it| it.trim().to_owned()).collect(),
+            from,
+        },
+    };
+    delivery::check(&target).map_err(|error| Failure::unchanged(Exit::Usage, error, "see docs/how-to/events.md"))?;
+    Ok(target)
+}
+
+fn change(site: &Site, changes: Vec<Change>, done: &str) -> Result<(), Failure> {
+    let lacking: Result<Vec<Text>, ChangeError> = ask(site, &Request::Change(changes), ANSWER_WITHIN)?;
+    for host in lacking.map_err(|error| Failure::unchanged(Exit::Usage, error, "see `quorate notify list`"))? {
+        eprintln!("warning: the recorder of host {host} does not answer, and gets this change when it is back");
+    }
+    print(format!("{done}\n").as_bytes())
+}
+
+fn table(header: [&str; 3], rows: impl Iterator<Item = [String; 3]>) -> String {
+    Table::new()
+        .load_style(comfy_table::presets::NOTHING)
+        .set_header(header)
+        .add_rows(rows)
+        .trim_fmt()
+}
+
+fn list(
+    State {
+        targets,
+        grace_ms,
+        backup_within_ms,
+        ..
+    }: &State,
+    json: bool,
+) -> Result<(), Failure> {
+    if json {
+        return print_json(
+            &serde_json::json!({ "targets": targets, "grace_ms": grace_ms, "backup_within_ms": backup_within_ms }),
+        );
+    }
+    let rows = targets
+        .iter()
+        .map(|(name, it)| [name, &it.destination, &it.fault.clone().unwrap_or_default()].map(Text::to_string));
+    let targets = match targets.len() {
+        0 => "There is no target; `quorate notify add` sets one up.".to_owned(),
+        _ => table(["TARGET", "DESTINATION", "FAULT ON THIS HOST"], rows),
+    };
+    let overdue = match backup_within_ms {
+        None => "overdue by the rhythm of the last ones".to_owned(),
+        Some(0) => "never overdue".to_owned(),
+        Some(ms) => format!("overdue after {}", span(*ms)),
+    };
+    print(
+        format!(
+            "{targets}\nPlanned work has a grace time of {}. A backup is {overdue}.\n",
+            span(*grace_ms)
+        )
+        .as_bytes(),
+    )
+}
+
+fn test(site: &Site, target: Option<Text>, json: bool) -> Result<(), Failure> {
+    let what = format!("there is no target {}", target.clone().unwrap_or("yet".into()));
+    let trials: Vec<Trial> = ask(
+        site,
+        &Request::Test {
+            target,
+            is_for_all: true,
+        },
+        ANSWER_WITHIN,
+    )?;
+    let row = |it: &Trial| [&it.host, &it.target, &it.fault.clone().unwrap_or("sent".into())].map(Text::to_string);
+    match json {
+        _ if trials.is_empty() => return Err(Failure::new(Exit::Usage, what, "`quorate notify add` sets one up")),
+        true => print_json(&trials)?,
+        false => print(format!("{}\n", table(["HOST", "TARGET", "RESULT"], trials.iter().map(row))).as_bytes())?,
+    }
+    match trials.iter().filter(|it| it.fault.is_some()).count() {
+        0 => Ok(()),
+        count => Err(Failure::new(
+            Exit::Temporary,
+            format!("{count} of {} tests were not sent", trials.len()),
+            "each host must be able to send, because any may be the last one",
+        )),
+    }
+}

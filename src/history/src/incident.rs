@@ -1,0 +1,207 @@
+//! Decides which records alarm, and when a target gets a message. That follows from the history alone, so any host can send it.
+
+use std::collections::BTreeMap;
+
+use crate::event::{Concern, Event, Service, Severity, Text};
+use crate::history::{History, Key, Record, Subject};
+use crate::message::{Message, Occasion};
+use crate::units::{DAY, HOUR, MINUTE, SECOND};
+
+/// One fault has all its consequences within this time.
+const GATHER: u64 = 15 * SECOND;
+/// A condition that [can pass](Event::can_pass) alarms after so long.
+const PASSES: u64 = 15 * SECOND;
+const SICKNESS_PASSES: u64 = 30 * SECOND;
+/// An incident is over after so long without an event.
+const CALM: u64 = 15 * SECOND;
+/// What comes so often, with shorter gaps than this, flaps. It is over after twice its longest gap.
+const FLAPS: usize = 3;
+const FLAP_GAP_MAX: u64 = HOUR;
+/// A target that was down still gets what has ended within this time.
+const OWED: u64 = 7 * DAY;
+/// What planned work causes begins so near to it, or to another of its consequences.
+const NEAR: u64 = 8 * SECOND;
+/// A service that starts again within this time was restarted.
+const RESTART: u64 = 25 * SECOND;
+
+/// The records that may still need a message, in their order.
+pub(crate) struct Alarms<'a> {
+    records: Vec<&'a Record>,
+    now: u64,
+}
+
+impl<'a> Alarms<'a> {
+    pub fn of(history: &'a History, grace: u64, now: u64) -> Alarms<'a> {
+        let is_recent = |it: &&Record| {
+            it.end().is_none_or(|end| end + OWED + grace >= now) || it.told.values().any(|told| !told.is_over)
+        };
+        let recent = Vec::from_iter(history.records().filter(is_recent));
+        let mut is_planned = vec![false; recent.len()];
+        for (at, plan) in recent.iter().enumerate() {
+            let Some(grace) = grace_of(&recent[at..], grace) else {
+                continue;
+            };
+            let (first, mut reach) = (
+                recent.partition_point(|it| it.key.at_ms + NEAR < plan.key.at_ms),
+                plan.key.at_ms,
+            );
+            for (at, record) in recent.iter().enumerate().skip(first) {
+                if record.key.at_ms > reach + NEAR {
+                    break;
+                }
+                let end = record.end().unwrap_or(now);
+                if explains(&plan.key, &record.key) && end < plan.key.at_ms + grace {
+                    (is_planned[at], reach) = (true, reach.max(end));
+                }
+            }
+        }
+        let alarms = |it: &Record, is_planned: bool| {
+            !it.told.is_empty()
+                || it.key.event.alarm().is_some() && !is_planned && it.end().is_none_or(|end| end + OWED >= now)
+        };
+        Alarms {
+            records: recent
+                .into_iter()
+                .zip(is_planned)
+                .filter(|it| alarms(it.0, it.1))
+                .map(|it| it.0)
+                .collect(),
+            now,
+        }
+    }
+
+    /// Those that are worth a message by themselves.
+    pub fn ripe(&self) -> impl Iterator<Item = &'a Record> {
+        self.records.iter().copied().filter(|it| self.is_ripe(it))
+    }
+
+    /// A clock may have been wrong, so a time in the future is long ago, too.
+    fn age(&self, at: u64) -> u64 {
+        self.now.abs_diff(at)
+    }
+
+    fn is_ripe(&self, record: &Record) -> bool {
+        let Key { at_ms, event, .. } = &record.key;
+        let least = match event {
+            Event::HostSick { .. } => SICKNESS_PASSES,
+            _ if event.can_pass() => PASSES,
+            _ => 0,
+        };
+        self.age(*at_ms) >= GATHER && record.end().unwrap_or(self.now).abs_diff(*at_ms) >= least
+    }
+
+    /// What host `me` would send to the target with this `id`. Incidents that are due together share a message.
+    pub fn message(&self, id: u64, me: &Text) -> Option<Message> {
+        let mut incidents = BTreeMap::<Concern, Vec<&Record>>::new();
+        for record in &self.records {
+            let is_owed = record
+                .told
+                .get(&id)
+                .map_or(record.end().is_none_or(|end| end >= id), |told| !told.is_over);
+            if let Some((concern, _)) = record.key.event.alarm().filter(|_| is_owed) {
+                incidents.entry(concern).or_default().push(record);
+            }
+        }
+        let mut message = None::<Message>;
+        for mut incident in incidents.into_values() {
+            let Some(first) = incident.iter().find(|it| self.is_ripe(it) || it.told.contains_key(&id)) else {
+                continue;
+            };
+            let began = first.key.at_ms;
+            incident.retain(|it| it.end().is_none_or(|end| end + CALM >= began));
+            if let Some(occasion) = self.occasion(&incident, id, me) {
+                message
+                    .get_or_insert(Message::new(occasion))
+                    .add(occasion, &incident, self.calm(&incident) > CALM);
+            }
+        }
+        message
+    }
+
+    fn occasion(&self, incident: &[&Record], id: u64, me: &Text) -> Option<Occasion> {
+        let (told, untold): (Vec<&Record>, Vec<&Record>) = incident.iter().partition(|it| it.told.contains_key(&id));
+        let end = incident.iter().try_fold(0, |end, it| Some(it.end()?.max(end)));
+        let calm = self.calm(incident);
+        if end.is_some_and(|end| self.age(end) >= calm) {
+            return Some(if told.is_empty() {
+                Occasion::Passed
+            } else {
+                Occasion::Over
+            });
+        }
+        let is_news = |new: &&Record| {
+            let severity = new.key.event.severity();
+            let covers = |old: &&Record| {
+                let is_of_all = new.key.host.is_none() || old.key.event.severity() == Severity::Critical;
+                old.key.event.severity() >= severity && (old.key.host == new.key.host || is_of_all)
+            };
+            // That record reaches another host only when it is about to end.
+            let is_hearsay = matches!(new.key.event, Event::QuorumLost { .. }) && new.key.host.as_ref() != Some(me);
+            let lasts =
+                new.end().is_none() || told.is_empty() && (calm > CALM || self.age(new.key.at_ms) > GATHER + CALM);
+            self.is_ripe(new) && lasts && !is_hearsay && !told.iter().any(covers)
+        };
+        if untold.iter().any(is_news) {
+            return Some(Occasion::Begun);
+        }
+        let since = told.iter().map(|it| self.age(it.told[&id].at_ms)).min()?;
+        (since >= DAY).then_some(Occasion::Reminder)
+    }
+
+    /// For how long nothing of this `incident` must happen.
+    fn calm(&self, incident: &[&Record]) -> u64 {
+        // The faults of different hosts all cost the protection.
+        let has_host = incident.iter().any(|it| it.key.host.is_some());
+        let causes = incident.iter().filter(|it| it.key.host.is_some() == has_host);
+        let of = |subject: Subject| {
+            let same = self
+                .records
+                .iter()
+                .rev()
+                .filter(|it| it.key.event.kinds().0 == subject.0 && it.key.host == subject.1);
+            let gaps = same
+                .clone()
+                .zip(same.skip(1))
+                .filter_map(|(new, old)| new.key.at_ms.checked_sub(old.end()?));
+            let gaps = Vec::from_iter(gaps.take_while(|gap| *gap < FLAP_GAP_MAX).take(2 * FLAPS));
+            gaps.iter()
+                .max()
+                .filter(|_| gaps.len() + 1 >= FLAPS)
+                .map(|gap| 2 * gap.max(&MINUTE))
+        };
+        std::collections::BTreeSet::from_iter(causes.map(|it| it.key.subject()))
+            .into_iter()
+            .filter_map(of)
+            .max()
+            .unwrap_or(CALM)
+    }
+}
+
+/// For how long the first of `records` excuses its consequences. `None`: it is no planned work.
+fn grace_of(records: &[&Record], grace: u64) -> Option<u64> {
+    let plan = &records[0].key;
+    match plan.event {
+        Event::HistoryBegins
+        | Event::Drained
+        | Event::ServiceStop {
+            service: Service::Recorder,
+        } => Some(grace),
+        Event::ServiceStop { service } => {
+            let mut soon = records.iter().take_while(|it| it.key.at_ms < plan.at_ms + RESTART);
+            let is_back = soon.any(|it| it.key.host == plan.host && it.key.event == Event::ServiceStart { service });
+            Some(if is_back { grace } else { RESTART.min(grace) })
+        }
+        Event::Drill => Some(MINUTE),
+        _ => None,
+    }
+}
+
+/// Nothing excuses a pause, or another host.
+fn explains(plan: &Key, other: &Key) -> bool {
+    match other.event {
+        _ if plan.event == Event::HistoryBegins => other.event.can_pass(),
+        Event::ProtectionLost { .. } => true,
+        Event::HostBoot { .. } => false,
+        _ => other.host == plan.host && matches!(other.event.alarm(), Some((Concern::Hosts, _))),
+    }
+}

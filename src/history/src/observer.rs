@@ -1,0 +1,140 @@
+//! Turns what a host sees into the beginnings and ends of conditions.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::event::{Event, Text};
+use crate::history::{History, Key, Record, Subject};
+use crate::settings::Settings;
+use crate::units::{DAY, HOUR, SECOND};
+
+/// A condition is recorded when it has lasted for so long, and so is its end.
+const STEADY: u64 = 3 * SECOND;
+/// Without a setting: a daily backup may be late, and one without a rhythm may be a weekly one.
+const BACKUP_WITHIN_MIN: u64 = 26 * HOUR;
+const FIRST_BACKUPS_WITHIN: u64 = 8 * DAY;
+/// They span a weekend.
+const BACKUPS_COMPARED: usize = 8;
+
+/// From whom a host knows how the others are. The best comes first.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Sight {
+    Node,
+    Members,
+    /// It reaches no majority.
+    #[default]
+    Blind,
+}
+
+/// What a host sees now.
+#[derive(Debug, Clone, Default)]
+pub struct View {
+    /// All that the machine has.
+    pub hosts: Vec<Text>,
+    pub sight: Sight,
+    /// Each with its host.
+    pub conditions: Vec<(Option<Text>, Event)>,
+}
+
+impl View {
+    pub(crate) fn misses(&self, host: &Text) -> bool {
+        self.conditions
+            .iter()
+            .any(|it| it.0.as_ref() == Some(host) && it.1 == Event::HostLost)
+    }
+
+    pub(crate) fn serves(&self) -> bool {
+        self.sight != Sight::Blind && !self.conditions.iter().any(|it| matches!(it.1, Event::Paused { .. }))
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Observer {
+    /// Since when, in monotonic time, the view has differed from the history; and whether it has the condition.
+    differences: BTreeMap<(Subject, bool), u64>,
+}
+
+impl Observer {
+    pub fn is_settled(&self, mono: u64) -> bool {
+        self.differences.values().all(|since| mono > since + 2 * STEADY)
+    }
+
+    /// The records that make `history` agree with what is `seen`, as far as this host `decides` that.
+    pub fn compare(
+        &mut self,
+        history: &History,
+        seen: &[Key],
+        [mono, real]: [u64; 2],
+        decides: impl Fn(&Key) -> bool,
+    ) -> Vec<Record> {
+        let (before, open) = (std::mem::take(&mut self.differences), Vec::from_iter(history.open()));
+        let mut steady_since = |key: &Key, is_seen: bool| {
+            let difference = (key.subject(), is_seen);
+            let since = *before.get(&difference).unwrap_or(&mono);
+            self.differences.insert(difference, since);
+            (mono >= since + STEADY && decides(key)).then(|| real.saturating_sub(mono - since))
+        };
+        let mut records = Vec::new();
+        for key in seen
+            .iter()
+            .filter(|key| open.iter().all(|it| it.key.subject() != key.subject()))
+        {
+            records.extend(steady_since(key, true).map(|at| Record::new(at, key.host.clone(), key.event.clone())));
+        }
+        for record in open {
+            let ended_by = |ends: fn(&Event) -> bool| {
+                let later = history
+                    .records()
+                    .rev()
+                    .take_while(|it| it.key.at_ms >= record.key.at_ms);
+                later.filter(|it| ends(&it.key.event)).last().map(|it| it.key.at_ms)
+            };
+            // Nobody knows how the parts of a lost host are.
+            let goes_on = |it: &Key| {
+                it.subject() == record.key.subject()
+                    || it.host == record.key.host
+                        && it.event == Event::HostLost
+                        && !matches!(record.key.event, Event::QuorumLost { .. })
+            };
+            let ended_ms = match record.key.event {
+                Event::GuestPanic { .. } => ended_by(|it| matches!(it, Event::GuestBoot | Event::GuestReverted)),
+                Event::BackupFailed { .. } => ended_by(|it| matches!(it, Event::Backup { .. })),
+                _ if seen.iter().any(goes_on) => None,
+                _ => steady_since(&record.key, false),
+            };
+            records.extend(ended_ms.map(|_| Record {
+                ended_ms,
+                ..record.clone()
+            }));
+        }
+        records
+    }
+}
+
+pub(crate) fn overdue_backup(history: &History, settings: &Settings, real: u64) -> Option<Event> {
+    let backups = history
+        .records()
+        .rev()
+        .filter(|it| matches!(it.key.event, Event::Backup { .. }));
+    let times = Vec::from_iter(
+        backups
+            .map(|it| it.key.at_ms)
+            .filter(|at| *at < real + HOUR)
+            .take(BACKUPS_COMPARED),
+    );
+    let usual = times.windows(2).map(|pair| pair[0] - pair[1]).max().unwrap_or(0) * 3 / 2;
+    let (since, limit_ms) = match settings.backup_within_ms {
+        (_, Some(0)) => return None,
+        (set_at, Some(limit_ms)) => (*times.first().unwrap_or(&set_at), limit_ms),
+        _ => (
+            *times.first()?,
+            usual.max(if times.len() < 3 {
+                FIRST_BACKUPS_WITHIN
+            } else {
+                BACKUP_WITHIN_MIN
+            }),
+        ),
+    };
+    (real.saturating_sub(since) > limit_ms).then_some(Event::BackupOverdue { limit_ms })
+}

@@ -1,0 +1,199 @@
+//! Events in words: what has happened, what it means, and what to do.
+
+use crate::event::{Cause, Data, Event, Service, Text};
+use crate::units::span;
+
+impl Event {
+    /// For an incident it has no text of a guest or a user, so it can be a subject.
+    pub(crate) fn headline(&self, host: &Text) -> String {
+        match self {
+            Event::HostLost => format!("host {host} does not answer"),
+            Event::HostSick { .. } => format!("host {host} is sick"),
+            Event::NodeDown { .. } => format!("the node on {host} does not serve"),
+            Event::MemberDown { .. } => format!("the store's member on {host} does not work"),
+            Event::Drained => format!("host {host} is drained"),
+            Event::DiskFull { .. } => format!("the disk of host {host} is nearly full"),
+            Event::Damage { .. } => format!("host {host} has damaged data"),
+            Event::ProtectionLost { .. } => "the machine is not protected".into(),
+            Event::QuorumLost { .. } => format!("host {host} finds no quorum"),
+            Event::Paused { .. } => "the guest is paused".into(),
+            Event::GuestPanic { .. } => "the guest has crashed".into(),
+            Event::BackupFailed { .. } => format!("a backup on {host} has failed"),
+            Event::BackupOverdue { .. } => "a backup is overdue".into(),
+            Event::HistoryBegins => "the machine serves, and its history begins".into(),
+            Event::Failover { to, .. } => format!("{to} has taken over from {host}"),
+            Event::HostBoot { was_shut_down: true } => format!("host {host} has booted"),
+            Event::HostBoot { .. } => format!("host {host} has booted after a loss of power or a crash"),
+            Event::ServiceStart { service } => format!("the {} on {host} starts", service.name()),
+            Event::ServiceStop {
+                service: Service::Recorder,
+            } => format!("host {host} shuts down, or its recorder is stopped"),
+            Event::ServiceStop { service } => format!("the {} on {host} is stopped", service.name()),
+            Event::Drill => format!("a drill stops host {host}"),
+            Event::Repair { data } => format!("host {host} repairs damage in {}", data.name()),
+            Event::GuestBoot => "the guest boots".into(),
+            Event::GuestOff => "the guest is off".into(),
+            Event::GuestReverted => "the guest is reverted to a snapshot".into(),
+            Event::Backup { name } => format!("host {host} has made the backup {name}"),
+            Event::Command {
+                user,
+                command,
+                arguments,
+                ..
+            } => {
+                format!(
+                    "{user} has run `{}` on {host}",
+                    format!("quorate {command} {arguments}").trim_end()
+                )
+            }
+            Event::SignedCommand { operator, action } => format!("{operator} {action}"),
+            Event::Unknown => "a later version has recorded something".into(),
+        }
+    }
+
+    pub(crate) fn sentence(&self, host: &Text) -> String {
+        let detail = match self {
+            Event::HostSick { why }
+            | Event::NodeDown { why }
+            | Event::MemberDown { why }
+            | Event::Damage { why }
+            | Event::ProtectionLost { why }
+            | Event::Paused { why }
+            | Event::GuestPanic { why }
+            | Event::BackupFailed { why } => why.to_string(),
+            Event::DiskFull { free_bytes } => format!("{} MiB are free", free_bytes >> 20),
+            Event::QuorumLost { misses } if !misses.is_empty() => {
+                format!(
+                    "it does not reach {}",
+                    Vec::from_iter(misses.iter().map(Text::to_string)).join(" and ")
+                )
+            }
+            Event::BackupOverdue { limit_ms } => format!("none was made for {}", span(*limit_ms)),
+            Event::Failover { cause, silence_ms, .. } => {
+                format!(
+                    "{host} {}, and the guest stood still for {}",
+                    cause.predicate(),
+                    span(*silence_ms)
+                )
+            }
+            Event::Command {
+                exit_code: code @ 1.., ..
+            } => format!("it failed with exit code {code}"),
+            _ => String::new(),
+        };
+        [self.headline(host), detail.clone()].join(if detail.is_empty() { "" } else { ": " })
+    }
+
+    /// The end of a condition.
+    pub(crate) fn ending(&self, host: &Text) -> String {
+        match self {
+            Event::HostLost => format!("host {host} is no longer missing"),
+            Event::HostSick { .. } => format!("host {host} is no longer sick"),
+            Event::NodeDown { .. } => format!("the node on {host} is no longer down"),
+            Event::MemberDown { .. } => format!("the store's member on {host} is no longer down"),
+            Event::Drained => format!("host {host} is no longer drained"),
+            Event::DiskFull { .. } => format!("host {host} no longer lacks space"),
+            Event::Damage { .. } => format!("the damage on {host} is gone"),
+            Event::ProtectionLost { .. } => "the machine is protected again".into(),
+            Event::QuorumLost { .. } => format!("the quorum that {host} missed is there"),
+            Event::Paused { .. } => "the guest goes on".into(),
+            Event::GuestPanic { .. } => "the guest's crash is over".into(),
+            Event::BackupFailed { .. } => "backups work again".into(),
+            Event::BackupOverdue { .. } => "no backup is overdue".into(),
+            _ => self.headline(host),
+        }
+    }
+
+    /// What it means while it lasts, and what to do.
+    pub(crate) fn advice(&self, host: &Text, machine: &str) -> (String, String) {
+        let spare = || format!("The machine cannot count on {host}.");
+        let check = || format!("Run `quorate check` on {host}.");
+        let read = |unit| format!("Run `quorate check` on {host}, and read `journalctl -u {unit}@{machine}` there.");
+        let disk = || format!("Check the disk of {host} with `smartctl` and `dmesg`; see docs/how-to/damage.md.");
+        match self {
+            Event::HostLost => (
+                spare(),
+                format!(
+                    "Check the power, the network and the services of {host}. If it is gone for good, run `quorate node replace {host}`."
+                ),
+            ),
+            Event::NodeDown { .. } => (spare(), read("quorate")),
+            Event::MemberDown { .. } => (spare(), read("quorate-store")),
+            Event::Drained => (
+                spare(),
+                format!("Run `quorate node undrain` on {host} when your work is done."),
+            ),
+            Event::DiskFull { .. } => (
+                format!("Host {host} drops out when its disk is full."),
+                format!("Free some space in the state_dir of {host}."),
+            ),
+            Event::Damage { .. } => ("Only other hosts or backups have that data.".into(), disk()),
+            Event::Repair { .. } => (format!("The disk of {host} may be failing."), disk()),
+            Event::ProtectionLost { .. } => (
+                "One more failure can stop the guest.".into(),
+                "Stop no other host until `quorate wait` returns there.".into(),
+            ),
+            Event::QuorumLost { .. } => (
+                "Unless the other hosts still reach each other, the guest is paused.".into(),
+                "Check the switch, and start the other hosts. If they are gone for good, see docs/how-to/recovery.md."
+                    .into(),
+            ),
+            Event::Paused { .. } => (
+                "Clients get no answer.".into(),
+                "Run `quorate check` on each host; see docs/how-to/troubleshooting.md.".into(),
+            ),
+            Event::GuestPanic { .. } => (
+                "The guest has failed on all hosts alike, so no failover helps.".into(),
+                "Look at `quorate console --watch`, and run `quorate reset`.".into(),
+            ),
+            Event::BackupFailed { .. } => (
+                "A restore would lose all since the last sound backup.".into(),
+                format!("Correct the cause, and run `quorate backup` on {host} again."),
+            ),
+            Event::BackupOverdue { .. } => (
+                "A restore would lose all since the last sound backup.".into(),
+                "Run `quorate backup`, and check its timer. `quorate notify set --backup-within` changes the limit."
+                    .into(),
+            ),
+            Event::HostBoot { .. } => (
+                format!("Host {host} may fail again."),
+                format!("Read `journalctl -b -1` on {host}."),
+            ),
+            _ => (format!("Host {host} may be failing."), check()),
+        }
+    }
+}
+
+impl Cause {
+    fn predicate(self) -> &'static str {
+        match self {
+            Cause::Handover => "handed over",
+            Cause::Sick => "was sick",
+            Cause::Silent => "went silent",
+            Cause::Gone => "ended or stepped down",
+            Cause::VotedOut => "omitted inputs",
+        }
+    }
+}
+
+impl Service {
+    fn name(self) -> &'static str {
+        match self {
+            Service::Node => "node",
+            Service::Member => "store's member",
+            Service::Recorder => "recorder",
+        }
+    }
+}
+
+impl Data {
+    fn name(self) -> &'static str {
+        match self {
+            Data::Copy => "its copy of the machine",
+            Data::GuestFile => "one of the guest's files",
+            Data::Archive => "its archive",
+            Data::Etcd => "etcd's data",
+            Data::History => "its history of events",
+        }
+    }
+}

@@ -1,0 +1,348 @@
+//! Three recorders under faults. A step is a second.
+
+#![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
+
+use quorate_history::Occasion::{Begun, Over, Passed, Reminder};
+use quorate_history::*;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
+
+const NAMES: [&str; 3] = ["a", "b", "c"];
+const EPOCH: u64 = 20_000 * DAY;
+
+struct Hosts {
+    recorders: [Recorder; 3],
+    /// A step behind the recorders.
+    disks: [(History, Settings); 3],
+    is_on: [bool; 3],
+    cuts: Vec<[usize; 2]>,
+    reaches_target: [bool; 3],
+    ahead: [u64; 3],
+    time: u64,
+    inbox: Vec<Message>,
+}
+
+impl Hosts {
+    fn new() -> Hosts {
+        let mut hosts = Hosts {
+            recorders: NAMES.map(|name| Recorder::new(name.into(), History::default(), Settings::default())),
+            disks: Default::default(),
+            is_on: [true; 3],
+            cuts: Vec::new(),
+            reaches_target: [true; 3],
+            ahead: [0; 3],
+            time: MINUTE,
+            inbox: Vec::new(),
+        };
+        let target = Change::Add("ops".into(), Target::Command { program: String::new() });
+        hosts.recorders[2].settings.change(target, EPOCH).unwrap();
+        assert_eq!(hosts.run(30), []);
+        hosts
+    }
+
+    fn now(&self, at: usize) -> Now {
+        Now {
+            mono: self.time,
+            real: EPOCH + self.time + self.ahead[at],
+        }
+    }
+
+    fn is_linked(&self, one: usize, other: usize) -> bool {
+        self.is_on[one] && self.is_on[other] && !self.cuts.contains(&[one.min(other), one.max(other)])
+    }
+
+    fn view(&self, at: usize) -> View {
+        let condition =
+            |other: usize| match (0..3).any(|third| self.is_linked(at, third) && self.is_linked(third, other)) {
+                true => (Some(NAMES[other].into()), Event::MemberDown { why: "cut".into() }),
+                false => (Some(NAMES[other].into()), Event::HostLost),
+            };
+        let mut conditions = Vec::from_iter((0..3).filter(|other| !self.is_linked(at, *other)).map(condition));
+        let sight = if conditions.len() < 2 {
+            Sight::Node
+        } else {
+            Sight::Blind
+        };
+        conditions.extend(
+            conditions
+                .first()
+                .map(|_| (None, Event::ProtectionLost { why: "few".into() })),
+        );
+        View {
+            hosts: NAMES.map(Text::from).into(),
+            sight,
+            conditions,
+        }
+    }
+
+    fn power(&mut self, at: usize, is_on: bool) {
+        let (history, settings) = self.disks[at].clone();
+        (self.recorders[at], self.is_on[at]) = (Recorder::new(NAMES[at].into(), history, settings), is_on);
+    }
+
+    fn note(&mut self, at: usize, event: Event) {
+        let record = Record::new(self.now(at).real, None, event);
+        self.recorders[at].note(record);
+        self.run(2);
+    }
+
+    fn step(&mut self, at: usize) {
+        let (view, now) = (self.view(at), self.now(at));
+        self.disks[at] = (self.recorders[at].history.clone(), self.recorders[at].settings.clone());
+        for other in Vec::from_iter((0..3).filter(|other| *other != at && self.is_linked(at, *other))) {
+            let mut gossip = self.recorders[at].greet(now);
+            for to in [other, at, other, at] {
+                gossip = self.recorders[to].hear(gossip, now);
+            }
+        }
+        self.recorders[at].observe(view, now);
+        for (_, id, _, message) in self.recorders[at].outgoing(now) {
+            let taken = self.reaches_target[at].then_some(message);
+            self.inbox.extend(taken.clone());
+            self.recorders[at].sent(id, taken, now);
+        }
+    }
+
+    /// Returns the occasions of the new messages.
+    fn run(&mut self, seconds: u64) -> Vec<Occasion> {
+        let before = self.inbox.len();
+        for _ in 0..seconds {
+            self.time += SECOND;
+            Vec::from_iter((0..3).filter(|at| self.is_on[*at]))
+                .into_iter()
+                .for_each(|at| self.step(at));
+        }
+        self.inbox[before..].iter().map(|it| it.occasion).collect()
+    }
+
+    fn skip(&mut self, ms: u64) -> Vec<Occasion> {
+        self.time += ms;
+        self.run(60)
+    }
+
+    fn last(&self) -> String {
+        let message = self.inbox.last().unwrap();
+        format!(
+            "{}\n{}",
+            message.subject("door"),
+            message.body("door", |_| "then".into())
+        )
+    }
+
+    /// All hosts must have the same.
+    fn kinds(&self) -> Vec<&str> {
+        assert!(self.recorders.iter().all(|it| it.history == self.recorders[0].history));
+        Line::of(self.recorders[0].history.records())
+            .iter()
+            .skip(1)
+            .map(Line::kind)
+            .collect()
+    }
+}
+
+#[test]
+fn an_incident_gives_one_message_a_reminder_each_day_and_one_at_its_end() {
+    for (lost, name) in NAMES.iter().enumerate() {
+        let mut hosts = Hosts::new();
+        assert_eq!(hosts.skip(DAY), []);
+        hosts.power(lost, false);
+        assert_eq!(hosts.run(20), [Begun]);
+        let text = hosts.last();
+        assert!(text.starts_with(&format!(
+            "[quorate] door: host {} does not answer, and the machine is not protected\n",
+            name
+        )));
+        assert!(
+            text.contains("One more failure can stop") && text.contains("`quorate node replace"),
+            "{text}"
+        );
+        assert_eq!(hosts.skip(23 * HOUR), []);
+        (0..9).for_each(|_| assert_eq!(hosts.skip(DAY), [Reminder]));
+        hosts.power(lost, true);
+        assert_eq!(hosts.run(60), [Over]);
+        assert_eq!(hosts.skip(DAY), []);
+        assert_eq!(
+            hosts.kinds(),
+            ["host-lost", "protection-lost", "host-back", "protection-restored"]
+        );
+    }
+}
+
+#[test]
+fn a_message_arrives_whenever_its_sender_or_all_hosts_lose_their_power() {
+    for (step, victims) in (0..25).flat_map(|step| [&[0][..], &[1], &[0, 1, 2]].map(|it| (step, it))) {
+        let mut hosts = Hosts::new();
+        hosts.note(2, Event::BackupFailed { why: "no share".into() });
+        hosts.run(step);
+        victims.iter().for_each(|at| hosts.power(*at, victims.len() == 3));
+        hosts.run(58 - step);
+        let copies = hosts
+            .inbox
+            .iter()
+            .filter(|it| it.lines().iter().any(|it| it.0.kind() == "backup-failed"))
+            .count();
+        assert!((1..=2).contains(&copies), "{copies} after step {step} of {victims:?}");
+    }
+}
+
+#[test]
+fn the_last_host_tells_that_the_quorum_is_gone_and_the_others_learn_it() {
+    let mut hosts = Hosts::new();
+    hosts.power(0, false);
+    assert_eq!(hosts.run(60), [Begun]);
+    hosts.power(1, false);
+    assert_eq!(hosts.run(60), [Begun]);
+    assert!(
+        hosts
+            .last()
+            .contains("host c finds no quorum: it does not reach a and b")
+    );
+    (0..3).for_each(|at| hosts.power(at, true));
+    assert_eq!(hosts.run(60), [Over]);
+    assert_eq!(hosts.kinds()[..3], ["host-lost", "protection-lost", "quorum-lost"]);
+}
+
+#[test]
+fn a_host_that_was_cut_off_blames_no_other() {
+    let mut hosts = Hosts::new();
+    (hosts.cuts, hosts.reaches_target[0]) = (vec![[0, 1], [0, 2]], false);
+    assert_eq!(hosts.run(100), [Begun]);
+    (hosts.cuts, hosts.reaches_target[0]) = (Vec::new(), true);
+    assert_eq!(hosts.run(60), [Over]);
+    assert!(hosts.last().contains("resolved: host a does not answer"));
+    assert_eq!(hosts.kinds().iter().filter(|it| **it == "host-lost").count(), 1);
+}
+
+#[test]
+fn hosts_that_blame_each_other_make_one_record() {
+    let mut hosts = Hosts::new();
+    hosts.cuts = vec![[0, 1]];
+    assert_eq!(hosts.run(300), [Begun]);
+    assert_eq!(hosts.kinds(), ["member-down", "protection-lost"]);
+}
+
+#[test]
+fn a_target_that_was_down_gets_what_it_has_missed_from_any_host() {
+    let mut hosts = Hosts::new();
+    hosts.reaches_target = [false; 3];
+    for is_on in [false, true] {
+        hosts.power(1, is_on);
+        hosts.skip(DAY);
+    }
+    hosts.reaches_target[2] = true;
+    assert_eq!(hosts.run(60), [Passed]);
+}
+
+#[test]
+fn flapping_is_summed_up() {
+    for (off_s, on_s) in [(6, 6), (6, 40), (30, 100)] {
+        let mut hosts = Hosts::new();
+        for (is_on, seconds) in [(false, off_s), (true, on_s)].repeat(20) {
+            hosts.power(2, is_on);
+            hosts.run(seconds);
+        }
+        assert!((1..=5).contains(&hosts.inbox.len()), "{}", hosts.inbox.len());
+        assert_eq!(hosts.run(300), [Over]);
+        assert!(hosts.last().contains(" times since then)"));
+    }
+}
+
+#[test]
+fn planned_work_has_a_grace_time_which_excuses_no_other_host() {
+    let shut_down = |service| {
+        let mut hosts = Hosts::new();
+        hosts.note(0, Event::ServiceStop { service });
+        hosts.power(0, false);
+        hosts
+    };
+    let mut hosts = shut_down(Service::Recorder);
+    hosts.run(300);
+    hosts.power(0, true);
+    hosts.run(30);
+    assert!(hosts.inbox.is_empty() && hosts.kinds().contains(&"host-back"));
+    hosts.power(0, false);
+    assert_eq!(hosts.run(20), [Begun]);
+
+    let mut hosts = shut_down(Service::Recorder);
+    assert_eq!([hosts.run(590), hosts.run(20)], [vec![], vec![Begun]]);
+    let mut hosts = shut_down(Service::Recorder);
+    hosts.power(1, false);
+    assert_eq!(hosts.run(20), [Begun]);
+    assert_eq!(shut_down(Service::Member).run(30), [Begun]);
+}
+
+#[test]
+fn a_backup_is_overdue_by_its_rhythm_or_by_the_setting() {
+    let (mut hosts, backup) = (Hosts::new(), || Event::Backup { name: "one".into() });
+    assert_eq!(hosts.skip(30 * DAY), []);
+    for _ in 0..3 {
+        hosts.note(1, backup());
+        assert_eq!(hosts.skip(DAY), []);
+    }
+    assert_eq!(hosts.skip(13 * HOUR), [Begun]);
+    hosts.note(2, backup());
+    assert_eq!(hosts.run(60), [Over]);
+    for (limit, occasion) in [(MINUTE, Begun), (0, Over)] {
+        hosts.recorders[0]
+            .settings
+            .change(Change::BackupWithin(Some(limit)), EPOCH)
+            .unwrap();
+        assert_eq!(hosts.run(60), [occasion]);
+    }
+}
+
+#[test]
+fn after_any_faults_the_histories_are_equal_and_the_messages_end() {
+    for seed in 0..40 {
+        let (mut hosts, mut dice) = (Hosts::new(), StdRng::seed_from_u64(seed));
+        for _ in 0..25 {
+            let at = dice.random_range(0..3);
+            match dice.random_range(0..9) {
+                0 => hosts.cuts.push([at / 2, at.min(1) + 1]),
+                1 => hosts.cuts.clear(),
+                2 => hosts.reaches_target[at] ^= true,
+                3 => hosts.ahead[2] = at as u64 * 3000 * DAY,
+                4 => {
+                    hosts.disks[1] = Default::default();
+                    hosts.power(1, true);
+                }
+                _ => hosts.power(at, dice.random_bool(0.6)),
+            }
+            hosts.run(dice.random_range(1..40));
+        }
+        (hosts.cuts, hosts.reaches_target, hosts.ahead) = (Vec::new(), [true; 3], [0; 3]);
+        (0..3).for_each(|at| hosts.power(at, true));
+        hosts.run(60);
+        hosts.skip(2 * HOUR);
+        assert!(
+            hosts.inbox.last().unwrap().occasion >= Passed && hosts.inbox.len() < 25,
+            "seed {seed}"
+        );
+        assert_eq!(
+            (hosts.skip(DAY), hosts.recorders[0].history.open().count()),
+            (vec![], 0),
+            "seed {seed}"
+        );
+        assert!(!hosts.kinds().is_empty());
+        hosts.power(seed as usize % 3, false);
+        assert_eq!(hosts.run(60), [Begun], "seed {seed}");
+    }
+}
+
+#[test]
+fn a_flood_displaces_only_its_own_middle_in_any_order() {
+    let flood = (0..2000).map(|at| Record::new(EPOCH + at, Some(NAMES[at as usize % 2].into()), Event::GuestBoot));
+    let rare = (0..500).map(|day| Record::new(EPOCH - day * DAY + 1000, None, Event::GuestOff));
+    let (mut all, mut dice) = (Vec::from_iter(flood.chain(rare)), StdRng::seed_from_u64(1));
+    let [one, other] = [2500, 70].map(|at_once| {
+        let mut history = History::default();
+        all.shuffle(&mut dice);
+        all.chunks(at_once).for_each(|some| history.merge(some.to_vec()));
+        history
+    });
+    let day = one.day(EPOCH / DAY);
+    assert!(one == other && day.len() == DAY_RECORDS_MAX);
+    assert_eq!([&day[0], day.last().unwrap()].map(|it| it.key.at_ms - EPOCH), [0, 1999]);
+    assert_eq!(one.records().filter(|it| it.key.event == Event::GuestOff).count(), 400);
+}

@@ -1,0 +1,86 @@
+//! Times as people read and write them, in the host's time zone.
+
+use jiff::civil::{DateTime, Time};
+use jiff::tz::TimeZone;
+use jiff::{Span, Timestamp, ZonedDateTime};
+use quorate_history::Line;
+use serde_json::Value;
+
+fn timestamp(ms: u64) -> Timestamp {
+    Timestamp::from_millisecond(ms.cast_signed()).unwrap_or_default()
+}
+
+pub fn local(ms: u64) -> String {
+    timestamp(ms)
+        .to_zoned_datetime(TimeZone::system())
+        .strftime("%a %F %T %Z")
+        .to_string()
+}
+
+/// `line` for scripts.
+pub fn json(line: &Line) -> Value {
+    let mut json = line.json();
+    json["time"] = format!("{:.3}", timestamp(line.at_ms)).into();
+    json
+}
+
+/// A time in the past, in milliseconds since the UNIX epoch.
+pub fn since(text: &str) -> Option<u64> {
+    since_then(text.trim(), &ZonedDateTime::now()).map(|at| at.as_millisecond().max(0).cast_unsigned())
+}
+
+fn since_then(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
+    let word = text.to_lowercase();
+    let week = now
+        .date()
+        .series(Span::new().days(-1))
+        .zip(["today", "yesterday", "-", "-", "-", "-", "-"]);
+    let mut named = week.filter(|(date, name)| {
+        word.len() > 2 && (word == *name || date.strftime("%A").to_string().to_lowercase().starts_with(&word))
+    });
+    let local = |time: DateTime| time.to_zoned_datetime(now.time_zone().clone()).ok();
+    let zoned = match (
+        text.replace(" UTC", "Z").parse(),
+        word.parse::<Span>(),
+        text.parse::<DateTime>(),
+    ) {
+        (Ok(exact), ..) => return Some(exact),
+        (_, Ok(span), _) => now.checked_sub(span.abs()).ok(),
+        (.., Ok(time)) => local(time),
+        _ if text.contains(':') => local(now.date().to_datetime(text.parse::<Time>().ok()?)),
+        _ => local(named.next()?.0.into()),
+    };
+    Some(zoned?.timestamp())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_is_read_as_people_write_it() {
+        let monday = "2027-01-04T09:30+02:00[+02:00]".parse().unwrap();
+        let read = |text| since_then(text, &monday).map(|at| at.strftime("%d %R").to_string());
+        for (texts, utc) in [
+            (
+                &[
+                    "2d",
+                    "48h",
+                    "2 days ago",
+                    "-2d",
+                    "2027-01-02 09:30",
+                    "2027-01-02T07:30:00Z",
+                ][..],
+                Some("02 07:30"),
+            ),
+            (&["Saturday", "sat", "2027-01-02"], Some("01 22:00")),
+            (&["yesterday"], Some("02 22:00")),
+            (&["90m", "08:00"], Some("04 06:00")),
+            (&["", "-", "12", "soon", "2027-13-01", "99999999999d"], None),
+        ] {
+            texts
+                .iter()
+                .for_each(|text| assert_eq!(read(text).as_deref(), utc, "{text}"));
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! A recorder's connections: to the other recorders, through their members or nodes, and to the members themselves.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_membership::health::HostHealth;
+use quorate_protocol::log::LogError;
+use tokio::time::timeout;
+
+use crate::copies::{self, Holders};
+use crate::etcd::client::Client;
+use crate::etcd::status::{WholeMember, ask_all};
+use crate::etcd::url::Url;
+use crate::etcd::{health, service};
+use crate::rpc::channel::{Channel, framed_parts};
+use crate::rpc::{Refusal, encode};
+
+/// All hosts of a machine.
+pub struct Hosts {
+    /// This host's is among them.
+    pub names: Vec<String>,
+    way: Way,
+}
+
+enum Way {
+    Members(Client),
+    /// Or why this host has no TLS.
+    Nodes(Result<Vec<Channel>, String>),
+}
+
+impl Hosts {
+    /// Those of the built-in store, as seen from the one called `own`.
+    pub fn of_members(url: Url, own: &str) -> Result<Hosts, LogError> {
+        let (names, own) = (
+            url.members.iter().map(|it| it.name.clone()).collect(),
+            url.position(own),
+        );
+        Ok(Hosts {
+            names,
+            way: Way::Members(Client::new(url, own)?),
+        })
+    }
+
+    /// Those beside a database.
+    pub fn of_nodes(holders: &Holders) -> Hosts {
+        Hosts {
+            names: holders.nodes.iter().map(|it| it.name.clone()).collect(),
+            way: Way::Nodes(holders.channels()),
+        }
+    }
+
+    /// Sends an encoded `request` to the recorder `at` this position.
+    pub async fn ask(&self, at: usize, request: &[u8], time_limit: Duration) -> Result<Bytes, LogError> {
+        let (channel, method, head) = match &self.way {
+            Way::Members(client) => (client.service(at), service::METHOD, encode(&service::Request::Recorder)),
+            Way::Nodes(Ok(all)) => (&all[at], copies::METHOD, encode(&copies::Question::Recorder)),
+            Way::Nodes(Err(why)) => return Err(LogError::Unavailable(why.clone())),
+        };
+        let answer = timeout(time_limit, channel.call(method, framed_parts(&[&head, request]))).await;
+        let answer = answer
+            .map_or(Err("no answer".to_owned()), |it| it.map_err(|error| error.what))
+            .map_err(LogError::Unavailable)?;
+        match postcard::take_from_bytes::<Result<(), Refusal>>(&answer) {
+            Ok((Ok(()), rest)) => Ok(answer.slice_ref(rest)),
+            Ok((Err(refusal), _)) => Err(LogError::Unavailable(refusal.to_string())),
+            Err(error) => Err(LogError::Unavailable(error.to_string())),
+        }
+    }
+
+    /// What the members say, if there are any.
+    pub async fn members(&self, machine: &str) -> (Vec<WholeMember>, Vec<HostHealth>) {
+        match &self.way {
+            Way::Members(client) => tokio::join!(ask_all(client, machine), health::nearest(client)),
+            Way::Nodes(_) => Default::default(),
+        }
+    }
+}

@@ -67,7 +67,7 @@ fn url(index: usize) -> String {
     format!("https://{}:8443", peer_address(index))
 }
 
-fn log_in(page: &Page, token: &str) {
+pub fn log_in(page: &Page, token: &str) {
     page.wait_for("the login", || page.value("document.activeElement.id") == "token");
     page.enter(token);
 }
@@ -256,7 +256,8 @@ fn controls_stay_in_place(page: &Page) {
         "window.parse = JSON.parse;
          JSON.parse = text => {
              const report = parse(text), slow = ['disk', 'link'].map(part => ({ part, found: 'it takes long '.repeat(9) }));
-             report.status?.hosts.forEach(host => host.slow = slow);
+             report.status?.health.forEach(host => host.ailments = slow);
+             if (report.status) report.status.tolerance = { spare_hosts: -1, summary: 'it takes long '.repeat(40) };
              report.status?.nodes.push({ ...report.status.nodes[0], node: 'gone', state: 'lost-link' });
              report.snapshots?.push({ ...report.snapshots[0], name: 'later', complete: false });
              return report;
@@ -286,6 +287,7 @@ fn a_token_has_a_right_for_each_control() {
     lab.prints(1, &["backup", secrets.folder.path().join("backups").to_str().unwrap()]);
     page.shows("#facts", "on node1, ");
     let conversation = lab.converse();
+    page.value("$('#details summary').click()");
     page.shows("#traffic .bytes_out", "kB/s");
     page.shows("#latency output", " ms");
     assert_eq!(conversation.finish().broken, None);
@@ -310,7 +312,8 @@ fn a_token_has_a_right_for_each_control() {
     lab.wait_answering();
     assert_eq!(lab.guest_counter("boots"), boots + 1);
     confirm(&page, "[name=revert]", "#yes");
-    page.shows("#events", "reverted to before-update");
+    page.shows("#events", "the guest is reverted");
+    page.shows("#events", "presses the button \"force off\"");
     lab.wait_answering();
     assert_eq!(lab.guest_counter("boots"), boots);
     page.photograph("desk");
@@ -327,7 +330,8 @@ fn a_token_has_a_right_for_each_control() {
         "{ const parse = JSON.parse; JSON.parse = text => parse(text, (key, value) => key == 'power' || value) }",
     );
     log_in(&other, &secrets.token(&lab, &["--deny", "ages,graphs"]));
-    other.shows("#facts", "entry");
+    other.shows("#events", "the guest boots");
+    assert!(page.text("#events").contains("backup") && !other.text("#events").contains("backup"));
     assert!(!other.text("#facts").contains("ago") && !other.text("#facts").contains("Backup"));
     assert_eq!(other.text("#graphs") + &other.text("#snapshots"), "");
     confirm(&other, "#power > :nth-child(4)", "#yes");

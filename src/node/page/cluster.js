@@ -1,8 +1,8 @@
 // The cluster at a glance: as the node in use sees it, and what each node says of its own links and database.
 import { byId, element, update } from "./dom.js";
 import { ago, bytes } from "./units.js";
+import { verdict } from "./verdict.js";
 
-const EVENTS_MAX = 50;
 /** With less free disk space, the figure is marked. */
 const FREE_BYTES_MIN = 1e9;
 /** `NodeState` in admin/nodes.rs, where its name does not do. */
@@ -20,33 +20,29 @@ const tone = (state) => (state === "ready" ? "good" : /lost|evicted|split/.test(
 const number = (value) => value.toLocaleString("en");
 const rows = (facts) => facts.flatMap(([name, value, tone = ""]) => [element("dt", "", name), element("dd", tone, value)]);
 
-export function addEvent(text, tone = "") {
-  const time = element("time", "", new Date().toLocaleTimeString("en-GB"));
-  byId("events").prepend(element("li", "", time, element("span", tone, text)));
-  byId("events").children[EVENTS_MAX]?.remove();
-}
-
-function card({ node, state, role, lag_ms, digest }, link, isChosen, host) {
-  const isLost = state.startsWith("lost");
-  const vote = digest.verdict === "none" ? "no vote" : `${digest.verdict} at ${number(digest.index)}`;
-  const facts = [
-    ["Lag", isLost || lag_ms === null ? "–" : `${number(lag_ms)} ms`],
-    ["Digest", vote, /differs|split/.test(digest.verdict) ? "bad" : ""],
-  ];
-  const free = host?.free_disk_bytes ?? null;
-  facts.push(free === null ? ["Disk", "–"] : ["Disk", `${bytes(free)} free`, free < FREE_BYTES_MIN ? "bad" : ""]);
+/** A witness has no `node`. */
+function card(name, node, link, isChosen, status) {
+  const member = status.store_members?.find((it) => it.member === name);
+  const votes = /^(leader|follower)$/.test(member?.state);
+  const state = node?.state ?? (votes ? "ready" : member.state === "unreachable" ? "lost" : member.state.replace("-", " "));
+  const [isLost, facts] = [state.startsWith("lost"), []];
+  const free = status.hosts?.find((host) => host.node === name)?.free_disk_bytes ?? null;
+  const space = element("small", free < FREE_BYTES_MIN ? "bad" : "", free === null ? "" : `${bytes(free)} free`);
+  if (member && !isLost && (member.fault || !votes)) facts.push(["Store", member.fault ?? member.state.replace("-", " "), "bad"]);
+  const { fitness, ailments = [] } = status.health?.find((it) => it.host === name) ?? {};
+  for (const { part, found } of ailments) facts.push([`Its ${part}`, found, fitness === "sick" ? "bad" : "warn"]);
   if (link?.worth) {
     const { peers, store_available, state } = link.report.status;
     const up = peers.filter((peer) => peer.link_up).length;
-    facts.push(["Links", `${up} of ${peers.length} up`, up < peers.length ? "warn" : ""]);
-    facts.push(store_available && state !== "unconfirmed" ? ["Database", "answers"] : ["Database", "does not answer", "bad"]);
+    if (up < peers.length) facts.push(["Links", `${up} of ${peers.length} up`, "warn"]);
+    if (!store_available || state === "unconfirmed") facts.push(["Database", "does not answer", "bad"]);
   } else if (link) {
     // A browser asks about a certificate only for a page, not for a WebSocket.
     const check = Object.assign(element("a", "", "check its certificate"), { href: link.url, target: "_blank" });
     facts.push(["Not reached", link.refusal ?? (isLost ? "trying again" : check), "warn"]);
   }
-  const duty = isLost ? "" : (role ?? "");
-  const title = element("h3", "", node, element("span", duty, duty), element("span", `pill ${tone(state)}`, words(state)));
+  const duty = !node ? "witness" : isLost ? "" : (node.role ?? "");
+  const title = element("h3", "", name, element("span", duty, duty), space, element("span", `pill ${tone(state)}`, words(state)));
   return element("section", isChosen ? "card chosen" : "card", title, element("dl", "", ...rows(facts)));
 }
 
@@ -57,43 +53,44 @@ function newestBackup(links) {
   return host ? ["Backup", `on ${host}, ${ago(age)}`] : ["Backup", "none known", "warn"];
 }
 
-export class Cluster {
-  #before = null;
-
-  draw({ all, chosen }, rights) {
-    const health = (textContent, tone) => Object.assign(byId("health"), { textContent, className: `pill ${tone}` });
-    for (const id of ["nodes", "facts"]) byId(id).style.opacity = chosen?.worth ? 1 : 0.4;
-    if (!chosen?.worth) return health("no node answers", "bad");
-    const { status } = chosen.report;
-    const { nodes, checkpoint } = status;
-    const ready = nodes.filter((node) => node.state === "ready").length;
-    health(`${ready} of ${nodes.length} nodes ready`, ready === nodes.length ? "good" : ready > 0 ? "warn" : "bad");
-    const linkTo = (name) => all.find((link) => link.name === name);
-    const hostOf = (name) => status.hosts?.find((host) => host.node === name);
-    update(byId("nodes"), nodes.map((node) => card(node, linkTo(node.node), node.node === chosen.name, hostOf(node.node))));
-    const sequencer = nodes.find((node) => node.role === "sequencer" && node.state === "ready")?.node;
-    const commitUs = linkTo(sequencer)?.report?.status.append_p50_us;
-    const checkpointAge = Number.isFinite(checkpoint?.age_ms) ? `, ${ago(checkpoint.age_ms)}` : "";
-    const facts = [
-      status.has_crashed ? ["Guest", "crashed", "bad"] : ["Guest", /busy|idle/.test(status.activity) ? "running" : "off"],
-      ["Log", `entry ${number(status.committed)}, term ${status.term}`],
-      ["Commit", commitUs ? `${(commitUs / 1000).toFixed(1)} ms` : "–"],
-      ["Checkpoint", checkpoint ? `entry ${number(checkpoint.index)}${checkpointAge}` : "none yet"],
-    ];
-    if (rights.ages) facts.push(newestBackup(all));
-    const { tolerance } = status;
-    if (tolerance) facts.push(["Protection", tolerance.summary, tolerance.spare_hosts > 0 ? "" : "bad"]);
-    for (const { host, fitness, ailments } of status.health ?? []) {
-      for (const { part, found } of ailments) facts.push([`The ${part} on ${host}`, found, fitness === "sick" ? "bad" : "warn"]);
-    }
-    for (const { member, state, fault } of status.store_members ?? []) {
-      const works = /^(leader|follower)$/.test(state) && !fault;
-      facts.push([`Store on ${member}`, fault ?? state.replace("-", " "), works ? "" : "bad"]);
-    }
-    update(byId("facts"), rows(facts));
-    const before = this.#before ?? { nodes, sequencer };
-    nodes.forEach(({ node, state }, at) => state !== before.nodes[at]?.state && addEvent(`${node}: ${words(state)}`, tone(state)));
-    if (sequencer && sequencer !== before.sequencer) addEvent(`${sequencer} is the sequencer`);
-    this.#before = { nodes, sequencer: sequencer ?? before.sequencer };
+function internals({ nodes, committed, term, checkpoint, store_members }, linkTo) {
+  const sequencer = nodes.find((node) => node.role === "sequencer" && node.state === "ready")?.node;
+  const commitUs = linkTo(sequencer)?.report?.status.append_p50_us;
+  const facts = [
+    ["Log", `entry ${number(committed)}, term ${term}`],
+    ["Commit", commitUs ? `${(commitUs / 1000).toFixed(1)} ms` : "–"],
+    ["Checkpoint", checkpoint ? `entry ${number(checkpoint.index)}` : "none yet"],
+  ];
+  for (const { node, state, lag_ms, digest } of nodes) {
+    const vote = digest.verdict === "none" ? "no vote" : `${digest.verdict} at ${number(digest.index)}`;
+    facts.push([`Lag of ${node}`, state.startsWith("lost") || lag_ms === null ? "–" : `${number(lag_ms)} ms`]);
+    facts.push([`Digest of ${node}`, vote, /differs|split/.test(digest.verdict) ? "bad" : ""]);
   }
+  return [...facts, ...(store_members ?? []).map(({ member, state }) => [`Store on ${member}`, state.replace("-", " ")])];
+}
+
+function headline([words, tone], reason, count) {
+  Object.assign(byId("verdict"), { className: tone, title: reason });
+  update(byId("protection"), [new Text(words)]);
+  update(byId("reason"), [new Text(reason)]);
+  Object.assign(byId("health"), { textContent: count, className: `pill ${tone}` });
+}
+
+export function drawCluster({ all, chosen }, rights) {
+  for (const id of ["nodes", "facts", "internals"]) byId(id).style.opacity = chosen?.worth ? 1 : 0.4;
+  if (!chosen?.worth) return headline(["Unknown", "bad"], "this page reaches no node", "no node answers");
+  const { status } = chosen.report;
+  const { nodes, checkpoint, tolerance } = status;
+  const ready = nodes.filter((node) => node.state === "ready").length;
+  const judged = status.has_crashed ? ["The guest has crashed", "bad"] : verdict(tolerance?.spare_hosts);
+  headline(judged, tolerance?.summary ?? "the store has not answered yet", `${ready} of ${nodes.length} nodes ready`);
+  const linkTo = (name) => all.find((link) => link.name === name);
+  const names = new Set([...nodes.map((it) => it.node), ...(status.store_members ?? []).map((it) => it.member)]);
+  update(byId("nodes"), [...names].map((name) => card(name, nodes.find((it) => it.node === name), linkTo(name), name === chosen.name, status)));
+  const facts = [status.has_crashed ? ["Guest", "crashed", "bad"] : ["Guest", /busy|idle/.test(status.activity) ? "running" : "off"]];
+  facts.push(["Addresses", status.addresses?.join(", ") || "none seen yet"]);
+  if (Number.isFinite(checkpoint?.age_ms)) facts.push(["Checkpoint", ago(checkpoint.age_ms)]);
+  if (rights.ages) facts.push(newestBackup(all));
+  update(byId("facts"), rows(facts));
+  update(byId("internals"), rows(internals(status, linkTo)));
 }

@@ -17,7 +17,7 @@ const nowS = () => Math.floor(performance.now() / 1000);
  * The next of 1, 2, 5, 10, 20, ...
  * @param {number} value
  */
-function roundUp(value) {
+export function roundUp(value) {
   const unit = 10 ** Math.floor(Math.log10(value));
   return unit * ([1, 2, 5].find((step) => unit * step >= value) ?? 10);
 }

@@ -59,6 +59,7 @@ class Link {
     if (message.status && !(this.welcome && isSound(message))) return this.#close();
     this.refusal = typeof message.refused === "string" ? message.refused : null;
     if (message.welcome) this.welcome = message.welcome;
+    if ("recorded" in message) this.recorded = message.recorded && { ...this.recorded, ...message.recorded };
     if (message.status) this.report = message;
     this.tell(this, message);
   }

@@ -1,10 +1,11 @@
 // Logs in, and joins the parts of the page.
-import { Cluster, addEvent } from "./cluster.js";
+import { drawCluster } from "./cluster.js";
 import { byId, notify } from "./dom.js";
 import { Graphs } from "./graphs.js";
 import { Links } from "./links.js";
 import { Orders } from "./orders.js";
 import { Power } from "./power.js";
+import { Recorded } from "./recorded.js";
 import { Snapshots } from "./snapshots.js";
 import { Stage } from "./stage.js";
 import { readToken } from "./wire.js";
@@ -37,13 +38,12 @@ function open(links, token, graphs) {
   byId("visitor").textContent = `${terms.name}${terms.may_type || rights.power || rights.snapshots ? "" : " (view only)"} · until ${until}`;
   byId("logout").onclick = () => logOut("");
 
-  const [orders, cluster] = [new Orders(links, token), new Cluster()];
+  const [orders, recorded] = [new Orders(links, token), new Recorded()];
   const give = (kind, items) => orders.give(kind, items);
   const stage = new Stage(links, token, terms.may_type ? give : () => {});
   const [power, snapshots] = [rights.power ? new Power(byId("power"), give) : null, rights.snapshots ? new Snapshots(give) : null];
-  byId("graphs").hidden = !rights.graphs;
+  byId("graphs").hidden = byId("minutes").hidden = !rights.graphs;
   links.onmove = (before) => {
-    addEvent(links.chosen ? `This page uses ${links.chosen.name}` : "This page reaches no node");
     orders.repeat();
     stage.move(before);
   };
@@ -56,12 +56,13 @@ function open(links, token, graphs) {
   return () => {
     orders.maintain();
     stage.maintain();
-    cluster.draw(links, rights);
+    drawCluster(links, rights);
     power?.draw(links.chosen, orders.delay > 0);
     snapshots?.draw(links.chosen);
     graphs.draw();
     const route = links.chosen?.worth ? `through ${links.chosen.name}` : "looking for a node";
     byId("route").textContent = orders.delay > INPUT_SLOW_MS ? `your input waits · ${route}` : route;
+    recorded.draw(links);
   };
 }
 

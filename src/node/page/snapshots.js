@@ -1,5 +1,4 @@
 // The guest's snapshots: the list, and the orders that change it.
-import { addEvent } from "./cluster.js";
 import { ask, byId, element, notify, update } from "./dom.js";
 import { bytes } from "./units.js";
 import { list, utf8 } from "./wire.js";
@@ -65,10 +64,6 @@ export class Snapshots {
     const all = link?.report?.snapshots;
     byId("snapshot-list").style.opacity = all ? 1 : 0.4;
     if (!all) return;
-    for (const { name, reverts } of all) {
-      const before = this.#all?.find((it) => it.name === name);
-      if (reverts > (before?.reverts ?? reverts)) addEvent(`The guest was reverted to ${name}`, "warn");
-    }
     this.#all = all;
     const canRevert = all.every((it) => it.complete);
     // A new snapshot comes last, where it moves no other one's buttons.

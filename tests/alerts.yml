@@ -309,3 +309,80 @@ tests:
       - expr: 'count(ALERTS{alertname="QuorateMemoryGrows", alertstate="firing"})'
         eval_time: 14h
         exp_samples: [{ labels: '{}', value: 1 }]
+
+  - name: QuorateNotProtected
+    interval: 1m
+    input_series:
+      - { series: 'quorate_spare_hosts{machine="door", node="a"}', values: '1x12 0x17' }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: QuorateNotProtected }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="QuorateNotProtected", alertstate="firing"})'
+        eval_time: 25m
+        exp_samples: [{ labels: '{}', value: 1 }]
+
+  - name: QuorateProtectionLost
+    interval: 1m
+    input_series:
+      - { series: 'quorate_incident{machine="door", node="a", kind="protection-lost", of="b"}', values: '_x15 1x15' }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: QuorateProtectionLost }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="QuorateProtectionLost", alertstate="firing"})'
+        eval_time: 25m
+        exp_samples: [{ labels: '{}', value: 1 }]
+
+  - name: QuorateDiskFull
+    interval: 1m
+    input_series:
+      - { series: 'quorate_incident{machine="door", node="a", kind="disk-full", of="b"}', values: '_x15 1x15' }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: QuorateDiskFull }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="QuorateDiskFull", alertstate="firing"})'
+        eval_time: 25m
+        exp_samples: [{ labels: '{}', value: 1 }]
+
+  - name: QuorateDamage
+    interval: 1m
+    input_series:
+      - { series: 'quorate_incident{machine="door", node="a", kind="damage", of="b"}', values: '_x15 1x15' }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: QuorateDamage }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="QuorateDamage", alertstate="firing"})'
+        eval_time: 25m
+        exp_samples: [{ labels: '{}', value: 1 }]
+
+  - name: QuorateBackupFailed
+    interval: 1m
+    input_series:
+      - { series: 'quorate_incident{machine="door", node="a", kind="backup-failed", of="b"}', values: '_x15 1x15' }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: QuorateBackupFailed }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="QuorateBackupFailed", alertstate="firing"})'
+        eval_time: 25m
+        exp_samples: [{ labels: '{}', value: 1 }]
+
+  - name: QuorateBackupOverdue
+    interval: 1m
+    input_series:
+      - { series: 'quorate_incident{machine="door", node="a", kind="backup-overdue", of="b"}', values: '_x15 1x15' }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: QuorateBackupOverdue }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="QuorateBackupOverdue", alertstate="firing"})'
+        eval_time: 25m
+        exp_samples: [{ labels: '{}', value: 1 }]
+
+  - name: QuorateRecorderDown
+    interval: 1m
+    input_series:
+      - { series: 'quorate_recorder_up{machine="door", node="a"}', values: '1x12 0x17' }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: QuorateRecorderDown }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="QuorateRecorderDown", alertstate="firing"})'
+        eval_time: 25m
+        exp_samples: [{ labels: '{}', value: 1 }]

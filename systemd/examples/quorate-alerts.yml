@@ -128,3 +128,47 @@ groups:
         annotations:
           summary: "The node at {{ $labels.instance }} is on course to double its memory use within a week"
           action: "A node needs some memory for each GB that its guest writes to its disks: see how much it writes."
+      - alert: QuorateNotProtected
+        expr: max by (machine) (quorate_spare_hosts) < 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "One more failure can stop {{ $labels.machine }}"
+          action: "`quorate status` names the host that is missing. Stop no other one."
+      - alert: QuorateProtectionLost
+        expr: max by (machine, of) (quorate_incident{kind="protection-lost"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.machine }} has lost its protection, and no planned work explains that"
+          action: "`quorate events --since 1h` says what has happened."
+      - alert: QuorateDiskFull
+        expr: max by (machine, of) (quorate_incident{kind="disk-full"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of host {{ $labels.of }} of {{ $labels.machine }} is nearly full"
+          action: "Free some space in its state_dir."
+      - alert: QuorateDamage
+        expr: max by (machine, of) (quorate_incident{kind="damage"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "Host {{ $labels.of }} of {{ $labels.machine }} has damage that it cannot mend"
+          action: "Check its disk. See docs/how-to/damage.md."
+      - alert: QuorateBackupFailed
+        expr: max by (machine, of) (quorate_incident{kind="backup-failed"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "A backup of {{ $labels.machine }} has failed on {{ $labels.of }}"
+          action: "`quorate check` says why."
+      - alert: QuorateBackupOverdue
+        expr: max by (machine, of) (quorate_incident{kind="backup-overdue"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "A backup of {{ $labels.machine }} is overdue"
+          action: "Run `quorate backup`, and check its timer."
+      - alert: QuorateRecorderDown
+        expr: quorate_recorder_up == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Host {{ $labels.node }} records no events of {{ $labels.machine }}"
+          action: "Start quorate-recorder@.service there: several alerts depend on it."

@@ -89,6 +89,22 @@ fn the_table_of_commands_has_those_of_the_program() {
 }
 
 #[test]
+fn the_table_of_events_has_those_of_the_program() {
+    let source = include_str!("../src/history/src/event.rs")
+        .split("pub fn ")
+        .find(|it| it.starts_with("kinds"))
+        .unwrap();
+    let kinds = source.split('"').skip(1).step_by(2).filter(|it| *it != "unknown");
+    let cells = rows(include_str!("../docs/how-to/events.md"))
+        .flat_map(|row| [row[0], row[1]])
+        .filter(|it| !it.is_empty());
+    same(
+        &cells.map(|it| it.trim_matches('`').to_owned()).collect(),
+        &kinds.map(str::to_owned).collect(),
+    );
+}
+
+#[test]
 fn every_alert_fires_when_it_should() {
     let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/alerts.yml");
     let Ok(output) = Command::new("promtool").args(["test", "rules", tests]).output() else {

@@ -68,6 +68,8 @@ const GOALS: &[(&str, Bound)] = &[
     ("wear_key_value_gb", AtMost(300.0)),
     ("quiet_cpu_percent_ratio", AtMost(0.4)),
     ("quiet_rejoin_s_ratio", AtMost(1.5)),
+    ("recorder_cpu_ratio", AtMost(1.05)),
+    ("recorder_writes_ratio", AtMost(1.05)),
     ("scatter_over_alone", AtMost(1.2)),
     ("qemu_ratio_boot", AtMost(0.9)),
     ("one_node_in_over_qemu", AtLeast(0.8)),

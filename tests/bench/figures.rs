@@ -44,6 +44,7 @@ mod page;
 mod pc;
 mod processor;
 mod qemu;
+mod recorder;
 mod release;
 mod results;
 mod screen;
@@ -99,6 +100,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("steady", steady::measure),
     ("scatter", steady::measure_scatter),
     ("quiet", wear::measure_beside_release),
+    ("recorder", recorder::measure),
     ("wear", wear::measure),
     ("wear_key_value", wear::measure_key_value),
     ("naive", naive::measure),

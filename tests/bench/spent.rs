@@ -46,9 +46,18 @@ fn processes(lab: &Lab, host: usize) -> impl Iterator<Item = u32> {
 
 impl Spent {
     pub fn by(lab: &Lab) -> Spent {
+        Spent::with(lab, &[])
+    }
+
+    /// The hosts have these `further` processes.
+    pub fn with(lab: &Lab, further: &[u32]) -> Spent {
         let (mut spent, hosts) = (Spent::default(), lab.cluster.running());
         let seconds = |id: &str| process_times(id)[..2].iter().sum::<f64>() / hosts.len() as f64;
-        for pid in hosts.iter().flat_map(|host| processes(lab, *host)) {
+        for pid in hosts
+            .iter()
+            .flat_map(|host| processes(lab, *host))
+            .chain(further.iter().copied())
+        {
             spent.all_s += seconds(&pid.to_string());
             let runs_guest =
                 |it: &PathBuf| fs::read_to_string(it.join("comm")).is_ok_and(|name| EXECUTORS.contains(&&*name));

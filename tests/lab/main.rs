@@ -7,6 +7,7 @@ mod age;
 mod backups;
 mod built_in;
 mod damage;
+mod events;
 mod every_fault;
 mod firewalls;
 mod hosts;

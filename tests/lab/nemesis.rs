@@ -19,6 +19,7 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
+use crate::events::{MINUTE, add_targets, mails, recorded};
 use crate::hosts::{join, wait_for_verdict};
 use crate::ledger::{Ledger, flood};
 
@@ -97,8 +98,8 @@ fn wait_for_boot(lab: &Lab, host: &str) {
 }
 
 impl Site {
-    fn start(seed: u64, Setup { nodes, is_pc }: Setup) -> Option<Site> {
-        let mut lab = Lab::boot_all(Layout::Floating)?;
+    fn start(seed: u64, Setup { nodes, is_pc }: Setup, packages: &str) -> Option<Site> {
+        let mut lab = Lab::boot_with(Layout::Floating, packages)?;
         let disks = HOSTS.map(|host| {
             lab.power_off(host);
             let disk = new_disk(&lab, host);
@@ -354,7 +355,7 @@ impl Site {
 
 fn run(seed: u64, setup: Setup, steps: usize) {
     eprintln!("QUORATE_SEED={seed}");
-    let Some(mut site) = Site::start(seed, setup) else {
+    let Some(mut site) = Site::start(seed, setup, "") else {
         return;
     };
     for _ in 0..steps {
@@ -403,4 +404,48 @@ fn no_acknowledged_write_is_lost_with_a_witness() {
 #[ignore = "make soak"]
 fn no_acknowledged_write_is_lost_by_a_pc() {
     run_all(Setup { nodes: 2, is_pc: true });
+}
+
+#[test]
+#[ignore = "make soak"]
+fn each_fault_is_recorded_and_told_within_a_minute() {
+    let Some(mut site) = Site::start(0, Setup { nodes: 3, is_pc: false }, "postfix") else {
+        return;
+    };
+    let lost = [Power, Cable, Hangs, EmptyDisk].map(|fault| (fault, "host-lost"));
+    let stopped = [HungDisk, MemberStopped, OldImage, FlippedBit, LostPayloads].map(|fault| (fault, "member-down"));
+    for (at, (fault, kind)) in (0..3)
+        .cycle()
+        .zip(lost.into_iter().chain([(FullDisk, "disk-full")]).chain(stopped))
+    {
+        let (other, event) = (HOSTS[(at + 1) % 3], format!("{kind} {}", HOSTS[at]));
+        let count = |lab: &Lab, event| recorded(lab, other, event);
+        site.lab.wait("the protection", |lab| {
+            count(lab, "protection-lost") == count(lab, "protection-restored")
+        });
+        site.lab.on(other, "quorate wait --any && sleep 8");
+        // New targets know of no flapping.
+        let (hook, before) = (
+            add_targets(&site.lab, "ops"),
+            (count(&site.lab, &event), mails(&site.lab, "")),
+        );
+        let (usual, begun) = (
+            std::mem::replace(&mut site.lab.timeout, MINUTE),
+            std::time::Instant::now(),
+        );
+        site.strike(at, fault);
+        site.lab.wait(&event, |lab| {
+            hook.has_told("ops", &event) && count(lab, &event) > before.0 && mails(lab, "") > before.1
+        });
+        eprintln!(
+            "told after {:.0?}: {:?}",
+            begun.elapsed(),
+            Vec::from_iter(hook.messages("ops").iter().map(|it| &it["subject"]))
+        );
+        site.lab.timeout = usual;
+        site.mend(at, fault);
+        site.lab.settle();
+        site.goes_on(other);
+    }
+    eprintln!("{}", site.lab.on("a", "quorate events"));
 }

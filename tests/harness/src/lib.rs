@@ -25,6 +25,7 @@ pub mod shell;
 pub mod terminal;
 pub mod traffic;
 pub mod viewer;
+pub mod webhook;
 
 use std::path::{Path, PathBuf};
 

@@ -90,20 +90,29 @@ pub struct Course {
     pub transcript: Transcript,
 }
 
-/// Starts nodes with the library of the C file `source`. A shell runs the `lines` first, with the node's directory in `$node`.
+/// Starts nodes and members from a shell that runs the `lines` first, with the node's directory in `$node`.
+pub fn start_wrapped(setup: Setup, lines: &str) -> Option<(Lab, TempDir)> {
+    start_in(tempfile::tempdir().unwrap(), setup, lines)
+}
+
+/// The same with the library of the C file `source`.
 pub fn start_preloaded(setup: Setup, source: &str, lines: &str) -> Option<(Lab, TempDir)> {
     let files = tempfile::tempdir().unwrap();
-    let (at, source) = (files.path().display(), crate::source(source));
+    let library = format!("{}/preloaded.so", files.path().display());
+    sh(&format!(
+        "cc -shared -fPIC -fno-builtin -O1 -o {library} {}",
+        crate::source(source).display()
+    ));
+    start_in(files, setup, &format!("{lines}\nexport LD_PRELOAD={library}"))
+}
+
+fn start_in(files: TempDir, setup: Setup, lines: &str) -> Option<(Lab, TempDir)> {
     let script = format!(
-        "#!/bin/sh\nnode=$(dirname \"$3\")\n{lines}\nLD_PRELOAD={at}/preloaded.so exec {} \"$@\"\n",
+        "#!/bin/sh\nnode=$(dirname \"$3\")\n{lines}\nexec {} \"$@\"\n",
         crate::program().display()
     );
     std::fs::write(files.path().join("script"), script).unwrap();
-    sh(&format!("install {at}/script {at}/quorate"));
-    sh(&format!(
-        "cc -shared -fPIC -fno-builtin -O1 -o {at}/preloaded.so {}",
-        source.display()
-    ));
+    sh(&format!("install {0}/script {0}/quorate", files.path().display()));
     let program = Some(files.path().join("quorate"));
     Some((Lab::start(&Setup { program, ..setup })?, files))
 }

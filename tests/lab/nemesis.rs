@@ -447,5 +447,6 @@ fn each_fault_is_recorded_and_told_within_a_minute() {
         site.lab.settle();
         site.goes_on(other);
     }
-    eprintln!("{}", site.lab.on("a", "quorate events"));
+    let counts = ["host-lost a", "host-lost b", "host-lost c", "quorum-lost b"].map(|it| recorded(&site.lab, "a", it));
+    assert_eq!(counts, [2, 1, 1, 1], "{}", site.lab.on("a", "quorate events"));
 }

@@ -12,6 +12,8 @@ const GATHER: u64 = 15 * SECOND;
 /// A condition that [can pass](Event::can_pass) alarms after so long.
 const PASSES: u64 = 15 * SECOND;
 const SICKNESS_PASSES: u64 = 30 * SECOND;
+/// Or if it comes so often in this time.
+const RECURS: (usize, u64) = (5, 10 * MINUTE);
 /// An incident is over after so long without an event.
 const CALM: u64 = 15 * SECOND;
 /// What comes so often, with shorter gaps than this, flaps. It is over after twice its longest gap.
@@ -87,7 +89,14 @@ impl<'a> Alarms<'a> {
             _ if event.can_pass() => PASSES,
             _ => 0,
         };
-        self.age(*at_ms) >= GATHER && record.end().unwrap_or(self.now).abs_diff(*at_ms) >= least
+        let earlier = self.records[..self.records.partition_point(|it| it.key.at_ms < *at_ms)]
+            .iter()
+            .rev();
+        let mut same = earlier
+            .take_while(|it| it.key.at_ms + RECURS.1 > *at_ms)
+            .filter(|it| it.key.subject() == record.key.subject());
+        self.age(*at_ms) >= GATHER
+            && (record.end().unwrap_or(self.now).abs_diff(*at_ms) >= least || same.nth(RECURS.0 - 2).is_some())
     }
 
     /// What host `me` would send to the target with this `id`. Incidents that are due together share a message.

@@ -11,6 +11,8 @@ use crate::units::{DAY, HOUR, SECOND};
 
 /// A condition is recorded when it has lasted for so long, and so is its end.
 const STEADY: u64 = 3 * SECOND;
+/// The parts of a host take longer to start. The protection that is lost meanwhile names them.
+const PARTS_STEADY: u64 = 12 * SECOND;
 /// Without a setting: a daily backup may be late, and one without a rhythm may be a weekly one.
 const BACKUP_WITHIN_MIN: u64 = 26 * HOUR;
 const FIRST_BACKUPS_WITHIN: u64 = 8 * DAY;
@@ -73,7 +75,9 @@ impl Observer {
             let difference = (key.subject(), is_seen);
             let since = *before.get(&difference).unwrap_or(&mono);
             self.differences.insert(difference, since);
-            (mono >= since + STEADY && decides(key)).then(|| real.saturating_sub(mono - since))
+            let is_part = is_seen && matches!(key.event, Event::NodeDown { .. } | Event::MemberDown { .. });
+            (mono >= since + if is_part { PARTS_STEADY } else { STEADY } && decides(key))
+                .then(|| real.saturating_sub(mono - since))
         };
         let mut records = Vec::new();
         for key in seen

@@ -9,8 +9,8 @@ impl Event {
         match self {
             Event::HostLost => format!("host {host} does not answer"),
             Event::HostSick { .. } => format!("host {host} is sick"),
-            Event::NodeDown { .. } => format!("the node on {host} does not serve"),
-            Event::MemberDown { .. } => format!("the store's member on {host} does not work"),
+            Event::NodeDown { .. } => format!("host {host} does not serve"),
+            Event::MemberDown { .. } => format!("the store cannot count on {host}"),
             Event::Drained => format!("host {host} is drained"),
             Event::DiskFull { .. } => format!("the disk of host {host} is nearly full"),
             Event::Damage { .. } => format!("host {host} has damaged data"),

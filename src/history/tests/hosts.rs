@@ -249,6 +249,19 @@ fn flapping_is_summed_up() {
 }
 
 #[test]
+fn a_moment_without_protection_alarms_only_if_it_keeps_coming() {
+    let mut hosts = Hosts::new();
+    for round in 1..20 {
+        for (cuts, seconds) in [(vec![[0, 1]], 6), (Vec::new(), 20)] {
+            hosts.cuts = cuts;
+            hosts.run(seconds);
+        }
+        assert_eq!(hosts.inbox.len(), usize::from(round >= 5), "{round}");
+    }
+    assert_eq!(hosts.run(200), [Over]);
+}
+
+#[test]
 fn planned_work_has_a_grace_time_which_excuses_no_other_host() {
     let shut_down = |service| {
         let mut hosts = Hosts::new();

@@ -30,6 +30,8 @@ const GOSSIP_EVERY: Duration = Duration::from_secs(5);
 /// Changes that come together are sent together.
 const GATHER: Duration = Duration::from_millis(100);
 const RESTART_AFTER: Duration = Duration::from_secs(2);
+/// So many attempts take ten minutes.
+const WARNS_EVERY: u64 = 300;
 const ENDS_WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
@@ -71,18 +73,21 @@ impl Drop for Running {
 pub fn run_on_thread(file: PathBuf) -> io::Result<Running> {
     let ((stop, stopped), (end, ended)) = (watch::channel(()), std::sync::mpsc::channel());
     std::thread::Builder::new().name("recorder".into()).spawn(move || {
-        let (_end, mut said) = (end, String::new());
-        while matches!(stopped.has_changed(), Ok(false)) {
+        let (_end, goes_on) = (end, || matches!(stopped.has_changed(), Ok(false)));
+        for attempt in (0_u64..).take_while(|_| goes_on()) {
             let mut stopped = stopped.clone();
             let Err(error) = run_until(&file, false, || {
                 Ok(Box::pin(async move { drop(stopped.changed().await) }))
             }) else {
                 return;
             };
-            if std::mem::replace(&mut said, error.to_string()) != said && !matches!(error, RecorderError::Taken(_)) {
+            // The node may have yet to create `state_dir`.
+            if attempt % WARNS_EVERY == 2 && !matches!(error, RecorderError::Taken(_)) {
                 warn!("no events are recorded: {error}");
             }
-            std::thread::sleep(RESTART_AFTER);
+            (0..20)
+                .take_while(|_| goes_on())
+                .for_each(|_| std::thread::sleep(RESTART_AFTER / 20));
         }
     })?;
     Ok(Running(stop, ended))

@@ -110,24 +110,38 @@ impl Survey {
             )
         };
         let mut conditions = Vec::from_iter(self.standings.iter().flat_map(of_host));
-        let lost = conditions.iter().filter(|it| it.1 == Event::HostLost).count();
-        let has_store = self.members.iter().any(|it| it.state.is_up())
-            || self.status.as_ref().is_some_and(|it| it.readiness.votes());
-        let sight = match (
-            has_store || 2 * self.standings.len().saturating_sub(lost) > names.len(),
-            &self.status,
-        ) {
+        // A member that is cut off says for some seconds that it has a quorum, so the voters are counted.
+        let voters = || {
+            self.standings
+                .iter()
+                .filter(|it| it.vote.is_some() || self.members.is_empty())
+        };
+        let heard = voters()
+            .filter(|it| !conditions.contains(&(Some((&it.name).into()), Event::HostLost)))
+            .count();
+        let has_database = self.members.is_empty() && self.status.as_ref().is_some_and(|it| it.readiness.votes());
+        let sight = match (has_database || 2 * heard > voters().count(), &self.status) {
             (false, _) => Sight::Blind,
             (true, Some(status)) if status.readiness.votes() => Sight::Node,
             (true, _) => Sight::Members,
         };
         if let Some(Tolerance {
-            spare_hosts, summary, ..
+            spare_hosts,
+            summary,
+            reasons,
+            ..
         }) = &self.tolerance
         {
             let is_exposed = *spare_hosts < 1 && site.can_be_protected();
             conditions.extend(is_exposed.then(|| (None, Event::ProtectionLost { why: summary.into() })));
-            conditions.extend((*spare_hosts < 0).then(|| (None, Event::Paused { why: summary.into() })));
+            conditions.extend((*spare_hosts < 0).then(|| {
+                (
+                    None,
+                    Event::Paused {
+                        why: reasons.join("; ").into(),
+                    },
+                )
+            }));
         }
         View {
             hosts: names.iter().map(Text::from).collect(),

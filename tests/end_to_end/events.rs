@@ -92,7 +92,7 @@ fn a_lost_host_is_told_and_remembered(setup: &Setup) {
         event(&lab, host, &format!("host-back {name}"));
         assert!(event(&lab, host, "resumed")["lasted_ms"].as_u64() >= Some(4000));
         let said = ["events", "notify list --json", "status --json"].map(|words| on_host(&lab, host, words).1);
-        assert!(said[0].contains("root has run `quorate notify add ops"), "{}", said[0]);
+        assert!(said[0].contains("root runs `quorate notify add ops"), "{}", said[0]);
         assert!(!(said.concat() + &lab.log(host)).contains("secret"));
     }
     assert_eq!(event(&lab, lost, &format!("repair {}", node(other)))["data"], "history");
@@ -197,7 +197,7 @@ fn text_stays_text_for_each_kind_of_target() {
         ntfy.head.contains("title: [quorate] test: a backup on node1") && ntfy.head.contains("Basic YW5uOmJAZA=="),
         "{ntfy:?}"
     );
-    lab.prints(0, &["backup", &format!("{at}/backups")]);
+    lab.prints(1, &["backup", &format!("{at}/backups")]);
     lab.wait("the end", || hook.has_told("json", "backup-works node1"));
     tls.kill().and_then(|()| tls.wait()).unwrap();
 }

@@ -29,7 +29,7 @@ fn the_first_line_says_whether_the_machine_is_protected() {
     );
     lab.on(
         "b",
-        "SUDO_USER='<b>ann' quorate snapshot create hidden; quorate wait; systemctl restart quorate-recorder@door",
+        "SUDO_USER='<b>ann' quorate snapshot create before-update; quorate wait; systemctl restart quorate-recorder@door",
     );
     harness::shell::sh(&format!("ln -s switch /run/netns/{PEERS}"));
     let certificate = lab.on("a", "ls /var/lib/quorate/door/*.crt");
@@ -37,7 +37,7 @@ fn the_first_line_says_whether_the_machine_is_protected() {
     let page = browser.open("https://10.9.0.11:8443");
     log_in(&page, token.trim());
     page.shows("#console > :first-child.good", "Protected");
-    page.shows("#events", "<b>ann has run `quorate snapshot create` on b");
+    page.shows("#events", "<b>ann runs `quorate snapshot create` on b");
     for (at, scale) in (1..).zip(["hour", "day", "week"]) {
         page.click(&format!("#scales > :nth-child({at})"), 0.5, 0.5);
         page.shows("#disk .span", scale);
@@ -53,6 +53,10 @@ fn the_first_line_says_whether_the_machine_is_protected() {
     page.shows("#machines", "Not protected");
     assert!(!page.text("aside").contains("term "));
     page.click("#scales > :first-child", 0.5, 0.5);
+    page.click("#serial", 0.5, 0.5);
+    page.type_in("help\r");
+    page.shows("#serial", "echo");
+    page.shows("#events", "types at the console");
     page.photograph("protected");
     lab.power_off("c");
     page.shows("#verdict.warn", "c: its member is unreachable");

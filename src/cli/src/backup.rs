@@ -18,7 +18,6 @@ use quorate_guest::copy::Directory;
 use quorate_guest::explain::rfc3339;
 use quorate_guest::recovery::restore::Plan;
 use quorate_history::Event;
-use quorate_host::recorder::record;
 use quorate_node::admin::{self, NodeState};
 use quorate_node::node::scheduling::yield_to_others;
 use serde::Serialize;
@@ -114,9 +113,9 @@ pub(super) fn backup(arguments: &BackupArgs, file: impl Fn() -> Result<PathBuf, 
         file().map(|file| {
             post(
                 &file,
-                &record(Event::BackupFailed {
+                Event::BackupFailed {
                     why: failure.what().into(),
-                }),
+                },
             )
         })
     };
@@ -158,9 +157,9 @@ fn make(arguments: &BackupArgs, directory: &Path, file: &Path) -> Result<(), Fai
     let (taken, mut removed) = take(&backups, (&origin, &config), arguments.keep)?;
     post(
         file,
-        &record(Event::Backup {
+        Event::Backup {
             name: (&taken.name).into(),
-        }),
+        },
     );
     // Only the status would lack it.
     let _ = admin::Client::connect(&config.admin.socket).and_then(|node| node.backed_up(taken.manifest.entry.0));

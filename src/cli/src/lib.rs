@@ -282,16 +282,17 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     if let Command::Check(arguments @ check::CheckArgs { plugin: true, .. }) = &cli.command {
         return check::as_plugin(arguments, own.and_then(|file| Ok(Site::load(&file)?))).into();
     }
-    let failure = dispatch(cli, own.clone()).err();
-    failure
-        .iter()
-        .filter(|it| !it.is_told())
-        .for_each(|it| logging::say(Level::ERROR, it));
-    let exit = failure.map_or(Exit::Done, |it| it.exit);
-    if let (Some(record), Ok(file)) = (recorded, own) {
-        recorder::post(&file, &record(exit));
+    let ((command, event), post) = (recorded.unzip(), |event| recorder::post(own.as_ref().ok()?, event));
+    event.and_then(post);
+    let Err(failure) = dispatch(cli, own.clone()) else {
+        return Exit::Done.into();
+    };
+    if !failure.is_told() {
+        logging::say(Level::ERROR, &failure);
     }
-    exit.into()
+    let exit_code = failure.exit as u8;
+    command.and_then(|command| post(quorate_history::Event::CommandFailed { command, exit_code }));
+    failure.exit.into()
 }
 
 /// `own`: the settings of this host's node or witness.

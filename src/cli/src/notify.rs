@@ -122,7 +122,8 @@ pub(super) fn notify(command: NotifyCommand, site: &Site) -> Result<(), Failure>
                 .map(Change::Grace)
                 .into_iter()
                 .chain(backup_within.map(Change::BackupWithin));
-            change(site, changes.collect(), "the limits are changed")
+            change(site, changes.collect(), "The limits are changed.")?;
+            list(&ask(site, &Request::State, ANSWER_WITHIN)?, false)
         }
         NotifyCommand::List { json } => list(&ask(site, &Request::State, ANSWER_WITHIN)?, json),
         NotifyCommand::Test { name, json } => test(site, name.map(Text::from), json),

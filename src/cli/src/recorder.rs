@@ -8,12 +8,14 @@ use std::time::Duration;
 use clap::ArgMatches;
 use nix::unistd::{Uid, User};
 use quorate_history::request::Request;
-use quorate_history::{Event, Record, Service};
+use quorate_history::{Event, Service, Text};
 use quorate_host::recorder::{Directory, Notes, note, record};
 use quorate_recorder::RecorderError;
 use quorate_recorder::site::Site;
 use serde::de::DeserializeOwned;
 
+use crate::fate::REMOVED;
+use crate::install::clear_host;
 use crate::node_files::as_owner;
 use crate::{Exit, Failure, logging};
 
@@ -86,6 +88,9 @@ pub(crate) fn attach(
 pub(crate) fn ask<T: DeserializeOwned>(site: &Site, request: &Request, timeout: Duration) -> Result<T, Failure> {
     site.directory().ask(request, timeout).map_err(|error| {
         let (what, verb) = match error.kind() {
+            _ if site.is_removed() => {
+                return Failure::new(Exit::Config, format!("this host {REMOVED}"), clear_host(&site.machine));
+            }
             io::ErrorKind::PermissionDenied => {
                 return Failure::of_file(&error, format!("{}: {error}", site.directory().0.display()));
             }
@@ -97,16 +102,18 @@ pub(crate) fn ask<T: DeserializeOwned>(site: &Site, request: &Request, timeout: 
     })
 }
 
-/// Puts `record` into the history of the machine with the settings in `file`, if that has one here.
-pub(crate) fn post(file: &Path, record: &Record) -> Option<()> {
+/// Puts `event` into the history of the machine with the settings in `file`, if that has one here.
+pub(crate) fn post(file: &Path, event: Event) -> Option<()> {
     let site = Site::load(file).ok()?;
-    as_owner(&site.directory().0, &site.state_dir, || site.directory().post(record))
-        .ok()?
-        .ok()
+    as_owner(&site.directory().0, &site.state_dir, || {
+        site.directory().post(&record(event))
+    })
+    .ok()?
+    .ok()
 }
 
-/// What makes the record of this command from its exit code, if it changes this host's machine.
-pub(crate) fn of_command(matches: &ArgMatches, arguments: &[OsString]) -> Option<impl FnOnce(Exit) -> Record + use<>> {
+/// This command's name and its event, if it changes this host's machine.
+pub(crate) fn of_command(matches: &ArgMatches, arguments: &[OsString]) -> Option<(Text, Event)> {
     let path = Vec::from_iter(std::iter::successors(matches.subcommand(), |it| it.1.subcommand()));
     let (mut names, last) = (Vec::from_iter(path.iter().map(|it| it.0)), path.last()?);
     let (command, is_elsewhere) = (names.join(" "), last.1.try_contains_id("socket").unwrap_or(false));
@@ -127,16 +134,14 @@ pub(crate) fn of_command(matches: &ArgMatches, arguments: &[OsString]) -> Option
         }
         _ => Vec::from_iter(words).join(" "),
     };
-    let mut record = record(Event::Unknown);
-    Some(move |exit: Exit| {
-        record.key.event = Event::Command {
+    Some((
+        (&command).into(),
+        Event::Command {
             user: user().into(),
             command: command.into(),
             arguments: arguments.into(),
-            exit_code: exit as u8,
-        };
-        record
-    })
+        },
+    ))
 }
 
 /// Who has logged in, also behind `sudo` or `su`.

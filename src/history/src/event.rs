@@ -99,6 +99,9 @@ pub enum Event {
         user: Text,
         command: Text,
         arguments: Text,
+    },
+    CommandFailed {
+        command: Text,
         exit_code: u8,
     },
     SignedCommand {
@@ -188,6 +191,7 @@ impl Event {
             Event::GuestReverted => ("guest-reverted", None),
             Event::Backup { .. } => ("backup", None),
             Event::Command { .. } => ("command", None),
+            Event::CommandFailed { .. } => ("command-failed", None),
             Event::SignedCommand { .. } => ("signed-command", None),
             Event::Unknown => ("unknown", None),
         }

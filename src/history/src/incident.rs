@@ -1,11 +1,11 @@
 //! Decides which records alarm, and when a target gets a message. That follows from the history alone, so any host can send it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::event::{Concern, Event, Service, Severity, Text};
 use crate::history::{History, Key, Record, Subject};
 use crate::message::{Message, Occasion};
-use crate::units::{DAY, HOUR, MINUTE, SECOND};
+use crate::units::{DAY, MINUTE, SECOND};
 
 /// One fault has all its consequences within this time.
 const GATHER: u64 = 15 * SECOND;
@@ -18,13 +18,23 @@ const RECURS: (usize, u64) = (5, 10 * MINUTE);
 const CALM: u64 = 15 * SECOND;
 /// What comes so often, with shorter gaps than this, flaps. It is over after twice its longest gap.
 const FLAPS: usize = 3;
-const FLAP_GAP_MAX: u64 = HOUR;
+const FLAP_GAP_MAX: u64 = 15 * MINUTE;
+/// A repetition is told if it lasts twice as long as those before it, within these limits. A critical one has the lower limit.
+const FLAP_LENGTHS: (u64, u64) = (35 * SECOND, 10 * MINUTE);
 /// A target that was down still gets what has ended within this time.
 const OWED: u64 = 7 * DAY;
 /// What planned work causes begins so near to it, or to another of its consequences.
 const NEAR: u64 = 8 * SECOND;
 /// A service that starts again within this time was restarted.
 const RESTART: u64 = 25 * SECOND;
+
+/// Of something that flaps.
+struct Flaps {
+    /// For how long it must stay away.
+    calm: u64,
+    /// What lasts longer is no mere repetition.
+    longest: u64,
+}
 
 /// The records that may still need a message, in their order.
 pub(crate) struct Alarms<'a> {
@@ -119,9 +129,11 @@ impl<'a> Alarms<'a> {
             let began = first.key.at_ms;
             incident.retain(|it| it.end().is_none_or(|end| end + CALM >= began));
             if let Some(occasion) = self.occasion(&incident, id, me) {
-                message
-                    .get_or_insert(Message::new(occasion))
-                    .add(occasion, &incident, self.calm(&incident) > CALM);
+                message.get_or_insert(Message::new(occasion)).add(
+                    occasion,
+                    &incident,
+                    self.flapping(&incident).values().any(|it| it.calm > CALM),
+                );
             }
         }
         message
@@ -129,9 +141,12 @@ impl<'a> Alarms<'a> {
 
     fn occasion(&self, incident: &[&Record], id: u64, me: &Text) -> Option<Occasion> {
         let (told, untold): (Vec<&Record>, Vec<&Record>) = incident.iter().partition(|it| it.told.contains_key(&id));
-        let end = incident.iter().try_fold(0, |end, it| Some(it.end()?.max(end)));
-        let calm = self.calm(incident);
-        if end.is_some_and(|end| self.age(end) >= calm) {
+        let flapping = self.flapping(incident);
+        let calm = |it: &Record| flapping.get(&it.key.subject()).map_or(CALM, |flaps| flaps.calm);
+        if incident
+            .iter()
+            .all(|it| it.end().is_some_and(|end| self.age(end) >= calm(it)))
+        {
             return Some(if told.is_empty() {
                 Occasion::Passed
             } else {
@@ -140,14 +155,25 @@ impl<'a> Alarms<'a> {
         }
         let is_news = |new: &&Record| {
             let severity = new.key.event.severity();
+            let flaps = flapping.get(&new.key.subject());
+            let longest = |flaps: &Flaps| {
+                if severity == Severity::Critical {
+                    FLAP_LENGTHS.0
+                } else {
+                    flaps.longest
+                }
+            };
+            let repeats = flaps.is_some_and(|flaps| self.age(new.key.at_ms) < longest(flaps));
             let covers = |old: &&Record| {
                 let is_of_all = new.key.host.is_none() || old.key.event.severity() == Severity::Critical;
-                old.key.event.severity() >= severity && (old.key.host == new.key.host || is_of_all)
+                let is_meanwhile = old.end().is_none_or(|end| new.key.at_ms < end + CALM);
+                is_meanwhile && old.key.event.severity() >= severity && (old.key.host == new.key.host || is_of_all)
+                    || repeats && old.key.subject() == new.key.subject()
             };
             // That record reaches another host only when it is about to end.
             let is_hearsay = matches!(new.key.event, Event::QuorumLost { .. }) && new.key.host.as_ref() != Some(me);
             let lasts =
-                new.end().is_none() || told.is_empty() && (calm > CALM || self.age(new.key.at_ms) > GATHER + CALM);
+                new.end().is_none() || told.is_empty() && (calm(new) > CALM || self.age(new.key.at_ms) > GATHER + CALM);
             self.is_ripe(new) && lasts && !is_hearsay && !told.iter().any(covers)
         };
         if untold.iter().any(is_news) {
@@ -157,32 +183,34 @@ impl<'a> Alarms<'a> {
         (since >= DAY).then_some(Occasion::Reminder)
     }
 
-    /// For how long nothing of this `incident` must happen.
-    fn calm(&self, incident: &[&Record]) -> u64 {
-        // The faults of different hosts all cost the protection.
+    fn flapping(&self, incident: &[&Record]) -> BTreeMap<Subject, Flaps> {
+        // The faults of different hosts all cost the protection, so that alone keeps no incident open.
         let has_host = incident.iter().any(|it| it.key.host.is_some());
-        let causes = incident.iter().filter(|it| it.key.host.is_some() == has_host);
         let of = |subject: Subject| {
             let same = self
                 .records
                 .iter()
                 .rev()
                 .filter(|it| it.key.event.kinds().0 == subject.0 && it.key.host == subject.1);
-            let gaps = same
-                .clone()
-                .zip(same.skip(1))
-                .filter_map(|(new, old)| new.key.at_ms.checked_sub(old.end()?));
-            let gaps = Vec::from_iter(gaps.take_while(|gap| *gap < FLAP_GAP_MAX).take(2 * FLAPS));
-            gaps.iter()
-                .max()
-                .filter(|_| gaps.len() + 1 >= FLAPS)
-                .map(|gap| 2 * gap.max(&MINUTE))
+            let pairs = same.clone().zip(same.skip(1));
+            let earlier = pairs
+                .filter_map(|(new, old)| Some((new.key.at_ms.checked_sub(old.end()?)?, old.end()? - old.key.at_ms)));
+            let (gaps, lengths): (Vec<u64>, Vec<u64>) =
+                earlier.take_while(|it| it.0 < FLAP_GAP_MAX).take(2 * FLAPS).unzip();
+            let flaps = Flaps {
+                calm: if subject.1.is_some() == has_host {
+                    2 * gaps.iter().max()?.max(&MINUTE)
+                } else {
+                    CALM
+                },
+                longest: (2 * lengths.iter().max()?).clamp(FLAP_LENGTHS.0, FLAP_LENGTHS.1),
+            };
+            (gaps.len() + 1 >= FLAPS).then_some((subject, flaps))
         };
-        std::collections::BTreeSet::from_iter(causes.map(|it| it.key.subject()))
+        BTreeSet::from_iter(incident.iter().map(|it| it.key.subject()))
             .into_iter()
             .filter_map(of)
-            .max()
-            .unwrap_or(CALM)
+            .collect()
     }
 }
 

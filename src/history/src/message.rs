@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::event::{Event, Severity};
+use crate::event::{Concern, Event, Severity};
 use crate::history::{Line, Record, Told};
 
 /// Chat services take some 4,000 characters.
@@ -90,12 +90,12 @@ impl Message {
         if self.severity() < Severity::Critical && ranked.iter().position(is_exposed) > Some(0) {
             headline += ", and the machine is not protected";
         }
-        let prefix = match self.occasion {
-            Occasion::Reminder => "reminder: ",
-            Occasion::Passed | Occasion::Over => "resolved: ",
-            Occasion::Begun | Occasion::Test => "",
+        let subject = match self.occasion {
+            Occasion::Reminder => format!("reminder: {headline}"),
+            Occasion::Passed | Occasion::Over => format!("resolved (was: {headline})"),
+            Occasion::Begun | Occasion::Test => headline,
         };
-        format!("[quorate] {machine}: {prefix}{headline}").replace(|it| !matches!(it, ' '..='~'), "?")
+        format!("[quorate] {machine}: {subject}").replace(|it| !matches!(it, ' '..='~'), "?")
     }
 
     /// The last line of each kind and host, with how many there are, and when the first was.
@@ -134,10 +134,16 @@ impl Message {
                 || !it.key.event.is_condition() && it.key.event.severity() > Severity::Notice
                 || matches!(it.key.event, Event::Repair { .. })
         };
+        // The advice for one host needs a machine that runs.
+        let is_down = self
+            .ranked()
+            .first()
+            .is_some_and(|it| it.end().is_none() && it.key.event.alarm() == Some((Concern::Hosts, Severity::Critical)));
         let advice = self
             .ranked()
             .into_iter()
             .filter(is_current)
+            .filter(|it| !is_down || it.key.event.severity() == Severity::Critical)
             .map(|it| it.key.event.advice(&it.key.name(), machine));
         let (mut meanings, mut remedies): (Vec<String>, Vec<String>) = advice.unzip();
         if self.flaps {

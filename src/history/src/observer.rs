@@ -24,6 +24,8 @@ const BACKUPS_COMPARED: usize = 8;
 pub enum Sight {
     Node,
     Members,
+    /// It cannot tell whether a node that its member has never heard is down.
+    Witness,
     /// It reaches no majority.
     #[default]
     Blind,
@@ -87,12 +89,12 @@ impl Observer {
             records.extend(steady_since(key, true).map(|at| Record::new(at, key.host.clone(), key.event.clone())));
         }
         for record in open {
-            let ended_by = |ends: fn(&Event) -> bool| {
+            let ended_by = |ends: &dyn Fn(&Key) -> bool| {
                 let later = history
                     .records()
                     .rev()
                     .take_while(|it| it.key.at_ms >= record.key.at_ms);
-                later.filter(|it| ends(&it.key.event)).last().map(|it| it.key.at_ms)
+                later.filter(|it| ends(&it.key)).last().map(|it| it.key.at_ms)
             };
             // Nobody knows how the parts of a lost host are.
             let goes_on = |it: &Key| {
@@ -102,8 +104,12 @@ impl Observer {
                         && !matches!(record.key.event, Event::QuorumLost { .. })
             };
             let ended_ms = match record.key.event {
-                Event::GuestPanic { .. } => ended_by(|it| matches!(it, Event::GuestBoot | Event::GuestReverted)),
-                Event::BackupFailed { .. } => ended_by(|it| matches!(it, Event::Backup { .. })),
+                Event::GuestPanic { .. } => ended_by(&|it| matches!(it.event, Event::GuestBoot | Event::GuestReverted)),
+                // A job that is still broken has failed again within a day.
+                Event::BackupFailed { .. } => ended_by(&|it| {
+                    matches!(it.event, Event::Backup { .. })
+                        && (it.host == record.key.host || it.at_ms > record.key.at_ms + BACKUP_WITHIN_MIN)
+                }),
                 _ if seen.iter().any(goes_on) => None,
                 _ => steady_since(&record.key, false),
             };

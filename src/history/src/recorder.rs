@@ -10,7 +10,7 @@ use crate::incident::Alarms;
 use crate::message::{Message, Occasion};
 use crate::observer::{Observer, Sight, View, overdue_backup};
 use crate::settings::{Settings, Target};
-use crate::units::{DAY, MINUTE, SECOND};
+use crate::units::{DAY, SECOND};
 
 /// A host's sight counts for so long.
 const HEARD_FOR: u64 = 15 * SECOND;
@@ -21,7 +21,7 @@ const TURN: u64 = 10 * SECOND;
 const RETRY: u64 = 20 * SECOND;
 const DAYS_AT_ONCE: usize = 20;
 /// A service that keeps failing, or a scrub, makes one record in this time.
-const REPEATS_AFTER: u64 = MINUTE;
+const REPEATS_AFTER: u64 = 20 * SECOND;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Now {

@@ -39,12 +39,14 @@ impl Event {
                 user,
                 command,
                 arguments,
-                ..
             } => {
                 format!(
-                    "{user} has run `{}` on {host}",
+                    "{user} runs `{}` on {host}",
                     format!("quorate {command} {arguments}").trim_end()
                 )
+            }
+            Event::CommandFailed { command, exit_code } => {
+                format!("`quorate {command}` on {host} has failed with exit code {exit_code}")
             }
             Event::SignedCommand { operator, action } => format!("{operator} {action}"),
             Event::Unknown => "a later version has recorded something".into(),
@@ -76,9 +78,6 @@ impl Event {
                     span(*silence_ms)
                 )
             }
-            Event::Command {
-                exit_code: code @ 1.., ..
-            } => format!("it failed with exit code {code}"),
             _ => String::new(),
         };
         [self.headline(host), detail.clone()].join(if detail.is_empty() { "" } else { ": " })
@@ -95,7 +94,7 @@ impl Event {
             Event::DiskFull { .. } => format!("host {host} no longer lacks space"),
             Event::Damage { .. } => format!("the damage on {host} is gone"),
             Event::ProtectionLost { .. } => "the machine is protected again".into(),
-            Event::QuorumLost { .. } => format!("the quorum that {host} missed is there"),
+            Event::QuorumLost { .. } => format!("host {host} no longer reports a lost quorum"),
             Event::Paused { .. } => "the guest goes on".into(),
             Event::GuestPanic { .. } => "the guest's crash is over".into(),
             Event::BackupFailed { .. } => "backups work again".into(),
@@ -109,7 +108,11 @@ impl Event {
         let spare = || format!("The machine cannot count on {host}.");
         let check = || format!("Run `quorate check` on {host}.");
         let read = |unit| format!("Run `quorate check` on {host}, and read `journalctl -u {unit}@{machine}` there.");
-        let disk = || format!("Check the disk of {host} with `smartctl` and `dmesg`; see docs/how-to/damage.md.");
+        let disk = || {
+            format!(
+                "Check the disk of {host} with `smartctl` and `dmesg`; see /usr/share/doc/quorate/how-to/damage.md."
+            )
+        };
         match self {
             Event::HostLost => (
                 spare(),
@@ -131,16 +134,16 @@ impl Event {
             Event::Repair { .. } => (format!("The disk of {host} may be failing."), disk()),
             Event::ProtectionLost { .. } => (
                 "One more failure can stop the guest.".into(),
-                "Stop no other host until `quorate wait` returns there.".into(),
+                "Before you stop another host, run `quorate wait` on it.".into(),
             ),
             Event::QuorumLost { .. } => (
                 "Unless the other hosts still reach each other, the guest is paused.".into(),
-                "Check the switch, and start the other hosts. If they are gone for good, see docs/how-to/recovery.md."
+                "Check the switch, and start the other hosts. If they are gone for good, see /usr/share/doc/quorate/how-to/recovery.md."
                     .into(),
             ),
             Event::Paused { .. } => (
                 "Clients get no answer.".into(),
-                "Run `quorate check` on each host; see docs/how-to/troubleshooting.md.".into(),
+                "Run `quorate check` on each host; see /usr/share/doc/quorate/how-to/troubleshooting.md.".into(),
             ),
             Event::GuestPanic { .. } => (
                 "The guest has failed on all hosts alike, so no failover helps.".into(),

@@ -210,7 +210,7 @@ fn a_host_that_was_cut_off_blames_no_other() {
     assert_eq!(hosts.run(100), [Begun]);
     (hosts.cuts, hosts.reaches_target[0]) = (Vec::new(), true);
     assert_eq!(hosts.run(60), [Over]);
-    assert!(hosts.last().contains("resolved: host a does not answer"));
+    assert!(hosts.last().contains("resolved (was: host a does not answer)"));
     assert_eq!(hosts.kinds().iter().filter(|it| **it == "host-lost").count(), 1);
 }
 
@@ -245,6 +245,21 @@ fn flapping_is_summed_up() {
         assert!((1..=5).contains(&hosts.inbox.len()), "{}", hosts.inbox.len());
         assert_eq!(hosts.run(300), [Over]);
         assert!(hosts.last().contains(" times since then)"));
+    }
+}
+
+#[test]
+fn flapping_hides_no_fault_that_lasts_and_none_of_another_host() {
+    for (flapping, lost) in [(&[2][..], [2, 1]), (&[2], [0, 2]), (&[1, 2], [2, 1])] {
+        let mut hosts = Hosts::new();
+        for (is_on, seconds) in [(false, 20), (true, 50)].repeat(6) {
+            flapping.iter().for_each(|at| hosts.power(*at, is_on));
+            hosts.run(seconds);
+        }
+        for at in lost {
+            hosts.power(at, false);
+            assert_eq!(hosts.run(60), [Begun], "{flapping:?} {at}");
+        }
     }
 }
 

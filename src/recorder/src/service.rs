@@ -124,7 +124,7 @@ fn run_until(
         spawn_local(look::log(Rc::clone(&shared)));
         tokio::select! {
             () = stop => {}
-            () = look::look(&shared) => info!("this host was removed from the cluster, so its recorder ends"),
+            ended = look::look(&shared) => ended.map(|()| info!("this host was removed, so its recorder ends"))?,
             error = saver.keep(&lock) => return Err(failed(error)),
         }
         shared.set_clock(shared.ahead_ms.get());

@@ -123,6 +123,7 @@ impl Survey {
         let sight = match (has_database || 2 * heard > voters().count(), &self.status) {
             (false, _) => Sight::Blind,
             (true, Some(status)) if status.readiness.votes() => Sight::Node,
+            (true, _) if site.node.is_none() => Sight::Witness,
             (true, _) => Sight::Members,
         };
         if let Some(Tolerance {

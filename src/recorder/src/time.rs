@@ -39,15 +39,17 @@ fn since_then(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
         word.len() > 2 && (word == *name || date.strftime("%A").to_string().to_lowercase().starts_with(&word))
     });
     let local = |time: DateTime| time.to_zoned_datetime(now.time_zone().clone()).ok();
-    let zoned = match (
-        text.replace(" UTC", "Z").parse(),
-        word.parse::<Span>(),
-        text.parse::<DateTime>(),
-    ) {
+    // As `local` writes it.
+    let text = match Vec::from_iter(text.split(' '))[..] {
+        [_, date, time, "UTC"] | [date, time, "UTC"] => &format!("{date} {time}Z"),
+        [day, date, time] | [day, date, time, _] if day.len() == 3 && date.contains('-') => &format!("{date} {time}"),
+        _ => text,
+    };
+    let zoned = match (text.parse(), text.parse::<DateTime>(), word.parse::<Span>()) {
         (Ok(exact), ..) => return Some(exact),
-        (_, Ok(span), _) => now.checked_sub(span.abs()).ok(),
-        (.., Ok(time)) => local(time),
-        _ if text.contains(':') => local(now.date().to_datetime(text.parse::<Time>().ok()?)),
+        (_, Ok(time), _) => local(time),
+        _ if text.contains(':') => local(now.date().to_datetime(format!("{text:0>5}").parse::<Time>().ok()?)),
+        (.., Ok(span)) => now.checked_sub(span.abs()).ok(),
         _ => local(named.next()?.0.into()),
     };
     Some(zoned?.timestamp())
@@ -75,7 +77,16 @@ mod tests {
             ),
             (&["Saturday", "sat", "2027-01-02"], Some("01 22:00")),
             (&["yesterday"], Some("02 22:00")),
-            (&["90m", "08:00"], Some("04 06:00")),
+            (
+                &[
+                    "90m",
+                    "8:00",
+                    "08:00:00",
+                    "Mon 2027-01-04 08:00:00 EET",
+                    "Mon 2027-01-04 06:00:00 UTC",
+                ],
+                Some("04 06:00"),
+            ),
             (&["", "-", "12", "soon", "2027-13-01", "99999999999d"], None),
         ] {
             texts

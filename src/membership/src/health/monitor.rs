@@ -268,7 +268,13 @@ impl Monitor {
 
     fn measure(&mut self, now: u64) {
         let (limit, own) = (self.limit(), &mut self.own);
-        own.node.take_if(|_| now > self.node_at + NODE_COUNTS);
+        if let Some(node) = own.node.as_mut().filter(|_| now > self.node_at + NODE_COUNTS) {
+            *node = NodeVitals {
+                unready: Some("lost".to_owned()),
+                is_apart: node.is_apart,
+                ..NodeVitals::default()
+            };
+        }
         (own.disk, own.late_us) = (self.disk.read(now), self.lateness.upper_quartile(now));
         (own.writes, own.voter) = (self.writes, self.raft.map(|raft| raft.id));
         own.leader = self.raft.map(|raft| raft.leader);

@@ -36,7 +36,7 @@ pub struct Vitals {
     pub clock_ahead_ms: i64,
     /// Those of its member and etcd.
     pub writes: Option<Rate>,
-    /// `None`: its node says nothing.
+    /// `None`: its node has never said anything.
     pub node: Option<NodeVitals>,
     /// The id of its etcd, while that runs as a voter.
     pub voter: Option<u64>,

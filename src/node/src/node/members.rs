@@ -78,12 +78,13 @@ impl Members {
         let mut members = self.seen.borrow().clone();
         let Some(leader) = elected(health) else { return members };
         for WholeMember { status, .. } in members.iter_mut().filter(|it| it.state.is_up()) {
-            let is_silent = health
-                .iter()
-                .any(|it| it.host == status.member && it.fitness == Fitness::Silent);
+            let host = health.iter().find(|it| it.host == status.member);
             status.state = match status.state {
                 _ if status.member == leader.host => MemberState::Leader,
-                MemberState::Leader if is_silent => MemberState::Unreachable,
+                MemberState::Leader if host.is_some_and(|it| it.fitness == Fitness::Silent) => MemberState::Unreachable,
+                MemberState::Leader if host.iter().flat_map(|it| &it.vitals).any(|it| it.voter.is_none()) => {
+                    MemberState::Failed
+                }
                 _ => MemberState::Follower,
             };
         }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorate_history::{Event, Line, MINUTE, Severity};
 use quorate_host::space::Space;
+use quorate_protocol::log::LogError;
 use quorate_store::notes::Notes;
 use tokio::sync::watch;
 use tokio::task::{spawn_blocking, spawn_local};
@@ -23,10 +24,16 @@ const DISK_EVERY: Duration = Duration::from_secs(8);
 /// The monitors have compared the clocks by then, if they run.
 const CLOCK_KNOWN_WITHIN: Duration = Duration::from_secs(5);
 
-/// Returns when this host was removed.
-pub(super) async fn look(shared: &Rc<Shared>) {
+/// Returns when this host was removed, or cannot reach its new store: systemd hands keys over only at a start.
+pub(super) async fn look(shared: &Rc<Shared>) -> Result<(), LogError> {
     let (tell, local) = watch::channel(Vec::new());
-    spawn_local(look_at_disk(Rc::clone(shared), tell));
+    tokio::select! {
+        () = look_at_hosts(shared, local) => Ok(()),
+        ended = look_at_disk(shared, tell) => ended,
+    }
+}
+
+async fn look_at_hosts(shared: &Rc<Shared>, local: watch::Receiver<Vec<Event>>) {
     let (begun, mut used, mut told) = (Instant::now(), None, None);
     while !shared.site().is_removed() {
         let (site, hosts) = (shared.site(), shared.hosts());
@@ -77,7 +84,7 @@ pub(super) async fn look(shared: &Rc<Shared>) {
 }
 
 /// Finds the conditions of this host's disk, and follows the settings.
-async fn look_at_disk(shared: Rc<Shared>, conditions: watch::Sender<Vec<Event>>) {
+async fn look_at_disk(shared: &Shared, conditions: watch::Sender<Vec<Event>>) -> Result<(), LogError> {
     for round in 0_u64.. {
         let (site, was_full) = (
             Site::clone(&shared.site()),
@@ -105,23 +112,19 @@ async fn look_at_disk(shared: Rc<Shared>, conditions: watch::Sender<Vec<Event>>)
             // Settings that somebody is editing may be wrong for a while.
             (found, reloads.then(|| Site::load(&site.file).ok()).flatten())
         };
-        let Ok((found, loaded)) = spawn_blocking(read).await else {
-            return;
-        };
+        let (found, loaded) = spawn_blocking(read).await.unwrap_or_default();
         conditions.send_replace(found);
         if let Some(site) = loaded
             && let Ok(site) = site.updated().await
         {
             if !site.has_hosts_of(&shared.site()) {
-                match site.hosts() {
-                    Ok(hosts) => drop(shared.hosts.replace(Rc::new(hosts))),
-                    Err(error) => warn!(%error, "the recorder cannot reach the new hosts: restart it"),
-                }
+                shared.hosts.replace(Rc::new(site.hosts()?));
             }
             shared.site.replace(Rc::new(site));
         }
         sleep(DISK_EVERY).await;
     }
+    Ok(())
 }
 
 /// Each event is logged when it is new, and as a warning when it becomes an incident.

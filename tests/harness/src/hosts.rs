@@ -454,7 +454,7 @@ impl Lab {
             Layout::Bridged => "sequencer",
         };
         let status: serde_json::Value = serde_json::from_str(&self.on("a", "quorate status --json")).unwrap();
-        let host = HOSTS.into_iter().find(|host| status[role] == *host);
+        let host = HOSTS.into_iter().chain(["d"]).find(|host| status[role] == *host);
         (host.unwrap_or_else(|| panic!("no {role}: {status}")), "m0")
     }
 

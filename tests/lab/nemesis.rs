@@ -447,6 +447,7 @@ fn each_fault_is_recorded_and_told_within_a_minute() {
         site.lab.settle();
         site.goes_on(other);
     }
-    let counts = ["host-lost a", "host-lost b", "host-lost c", "quorum-lost b"].map(|it| recorded(&site.lab, "a", it));
-    assert_eq!(counts, [2, 1, 1, 1], "{}", site.lab.on("a", "quorate events"));
+    let counts =
+        ["host-lost a", "host-lost b", "host-lost c", "quorum-lost b", "paused"].map(|it| recorded(&site.lab, "a", it));
+    assert_eq!(counts, [2, 1, 1, 1, 0], "{}", site.lab.on("a", "quorate events"));
 }

@@ -119,7 +119,7 @@ fn run_until(
         let listener = directory.socket(|path| {
             UnixListener::bind(&path).or_else(|_| fs::remove_file(&path).and_then(|()| UnixListener::bind(&path)))
         });
-        spawn_local(server::serve(Rc::clone(&shared), listener.map_err(failed)?));
+        let server = spawn_local(server::serve(Rc::clone(&shared), listener.map_err(failed)?));
         spawn_local(gossip(Rc::clone(&shared)));
         spawn_local(look::log(Rc::clone(&shared)));
         tokio::select! {
@@ -127,6 +127,7 @@ fn run_until(
             ended = look::look(&shared) => ended.map(|()| info!("this host was removed, so its recorder ends"))?,
             error = saver.keep(&lock) => return Err(failed(error)),
         }
+        server.abort(); // further notes go to the inbox
         shared.set_clock(shared.ahead_ms.get());
         if is_unit {
             shared.note(record(Event::ServiceStop {

@@ -14,6 +14,8 @@ use super::executor::Report;
 const MS: i64 = 1_000_000;
 /// A shorter standstill is at most the silence of a failover.
 const PAUSE_MS: i64 = 3000;
+/// See rule 4 of ARCHITECTURE.md.
+const IN_FLIGHT_MAX: u64 = 16;
 /// A guest that keeps booting gets so many events, and then one in this time.
 const GUEST_BURST: i64 = 20;
 const GUEST_EVERY_MS: i64 = 60_000;
@@ -27,6 +29,9 @@ pub(super) struct Events {
     /// Author and term of the last entry, the agreed time at its end, and when it came.
     last: Option<(NodeId, Term, i64, i64)>,
     delay: Delay,
+    /// A pause within its term, which counts if that term reaches this entry. A sequencer that has hung learns late of its last entries,
+    /// although another one has gone on meanwhile.
+    doubtful: Option<(Index, Record)>,
     /// It has been at the log's end since the last look.
     is_current: bool,
     /// Another process has followed the log until this one began.
@@ -110,18 +115,28 @@ impl<L: Log> Node<L> {
                 .filter(|_| entry.term == term)
                 .map_or(entry.index, |it| it.0);
             self.events.authored = Some((first, entry.index));
-            if is_break && entry.index > Index(1) {
-                self.note_break(former, cause, now - agreed);
-                self.events.delay = Delay::default();
+            let pause = (is_break && entry.index > Index(1))
+                .then(|| self.note_break(former, cause, now - agreed))
+                .flatten();
+            let events = &mut self.events;
+            if entry.term != term {
+                (events.delay, events.doubtful) = (Delay::default(), pause.map(|it| (entry.index, it)));
+            } else if let Some(pause) = pause {
+                events.doubtful = Some((Index(entry.index.0 + IN_FLIGHT_MAX), pause));
             }
+            events
+                .doubtful
+                .take_if(|it| it.0 <= entry.index)
+                .into_iter()
+                .for_each(|it| note_record(it.1));
         }
         if self.events.is_current || self.events.authored.is_some_and(|it| it.1 == entry.index) {
             self.events.delay.note(agreed, now - agreed);
         }
     }
 
-    /// The log goes on with this node, and with this `delay`.
-    fn note_break(&self, former: NodeId, cause: Cause, delay: i64) {
+    /// The log goes on with this node, and with this `delay`. Returns the pause, if it was one.
+    fn note_break(&self, former: NodeId, cause: Cause, delay: i64) -> Option<Record> {
         let (measured, name) = (self.events.delay.usual(), |node| self.admin.node_name(node).into());
         // A node that has just started knows only the real time in the log.
         let wrong_ms = self
@@ -130,9 +145,7 @@ impl<L: Log> Node<L> {
             .map_or(0, |it| it.clock_ahead_ms);
         let logged =
             self.replica.cluster_state().ahead_ns() / MS + mono_ms() - (wall_ns().cast_signed() / MS - wrong_ms);
-        let Some(usual) = measured.or((!self.events.is_successor).then_some(logged)) else {
-            return;
-        };
+        let usual = measured.or((!self.events.is_successor).then_some(logged))?;
         let (silence_ms, at_ms) = ((delay - usual).max(0).cast_unsigned(), wall_ns() / MS as u64);
         if former != self.me && measured.is_some() {
             note_record(Record::new(
@@ -145,13 +158,13 @@ impl<L: Log> Node<L> {
                 },
             ));
         }
-        if delay - usual >= PAUSE_MS {
+        (delay - usual >= PAUSE_MS).then(|| {
             let mut pause = record(Event::Paused {
                 why: "the log stands still".into(),
             });
             (pause.key.at_ms, pause.ended_ms) = (at_ms.saturating_sub(silence_ms), Some(at_ms));
-            note_record(pause);
-        }
+            pause
+        })
     }
 
     /// Call this before the statistics get the `report`.

@@ -58,6 +58,8 @@ pub(crate) struct Told {
     pub is_over: bool,
     /// It orders them whatever the clocks say.
     pub count: u32,
+    /// The record had no end yet.
+    pub lasted: bool,
     pub at_ms: u64,
 }
 

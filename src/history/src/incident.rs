@@ -19,22 +19,16 @@ const CALM: u64 = 15 * SECOND;
 /// What comes so often, with shorter gaps than this, flaps. It is over after twice its longest gap.
 const FLAPS: usize = 3;
 const FLAP_GAP_MAX: u64 = 15 * MINUTE;
-/// A repetition is told if it lasts twice as long as those before it, within these limits. A critical one has the lower limit.
+/// A repetition is told if it lasts for the first time. Unless it is critical, that doubles with each message, up to the second.
 const FLAP_LENGTHS: (u64, u64) = (35 * SECOND, 10 * MINUTE);
+/// The end of a critical event is told if its incident goes on for so long.
+const EASED: u64 = 45 * SECOND;
 /// A target that was down still gets what has ended within this time.
 const OWED: u64 = 7 * DAY;
 /// What planned work causes begins so near to it, or to another of its consequences.
 const NEAR: u64 = 8 * SECOND;
 /// A service that starts again within this time was restarted.
 const RESTART: u64 = 25 * SECOND;
-
-/// Of something that flaps.
-struct Flaps {
-    /// For how long it must stay away.
-    calm: u64,
-    /// What lasts longer is no mere repetition.
-    longest: u64,
-}
 
 /// The records that may still need a message, in their order.
 pub(crate) struct Alarms<'a> {
@@ -132,7 +126,7 @@ impl<'a> Alarms<'a> {
                 message.get_or_insert(Message::new(occasion)).add(
                     occasion,
                     &incident,
-                    self.flapping(&incident).values().any(|it| it.calm > CALM),
+                    self.flapping(&incident).values().any(|it| *it > CALM),
                 );
             }
         }
@@ -142,7 +136,7 @@ impl<'a> Alarms<'a> {
     fn occasion(&self, incident: &[&Record], id: u64, me: &Text) -> Option<Occasion> {
         let (told, untold): (Vec<&Record>, Vec<&Record>) = incident.iter().partition(|it| it.told.contains_key(&id));
         let flapping = self.flapping(incident);
-        let calm = |it: &Record| flapping.get(&it.key.subject()).map_or(CALM, |flaps| flaps.calm);
+        let calm = |it: &Record| flapping.get(&it.key.subject()).map_or(CALM, |calm| *calm);
         if incident
             .iter()
             .all(|it| it.end().is_some_and(|end| self.age(end) >= calm(it)))
@@ -155,15 +149,12 @@ impl<'a> Alarms<'a> {
         }
         let is_news = |new: &&Record| {
             let severity = new.key.event.severity();
-            let flaps = flapping.get(&new.key.subject());
-            let longest = |flaps: &Flaps| {
-                if severity == Severity::Critical {
-                    FLAP_LENGTHS.0
-                } else {
-                    flaps.longest
-                }
-            };
-            let repeats = flaps.is_some_and(|flaps| self.age(new.key.at_ms) < longest(flaps));
+            let same = told
+                .iter()
+                .filter(|it| it.key.subject() == new.key.subject() && severity < Severity::Critical);
+            let messages = same.map(|it| it.told[&id].count).max().unwrap_or(1).clamp(1, 8);
+            let longest = FLAP_LENGTHS.1.min(FLAP_LENGTHS.0 << (messages - 1));
+            let repeats = flapping.contains_key(&new.key.subject()) && self.age(new.key.at_ms) < longest;
             let covers = |old: &&Record| {
                 let is_of_all = new.key.host.is_none() || old.key.event.severity() == Severity::Critical;
                 let is_meanwhile = old.end().is_none_or(|end| new.key.at_ms < end + CALM);
@@ -179,11 +170,21 @@ impl<'a> Alarms<'a> {
         if untold.iter().any(is_news) {
             return Some(Occasion::Begun);
         }
+        let mut critical = incident
+            .iter()
+            .filter(|it| it.key.event.severity() == Severity::Critical);
+        let is_told_as_lasting = |it: &&Record| it.told.get(&id).is_some_and(|told| told.lasted);
+        if critical.clone().any(is_told_as_lasting)
+            && critical.all(|it| it.end().is_some_and(|end| self.age(end) >= EASED))
+        {
+            return Some(Occasion::Eased);
+        }
         let since = told.iter().map(|it| self.age(it.told[&id].at_ms)).min()?;
         (since >= DAY).then_some(Occasion::Reminder)
     }
 
-    fn flapping(&self, incident: &[&Record]) -> BTreeMap<Subject, Flaps> {
+    /// What flaps, and for how long it must stay away.
+    fn flapping(&self, incident: &[&Record]) -> BTreeMap<Subject, u64> {
         // The faults of different hosts all cost the protection, so that alone keeps no incident open.
         let has_host = incident.iter().any(|it| it.key.host.is_some());
         let of = |subject: Subject| {
@@ -193,19 +194,14 @@ impl<'a> Alarms<'a> {
                 .rev()
                 .filter(|it| it.key.event.kinds().0 == subject.0 && it.key.host == subject.1);
             let pairs = same.clone().zip(same.skip(1));
-            let earlier = pairs
-                .filter_map(|(new, old)| Some((new.key.at_ms.checked_sub(old.end()?)?, old.end()? - old.key.at_ms)));
-            let (gaps, lengths): (Vec<u64>, Vec<u64>) =
-                earlier.take_while(|it| it.0 < FLAP_GAP_MAX).take(2 * FLAPS).unzip();
-            let flaps = Flaps {
-                calm: if subject.1.is_some() == has_host {
-                    2 * gaps.iter().max()?.max(&MINUTE)
-                } else {
-                    CALM
-                },
-                longest: (2 * lengths.iter().max()?).clamp(FLAP_LENGTHS.0, FLAP_LENGTHS.1),
+            let gaps = pairs.filter_map(|(new, old)| new.key.at_ms.checked_sub(old.end()?));
+            let gaps = Vec::from_iter(gaps.take_while(|gap| *gap < FLAP_GAP_MAX).take(2 * FLAPS));
+            let calm = if subject.1.is_some() == has_host {
+                2 * gaps.iter().max()?.max(&MINUTE)
+            } else {
+                CALM
             };
-            (gaps.len() + 1 >= FLAPS).then_some((subject, flaps))
+            (gaps.len() + 1 >= FLAPS).then_some((subject, calm))
         };
         BTreeSet::from_iter(incident.iter().map(|it| it.key.subject()))
             .into_iter()

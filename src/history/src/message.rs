@@ -18,6 +18,8 @@ pub enum Occasion {
     /// Or it has got worse.
     Begun,
     Reminder,
+    /// It is no longer critical.
+    Eased,
     /// It was over before its first message.
     Passed,
     Over,
@@ -52,7 +54,16 @@ impl Message {
     pub(crate) fn delivered(self, id: u64, at_ms: u64) -> impl Iterator<Item = Record> {
         self.records.into_iter().map(move |(mut record, is_over)| {
             let count = record.told.get(&id).map_or(1, |told| told.count.saturating_add(1));
-            record.told.insert(id, Told { is_over, count, at_ms });
+            let lasted = record.end().is_none();
+            record.told.insert(
+                id,
+                Told {
+                    is_over,
+                    count,
+                    lasted,
+                    at_ms,
+                },
+            );
             record
         })
     }
@@ -76,7 +87,7 @@ impl Message {
     pub fn severity(&self) -> Severity {
         self.ranked()
             .first()
-            .filter(|_| self.occasion != Occasion::Over)
+            .filter(|it| it.end().is_none() || !matches!(self.occasion, Occasion::Over | Occasion::Eased))
             .map_or(Severity::Info, |it| it.key.event.severity())
     }
 
@@ -91,6 +102,8 @@ impl Message {
             headline += ", and the machine is not protected";
         }
         let subject = match self.occasion {
+            Occasion::Eased if self.severity() == Severity::Info => "no longer critical".to_owned(),
+            Occasion::Eased => format!("no longer critical, but {headline}"),
             Occasion::Reminder => format!("reminder: {headline}"),
             Occasion::Passed | Occasion::Over => format!("resolved (was: {headline})"),
             Occasion::Begun | Occasion::Test => headline,
@@ -119,8 +132,18 @@ impl Message {
                 "Somebody has run `quorate notify test`. Messages about {machine} will arrive like this one.\n"
             );
         }
-        let (mut text, lines) = ("What happened:\n".to_owned(), self.lines());
-        for (line, count, first) in lines.iter().take(LINES_MAX) {
+        let (mut text, mut lines) = ("What happened:\n".to_owned(), self.lines());
+        let lasts = |line: &Line| {
+            !line.is_end
+                && self
+                    .records
+                    .iter()
+                    .any(|it| it.0.key.subject() == line.key.subject() && it.0.end().is_none())
+        };
+        lines.sort_by_key(|it| !lasts(&it.0));
+        let lasting = lines.partition_point(|it| lasts(&it.0));
+        for (at, (line, count, first)) in lines.iter().take(LINES_MAX).enumerate() {
+            text.extend((at == lasting && at > 0).then_some("\nWhat is past:\n"));
             let sum = if *count > 1 {
                 format!(" ({count} times since {})", time(*first))
             } else {
@@ -146,8 +169,10 @@ impl Message {
             .filter(|it| !is_down || it.key.event.severity() == Severity::Critical)
             .map(|it| it.key.event.advice(&it.key.name(), machine));
         let (mut meanings, mut remedies): (Vec<String>, Vec<String>) = advice.unzip();
-        if self.flaps {
-            meanings.push("The fault comes and goes. Its repetitions are summed up until it stays away.".into());
+        if self.flaps && !is_down {
+            meanings.push(
+                "One of these faults comes and goes. Its short repetitions are summed up until it stays away.".into(),
+            );
         }
         if self.occasion >= Occasion::Passed || meanings.is_empty() {
             meanings.insert(0, "The fault is gone.".into());

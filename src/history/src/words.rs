@@ -173,7 +173,7 @@ impl Cause {
             Cause::Handover => "handed over",
             Cause::Sick => "was sick",
             Cause::Silent => "went silent",
-            Cause::Gone => "ended or stepped down",
+            Cause::Gone => "dropped out",
             Cause::VotedOut => "omitted inputs",
         }
     }

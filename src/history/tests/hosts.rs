@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
-use quorate_history::Occasion::{Begun, Over, Passed, Reminder};
+use quorate_history::Occasion::{Begun, Eased, Over, Passed, Reminder};
 use quorate_history::*;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -198,6 +198,9 @@ fn the_last_host_tells_that_the_quorum_is_gone_and_the_others_learn_it() {
             .last()
             .contains("host c finds no quorum: it does not reach a and b")
     );
+    hosts.power(1, true);
+    assert_eq!(hosts.run(200), [Eased]);
+    assert!(hosts.last().contains("no longer critical, but host a does not answer"));
     (0..3).for_each(|at| hosts.power(at, true));
     assert_eq!(hosts.run(60), [Over]);
     assert_eq!(hosts.kinds()[..3], ["host-lost", "protection-lost", "quorum-lost"]);

@@ -83,26 +83,29 @@ pub fn check(target: &Target) -> Result<(), DeliveryError> {
         Target::Webhook { url, headers, .. } => {
             uri(url).and_then(|_| headers.iter().try_for_each(|it| header(it).map(drop)))
         }
-        Target::Command { program } => {
-            // Among the distribution's programs are some that execute their arguments or their input.
-            let is_packaged = |path: &Path| {
-                ["/usr", "/bin", "/sbin", "/lib"].iter().any(|it| path.starts_with(it))
-                    && !path.starts_with("/usr/local")
-            };
-            let is_roots = |path: &Path| {
-                path.metadata()
-                    .is_ok_and(|it| it.is_file() && it.uid() == 0 && it.mode() & 0o102 == 0o100)
-            };
-            let real = program
-                .starts_with('/')
-                .then(|| Path::new(program).canonicalize())
-                .transpose();
-            let real = real.map_err(|error| DeliveryError::Run(program.clone(), error))?;
-            real.filter(|it| !is_packaged(it) && is_roots(it))
-                .map(drop)
-                .ok_or_else(|| DeliveryError::Program(program.clone()))
-        }
+        Target::Command { program } => resolve(program).map(drop),
     }
+}
+
+/// The path without links, which somebody could change after this check.
+fn resolve(program: &str) -> Result<String, DeliveryError> {
+    // Among the distribution's programs are some that execute their arguments or their input.
+    let is_packaged = |path: &Path| {
+        ["/usr", "/bin", "/sbin", "/lib"].iter().any(|it| path.starts_with(it)) && !path.starts_with("/usr/local")
+    };
+    let is_roots = |path: &Path| path.symlink_metadata().is_ok_and(|it| it.uid() == 0);
+    let is_program = |path: &Path| {
+        path.metadata()
+            .is_ok_and(|it| it.is_file() && it.mode() & 0o102 == 0o100)
+    };
+    let real = program
+        .starts_with('/')
+        .then(|| Path::new(program).canonicalize())
+        .transpose();
+    let real = real.map_err(|error| DeliveryError::Run(program.to_owned(), error))?;
+    let real = real.filter(|it| !is_packaged(it) && is_program(it) && it.ancestors().all(is_roots));
+    real.and_then(|it| it.to_str().map(str::to_owned))
+        .ok_or_else(|| DeliveryError::Program(program.to_owned()))
 }
 
 /// Where it goes, without its secrets.
@@ -162,7 +165,12 @@ impl Letter {
                 run(SENDMAIL, &arguments, &mail).await
             }
             Target::Command { program } => {
-                run(&program, &[&self.subject, &self.body], &format!("{}\n", self.json)).await
+                run(
+                    &resolve(&program)?,
+                    &[&self.subject, &self.body],
+                    &format!("{}\n", self.json),
+                )
+                .await
             }
             Target::Webhook { url, format, headers } => {
                 let posted = tokio::task::spawn_blocking(move || post(self.request(&url, format, &headers)?)).await;

@@ -195,6 +195,25 @@ async fn patience_ends_with_a_stopped_server() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_migration_ends_well_when_another_overtakes_it() {
+    let Some(postgres) = started().await else { return };
+    let indexes = || postgres.psql("SELECT indexdef FROM pg_indexes WHERE schemaname = 'public' ORDER BY 1").unwrap();
+    let before = indexes();
+    postgres.psql("DELETE FROM quorate_schema").unwrap();
+    assert!(migrate(&postgres.url(), TIMEOUT).await.is_err(), "nobody is ahead");
+    let overtake = format!(
+        "DELETE FROM quorate_schema;
+         CREATE FUNCTION overtake() RETURNS trigger LANGUAGE plpgsql AS
+            'BEGIN INSERT INTO quorate_schema SELECT generate_series(2, {SCHEMA_VERSION}); RETURN NULL; END';
+         CREATE TRIGGER overtake AFTER INSERT ON quorate_schema FOR EACH ROW WHEN (NEW.version = 1) EXECUTE FUNCTION overtake()"
+    );
+    postgres.psql(&overtake).unwrap();
+    assert_eq!(migrate(&postgres.url(), TIMEOUT).await.unwrap().from, 0);
+    assert_eq!(indexes(), before);
+    postgres.psql("SELECT nic FROM nic_rx").unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_an_operator_must_do_is_said() {
     let Some(postgres) = Postgres::start_or_skip(Options::default()) else {
         return;

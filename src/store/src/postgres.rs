@@ -213,7 +213,12 @@ impl Postgres {
                 continue;
             }
             for statement in step.postgres {
-                create(&connection, CHANGE, statement).await?;
+                // Another migration may be far ahead, and then an old statement no longer fits the tables.
+                if let Err(error) = create(&connection, CHANGE, statement).await
+                    && schema_version(&connection, Instant::now() + time_limit).await? < version.cast_unsigned()
+                {
+                    return Err(error);
+                }
             }
             connection
                 .run(Instant::now() + CHANGE, VERSION_ADD, &[&version])

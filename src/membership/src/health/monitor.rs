@@ -26,6 +26,9 @@ const RECOVERS_FOR: u64 = 10 * SECOND;
 const HEARD_WITHIN: u64 = SECOND;
 /// A verdict on slowness can be so old, so a leader keeps its role for as long, unless it stalls.
 const LEADS_FOR: u64 = 2 * SECOND;
+/// An etcd that has lately been slow gets ten times its slowest answer more, so overloaded hosts call no elections.
+const RAFT_TIMEOUT: u64 = 300 * MS;
+const RAFT_SLOWEST_MAX: u64 = 160 * MS;
 const EXCUSES_US: u32 = 100_000;
 /// What the node has said counts for so long.
 const NODE_COUNTS: u64 = 3 * SECOND;
@@ -52,6 +55,8 @@ pub struct Monitor {
     spells: BTreeMap<HostId, (Option<u64>, u64)>,
     health: Health,
     raft: Option<Raft>,
+    raft_asked_at: u64,
+    raft_slowest: u64,
     /// When a leader has got its role although it was sick.
     led_sick_at: Option<u64>,
     election: Election,
@@ -86,6 +91,8 @@ impl Monitor {
             spells: BTreeMap::new(),
             health: Health::default(),
             raft: None,
+            raft_asked_at: now,
+            raft_slowest: 0,
             led_sick_at: None,
             election: Election::default(),
         }
@@ -136,9 +143,17 @@ impl Monitor {
         self.review_election(now);
     }
 
-    /// This host's etcd has not answered in time. It hangs, unless the disk or the processor explains that.
-    pub fn note_silent_raft(&mut self, now: u64) {
-        if self.disk.read(now).most_us.max(self.lateness.most(now)) < EXCUSES_US {
+    /// The caller asks this host's etcd for its status. Returns the timeout.
+    pub fn ask_raft(&mut self, now: u64) -> u64 {
+        self.raft_asked_at = now;
+        RAFT_TIMEOUT + 10 * self.raft_slowest
+    }
+
+    /// That call has ended. An etcd that is not in time hangs, unless the disk or the processor explains that.
+    pub fn note_raft_answer(&mut self, is_in_time: bool, now: u64) {
+        let took = now.saturating_sub(self.raft_asked_at);
+        self.raft_slowest = took.max(self.raft_slowest * 199 / 200).min(RAFT_SLOWEST_MAX);
+        if !is_in_time && self.disk.read(now).most_us.max(self.lateness.most(now)) < EXCUSES_US {
             self.note_raft(None, now);
         }
     }
@@ -396,5 +411,38 @@ fn has_to_last(ailment: &Ailment, is_busy: bool) -> u64 {
         Ailment::Cut { .. } | Ailment::Lossy { .. } => 200 * MS,
         Ailment::DropsLarge { .. } | Ailment::SlowDisk { .. } => 100 * MS,
         _ => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// How often a leader is given up whose etcd takes these times to answer.
+    fn given_up(answers_ms: &[u64]) -> usize {
+        let (mut monitor, mut now) = (Monitor::new("a", false, MEMBERS_EVERY, 0, 0), 0);
+        let gives_up = |ms: &&u64| {
+            monitor.note_raft(
+                Some(Raft {
+                    id: 1,
+                    leader: 1,
+                    voters: 3,
+                }),
+                now,
+            );
+            let timeout = monitor.ask_raft(now);
+            now += timeout.min(*ms * MS);
+            monitor.note_raft_answer(*ms * MS < timeout, now);
+            monitor.raft.is_none()
+        };
+        answers_ms.iter().filter(gives_up).count()
+    }
+
+    #[test]
+    fn an_overloaded_etcd_keeps_its_role_and_one_that_hangs_does_not() {
+        assert_eq!(given_up(&[30, 500, 5, 1200].repeat(100)), 0);
+        assert_eq!(given_up(&[1, 700].repeat(100)), 1);
+        assert_eq!(given_up(&[100, 1200, 2000]), 1);
+        assert_eq!(given_up(&[&[200][..], &[1; 1000], &[400]].concat()), 1);
     }
 }

@@ -24,9 +24,6 @@ use crate::watch::Watch;
 const ASK_EVERY: Duration = Duration::from_millis(5);
 /// While clients wait for this etcd.
 const CHECK_EVERY: Duration = Duration::from_millis(80);
-/// An etcd that has lately been slow gets ten times its slowest answer more, so overloaded hosts call no elections.
-const ANSWER_WITHIN: Duration = Duration::from_millis(300);
-const SLOWEST_MAX: Duration = Duration::from_millis(160);
 const SENT_WITHIN: Duration = Duration::from_secs(1);
 /// In `raftpb.MessageType`.
 const TIMEOUT_NOW: u64 = 14;
@@ -34,14 +31,10 @@ const TIMEOUT_NOW: u64 = 14;
 pub(super) async fn run(watch: Watch, board: Board, (client, me): (Client, usize), mut tls: Arc<ClientConfig>) {
     Arc::make_mut(&mut tls).alpn_protocols.clear();
     let (mut changes, mut content_at) = (watch.changes(), Instant::now());
-    let mut slowest = Duration::ZERO;
     loop {
-        let asked_at = Instant::now();
-        let asked = timeout(ANSWER_WITHIN + 10 * slowest, client.status_at(me)).await;
-        slowest = asked_at.elapsed().max(slowest * 199 / 200).min(SLOWEST_MAX);
-        if asked.is_err() {
-            watch.with(Monitor::note_silent_raft);
-        }
+        let limit = Duration::from_micros(watch.with(Monitor::ask_raft));
+        let asked = timeout(limit, client.status_at(me)).await;
+        watch.with(|monitor, now| monitor.note_raft_answer(asked.is_ok(), now));
         if let Ok(Ok(status)) = asked {
             let raft = Raft {
                 id: status.origin.member,

@@ -47,6 +47,7 @@ pub enum Event {
     MemberDown {
         why: Text,
     },
+    RecorderDown,
     Drained,
     ProtectionLost {
         why: Text,
@@ -170,6 +171,7 @@ impl Event {
             Event::HostSick { .. } => ("host-sick", Some("host-sound")),
             Event::NodeDown { .. } => ("node-down", Some("node-back")),
             Event::MemberDown { .. } => ("member-down", Some("member-back")),
+            Event::RecorderDown => ("recorder-down", Some("recorder-back")),
             Event::Drained => ("drained", Some("undrained")),
             Event::DiskFull { .. } => ("disk-full", Some("disk-free")),
             Event::Damage { .. } => ("damage", Some("damage-mended")),
@@ -209,7 +211,9 @@ impl Event {
                 cause: Cause::Handover | Cause::Sick,
                 ..
             } => return None,
-            Event::Failover { .. } | Event::HostSick { .. } | Event::Drained => (Concern::Hosts, Severity::Notice),
+            Event::Failover { .. } | Event::HostSick { .. } | Event::RecorderDown | Event::Drained => {
+                (Concern::Hosts, Severity::Notice)
+            }
             Event::HostLost
             | Event::NodeDown { .. }
             | Event::MemberDown { .. }
@@ -254,7 +258,11 @@ impl Event {
     pub(crate) fn can_pass(&self) -> bool {
         matches!(
             self,
-            Event::HostSick { .. } | Event::NodeDown { .. } | Event::MemberDown { .. } | Event::ProtectionLost { .. }
+            Event::HostSick { .. }
+                | Event::NodeDown { .. }
+                | Event::MemberDown { .. }
+                | Event::RecorderDown
+                | Event::ProtectionLost { .. }
         )
     }
 }

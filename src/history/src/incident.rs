@@ -9,9 +9,13 @@ use crate::units::{DAY, MINUTE, SECOND};
 
 /// One fault has all its consequences within this time.
 const GATHER: u64 = 15 * SECOND;
+/// A disk that fills up takes longer.
+const DISK_GATHER: u64 = 2 * GATHER;
 /// A condition that [can pass](Event::can_pass) alarms after so long.
 const PASSES: u64 = 15 * SECOND;
 const SICKNESS_PASSES: u64 = 30 * SECOND;
+/// A host that shuts down may end its recorder long before its node.
+const RECORDER_PASSES: u64 = 2 * MINUTE;
 /// Or if it comes so often in this time.
 const RECURS: (usize, u64) = (5, 10 * MINUTE);
 /// An incident is over after so long without an event.
@@ -90,6 +94,7 @@ impl<'a> Alarms<'a> {
         let Key { at_ms, event, .. } = &record.key;
         let least = match event {
             Event::HostSick { .. } => SICKNESS_PASSES,
+            Event::RecorderDown => RECORDER_PASSES,
             _ if event.can_pass() => PASSES,
             _ => 0,
         };
@@ -99,12 +104,42 @@ impl<'a> Alarms<'a> {
         let mut same = earlier
             .take_while(|it| it.key.at_ms + RECURS.1 > *at_ms)
             .filter(|it| it.key.subject() == record.key.subject());
-        self.age(*at_ms) >= GATHER
+        let gather = if matches!(event, Event::DiskFull { .. }) {
+            DISK_GATHER
+        } else {
+            GATHER
+        };
+        self.age(*at_ms) >= gather
             && (record.end().unwrap_or(self.now).abs_diff(*at_ms) >= least || same.nth(RECURS.0 - 2).is_some())
     }
 
-    /// What host `me` would send to the target with this `id`. Incidents that are due together share a message.
+    /// What host `me` would send to the target with this `id`. One fault can cause several incidents, so those that begin or end soon
+    /// after each other share a message.
     pub fn message(&self, id: u64, me: &Text) -> Option<Message> {
+        let mut due = self.due(id, me);
+        let mut message = Message::new(due.values().map(|it| it.0).min()?);
+        let soon = Alarms {
+            records: self.records.clone(),
+            now: self.now + DISK_GATHER,
+        };
+        // What has happened to the hosts is not complete before its time.
+        let joins = |concern, occasion| {
+            occasion == message.occasion && (concern, occasion) != (Concern::Hosts, Occasion::Begun)
+        };
+        for (concern, other) in soon.due(id, me).into_iter().filter(|it| joins(it.0, it.1.0)) {
+            due.entry(concern).or_insert(other);
+        }
+        for (occasion, incident) in due.into_values() {
+            message.add(
+                occasion,
+                &incident,
+                self.flapping(&incident).values().any(|it| *it > CALM),
+            );
+        }
+        Some(message)
+    }
+
+    fn due(&self, id: u64, me: &Text) -> BTreeMap<Concern, (Occasion, Vec<&'a Record>)> {
         let mut incidents = BTreeMap::<Concern, Vec<&Record>>::new();
         for record in &self.records {
             let is_owed = record
@@ -115,22 +150,16 @@ impl<'a> Alarms<'a> {
                 incidents.entry(concern).or_default().push(record);
             }
         }
-        let mut message = None::<Message>;
-        for mut incident in incidents.into_values() {
-            let Some(first) = incident.iter().find(|it| self.is_ripe(it) || it.told.contains_key(&id)) else {
-                continue;
-            };
-            let began = first.key.at_ms;
+        let due = |(concern, mut incident): (Concern, Vec<&'a Record>)| {
+            let began = incident
+                .iter()
+                .find(|it| self.is_ripe(it) || it.told.contains_key(&id))?
+                .key
+                .at_ms;
             incident.retain(|it| it.end().is_none_or(|end| end + CALM >= began));
-            if let Some(occasion) = self.occasion(&incident, id, me) {
-                message.get_or_insert(Message::new(occasion)).add(
-                    occasion,
-                    &incident,
-                    self.flapping(&incident).values().any(|it| *it > CALM),
-                );
-            }
-        }
-        message
+            Some((concern, (self.occasion(&incident, id, me)?, incident)))
+        };
+        incidents.into_iter().filter_map(due).collect()
     }
 
     fn occasion(&self, incident: &[&Record], id: u64, me: &Text) -> Option<Occasion> {

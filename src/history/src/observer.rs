@@ -77,7 +77,11 @@ impl Observer {
             let difference = (key.subject(), is_seen);
             let since = *before.get(&difference).unwrap_or(&mono);
             self.differences.insert(difference, since);
-            let is_part = is_seen && matches!(key.event, Event::NodeDown { .. } | Event::MemberDown { .. });
+            let is_part = is_seen
+                && matches!(
+                    key.event,
+                    Event::NodeDown { .. } | Event::MemberDown { .. } | Event::RecorderDown
+                );
             (mono >= since + if is_part { PARTS_STEADY } else { STEADY } && decides(key))
                 .then(|| real.saturating_sub(mono - since))
         };

@@ -111,6 +111,13 @@ impl Recorder {
         }
         let mut seen = view.conditions.clone();
         seen.extend(overdue_backup(&self.history, &self.settings, now.real).map(|it| (None, it)));
+        // A recorder is reached through its host's member or node.
+        let is_sound = |host: &Text| view.conditions.iter().all(|it| it.0.as_ref() != Some(host));
+        let mute = view
+            .hosts
+            .iter()
+            .filter(|it| !self.sights.contains_key(it) && is_sound(it));
+        seen.extend(mute.map(|it| (Some(it.clone()), Event::RecorderDown)));
         if order.iter().all(|it| it.0 == Sight::Blind) {
             let misses = view
                 .hosts

@@ -11,6 +11,7 @@ impl Event {
             Event::HostSick { .. } => format!("host {host} is sick"),
             Event::NodeDown { .. } => format!("host {host} does not serve"),
             Event::MemberDown { .. } => format!("the store cannot count on {host}"),
+            Event::RecorderDown => format!("the recorder on {host} does not answer"),
             Event::Drained => format!("host {host} is drained"),
             Event::DiskFull { .. } => format!("the disk of host {host} is nearly full"),
             Event::Damage { .. } => format!("host {host} has damaged data"),
@@ -90,6 +91,7 @@ impl Event {
             Event::HostSick { .. } => format!("host {host} is no longer sick"),
             Event::NodeDown { .. } => format!("the node on {host} is no longer down"),
             Event::MemberDown { .. } => format!("the store's member on {host} is no longer down"),
+            Event::RecorderDown => format!("the recorder on {host} is no longer missing"),
             Event::Drained => format!("host {host} is no longer drained"),
             Event::DiskFull { .. } => format!("host {host} no longer lacks space"),
             Event::Damage { .. } => format!("the damage on {host} is gone"),
@@ -122,6 +124,7 @@ impl Event {
             ),
             Event::NodeDown { .. } => (spare(), read("quorate")),
             Event::MemberDown { .. } => (spare(), read("quorate-store")),
+            Event::RecorderDown => (format!("Host {host} cannot tell you of any fault."), read("quorate-recorder")),
             Event::Drained => (
                 spare(),
                 format!("Run `quorate node undrain` on {host} when your work is done."),

@@ -16,6 +16,9 @@ struct Hosts {
     /// A step behind the recorders.
     disks: [(History, Settings); 3],
     is_on: [bool; 3],
+    /// A host whose recorder does not run, and one whose disk is full.
+    stopped: Option<usize>,
+    full: Option<usize>,
     cuts: Vec<[usize; 2]>,
     reaches_target: [bool; 3],
     ahead: [u64; 3],
@@ -29,6 +32,8 @@ impl Hosts {
             recorders: NAMES.map(|name| Recorder::new(name.into(), History::default(), Settings::default())),
             disks: Default::default(),
             is_on: [true; 3],
+            stopped: None,
+            full: None,
             cuts: Vec::new(),
             reaches_target: [true; 3],
             ahead: [0; 3],
@@ -69,6 +74,7 @@ impl Hosts {
                 .first()
                 .map(|_| (None, Event::ProtectionLost { why: "few".into() })),
         );
+        conditions.extend((self.full == Some(at)).then(|| (Some(NAMES[at].into()), Event::DiskFull { free_bytes: 0 })));
         View {
             hosts: NAMES.map(Text::from).into(),
             sight,
@@ -90,7 +96,9 @@ impl Hosts {
     fn step(&mut self, at: usize) {
         let (view, now) = (self.view(at), self.now(at));
         self.disks[at] = (self.recorders[at].history.clone(), self.recorders[at].settings.clone());
-        for other in Vec::from_iter((0..3).filter(|other| *other != at && self.is_linked(at, *other))) {
+        for other in Vec::from_iter(
+            (0..3).filter(|other| *other != at && self.stopped != Some(*other) && self.is_linked(at, *other)),
+        ) {
             let mut gossip = self.recorders[at].greet(now);
             for to in [other, at, other, at] {
                 gossip = self.recorders[to].hear(gossip, now);
@@ -109,7 +117,7 @@ impl Hosts {
         let before = self.inbox.len();
         for _ in 0..seconds {
             self.time += SECOND;
-            Vec::from_iter((0..3).filter(|at| self.is_on[*at]))
+            Vec::from_iter((0..3).filter(|at| self.is_on[*at] && self.stopped != Some(*at)))
                 .into_iter()
                 .for_each(|at| self.step(at));
         }
@@ -235,6 +243,30 @@ fn a_target_that_was_down_gets_what_it_has_missed_from_any_host() {
     }
     hosts.reaches_target[2] = true;
     assert_eq!(hosts.run(60), [Passed]);
+}
+
+#[test]
+fn a_recorder_that_stays_away_is_told_by_the_others() {
+    for at in 0..3 {
+        let mut hosts = Hosts::new();
+        hosts.stopped = Some(at);
+        assert_eq!([hosts.run(120), hosts.run(60)], [vec![], vec![Begun]]);
+        hosts.stopped = None;
+        assert_eq!(hosts.run(60), [Over]);
+        assert_eq!(hosts.kinds(), ["recorder-down", "recorder-back"]);
+    }
+}
+
+#[test]
+fn a_full_disk_shares_its_messages_with_what_it_causes() {
+    let mut hosts = Hosts::new();
+    for (full, cuts, occasion) in [(Some(1), vec![[0, 1]], Begun), (None, vec![], Over)] {
+        hosts.full = full;
+        hosts.run(8);
+        hosts.cuts = cuts;
+        assert_eq!(hosts.run(100), [occasion]);
+        assert!(hosts.last().contains("nearly full") && hosts.last().contains("not protected"));
+    }
 }
 
 #[test]

@@ -81,6 +81,9 @@ fn moves(lab: &Lab, until: Instant) -> f64 {
     let (before, conversation) = (count(), lab.stream());
     std::thread::sleep(until - Instant::now());
     assert_eq!(conversation.finish().broken, None);
+    if count() > before {
+        (0..3).for_each(|host| eprintln!("{}", lab.log(host)));
+    }
     (count() - before) as f64
 }
 

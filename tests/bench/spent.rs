@@ -44,6 +44,15 @@ fn processes(lab: &Lab, host: usize) -> impl Iterator<Item = u32> {
         .flat_map(with_children)
 }
 
+pub fn written_bytes(pid: u32) -> f64 {
+    let io = fs::read_to_string(format!("/proc/{pid}/io")).unwrap();
+    io.lines()
+        .find_map(|line| line.strip_prefix("write_bytes: "))
+        .unwrap()
+        .parse()
+        .unwrap()
+}
+
 impl Spent {
     pub fn by(lab: &Lab) -> Spent {
         Spent::with(lab, &[])
@@ -64,9 +73,7 @@ impl Spent {
             for thread in threads(pid).filter(runs_guest) {
                 spent.executor_s += seconds(thread.strip_prefix("/proc").unwrap().to_str().unwrap());
             }
-            let io = fs::read_to_string(format!("/proc/{pid}/io")).unwrap();
-            let written = io.lines().find_map(|line| line.strip_prefix("write_bytes: ")).unwrap();
-            spent.written_bytes += written.parse::<f64>().unwrap() / hosts.len() as f64;
+            spent.written_bytes += written_bytes(pid) / hosts.len() as f64;
         }
         spent
     }

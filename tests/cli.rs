@@ -100,6 +100,21 @@ fn wrong_usage_is_64_and_help_is_0() {
 }
 
 #[test]
+fn a_key_of_mode_0440_gets_a_warning_unless_systemd_has_handed_it_over() {
+    let folder = site();
+    fs::set_permissions(folder.path().join("cluster.key"), fs::Permissions::from_mode(0o440)).unwrap();
+    for (credentials, warns) in [(folder.path(), false), (Path::new("/nowhere"), true)] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        command
+            .args(["check-config", "-c"])
+            .arg(folder.path().join("node.toml"));
+        let output = command.env("CREDENTIALS_DIRECTORY", credentials).output().unwrap();
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(said.contains("the group can read"), warns, "{said}");
+    }
+}
+
+#[test]
 fn wrong_settings_are_78_with_file_line_key_and_what_to_do() {
     let folder = site();
     let check = |code, words: &[&str]| fails(folder.path(), &["--config", "node.toml", "check-config"], code, words);

@@ -313,7 +313,7 @@ fn a_token_has_a_right_for_each_control() {
     assert_eq!(lab.guest_counter("boots"), boots + 1);
     confirm(&page, "[name=revert]", "#yes");
     page.shows("#events", "the guest is reverted");
-    page.shows("#events", "presses the button \"force off\"");
+    page.shows("#events", "presses a button: force off");
     lab.wait_answering();
     assert_eq!(lab.guest_counter("boots"), boots);
     page.photograph("desk");

@@ -197,7 +197,11 @@ async fn patience_ends_with_a_stopped_server() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_migration_ends_well_when_another_overtakes_it() {
     let Some(postgres) = started().await else { return };
-    let indexes = || postgres.psql("SELECT indexdef FROM pg_indexes WHERE schemaname = 'public' ORDER BY 1").unwrap();
+    let indexes = || {
+        postgres
+            .psql("SELECT indexdef FROM pg_indexes WHERE schemaname = 'public' ORDER BY 1")
+            .unwrap()
+    };
     let before = indexes();
     postgres.psql("DELETE FROM quorate_schema").unwrap();
     assert!(migrate(&postgres.url(), TIMEOUT).await.is_err(), "nobody is ahead");

@@ -38,6 +38,18 @@ impl Machine {
         all.map(info).collect()
     }
 
+    /// The sum of [`SnapshotInfo::reverts`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reverts(&self) -> u64 {
+        self.snapshots
+            .listed
+            .iter()
+            .flat_map(|listed| &listed.all)
+            .map(|it| it.reverts)
+            .sum()
+    }
+
     /// Carries out an input. False: it is not possible.
     pub(crate) fn act_on_snapshot(&mut self, name: &str, action: SnapshotAction) -> bool {
         let mut listed = self.snapshots.listed.clone().unwrap_or_default();

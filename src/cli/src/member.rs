@@ -42,13 +42,10 @@ pub(super) fn witness(file: &Path) -> Result<Option<Witness>, Failure> {
 
 /// The file with these.
 pub(super) fn witness_file(file: &Path) -> Option<PathBuf> {
-    let beside = file.with_file_name(Witness::FILE);
-    match &super::list::of_machines(Witness::FILE)[..] {
-        _ if file.exists() && file != beside => None,
-        _ if beside.exists() => Some(beside),
-        [only] if file.parent() == Some(Path::new(SETTINGS)) => Some(only.clone()),
+    Witness::file_for(file).or_else(|| match &super::list::of_machines(Witness::FILE)[..] {
+        [only] if !file.exists() && file.parent() == Some(Path::new(SETTINGS)) => Some(only.clone()),
         _ => None,
-    }
+    })
 }
 
 /// `file`, for a command that needs the settings of a node.

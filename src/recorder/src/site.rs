@@ -23,8 +23,8 @@ pub struct Site {
 
 impl Site {
     pub fn load(file: &Path) -> Result<Site, ConfigError> {
-        let (file, beside) = (file.to_owned(), file.with_file_name(Witness::FILE));
-        if file == beside || !file.exists() && beside.exists() {
+        let file = file.to_owned();
+        if let Some(beside) = Witness::file_for(&file) {
             let Witness {
                 name: host,
                 machine,

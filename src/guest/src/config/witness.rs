@@ -36,6 +36,13 @@ impl Witness {
     /// What its file is called.
     pub const FILE: &str = "witness.toml";
 
+    /// The witness's file, if `file` is one, or is missing beside one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn file_for(file: &Path) -> Option<PathBuf> {
+        Some(file.with_file_name(Witness::FILE)).filter(|it| it.exists() && (it == file || !file.exists()))
+    }
+
     /// Reads a `witness.toml`.
     ///
     /// # Errors

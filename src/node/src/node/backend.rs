@@ -13,7 +13,7 @@ use quorate_protocol::log::moving::MoveNotice;
 use quorate_protocol::log::{
     Act, ActRef, Button, EncodedDeviceConfig, Index, Log, NodeId, Order, Payload, StateDigest,
 };
-use quorate_protocol::replica::cluster_state::{AuditAction, Ignored};
+use quorate_protocol::replica::cluster_state::Ignored;
 use quorate_protocol::replica::{Activity, Event};
 use quorate_store::Store;
 use quorate_store::heartbeats::Heartbeats;
@@ -366,25 +366,6 @@ impl Admin {
             None => info!("the machine was restarted"),
         }
         self.stopped = stopped;
-    }
-
-    /// An operator did something.
-    pub(super) fn ordered(&self, operator: &str, deed: AuditAction) {
-        match deed {
-            AuditAction::Typed => info!(operator, "an operator types at the console"),
-            AuditAction::Pressed(button) => {
-                info!(operator, %button, "an operator presses a button of the guest's board")
-            }
-            AuditAction::Resized(size) => info!(operator, %size, "an operator changes the guest's size"),
-            AuditAction::Snapshot(verb) => info!(operator, "an operator {verb} a snapshot"),
-            AuditAction::Upgraded => info!(
-                operator,
-                "an operator takes a step of an upgrade, or of a change of settings"
-            ),
-            AuditAction::Readmitted(node) => {
-                info!(operator, node = %self.node_name(node), "an operator readmits a node")
-            }
-        }
     }
 
     /// An input does not count. A node that lies can bring many, so not each is reported; `quorate status` counts them.

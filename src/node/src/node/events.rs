@@ -4,7 +4,7 @@ use quorate_history::{Cause, Event, Record};
 use quorate_host::clock::{mono_ns, wall_ns};
 use quorate_host::recorder::{note, note_record, record};
 use quorate_membership::health::Fitness;
-use quorate_protocol::log::{Entry, Index, Log, NodeId, Term};
+use quorate_protocol::log::{APPENDS_MAX, Entry, Index, Log, NodeId, Term};
 use quorate_protocol::replica::cluster_state::AuditAction;
 use quorate_protocol::replica::{self, Activity, Mono, Readiness, Role};
 
@@ -14,8 +14,6 @@ use super::executor::Report;
 const MS: i64 = 1_000_000;
 /// A shorter standstill is at most the silence of a failover.
 const PAUSE_MS: i64 = 3000;
-/// See rule 4 of ARCHITECTURE.md.
-const IN_FLIGHT_MAX: u64 = 16;
 /// A guest that keeps booting gets so many events, and then one in this time.
 const GUEST_BURST: i64 = 20;
 const GUEST_EVERY_MS: i64 = 60_000;
@@ -29,9 +27,9 @@ pub(super) struct Events {
     /// Author and term of the last entry, the agreed time at its end, and when it came.
     last: Option<(NodeId, Term, i64, i64)>,
     delay: Delay,
-    /// A pause within its term, which counts if that term reaches this entry. A sequencer that has hung learns late of its last entries,
+    /// Pauses within its term. Each counts if that term reaches its entry. A sequencer that has hung learns late of its last entries,
     /// although another one has gone on meanwhile.
-    doubtful: Option<(Index, Record)>,
+    doubtful: Vec<(Index, Record)>,
     /// It has been at the log's end since the last look.
     is_current: bool,
     /// Another process has followed the log until this one began.
@@ -120,14 +118,13 @@ impl<L: Log> Node<L> {
                 .flatten();
             let events = &mut self.events;
             if entry.term != term {
-                (events.delay, events.doubtful) = (Delay::default(), pause.map(|it| (entry.index, it)));
-            } else if let Some(pause) = pause {
-                events.doubtful = Some((Index(entry.index.0 + IN_FLIGHT_MAX), pause));
+                (events.delay, events.doubtful) = Default::default();
             }
+            let certain_at = Index(entry.index.0 + if entry.term == term { APPENDS_MAX.into() } else { 0 });
+            events.doubtful.extend(pause.map(|it| (certain_at, it)));
             events
                 .doubtful
-                .take_if(|it| it.0 <= entry.index)
-                .into_iter()
+                .extract_if(.., |it| it.0 <= entry.index)
                 .for_each(|it| note_record(it.1));
         }
         if self.events.is_current || self.events.authored.is_some_and(|it| it.1 == entry.index) {
@@ -212,19 +209,20 @@ impl<L: Log> Node<L> {
 
     /// An operator did something.
     pub(super) fn note_order(&self, operator: &str, deed: AuditAction) {
-        self.admin.ordered(operator, deed);
         let action = match deed {
-            _ if !matches!(self.replica.role(), Role::Sequencer(_)) => return,
             AuditAction::Typed => "types at the console".to_owned(),
-            AuditAction::Pressed(button) => format!("presses the button \"{button}\""),
+            AuditAction::Pressed(button) => format!("presses a button: {button}"),
             AuditAction::Resized(size) => format!("changes the guest's size: {size}"),
             AuditAction::Snapshot(verb) => format!("{verb} a snapshot"),
             AuditAction::Upgraded => "takes a step of an upgrade, or of a change of settings".to_owned(),
             AuditAction::Readmitted(node) => format!("readmits node {}", self.admin.node_name(node)),
         };
-        note(Event::SignedCommand {
-            operator: operator.into(),
-            action: action.into(),
-        });
+        tracing::info!(operator, "an operator {action}");
+        if matches!(self.replica.role(), Role::Sequencer(_)) {
+            note(Event::SignedCommand {
+                operator: operator.into(),
+                action: action.into(),
+            });
+        }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
 
-use quorate_protocol::log::{AgreedTime, Entry, Index, LogError, Payload, Term};
+use quorate_protocol::log::{AgreedTime, Entry, Index, LogError, Term};
 use quorate_protocol::replica::LogRequest;
 
 use crate::admin::{DiskStatus, MemoryStatus};
@@ -43,8 +43,6 @@ pub(super) struct Statistics {
     pub append_ns: Samples,
     /// How many there were, and how long they took together.
     pub appends: (u64, u64),
-    /// Bytes of the frames that were committed, of all nodes.
-    pub frame_bytes: u64,
     /// Statements sent to the store.
     pub statements: u64,
     /// Requests the store could not answer.
@@ -132,11 +130,6 @@ impl Statistics {
         self.committed_time = entry.grant.until;
         self.inputs += entry.inputs.len() as u64;
         self.log_bytes += entry.input_bytes();
-        for input in &entry.inputs {
-            if let Payload::Frame { bytes, .. } = &input.payload {
-                self.frame_bytes += bytes.len() as u64;
-            }
-        }
     }
 
     pub(super) fn applied(&mut self, report: &Report) {

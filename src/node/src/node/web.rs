@@ -70,7 +70,7 @@ pub(super) fn look<L: Log>(node: &mut Node<L>) {
         let totals = Totals {
             appends: node.statistics.appends.0,
             append_ns: node.statistics.appends.1,
-            bytes_in: node.statistics.frame_bytes,
+            bytes_in: node.executor.meter.get().usage.received_bytes,
             bytes_out: node.sent.bytes.load(Ordering::Relaxed),
         };
         node.history.look(clock::wall_ns() / 1_000_000_000, totals);

@@ -32,7 +32,7 @@ impl Counts {
         Counts {
             time_us: machine.time().0 / 1000,
             resets: machine.counters().resets,
-            reverts: machine.snapshots().iter().map(|it| it.reverts).sum(),
+            reverts: machine.reverts(),
             disks: [0, 1].map(|at| machine.disks().map(|disk| disk.traffic()[at]).sum()),
         }
     }

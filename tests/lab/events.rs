@@ -122,12 +122,13 @@ fn planned_work_sends_nothing_and_a_new_installation_runs_the_machines() {
             lab.on(host, &format!("{timer} touch /run/reboot-required"));
             // Its turn comes while the host before it is still away.
             lab.on(host, "systemctl start --no-block quorate-reboot");
+            // A command on a host that shuts down would hold its container up.
+            let other = if host == "c" { "a" } else { "c" };
             before.inspect(|before| {
                 lab.wait("a boot", |lab| {
-                    recorded(lab, before, &format!("host-boot {before}")) == 1
+                    recorded(lab, other, &format!("host-boot {before}")) == 1
                 })
             });
-            let other = if host == "c" { "a" } else { "c" };
             lab.wait("a shutdown", |lab| {
                 recorded(lab, other, &format!("service-stop {host}")) > 0
             });

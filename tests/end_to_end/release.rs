@@ -126,13 +126,26 @@ fn three_hosts_of_the_latest_release_are_upgraded_and_rolled_back_under_a_connec
         guest_extra: "",
         ..Setup::default_installation()
     };
-    let Some((mut lab, _versions)) = start_release(release, setup) else {
+    let Some((mut lab, versions)) = start_release(release, setup) else {
         return;
     };
     let conversation = Conversation::start(lab.guest(7), 256, Pace::Every(Duration::from_millis(20))).unwrap();
     upgrade_and_restart_hosts(&mut lab, |lab| lab.goes_on(&conversation));
     upgrade(&lab, LATEST.version);
     lab.goes_on(&conversation);
+
+    // On a host that lacks the release, this program runs beside it.
+    fs::remove_dir_all(versions.path().join(LATEST.version)).unwrap();
+    lab.power_off(2);
+    lab.power_on(2);
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    assert!(lab.cluster.status(2).unwrap().version.starts_with(NEW));
+    lab.wait("the release to read its measurements", || {
+        let status: serde_json::Value = serde_json::from_str(&lab.prints(0, &["status", "--json"])).unwrap();
+        status["hosts"].as_array().is_some_and(|it| it.len() == 3)
+    });
+    lab.goes_on(&conversation);
+    (0..3).for_each(|host| assert!(!lab.log(host).contains("protocol error"), "{}", lab.log(host)));
     let transcript = conversation.finish();
     assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
     lab.assert_digests_equal();

@@ -3,13 +3,21 @@
 use quorate_host::writes::Rate;
 pub use quorate_membership::health::Part;
 use quorate_membership::health::{Fitness, HostHealth};
+use quorate_protocol::log::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// What a node tells the others over its links.
+/// What a node tells the others over its links. Nodes of release 0.3.0 read it, so its fields must stay.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Load {
-    /// For hosts between which no UDP passes.
-    pub host: Option<HostCondition>,
+    pub waits_percent: u8,
+    pub runs_percent: u8,
+    pub disk_ms: u32,
+    pub free_disk_bytes: Option<u64>,
+    /// It has entries that it should have executed by now.
+    pub lags: bool,
+    pub store_ms: u32,
+    /// The round trip to each other node.
+    pub links_ms: Vec<(NodeId, u32)>,
     /// For each snapshot, its time according to the log and its real time, in nanoseconds.
     pub snapshots: Vec<(u64, u64)>,
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use super::ailment::Ailment;
 use super::disk::NOTICEABLE_US;
 use super::vitals::{HostId, Link, Losses, NodeVitals, Vitals};
+use super::{Fitness, HostHealth};
 
 /// What is clearly worse is so many times worse.
 const FACTOR: u32 = 4;
@@ -189,6 +190,21 @@ impl<'a> Judge<'a> {
             (ms >= STORE_MS[self.apart()]).then_some(Ailment::SlowStore { ms }),
             node.rival.map(|mac| Ailment::Rival { mac }),
         ]
+    }
+}
+
+/// The ailments of a host that cannot be compared with others.
+#[must_use]
+pub fn judge_alone(name: &str, vitals: Vitals) -> HostHealth {
+    let judge = Judge {
+        heard: [(vitals.host, (name, &vitals))].into(),
+        hosts: 1,
+    };
+    HostHealth {
+        host: name.to_owned(),
+        fitness: Fitness::Unmeasured,
+        ailments: judge.symptoms(&vitals).into_iter().map(|it| it.0).collect(),
+        vitals: Some(vitals),
     }
 }
 

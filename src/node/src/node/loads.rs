@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use quorate_guest::config::Config;
 use quorate_host::clock;
-use quorate_membership::health::{NodeVitals, host_id};
+use quorate_membership::health::{NodeVitals, Vitals, host_id, judge_alone};
 use quorate_protocol::log::{Log, NodeId};
 use quorate_protocol::replica::{Readiness, Role};
 
@@ -84,12 +84,26 @@ impl<L: Log> Node<L> {
     /// What the status says of the hosts under the key of release 0.3.0.
     pub(super) fn conditions(&self) -> Vec<HostCondition> {
         let mut hosts = Vec::from_iter(self.hosts.health.iter().filter_map(HostCondition::of));
-        for told in self.all_loads().into_iter().filter_map(|(_, load)| load.host.clone()) {
-            if hosts.iter().all(|it| it.node != told.node) {
-                hosts.push(told);
+        // A host of release 0.3.0 has no monitor, and UDP may not pass.
+        for (node, load) in self.all_loads() {
+            let (name, mut vitals) = (self.admin.node_name(node), Vitals::default());
+            (vitals.disk.least_us, vitals.disk.free_bytes) = (load.disk_ms.saturating_mul(1000), load.free_disk_bytes);
+            vitals.node = Some(self.node_vitals(&load));
+            if hosts.iter().all(|it| it.node != name) {
+                hosts.extend(HostCondition::of(&judge_alone(&name, vitals)));
             }
         }
         hosts
+    }
+
+    fn node_vitals(&self, load: &Load) -> NodeVitals {
+        NodeVitals {
+            is_apart: self.admin.config().shared.0.contains_key("apart"),
+            waits_percent: load.waits_percent,
+            is_saturated: load.lags && load.runs_percent >= RUNS_PERCENT,
+            commit_ms: load.store_ms,
+            ..NodeVitals::default()
+        }
     }
 
     pub(super) fn vitals(&self) -> NodeVitals {
@@ -101,10 +115,6 @@ impl<L: Log> Node<L> {
         NodeVitals {
             unready: (readiness != Readiness::Ready).then(|| NodeState::from(readiness).to_string()),
             is_busy: self.guest_input_at.elapsed() < super::QUIET_AFTER,
-            is_apart: self.admin.config().shared.0.contains_key("apart"),
-            waits_percent: gauges.waits_percent,
-            is_saturated: readiness == Readiness::CatchingUp && gauges.runs_percent >= RUNS_PERCENT,
-            commit_ms: self.loads.store.ms(),
             lost_probes: findings
                 .lost
                 .iter()
@@ -112,6 +122,7 @@ impl<L: Log> Node<L> {
                 .collect(),
             rival: findings.rival,
             writes: gauges.writes,
+            ..self.node_vitals(&self.own_load())
         }
     }
 
@@ -132,8 +143,24 @@ impl<L: Log> Node<L> {
     }
 
     fn own_load(&self) -> Load {
+        let (gauges, vitals) = (
+            self.loads.gauges.read(),
+            self.own_health().and_then(|it| it.vitals.as_ref()),
+        );
+        let link = |node| {
+            Some((
+                node,
+                vitals?.links.get(&host_id(&self.admin.node_name(node)))?.round_trip_us / 1000,
+            ))
+        };
         Load {
-            host: self.own_health().and_then(HostCondition::of),
+            waits_percent: gauges.waits_percent,
+            runs_percent: gauges.runs_percent,
+            disk_ms: vitals.map_or(0, |it| it.disk.least_us / 1000),
+            free_disk_bytes: vitals.and_then(|it| it.disk.free_bytes),
+            lags: self.replica.readiness() == Readiness::CatchingUp,
+            store_ms: self.loads.store.ms(),
+            links_ms: self.nodes().filter_map(link).collect(),
             snapshots: self.loads.snapshot_times.pairs(),
         }
     }

@@ -96,7 +96,7 @@ pub(super) fn run(file: &Path, arguments: &MemberArgs) -> Result<(), Failure> {
         Directory::of(&settings.state_dir, &settings.machine),
         witness_file(file).unwrap_or(file.to_owned()),
     );
-    let _recorder = crate::recorder::attach(Service::Member, events, Some(&file))?;
+    let _recorder = crate::recorder::attach(Some(Service::Member), events, Some(&file))?;
     runtime()?.block_on(async {
         let asked = |kind| signal(kind).map_err(|error| Failure::io(&error, format!("watch for signals: {error}"), ""));
         let (mut terminate, mut interrupt) = (asked(SignalKind::terminate())?, asked(SignalKind::interrupt())?);

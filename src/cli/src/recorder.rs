@@ -59,9 +59,9 @@ pub(crate) fn run(file: &Path) -> Result<(), Failure> {
     })
 }
 
-/// Lets a `service` note events while the result lives. With the settings' `file` it also runs the recorder, unless a unit does.
+/// Notes the start of a `service`, and further events while the result lives. With the settings' `file` it also runs the recorder, unless a unit does.
 pub(crate) fn attach(
-    service: Service,
+    service: Option<Service>,
     directory: Directory,
     file: Option<&Path>,
 ) -> Result<impl Sized + use<>, Failure> {
@@ -81,7 +81,9 @@ pub(crate) fn attach(
         .filter(|_| !is_apart)
         .map(|file| quorate_recorder::run_on_thread(file.to_owned()));
     let notes = Notes::start(directory).map_err(failed)?;
-    note(Event::ServiceStart { service });
+    service
+        .into_iter()
+        .for_each(|service| note(Event::ServiceStart { service }));
     Ok((notes, recorder.transpose().map_err(failed)?))
 }
 

@@ -56,7 +56,11 @@ pub(super) fn run(file: &Path, arguments: &RunArgs) -> Result<(), Failure> {
     }
     let records = !arguments.successor && !matches!(config.cluster.store, Store::Etcd(_));
     let events = Directory::of(&config.state_dir, &config.cluster.machine);
-    let _recorder = crate::recorder::attach(Service::Node, events, records.then_some(file))?;
+    let _recorder = crate::recorder::attach(
+        (!arguments.successor).then_some(Service::Node),
+        events,
+        records.then_some(file),
+    )?;
     // One thread: what happens in a node happens in an order, and a wake-up on another core costs more than it brings.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::io(&error, format!("start the runtime: {error}"), ""))?;

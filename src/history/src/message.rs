@@ -169,6 +169,16 @@ impl Message {
             .filter(|it| !is_down || it.key.event.severity() == Severity::Critical)
             .map(|it| it.key.event.advice(&it.key.name(), machine));
         let (mut meanings, mut remedies): (Vec<String>, Vec<String>) = advice.unzip();
+        let eased = lines
+            .iter()
+            .map(|it| &it.0)
+            .filter(|it| it.is_end && it.key.event.severity() == Severity::Critical);
+        if let Some(line) = eased
+            .max_by_key(|it| &it.key.event)
+            .filter(|_| self.occasion == Occasion::Eased)
+        {
+            meanings.insert(0, format!("The worst is over: {}.", line.text()));
+        }
         if self.flaps && !is_down {
             meanings.push(
                 "One of these faults comes and goes. Its short repetitions are summed up until it stays away.".into(),

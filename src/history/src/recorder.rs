@@ -235,7 +235,11 @@ impl Recorder {
         let (before, mut outgoing) = (std::mem::take(&mut self.turns), Vec::new());
         for (name, id, target) in self.settings.targets() {
             let mut turn = before.get(&id).copied();
-            let is_soon = |it: &Message| it.occasion == Occasion::Reminder && self.reminded.contains_key(&id);
+            let is_soon = |it: &Message| match it.occasion {
+                Occasion::Reminder => self.reminded.contains_key(&id),
+                Occasion::Over | Occasion::Eased => !self.observer.is_settled(now.mono), // the fault may just be back
+                _ => false,
+            };
             match alarms
                 .message(id, &self.me)
                 .filter(|it| now.mono >= self.listens_until && !is_soon(it))

@@ -130,7 +130,7 @@ impl Event {
                 format!("Run `quorate node undrain` on {host} when your work is done."),
             ),
             Event::DiskFull { .. } => (
-                format!("Host {host} drops out when its disk is full."),
+                format!("Without free space, the machine cannot count on {host}."),
                 format!("Free some space in the state_dir of {host}."),
             ),
             Event::Damage { .. } => ("Only other hosts or backups have that data.".into(), disk()),

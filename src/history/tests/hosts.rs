@@ -270,6 +270,19 @@ fn a_full_disk_shares_its_messages_with_what_it_causes() {
 }
 
 #[test]
+fn no_host_says_that_a_fault_is_over_while_it_sees_it_again() {
+    for back_s in 10..20 {
+        let mut hosts = Hosts::new();
+        for (is_on, seconds) in [(false, 30), (true, back_s)] {
+            hosts.power(2, is_on);
+            hosts.run(seconds);
+        }
+        hosts.power(2, false);
+        assert!(!hosts.run(60).contains(&Over), "{back_s}");
+    }
+}
+
+#[test]
 fn flapping_is_summed_up() {
     for (off_s, on_s) in [(6, 6), (6, 40), (30, 100)] {
         let mut hosts = Hosts::new();

@@ -13,7 +13,7 @@ use crate::etcd::status::{WholeMember, ask_all};
 use crate::etcd::url::Url;
 use crate::etcd::{health, service};
 use crate::rpc::channel::{Channel, framed_parts};
-use crate::rpc::{Refusal, encode};
+use crate::rpc::{OTHER_VERSION, Refusal, encode, is_too_old};
 
 /// All hosts of a machine.
 pub struct Hosts {
@@ -62,6 +62,9 @@ impl Hosts {
             .map_err(LogError::Unavailable)?;
         match postcard::take_from_bytes::<Result<(), Refusal>>(&answer) {
             Ok((Ok(()), rest)) => Ok(answer.slice_ref(rest)),
+            Ok((answer, _)) if is_too_old(&answer) => Err(LogError::Unavailable(format!(
+                "{OTHER_VERSION}; after an upgrade, restart quorate-store@.service there"
+            ))),
             Ok((Err(refusal), _)) => Err(LogError::Unavailable(refusal.to_string())),
             Err(error) => Err(LogError::Unavailable(error.to_string())),
         }

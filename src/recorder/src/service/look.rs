@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use quorate_history::{Event, Line, MINUTE, Severity};
+use quorate_history::{Event, Line, MINUTE, Severity, Sight};
 use quorate_host::space::Space;
 use quorate_protocol::log::LogError;
 use quorate_store::notes::Notes;
@@ -53,7 +53,11 @@ async fn look_at_hosts(shared: &Rc<Shared>, local: watch::Receiver<Vec<Event>>) 
             shared.graphs.borrow_mut().add(pair.into(), shared.now().real);
         }
         let own = neighbours::own(&site, survey.tolerance.as_ref());
-        shared.verdict.replace(own.summary.clone());
+        let mut view = survey.view(&site, &hosts.names);
+        shared.verdict.replace(match view.sight {
+            Sight::Blind => "it reaches no majority, so it cannot tell whether the guest runs".into(),
+            _ => own.summary.clone(),
+        });
         if told
             .as_ref()
             .is_none_or(|(old, at): &(_, Instant)| *old != own || at.elapsed() >= neighbours::TELL_EVERY)
@@ -61,7 +65,6 @@ async fn look_at_hosts(shared: &Rc<Shared>, local: watch::Receiver<Vec<Event>>) 
             neighbours::tell(&own);
             told = Some((own, Instant::now()));
         }
-        let mut view = survey.view(&site, &hosts.names);
         view.conditions.extend(
             local
                 .borrow()

@@ -136,7 +136,7 @@ fn of_node(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<Vec<Fi
     let standing = recovery::standing(config, arguments.time_limit);
     let needs_recovery = standing.as_ref().is_some_and(|it| it.verdict == Verdict::Wrong);
     findings.extend(standing);
-    findings.extend(super::moving::unfinished(file));
+    findings.extend(crate::in_force::unfinished_move(file));
     findings.extend(edits::unapplied(config));
     findings.extend(network::interfaces(config));
     if !paths::is_cut_off(config, paths) {

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use quorate_guest::config::{Config, Witness};
-use quorate_store::etcd::standing::has_moved;
-use quorate_store::etcd::status::{self, WholeMember};
+use quorate_store::etcd::status;
 use quorate_store::{Etcd, Missing};
 
 use crate::install::clear_host;
@@ -12,6 +11,7 @@ use crate::waiting::runtime;
 use crate::{Exit, Failure};
 
 pub(crate) const REMOVED: &str = "was removed from the cluster";
+const ELSEWHERE: &str = "runs on another host now";
 
 /// What has become of this host's node, if the store knows more than the host's own settings.
 pub(crate) fn fate(config: &Config, time_limit: Duration) -> Option<&'static str> {
@@ -20,7 +20,7 @@ pub(crate) fn fate(config: &Config, time_limit: Duration) -> Option<&'static str
     runtime().ok()?.block_on(async {
         let store = Etcd::open(&url, machine, time_limit, Missing::Refuse).await.ok()?;
         if store.has_moved(&config.node).await.ok()? {
-            return Some("runs on another host now");
+            return Some(ELSEWHERE);
         }
         let is_removed = store.has_removed(&(own.name, own.address), &known).await;
         is_removed.ok()?.then_some(REMOVED)
@@ -39,13 +39,18 @@ pub(crate) fn refuse_if_gone(config: &Config, time_limit: Duration) -> Result<()
     })
 }
 
-/// Whether another host has the place of this `witness`.
-pub(crate) fn is_replaced(witness: &Witness) -> Result<bool, Failure> {
-    let members = runtime()?.block_on(status::whole_members(&witness.store.to_string(), &witness.machine))?;
-    Ok(is_elsewhere(witness, &members))
-}
-
-/// The same for a caller that has asked the `members` already.
-pub(crate) fn is_elsewhere(witness: &Witness, members: &[WholeMember]) -> bool {
-    members.iter().any(|it| it.member == witness.name && has_moved(it))
+/// What has become of this `witness`, if the store goes on without it.
+pub(crate) fn of_witness(witness: &Witness) -> Result<Option<&'static str>, Failure> {
+    let (url, machine) = (&witness.store, &witness.machine);
+    let roster = runtime()?.block_on(status::roster(url, machine))?.unwrap_or_default();
+    let is_out = url
+        .position(&witness.name)
+        .is_some_and(|at| roster.evicts(url.members[at].address));
+    Ok(is_out.then(|| {
+        if roster.members.iter().any(|it| it.0 == witness.name) {
+            ELSEWHERE
+        } else {
+            REMOVED
+        }
+    }))
 }

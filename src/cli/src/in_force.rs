@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use quorate_guest::config::{Config, SharedSettings};
+use quorate_guest::config::{Config, Moves, SharedSettings};
 use quorate_node::admin::Client;
+use quorate_store::{Finding, Verdict};
 
 /// `None`: the node of `written` does not run, or does not follow the log.
 pub(crate) fn running(written: &Config) -> Option<SharedSettings> {
@@ -20,4 +21,17 @@ pub(crate) fn without_edits(file: &Path, written: &Config) -> Config {
         Config::load_with(file, &settings).ok()
     });
     in_force.unwrap_or_else(|| written.clone())
+}
+
+/// What `quorate check` says while the settings in `file` name a store that the node has left.
+pub(crate) fn unfinished_move(file: &Path) -> Option<Finding> {
+    let written = Config::load_as_written(file).ok()?;
+    Moves::of(&written).in_force(&written.cluster.store).ok()??;
+    let found = "the machine has moved, but the settings still name its former store";
+    Some(Finding::new(
+        "store",
+        found,
+        Verdict::Look,
+        "run `quorate db move --finish` on this host",
+    ))
 }

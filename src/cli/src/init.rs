@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead, Read};
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use clap::Args;
@@ -17,9 +16,11 @@ use nix::sys::socket::SockaddrStorage;
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 use quorate_guest::config::{Cluster, Config, ConfigError, Store, spelling};
 use quorate_guest::files::images::GuestFiles;
+use quorate_membership::Host;
 use quorate_node::node::log_id;
 use quorate_protocol::log::Operator;
 use quorate_protocol::log::signing::{NodeKey, PublicKey};
+use quorate_recorder::site::Site;
 use quorate_store as store;
 use quorate_store::Missing;
 use quorate_store::etcd::url::Member;
@@ -30,7 +31,9 @@ use toml::Table;
 use super::verdict::{Past, judge};
 use super::{Exit, Failure};
 use crate::install::{self, InstallError, Invitation, InvitationError, MachineSpec, NewNode, Prepared, Secret, files};
+use crate::neighbours;
 use crate::output::{print, progress};
+use crate::services::{self, MEMBER, NODE, RECORDER, start_services};
 use crate::waiting::{runtime, seconds};
 
 /// An invitation has some kilobytes.
@@ -42,9 +45,10 @@ pub(super) struct InitArgs {
     /// The machine's name: 1 to 32 characters of a-z, 0-9 and -
     #[arg(value_parser = name)]
     name: String,
-    /// A node's name and peer address, as in a=192.0.2.1 or a=host-a.example.org:7100; repeat for each node
-    #[arg(long = "node", value_name = "NAME=ADDRESS", required = true, value_parser = node)]
-    nodes: Vec<(String, SocketAddr)>,
+    /// A node's name and peer address, as in a=192.0.2.1 or a=host-a.example.org:7100; repeat for each node [default port: the first
+    /// free one from 7100 on]
+    #[arg(long = "node", value_name = "NAME=ADDRESS", required = true, value_parser = new_node)]
+    nodes: Vec<NewHost>,
     /// An operator's name and public key, as `quorate key operator` prints them; may be repeated. Only operators can then type at
     /// the console, reset the machine and readmit nodes
     #[arg(long = "operator", value_name = "NAME=KEY", value_parser = operator)]
@@ -54,8 +58,8 @@ pub(super) struct InitArgs {
     #[arg(long, value_name = "URL")]
     store: Option<String>,
     /// A further host that has only a member of the built-in store, so that one of two nodes may fail
-    #[arg(long, value_name = "NAME=ADDRESS", value_parser = node, conflicts_with = "store")]
-    witness: Option<(String, SocketAddr)>,
+    #[arg(long, value_name = "NAME=ADDRESS", value_parser = new_node, conflicts_with = "store")]
+    witness: Option<NewHost>,
     #[command(flatten)]
     network: network::NetworkArgs,
     #[command(flatten)]
@@ -130,7 +134,7 @@ fn is_everywhere(address: IpAddr) -> bool {
 }
 
 /// Whether this host has `address`. With `ip_nonlocal_bind`, as keepalived needs it, any address could be bound.
-fn is_own(address: IpAddr) -> bool {
+pub(crate) fn is_own(address: IpAddr) -> bool {
     let has = |own: SockaddrStorage| match address {
         IpAddr::V4(address) => own.as_sockaddr_in().is_some_and(|it| it.ip() == address),
         IpAddr::V6(address) => own.as_sockaddr_in6().is_some_and(|it| it.ip() == address),
@@ -150,6 +154,41 @@ pub(super) fn node(text: &str) -> Result<(String, SocketAddr), String> {
     Ok((name(node.trim())?, spelling::address(address, spelling::PEER_PORT)?))
 }
 
+/// A host as the user has named it.
+#[derive(Debug, Clone)]
+struct NewHost {
+    host: Host,
+    has_port: bool,
+}
+
+fn new_node(text: &str) -> Result<NewHost, String> {
+    let (host, address) = (node(text)?, text.split_once('=').unwrap_or_default().1.trim());
+    let has_port = address.parse::<SocketAddr>().is_ok() || address.matches(':').count() == 1;
+    Ok(NewHost { host, has_port })
+}
+
+impl InitArgs {
+    /// The nodes and the witness, each with a port.
+    fn hosts(&self) -> (Vec<Host>, Option<Host>) {
+        let open = self.nodes.iter().chain(&self.witness).filter(|it| !it.has_port);
+        let port = neighbours::free_port(&self.name, &Vec::from_iter(open.map(|it| it.host.1.ip())));
+        if port != spelling::PEER_PORT {
+            eprintln!(
+                "the usual ports are taken, so this machine gets {port}, and its store those 100, 200 and 300 above"
+            );
+        }
+        let placed = |it: &NewHost| {
+            let mut host = it.host.clone();
+            host.1.set_port(if it.has_port { host.1.port() } else { port });
+            host
+        };
+        (
+            self.nodes.iter().map(placed).collect(),
+            self.witness.as_ref().map(placed),
+        )
+    }
+}
+
 fn operator(text: &str) -> Result<Operator, String> {
     let (operator, key) = text.split_once('=').ok_or("write NAME=KEY")?;
     let (name, key) = (name(operator.trim())?, key.trim().parse()?);
@@ -157,10 +196,11 @@ fn operator(text: &str) -> Result<Operator, String> {
 }
 
 pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
-    let here = this_node(&arguments.nodes, arguments.this.as_ref())?;
-    let (store, secrets) = store_and_secrets(arguments.store.as_deref(), &arguments.nodes, arguments.witness.as_ref())?;
-    let (nodes, keys) = new_nodes(&arguments.nodes)?;
-    let hosts: Vec<IpAddr> = arguments.nodes.iter().map(|(_, peer)| peer.ip()).collect();
+    let (peers, witness) = arguments.hosts();
+    let here = this_node(&peers, arguments.this.as_ref())?;
+    let (store, secrets) = store_and_secrets(arguments.store.as_deref(), &peers, witness.as_ref())?;
+    let (nodes, keys) = new_nodes(&peers)?;
+    let hosts: Vec<IpAddr> = peers.iter().map(|(_, peer)| peer.ip()).collect();
     let network = arguments.network.spec(&hosts)?;
     let (guest, _unpacked) = arguments.guest.keys(arguments.network.nics())?;
     let spec = MachineSpec {
@@ -184,6 +224,7 @@ pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
         secrets: secrets.iter().chain(keys.get(node)).cloned().collect(),
     };
     let prepared = Prepared::new(&invitation(&here))?;
+    neighbours::check_new(&prepared.node_file())?;
     let store = prepared.config.cluster.store.clone();
     if let Store::Etcd(url) = &store {
         built_in::check_first_host(&prepared.config, url)?;
@@ -194,11 +235,11 @@ pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
         _ => store_files(&prepared, &copied, arguments.start.time_limit)?,
     }
     // First: the lines are needed even if the service does not start.
-    let others = arguments.nodes.iter().filter(|(name, _)| *name != here);
+    let others = peers.iter().filter(|(name, _)| *name != here);
     let mut lines: String = others
         .map(|(name, address)| explain(&invitation(name), address.ip()))
         .collect();
-    if let (Store::Etcd(url), Some((name, address))) = (&store, &arguments.witness) {
+    if let (Store::Etcd(url), Some((name, address))) = (&store, &witness) {
         lines += &explain(&built_in::of_witness(&invitation(name), url), address.ip());
     }
     if !lines.is_empty() {
@@ -321,7 +362,8 @@ pub(super) fn new_key(name: &str) -> Result<(Secret, [u8; 32]), Failure> {
 pub(super) fn join(arguments: &JoinArgs) -> Result<(), Failure> {
     let text = match &arguments.invitation {
         Some(text) => text.clone(),
-        None => read_invitation().map_err(|error| Failure::io(&error, format!("standard input: {error}"), ""))?,
+        None => read_secret_line("the invitation")
+            .map_err(|error| Failure::io(&error, format!("standard input: {error}"), ""))?,
     };
     let invitation: Invitation = text.trim_start_matches('\u{feff}').parse()?;
     if built_in::is_of_witness(&invitation) {
@@ -335,10 +377,13 @@ pub(super) fn join(arguments: &JoinArgs) -> Result<(), Failure> {
         }
         other => other.into(),
     })?;
+    neighbours::check_new(&prepared.node_file())?;
     let hosts = hosts_of(&prepared.config.cluster);
     arguments.check_address(&invitation.node, prepared.config.listen.ip(), &hosts)?;
     if let Store::Etcd(url) = &prepared.config.cluster.store {
-        built_in::check_host(url, &prepared.config.node)?;
+        if !prepared.replaces_witness() {
+            built_in::check_host(url, &prepared.config.node)?;
+        }
         built_in::check_version(url, &prepared.config.node, &invitation.machine)?;
         built_in::check_still_invited(&prepared.config, arguments.start.time_limit)?;
         built_in::fetch_files(&prepared, arguments.start.time_limit)?;
@@ -363,11 +408,11 @@ pub(super) fn join(arguments: &JoinArgs) -> Result<(), Failure> {
 }
 
 /// One line. A terminal does not show it, and lets all of it through: by lines it would keep 4,095 characters.
-fn read_invitation() -> io::Result<String> {
+pub(crate) fn read_secret_line(what: &str) -> io::Result<String> {
     let stdin = io::stdin();
     let before = tcgetattr(&stdin).ok();
     if let Some(before) = &before {
-        eprintln!("paste the invitation, and press Enter:");
+        eprintln!("paste {what}, and press Enter:");
         let mut quiet = before.clone();
         quiet.local_flags.remove(LocalFlags::ICANON | LocalFlags::ECHO);
         tcsetattr(&stdin, SetArg::TCSANOW, &quiet)?;
@@ -388,47 +433,20 @@ fn begin(prepared: Prepared, arguments: &StartArgs) -> Result<(), Failure> {
     // A machine of this name that was here before had another log.
     log_id::forget(&log).map_err(|error| Failure::io(&error, format!("{}: {error}", log.display()), ""))?;
     let has_member = matches!(&prepared.config.cluster.store, Store::Etcd(url) if url.position(&node).is_some());
-    let folder = prepared.finish()?;
-    print(format!("{}: settings of node {node}\n", folder.display()).as_bytes())?;
-    let services = [built_in::SERVICE, ("quorate", "run")];
-    print(start_services(&machine, &services[usize::from(!has_member)..], arguments.no_start)?.as_bytes())
-}
-
-pub(super) fn has_systemd() -> bool {
-    Path::new("/run/systemd/system").is_dir()
-}
-
-pub(super) fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
-    match Command::new("systemctl").args(arguments).status() {
-        Ok(status) if status.success() => Ok(()),
-        _ => Err(Failure::new(
-            Exit::Temporary,
-            format!("`systemctl {}` has failed", arguments.join(" ")),
-            "check that the package is installed, and run that yourself; the settings are complete",
-        )),
+    let (was_witness, folder) = (prepared.replaces_witness(), prepared.finish()?);
+    if was_witness {
+        services::restart(&Site::load(&folder.join("node.toml"))?, &[MEMBER, RECORDER])?;
     }
-}
-
-/// Enables and starts `services` of `machine` where systemd runs. Each has its name, and the command that it runs. Returns what to tell.
-pub(super) fn start_services(machine: &str, services: &[(&str, &str)], no_start: bool) -> Result<String, Failure> {
-    let start = |(service, command): &(&str, &str)| {
-        let unit = format!("{service}@{machine}.service");
-        if no_start || !has_systemd() {
-            let first = if *command == "run" {
-                format!(" after `quorate --machine {machine} tap`")
-            } else {
-                String::new()
-            };
-            return Ok(format!(
-                "start it with `systemctl enable --now {unit}`, or `quorate --machine {machine} {command}`{first}\n"
-            ));
-        }
-        systemctl(&["enable", "--quiet", "--now", "--no-block", &unit])?;
-        Ok(format!(
-            "{unit} is starting; `quorate check --machine {machine}` shows its state\n"
-        ))
-    };
-    services.iter().map(start).collect()
+    print(format!("{}: settings of node {node}\n", folder.display()).as_bytes())?;
+    let services = [MEMBER, NODE];
+    print(
+        start_services(
+            &machine,
+            &services[usize::from(!has_member || was_witness)..],
+            arguments.no_start,
+        )?
+        .as_bytes(),
+    )
 }
 
 /// The node whose address this host has.

@@ -32,6 +32,7 @@ mod member;
 mod meter;
 mod migrate;
 mod moving;
+mod neighbours;
 mod node;
 mod node_files;
 mod notify;
@@ -40,10 +41,12 @@ mod output;
 mod power;
 mod recorder;
 mod recover;
+mod rekey;
 mod removal;
 mod replay;
 mod run;
 mod screen;
+mod services;
 mod snapshot;
 mod sql;
 mod status;
@@ -244,9 +247,13 @@ enum KeyCommand {
     },
     /// Generate an operator's key, unless the file has one, and print the lines for this operator in cluster.toml
     Operator(operator::NewOperatorArgs),
+    /// Print new keys for the cluster and its store; this changes nothing
+    Generate,
+    /// Give this host the keys that `quorate key generate` has printed, and restart its services; it reads them from standard input
+    Change(rekey::ChangeArgs),
 }
 
-fn key(command: KeyCommand) -> Result<(), Failure> {
+fn key(command: KeyCommand, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
     match command {
         KeyCommand::New { file } => new_key(&file),
         KeyCommand::Node { file } => {
@@ -256,6 +263,8 @@ fn key(command: KeyCommand) -> Result<(), Failure> {
             print(format!("key = \"{}\"\n", read_node_key(&file)?.public()).as_bytes())
         }
         KeyCommand::Operator(arguments) => operator::new_operator(&arguments),
+        KeyCommand::Generate => rekey::generate(&Site::load(&member::unless_witness(own?)?)?),
+        KeyCommand::Change(arguments) => rekey::change(&arguments, Site::load(&own?)?),
     }
 }
 
@@ -305,7 +314,7 @@ fn dispatch(cli: Cli, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
     let file = || member::unless_witness(place()?);
     let config = || Config::load(&file()?).map_err(Failure::from);
     let restored = || config().and_then(|it| install::check_restored(&file()?, &it, Exit::Temporary).map(|()| it));
-    let of_service = || Config::load(&file()?).map_err(Failure::of_service);
+    let of_service = || Config::load_as_root(&file()?).map_err(Failure::of_service);
     let named = (cli.config.is_some() || cli.machine.is_some()).then(place);
     let witness = || place().map_or(Ok(None), |file| member::witness(&file));
     match cli.command {
@@ -325,7 +334,7 @@ fn dispatch(cli: Cli, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
         Command::Drill(_) if witness()?.is_some() => Err(drill::on_witness()),
         Command::Drill(arguments) => drill::drill(&arguments, config),
         Command::Uplinks => tap::uplinks(&of_service()?),
-        Command::Lan => tap::lan(config),
+        Command::Lan => tap::lan(|| Ok(Config::load_as_root(&file()?)?)),
         Command::Tap { remove: false } => tap::create(&of_service()?),
         Command::Tap { remove: true } => tap::remove(&of_service()?),
         Command::Demo(arguments) => demo::run(&arguments),
@@ -336,7 +345,7 @@ fn dispatch(cli: Cli, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
             member::report(&witness, arguments.json)
         }
         Command::Status(arguments) => status::status(&arguments, restored),
-        Command::Node(command) => node::node(&command, file),
+        Command::Node(command) => node::node(&command, &own),
         Command::Screen(arguments) => screen::screen(&arguments, config),
         Command::Console(arguments) => console::console(&arguments, config),
         Command::Web(command) => web::web(&command, cli.machine.as_deref(), file),
@@ -355,7 +364,7 @@ fn dispatch(cli: Cli, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
         Command::Db(db::DbCommand::Move(_)) if let Some(witness) = witness()? => Err(moving::on_witness(&witness)),
         Command::Db(command) => db::db(&command, file(), config),
         Command::Sql(arguments) => sql::sql(&arguments, &config()?),
-        Command::Key(command) => key(command),
+        Command::Key(command) => key(command, own),
         Command::Import(arguments) => import::import(&arguments),
         Command::Boot(arguments) => boot::boot(&arguments),
         Command::Strict(arguments) => strict::strict(&arguments, config),
@@ -424,7 +433,7 @@ fn settings(config: Option<&Path>, machine: Option<&str>) -> Result<PathBuf, Fai
     if own.exists() {
         return Ok(own);
     }
-    match list::of_machines("node.toml").as_slice() {
+    match install::of_machines("node.toml").as_slice() {
         [] => Ok(own), // which says what is missing
         [only] => Ok(only.clone()),
         several => {

@@ -11,7 +11,7 @@ use quorate_node::admin::{self, AdminError, NodeState};
 use quorate_store::etcd::standing::standings;
 use serde::Serialize;
 
-use super::install::{SETTINGS, check_restored};
+use super::install::{SETTINGS, all_settings, check_restored};
 use super::{Exit, Failure, power};
 use crate::health::of_sick;
 use crate::output::{print, print_json};
@@ -43,25 +43,6 @@ struct Listed {
     /// What is wrong with the hosts that roles avoid.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     ailments: Vec<String>,
-}
-
-/// The files called `name` of all machines on this host.
-pub(super) fn of_machines(name: &str) -> Vec<PathBuf> {
-    let machines = std::fs::read_dir(SETTINGS).into_iter().flatten().flatten();
-    let finished = machines.filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
-    let mut files: Vec<PathBuf> = finished.map(|entry| entry.path().join(name)).collect();
-    files.retain(|file| file.exists());
-    files.sort_unstable();
-    files
-}
-
-/// Those of all nodes and witnesses on this host.
-pub(super) fn all_settings() -> Vec<PathBuf> {
-    let own = Some(Path::new(SETTINGS).join("node.toml")).filter(|file| file.exists());
-    own.into_iter()
-        .chain(of_machines("node.toml"))
-        .chain(of_machines(Witness::FILE))
-        .collect()
 }
 
 fn describe(file: &Path, listed: &mut Listed) -> Result<(), Failure> {

@@ -21,7 +21,6 @@ use quorate_store::member::{self, MemberError, Settings, archive_file, archive_u
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{Exit, Failure, logging};
-use crate::fate::is_elsewhere;
 use crate::install::{SETTINGS, guest_folder};
 use crate::moving::store_of;
 use crate::output::{print, print_json};
@@ -42,7 +41,7 @@ pub(super) fn witness(file: &Path) -> Result<Option<Witness>, Failure> {
 
 /// The file with these.
 pub(super) fn witness_file(file: &Path) -> Option<PathBuf> {
-    Witness::file_for(file).or_else(|| match &super::list::of_machines(Witness::FILE)[..] {
+    Witness::file_for(file).or_else(|| match &super::install::of_machines(Witness::FILE)[..] {
         [only] if !file.exists() && file.parent() == Some(Path::new(SETTINGS)) => Some(only.clone()),
         _ => None,
     })
@@ -54,7 +53,7 @@ pub(super) fn unless_witness(file: PathBuf) -> Result<PathBuf, Failure> {
         return Ok(file);
     };
     let what = format!("this host is a witness of {}, and has no node", witness.machine);
-    let fix = "run this command on a node's host; `quorate status`, `check`, `list`, `events`, `notify`, `wait`, `leave` and `destroy` work here";
+    let fix = "run this command on a node's host; `quorate status`, `check`, `list`, `events`, `notify`, `wait`, `node readdress`, `key change`, `leave` and `destroy` work here";
     Err(Failure::new(Exit::Config, what, fix))
 }
 
@@ -74,7 +73,7 @@ pub(super) fn run(file: &Path, arguments: &MemberArgs) -> Result<(), Failure> {
             (settings, LogSettings::default())
         }
         None => match Config::load(file).map_err(Failure::of_service)? {
-            config if store_of(&config).is_none() && super::moving::unfinished(file).is_some() => {
+            config if store_of(&config).is_none() && crate::in_force::unfinished_move(file).is_some() => {
                 return print(b"the machine has left the built-in store; run `quorate db move --finish`\n");
             }
             config => {
@@ -144,8 +143,9 @@ fn of_node(config: Config) -> Result<(Settings, LogSettings), Failure> {
 
 fn survey(witness: &Witness) -> Result<(Vec<WholeMember>, Vec<HostHealth>), Failure> {
     let (members, health) = crate::health::beside(witness)?;
-    if is_elsewhere(witness, &members) {
-        let what = format!("the witness {} runs on another host now", witness.name);
+    let works = members.iter().any(|it| it.member == witness.name && it.state.is_up());
+    if !works && let Some(fate) = crate::fate::of_witness(witness)? {
+        let what = format!("the witness {} {fate}", witness.name);
         return Err(Failure::new(
             Exit::Config,
             what,

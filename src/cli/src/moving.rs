@@ -22,11 +22,13 @@ use tokio::time::sleep;
 use super::init::{built_in, node};
 use super::operator::OperatorArgs;
 use super::{Exit, Failure};
+use crate::config::change::{Change, ChangeArgs};
+use crate::config::nodes::add_witness;
 use crate::output::{print, print_json, progress};
 use crate::waiting::{runtime, seconds};
 use target::Target;
 
-pub(super) use finish::{if_interrupted, on_witness, replace_file, store_of, unfinished};
+pub(super) use finish::{if_interrupted, on_witness, store_of};
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
@@ -77,6 +79,7 @@ pub(super) fn run(arguments: &MoveArgs, file: &Path, config: &Config) -> Result<
         return finish::finish(file, arguments.json);
     };
     let target = Target::named(wanted, arguments.witness.as_ref(), file, config)?;
+    let config = &with_witness(arguments, file, config, &target.store)?;
     let moved = runtime()?.block_on(async {
         let (store, entry, nodes) = match target.is(&config.cluster.store) {
             true => (config.cluster.store.clone(), None, Vec::new()),
@@ -90,6 +93,32 @@ pub(super) fn run(arguments: &MoveArgs, file: &Path, config: &Config) -> Result<
         true => print_json(&moved),
         false => print(show(&moved, file, config, arguments).as_bytes()),
     }
+}
+
+/// Gives the settings the witness that the `arguments` name for the `target`, unless its URL is enough.
+fn with_witness(arguments: &MoveArgs, file: &Path, config: &Config, target: &Store) -> Result<Config, Failure> {
+    let quiet = ChangeArgs {
+        json: true,
+        ..ChangeArgs::by(&arguments.operator)
+    };
+    let begin = || Change::begin(&quiet, || Ok(file.to_owned()));
+    match (&config.cluster.store, target, &arguments.witness) {
+        (Store::Etcd(_), _, Some(new)) if config.cluster.witnesses().iter().all(|it| it.host() != *new) => {
+            add_witness(&mut begin()?, new)?
+        }
+        (Store::Etcd(_), ..) => {}
+        (_, Store::Etcd(_), new)
+            if config
+                .shared
+                .witnesses()
+                .is_some_and(|old| old.into_iter().ne(new.clone())) =>
+        {
+            let mut change = begin()?;
+            change.make(change.present.clone().with_witnesses(new.clone()), Path::new(""))?;
+        }
+        _ => {}
+    }
+    Ok(Config::load(file)?)
 }
 
 impl<'a> Present<'a> {
@@ -236,15 +265,11 @@ async fn absent(config: &Config, store: &Store, expected: &[String], time_limit:
 
 fn show(Moved { store, entry, absent }: &Moved, file: &Path, config: &Config, arguments: &MoveArgs) -> String {
     let Some(entry) = entry else {
-        let next = unfinished(file).map_or(String::new(), |it| format!("now {}\n", it.remedy));
-        let is_new =
-            |(name, _): &&(String, SocketAddr)| config.cluster.witnesses().into_iter().all(|it| it.name != *name);
-        let ignored = arguments
-            .witness
-            .as_ref()
-            .filter(is_new)
-            .map_or("", |_| "no witness was added: only a new store gets one\n");
-        return format!("the machine is already in {store}\n{ignored}{next}");
+        let next = crate::in_force::unfinished_move(file).map_or(String::new(), |it| format!("now {}\n", it.remedy));
+        let invite =
+            |(name, _): &(String, SocketAddr)| format!("unless the witness has joined, run `quorate invite {name}`\n");
+        let witness = arguments.witness.as_ref().map(invite).unwrap_or_default();
+        return format!("the machine is already in {store}\n{next}{witness}");
     };
     let mut text = format!("the machine has moved to {store}, after entry {entry}\n");
     if !absent.is_empty() {

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use quorate_guest::config::Config;
+use quorate_membership::change::Wish;
 use quorate_node::admin::{Client, NodeState, Service};
 use quorate_protocol::log::{Act, NodeId};
 
 use super::admin::SocketArgs;
-use super::config::nodes::{self, NewNodeArgs, RemoveArgs};
+use super::config::nodes::{self, AddArgs, NewNodeArgs, RemoveArgs};
+use super::config::readdress::{ReaddressArgs, readdress};
 use super::operator::OperatorArgs;
 use super::status::show_nodes;
 use super::{Exit, Failure};
@@ -28,12 +30,14 @@ pub(super) enum NodeCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Add a node, and print the invitation for its host
-    Add(NewNodeArgs),
-    /// Remove a node for good, whether it runs or not
+    /// Add a node or a witness, or make the witness a node, and print the invitation for its host
+    Add(AddArgs),
+    /// Remove a node or the witness for good, whether it runs or not
     Remove(RemoveArgs),
     /// Give a node's name to another host, and print the invitation for it
     Replace(NewNodeArgs),
+    /// Give hosts new addresses
+    Readdress(ReaddressArgs),
     /// Take this node out of service: withdraw its route, then hand over its work to other nodes
     Drain {
         #[command(flatten)]
@@ -61,12 +65,16 @@ pub(super) enum NodeCommand {
     },
 }
 
-pub(super) fn node(command: &NodeCommand, file: impl Fn() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
+/// `own`: the settings of this host's node or witness.
+pub(super) fn node(command: &NodeCommand, own: &Result<PathBuf, Failure>) -> Result<(), Failure> {
+    let file = || crate::member::unless_witness(own.clone()?);
     let config = || Ok(Config::load(&file()?)?);
     match command {
-        NodeCommand::Add(arguments) => nodes::add(arguments, false, &file),
-        NodeCommand::Replace(arguments) => nodes::add(arguments, true, &file),
-        NodeCommand::Remove(arguments) => nodes::remove(arguments, &file),
+        NodeCommand::Add(AddArgs { new, witness: false }) => nodes::add(new, Wish::Add, file),
+        NodeCommand::Add(AddArgs { new, witness: true }) => nodes::add(new, Wish::AddWitness, file),
+        NodeCommand::Replace(arguments) => nodes::add(arguments, Wish::Replace, file),
+        NodeCommand::Remove(arguments) => nodes::remove(arguments, file),
+        NodeCommand::Readdress(arguments) => readdress(arguments, &own.clone()?),
         NodeCommand::List { socket, json } => {
             let nodes = socket.connect(config)?.status()?.nodes;
             if *json {

@@ -20,7 +20,7 @@ use crate::node_files::as_owner;
 use crate::{Exit, Failure, logging};
 
 /// The commands that change a machine. Their subcommands count, too, but for `list`.
-const RECORDED: [&str; 18] = [
+const RECORDED: [&str; 19] = [
     "config apply",
     "config edit",
     "db migrate",
@@ -30,6 +30,7 @@ const RECORDED: [&str; 18] = [
     "drill",
     "guest",
     "invite",
+    "key change",
     "node",
     "notify add",
     "notify remove",

@@ -13,12 +13,13 @@ use quorate_node::admin;
 use quorate_protocol::log::LogError;
 use quorate_store::etcd::standing::voters;
 use quorate_store::etcd::status;
+use quorate_store::etcd::url::Member;
 use quorate_store::heartbeats::Heartbeats;
 use quorate_store::{self as store, Missing};
 
 use crate::config::change::{Change, ChangeArgs};
 use crate::config::nodes::take_out;
-use crate::fate::{fate, is_replaced};
+use crate::fate::{self, fate};
 use crate::install::files;
 use crate::operator::OperatorArgs;
 use crate::output::{ask, print};
@@ -194,7 +195,8 @@ pub(super) fn leave(arguments: &LeaveArgs, file: &Path) -> Result<(), Failure> {
 fn is_listed(config: &Config) -> Result<bool, Failure> {
     let (cluster, node) = (&config.cluster, &config.node);
     if cluster.node(config.me).removed {
-        return check_member_is_out(config).map(|()| false);
+        return check_member_is_out(&cluster.store, &cluster.machine, &cluster.node(config.me).member())
+            .map(|()| false);
     }
     if cluster.current_nodes().count() == 1 {
         let fix = format!(
@@ -216,23 +218,17 @@ fn is_listed(config: &Config) -> Result<bool, Failure> {
 }
 
 /// The quorum may still need the member of a removed node.
-fn check_member_is_out(config: &Config) -> Result<(), Failure> {
-    let (cluster, runtime) = (&config.cluster, runtime()?);
-    let Store::Etcd(url) = &cluster.store else {
-        return Ok(());
-    };
-    let own = cluster.node(config.me).member().address.to_string();
+fn check_member_is_out(store: &Store, machine: &str, member: &Member) -> Result<(), Failure> {
+    let Store::Etcd(url) = store else { return Ok(()) };
+    let (own, runtime) = (member.address.to_string(), runtime()?);
     let is_out = || {
         let members = runtime
-            .block_on(status::whole_members(&url.to_string(), &cluster.machine))
+            .block_on(status::whole_members(&url.to_string(), machine))
             .ok()?;
         (!voters(&members).contains(&own)).then_some(())
     };
     poll(TIMEOUT, is_out).ok_or_else(|| {
-        let what = format!(
-            "node {} is removed, but its member still votes in the store",
-            config.node
-        );
+        let what = format!("{} is removed, but its member still votes in the store", member.name);
         Failure::unchanged(
             Exit::Temporary,
             what,
@@ -243,10 +239,15 @@ fn check_member_is_out(config: &Config) -> Result<(), Failure> {
 
 fn check_replaced(witness: &Witness) -> Result<(), Failure> {
     let name = &witness.name;
-    if is_replaced(witness)? {
-        return Ok(());
+    if fate::of_witness(witness)?.is_some() {
+        let own = witness.store.members.iter().find(|it| it.name == *name);
+        return own.map_or(Ok(()), |own| {
+            check_member_is_out(&Store::Etcd(witness.store.clone()), &witness.machine, own)
+        });
     }
-    let fix = format!("run `quorate node replace {name}=ADDRESS` on a node's host first; {FORCE}");
+    let fix = format!(
+        "run `quorate node remove {name}` or `quorate node replace {name}=ADDRESS` on a node's host first; {FORCE}"
+    );
     Err(Failure::unchanged(
         Exit::Temporary,
         format!("the store may still need its witness {name}"),

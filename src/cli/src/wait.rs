@@ -27,7 +27,7 @@ pub(super) struct WaitArgs {
 
 /// It waits for all machines of this host, unless the one with the settings in `file` `is_named`.
 pub(super) fn wait(arguments: &WaitArgs, is_named: bool, file: Result<PathBuf, Failure>) -> Result<(), Failure> {
-    let all = crate::list::all_settings();
+    let all = crate::install::all_settings();
     let files = if is_named || all.is_empty() { vec![file?] } else { all };
     let (runtime, begun) = (runtime()?, Instant::now());
     let (mut since, mut said) = (None, String::new());

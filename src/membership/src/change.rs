@@ -13,9 +13,11 @@ pub const NODE_MEMBERS_MAX: usize = 5;
 /// What the operator wants for a host of some name. An address is the one for the node's peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Wish {
-    /// A further node.
+    /// A further node, which may be on the witness's host.
     Add(SocketAddr),
-    /// One node less.
+    /// A host that has only a member.
+    AddWitness(SocketAddr),
+    /// One node less, or no witness.
     Remove,
     /// Another host for a node, or for the witness.
     Replace(SocketAddr),
@@ -47,6 +49,8 @@ pub struct Facts {
     pub nodes: Vec<Node>,
     /// Its address is the one that a node on its host would have.
     pub witnesses: Vec<Host>,
+    /// The shared settings list them. Otherwise only the hosts' own files do.
+    pub shares_witnesses: bool,
     /// What the members of the built-in store say. It is empty with another store.
     pub hosts: Vec<Standing>,
     /// The node of this host. `None`: the command runs on another computer, and can write no host's files.
@@ -60,7 +64,9 @@ pub struct Facts {
 pub enum Action {
     /// Remove the node of this number, through the log.
     Remove(usize),
-    /// Look again: the member of the removed node still votes.
+    /// Give the witness this address, or remove it, through the log.
+    SetWitness(Option<SocketAddr>),
+    /// Look again: the member of the removed host still votes.
     Wait,
     /// Add the node, through the log.
     Add {
@@ -94,8 +100,12 @@ pub enum Refusal {
     Exists,
     /// This host has the name or the address.
     Taken(Host),
-    /// The name is the witness's.
+    /// Only a node's host knows where the witness is.
     Witness,
+    /// The store has this witness, and a second one would add nothing.
+    HasWitness(String),
+    /// A database has no members.
+    NotBuiltIn,
     /// Too few nodes run, and a node without a member must keep this address.
     KeepsAddress(SocketAddr),
     /// The new host of this node has to join first: its invitation would lack the next key.
@@ -113,6 +123,8 @@ pub struct Command {
     pub wish: Wish,
     /// The step that it has taken last.
     last: Option<Action>,
+    /// It has removed the witness.
+    was_witness: bool,
 }
 
 impl Command {
@@ -120,7 +132,12 @@ impl Command {
     #[must_use]
     pub fn new(name: &str, wish: Wish) -> Command {
         let (name, last) = (name.to_owned(), None);
-        Command { name, wish, last }
+        Command {
+            name,
+            wish,
+            last,
+            was_witness: false,
+        }
     }
 
     /// The next step. The command ends when a step fails.
@@ -130,12 +147,21 @@ impl Command {
     pub fn next(&mut self, facts: &Facts) -> Result<Action, Refusal> {
         let present = facts.nodes.iter().position(|it| it.name == self.name && !it.is_removed);
         let action = match (self.last, self.wish, present) {
+            _ if self.was_witness && facts.has_former_voter(&self.name) => Action::Wait,
+            _ if self.was_witness => Action::Done,
             (Some(Action::Announce), ..) => Action::File,
             (Some(Action::Remove(_) | Action::Wait), Wish::Remove, Some(_)) => Action::Done,
             (Some(Action::Remove(_) | Action::Wait), _, Some(_)) => return Err(Refusal::Contended),
             (Some(Action::Remove(_) | Action::Wait), _, None) => self.after_removal(facts)?,
             (Some(_), ..) => Action::Done,
             (None, Wish::Remove, Some(at)) => self.remove(facts, at)?,
+            (None, Wish::Remove, None) if facts.witness(&self.name)?.is_some() => {
+                may_leave(&facts.hosts, &self.name).map_err(Refusal::Needed)?;
+                self.was_witness = true;
+                Action::SetWitness(None)
+            }
+            (None, Wish::AddWitness(_), Some(_)) => return Err(Refusal::Exists),
+            (None, Wish::AddWitness(address), None) => self.add_witness(facts, address)?,
             (None, Wish::Remove, None) => self.after_removal(facts)?,
             (None, Wish::Add(address), _) => self.add(facts, address)?,
             (None, Wish::Replace(address), _) => self.replace(facts, present, address)?,
@@ -161,15 +187,17 @@ impl Command {
         let has_store = facts.hosts.is_empty() || tolerance(&facts.hosts).spare_hosts >= 0;
         match self.wish {
             _ if removed.ok_or(Refusal::Unknown)?.votes || !has_store => Ok(Action::Wait),
-            Wish::Remove => Ok(Action::Done),
+            Wish::Remove | Wish::AddWitness(_) => Ok(Action::Done),
             Wish::Add(address) | Wish::Replace(address) => self.add(facts, address),
         }
     }
 
     fn add(&self, facts: &Facts, address: SocketAddr) -> Result<Action, Refusal> {
         self.check_address(facts, address)?;
-        if facts.witnesses.iter().any(|it| it.0 == self.name) {
-            return Err(Refusal::Witness);
+        match facts.witness(&self.name)? {
+            Some(witness) if witness.1 != address => return Err(Refusal::Taken(witness.clone())),
+            Some(_) => return Ok(Action::Add { has_member: true }), // its member keeps its vote
+            None => {}
         }
         let members = facts.present().filter(|node| node.has_member).count();
         let has_member = !facts.hosts.is_empty() && members < NODE_MEMBERS_MAX;
@@ -184,19 +212,33 @@ impl Command {
         }
     }
 
+    fn add_witness(&self, facts: &Facts, address: SocketAddr) -> Result<Action, Refusal> {
+        self.check_address(facts, address)?;
+        match facts.witnesses.first() {
+            _ if facts.hosts.is_empty() => Err(Refusal::NotBuiltIn),
+            _ if facts.own.is_none() => Err(Refusal::Witness),
+            Some(witness) if *witness == (self.name.clone(), address) => Ok(Action::Done),
+            Some(witness) => Err(Refusal::HasWitness(witness.0.clone())),
+            None => Ok(Action::SetWitness(Some(address))),
+        }
+    }
+
     fn replace(&self, facts: &Facts, present: Option<usize>, address: SocketAddr) -> Result<Action, Refusal> {
         self.check_address(facts, address)?;
         if facts.own.as_ref() == Some(&self.name) {
             return Err(Refusal::Own);
         }
+        let following = facts.present().filter(|it| it.follows).count();
         let Some(at) = present else {
-            return match facts.witnesses.iter().any(|it| it.0 == self.name) {
-                true if facts.own.is_some() => Ok(Action::Announce),
-                true => Err(Refusal::Witness),
-                false => self.after_removal(facts),
+            return match facts.witness(&self.name)? {
+                Some(_) if facts.shares_witnesses && 2 * following > facts.present().count() => {
+                    Ok(Action::SetWitness(Some(address)))
+                }
+                Some(_) => Ok(Action::Announce),
+                None => self.after_removal(facts),
             };
         };
-        let (node, following) = (&facts.nodes[at], facts.present().filter(|it| it.follows).count());
+        let node = &facts.nodes[at];
         if node.follows || facts.own.is_none() || 2 * following >= facts.present().count() {
             return self.remove(facts, at);
         }
@@ -219,6 +261,22 @@ impl Command {
 }
 
 impl Facts {
+    fn witness(&self, name: &str) -> Result<Option<&Host>, Refusal> {
+        match self.witnesses.iter().find(|it| it.0 == name) {
+            Some(_) if self.own.is_none() => Err(Refusal::Witness),
+            witness => Ok(witness),
+        }
+    }
+
+    /// Whether the `removed` host still votes. The members may know it only by its address.
+    fn has_former_voter(&self, removed: &str) -> bool {
+        let stays =
+            |name: &str| self.present().any(|it| it.name == name) || self.witnesses.iter().any(|it| it.0 == name);
+        self.hosts
+            .iter()
+            .any(|it| it.vote.is_some() && (it.name == removed || !stays(&it.name)))
+    }
+
     fn present(&self) -> impl Iterator<Item = &Node> + Clone {
         self.nodes.iter().filter(|node| !node.is_removed)
     }

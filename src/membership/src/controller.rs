@@ -194,7 +194,11 @@ impl Controller {
     }
 
     fn note_roster(&mut self, look: &Look) {
-        let own = look.process.etcd().and_then(|etcd| etcd.view.as_ref());
+        let own = look
+            .process
+            .etcd()
+            .filter(|etcd| !self.has_moved_since(etcd))
+            .and_then(|etcd| etcd.view.as_ref());
         if let Some(roster) = own.and_then(|view| view.roster.as_ref()) {
             self.announced.clone_from(&roster.members);
         }
@@ -219,6 +223,25 @@ impl Controller {
         let is_alone = look.record.epoch == 0 && !look.is_recovering;
         self.is_removed |=
             is_barred || is_alone && of_rival.is_some_and(|it| it.entry > self.roster.entry && evicts(it));
+    }
+
+    /// Whether the roster in its own `etcd` is from before this host has got its address.
+    fn has_moved_since(&self, etcd: &Etcd) -> bool {
+        let Some(View {
+            roster: Some(roster),
+            members,
+            ..
+        }) = &etcd.view
+        else {
+            return false;
+        };
+        let is_listed_elsewhere = members.iter().any(|it| it.id == etcd.id && it.address != self.me.1);
+        let is_wanted_elsewhere = roster.members.iter().any(|it| it.0 == self.me.0 && it.1 != self.me.1);
+        is_wanted_elsewhere && (is_listed_elsewhere || !roster.evicts(self.me.1))
+    }
+
+    fn is_broken(&self) -> bool {
+        self.is_damaged() || self.failures >= FAILURES_MAX
     }
 
     fn note_caller(&mut self, look: &Look) {
@@ -374,14 +397,18 @@ impl Controller {
         let (record, other) = (look.record, joinable(look));
         let has_data =
             look.has_data && record.generation > 0 && matches!(record.stage, Stage::Member | Stage::Provisional);
-        let is_broken = self.is_damaged() || self.failures >= FAILURES_MAX;
+        let is_broken = self.is_broken();
         let is_same = |view: &View| view.generation == record.generation;
         if self.is_removed {
             let is_needed = other.is_none_or(|(_, view)| view.at(self.me.1).is_some_and(|it| !it.is_learner));
             let goes_on = has_data && !is_broken && is_needed;
             return if goes_on { Step::Start(Begin::Again) } else { Step::End };
         }
-        let may_repair = is_broken && other.is_some_and(|(_, view)| is_same(view));
+        // Its data is that of a member at its former address, which has to leave.
+        let is_awaited = |view: &View| {
+            view.at(self.me.1).is_none() && view.roster.as_ref().is_some_and(|it| it.members.contains(&self.me))
+        };
+        let may_repair = other.is_some_and(|(_, view)| is_same(view) && (is_broken || is_awaited(view)));
         match other {
             _ if has_data && self.may_be_called(look) => Step::Wait(Reason::NoQuorum),
             _ if has_data && !may_repair && !self.is_damaged() => Step::Start(Begin::Again),
@@ -414,7 +441,8 @@ impl Controller {
             let discard = match record.generation {
                 0 => Discard::Unused,
                 _ if is_other => Discard::History,
-                _ => Discard::Broken,
+                _ if self.is_broken() => Discard::Broken,
+                _ => Discard::Unused,
             };
             if discard == Discard::History {
                 // Its settings may be from the entries that it gives up.

@@ -61,7 +61,7 @@ pub enum Step {
 /// What becomes of a member's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Discard {
-    /// etcd's data was never part of a store, or there is none. It is deleted.
+    /// etcd's data is that of no present member, or there is none. It is deleted.
     Unused,
     /// The others have all that etcd's data had. It is kept until the next repair.
     Broken,

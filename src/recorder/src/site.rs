@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 use quorate_guest::config::{Config, ConfigError, Store, Witness};
 use quorate_guest::copy::nodes;
 use quorate_host::recorder::Directory;
+use quorate_membership::Host;
 use quorate_protocol::log::LogError;
 use quorate_store::etcd::status::present_url;
+use quorate_store::etcd::url::Member;
 use quorate_store::recorders::Hosts;
 
 #[derive(Clone)]
@@ -55,6 +57,26 @@ impl Site {
         Directory::of(&self.state_dir, &self.machine)
     }
 
+    /// Of the built-in store.
+    pub fn members(&self) -> &[Member] {
+        match &self.store {
+            Store::Etcd(url) => &url.members,
+            _ => &[],
+        }
+    }
+
+    /// All hosts, each with the address that its node has or would have.
+    pub fn peers(&self) -> Vec<Host> {
+        let nodes = self.node.iter().flat_map(|it| it.cluster.current_nodes());
+        let mut peers = Vec::from_iter(nodes.clone().map(|(_, it)| (it.name.clone(), it.peer)));
+        let others = self
+            .members()
+            .iter()
+            .filter(|member| nodes.clone().all(|it| it.1.name != member.name));
+        peers.extend(others.map(Member::host));
+        peers
+    }
+
     pub fn is_removed(&self) -> bool {
         self.node.as_ref().is_some_and(|it| it.cluster.node(it.me).removed)
     }
@@ -77,15 +99,7 @@ impl Site {
     }
 
     pub(crate) fn has_hosts_of(&self, other: &Site) -> bool {
-        let peers = |it: &Site| {
-            Vec::from_iter(
-                it.node
-                    .iter()
-                    .flat_map(|it| it.cluster.current_nodes())
-                    .map(|it| (it.0, it.1.peer)),
-            )
-        };
-        self.store == other.store && peers(self) == peers(other)
+        self.store == other.store && self.peers() == other.peers()
     }
 
     /// Whether any host may fail while all are well.

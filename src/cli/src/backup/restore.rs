@@ -27,9 +27,10 @@ use serde::{Deserialize, Serialize};
 
 use super::settings::{GUEST, SNAPSHOT_TIMES};
 use super::{BackupError, chosen};
-use crate::init::{self, built_in, start_services};
+use crate::init::{self, built_in};
 use crate::install::{self, Invitation, Prepared, RESTORING, SETTINGS, at};
 use crate::output::{print, print_json, progress};
+use crate::services::{MEMBER, NODE, start_services};
 use crate::waiting::{runtime, seconds};
 use crate::{Exit, Failure};
 use elsewhere::ElsewhereArgs;
@@ -50,7 +51,7 @@ pub(crate) struct RestoreArgs {
     /// An empty database [default: the built-in store, on the nodes' hosts]
     #[arg(long, value_name = "URL")]
     store: Option<String>,
-    /// A further host that has only a member of the built-in store
+    /// A further host that has only a member of the built-in store [default: the former witness]
     #[arg(long, value_name = "NAME=ADDRESS", value_parser = init::node, conflicts_with = "store")]
     witness: Option<(String, SocketAddr)>,
     /// The name of this host's node [default: the node whose address belongs to this host]
@@ -109,7 +110,7 @@ pub(crate) fn restore(arguments: &RestoreArgs) -> Result<(), Failure> {
     let _lock = lock(&unfinished)?;
     let (url, time_limit) = (config.cluster.store.url(), arguments.time_limit);
     if matches!(config.cluster.store, Store::Etcd(_)) {
-        eprint!("{}", start_services(machine, &[built_in::SERVICE], false)?);
+        eprint!("{}", start_services(machine, &[MEMBER], false)?);
     }
     let progress = progress("writing the machine into the store", 0);
     let written = runtime()?.block_on(async {
@@ -149,7 +150,7 @@ pub(crate) fn restore(arguments: &RestoreArgs) -> Result<(), Failure> {
         false => print(show(&restored, is_copy).as_bytes()),
     }?;
     fs::remove_file(&unfinished).map_err(at(&unfinished))?;
-    eprint!("{}", start_services(machine, &[("quorate", "run")], false)?);
+    eprint!("{}", start_services(machine, &[NODE], false)?);
     Ok(())
 }
 
@@ -225,9 +226,9 @@ fn hand_over(state_dir: &Path) -> std::io::Result<()> {
 fn install(arguments: &RestoreArgs, backups: &Backups, (name, manifest): (&str, &Manifest)) -> Result<Begun, Failure> {
     let machine = arguments.elsewhere.machine(&manifest.machine)?;
     let planned = plan(arguments, backups, manifest, machine)?;
-    if planned.nodes.len() == 2 && arguments.store.is_none() && arguments.witness.is_none() {
+    if planned.nodes.len() == 2 && arguments.store.is_none() && planned.witness.is_none() {
         eprintln!(
-            "warning: without --witness, the guest pauses if either host fails; to get one, run `quorate destroy`, and restore again"
+            "warning: without a witness, the guest pauses if either host fails; `quorate node add --witness` adds one"
         );
     }
     prove(backups, name)?;
@@ -252,6 +253,7 @@ fn install(arguments: &RestoreArgs, backups: &Backups, (name, manifest): (&str, 
     };
     // Its names become those of files.
     let prepared = Prepared::new(&invitation(&here).to_string().parse()?)?;
+    crate::neighbours::check_new(&prepared.node_file())?;
     let mut others: Vec<_> = nodes
         .iter()
         .filter(|it| it.0 != here)
@@ -261,16 +263,13 @@ fn install(arguments: &RestoreArgs, backups: &Backups, (name, manifest): (&str, 
         Store::Etcd(url) => {
             built_in::check_first_host(&prepared.config, url)?;
             others.extend(
-                arguments
+                planned
                     .witness
                     .iter()
                     .map(|it| (built_in::of_witness(&invitation(&it.0), url), it.1)),
             );
         }
-        _ if *machine != manifest.machine => {
-            elsewhere::check_unshared(&prepared)?;
-            elsewhere::confine(&prepared)?;
-        }
+        _ if *machine != manifest.machine => elsewhere::confine(&prepared)?,
         store => check_empty(store, machine, arguments.time_limit)?,
     }
     extract_guest(backups, manifest, &prepared)?;

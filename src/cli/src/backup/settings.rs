@@ -1,10 +1,15 @@
 //! The settings in a backup. They name the guest's files and the secrets as `quorate init` does, wherever the original has them.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use quorate_guest::config::{Config, hash_in};
+use nix::unistd::geteuid;
+use quorate_guest::config::{Config, SharedSettings, hash_in};
 use quorate_node::node::snapshot_times_file;
+use quorate_store::etcd::url::Member;
 use toml::{Table, Value};
 
 use crate::install::{self, at};
@@ -15,6 +20,7 @@ pub(super) const CLUSTER: &str = "cluster.toml";
 pub(super) const SECRETS: &str = "secrets/";
 pub(super) const GUEST: &str = "guest/";
 pub(super) const SNAPSHOT_TIMES: &str = "snapshot-times";
+pub(super) const WITNESSES: &str = "witnesses.toml";
 /// A restored host gets the settings of a new one instead.
 pub(super) const NODE: &str = "node.toml";
 
@@ -25,9 +31,10 @@ pub(super) fn gather(file: &Path, config: &Config) -> Result<(Named<Vec<u8>>, Na
     let (cluster_file, own) = install::cluster_table(file)?;
     let (mut cluster, fetched) = (config.shared.on_host(&own), config.logged_settings().fetched());
     let mut texts = vec![(NODE.to_owned(), fs::read(file).map_err(at(file))?)];
+    let times = Some(snapshot_times_file(config)).filter(|it| check_node_reads(config, it).is_ok());
     texts.extend(
-        fs::read(snapshot_times_file(config))
-            .ok()
+        times
+            .and_then(|it| fs::read(it).ok())
             .map(|times| (SNAPSHOT_TIMES.to_owned(), times)),
     );
     let mut secrets = vec![(None, "key_file", "cluster.key", &config.cluster.key_file)];
@@ -36,6 +43,10 @@ pub(super) fn gather(file: &Path, config: &Config) -> Result<(Named<Vec<u8>>, Na
         secrets.push((Some("web"), "key_file", "web.key", &web.key_file));
     }
     for (table, key, name, path) in secrets {
+        let is_own = table.is_none_or(|table| own.get(table).is_some_and(|it| it.get(key).is_some()));
+        if !is_own && path.parent() != Some(&cluster_file.with_file_name(SECRETS)) {
+            check_node_reads(config, path)?;
+        }
         let name = format!("{SECRETS}{name}");
         texts.push((name.clone(), fs::read(path).map_err(at(path))?));
         let table = match table {
@@ -46,16 +57,53 @@ pub(super) fn gather(file: &Path, config: &Config) -> Result<(Named<Vec<u8>>, Na
     }
     // A restored machine gets another store, so this one's password stays out.
     cluster.remove("store");
+    cluster.remove("witnesses");
+    let witnesses = SharedSettings::default().with_witnesses(config.cluster.witnesses().iter().map(Member::host));
+    texts.push((WITNESSES.to_owned(), witnesses.to_string().into_bytes()));
     let guest = inner(&mut cluster, "guest")?;
-    install::each_path(guest, |path| match hash_in(path) {
+    let place = |path: &Path| match hash_in(path) {
         Some(hash) => fetched.join(hash),
         None => cluster_file.with_file_name("").join(path),
-    });
+    };
+    let own_paths = config.own.paths();
+    for path in config
+        .shared
+        .paths()
+        .iter()
+        .filter(|it| hash_in(it).is_some() || !own_paths.contains(*it))
+    {
+        check_node_reads(config, &place(path))?;
+    }
+    install::each_path(guest, place);
     let (moved, files) = install::moved_guest(&config.cluster.machine, guest);
     *guest = moved;
     texts.push((CLUSTER.to_owned(), cluster.to_string().into_bytes()));
     let files = files.into_iter().map(|(path, name)| (format!("{GUEST}{name}"), path));
     Ok((texts, files.collect()))
+}
+
+/// The node can write what names this `path`, and must not make root read more than it may read itself.
+fn check_node_reads(config: &Config, path: &Path) -> Result<(), Failure> {
+    let owner = config.state_dir.metadata().map_err(at(&config.state_dir))?;
+    if !geteuid().is_root() || !path.exists() {
+        return Ok(());
+    }
+    let mut test = Command::new("/bin/sh");
+    test.args(["-c", "test -r \"$0\""])
+        .arg(path)
+        .uid(owner.uid())
+        .gid(owner.gid());
+    if test.status().map_err(at(path))?.success() {
+        return Ok(());
+    }
+    let what = format!(
+        "the node's settings name {path:?}, which its user may not read, and which this host's cluster.toml does not name"
+    );
+    Err(Failure::new(
+        Exit::Permission,
+        what,
+        "check the file's owner; if you do not know the file, see docs/reference/security.md",
+    ))
 }
 
 fn inner<'a>(cluster: &'a mut Table, name: &str) -> Result<&'a mut Table, Failure> {

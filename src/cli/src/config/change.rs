@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use super::guest::{self, Host, Planned};
 use crate::admin::{SocketArgs, ask_soon};
+use crate::neighbours::{self, Claims};
 use crate::operator::OperatorArgs;
 use crate::output::{print, print_json, progress};
 use crate::waiting::{poll, seconds};
@@ -191,6 +192,8 @@ impl<'a> Change<'a> {
         let proposal = self.proposal(&planned.settings, &planned.cluster, planned.device_config.clone())?;
         self.say(&(show(&changed.changes) + &planned.notes))?;
         if let Some(host) = &self.host {
+            let [wanted, before] = [&planned.settings, &self.present].map(Claims::of_shared);
+            neighbours::check(&host.config.cluster.machine, &wanted?, &before?)?;
             self.say(super::blocks::check(&host.config, &planned.settings, &changed.changes)?)?;
         }
         if self.arguments.dry_run {

@@ -10,7 +10,7 @@ use quorate_node::admin::Client;
 use quorate_node::admin::Status;
 use quorate_store::etcd::standing::{standings, voters};
 use quorate_store::etcd::status::{self, MemberState, WholeMember};
-use quorate_store::etcd::url::{PORT_STEP, SCHEME};
+use quorate_store::etcd::url::SCHEME;
 
 use super::change::Change;
 use super::minority;
@@ -42,8 +42,7 @@ fn members(change: &Change<'_>) -> Result<Vec<WholeMember>, Failure> {
 /// The witnesses in this host's file, with the addresses that nodes would have there.
 pub(super) fn witnesses(change: &Change<'_>) -> Vec<Host> {
     let members = change.host.iter().flat_map(|host| host.config.cluster.witnesses());
-    let peer = |address: SocketAddr| SocketAddr::new(address.ip(), address.port().saturating_sub(PORT_STEP));
-    members.map(|it| (it.name, peer(it.address))).collect()
+    members.map(|it| it.host()).collect()
 }
 
 /// `status`: of the node that the command talks to, if that still runs.
@@ -67,6 +66,7 @@ pub(super) fn gather(change: &Change<'_>, status: Option<&Status>) -> Result<Fac
     Ok(Facts {
         nodes: cluster.nodes.iter().map(node).collect(),
         witnesses: unplaced.chain(witnesses(change)).collect(),
+        shares_witnesses: change.present.witnesses().is_some(),
         hosts: standings(&members, &[]),
         own: change.host.as_ref().map(|host| host.config.node.clone()),
         filed: change.host.as_ref().and_then(|host| minority::filed(&host.file)),
@@ -94,7 +94,7 @@ pub(super) fn explain(refusal: Refusal, name: &str, cluster: &Cluster) -> Failur
         ),
         Refusal::Exists => usage(
             format!("{name} is a node already"),
-            "`quorate node replace` gives its place to another host",
+            "`quorate node replace` gives its place to another host; remove it before it becomes a witness",
         ),
         Refusal::Taken((other, address)) => {
             let kind = cluster.node_id(&other).map_or("witness", |_| "node");
@@ -105,8 +105,16 @@ pub(super) fn explain(refusal: Refusal, name: &str, cluster: &Cluster) -> Failur
             usage(format!("there is a {kind} {other} at {address}"), fix)
         }
         Refusal::Witness => usage(
-            format!("{name} is the store's witness"),
-            "choose another name; `quorate node replace` on a node's host gives the witness another host",
+            format!("only a node's host can change the witness {name}"),
+            "run this command there, without --socket",
+        ),
+        Refusal::HasWitness(other) => usage(
+            format!("the store has the witness {other}"),
+            "use `quorate node replace`, or remove that one first",
+        ),
+        Refusal::NotBuiltIn => usage(
+            "only the built-in store has a witness".to_owned(),
+            "see `quorate db move`",
         ),
         Refusal::Needed(missing) => later(
             format!("the store would stop without {name} ({})", missing.join("; ")),

@@ -9,16 +9,15 @@ use std::path::{Path, PathBuf};
 use quorate_guest::config::{Config, Difference, SharedSettings, Store};
 use quorate_protocol::log::signing::PublicKey;
 use quorate_store::etcd::membership::Membership;
-use quorate_store::etcd::url::Url;
+use quorate_store::etcd::url::{Member, Url};
 use quorate_store::{self as store, AnyLog, Missing};
 use toml::Table;
 
 use super::guest::Host;
-use super::nodes::{with, with_key};
-use crate::init::built_in::member_at;
-use crate::install::{at, cluster_table};
+use super::nodes::{with, with_key, with_witness};
+use crate::install::{at, cluster_table, replace_file};
 use crate::waiting::runtime;
-use crate::{Exit, Failure, moving};
+use crate::{Exit, Failure};
 
 /// Tells the store's members that the one called `name` is on the host of `peer` now.
 pub(super) fn announce(config: &Config, name: &str, peer: SocketAddr) -> Result<(), Failure> {
@@ -27,7 +26,7 @@ pub(super) fn announce(config: &Config, name: &str, peer: SocketAddr) -> Result<
         let AnyLog::Etcd(store) = store::open(&url, machine, store::TIMEOUT, Missing::Refuse).await? else {
             return Ok(());
         };
-        store.readdress(name, member_at(peer)).await?;
+        store.readdress(name, Member::beside(name, peer).address).await?;
         let _ = store.follow(&Membership::default()).await; // if the former member cannot leave now, the nodes try again
         Ok::<_, quorate_protocol::log::LogError>(())
     })?)
@@ -39,20 +38,16 @@ pub(super) fn replace(
     (name, peer): (&str, SocketAddr),
     key: Option<PublicKey>,
 ) -> Result<(Vec<Difference>, String), Failure> {
-    let (path, own) = own_table(&host.file)?;
+    own_table(&host.file)?;
     let Some(id) = host.config.cluster.node_id(name) else {
-        return replace_witness((host, is_dry), (&path, own), (name, peer));
+        return replace_witness((host, is_dry), (name, peer));
     };
     // The file may have replacements already that the running node does not know.
     let (node, mut settings) = (host.config.cluster.node(id), host.config.shared.clone());
     if let Some(key) = key {
         settings = with_key(settings, (id, node), key);
     }
-    if peer != node.peer {
-        settings = with(settings, id, "peer", peer.to_string().into());
-        settings = with(settings, id, "store_member", true.into());
-    }
-    settings.check()?;
+    let settings = with_addresses(settings, &host.config.cluster.store, &[(name.to_owned(), peer)])?;
     let text = (!is_dry).then(|| write(&host.file, &host.config, &settings, &node.name));
     Ok((
         host.config.shared.differences(&settings),
@@ -60,59 +55,88 @@ pub(super) fn replace(
     ))
 }
 
-/// `own`: the contents of the cluster.toml at `path`.
 fn replace_witness(
     (host, is_dry): (&Host, bool),
-    (path, mut own): (&Path, Table),
     (name, peer): (&str, SocketAddr),
 ) -> Result<(Vec<Difference>, String), Failure> {
-    let before = own
-        .get("store")
-        .and_then(|store| store.as_str())
-        .unwrap_or_default()
-        .to_owned();
-    let url = Url::parse(&before)
-        .ok()
-        .filter(|_| matches!(host.config.cluster.store, Store::Etcd(_)));
-    let mut url = url.ok_or_else(|| {
-        let what = format!("`store` in {} does not name the witness", path.display());
-        Failure::new(Exit::Config, what, "run `quorate db move --finish` first")
-    })?;
-    let Some(at) = url
-        .position(name)
-        .filter(|at| url.members[*at].address != member_at(peer))
-    else {
+    let (path, own) = own_table(&host.file)?;
+    let moved = readdressed(&host.file, &host.config, &[(name.to_owned(), peer)])?;
+    let changes = SharedSettings(host.config.shared.on_host(&own)).differences(&SharedSettings(moved.clone()));
+    if host.config.cluster.witnesses().contains(&Member::beside(name, peer)) {
         return Ok(Default::default());
-    };
-    url.members[at].address = member_at(peer);
-    // The file may still name a removed node at that address.
-    let cluster = &host.config.cluster;
-    let has_left = |other: &str| {
-        other != name && cluster.node_id(other).is_none() && cluster.nodes.iter().any(|node| node.name == other)
-    };
-    url.members
-        .retain(|member| member.address != member_at(peer) || !has_left(&member.name));
-    Url::parse(&url.to_string()).map_err(|what| Failure::unchanged(Exit::Usage, what, "choose another address"))?;
-    own.insert("store".to_owned(), url.to_string().into());
-    let changes = vec![Difference {
-        key: "store".to_owned(),
-        before: Some(format!("{before:?}")),
-        after: Some(format!("{:?}", url.to_string())),
-    }];
+    }
     if is_dry {
         return Ok((changes, String::new()));
     }
-    let old = save(path, &own)?;
+    let old = save(&path, &moved)?;
     let (machine, path, old) = (&host.config.cluster.machine, path.display(), old.display());
     let text = format!(
-        "\nOnly the hosts' own files name a witness, so {path} has the change; the former file is {old}.\n\
+        "\nOnly {path} has the change; the former file is {old}.\n\
          Copy it to every other node's host. Then run `systemctl restart quorate@{machine}` on one host after the other.\n"
     );
     Ok((changes, text))
 }
 
+/// `settings` in which these nodes and witnesses have new addresses.
+pub(super) fn with_addresses(
+    mut settings: SharedSettings,
+    store: &Store,
+    moves: &[(String, SocketAddr)],
+) -> Result<SharedSettings, Failure> {
+    let cluster = settings.check()?;
+    for (name, peer) in moves {
+        match (cluster.node_id(name), settings.witnesses()) {
+            (Some(id), _) if cluster.node(id).peer != *peer => {
+                settings = with(settings, id, "peer", peer.to_string().into());
+                if matches!(store, Store::Etcd(url) if url.position(name).is_some()) {
+                    settings = with(settings, id, "store_member", true.into());
+                }
+            }
+            (None, Some(witnesses)) => settings = with_witness(settings, &Vec::from_iter(witnesses), name, Some(*peer)),
+            _ => {}
+        }
+    }
+    Ok(settings.check().map(|_| settings)?)
+}
+
+/// The `store` of a file gets these `members`, of which some have new addresses.
+pub(super) fn set_members(file: &mut Table, members: &[Member], moves: &[(String, SocketAddr)]) -> Result<(), Failure> {
+    let written = file.get("store").and_then(|it| Url::parse(it.as_str()?).ok());
+    let former = || {
+        Failure::unchanged(
+            Exit::Config,
+            "the settings name a former store",
+            "run `quorate db move --finish` first",
+        )
+    };
+    let moved = |it: &Member| {
+        moves
+            .iter()
+            .find(|new| new.0 == it.name)
+            .map_or(it.clone(), |new| Member::beside(&new.0, new.1))
+    };
+    let url = Url {
+        members: members.iter().map(moved).collect(),
+        ..written.ok_or_else(former)?
+    }
+    .to_string();
+    Url::parse(&url).map_err(|what| Failure::unchanged(Exit::Usage, what, "choose another address"))?;
+    file.insert("store".to_owned(), url.into());
+    Ok(())
+}
+
+/// The cluster.toml of the node's `file`, with new addresses.
+pub(super) fn readdressed(file: &Path, config: &Config, moves: &[(String, SocketAddr)]) -> Result<Table, Failure> {
+    let settings = with_addresses(config.shared.clone(), &config.cluster.store, moves)?;
+    let mut whole = settings.on_host(&own_table(file)?.1);
+    if let Store::Etcd(url) = &config.cluster.store {
+        set_members(&mut whole, &url.members, moves)?;
+    }
+    Ok(whole)
+}
+
 /// The cluster.toml of the node's `file`.
-fn own_table(file: &Path) -> Result<(PathBuf, Table), Failure> {
+pub(super) fn own_table(file: &Path) -> Result<(PathBuf, Table), Failure> {
     let (path, own) = cluster_table(file)?;
     let (why, fix) = (
         format!(
@@ -127,10 +151,10 @@ fn own_table(file: &Path) -> Result<(PathBuf, Table), Failure> {
 }
 
 /// Returns the file with the former contents of `path`.
-fn save(path: &Path, table: &Table) -> Result<PathBuf, Failure> {
+pub(super) fn save(path: &Path, table: &Table) -> Result<PathBuf, Failure> {
     let old = path.with_added_extension("old");
-    moving::replace_file(&old, &quorate_host::text::read(path).map_err(at(path))?, path)?;
-    moving::replace_file(path, &table.to_string(), path)?;
+    replace_file(&old, &quorate_host::text::read(path).map_err(at(path))?, path)?;
+    replace_file(path, &table.to_string(), path)?;
     Ok(old)
 }
 
@@ -143,7 +167,7 @@ pub(super) fn filed(file: &Path) -> Option<String> {
 pub(super) fn write(file: &Path, config: &Config, settings: &SharedSettings, name: &str) -> Result<String, Failure> {
     let (path, own) = own_table(file)?;
     let old = save(&path, &settings.on_host(&own))?;
-    moving::replace_file(&file.with_file_name("invited"), name, &path)?;
+    replace_file(&file.with_file_name("invited"), name, &path)?;
     let (machine, path, old) = (&config.cluster.machine, path.display(), old.display());
     Ok(format!(
         "\nToo few nodes run to change the settings in the log, so {path} has the change; the former file is {old}.\n\

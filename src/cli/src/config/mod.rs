@@ -8,6 +8,7 @@ mod facts;
 pub(super) mod guest;
 mod minority;
 pub(super) mod nodes;
+pub(super) mod readdress;
 pub(super) mod resize;
 pub(super) mod set;
 
@@ -122,7 +123,7 @@ fn apply(change: &mut Change<'_>, file: &Path, directory: &Path) -> Result<(), F
                 "{}: `{key}` is not one of the settings that the hosts share",
                 file.display()
             );
-            let fix = "remove it; `quorate db move` changes the store, and a machine keeps its name and its key";
+            let fix = "remove it; `quorate db move` changes the store, `quorate key change` the key, and a machine keeps its name";
             return Err(Failure::new(Exit::Config, what, fix));
         }
     }

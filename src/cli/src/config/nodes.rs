@@ -10,6 +10,8 @@ use quorate_membership::change::{Action, Command, Facts, Refusal, Wish};
 use quorate_node::admin;
 use quorate_protocol::log::NodeId;
 use quorate_protocol::log::signing::PublicKey;
+use quorate_store::etcd::status;
+use quorate_store::etcd::url::Member;
 use toml::{Table, Value};
 
 use super::change::{Change, ChangeArgs, Changed};
@@ -19,12 +21,13 @@ use crate::init::{self, built_in};
 use crate::install::{self, Invitation, Secret, at};
 use crate::operator::OperatorArgs;
 use crate::output::{print, print_json};
+use crate::waiting::runtime;
 use crate::{Exit, Failure};
 
 /// Arguments of `node add` and `node replace`.
 #[derive(Debug, Args)]
 pub(crate) struct NewNodeArgs {
-    /// The node's name and peer address, as in d=192.0.2.4 or d=192.0.2.4:7100; `replace` needs no address if it stays
+    /// The node's name and peer address, as in d=192.0.2.4 or d=192.0.2.4:7100; a host that keeps its address needs only its name
     #[arg(value_name = "NAME=ADDRESS")]
     node: String,
     /// The node's public key, as `quorate key node` prints it [default: generate one, and print an invitation]
@@ -34,10 +37,20 @@ pub(crate) struct NewNodeArgs {
     change: ChangeArgs,
 }
 
+/// Arguments of `node add`.
+#[derive(Debug, Args)]
+pub(crate) struct AddArgs {
+    #[command(flatten)]
+    pub new: NewNodeArgs,
+    /// The host gets only a member of the built-in store, so that one of two nodes may fail
+    #[arg(long, conflicts_with = "node_key")]
+    pub witness: bool,
+}
+
 /// Arguments of `node remove`.
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
-    /// The node's name
+    /// The name of the node, or of the witness
     name: String,
     #[command(flatten)]
     change: ChangeArgs,
@@ -90,7 +103,7 @@ struct Outcome {
 fn carry_out(change: &mut Change<'_>, mut command: Command, key: Option<PublicKey>) -> Result<Outcome, Failure> {
     let (name, is_dry, mut outcome) = (command.name.clone(), change.arguments.dry_run, Outcome::default());
     let peer = match command.wish {
-        Wish::Add(peer) | Wish::Replace(peer) => peer,
+        Wish::Add(peer) | Wish::AddWitness(peer) | Wish::Replace(peer) => peer,
         Wish::Remove => SocketAddr::from(([0; 4], 0)),
     };
     let (mut facts, mut is_removed) = (facts::gather(change, Some(&change.status()?))?, false);
@@ -113,6 +126,7 @@ fn carry_out(change: &mut Change<'_>, mut command: Command, key: Option<PublicKe
             }
             (Action::Remove(at), _) => Some(with(settings, id(at), "removed", true.into())),
             (Action::Add { has_member }, _) => Some(with_node(settings, (&name, peer), key, has_member)),
+            (Action::SetWitness(peer), _) => Some(with_witness(settings, &facts.witnesses, &name, peer)),
             (Action::AddKey(at), _) => key.map(|key| with_key(settings, (id(at), &cluster.nodes[at]), key)),
             (Action::Announce, Some((host, false))) => {
                 minority::replace((host, true), (&name, peer), key)?; // before anything has changed
@@ -136,11 +150,41 @@ fn carry_out(change: &mut Change<'_>, mut command: Command, key: Option<PublicKe
                 return Ok(outcome);
             }
         }
-        if let Action::Remove(_) = action {
-            (is_removed, facts) = (true, facts::gather(change, None)?);
+        match action {
+            Action::Remove(_) => (is_removed, facts) = (true, facts::gather(change, None)?),
+            Action::SetWitness(Some(peer)) => wait_until_announced(change, &Member::beside(&name, peer))?,
+            _ => {}
         }
         next = command.next(&facts);
     }
+}
+
+/// `settings` with the present `witnesses`, of which the one called `name` is at `peer`, or is none.
+pub(super) fn with_witness(
+    settings: SharedSettings,
+    witnesses: &[Host],
+    name: &str,
+    peer: Option<SocketAddr>,
+) -> SharedSettings {
+    let others = witnesses.iter().filter(|it| it.0 != name).cloned();
+    settings.with_witnesses(others.chain(peer.map(|peer| (name.to_owned(), peer))))
+}
+
+/// A `witness` that joins earlier may take itself for a host that was removed.
+fn wait_until_announced(change: &Change<'_>, witness: &Member) -> Result<(), Failure> {
+    let (cluster, runtime) = (&change.host_with_files()?.config.cluster, runtime()?);
+    let Store::Etcd(url) = &cluster.store else {
+        return Ok(());
+    };
+    change.wait("waiting for the store's members", || {
+        let roster = runtime.block_on(status::roster(url, &cluster.machine)).ok()??;
+        roster.members.iter().any(|it| it.1 == witness.address).then_some(())
+    })
+}
+
+/// Adds the witness, unless the store has it.
+pub(crate) fn add_witness(change: &mut Change<'_>, (name, peer): &Host) -> Result<(), Failure> {
+    carry_out(change, Command::new(name, Wish::AddWitness(*peer)), None).map(drop)
 }
 
 /// Returns the next step when the member of the removed node has no vote any more.
@@ -153,7 +197,7 @@ fn wait_until_out(change: &mut Change<'_>, command: &mut Command) -> Result<(Res
         .wait("waiting for its member to leave the store", is_out)
         .map_err(|failure| {
             let what = format!(
-                "node {} is removed, but its member still votes, because the store's quorum needs it",
+                "{} is removed, but its member still votes, because the store's quorum needs it",
                 command.name
             );
             let fix = "keep its host running; start the hosts that `quorate status` misses, and run this command again";
@@ -177,23 +221,20 @@ pub(crate) fn remove(arguments: &RemoveArgs, file: impl FnOnce() -> Result<PathB
     }
 }
 
-/// Removes the node called `name`, and returns when its member has left the store.
+/// Removes the node or the witness called `name`, and returns when its member has left the store.
 pub(crate) fn take_out(change: &mut Change<'_>, name: &str) -> Result<Changed, Failure> {
-    if facts::witnesses(change).iter().any(|(witness, _)| witness == name) {
-        let fix = "it can only be replaced: `quorate node replace` gives it another host";
-        return Err(Failure::new(Exit::Usage, format!("{name} is the store's witness"), fix));
-    }
     Ok(carry_out(change, Command::new(name, Wish::Remove), None)?.changed)
 }
 
-/// `node add`, or (`replaces`) `node replace`.
+/// `node add` or `node replace`, as `wish` says.
 pub(crate) fn add(
     arguments: &NewNodeArgs,
-    replaces: bool,
+    wish: fn(SocketAddr) -> Wish,
     file: impl FnOnce() -> Result<PathBuf, Failure>,
 ) -> Result<(), Failure> {
     let mut change = Change::begin(&arguments.change, file)?;
     let cluster = change.present.check()?;
+    let replaces = matches!(wish(cluster.nodes[0].peer), Wish::Replace(_));
     let (name, peer) = name_and_address(&arguments.node, replaces, &cluster, &facts::witnesses(&change))?;
     if change.host.is_none() && arguments.node_key.is_none() && cluster.has_node_keys() {
         let what = "an invitation has the cluster's secrets, which only its hosts know";
@@ -208,8 +249,7 @@ pub(crate) fn add(
         None if cluster.has_node_keys() => init::node_key().map(|(secret, key)| (Some(secret), Some(key)))?,
         key => (None, key),
     };
-    let wish = if replaces { Wish::Replace(peer) } else { Wish::Add(peer) };
-    let Outcome { changed, left } = carry_out(&mut change, Command::new(&name, wish), key)?;
+    let Outcome { changed, left } = carry_out(&mut change, Command::new(&name, wish(peer)), key)?;
     let invite = |file: &Path| {
         let config = Config::load(file)?;
         let mut invitation = invitation(file, &config, &name)?;
@@ -249,7 +289,7 @@ fn name_and_address(text: &str, replaces: bool, cluster: &Cluster, witnesses: &[
     let former = witnesses.iter().find(|it| it.0 == name).map(|it| it.1).or(former);
     let peer = match former {
         None if replaces => return Err(facts::explain(Refusal::Unknown, name, cluster)),
-        Some(peer) if replaces && address.is_empty() => Ok(peer),
+        Some(peer) if address.is_empty() && (replaces || witnesses.iter().any(|it| it.0 == name)) => Ok(peer),
         _ if address.is_empty() => Err(format!("{text:?} has no IP address")),
         _ => init::name(name).and_then(|_| spelling::address(address, former.unwrap_or(cluster.nodes[0].peer).port())),
     };
@@ -282,7 +322,10 @@ fn with_node(
     );
     node.extend(has_member.then(|| ("store_member".to_owned(), true.into())));
     nodes(&mut settings).push(node.into());
-    settings
+    match settings.witnesses() {
+        Some(witnesses) => with_witness(settings, &Vec::from_iter(witnesses), name, None),
+        None => settings,
+    }
 }
 
 /// The invitation of `node`, without its key. `file`: this node's settings.
@@ -294,7 +337,7 @@ fn invitation(file: &Path, config: &Config, node: &str) -> Result<Invitation, Fa
             Failure::io(&error, format!("{path}: {error}"), fix)
         }
     };
-    if let Some(unfinished) = crate::moving::unfinished(file) {
+    if let Some(unfinished) = crate::in_force::unfinished_move(file) {
         return Err(Failure::new(Exit::Config, unfinished.found, unfinished.remedy));
     }
     let (cluster, secrets) = (file.with_file_name("cluster.toml"), file.with_file_name("secrets"));

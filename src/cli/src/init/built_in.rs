@@ -9,34 +9,26 @@ use quorate_guest::config::{Config, Witness};
 use quorate_membership::change::NODE_MEMBERS_MAX;
 use quorate_store::etcd::files::{self, FetchError};
 use quorate_store::etcd::status::survey;
-use quorate_store::etcd::url::{Member, PORT_STEP, Url};
+use quorate_store::etcd::url::{Member, Url};
 use quorate_store::member::{archive_file, version};
 
-use super::{JoinArgs, start_services};
-use crate::fate::{fate, is_replaced};
+use super::JoinArgs;
+use crate::fate::{self, fate};
 use crate::install::{self, Invitation, Prepared, SETTINGS, STATE};
+use crate::neighbours;
 use crate::output::{print, progress};
+use crate::services::{MEMBER, start_services};
 use crate::waiting::runtime;
 use crate::{Exit, Failure};
 
 /// The secret with the store's key.
 pub(crate) const KEY: &str = "store.key";
-/// The service of a member, and its command.
-pub(crate) const SERVICE: (&str, &str) = ("quorate-store", "store");
 /// A store without a quorum cannot say what has become of a node, and may need that node's member.
 const FATE_WITHIN: Duration = Duration::from_secs(5);
 
-/// The address of the member on a host that has, or would have, a node at `peer`.
-pub(crate) fn member_at(peer: SocketAddr) -> SocketAddr {
-    SocketAddr::new(peer.ip(), peer.port().saturating_add(PORT_STEP))
-}
-
 /// The URL of a new store on these hosts. Each member's ports follow from the node's.
 pub(crate) fn url(nodes: &[(String, SocketAddr)], witness: Option<&(String, SocketAddr)>) -> Result<String, Failure> {
-    let member = |(name, peer): &(String, SocketAddr)| Member {
-        name: name.clone(),
-        address: member_at(*peer),
-    };
+    let member = |(name, peer): &(String, SocketAddr)| Member::beside(name, *peer);
     let url = Url {
         members: nodes.iter().take(NODE_MEMBERS_MAX).chain(witness).map(member).collect(),
         key_file: PathBuf::from("secrets").join(KEY),
@@ -219,11 +211,12 @@ pub(super) fn join_as_witness(invitation: &Invitation, arguments: &JoinArgs) -> 
         let hosts = &witness.store.members;
         arguments.check_address(&witness.name, hosts[at].address.ip(), hosts)?;
     }
+    neighbours::check_new(&staged.path().join(Witness::FILE))?;
     check_host(&witness.store, &witness.name)?;
     check_version(&witness.store, &witness.name, machine)?;
-    if is_replaced(&witness)? {
+    if fate::of_witness(&witness)?.is_some() {
         return Err(outdated(&witness.name));
     }
     print(format!("{}: settings of witness {}\n", staged.finish()?.display(), witness.name).as_bytes())?;
-    print(start_services(&witness.machine, &[SERVICE], arguments.start.no_start)?.as_bytes())
+    print(start_services(&witness.machine, &[MEMBER], arguments.start.no_start)?.as_bytes())
 }

@@ -23,9 +23,10 @@ pub use settings::{MachineSpec, NODE_KEY, NetworkSpec, NewNode, interfaces, node
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown, lchown};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown, fchown, lchown};
 use std::path::{Path, PathBuf};
 
+use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use nix::unistd::User;
 use quorate_guest::config::{Config, ConfigError, Disk, LoggedSettings, Witness, read_table};
 use quorate_guest::files::{disks, progress, unpacked};
@@ -131,6 +132,8 @@ pub(crate) struct Staged {
     _lock: File,
     machine: String,
     user: User,
+    /// They take the place of the settings of a witness, which becomes a node.
+    replaces_witness: bool,
 }
 
 impl Staged {
@@ -138,7 +141,8 @@ impl Staged {
     fn new(invitation: &Invitation, texts: &[(&str, &str)]) -> Result<Staged, InstallError> {
         let machine = invitation.machine.clone();
         let there = Path::new(SETTINGS).join(&machine);
-        if there.exists() {
+        let replaces_witness = is_for_witness(invitation, &there);
+        if there.exists() && !replaces_witness {
             return Err(InstallError::Exists(there));
         }
         let user = User::from_name(USER).ok().flatten().ok_or(InstallError::NoUser)?;
@@ -171,16 +175,34 @@ impl Staged {
             _lock: lock,
             machine,
             user,
+            replaces_witness,
         })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        self.folder.path()
     }
 
     /// See [`Prepared::finish`].
     pub(crate) fn finish(self) -> Result<PathBuf, InstallError> {
         let to = Path::new(SETTINGS).join(&self.machine);
+        if self.replaces_witness {
+            let exchanged = renameat2(AT_FDCWD, self.path(), AT_FDCWD, &to, RenameFlags::RENAME_EXCHANGE);
+            return exchanged.map_err(io::Error::from).map_err(at(&to)).map(|()| to);
+        }
         fs::rename(self.folder.path(), &to).map_err(at(&to))?;
         let _ = self.folder.keep(); // there is nothing left to remove
         Ok(to)
     }
+}
+
+/// Whether `directory` has the settings of a witness with the name and the store of this `invitation`.
+fn is_for_witness(invitation: &Invitation, directory: &Path) -> bool {
+    let witness = Witness::load(&directory.join(Witness::FILE))
+        .ok()
+        .filter(|it| it.name == invitation.node);
+    let key = witness.and_then(|it| fs::read(it.store.key_file).ok());
+    key.is_some_and(|key| invitation.secrets.iter().any(|it| it.1 == key))
 }
 
 /// Writes the settings of a witness's invitation.
@@ -235,6 +257,10 @@ impl Prepared {
     pub(crate) fn found_store(&self) -> Result<(), InstallError> {
         let file = quorate_store::member::found_file(self.create_state_dir()?, &self.staged.machine);
         write_state(&file, &[])
+    }
+
+    pub(crate) fn replaces_witness(&self) -> bool {
+        self.staged.replaces_witness
     }
 
     /// Where node.toml is until the settings are active.
@@ -361,4 +387,33 @@ pub(crate) fn write_state(path: &Path, bytes: &[u8]) -> Result<(), InstallError>
     let _ = fs::remove_file(path); // there is one only after an interrupted attempt
     write(path, bytes, 0o600)?;
     lchown(path, Some(owner.uid()), Some(owner.gid())).map_err(at(path))
+}
+
+/// Writes all of `text` or nothing, with the owner and mode of the file `like`.
+pub(crate) fn replace_file(file: &Path, text: &str, like: &Path) -> Result<(), InstallError> {
+    let make_alike = |new: &fs::File| {
+        let like = like.metadata()?;
+        fchown(new, Some(like.uid()), Some(like.gid()))?;
+        new.set_permissions(like.permissions())
+    };
+    quorate_host::durable::replace(file, text.as_bytes(), make_alike).map_err(at(file))
+}
+
+/// The files called `name` of all machines on this host.
+pub(crate) fn of_machines(name: &str) -> Vec<PathBuf> {
+    let machines = fs::read_dir(SETTINGS).into_iter().flatten().flatten();
+    let finished = machines.filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
+    let mut files: Vec<PathBuf> = finished.map(|entry| entry.path().join(name)).collect();
+    files.retain(|file| file.exists());
+    files.sort_unstable();
+    files
+}
+
+/// Those of all nodes and witnesses on this host.
+pub(crate) fn all_settings() -> Vec<PathBuf> {
+    let own = Some(Path::new(SETTINGS).join("node.toml")).filter(|file| file.exists());
+    own.into_iter()
+        .chain(of_machines("node.toml"))
+        .chain(of_machines(Witness::FILE))
+        .collect()
 }

@@ -1,7 +1,7 @@
 //! `quorate db move --finish`: makes one host's settings and services fit the store that its node has gone to.
 
 use std::fs;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown, fchown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 use quorate_guest::config::{Config, Moves, Store, Witness};
@@ -9,13 +9,13 @@ use quorate_protocol::log::moving::MoveNotice;
 use quorate_store::etcd::status;
 use quorate_store::etcd::url::Url;
 use quorate_store::member::left_over;
-use quorate_store::{Finding, Verdict};
 use serde::Deserialize;
 use toml::{Spanned, Value};
 
-use crate::init::{built_in, has_systemd, start_services, systemctl};
-use crate::install::{InstallError, SETTINGS, at, cluster_table};
+use crate::init::built_in;
+use crate::install::{at, cluster_table, replace_file};
 use crate::output::{print, print_json};
+use crate::services::{MEMBER, is_packaged, start_services, systemctl};
 use crate::waiting::runtime;
 use crate::{Exit, Failure};
 
@@ -29,24 +29,6 @@ struct ClusterFile {
 #[derive(Deserialize)]
 struct NodeFile {
     cluster: ClusterFile,
-}
-
-/// Whether the package's services run the node with the settings in `file`.
-pub(super) fn is_packaged(file: &Path) -> bool {
-    has_systemd() && file.canonicalize().is_ok_and(|file| file.starts_with(SETTINGS))
-}
-
-/// What `quorate check` says while the settings in `file` name a store that the node has left.
-pub(crate) fn unfinished(file: &Path) -> Option<Finding> {
-    let written = Config::load_as_written(file).ok()?;
-    Moves::of(&written).in_force(&written.cluster.store).ok()??;
-    let found = "the machine has moved, but the settings still name its former store";
-    Some(Finding::new(
-        "store",
-        found,
-        Verdict::Look,
-        "run `quorate db move --finish` on this host",
-    ))
 }
 
 /// What `quorate check` advises while the store is closed, if a move was announced.
@@ -123,7 +105,7 @@ fn fit_member(file: &Path, config: &Config) -> Result<String, Failure> {
         built_in::check_version(url, &config.node, machine)?;
         let members = runtime()?.block_on(status::members(&url.to_string(), machine))?;
         if !members.iter().any(|it| it.member == config.node && it.state.is_up()) {
-            text += &start_services(machine, &[built_in::SERVICE], !is_packaged(file))?;
+            text += &start_services(machine, &[MEMBER], !is_packaged(file))?;
         }
     }
     Ok(text)
@@ -164,16 +146,6 @@ fn write_store(node_file: &Path, config: &Config, notice: &MoveNotice) -> Result
         }
     }
     Ok(file)
-}
-
-/// Writes all of `text` or nothing, with the owner and mode of the file `like`.
-pub(crate) fn replace_file(file: &Path, text: &str, like: &Path) -> Result<(), InstallError> {
-    let make_alike = |new: &fs::File| {
-        let like = like.metadata()?;
-        fchown(new, Some(like.uid()), Some(like.gid()))?;
-        new.set_permissions(like.permissions())
-    };
-    quorate_host::durable::replace(file, text.as_bytes(), make_alike).map_err(at(file))
 }
 
 /// The store that this node's member serves. `quorate db move` begins one before the machine is in it.

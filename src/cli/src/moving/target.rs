@@ -13,9 +13,10 @@ use quorate_store::etcd::status;
 use quorate_store::member::{found_file, left_over};
 use quorate_store::postgres::url;
 
-use super::finish::{is_packaged, unfinished};
-use crate::init::{built_in, new_key, start_services};
+use crate::in_force::unfinished_move;
+use crate::init::{built_in, new_key};
 use crate::install::write_state;
+use crate::services::{MEMBER, is_packaged, start_services};
 use crate::{Exit, Failure};
 
 const BUILT_IN: &str = "built-in";
@@ -94,7 +95,7 @@ impl Target {
             None if matches!(config.cluster.store, Store::Etcd(_)) => Vec::new(),
             None => {
                 if left_over(&config.state_dir, &config.cluster.machine, None).is_some()
-                    && let Some(unfinished) = unfinished(file)
+                    && let Some(unfinished) = unfinished_move(file)
                 {
                     return Err(Failure::new(Exit::Config, unfinished.found, unfinished.remedy));
                 }
@@ -155,6 +156,6 @@ pub(super) async fn found(file: &Path, config: &Config, store: &Store) -> Result
     if !found.exists() {
         write_state(&found, &[])?;
     }
-    eprint!("{}", start_services(machine, &[built_in::SERVICE], !is_packaged(file))?);
+    eprint!("{}", start_services(machine, &[MEMBER], !is_packaged(file))?);
     Ok(())
 }

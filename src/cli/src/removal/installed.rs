@@ -9,8 +9,8 @@ use std::process::Command;
 use quorate_guest::config::{Config, Store, Witness};
 use quorate_node::admin::Client;
 
-use crate::init::has_systemd;
 use crate::install::{SETTINGS, STATE, at, guest_folder, interfaces};
+use crate::services::has_systemd;
 use crate::{Exit, Failure, tap};
 
 /// In the order in which they stop: the node drains while its member and its network still work.

@@ -3,7 +3,7 @@
 //! `docs/reference/settings.md` describes the keys.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use quorate_protocol::log::settings::PLACES_MAX;
 use quorate_protocol::log::signing::{PublicKey, PublicKeys};
 use quorate_protocol::log::{Index, NodeId, Operator};
 use quorate_store::Retention;
+use quorate_store::etcd::url::{Member, Url};
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
@@ -31,6 +32,8 @@ use crate::config::ClusterKey;
 
 /// Every node has a link to every other one and checks every entry: far below this the database is the limit.
 const NODES_MAX: usize = 32;
+/// Beside five nodes, the store has room for so many members.
+const WITNESSES_MAX: usize = 2;
 /// The boards have places for so many network cards.
 pub(super) const NICS_MAX: usize = 8;
 /// A heartbeat that is late, and one that is lost, are no loss of the node.
@@ -311,6 +314,7 @@ pub(super) struct ClusterFile {
     store: Store,
     key_file: PathBuf,
     node: Spanned<Vec<NodeTable>>,
+    witnesses: Option<Spanned<BTreeMap<String, SocketAddr>>>,
     #[serde(default)]
     operator: Vec<Spanned<OperatorTable>>,
     guest: Spanned<GuestTable>,
@@ -378,6 +382,9 @@ pub(super) fn resolve(source: &Source, file: ClusterFile) -> Result<Cluster, Con
         store_member: node.store_member,
     };
     let nodes: Vec<ClusterNode> = file.node.into_inner().into_iter().map(plain).collect();
+    file.witnesses
+        .iter()
+        .try_for_each(|it| check_witnesses(source, it, &nodes))?;
     Ok(Cluster {
         store: file.store.relative_to(|path| source.secret(path)),
         key_file: source.secret(&file.key_file),
@@ -393,6 +400,35 @@ pub(super) fn resolve(source: &Source, file: ClusterFile) -> Result<Cluster, Con
         checkpoint: file.checkpoint.resolve(),
         revision: file.revision,
     })
+}
+
+fn check_witnesses(
+    source: &Source,
+    table: &Spanned<BTreeMap<String, SocketAddr>>,
+    nodes: &[ClusterNode],
+) -> Result<(), ConfigError> {
+    let wrong = |what: String| {
+        source.wrong(
+            table,
+            "witnesses",
+            what,
+            "use `quorate node add --witness` and `node remove`",
+        )
+    };
+    let witnesses = table.get_ref().iter().map(|(name, peer)| Member::beside(name, *peer));
+    if witnesses.len() > WITNESSES_MAX {
+        return Err(wrong(format!("the store has at most {WITNESSES_MAX} witnesses")));
+    }
+    for node in nodes.iter().filter(|node| !node.removed && witnesses.len() > 0) {
+        let members = [node.member()].into_iter().chain(witnesses.clone()).collect();
+        let url = Url {
+            members,
+            key_file: "key".into(),
+            election_ms: None,
+        };
+        Url::parse(&url.to_string()).map_err(wrong)?;
+    }
+    Ok(())
 }
 
 /// By name: then all nodes state the same, however their files are sorted.

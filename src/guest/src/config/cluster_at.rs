@@ -25,6 +25,8 @@ pub(super) struct Found {
 pub(super) enum Wanted<'a> {
     /// Those of its files, or what it has kept of the log.
     Newest,
+    /// Only those of its files.
+    Own,
     These(&'a SharedSettings),
 }
 
@@ -83,6 +85,7 @@ impl ClusterAt {
         let own = SharedSettings::of(whole.clone());
         let revised = match wanted {
             Wanted::Newest => logged_settings.over(&own)?,
+            Wanted::Own => None,
             Wanted::These(shared) => Some(shared.clone()),
         };
         // The host's own file first: its mistakes have a line.

@@ -4,11 +4,10 @@
 //! wins, so editing the files of all hosts works as on a machine without settings in its log. That is also how lost operators are replaced.
 
 use std::io;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use quorate_store::etcd::membership::Membership;
-use quorate_store::etcd::url::{Member, PORT_STEP, Url};
+use quorate_store::etcd::url::{Member, Url};
 use serde::{Deserialize, Serialize};
 
 use super::merge::{merge, without_waiting_edits};
@@ -163,10 +162,7 @@ impl ClusterNode {
     /// Its member of the built-in store, if it has one at the usual port.
     #[must_use]
     pub fn member(&self) -> Member {
-        Member {
-            name: self.name.clone(),
-            address: SocketAddr::new(self.peer.ip(), self.peer.port().saturating_add(PORT_STEP)),
-        }
+        Member::beside(&self.name, self.peer)
     }
 }
 

@@ -41,6 +41,8 @@ mod test;
 
 use std::path::Path;
 
+use quorate_store::etcd::url::Member;
+
 pub use cloud_init::CloudInit;
 pub use cluster::{Checkpoints, Cluster, ClusterNode, Detect, Timing};
 pub use digest::ClusterDigest;
@@ -131,6 +133,30 @@ impl Config {
             .keep((&before.own, &self.own), &before.shared, &self.shared)
     }
 
+    /// Goes on with `store`. If that is the built-in one, its members follow the nodes and the witnesses of these settings.
+    #[doc(hidden)]
+    pub fn use_store(&mut self, store: Store) {
+        self.cluster.use_store(store);
+        let former = self.cluster.witnesses();
+        if let (Store::Etcd(url), Some(witnesses)) = (&mut self.cluster.store, self.shared.witnesses()) {
+            url.members.retain(|it| !former.contains(it));
+            url.members
+                .extend(witnesses.iter().map(|(name, peer)| Member::beside(name, *peer)));
+        }
+    }
+
+    /// The settings for a service that runs as root. With `settings_from_log = false`, nothing in `state_dir` changes them.
+    ///
+    /// # Errors
+    /// See [`Config::load`].
+    #[doc(hidden)]
+    pub fn load_as_root(path: &Path) -> Result<Config, ConfigError> {
+        match Source::read(path)?.parse::<node::NodeFile>()?.settings_from_log {
+            Some(false) => Config::read(path, Wanted::Own),
+            _ => Config::load(path),
+        }
+    }
+
     fn read(path: &Path, wanted: Wanted<'_>) -> Result<Config, ConfigError> {
         let source = Source::read(path)?;
         let file: node::NodeFile = source.parse()?;
@@ -144,7 +170,7 @@ impl Config {
     fn in_present_store(mut self) -> Result<Config, ConfigError> {
         let (moves, written) = (Moves::of(&self), self.cluster.store.clone());
         let moved = moves.in_force(&written)?.map(|notice| moves.store(&notice));
-        self.cluster.use_store(moved.transpose()?.unwrap_or(written));
+        self.use_store(moved.transpose()?.unwrap_or(written));
         Ok(self)
     }
 }

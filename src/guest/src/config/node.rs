@@ -237,7 +237,7 @@ pub(super) struct NodeFile {
     cluster: ClusterAt,
     key_file: Option<PathBuf>,
     invited_by: Option<Spanned<String>>,
-    settings_from_log: Option<bool>,
+    pub(super) settings_from_log: Option<bool>,
     listen: Option<SocketAddr>,
     tap: Spanned<OneOrMore<TapTable>>,
     #[serde(default, rename = "uplink")]

@@ -3,8 +3,9 @@
 //! A host keeps the machine's name, `store` and the paths of its secrets to itself. A file that came through the log is named
 //! `blake3:HASH/NAME`. Any other path must be one that the host's own settings name: no node can make another one read a file.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
@@ -20,6 +21,7 @@ pub const LOCAL_KEYS: [&str; 3] = ["machine", "store", "key_file"];
 /// Keys of `[guest]` that name a file.
 const FILES: [&str; 6] = ["firmware", "vga_bios", "kernel", "initramfs", "saved", "cdrom"];
 const BY_HASH: &str = "blake3:";
+const WITNESSES: &str = "witnesses";
 pub(super) const REVISION: &str = "revision";
 
 /// Settings that the hosts have in common. They are not checked yet.
@@ -97,6 +99,26 @@ impl SharedSettings {
         self.0.remove(REVISION);
         let table = revised.and_then(|revised| Value::try_from(revised).ok());
         self.0.extend(table.map(|table| (REVISION.to_owned(), table)));
+        self
+    }
+
+    /// Their table `[witnesses]`. `None`: the store's URL names those.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn witnesses(&self) -> Option<BTreeMap<String, SocketAddr>> {
+        self.0.get(WITNESSES)?.clone().try_into().ok()
+    }
+
+    /// The same with another one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_witnesses(mut self, witnesses: impl IntoIterator<Item = (String, SocketAddr)>) -> SharedSettings {
+        let table = Table::from_iter(
+            witnesses
+                .into_iter()
+                .map(|(name, peer)| (name, peer.to_string().into())),
+        );
+        self.0.insert(WITNESSES.to_owned(), table.into());
         self
     }
 

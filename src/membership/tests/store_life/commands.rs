@@ -61,16 +61,19 @@ impl World {
         host.followed = state.view.rank();
         let logged = state.history.settings.entry;
         if logged > host.disk.settings.entry {
-            // Only the host's own file names the witness.
-            let witness = host.disk.settings.members.iter().find(|it| it.0 == "w").cloned();
-            host.disk.settings = state.history.settings;
-            host.disk.settings.members.retain(|it| it.0 != "w");
-            host.disk.settings.members.extend(witness);
+            let own = std::mem::replace(&mut host.disk.settings, state.history.settings);
+            if !self.shares_witnesses {
+                host.disk.settings.members.retain(|it| it.0 != "w");
+                host.disk
+                    .settings
+                    .members
+                    .extend(own.members.into_iter().find(|it| it.0 == "w"));
+            }
             host.disk.is_removed = !host.disk.settings.members.contains(&host.me);
         }
         let settings = host.disk.settings.clone();
         let (roster, mut wanted) = (state.view.roster.clone().unwrap_or_default(), settings.clone());
-        wanted.keep_moves(&roster, &["w".to_owned()]);
+        wanted.keep_moves(&roster, (!self.shares_witnesses).then(|| "w".to_owned()).as_slice());
         if host.disk.is_removed || settings.entry == logged && self.etcds.apply(store, Op::Announce(wanted)) {
             return Ok(());
         }
@@ -118,17 +121,17 @@ impl World {
     }
 
     /// Whether more than half of the nodes follow the log, without the one that is `leaving`.
-    fn has_majority(&self, at: usize, leaving: &str) -> bool {
+    pub fn has_majority(&self, at: usize, leaving: &str) -> bool {
         let standings = self.standings(at).into_iter().filter(|it| it.name != leaving);
         let nodes: Vec<_> = standings.filter_map(|it| it.node).collect();
         2 * nodes.iter().filter(|node| node.is_ok()).count() > nodes.len()
     }
 
-    fn next_entry(&self, at: usize) -> Option<u64> {
+    pub fn next_entry(&self, at: usize) -> Option<u64> {
         Some(self.etcds.read(self.store_of(at)?)?.history.entries.len() as u64 + 1)
     }
 
-    fn facts(&self, at: usize) -> Facts {
+    pub fn facts(&self, at: usize) -> Facts {
         let (disk, mut hosts) = (&self.hosts[at].disk, self.standings(at));
         let state = self.store_of(at).and_then(|store| self.etcds.read(store));
         let node = |((name, address), is_removed): (&Host, bool)| Node {
@@ -151,6 +154,7 @@ impl World {
         Facts {
             nodes,
             witnesses,
+            shares_witnesses: self.shares_witnesses,
             hosts,
             own,
             filed,
@@ -179,7 +183,9 @@ impl World {
             )),
             Some((action, settings)) => {
                 let new = match command.wish {
-                    Wish::Add(address) | Wish::Replace(address) => Some((command.name.clone(), address)),
+                    Wish::Add(address) | Wish::AddWitness(address) | Wish::Replace(address) => {
+                        Some((command.name.clone(), address))
+                    }
                     Wish::Remove => None,
                 };
                 self.take(at, (action, settings), &command.name, new)?;
@@ -205,6 +211,10 @@ impl World {
             Action::Wait | Action::AddKey(_) => Some(()),
             Action::Remove(_) => self.change_settings(at, settings, name, None),
             Action::Add { .. } => self.change_settings(at, settings, "", new),
+            Action::SetWitness(_) => {
+                settings.members.retain(|it| it.0 != name);
+                self.change_settings(at, settings, "", new)
+            }
             Action::Announce => {
                 let store = self.store_of(at)?;
                 let mut roster = self.etcds.read(store)?.view.roster.clone()?;
@@ -237,7 +247,7 @@ impl World {
     }
 
     /// Changes `settings` through the log, unless somebody else has done so.
-    fn change_settings(&mut self, at: usize, mut settings: Roster, leaving: &str, new: Option<Host>) -> Option<()> {
+    pub fn change_settings(&mut self, at: usize, mut settings: Roster, leaving: &str, new: Option<Host>) -> Option<()> {
         let logged = self.etcds.read(self.store_of(at)?)?;
         if logged.history.settings.entry > settings.entry || !self.has_majority(at, leaving) {
             return None;

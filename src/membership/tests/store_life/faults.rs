@@ -136,6 +136,8 @@ impl World {
             }
             3 if has_space => self.begin_change(at, name, Wish::Replace(new)),
             5 if has_space => self.begin_change(at, name, Wish::Replace(*former)),
+            6 if self.shares_witnesses && has_space => self.begin_change(at, "w", Wish::AddWitness(new)),
+            7 if self.shares_witnesses => self.begin_change(at, "w", Wish::Remove),
             4 => self.begin_recovery(at, true),
             _ => self.begin_recovery(at, false),
         }

@@ -9,6 +9,7 @@ mod commands;
 mod conformance;
 mod etcd;
 mod faults;
+mod hosts;
 mod member;
 mod moves;
 mod rules;

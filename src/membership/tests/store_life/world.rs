@@ -101,6 +101,8 @@ pub struct World {
     pub may_lose: bool,
     /// Only etcd's own messages do not pass between the sides.
     pub is_cut_partial: bool,
+    /// The settings in the log name the witness.
+    pub shares_witnesses: bool,
     /// The number of the last address that was given out.
     pub addresses: usize,
     pub trace: Vec<String>,
@@ -119,6 +121,7 @@ impl World {
             events: 0,
             may_lose: false,
             is_cut_partial: false,
+            shares_witnesses: false,
             addresses: 5,
             trace: Vec::new(),
         };

@@ -36,7 +36,12 @@ impl Members {
         let (name, witnesses) = (config.node.clone(), config.cluster.witnesses());
         let (wanted, witnesses) = (
             wanted.unwrap_or_default(),
-            Vec::from_iter(witnesses.into_iter().map(|it| it.name)),
+            Vec::from_iter(
+                witnesses
+                    .into_iter()
+                    .filter(|_| config.shared.witnesses().is_none())
+                    .map(|it| it.name),
+            ),
         );
         let ((tell, seen), leaves, mut tasks) = (watch::channel(Vec::new()), Arc::new(Notify::new()), JoinSet::new());
         let (log, told, (asks, mut asked)) = (Arc::clone(log), Arc::clone(&leaves), watch::channel(()));
@@ -110,7 +115,7 @@ pub(super) async fn check_place(log: &AnyLog, config: &Config) -> Result<(), Nod
                 "this host was removed: node {} runs at another address now",
                 config.node
             ),
-            fix: "`quorate leave` clears this host",
+            fix: "if this host has that address, run `quorate node readdress` here; otherwise `quorate leave` clears it",
         })),
         _ => Ok(()),
     }

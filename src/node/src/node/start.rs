@@ -154,7 +154,7 @@ async fn prepare(
         Waited::InVain => false,
     });
     if let Waited::Moved(store) = waited {
-        setup.config.cluster.use_store(store);
+        setup.config.use_store(store);
     }
     let mut begun = patiently(async || begin(setup).await).await?;
     let mut built = match loading::resume((&setup.config, warm.map(|left| left.warm)), &begun, line).await? {

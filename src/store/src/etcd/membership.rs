@@ -128,7 +128,12 @@ impl Etcd {
         Ok(self.roster().await?.has_removed(host, &known.roster()))
     }
 
-    async fn roster(&self) -> Result<Roster, LogError> {
+    /// As it was announced last.
+    ///
+    /// # Errors
+    /// The store is away.
+    #[doc(hidden)]
+    pub async fn roster(&self) -> Result<Roster, LogError> {
         let pair = self.run(&Txn::default().get(ROSTER)).await?.one();
         Ok(pair.and_then(|pair| decode_checked(&pair, 0)).unwrap_or_default())
     }

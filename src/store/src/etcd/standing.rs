@@ -110,11 +110,11 @@ pub fn finding(tolerance: &Tolerance, members: &[WholeMember]) -> Finding {
         ),
         _ if members.iter().any(has_moved) => (
             Verdict::Look,
-            "copy cluster.toml from the host on which `quorate node replace` ran, and restart this node",
+            "repeat `quorate node readdress` here; or copy cluster.toml from the host on which `quorate node replace` ran, and restart this node",
         ),
         _ if members.len() < 3 => (
             Verdict::Look,
-            "only a store of three hosts withstands a failure; one may be a witness",
+            "only a store of three hosts withstands a failure; one may be a witness (`quorate node add --witness`)",
         ),
         _ => (Verdict::Look, "join, start or repair the other hosts"),
     };

@@ -244,18 +244,26 @@ async fn ask_whole(client: &Client, member: usize, machine: &str) -> Result<(Rep
     }
 }
 
+fn newest_roster<'a>(reports: impl Iterator<Item = &'a Reported>) -> Option<Roster> {
+    let working = reports.filter(|it| it.status.state.is_up());
+    Some(working.max_by_key(|it| (it.rank, it.roster.entry))?.roster.clone())
+}
+
+/// The roster that the members at `url` follow; `None`: none of them has a quorum.
+///
+/// # Errors
+/// The key is of no use.
+#[doc(hidden)]
+pub async fn roster(url: &Url, machine: &str) -> Result<Option<Roster>, LogError> {
+    let client = Client::new(url.clone(), None)?;
+    let answers = join_all((0..url.members.len()).map(|member| ask(&client, member, machine, None))).await;
+    Ok(newest_roster(answers.iter().flatten()))
+}
+
 pub(crate) async fn ask_all(client: &Client, machine: &str) -> Vec<WholeMember> {
     let hosts = client.url().hosts();
     let answers = join_all((0..hosts.len()).map(|member| ask_whole(client, member, machine))).await;
-    let working = answers
-        .iter()
-        .flatten()
-        .map(|it| &it.0)
-        .filter(|it| it.status.state.is_up());
-    let roster = working
-        .max_by_key(|it| (it.rank, it.roster.entry))
-        .map(|it| it.roster.clone())
-        .unwrap_or_default();
+    let roster = newest_roster(answers.iter().flatten().map(|it| &it.0)).unwrap_or_default();
     let whole = |(answer, host): (Result<(Reported, _), Refusal>, &Host)| match answer {
         Ok((Reported { status, .. }, trouble)) => WholeMember { status, trouble },
         Err(refusal) => {
@@ -385,7 +393,7 @@ fn of_member(it: &WholeMember, newest: u64, machine: &str) -> Finding {
             Trouble::Moved.to_string(),
             Verdict::Wrong,
             format!(
-                "copy cluster.toml from the host on which `quorate node replace` ran, and restart quorate@{machine}"
+                "repeat `quorate node readdress` here; or copy cluster.toml from the host on which `quorate node replace` ran, and restart quorate@{machine}"
             ),
         ),
         (Some(fault), _) if state == MemberState::Unreachable => (

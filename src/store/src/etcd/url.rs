@@ -26,6 +26,26 @@ pub struct Member {
 }
 
 impl Member {
+    /// That of a host which has, or would have, a node at `peer`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn beside(name: &str, peer: SocketAddr) -> Member {
+        Member {
+            name: name.to_owned(),
+            address: SocketAddr::new(peer.ip(), peer.port().saturating_add(PORT_STEP)),
+        }
+    }
+
+    /// The reverse of [`Member::beside`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn host(&self) -> (String, SocketAddr) {
+        (
+            self.name.clone(),
+            SocketAddr::new(self.address.ip(), self.address.port().saturating_sub(PORT_STEP)),
+        )
+    }
+
     /// Where the other members' etcd connects.
     #[must_use]
     pub fn raft(&self) -> SocketAddr {

@@ -62,6 +62,10 @@ impl Backlog {
         Backlog(archive_file(&settings.state_dir, &settings.machine).with_file_name("backlog"))
     }
 
+    pub(super) fn delete(self) {
+        let _ = fs::remove_dir_all(self.0); // usually there is none
+    }
+
     /// In no order.
     fn segments(&self) -> impl Iterator<Item = Segment> + use<> {
         fs::read_dir(&self.0)

@@ -70,7 +70,9 @@ pub fn left_over(state_dir: &Path, machine: &str, present: Option<&Url>) -> Opti
     let path = directory(state_dir, machine);
     let is_of_another = |url: &Url| {
         let both = read(&path).zip(Identity::new(&url.key_file, None).ok());
-        both.is_some_and(|((fingerprint, _), identity)| fingerprint != identity.fingerprint())
+        both.is_some_and(|((fingerprint, _), identity)| {
+            fingerprint != identity.fingerprint() && !was_key(url, &fingerprint)
+        })
     };
     (path.exists() && present.is_none_or(is_of_another)).then_some(path)
 }
@@ -80,6 +82,28 @@ pub fn left_over(state_dir: &Path, machine: &str, present: Option<&Url>) -> Opti
 pub fn set_aside(state_dir: &Path, machine: &str) -> Option<PathBuf> {
     let path = directory(state_dir, machine).join("aside");
     fs::read_dir(&path).ok()?.next().map(|_| path)
+}
+
+/// It has a line with the fingerprint of each key that the store has had.
+fn former_file(url: &Url) -> PathBuf {
+    url.key_file.with_added_extension("former")
+}
+
+fn was_key(url: &Url, fingerprint: &str) -> bool {
+    fs::read_to_string(former_file(url)).is_ok_and(|text| text.lines().any(|line| line == fingerprint))
+}
+
+/// The file that must get this text before the store's key is replaced. The member then keeps its data.
+///
+/// # Errors
+/// The present key is of no use.
+pub fn former_keys(url: &Url) -> Result<(PathBuf, String), MemberError> {
+    let present = Identity::new(&url.key_file, None)
+        .map_err(MemberError::Settings)?
+        .fingerprint();
+    let mut text = fs::read_to_string(former_file(url)).unwrap_or_default();
+    text.extend((!was_key(url, &present)).then_some(present + "\n"));
+    Ok((former_file(url), text))
 }
 
 /// The fingerprint of the store, and the generation.
@@ -141,7 +165,9 @@ impl Directory {
         };
         match read(&directory.path) {
             None => directory.write(directory.kept().map_or(Record::default(), |kept| kept.record))?,
-            Some((fingerprint, generation)) if fingerprint == directory.fingerprint => {
+            Some((fingerprint, generation))
+                if fingerprint == directory.fingerprint || was_key(&settings.url, &fingerprint) =>
+            {
                 let kept = directory.kept().filter(|kept| kept.generations.contains(&generation));
                 directory.record = kept.map_or(
                     Record {
@@ -150,6 +176,9 @@ impl Directory {
                     },
                     |kept| kept.record,
                 );
+                if fingerprint != directory.fingerprint {
+                    directory.write(directory.record)?;
+                }
             }
             Some(_)
                 if let Some(kept) = directory

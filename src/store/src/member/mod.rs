@@ -61,7 +61,7 @@ use process::Process;
 
 pub use directory::{archive_file, found_file, left_over};
 #[doc(hidden)]
-pub use directory::{archive_url, order_recovery, set_aside};
+pub use directory::{archive_url, former_keys, order_recovery, set_aside};
 pub use process::program;
 #[doc(hidden)]
 pub use process::version;
@@ -216,6 +216,9 @@ async fn run_until(
         Directory::open(&settings, identity.fingerprint())?,
         settings.guest_files.is_none(),
     );
+    if !is_witness {
+        backlog::Backlog::of(&settings).delete(); // this host may have been the witness
+    }
     board.get().reported.status = MemberStatus {
         member: settings.name.clone(),
         state: MemberState::Joining,
@@ -308,8 +311,8 @@ impl Member {
                 Err(MemberError::Io { error, .. }) if error.kind() == io::ErrorKind::AddrNotAvailable => {
                     let (name, address) = (&self.settings.name, self.address().ip());
                     let fault = format!(
-                        "this host lacks the address {address}, so its member waits; if the address is wrong, run \
-                         `quorate node replace {name}=ADDRESS` on another host"
+                        "this host lacks the address {address}, so its member waits; if the host has another one, run \
+                         `quorate node readdress {name}=ADDRESS` here and on another host"
                     );
                     self.board.set(MemberState::Failed, Some(fault));
                 }

@@ -3,18 +3,19 @@
 //! A copy shares nothing with the original that the world can see: no store, key, port, address, prefix or bridge. Its guest does not
 //! know that it is one, and would send the original's mail again. So it may only answer.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::Range;
 use std::path::Path;
 
 use clap::Args;
 use ipnetwork::IpNetwork;
-use quorate_guest::config::{Cluster, Config, Mac, all_external, read_table};
+use quorate_guest::config::{Cluster, Mac, all_external, read_table};
 use quorate_node::lan::interfaces;
 use toml::{Table, Value};
 
 use crate::init::network::{address, check_bridge, check_free, tell_of_anycast};
-use crate::install::{InstallError, Prepared, SETTINGS, at};
+use crate::install::{InstallError, Prepared, SETTINGS, at, replace_file};
+use crate::neighbours::{self, Claims};
 use crate::output::ask;
 use crate::{Exit, Failure, init, tap};
 
@@ -208,29 +209,12 @@ impl ElsewhereArgs {
 
 /// Another copy may be stopped, or be made at this moment. So each name begins at another port.
 fn free_peer(machine: &str) -> Option<SocketAddr> {
-    let taken = Vec::from_iter(other_machines().map(|other| other.listen));
+    let is_free = neighbours::is_free(machine);
     let first = usize::from(blake3::hash(machine.as_bytes()).as_bytes()[0]);
     let ports = PORTS.cycle().skip(first).take(PORTS.len());
     ports
         .map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
-        .find(|it| !taken.contains(it) && TcpListener::bind(it).is_ok())
-}
-
-fn other_machines() -> impl Iterator<Item = Config> {
-    let files = crate::list::of_machines("node.toml");
-    files.into_iter().filter_map(|file| Config::load(&file).ok())
-}
-
-/// Refuses an address of another machine of this host, which need not answer a probe. None is added while this one is `prepared`.
-pub(super) fn check_unshared(prepared: &Prepared) -> Result<(), Failure> {
-    let own = all_addresses(&prepared.config.cluster);
-    for Config { cluster, .. } in other_machines() {
-        if let Some(address) = all_addresses(&cluster).iter().find(|it| own.contains(it)) {
-            let what = format!("--external {address} is an address of the machine {}", cluster.machine);
-            return Err(refusal(what, "choose a free one"));
-        }
-    }
-    Ok(())
+        .find(|it| is_free(&Claims::of_host(*it)))
 }
 
 fn peers(settings: &mut Table) -> Vec<IpAddr> {
@@ -364,7 +348,7 @@ pub(super) fn confine(prepared: &Prepared) -> Result<(), Failure> {
                 .map(|_| ("refuse".to_owned(), texts(&["0.0.0.0/0", "::/0"]))),
         );
     }
-    Ok(crate::moving::replace_file(&file, &node.to_string(), &file)?)
+    Ok(replace_file(&file, &node.to_string(), &file)?)
 }
 
 #[cfg(test)]

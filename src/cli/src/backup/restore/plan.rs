@@ -4,12 +4,13 @@ use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Duration;
 
 use quorate_guest::backup::{Backups, Manifest};
-use quorate_guest::config::{Cluster, Store, each_path, spelling};
+use quorate_guest::config::{Cluster, SharedSettings, Store, each_path, spelling};
+use quorate_membership::Host;
 use quorate_protocol::log::signing::{NodeKey, PublicKey};
 use toml::{Table, Value};
 
 use super::{RestoreArgs, below, elsewhere};
-use crate::backup::settings::{CLUSTER, NODE, SECRETS};
+use crate::backup::settings::{CLUSTER, NODE, SECRETS, WITNESSES};
 use crate::install::{NODE_KEY, STATE, Secret, guest_folder};
 use crate::{Exit, Failure, init};
 
@@ -22,6 +23,7 @@ pub(super) type Nodes = Vec<(String, SocketAddr)>;
 pub(super) struct Planned {
     pub cluster: Table,
     pub nodes: Nodes,
+    pub witness: Option<Host>,
     /// Of each node, also as bytes.
     pub keys: Vec<(Secret, [u8; 32])>,
     /// Of all nodes.
@@ -55,7 +57,18 @@ pub(super) fn plan(
         elsewhere::forget_log(&mut cluster);
     }
     let keys = renew_keys(&mut cluster, if has_new_log { &[] } else { &manifest.keys })?;
-    let (store, mut secrets) = init::store_and_secrets(store.as_deref(), &nodes, arguments.witness.as_ref())?;
+    let witness = arguments
+        .witness
+        .clone()
+        .or_else(|| store.is_none().then(|| former_witness(backups, manifest, &nodes))?);
+    // Otherwise the URL names it, which cannot have a witness with the name of a removed node.
+    let has_node_name = witness
+        .iter()
+        .any(|witness| original.nodes.iter().any(|it| it.name == witness.0));
+    if has_node_name {
+        cluster = SharedSettings(cluster).with_witnesses(witness.clone()).0;
+    }
+    let (store, mut secrets) = init::store_and_secrets(store.as_deref(), &nodes, witness.as_ref())?;
     for (name, item) in below(manifest, SECRETS).filter(|_| !is_copy) {
         secrets.retain(|(other, _)| other != name);
         secrets.push((name.to_owned(), backups.read(item)?));
@@ -64,10 +77,23 @@ pub(super) fn plan(
     Ok(Planned {
         cluster,
         nodes,
+        witness,
         keys,
         secrets,
         has_new_log,
     })
+}
+
+/// The witness of the original, unless one of the `nodes` has its address now. Backups of release 0.3.0 name none.
+fn former_witness(backups: &Backups, manifest: &Manifest, nodes: &Nodes) -> Option<Host> {
+    let (name, peer) = SharedSettings(table(backups, manifest, WITNESSES).ok()?)
+        .witnesses()?
+        .pop_first()?;
+    if nodes.iter().any(|it| it.1 == peer) {
+        eprintln!("warning: a node has the address of the witness {name} now, so that one is left out");
+        return None;
+    }
+    Some((name, peer))
 }
 
 fn table(backups: &Backups, manifest: &Manifest, name: &str) -> Result<Table, Failure> {

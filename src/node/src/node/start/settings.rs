@@ -30,7 +30,7 @@ impl NodeSetup {
     ) -> Result<NodeSetup, NodeError> {
         let mut config = self.config.revised(line.settings_file(), shared)?;
         // Only a restart or a move changes the store.
-        config.cluster.use_store(self.config.cluster.store.clone());
+        config.use_store(self.config.cluster.store.clone());
         let known: Vec<&NodeSetup> = [self].into_iter().chain(tried).collect();
         patiently(async || NodeSetup::open(config.clone(), &known).await).await
     }

@@ -6,6 +6,7 @@
 mod age;
 mod backups;
 mod built_in;
+mod changes;
 mod damage;
 mod events;
 mod every_fault;
@@ -14,6 +15,7 @@ mod hosts;
 mod install;
 mod ledger;
 mod manual;
+mod neighbours;
 mod nemesis;
 mod one_switch;
 mod procedures;

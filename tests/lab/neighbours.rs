@@ -1,0 +1,78 @@
+//! What one machine's node can do to its host, and to the other machines there.
+
+use harness::network::{FLOATING, HOSTS};
+
+use crate::changes::{start, wait_until_protected};
+use crate::manual::paste;
+use crate::procedures::refuses;
+
+#[test]
+#[ignore = "make soak"]
+fn a_second_machine_gets_no_address_and_no_port_of_the_first() {
+    let Some(lab) = start(2) else { return };
+    let init = |port: &str, external: &str| {
+        format!(
+            "quorate init gate --node a=10.9.0.11 --node b=10.9.0.12{port} --witness c=10.9.0.13 --external {external} --guest /root/guest.toml"
+        )
+    };
+    HOSTS
+        .iter()
+        .for_each(|host| drop(lab.on(host, "systemctl stop quorate@door quorate-store@door")));
+    for address in FLOATING {
+        refuses(&lab, "a", &init("", address), "is an address of the machine door");
+    }
+    refuses(
+        &lab,
+        "a",
+        &init(":7000", "10.9.0.51"),
+        "10.9.0.12:7100 is a port of the machine door",
+    );
+    let said = lab.on("a", &init("", "10.9.0.51"));
+    ["b", "c"]
+        .iter()
+        .for_each(|host| paste(&lab, host, "quorate join", &said));
+    lab.on("a", "quorate --machine gate wait --timeout 90");
+    for command in [
+        "config edit",
+        "node add d=10.9.0.50",
+        "node add d=10.9.0.13:7100",
+        "node readdress a=10.9.0.11:7100",
+    ] {
+        let command = format!("EDITOR='sed -i s/10.9.0.51/10.9.0.50/' quorate --machine gate {command}");
+        refuses(&lab, "a", &command, "of the machine door");
+    }
+    HOSTS
+        .iter()
+        .for_each(|host| drop(lab.on(host, "systemctl start --no-block multi-user.target")));
+    wait_until_protected(&lab, "a");
+    [FLOATING[0], "10.9.0.51"].iter().for_each(|it| lab.wait_answering(it));
+}
+
+#[test]
+#[ignore = "make soak"]
+fn root_takes_no_address_and_no_file_from_what_the_node_has_written() {
+    let Some(lab) = start(2) else { return };
+    lab.on(
+        "a",
+        "quorate backup /root/backups && systemctl stop quorate@door && install -m 600 /root/freertos.elf /srv/private &&
+         sed -i '1i settings_from_log = false' /etc/quorate/door/node.toml",
+    );
+    let own = lab.on("a", "cat /etc/quorate/door/cluster.toml");
+    let forged = own
+        .replace(FLOATING[0], "10.9.0.77")
+        .replace("/var/lib/quorate/door.guest/freertos.elf", "/srv/private");
+    let kept = (1_u8, forged + "\n[revision]\nentry = 9\n", own, None::<String>);
+    std::fs::write(
+        lab.root("a").join("var/lib/quorate/door/door.settings"),
+        postcard::to_stdvec(&kept).unwrap(),
+    )
+    .unwrap();
+    let rules = lab.on("a", "systemctl restart quorate-lan@door && quorate tap && ip rule");
+    assert!(rules.contains(FLOATING[0]) && !rules.contains("10.9.0.77"), "{rules}");
+    refuses(
+        &lab,
+        "a",
+        "quorate backup --force /root/backups",
+        "which its user may not read",
+    );
+}

@@ -11,6 +11,9 @@ const IMPORT: &str =
     "name the machine's disk image; `quorate import` reads an .ovf, a .vmx, libvirt's XML and Proxmox's .conf";
 const DOWNLOAD: &str = "download the image itself";
 
+/// A firmware volume with variables has this GUID (UEFI PI 1.8, volume 3, 3.2.1).
+const NV_DATA: [u8; 16] = 0x504f_5b07_4727_85a9_4c8b_7696_fff1_2b8d_u128.to_le_bytes();
+
 /// How a file begins, what it is then, and what to do.
 const NO_DISKS: &[(&[u8], &str, &str)] = &[
     (b"PK\x03\x04", "a ZIP archive", "unpack it with unzip"),
@@ -34,6 +37,7 @@ const NO_DISKS: &[(&[u8], &str, &str)] = &[
     (b"EVF\x09\r\n", "an EWF file", "convert it with ewfexport"),
     (b"S00", "an S-record file", "convert it with `objcopy -I srec -O ihex`"),
     (b"S01", "an S-record file", "convert it with `objcopy -I srec -O ihex`"),
+    (b"MRVN", "VMware's NVRAM file", NAME_THE_DISK),
     (b"QEVM", "a saved state of QEMU", NAME_THE_DISK),
     (b"LibvirtQemud", "a saved state of libvirt", NAME_THE_DISK),
     (b"\x7fELF", "a program", NAME_THE_DISK),
@@ -67,6 +71,12 @@ impl Format {
         }
         if let Some((_, what)) = OTHER_IMAGES.iter().find(|it| text.starts_with(it.0)) {
             return Err(ImageError::Unsupported(what));
+        }
+        if start.get(16..32) == Some(&NV_DATA) {
+            return Err(ImageError::NotADisk {
+                what: "UEFI's variable store",
+                fix: NAME_THE_DISK,
+            });
         }
         if Compression::of(&start).is_some() || Archive::begins(&start) {
             return Err(ImageError::NotADisk {

@@ -11,6 +11,7 @@ use super::Source;
 use crate::config::{ConfigError, Disk};
 use crate::files::chain::{self, Chain};
 use crate::files::opener::Plain;
+use crate::files::programs::is_variable_store;
 use crate::files::{disks, unpacked};
 
 /// A machine, and its images.
@@ -228,6 +229,11 @@ impl Read {
             format,
             objection,
         } = chain::open(&Plain, disk, &unpacked::temporary_directory())?;
+        // libvirt and Proxmox keep it in a qcow2 image, which may be longer than the store.
+        if is_variable_store(&diskimage::start(&*contents).map_err(damaged)?, 0) {
+            let what = "it is UEFI's variable store, not a disk".to_owned();
+            return Err(unusable(&disk.image, what, "name the machine's disk image"));
+        }
         objection.map_or(Ok(()), Err)?;
         Ok(Read {
             found: inspect(&*contents).map_err(damaged)?,

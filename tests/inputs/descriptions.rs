@@ -145,7 +145,7 @@ fn what_the_machine_lacks_is_named() {
             LIBVIRT.replace("device='cdrom'", "device='disk'"),
             "cd.iso\"\nbus = \"ahci\"\nread_only",
         ),
-        (format!("{VMX}vtpm.present = \"TRUE\"\nfuture = \"1\""), "future, a TPM"),
+        (format!("{VMX}vtpm.present = \"TRUE\"\nfuture = \"1\""), "a TPM, future"),
         (VMX.replace("e1000", "vmxnet3"), "vmxnet3"),
         (VMX.replace("sata", "scsi"), "disk 0 on SCSI"),
         (VMX.replace("cd.iso", "gone|0A.iso"), "the CD gone\u{fffd}.iso"),
@@ -243,6 +243,12 @@ fn uefi_gets_an_entry_for_a_boot_loader_that_it_would_not_find() {
         "variable|OVMF_CODE",
         "the other file",
     );
+    for format in ["raw", "qcow2"] {
+        site.sh(&format!(
+            "qemu-img convert -O {format} /usr/share/OVMF/OVMF_VARS_4M.fd vars"
+        ));
+        says(site.imported("vars"), "variable store|disk image", format);
+    }
 }
 
 /// Reading the holes would take hours.

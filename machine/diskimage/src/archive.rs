@@ -9,7 +9,16 @@ use crate::{Appliance, Description, Drive, ImageError, Slice, sparse_file};
 
 /// An appliance has a description, a manifest, and a few disks.
 const FILES_MAX: usize = 1024;
+/// A Vagrant box lists its disks in a few lines.
+const METADATA_BYTES_MAX: usize = 64 << 10;
 const IMAGE_SUFFIXES: [&str; 8] = ["raw", "img", "qcow2", "vmdk", "vdi", "vhd", "vhdx", "iso"];
+/// A file with such an ending only accompanies an image.
+const COMPANIONS: &str = "sha* md5* b2* blake* crc* sum checksum* digest* hash sig* asc gpg pgp minisig cert pem mf manifest \
+    txt md json xml yaml yml log info meta* bmap torrent zsync lck lock ovf vmx conf";
+const XVA: ImageError = ImageError::NotADisk {
+    what: "an XVA of XCP-ng or XenServer",
+    fix: "export the machine as an OVA, or each disk with `xe vdi-export format=vhd`",
+};
 /// The disk in an export of Incus or LXD.
 const INCUS_DISK: &str = "backup/virtual-machine.img";
 const CUT_OFF: ImageError = ImageError::Damaged("the archive is cut off");
@@ -75,6 +84,10 @@ impl Archive {
                     what: "an archive of more than 1024 files",
                     fix: "extract the image with `tar xf`",
                 });
+            }
+            // An XVA has a directory for each disk, with a file for each MiB.
+            if plain(&entry.path_bytes()).starts_with("Ref:") {
+                return Err(XVA);
             }
             files.extend(file_of(&file, entry)?);
         }
@@ -161,6 +174,11 @@ impl Archive {
         while let (None, Some((name, file))) = (&read, others.next()) {
             read = Description::read(file)?.map(|it| self.locate(it, name)).transpose()?;
         }
+        if read.is_none()
+            && let Some((name, listed)) = self.vagrant_box()
+        {
+            read = Some(self.locate(listed, name)?);
+        }
         let mut read = read.unwrap_or_default();
         if read.drives.iter().all(|drive| drive.files.is_empty()) {
             read.drives
@@ -176,13 +194,40 @@ impl Archive {
         Ok(read)
     }
 
+    /// The name of a Vagrant box's `metadata.json`, and the disks that it lists.
+    fn vagrant_box(&self) -> Option<(&str, Description)> {
+        let (name, file) = self
+            .files
+            .iter()
+            .find(|(name, _)| name.rsplit('/').next() == Some("metadata.json"))?;
+        let text = description::text(file)
+            .ok()
+            .filter(|it| it.len() <= METADATA_BYTES_MAX)?;
+        let metadata: serde_json::Value = serde_json::from_str(&text).ok()?;
+        let disks = metadata["disks"].as_array()?.iter();
+        let drives = disks
+            .map(|it| it["path"].as_str().map(Drive::of))
+            .collect::<Option<_>>()?;
+        Some((
+            name,
+            Description {
+                drives,
+                ..Description::default()
+            },
+        ))
+    }
+
     /// The names of its disk images, in the guest's order.
     pub fn images(&self) -> Vec<String> {
         let is_image = |name: &String| {
-            name.to_ascii_lowercase()
+            name.rsplit('/')
+                .next()
+                .unwrap_or_default()
+                .to_ascii_lowercase()
                 .split('.')
                 .skip(1)
                 .any(|it| IMAGE_SUFFIXES.contains(&it))
+                && !description::is_among(name.rsplit('.').next().unwrap_or_default(), COMPANIONS)
         };
         match &self.appliance {
             Some(appliance) if !appliance.disks.is_empty() => appliance.disks.clone(),

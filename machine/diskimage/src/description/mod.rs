@@ -1,16 +1,21 @@
 //! What other hypervisors write down of a machine. Each format is a file here, and all give a [`Description`].
 //!
-//! Each parser uses an element, knows that the guest does without it, or names it in [`Description::unused`]. None opens a file.
+//! Each reader consumes what it understands of a tree of parts, and lists what makes no difference to the guest. All other parts
+//! become notes in [`Description::unused`]. No reader opens a file.
 
 mod incus;
 mod libvirt;
 mod ovf;
+mod part;
 mod proxmox;
 mod vmx;
 mod xml;
 
 use std::borrow::Cow;
 
+use encoding_rs::{Encoding, WINDOWS_1252};
+
+use self::part::Part;
 use crate::contents::start;
 use crate::{Contents, ImageError};
 
@@ -20,6 +25,9 @@ pub(crate) const TEXT_BYTES_MAX: u64 = 16 << 20;
 const LINES_MAX: usize = 20_000;
 /// Each is looked up in the whole description.
 const DRIVES_MAX: usize = 256;
+/// People read so many notes, with so many characters each.
+const NOTES_MAX: usize = 32;
+const NOTE_CHARS_MAX: usize = 80;
 const TOO_MANY_DRIVES: ImageError = ImageError::Damaged("its description has more than 256 disks");
 const UNCLEAR: ImageError = ImageError::Damaged("its description has an unclear amount of memory or of processors");
 const SECURE_BOOT: &str = "Secure Boot";
@@ -123,9 +131,9 @@ impl Description {
             Some("domain") => libvirt::parse(text)?,
             Some(_) => return Ok(None),
             None if text.lines().count() > LINES_MAX => return Ok(None),
+            None if incus::is_one(text) => incus::parse(text)?,
             None if vmx::is_one(text) => vmx::parse(text)?,
             None if proxmox::is_one(text) => proxmox::parse(text)?,
-            None if incus::is_one(text) => incus::parse(text)?,
             None => return Ok(None),
         };
         if read.drives.len() > DRIVES_MAX {
@@ -138,8 +146,32 @@ impl Description {
         ovf::parse(text)
     }
 
+    /// Reverses the bytes of the UUID's first three numbers.
+    fn swap_uuid(&mut self) {
+        if let Some(bytes) = &mut self.uuid {
+            [0..4, 4..6, 6..8]
+                .into_iter()
+                .for_each(|number| bytes[number].reverse());
+        }
+    }
+
     fn leave_out(&mut self, what: impl Into<String>) {
-        self.unused.push(what.into());
+        self.unused.push(short(&what.into()));
+    }
+
+    fn leave_out_if(&mut self, is_there: bool, what: &str) {
+        self.unused.extend(is_there.then(|| short(what)));
+    }
+
+    /// Adds a note for all that is left of `root`. Every reader ends with this.
+    fn finish(mut self, root: &Part, harmless: &str) -> Description {
+        self.unused.extend(root.unconsumed(harmless).iter().map(|it| short(it)));
+        let mut seen = std::collections::BTreeSet::new();
+        self.unused.retain(|note| seen.insert(note.clone()));
+        let more = self.unused.len().saturating_sub(NOTES_MAX);
+        self.unused.truncate(NOTES_MAX);
+        self.leave_out_if(more > 0, &format!("{more} further parts"));
+        self
     }
 }
 
@@ -159,17 +191,27 @@ impl Drive {
 }
 
 impl Nic {
-    fn new(mac: Option<&str>, model: Option<&str>) -> Nic {
+    fn new(mac: Option<[u8; 6]>, model: Option<&str>) -> Nic {
         let model = model.map(str::to_ascii_lowercase).map(|model| match model.as_str() {
             "82540em" | "e1000-82540em" => "e1000".to_owned(),
             virtio if virtio.starts_with("virtio") => "virtio".to_owned(),
             _ => model,
         });
-        let mac = mac
-            .and_then(hexadecimal)
-            .filter(|mac: &[u8; 6]| mac[0] & 1 == 0 && *mac != [0; 6]);
         Nic { mac, model }
     }
+}
+
+fn mac(text: &str) -> Option<[u8; 6]> {
+    hexadecimal(text).filter(|mac: &[u8; 6]| mac[0] & 1 == 0 && *mac != [0; 6])
+}
+
+fn in_order<K: Ord + Copy, T>(mut devices: Vec<(K, T)>) -> Vec<T> {
+    devices.sort_by_key(|(place, _)| *place);
+    devices.into_iter().map(|(_, device)| device).collect()
+}
+
+fn short(text: &str) -> String {
+    text.chars().take(NOTE_CHARS_MAX).collect()
 }
 
 /// All of a short file.
@@ -181,15 +223,40 @@ pub(crate) fn text(file: &dyn Contents) -> std::io::Result<String> {
 
 /// Windows' tools write UTF-16, and VMware's the system's code page.
 fn decode(bytes: &[u8]) -> Cow<'_, str> {
-    let wide = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&bytes.as_chunks().0.iter().map(|it| unit(*it)).collect::<Vec<_>>())
-    };
-    match (bytes, str::from_utf8(bytes)) {
-        ([0xff, 0xfe, ..], _) => wide(u16::from_le_bytes).into(),
-        ([0xfe, 0xff, ..], _) => wide(u16::from_be_bytes).into(),
-        (_, Ok(text)) => text.into(),
-        _ => bytes.iter().map(|byte| char::from(*byte)).collect(),
+    let fallback = || str::from_utf8(bytes).map_or(WINDOWS_1252, |_| encoding_rs::UTF_8);
+    // Editors save a file as UTF-8 and leave its declaration. Western text is hardly ever valid UTF-8 by chance.
+    let declared = declared_encoding(bytes).filter(|it| *it != WINDOWS_1252);
+    match declared.map(|it| it.decode(bytes)) {
+        Some((text, _, false)) => text,
+        _ => fallback().decode(bytes).0,
     }
+}
+
+/// The encoding that a `.vmx`, a VMDK's descriptor or an XML declaration names.
+fn declared_encoding(bytes: &[u8]) -> Option<&'static Encoding> {
+    bytes.split(|byte| *byte == b'\n').take(LINES_MAX).find_map(|line| {
+        let line = String::from_utf8_lossy(line.split(|byte| *byte == b'>').next()?).to_ascii_lowercase();
+        let (before, rest) = line.trim_start().split_once("encoding")?;
+        let rest = rest
+            .trim_start()
+            .strip_prefix('=')
+            .filter(|_| matches!(before, "" | ".") || before.starts_with("<?xml"))?;
+        let label = rest.split(['"', '\'', ' ']).find(|it| !it.is_empty())?;
+        // The web's list of labels lacks these code pages of Windows.
+        let label = match label
+            .trim_start_matches("windows-")
+            .trim_start_matches("cp")
+            .split('-')
+            .next()?
+        {
+            "932" => "shift_jis",
+            "936" => "gbk",
+            "949" => "euc-kr",
+            "950" => "big5",
+            _ => label,
+        };
+        Encoding::for_label(label.as_bytes()).filter(|it| it.is_ascii_compatible())
+    })
 }
 
 /// Reads a MAC address or a UUID, with any punctuation.
@@ -229,11 +296,14 @@ fn numbered(name: &str) -> Option<(&str, u64)> {
 }
 
 /// Whether `name` is among the `words`. One that ends in a star stands for all names that begin so.
-fn is_among(name: &str, words: &str) -> bool {
-    let name = name.to_ascii_lowercase();
+pub(crate) fn is_among(name: &str, words: &str) -> bool {
     let is_it = |word: &str| {
-        word.strip_suffix('*')
-            .map_or(name == word, |start| name.starts_with(start))
+        word.strip_suffix('*').map_or(name.eq_ignore_ascii_case(word), |start| {
+            name.get(..start.len()).is_some_and(|it| it.eq_ignore_ascii_case(start))
+        })
     };
     words.split_ascii_whitespace().any(is_it)
 }
+
+#[cfg(test)]
+mod test;

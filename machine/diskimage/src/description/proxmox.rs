@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Controller, Description, Drive, NETWORK_BOOT, Nic, SECURE_BOOT, TPM, TRANSIENT, UNCLEAR, UNPLUGGED, hexadecimal,
-    is_among, numbered, size,
+    Controller, Description, Drive, NETWORK_BOOT, Nic, Part, SECURE_BOOT, TPM, TRANSIENT, UNCLEAR, UNPLUGGED,
+    hexadecimal, in_order, is_among, mac, numbered, size,
 };
 use crate::ImageError;
 
@@ -14,10 +14,15 @@ const BUSES: [(&str, Controller); 4] = [
     ("scsi", Controller::Other("SCSI")),
     ("virtio", Controller::Virtio),
 ];
-/// Keys that are read here, or say how the host runs the machine.
-const KNOWN_KEYS: &str = "memory cores sockets vcpus bios boot bootdisk ostype localtime smbios1 name description tags meta digest agent \
-    balloon shares cpu cpulimit cpuunits affinity numa* hugepages machine scsihw vga tablet keyboard onboot startup protection template \
-    vmgenid hotplug acpi kvm arch parent lock reboot serial0 rng0 watchdog audio0 spice_enhancements migrate_* vmstatestorage";
+/// These say how the host runs the machine, or have their default.
+const HARMLESS: &str = "name description tags meta digest agent ostype balloon shares cpulimit cpuunits affinity numa* hugepages \
+    machine scsihw vga tablet keyboard onboot startup protection template vmgenid hotplug kvm parent lock rng0 \
+    audio0 spice_enhancements migrate_* vmstatestorage bios=seabios acpi,reboot=1 arch=x86_64,aarch64 \
+    serial0=socket cpu/cputype boot/legacy=c* smbios1/base64 net*/bridge,queues efidisk*/file,efitype,size,format \
+    ide*,sata*,scsi*,virtio*/aio,backup,cache,discard,detect_zeroes,format,iothread,queues,replicate,ssd,shared \
+    */media=disk";
+/// A real value has fewer options.
+const OPTIONS_MAX: usize = 48;
 
 pub(super) fn is_one(text: &str) -> bool {
     let is_device = |key: &&str| numbered(key).is_some_and(|(kind, _)| BUSES.iter().any(|(name, _)| *name == kind));
@@ -37,19 +42,35 @@ fn keys(text: &str) -> BTreeMap<&str, &str> {
         .collect()
 }
 
-/// A value is a list of options. The one that is called `name` may come without its name if it is the `main` one.
-fn option<'a>(value: &'a str, name: &str, is_main: bool) -> Option<&'a str> {
-    value.split(',').find_map(|part| match part.split_once('=') {
-        Some((key, value)) => (key == name).then_some(value),
-        None => is_main.then_some(part),
-    })
+/// Some values are lists of options, of which the main one may come without its name.
+fn part((key, value): (&str, &str)) -> Part {
+    let main = match numbered(key).map_or(key, |(kind, _)| kind) {
+        "ide" | "sata" | "scsi" | "virtio" | "efidisk" => "file",
+        "net" => "model",
+        "memory" => "current",
+        "boot" => "legacy",
+        "cpu" => "cputype",
+        "smbios" => "uuid",
+        _ => return Part::new(key, value, Vec::new()),
+    };
+    let options = value
+        .splitn(OPTIONS_MAX, ',')
+        .filter(|it| !it.is_empty())
+        .map(|option| {
+            let (name, value) = option.split_once('=').unwrap_or((main, option));
+            Part::new(name.trim(), value, Vec::new())
+        });
+    let part = Part::new(key, "", options.collect());
+    part.consume();
+    part
 }
 
 pub(super) fn parse(text: &str) -> Result<Description, ImageError> {
-    let keys = keys(text);
-    let get = |key: &str| keys.get(key).copied().unwrap_or_default();
-    let number = |key: &str, default: u64| match keys.get(key) {
-        Some(value) => option(value, "current", true)
+    let root = Part::new("", "", keys(text).into_iter().map(part).collect());
+    let number = |key: &str, default: u64| match root.child(key) {
+        Some(it) => it
+            .value("current")
+            .or(it.text())
             .and_then(|it| it.parse().ok())
             .ok_or(UNCLEAR),
         None => Ok(default),
@@ -60,71 +81,69 @@ pub(super) fn parse(text: &str) -> Result<Description, ImageError> {
             "vcpus",
             number("cores", 1)?.saturating_mul(number("sockets", 1)?),
         )?),
-        has_uefi: get("bios") == "ovmf",
-        has_local_time: keys
-            .get("localtime")
-            .map_or(get("ostype").starts_with('w'), |it| *it == "1"),
-        uuid: option(get("smbios1"), "uuid", false).and_then(hexadecimal),
+        has_uefi: root.is("bios", "ovmf"),
+        has_local_time: root.flag("localtime").unwrap_or(root.is("ostype", "w*")),
+        uuid: root.child("smbios1").and_then(|it| it.parsed("uuid", hexadecimal)),
         is_of_host: true,
         ..Description::default()
     };
-    let order: Vec<&str> = option(get("boot"), "order", false)
-        .unwrap_or(get("bootdisk"))
-        .split(';')
-        .collect();
-    read.unused
-        .extend(order[0].starts_with("net").then(|| NETWORK_BOOT.to_owned()));
-    let (mut drives, mut nics) = (BTreeMap::new(), BTreeMap::new());
-    for (key, value) in &keys {
-        match numbered(key) {
+    let order = root.child("boot").and_then(|it| it.value("order"));
+    let order = order.or(root.value("bootdisk")).unwrap_or_default();
+    read.leave_out_if(order.starts_with("net"), NETWORK_BOOT);
+    read.leave_out_if(
+        text.lines().any(|it| it.trim_end() == "[PENDING]"),
+        "its pending changes",
+    );
+    let (mut drives, mut nics) = (Vec::new(), Vec::new());
+    for key in &root.parts {
+        match numbered(key.name()) {
             Some((kind, number)) if let Some(bus) = BUSES.iter().position(|(name, _)| *name == kind) => {
-                let (controller, boot) = (BUSES[bus].1, order.iter().position(|it| it == key).map(|at| at as u64));
-                drives.extend(drive(&mut read, key, value).map(|it| ((bus, number), Drive { controller, boot, ..it })));
+                let boot = order.split(';').position(|it| it == key.name()).map(|at| at as u64);
+                let controller = BUSES[bus].1;
+                match drive(&mut read, key) {
+                    Some(it) => drives.push(((bus, number), Drive { controller, boot, ..it })),
+                    None => key.dismiss(),
+                }
             }
-            Some(("net", number)) => drop(nics.insert(number, nic(&mut read, key, value))),
-            Some(("efidisk", _)) if option(value, "pre-enrolled-keys", false) == Some("1") => {
-                read.leave_out(SECURE_BOOT)
-            }
-            Some(("efidisk", _)) => {}
-            Some(("tpmstate", _)) => read.leave_out(TPM),
-            _ if is_among(key, KNOWN_KEYS) => {}
-            _ => read.leave_out(*key),
+            Some(("net", number)) => nics.push((number, nic(&mut read, key))),
+            Some(("efidisk", _)) => read.leave_out_if(key.flag("pre-enrolled-keys") == Some(true), SECURE_BOOT),
+            Some(("tpmstate", _)) => read.leave_out_if(key.text().is_some(), TPM),
+            _ => {}
         }
     }
-    (read.drives, read.nics) = (drives.into_values().collect(), nics.into_values().collect());
-    Ok(read)
+    (read.drives, read.nics) = (in_order(drives), in_order(nics));
+    Ok(read.finish(&root, HARMLESS))
 }
 
-fn nic(read: &mut Description, key: &str, value: &str) -> Nic {
-    read.unused
-        .extend(option(value, "tag", false).map(|tag| format!("VLAN {tag} of {key}")));
-    read.unused
-        .extend(option(value, "trunks", false).map(|_| format!("the VLAN filter of {key}")));
-    read.unused
-        .extend(option(value, "mtu", false).map(|mtu| format!("the MTU {mtu} of {key}")));
-    read.unused
-        .extend((option(value, "link_down", false) == Some("1")).then(|| UNPLUGGED.to_owned()));
+fn nic(read: &mut Description, nic: &Part) -> Nic {
+    let key = nic.name();
+    if let Some(tag) = nic.parsed("tag", |it| it.parse::<u16>().ok()) {
+        read.leave_out(format!("VLAN {tag} of {key}"));
+    }
+    read.leave_out_if(
+        nic.flag("firewall") == Some(true),
+        &format!("the firewall that protects {key}"),
+    );
+    read.leave_out_if(nic.flag("link_down") == Some(true), UNPLUGGED);
     // Usually the model is the name of the option with the MAC address.
-    let mut pairs = value.split(',').filter_map(|part| part.split_once('='));
-    let short = pairs.find(|(name, mac)| *name != "macaddr" && mac.matches(':').count() == 5);
+    let mut names = nic.parts.iter().map(Part::name);
+    let short = names.find(|name| is_among(name, "virtio e1000* i825* ne2k* pcnet rtl8139 vmxnet3"));
     Nic::new(
-        short.map(|(_, mac)| mac).or(option(value, "macaddr", false)),
-        short.map(|(model, _)| model).or(option(value, "model", true)),
+        nic.parsed(short.unwrap_or("macaddr"), mac),
+        short.or_else(|| nic.value("model")),
     )
 }
 
-fn drive(read: &mut Description, key: &str, value: &str) -> Option<Drive> {
-    let volume = option(value, "file", true).or(option(value, "volume", false));
+fn drive(read: &mut Description, drive: &Part) -> Option<Drive> {
+    let volume = drive.value("file").or_else(|| drive.value("volume"));
     let volume = volume.filter(|volume| !["none", "cdrom"].contains(volume))?;
-    if volume.contains("cloudinit") {
+    let (key, name) = (drive.name(), volume.rsplit([':', '/']).next().unwrap_or_default());
+    let owner = name.split('.').next().and_then(|it| it.strip_suffix("-cloudinit"));
+    if name == "cloudinit" || matches!(owner.and_then(numbered), Some(("vm-", _))) && !name.ends_with(".iso") {
         read.leave_out("a drive for cloud-init");
         return None;
     }
-    read.unused
-        .extend(option(value, "serial", false).map(|_| format!("the serial number of {key}")));
-    read.unused
-        .extend((option(value, "snapshot", false) == Some("1")).then(|| TRANSIENT.to_owned()));
-    let name = volume.rsplit([':', '/']).next().unwrap_or_default();
+    read.leave_out_if(drive.flag("snapshot") == Some(true), TRANSIENT);
     // The storages of a default installation, then what people call a copy, and what `vma extract` does.
     let place = match volume.split_once(':') {
         Some(("local", path)) if path.starts_with("iso/") => Some(format!("/var/lib/vz/template/{path}")),
@@ -141,9 +160,9 @@ fn drive(read: &mut Description, key: &str, value: &str) -> Option<Drive> {
         .chain(place);
     Some(Drive {
         files: files.collect(),
-        is_cd: option(value, "media", false) == Some("cdrom"),
-        is_read_only: option(value, "ro", false) == Some("1"),
-        bytes: option(value, "size", false).and_then(|it| size(it, false)),
+        is_cd: drive.is("media", "cdrom"),
+        is_read_only: drive.flag("ro") == Some(true),
+        bytes: drive.parsed("size", |it| size(it, false)),
         ..Drive::default()
     })
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Controller, Description, Drive, Nic, SECURE_BOOT, TPM, TRANSIENT, UNCLEAR, UNPLUGGED, hexadecimal, is_among,
-    numbered,
+    Controller, Description, Drive, NETWORK_BOOT, Nic, Part, SECURE_BOOT, TPM, TRANSIENT, UNCLEAR, UNPLUGGED,
+    hexadecimal, is_among, mac, numbered,
 };
 use crate::ImageError;
 
@@ -16,14 +16,21 @@ const BUSES: [(&str, Controller); 4] = [
     ("sata", Controller::Sata),
     ("nvme", Controller::Other("NVMe")),
 ];
-/// Keys that are read here, and those for VMware's own tools, display, scheduling and bookkeeping.
-const KNOWN_KEYS: &str = ".encoding config.version virtualhw.* memsize numvcpus cpuid.corespersocket* displayname annotation guestos* \
-    nvram extendedconfigfile uuid.* vc.uuid vm.* vmci* pcibridge* hpet* svga* mks.* video* tools* powertype.* poweropinfo.* sched.* \
-    numa.* migrate.* monitor* vmotion.* checkpoint.* cleanshutdown softpoweroff sound* usb* ehci* gui.* log* snapshot.* replay.* \
-    guestinfo.* isolation.* remotedisplay.* mem.* vcpu.* cpuhot* memoryhot* flags.* slotinfo.* connectable.* backing.* wakeonlanenabled \
-    uptcompatibilityenabled useautodetect enable3dsupport use3drenderer graphicsmemorysizeinkb numdisplays autoconnectdevices \
-    allowunrestrictedcommunication bios.* bootoptions.* ctkenabled disk.enableuuid vmxstats.* viv.* evccompat* featmask.* virtualich7* \
-    virtualsmc* virtualiommu* npt.* time.synchronize.* msg.* unity.* workingdir filesearchpath";
+/// These keys are for VMware's own tools, display, scheduling and bookkeeping, or have their default.
+pub(super) const HARMLESS: &str = ".encoding config.version virtualhw.* cpuid.corespersocket* displayname annotation guestos* nvram \
+    extendedconfigfile uuid.location uuid.action vc.uuid vtpm.ek* vm.* vmci* pcibridge* hpet* svga* mks.* video* tools* \
+    powertype.* poweropinfo.* sched.* numa.* migrate.* monitor.* vmotion.* checkpoint.* cleanshutdown softpoweroff \
+    sound* usb.present usb.pcislotnumber usb.vbluetooth.* usb:* usb_xhci:* usb_xhci.present usb_xhci.pcislotnumber \
+    ehci* gui.* log.* logging snapshot.* replay.* guestinfo.detailed.* guestinfo.vmtools.* guestinfo.appinfo \
+    isolation.* remotedisplay.* mem.hotadd vcpu.hotadd cpuhot* memoryhot* slotinfo.* connectable.allowguestcontrol \
+    backing.writethrough backing.exclusive wakeonlanenabled uptcompatibilityenabled useautodetect enable3dsupport \
+    use3drenderer graphicsmemorysizeinkb numdisplays autoconnectdevices allowunrestrictedcommunication \
+    bios.bootdelay ctkenabled vmxstats.* viv.* evccompat* time.synchronize.* msg.* unity.* workingdir \
+    filesearchpath firmware=bios bios.bootorder=hdd* flags.*,virtualich7*,virtualsmc*,virtualiommu*,npt.*,vpmc*,disk.enableuuid=false \
+    */pcislotnumber ide*,scsi*,sata*,nvme*/virtualdev,redo,saswwid,ctkenabled,autodetect,subnqnuuid \
+    scsi*/sharedbus=none */mode=persistent,independent-persistent \
+    ethernet*/addresstype,generatedaddressoffset,connectiontype,networkname,vnet,dvs.*,displayname \
+    ethernet*/wakeonpcktrcv,uptcompatibility,linkstatepropagation.*,allowguestconnectioncontrol";
 
 pub(super) fn is_one(text: &str) -> bool {
     let keys = keys(text);
@@ -46,98 +53,120 @@ fn keys(text: &str) -> BTreeMap<String, String> {
     text.lines().filter_map(pair).collect()
 }
 
-fn is_true(value: &str) -> bool {
-    value.eq_ignore_ascii_case("true")
+/// The keys of a device become its parts.
+fn tree(text: &str) -> Part {
+    let (mut parts, mut devices) = (Vec::new(), BTreeMap::<String, Vec<Part>>::new());
+    let is_device = |name: &str| {
+        name.split(':').next().and_then(numbered).is_some_and(|(kind, _)| {
+            is_among(
+                kind,
+                "ide scsi sata nvme ethernet floppy serial parallel pcipassthru sharedfolder",
+            )
+        })
+    };
+    for (key, value) in keys(text) {
+        match key.split_once('.').filter(|(device, _)| is_device(device)) {
+            Some((device, key)) => {
+                devices
+                    .entry(device.to_owned())
+                    .or_default()
+                    .push(Part::new(key, &value, Vec::new()))
+            }
+            None => parts.push(Part::new(&key, &value, Vec::new())),
+        }
+    }
+    parts.extend(devices.into_iter().map(|(name, keys)| Part::new(&name, "", keys)));
+    Part::new("", "", parts)
 }
 
 pub(super) fn parse(text: &str) -> Result<Description, ImageError> {
-    let keys = keys(text);
-    let get = |device: &str, key: &str| keys.get(&format!("{device}.{key}")).map(String::as_str);
-    let number = |key: &str| keys.get(key).map(|it| it.parse().map_err(|_| UNCLEAR)).transpose();
+    let root = tree(text);
+    let number = |key| {
+        root.child(key)
+            .map(|it| it.text().and_then(|it| it.parse().ok()).ok_or(UNCLEAR))
+            .transpose()
+    };
     let mut read = Description {
         ram_mb: number("memsize")?,
         cpus: number("numvcpus")?,
-        has_local_time: keys.get("guestos").is_some_and(|os| is_among(os, "win*")),
         ..Description::default()
     };
-    let (mut drives, mut nics) = (BTreeMap::new(), BTreeMap::new());
-    for (key, value) in &keys {
-        let device = key.split('.').next().unwrap_or_default();
-        let (controller, unit) = device.split_once(':').unwrap_or((device, ""));
-        let bus = |kind| BUSES.iter().position(|(name, _)| *name == kind);
-        let is_unplugged = get(device, "startconnected").is_some_and(|it| !is_true(it));
-        match (numbered(controller), key.ends_with(".present") && is_true(value)) {
-            (Some(("ethernet", number)), true) => {
-                let mac = get(device, "address").or(get(device, "generatedaddress"));
-                read.unused.extend(is_unplugged.then(|| UNPLUGGED.to_owned()));
-                nics.insert(number, Nic::new(mac, get(device, "virtualdev").or(Some("vlance"))));
-            }
-            (Some((kind, number)), true) if let (Some(bus), Ok(unit)) = (bus(kind), unit.parse::<u64>()) => {
-                let mut order = get("bios", "hddorder").unwrap_or_default().split(',');
-                let boot = order
-                    .position(|it| it.trim().eq_ignore_ascii_case(device))
-                    .map(|at| at as u64);
-                let drive = drive(&mut read, device, get(device, "devicetype"), get(device, "filename"));
-                let (mut drive, controller) = (drive, BUSES[bus].1);
-                let unplugged = drive.take_if(|it| it.is_cd && is_unplugged);
-                read.unused
-                    .extend(unplugged.map(|_| "a CD that is disconnected".to_owned()));
-                let is_transient = get(device, "mode").is_some_and(|mode| mode.contains("nonpersistent"));
-                read.unused.extend(is_transient.then(|| TRANSIENT.to_owned()));
-                drives.extend(drive.map(|it| ((bus, number, unit), Drive { controller, boot, ..it })));
-            }
-            (Some((kind, _)), _) if bus(kind).is_some() || kind == "ethernet" => {}
-            (Some(("floppy", _)), true) if get(device, "filetype") != Some("file") => {}
-            (Some(("floppy" | "serial" | "parallel" | "pcipassthru" | "sharedfolder", _)), is_present) => {
-                read.unused.extend(is_present.then(|| device.to_owned()));
-            }
-            _ => read_option(&mut read, key, value),
+    let version = root.parsed("virtualhw.version", |it| it.parse().ok());
+    read_options(&mut read, &root, version, root.is("guestos", "win*"));
+    let order = root.value("bios.hddorder").unwrap_or_default();
+    let (mut drives, mut nics) = (Vec::new(), Vec::new());
+    for device in root.parts.iter().filter(|it| !it.parts.is_empty()) {
+        let name = device.name();
+        let (controller, unit) = name.split_once(':').unwrap_or((name, ""));
+        let (kind, number) = numbered(controller).unwrap_or_default();
+        if device.peek("present").is_none()
+            || device.flag("present") == Some(false)
+            || kind == "floppy" && !device.is("filetype", "file")
+        {
+            device.dismiss();
+        } else if kind == "ethernet" {
+            read.leave_out_if(device.flag("startconnected") == Some(false), UNPLUGGED);
+            let mac = device.parsed("address", mac).or(device.parsed("generatedaddress", mac));
+            nics.push((number, Nic::new(mac, device.value("virtualdev").or(Some("vlance")))));
+        } else if let Some(bus) = BUSES.iter().position(|(name, _)| *name == kind) {
+            let Ok(unit) = unit.parse::<u64>() else { continue };
+            let boot = order.split(',').position(|it| it.trim().eq_ignore_ascii_case(name));
+            let (controller, boot) = (BUSES[bus].1, boot.map(|at| at as u64));
+            drives.extend(drive(&mut read, device).map(|it| ((bus, number, unit), Drive { controller, boot, ..it })));
+        } else {
+            read.leave_out(name);
+            device.dismiss();
         }
     }
-    (read.drives, read.nics) = (drives.into_values().collect(), nics.into_values().collect());
-    Ok(read)
+    (read.drives, read.nics) = (super::in_order(drives), super::in_order(nics));
+    Ok(read.finish(&root, HARMLESS))
 }
 
-fn drive(read: &mut Description, device: &str, kind: Option<&str>, file: Option<&str>) -> Option<Drive> {
-    let (kind, file) = (
-        kind.unwrap_or("disk").to_ascii_lowercase(),
-        file.filter(|it| !it.is_empty())?,
-    );
-    match kind.as_str() {
-        "cdrom-image" => Some(Drive {
-            is_cd: true,
-            ..Drive::of(file)
-        }),
-        "cdrom-raw" | "atapi-cdrom" => None, // the host's drive
-        disk if disk.ends_with("disk") => Some(Drive::of(file)),
-        _ => {
-            read.leave_out(format!("{kind} at {device}"));
-            None
-        }
-    }
-}
-
-/// Reads a key that belongs to no device.
-pub(super) fn read_option(read: &mut Description, key: &str, value: &str) {
-    match key.to_ascii_lowercase().as_str() {
-        "firmware" => read.has_uefi = is_among(value, "efi*"),
-        "uuid" => read.uuid = hexadecimal(value),
-        "uuid.bios" => {
-            // These are the bytes of SMBIOS, whose first three numbers are little-endian.
-            read.uuid = hexadecimal(value).map(|mut bytes: [u8; 16]| {
-                [0..4, 4..6, 6..8]
-                    .into_iter()
-                    .for_each(|number| bytes[number].reverse());
-                bytes
+fn drive(read: &mut Description, device: &Part) -> Option<Drive> {
+    let kind = device.value("devicetype").unwrap_or("disk").to_ascii_lowercase();
+    let is_cd = kind == "cdrom-image";
+    match (device.value("filename"), kind.as_str()) {
+        (None, _) | (_, "cdrom-raw" | "atapi-cdrom") => {} // it is empty, or the host's drive
+        _ if device.flag("startconnected") == Some(false) && is_cd => read.leave_out("a CD that is disconnected"),
+        (Some(file), _) if is_cd || kind.ends_with("disk") => {
+            read.leave_out_if(device.is("mode", "nonpersistent independent-nonpersistent"), TRANSIENT);
+            return Some(Drive {
+                is_cd,
+                ..Drive::of(file)
             });
         }
-        _ if value.eq_ignore_ascii_case("false") => {}
-        "uefi.secureboot.enabled" | "bootoptions.efisecurebootenabled" => read.leave_out(SECURE_BOOT),
-        "vhv.enable" | "nestedhvenabled" => read.leave_out(NESTING),
-        "checkpoint.vmstate" if !value.is_empty() => read.leave_out("the memory of a suspended VM"),
-        "rtc.difffromutc" => read.has_local_time = value != "0",
-        tpm if tpm.starts_with("vtpm.") => read.leave_out(TPM),
-        key if is_among(key, KNOWN_KEYS) => {}
-        _ => read.leave_out(key),
+        _ => read.leave_out(format!("{kind} at {}", device.name())),
     }
+    device.dismiss();
+    None
+}
+
+/// Reads the `keys` that belong to no device, for a machine with this hardware `version`.
+pub(super) fn read_options(read: &mut Description, keys: &Part, version: Option<u64>, is_windows: bool) {
+    read.has_uefi = keys.is("firmware", "efi*");
+    read.has_local_time = keys.value("rtc.difffromutc").map_or(is_windows, |it| it != "0");
+    // These are the bytes of SMBIOS. Linux takes the first three numbers as little-endian only with SMBIOS 2.6 or later, which comes
+    // with hardware version 13. Windows always does.
+    let is_new = version.map_or(keys.peek("uuid.bios").is_some(), |it| it >= 13);
+    let is_swapped = keys.flag("acpi.smbiosversion2.7").unwrap_or(is_new) || is_windows;
+    read.uuid = keys
+        .parsed("uuid.bios", hexadecimal)
+        .or_else(|| keys.parsed("uuid", hexadecimal));
+    if is_swapped {
+        read.swap_uuid();
+    }
+    for (key, what) in [
+        ("uefi.secureboot.enabled", SECURE_BOOT),
+        ("bootoptions.efisecurebootenabled", SECURE_BOOT),
+        ("vhv.enable", NESTING),
+        ("nestedhvenabled", NESTING),
+        ("vtpm.present", TPM),
+    ] {
+        read.leave_out_if(keys.flag(key) == Some(true), what);
+    }
+    read.leave_out_if(keys.is("bios.bootorder", "ethernet*"), NETWORK_BOOT);
+    read.leave_out_if(
+        keys.value("checkpoint.vmstate").is_some(),
+        "the memory of a suspended VM",
+    );
 }

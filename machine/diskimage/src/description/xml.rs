@@ -3,6 +3,7 @@
 use roxmltree::{Document, Node, ParsingOptions};
 use xmlparser::{ElementEnd, Token, Tokenizer};
 
+use super::Part;
 use crate::ImageError;
 
 /// A description has some hundred nodes, on eight levels. The parser recurses for each level.
@@ -19,14 +20,16 @@ pub(super) fn root(text: &str) -> Option<&str> {
         })
 }
 
-pub(super) fn parse(text: &str) -> Result<Document<'_>, ImageError> {
+pub(super) fn parse(text: &str) -> Result<Part, ImageError> {
     let options = ParsingOptions {
         nodes_limit: NODES_MAX,
         ..ParsingOptions::default()
     };
     let wrong = |why: String| std::io::Error::other(format!("its description cannot be read: {why}"));
     check_nesting(text.trim_start()).map_err(wrong)?;
-    Ok(Document::parse_with_options(text.trim_start(), options).map_err(|error| wrong(error.to_string()))?)
+    let document =
+        Document::parse_with_options(text.trim_start(), options).map_err(|error| wrong(error.to_string()))?;
+    Ok(part(document.root_element()))
 }
 
 fn check_nesting(text: &str) -> Result<(), String> {
@@ -49,44 +52,19 @@ fn check_nesting(text: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// An element, by local names.
-#[derive(Clone, Copy)]
-pub(super) struct Element<'a>(pub Node<'a, 'a>);
-
-impl<'a> Element<'a> {
-    /// OVF 0.9 has it in an attribute, as in `<Section xsi:type="ovf:DiskSection_Type">`.
-    pub fn name(self) -> &'a str {
-        let name = self.0.tag_name().name();
-        let kind = || self.attribute("type")?.rsplit(':').next()?.strip_suffix("_Type");
-        matches!(name, "Section" | "Content")
-            .then(kind)
-            .flatten()
-            .unwrap_or(name)
+fn part(node: Node<'_, '_>) -> Part {
+    let attributes = node.attributes().map(|it| Part::new(it.name(), it.value(), Vec::new()));
+    let parts = attributes.chain(node.children().filter(Node::is_element).map(part));
+    let (name, text) = (node.tag_name().name(), node.text().unwrap_or_default().trim());
+    let mut part = Part::new(name, text, parts.collect());
+    // OVF 0.9 has the name in an attribute, as in `<Section xsi:type="ovf:DiskSection_Type">`.
+    if matches!(name, "Section" | "Content")
+        && let Some(kind) = part.parsed("type", |it| {
+            it.rsplit(':').next()?.strip_suffix("_Type").map(String::from)
+        })
+    {
+        part = Part::new(&kind, text, part.parts);
     }
-
-    pub fn attribute(self, name: &str) -> Option<&'a str> {
-        self.0.attributes().find(|it| it.name() == name).map(|it| it.value())
-    }
-
-    pub fn text(self) -> Option<&'a str> {
-        self.0.text().map(str::trim).filter(|text| !text.is_empty())
-    }
-
-    pub fn children(self) -> impl Iterator<Item = Element<'a>> {
-        self.0.children().filter(Node::is_element).map(Element)
-    }
-
-    pub fn child(self, name: &str) -> Option<Element<'a>> {
-        self.children().find(|it| it.name() == name)
-    }
-
-    /// The text of that child.
-    pub fn value(self, name: &str) -> Option<&'a str> {
-        self.child(name)?.text()
-    }
-
-    /// Those of this name at any depth.
-    pub fn all(self, name: &'static str) -> impl Iterator<Item = Element<'a>> {
-        self.0.descendants().map(Element).filter(move |it| it.name() == name)
-    }
+    part.is_element = true;
+    part
 }

@@ -13,7 +13,7 @@ use quorate_demo::cities::Distances;
 use quorate_demo::cluster::ClusterError;
 use quorate_demo::debian::DebianError;
 use quorate_demo::{self as demo, DemoError, Ended, Image, Machine, Options, Show, Victim};
-use quorate_guest::import::{self, Devices, Import};
+use quorate_guest::import::{self, Devices, Findings};
 
 use super::{Exit, Failure};
 use crate::waiting::seconds;
@@ -326,14 +326,14 @@ fn image(file: &Path, arguments: &DemoArgs) -> Result<Image, Failure> {
         firmware: arguments.firmware.clone(),
         devices: arguments.devices,
     };
-    let Import { about, guest } = match arguments.inside {
+    let Findings { about, guest } = match arguments.inside {
         None => super::import::judged(&source)?,
         Some(_) => super::import::look_at(&source)?,
     };
     match guest {
         Ok(guest) => Ok(Image {
             about,
-            guest: import::with_nics(&guest, 1),
+            guest: guest.with_nics(1).to_string(),
             silence: arguments.silence,
         }),
         Err(obstacle) => Err(obstacle.into()),

@@ -6,7 +6,7 @@ use clap::Args;
 use diskimage::Slice;
 use quorate_guest::config::{Cluster, ConfigError, guest_keys};
 use quorate_guest::files::unpacked;
-use quorate_guest::import::{self, Devices, Import, Obstacle, Source};
+use quorate_guest::import::{self, Devices, Findings, Obstacle, Source};
 
 use super::verdict::{Past, judge};
 use super::{Exit, Failure};
@@ -31,7 +31,7 @@ pub(super) struct ImportArgs {
 
 /// Prints a `[guest]` section with what was found out as comments.
 pub(super) fn import(arguments: &ImportArgs) -> Result<(), Failure> {
-    let Import { about, guest } = judged(&Source {
+    let Findings { about, guest } = judged(&Source {
         file: arguments.file.clone(),
         backing: arguments.backing.clone(),
         firmware: arguments.firmware.clone(),
@@ -48,11 +48,11 @@ pub(super) fn import(arguments: &ImportArgs) -> Result<(), Failure> {
 }
 
 /// Finds settings for a file, and judges them as every other command will.
-pub(super) fn judged(source: &Source) -> Result<Import, Failure> {
+pub(super) fn judged(source: &Source) -> Result<Findings, Failure> {
     let _unpacked = hold(&source.file)?;
     let import = look_at(source)?;
     if let Ok(keys) = &import.guest {
-        judge_keys(guest_keys(&source.file, keys).map_err(of_file)?)?;
+        judge_keys(guest_keys(&source.file, &keys.to_string()).map_err(of_file)?)?;
     }
     Ok(import)
 }
@@ -72,8 +72,8 @@ pub(super) fn hold(file: &Path) -> Result<Slice, Failure> {
     unpacked::file(file, &unpacked::temporary_directory()).map_err(of_file)
 }
 
-pub(super) fn look_at(source: &Source) -> Result<Import, Failure> {
-    import::import(source).map_err(of_file)
+pub(super) fn look_at(source: &Source) -> Result<Findings, Failure> {
+    import::examine(source).map_err(of_file)
 }
 
 /// What is wrong in the file is no mistake in settings: there are none yet.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{ArgGroup, Args};
 use diskimage::Slice;
 use quorate_guest::config::{guest_keys, path_text, read_guest, spelling};
-use quorate_guest::import::{CHOSEN, DIFFERS, Devices, Source, complete_pc, with_nics};
+use quorate_guest::import::{Devices, Difference, Source, complete_pc};
 use toml::{Table, Value};
 
 use crate::{Exit, Failure, import};
@@ -86,21 +86,18 @@ impl GuestArgs {
             firmware: self.firmware.clone(),
             devices: self.devices,
         };
-        let keys = with_nics(&import::look_at(&source)?.guest?, nics);
-        let is_chosen = |line: &str| {
-            self.ram.is_some() && line.contains(" MiB of memory, ")
-                || self.cpus.is_some() && line.contains(" processors, ")
-        };
-        for comment in keys
-            .lines()
-            .filter(|line| line.starts_with(DIFFERS) && !is_chosen(line))
-        {
-            eprintln!("warning:{}", comment.trim_start_matches('#'));
+        let proposal = import::look_at(&source)?.guest?.with_nics(nics);
+        for difference in proposal.differences() {
+            match difference {
+                Difference::Memory { .. } if self.ram.is_some() => {}
+                Difference::Cpus { .. } if self.cpus.is_some() => {}
+                _ => eprintln!("warning: the appliance has {difference}"),
+            }
         }
-        for comment in keys.lines().filter(|line| line.starts_with(CHOSEN)) {
-            eprintln!("note:{}", comment.trim_start_matches('#'));
+        for choice in proposal.choices() {
+            eprintln!("note: the guest gets {choice}");
         }
-        Ok(guest_keys(image, &keys)?)
+        Ok(guest_keys(image, &proposal.to_string())?)
     }
 
     /// The option that is behind a message about the guest, which may begin with a key.

@@ -1,8 +1,10 @@
 //! What a file is that somebody wants to run, and settings of `[guest]` for it: `quorate import`, and the demo of any image.
 
 mod bundle;
+mod compat;
 mod hardware;
 mod pc;
+mod proposal;
 mod settings;
 
 use std::borrow::Cow;
@@ -16,10 +18,11 @@ use crate::config::{ConfigError, Disk, path_text};
 use crate::files::programs::{Flash, VARIABLE_STORE, is_variable_store, is_zboot};
 use crate::files::{disks, unpacked};
 use bundle::{Bundle, Read};
-pub use hardware::DIFFERS;
+pub use compat::{Import, import};
+pub use pc::{Devices, complete_pc};
+pub use proposal::{CHOSEN, DIFFERS};
 #[doc(hidden)]
-pub use hardware::with_nics;
-pub use pc::{CHOSEN, Devices, complete_pc};
+pub use proposal::{Difference, Proposal};
 
 /// What to look at.
 #[derive(Debug, Clone, Default)]
@@ -35,12 +38,13 @@ pub struct Source {
 }
 
 /// What was found out.
+#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Import {
+pub struct Findings {
     /// What the file is: lines for people.
     pub about: String,
-    /// The keys of `[guest]`, as TOML; or why no board here starts it.
-    pub guest: Result<String, Obstacle>,
+    /// The keys of `[guest]`, or why no board here starts it.
+    pub guest: Result<Proposal, Obstacle>,
 }
 
 /// Why a file does not start here, and what can be done.
@@ -59,16 +63,20 @@ const BESIDE: &str = "# most kernels also want\n# initramfs = \"initrd.gz\"\n# o
 ///
 /// # Errors
 /// It cannot be read, or is damaged.
-pub fn import(source: &Source) -> Result<Import, ConfigError> {
+#[doc(hidden)]
+pub fn examine(source: &Source) -> Result<Findings, ConfigError> {
     source.firmware.as_deref().map(check_firmware).transpose()?;
     let path = &source.file;
     let damaged = |error| disks::unreadable_image(path, &error);
     let directory = unpacked::temporary_directory();
     let file = unpacked::file(path, &directory)?;
     let start = diskimage::start(&file).map_err(|error| damaged(error.into()))?;
-    let u_boot = || Import {
+    let u_boot = || Findings {
         about: format!("{}: U-Boot for arm64", path.display()),
-        guest: Ok(format!("board = \"virt-arm64\"\nfirmware = {}\n", quoted(path))),
+        guest: Ok(Proposal::of(format!(
+            "board = \"virt-arm64\"\nfirmware = {}\n",
+            quoted(path)
+        ))),
     };
     if let Some(import) = program(path, &start).or_else(|| is_u_boot(&file).then(u_boot)) {
         return match source.firmware.is_some() || !source.backing.is_empty() || source.devices.is_some() {
@@ -93,7 +101,7 @@ pub fn import(source: &Source) -> Result<Import, ConfigError> {
             },
         ) = (image.read.as_ref()?, &image.disk);
         let member = member.as_ref().map(|member| format!(" {member:?}")).unwrap_or_default();
-        let name = hardware::printable(&format!("{}{member}", path.display()));
+        let name = proposal::printable(&format!("{}{member}", path.display()));
         let text = describe(Path::new(&name), *format, contents.bytes(), found);
         Some(
             match image
@@ -112,7 +120,7 @@ pub fn import(source: &Source) -> Result<Import, ConfigError> {
     let boot = match settings::boot(source, &bundle) {
         Ok(boot) => boot,
         Err(obstacle) => {
-            return Ok(Import {
+            return Ok(Findings {
                 about,
                 guest: Err(obstacle),
             });
@@ -123,7 +131,7 @@ pub fn import(source: &Source) -> Result<Import, ConfigError> {
         false => None,
     };
     let guest = settings::write(source, &bundle, boot, sign);
-    Ok(Import { about, guest })
+    Ok(Findings { about, guest })
 }
 
 fn check_firmware(path: &Path) -> Result<(), ConfigError> {
@@ -144,11 +152,11 @@ fn check_firmware(path: &Path) -> Result<(), ConfigError> {
 }
 
 /// A file that is no disk; `start`: its first bytes.
-fn program(path: &Path, start: &[u8]) -> Option<Import> {
+fn program(path: &Path, start: &[u8]) -> Option<Findings> {
     let has = |at: usize, bytes: &[u8]| start.get(at..).is_some_and(|rest| rest.starts_with(bytes));
     let name = path.display();
     let import = |what: &str, guest| {
-        Some(Import {
+        Some(Findings {
             about: format!("{name}: {what}"),
             guest,
         })
@@ -161,7 +169,7 @@ fn program(path: &Path, start: &[u8]) -> Option<Import> {
     // EI_CLASS 32 bits, e_machine EM_ARM
     if has(0, b"\x7fELF\x01") && has(18, &[40, 0]) || Flash::of(start).is_some() {
         let guest = format!("board = \"mps2-an385\"\nfirmware = {quoted}\n");
-        return import("a firmware for 32-bit ARM", Ok(guest));
+        return import("a firmware for 32-bit ARM", Ok(Proposal::of(guest)));
     }
     if has(0, b"\x7fELF") {
         let fix = "give a firmware for a Cortex-M0, a kernel or a disk image";
@@ -173,7 +181,7 @@ fn program(path: &Path, start: &[u8]) -> Option<Import> {
     // Linux' Documentation/arch/arm64/booting.rst
     if has(56, b"ARM\x64") || is_zboot(start) {
         let guest = format!("board = \"virt-arm64\"\nkernel = {quoted}\ncommand_line = \"console=ttyAMA0\"\n{BESIDE}");
-        return import("a Linux kernel for arm64", Ok(guest));
+        return import("a Linux kernel for arm64", Ok(Proposal::of(guest)));
     }
     // Documentation/arch/x86/boot.rst
     if has(0x202, b"HdrS") {

@@ -6,12 +6,11 @@ use std::str::FromStr;
 use diskimage::VirtioSign;
 use toml::{Table, Value};
 
+use super::Proposal;
 use crate::config::{Boot, Cluster, PC_CPU, PC_HARDWARE, path_text};
 use crate::files::programs::is_bios;
 
 pub(super) const BOARD: &str = "pc-x86-64";
-/// Begins the comment that says which disks and NICs a PC gets, and why.
-pub const CHOSEN: &str = "# the guest gets ";
 const VGA_BIOS: &str = "vgabios-stdvga.bin";
 const SEABIOS: &str = "/usr/share/seabios";
 
@@ -34,10 +33,10 @@ impl Devices {
         }
     }
 
-    /// Those that were `asked` for, or else those that fit the disk's `sign`; and a comment on that.
-    pub(super) fn choose(asked: Option<Devices>, sign: Option<VirtioSign>) -> (Devices, String) {
+    /// Those that were `asked` for, or else those that fit the disk's `sign`. The proposal gets the reason.
+    pub(super) fn choose(to: &mut Proposal, asked: Option<Devices>, sign: Option<VirtioSign>) -> Devices {
         let (devices, why) = match (asked, sign) {
-            (Some(devices), _) => return (devices, String::new()),
+            (Some(devices), _) => return devices,
             (None, Some(VirtioSign::Kernel)) => (
                 Devices::Virtio,
                 "virtio devices: its kernel is built for virtual machines",
@@ -50,7 +49,8 @@ impl Devices {
                 "AHCI and e1000: no virtio driver was found; if it has one, use --devices virtio",
             ),
         };
-        (devices, format!("{CHOSEN}{why}\n"))
+        to.choose(why);
+        devices
     }
 }
 
@@ -76,19 +76,21 @@ fn vga_bios(firmware: &Path) -> Option<Value> {
     Some(path_text(&std::path::absolute(file).ok()?).into())
 }
 
-/// The last keys of `[guest]`, and the screen's table.
-pub(super) fn keys(firmware: &Path, devices: Devices) -> String {
+/// Adds the last keys of `[guest]`, and the screen's table.
+pub(super) fn add_keys(to: &mut Proposal, firmware: &Path, devices: Devices) {
     const SCREEN: &str = "\n[guest.screen]\ndevice = \"vga\"\n";
     let nic = match devices {
         Devices::Virtio => "",
         Devices::Emulated => "nic_model = \"e1000\"\n",
     };
-    let screen = match needs_vga_bios(firmware).then(|| vga_bios(firmware)) {
-        None => SCREEN.to_owned(),
-        Some(Some(file)) => format!("vga_bios = {file}\n{SCREEN}"),
-        Some(None) => format!("{CHOSEN}no screen: {VGA_BIOS} is neither beside the firmware nor in {SEABIOS}\n"),
-    };
-    format!("{nic}hardware = {PC_HARDWARE}\ncpu = \"{PC_CPU}\"\n{screen}")
+    to.add(format!("{nic}hardware = {PC_HARDWARE}\ncpu = \"{PC_CPU}\"\n"));
+    match needs_vga_bios(firmware).then(|| vga_bios(firmware)) {
+        None => to.add(SCREEN.to_owned()),
+        Some(Some(file)) => to.add(format!("vga_bios = {file}\n{SCREEN}")),
+        Some(None) => to.choose(&format!(
+            "no screen: {VGA_BIOS} is neither beside the firmware nor in {SEABIOS}"
+        )),
+    }
 }
 
 /// Completes the `keys` of a new machine's `[guest]`, if it is a PC. A saved machine keeps the hardware that they say.

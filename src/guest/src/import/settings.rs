@@ -7,8 +7,7 @@ use diskimage::{Controller, Loader, OnDisk, VirtioSign};
 use toml::Value;
 
 use super::bundle::{Bundle, Image, Read};
-use super::hardware::{self, DIFFERS};
-use super::{Devices, Obstacle, Source, is_u_boot, pc, quoted};
+use super::{Devices, Difference, Obstacle, Proposal, Source, hardware, is_u_boot, pc, quoted};
 use crate::config::DISKS_MAX;
 use crate::files::programs::is_bios;
 
@@ -106,7 +105,7 @@ pub(super) fn write(
     bundle: &Bundle,
     boot: Boot<'_>,
     sign: Option<VirtioSign>,
-) -> Result<String, Obstacle> {
+) -> Result<Proposal, Obstacle> {
     let Platform { board, fix, .. } = *boot.platform;
     let packaged = || {
         boot.platform
@@ -126,14 +125,13 @@ pub(super) fn write(
             fix: "leave out --devices".into(),
         });
     }
-    let mut text = format!("board = \"{board}\"\nfirmware = {}\n", quoted(&firmware));
-    text += &hardware::keys(&bundle.description, board);
-    if bundle.description.ram_mb.is_some() && !bundle.description.has_uefi && boot.platform.loader == Loader::EfiX86 {
-        let _ = writeln!(text, "{DIFFERS}a BIOS, but its disk has a boot loader only for UEFI");
-    }
+    let mut proposal = Proposal::of(format!("board = \"{board}\"\nfirmware = {}\n", quoted(&firmware)));
+    hardware::add_keys(&mut proposal, &bundle.description, board);
+    let has_bios = bundle.description.ram_mb.is_some() && !bundle.description.has_uefi;
+    proposal.differ_if(has_bios && boot.platform.loader == Loader::EfiX86, Difference::Bios);
     let mut drives = vec![Kind::Virtio; bundle.images.len()];
     if board == pc::BOARD {
-        text += &of_pc(source, bundle, (boot, &firmware), sign, &mut drives);
+        add_pc(&mut proposal, source, bundle, (boot, &firmware), sign, &mut drives);
     }
     let is_in_drive = |kind: &&Kind| matches!(kind, Kind::InKey | Kind::InTable);
     let count = drives.len() - drives.iter().filter(is_in_drive).count();
@@ -149,9 +147,12 @@ pub(super) fn write(
         .zip(&drives)
         .filter(|(_, kind)| **kind != Kind::InKey)
     {
-        text += &table(image, *kind);
+        proposal.add(table(image, *kind));
     }
-    Ok(text + if boot.read.found.is_cd { "" } else { CLOUD })
+    if !boot.read.found.is_cd {
+        proposal.add(CLOUD.to_owned());
+    }
+    Ok(proposal)
 }
 
 /// How an image is attached.
@@ -167,21 +168,23 @@ enum Kind {
     FurtherCd,
 }
 
-/// The keys that only a PC has. Says in `drives` how each image is attached.
-fn of_pc(
+/// Adds the keys that only a PC has. Says in `drives` how each image is attached.
+fn add_pc(
+    to: &mut Proposal,
     source: &Source,
     bundle: &Bundle,
     (boot, firmware): (Boot<'_>, &Path),
     sign: Option<VirtioSign>,
     drives: &mut [Kind],
-) -> String {
+) {
     let described = |controller| match controller {
         Controller::Virtio => Some(Devices::Virtio),
         Controller::Sata => Some(Devices::Emulated),
         _ => None,
     };
     let own = &bundle.images[boot.number].drive;
-    let (devices, mut text) = Devices::choose(
+    let devices = Devices::choose(
+        to,
         source.devices.or(described(own.controller).filter(|_| !own.is_cd)),
         sign,
     );
@@ -207,7 +210,7 @@ fn of_pc(
             differing.push(format!("disk {number} on {name}"));
         }
         if *kind == Kind::InKey {
-            let _ = writeln!(text, "cdrom = {}", quoted(&image.disk.image));
+            to.add(format!("cdrom = {}\n", quoted(&image.disk.image)));
         }
     }
     let models = || bundle.description.nics.iter().filter_map(|nic| nic.model.as_deref());
@@ -222,14 +225,9 @@ fn of_pc(
             .filter(|it| *it != model)
             .map(|it| format!("a NIC of the model {it}")),
     );
-    if !differing.is_empty() {
-        let _ = writeln!(
-            text,
-            "{DIFFERS}other devices, so its system may give these other names: {}",
-            hardware::list(&differing)
-        );
-    }
-    text + &boot_keys(boot, drives[boot.number], firmware) + &pc::keys(firmware, nics)
+    to.differ_if(!differing.is_empty(), Difference::Devices(differing));
+    to.add(boot_keys(boot, drives[boot.number], firmware));
+    pc::add_keys(to, firmware, nics);
 }
 
 /// What makes a PC's `firmware` start the right image, which is attached as this `kind`.

@@ -26,7 +26,7 @@ fn settings(source: &Source, found: &Inspection) -> Result<String, Obstacle> {
         images: vec![image],
         ..Bundle::default()
     };
-    settings::write(source, &bundle, settings::boot(source, &bundle)?, None)
+    settings::write(source, &bundle, settings::boot(source, &bundle)?, None).map(|it| it.to_string())
 }
 
 fn imported(bytes: &[u8]) -> (Import, String) {

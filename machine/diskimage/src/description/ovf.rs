@@ -186,7 +186,7 @@ fn read_drives(read: &mut Description, root: &Part, items: &[&Part], others: &[&
         let first_of_kind = |at: usize| items.iter().position(|it| kind(it) == kind(items[at]));
         (
             controller(drive).map(|at| (first_of_kind(at), number(items[at], "Address"), at)),
-            number(*drive, "AddressOnParent"),
+            number(drive, "AddressOnParent"),
         )
     });
     for item in &attached {

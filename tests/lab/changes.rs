@@ -6,7 +6,7 @@ use harness::shell::sh;
 
 use crate::events::recorded;
 use crate::hosts::{wait_for_nodes, wait_for_verdict};
-use crate::manual::{clear_all, invitation, paste, steps};
+use crate::manual::{clear_all, paste, steps};
 use crate::procedures::refuses;
 
 const PAGE: &str = "how-to/nodes";
@@ -124,43 +124,53 @@ fn two_nodes_and_a_witness_get_new_addresses_in_turn_and_at_once() {
     get_new_addresses(2);
 }
 
+/// Host b first gets the line of another change.
+fn change_keys(lab: &mut Lab) {
+    let [generate, change, finish] = steps(PAGE, "Change the keys");
+    lab.on(
+        "a",
+        "cp -a /etc/quorate/door /root/stolen && quorate -c /root/stolen/node.toml db check",
+    );
+    let (said, other) = (lab.on("a", &generate), lab.on("a", &generate));
+    lab.survives(FLOATING[0], "new keys", |lab, _, _| {
+        for (host, said) in [("a", &said), ("c", &said), ("b", &other)] {
+            paste(lab, host, &change, said);
+        }
+        refuses(lab, "a", &finish, "would not reach b");
+        assert!(
+            lab.on("c", "quorate check --json; true")
+                .contains("the former keys still count")
+        );
+        paste(lab, "b", &change, &said);
+        HOSTS.iter().for_each(|host| drop(lab.on(host, &finish)));
+        wait_until_protected(lab, "c");
+    });
+    assert_eq!(["repair a", "quorum-lost a"].map(|it| recorded(lab, "a", it)), [0, 0]);
+    lab.on("a", "quorate log verify && systemctl stop quorate@door");
+    lab.on(
+        "a",
+        "cp /root/stolen/secrets/cluster.key /etc/quorate/door/secrets; systemctl start --no-block quorate@door",
+    );
+    let refusal =
+        "journalctl _SYSTEMD_INVOCATION_ID=$(systemctl show -P InvocationID quorate@door) | grep 'another cluster key'";
+    lab.wait("a refused link", |lab| lab.try_on("a", refusal).is_ok());
+}
+
 #[test]
 #[ignore = "make soak"]
 fn after_a_change_of_the_keys_the_former_ones_get_in_nowhere() {
     let Some(mut lab) = start(2) else { return };
-    let [generate, change] = steps(PAGE, "Change the keys");
-    lab.on("a", "cp -a /etc/quorate/door /root/stolen");
-    let (said, other) = (lab.on("a", &generate), lab.on("a", &generate));
-    let with = |said: &str, host: &str| format!("echo {} | {change}", invitation(said, host));
-    refuses(&lab, "a", &with(&said, "c"), "the line for the witness");
-    lab.on("a", "quorate -c /root/stolen/node.toml db check");
-    lab.survives(FLOATING[0], "new keys", |lab, _, _| {
-        assert!(lab.on("a", &with(&said, "a")).contains("runs without this host"));
-        refuses(lab, "b", &with(&other, "b"), "the new one reaches a");
-        assert!(lab.on("c", &with(&said, "c")).contains("most hosts have them"));
-        lab.wait_answering(FLOATING[0]);
-        assert!(lab.on("b", &with(&said, "b")).contains("so have all"));
-        wait_until_protected(lab, "b");
-    });
-    assert_eq!(recorded(&lab, "a", "repair a"), 0);
-    lab.on(
-        "a",
-        "quorate log verify && ! quorate -c /root/stolen/node.toml db check",
-    );
-    lab.on(
-        "a",
-        "cp /root/stolen/secrets/cluster.key /etc/quorate/door/secrets; systemctl restart --no-block quorate@door",
-    );
-    let refusals = |lab: &Lab| {
-        lab.on("b", "journalctl -u quorate@door")
-            .matches("authentication failed")
-            .count()
+    change_keys(&mut lab);
+    lab.on("a", "! quorate -c /root/stolen/node.toml db check");
+}
+
+#[test]
+#[ignore = "make soak"]
+fn the_key_of_a_cluster_beside_a_database_changes() {
+    let Some(mut lab) = Lab::start(Layout::Floating) else {
+        return;
     };
-    let before = refusals(&lab);
-    lab.wait("a refused link", |lab| refusals(lab) > before);
-    lab.on("a", &with(&said, "a"));
-    wait_until_protected(&lab, "a");
-    lab.survives(FLOATING[0], "powered off", |lab, host, _| lab.power_off(host));
+    change_keys(&mut lab);
 }
 
 #[test]

@@ -25,7 +25,7 @@ async fn one_that_expires_while_the_nodes_are_asked_has_no_blocks() {
         let log = log.with_holders(Some(Holders {
             own: Checkpoints(copy.path().to_owned()),
             nodes: vec![holder("own"), holder("peer")],
-            key: Ok([1; 32]),
+            keys: Ok(vec![[1; 32]]),
         }));
         store_agreed(&log, 1, None, &[]).await;
         postgres.psql(MAKE_HOLLOW).unwrap();

@@ -33,6 +33,7 @@ use quorate_store::{self as store, Finding, Missing, Verdict};
 
 use super::verdict::{Past, judge_on_host};
 use super::{Exit, Failure};
+use crate::config::set::MEMORY_MIB;
 use crate::fate::{REMOVED, fate};
 use crate::install::{check_restored, clear_host};
 use crate::output::{findings_table, print, print_json, wrong};
@@ -40,8 +41,6 @@ use crate::waiting::{runtime, seconds};
 
 /// A peer in the same country answers within this time.
 const DIAL_MAX: Duration = Duration::from_secs(2);
-/// What a node needs beside the guest's memory, in MiB: itself, what is stored, the guest's disks at first.
-pub(super) const MEMORY_MIB: u64 = 200;
 /// Settings and sockets need little; the guest's files are there already.
 const DISK_MIB: u64 = 50;
 /// So much of the guest's disks may be in a node's copy twice, until the next checkpoint.
@@ -111,7 +110,12 @@ fn findings(arguments: &CheckArgs, site: &Site) -> Result<Vec<Finding>, Failure>
         Some(config) => of_node(arguments, &site.file, config)?,
         None => crate::member::findings(&Witness::load(&site.file.with_file_name(Witness::FILE))?)?,
     };
-    Ok([own, events::findings(site, arguments.time_limit)].concat())
+    Ok([
+        own,
+        events::findings(site, arguments.time_limit),
+        Vec::from_iter(crate::rekey::unfinished(site)),
+    ]
+    .concat())
 }
 
 fn of_node(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<Vec<Finding>, Failure> {

@@ -60,7 +60,8 @@ pub(crate) fn run(file: &Path) -> Result<(), Failure> {
     })
 }
 
-/// Notes the start of a `service`, and further events while the result lives. With the settings' `file` it also runs the recorder, unless a unit does.
+/// Notes the start of a `service`, and further events while the result lives. With the settings' `file` it also runs the recorder,
+/// unless a unit does.
 pub(crate) fn attach(
     service: Option<Service>,
     directory: Directory,

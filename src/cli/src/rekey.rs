@@ -1,34 +1,37 @@
 //! `quorate key generate` and `key change`. The operator carries the new keys to each host: a thief of the old ones could pose as a host.
 
-use std::fmt;
-use std::io::Write;
-use std::os::fd::AsRawFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fmt, fs};
 
 use clap::Args;
 use quorate_guest::config::Store;
-use quorate_membership::rekey::{Answer, Effect, effect, may_change};
+use quorate_history::request::Request;
+use quorate_membership::rekey::{self, Ring};
 use quorate_recorder::site::Site;
-use quorate_store::etcd::status::survey;
-use quorate_store::etcd::url::Url;
-use quorate_store::member::former_keys;
+use quorate_store::keys::{self, former_file};
+use quorate_store::{Finding, Verdict};
 
 use crate::in_force::unfinished_move;
 use crate::install::{at, replace_file};
 use crate::output::print;
 use crate::services::{self, MEMBER, NODE, RECORDER};
 use crate::waiting::{poll, runtime};
-use crate::{Exit, Failure, init};
+use crate::{Exit, Failure, init, wait};
 
 const PREFIX: &str = "quorate-keys1";
-/// The member of the host before this one is back by then.
+const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+/// The services of the host before this one answer again by then.
 const RESTARTS_WITHIN: Duration = Duration::from_secs(10);
+const FINISH: &str = "when all hosts have the new keys, run `quorate key change --finish` on one after the other";
 
 /// Arguments of `key change`.
 #[derive(Debug, Args)]
 pub(crate) struct ChangeArgs {
-    /// Go on although a host does not answer
+    /// When all hosts have the new keys: drop the former ones
+    #[arg(long)]
+    finish: bool,
+    /// Go on although a host does not answer, or the machine needs this one
     #[arg(long)]
     force: bool,
 }
@@ -67,10 +70,6 @@ impl Keys {
     }
 }
 
-fn file_text(key: &[u8; 32]) -> String {
-    hex::encode(key) + "\n"
-}
-
 fn check_possible(site: &Site) -> Result<(), Failure> {
     if site.node.as_ref().is_some_and(|it| !it.cluster.has_node_keys()) {
         let what = "the nodes have no keys of their own, so the cluster's key has signed the log, and must stay";
@@ -103,23 +102,60 @@ pub(crate) fn generate(site: &Site) -> Result<(), Failure> {
     print(text.as_bytes())
 }
 
+/// Of the store and of the cluster, as far as this host has them.
+fn key_files(site: &mut Site) -> [Option<&mut PathBuf>; 2] {
+    let of_store = match &mut site.store {
+        Store::Etcd(url) => Some(&mut url.key_file),
+        _ => None,
+    };
+    [of_store, site.node.as_mut().map(|it| &mut it.cluster.key_file)]
+}
+
+/// What `quorate check` says during a change.
+pub(crate) fn unfinished(site: &Site) -> Option<Finding> {
+    let has_former = key_files(&mut site.clone())
+        .into_iter()
+        .flatten()
+        .any(|it| former_file(it).exists());
+    has_former.then(|| {
+        Finding::new(
+            "keys",
+            "the former keys still count on this host",
+            Verdict::Look,
+            FINISH,
+        )
+    })
+}
+
 pub(crate) fn change(arguments: &ChangeArgs, site: Site) -> Result<(), Failure> {
     check_possible(&site)?;
-    let keys = read_keys(&site)?;
-    let (site, mut next) = (
-        runtime()?.block_on(site.updated())?,
-        "do the same on each other host\n".to_owned(),
-    );
-    if let Store::Etcd(url) = &site.store {
-        if let Some(others) = ask_others(&site, url, &keys.store)? {
-            next = judge(&others, arguments.force)?;
-        }
-        let (file, text) = former_keys(url)?;
-        replace_file(&file, &text, &url.key_file)?;
-        replace_key(&url.key_file, &keys.store)?;
+    let new = match arguments.finish {
+        true => [None, None],
+        false => read_keys(&site).map(|keys| [Some(keys.store), keys.cluster])?,
+    };
+    let mut site = runtime()?.block_on(site.updated())?;
+    let mut steps = Vec::new();
+    for (file, new) in key_files(&mut site).into_iter().zip(new) {
+        let Some(file) = file else { continue };
+        let full = || {
+            Failure::unchanged(
+                Exit::Config,
+                "this host has begun too many changes of its keys",
+                "finish one of them",
+            )
+        };
+        let ring = keys::read(file).map_err(at(file))?;
+        steps.push((file.clone(), rekey::next(&ring, new).ok_or_else(full)?, ring));
     }
-    if let Some((config, key)) = site.node.as_ref().zip(keys.cluster) {
-        replace_key(&config.cluster.key_file, &key)?;
+    if !arguments.force {
+        check_hosts_answer(site.clone(), steps.iter().map(|it| &it.1), arguments.finish)?;
+        wait::until_bearable(&site)?;
+    }
+    // The store's key comes last, because the other hosts take it as the sign for both.
+    for (file, next, ring) in steps.iter().rev() {
+        rekey::writes(ring, next)
+            .iter()
+            .try_for_each(|ring| write(file, ring, file))?;
     }
     let has_member = site.members().iter().any(|it| it.name == site.host);
     let own = [
@@ -128,7 +164,13 @@ pub(crate) fn change(arguments: &ChangeArgs, site: Site) -> Result<(), Failure> 
         Some(RECORDER),
     ];
     services::restart(&site, &Vec::from_iter(own.into_iter().flatten()))?;
-    print(format!("this host has the new keys\n{next}").as_bytes())
+    match arguments.finish {
+        true if steps.iter().all(|it| it.1 == it.2) => {
+            print(b"this host had no former keys: it has finished before, or has not got its line\n")
+        }
+        true => print(b"this host has only its newest keys\n"),
+        false => print(format!("this host has the new keys beside the former ones\n{FINISH}\n").as_bytes()),
+    }
 }
 
 fn read_keys(site: &Site) -> Result<Keys, Failure> {
@@ -146,70 +188,51 @@ fn read_keys(site: &Site) -> Result<Keys, Failure> {
     ))
 }
 
-fn replace_key(file: &Path, key: &[u8; 32]) -> Result<(), Failure> {
-    Ok(replace_file(
-        &file.canonicalize().map_err(at(file))?,
-        &file_text(key),
-        file,
-    )?)
+/// The files get the owner and the mode of `like`.
+fn write(file: &Path, ring: &Ring, like: &Path) -> Result<(), Failure> {
+    let text = |keys: &[[u8; 32]]| String::from_iter(keys.iter().map(|key| hex::encode(key) + "\n"));
+    let (former, file) = (former_file(file), file.canonicalize().unwrap_or(file.to_owned()));
+    replace_file(&former, &text(&ring[1..]), like)?;
+    if ring.len() == 1 {
+        fs::remove_file(&former).map_err(at(&former))?;
+    }
+    Ok(replace_file(&file, &text(&ring[..1]), like)?)
 }
 
-/// To which key each other member answers. `None`: this host has the `new` one already, and so cannot try the former one.
-fn ask_others(site: &Site, url: &Url, new: &[u8; 32]) -> Result<Option<Vec<(String, Answer)>>, Failure> {
-    if quorate_host::text::read(&url.key_file).map_err(at(&url.key_file))? == file_text(new) {
-        return Ok(None);
+/// Asks each host's recorder with the `rings` that this host will have. Its member or node passes that on, unless it is of release 0.3.0.
+fn check_hosts_answer<'a>(mut site: Site, rings: impl Iterator<Item = &'a Ring>, is_last: bool) -> Result<(), Failure> {
+    let directory = tempfile::Builder::new()
+        .prefix(".keys-")
+        .tempdir_in(site.file.with_file_name("."))
+        .map_err(at(&site.file))?;
+    for (number, (file, ring)) in key_files(&mut site).into_iter().flatten().zip(rings).enumerate() {
+        let like = std::mem::replace(file, directory.path().join(number.to_string()));
+        write(file, ring, &like)?;
     }
-    let mut file = tempfile::tempfile_in(url.key_file.with_file_name(".")).map_err(at(&url.key_file))?;
-    file.write_all(file_text(new).as_bytes()).map_err(at(&url.key_file))?;
-    let key_file = format!("/proc/self/fd/{}", file.as_raw_fd()).into();
-    let [former, new] = [
-        url.clone(),
-        Url {
-            key_file,
-            ..url.clone()
-        },
-    ]
-    .map(|it| it.to_string());
-    let runtime = runtime()?;
-    let ask = || {
-        let (former, new) = runtime
-            .block_on(async { tokio::try_join!(survey(&former, &site.machine), survey(&new, &site.machine)) })?;
-        let answer = |address| match [&new, &former].map(|all| all.iter().any(|it| it.address == address)) {
-            [true, _] => Answer::New,
-            [_, true] => Answer::Former,
-            _ => Answer::Neither,
+    let (runtime, request) = (runtime()?, serde_json::to_vec(&Request::State).expect("it is a word"));
+    let hosts = runtime.block_on(async { site.hosts() })?;
+    drop(directory);
+    let fault = |(at, name): (usize, &String)| {
+        Some(format!(
+            "{name} ({})",
+            runtime.block_on(hosts.ask(at, &request, ANSWER_WITHIN)).err()?
+        ))
+    };
+    let mut faults = Vec::new();
+    let answer = || {
+        faults = hosts.names.iter().enumerate().filter_map(fault).collect();
+        faults.is_empty().then_some(())
+    };
+    poll(RESTARTS_WITHIN, answer).ok_or_else(|| {
+        let fix = match is_last {
+            true => "each host must run, and must have got its line of the same `quorate key generate`",
+            false => "start, remove or replace that host; --force goes on without it",
         };
-        let others = url.members.iter().filter(|it| it.name != site.host);
-        Ok(Vec::from_iter(others.map(|it| (it.name.clone(), answer(it.address)))))
-    };
-    let is_whole = |all: &Vec<(String, Answer)>| all.iter().all(|it| it.1 != Answer::Neither);
-    poll(RESTARTS_WITHIN, || ask().ok().filter(is_whole))
-        .map_or_else(ask, Ok)
-        .map(Some)
-}
-
-/// Returns what the operator has to know afterwards.
-fn judge(others: &[(String, Answer)], is_forced: bool) -> Result<String, Failure> {
-    let names = |fits: fn(Answer) -> bool| {
-        Vec::from_iter(others.iter().filter(|it| fits(it.1)).map(|it| it.0.as_str())).join(", ")
-    };
-    let (answers, rest) = (
-        Vec::from_iter(others.iter().map(|it| it.1)),
-        names(|it| it != Answer::New),
-    );
-    if !is_forced && !may_change(&answers) {
-        let what = format!(
-            "neither the present key nor the new one reaches {}",
-            names(|it| it == Answer::Neither)
-        );
-        let fix = "start, remove or replace that host, and use the lines of one `quorate key generate` everywhere; --force goes on anyway";
-        return Err(Failure::unchanged(Exit::Temporary, what, fix));
-    }
-    Ok(match effect(&answers) {
-        _ if rest.is_empty() => "so have all other members of the store\n".to_owned(),
-        Effect::LeftOut => format!("the guest runs without this host until most have them: go on with {rest}\n"),
-        Effect::Paused => format!("the guest is paused until most hosts have them: go on at once with {rest}\n"),
-        Effect::Moved => format!("most hosts have them, and the guest runs on those: go on with {rest}\n"),
+        Failure::unchanged(
+            Exit::Temporary,
+            format!("with these keys, this host would not reach {}", faults.join(", ")),
+            fix,
+        )
     })
 }
 

@@ -59,6 +59,21 @@ pub(super) fn wait(arguments: &WaitArgs, is_named: bool, file: Result<PathBuf, F
     }
 }
 
+/// Waits until the machine of `site` can bear a restart of this host's services, if it has enough hosts for that.
+pub(crate) fn until_bearable(site: &Site) -> Result<(), Failure> {
+    match site.can_be_protected() {
+        true => wait(
+            &WaitArgs {
+                timeout: None,
+                any: false,
+            },
+            true,
+            Ok(site.file.clone()),
+        ),
+        false => Ok(()),
+    }
+}
+
 async fn obstacle(site: Site, is_for_any: bool) -> Result<Option<String>, Failure> {
     if site.is_removed() {
         return Ok(None);

@@ -18,6 +18,8 @@ pub mod etcd;
 mod finding;
 mod gathering;
 pub mod heartbeats;
+#[doc(hidden)]
+pub mod keys;
 pub mod member;
 pub mod memory;
 #[doc(hidden)]

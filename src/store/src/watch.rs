@@ -3,7 +3,7 @@
 //! A member that gets no UDP from another one fetches the same datagrams over TCP.
 //!
 //! ```text
-//! datagram  | 0xff | version | u16 BE length | postcard of a Datagram | 16 bytes of its keyed BLAKE3 | zeroes, if it is large |
+//! datagram  | 0xff | version | u16 BE length | postcard of a Datagram | 16 bytes of its BLAKE3 with each key | zeroes, if it is large |
 //! ```
 
 use std::collections::BTreeMap;
@@ -22,6 +22,7 @@ use quorate_host::clock::{mono_ns, wall_ns};
 use quorate_host::space::Space;
 use quorate_membership::Host;
 use quorate_membership::health::{Datagram, Fitness, Health, HostId, Monitor, NodeVitals, host_id};
+use quorate_membership::rekey::{KEYS_MAX, Ring};
 use tokio::sync::{Notify, watch};
 
 use crate::rpc::encode;
@@ -72,7 +73,7 @@ pub fn now() -> u64 {
 pub struct Watch(Arc<Shared>);
 
 struct Shared {
-    key: [u8; 32],
+    keys: Ring,
     state: Mutex<State>,
     /// With whether the leader is in doubt.
     gist: watch::Sender<(Gist, bool)>,
@@ -95,7 +96,7 @@ impl Watch {
     ///
     /// # Errors
     /// The host cannot make a thread.
-    pub fn start(monitor: Monitor, hosts: &[Host], (port, key): (Port, [u8; 32]), file: PathBuf) -> io::Result<Watch> {
+    pub fn start(monitor: Monitor, hosts: &[Host], (port, keys): (Port, Ring), file: PathBuf) -> io::Result<Watch> {
         let state = Mutex::new(State {
             monitor,
             addresses: BTreeMap::new(),
@@ -106,7 +107,7 @@ impl Watch {
             disk_error: None,
         });
         let watch = Watch(Arc::new(Shared {
-            key,
+            keys,
             state,
             gist: watch::Sender::default(),
             sent: Notify::new(),
@@ -172,7 +173,7 @@ impl Watch {
     /// Returns false if `bytes` are no datagram of this cluster's monitors.
     #[must_use]
     pub fn receive(&self, bytes: &[u8]) -> bool {
-        let Some(datagram) = open(bytes, &self.0.key) else {
+        let Some(datagram) = open(bytes, &self.0.keys) else {
             return false;
         };
         let (mut state, from) = (self.state(), datagram.vitals.host);
@@ -204,7 +205,7 @@ impl Watch {
 
     /// Takes another host's [`Watch::outbox`].
     pub(crate) fn receive_fetched(&self, outbox: &[Vec<u8>]) {
-        for datagram in outbox.iter().filter_map(|bytes| open(bytes, &self.0.key)) {
+        for datagram in outbox.iter().filter_map(|bytes| open(bytes, &self.0.keys)) {
             self.with(|monitor, now| monitor.receive(datagram, now));
         }
     }
@@ -213,7 +214,7 @@ impl Watch {
     fn turn(&self, socket: Option<&UdpSocket>) -> u64 {
         let (mut state, mut sealed) = (self.state(), Vec::new());
         for datagram in state.monitor.turn(now(), wall_ns() / 1000) {
-            let (to, mut bytes) = (state.addresses[&datagram.to], seal(&datagram, &self.0.key));
+            let (to, mut bytes) = (state.addresses[&datagram.to], seal(&datagram, &self.0.keys));
             if datagram.is_large {
                 let large = state
                     .large_bytes
@@ -241,19 +242,26 @@ impl Watch {
     }
 }
 
-fn seal(datagram: &Datagram, key: &[u8; 32]) -> Vec<u8> {
+fn seal(datagram: &Datagram, keys: &[[u8; 32]]) -> Vec<u8> {
     let body = encode(datagram);
-    let (length, tag) = (u16::try_from(body.len()).unwrap_or(0), blake3::keyed_hash(key, &body));
-    [&MAGIC, &length.to_be_bytes(), &body[..], &tag.as_bytes()[..TAG_BYTES]].concat()
+    let mut bytes = [&MAGIC, &u16::try_from(body.len()).unwrap_or(0).to_be_bytes(), &body[..]].concat();
+    keys.iter()
+        .for_each(|key| bytes.extend(&blake3::keyed_hash(key, &body).as_bytes()[..TAG_BYTES]));
+    bytes
 }
 
-fn open(bytes: &[u8], key: &[u8; 32]) -> Option<Datagram> {
+fn open(bytes: &[u8], keys: &[[u8; 32]]) -> Option<Datagram> {
     let (length, rest) = bytes.strip_prefix(&MAGIC)?.split_first_chunk()?;
     let (body, rest) = rest.split_at_checked(u16::from_be_bytes(*length).into())?;
-    let right = blake3::keyed_hash(key, body);
     // Whole hashes are compared in constant time.
-    let claimed = [rest.get(..TAG_BYTES)?, &right.as_bytes()[TAG_BYTES..]].concat();
-    (right == claimed[..]).then(|| postcard::from_bytes(body).ok())?
+    let is_claimed = |right: blake3::Hash| {
+        rest.chunks(TAG_BYTES)
+            .take(KEYS_MAX)
+            .any(|tag| right == [tag, &right.as_bytes()[TAG_BYTES..]].concat()[..])
+    };
+    keys.iter()
+        .any(|key| is_claimed(blake3::keyed_hash(key, body)))
+        .then(|| postcard::from_bytes(body).ok())?
 }
 
 fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
@@ -332,13 +340,17 @@ mod tests {
         let mut monitor = Monitor::new("a", false, 1000, 1, 0);
         monitor.set_hosts(&["a", "b"].map(String::from));
         let datagram = monitor.turn(0, 0).remove(0);
-        let bytes = seal(&datagram, &[1; 32]);
-        assert_eq!(open(&[&bytes[..], &[0; 99]].concat(), &[1; 32]), Some(datagram));
-        assert_eq!(open(&bytes, &[2; 32]), None);
+        assert!(open(&seal(&datagram, &[[2; 32], [1; 32]]), &[[3; 32], [1; 32]]).is_some());
+        let bytes = seal(&datagram, &[[1; 32]]);
+        assert_eq!(open(&[&bytes[..], &[0; 99]].concat(), &[[1; 32]]), Some(datagram));
+        assert_eq!(open(&bytes, &[[2; 32]]), None);
         for at in 0..bytes.len() {
             let mut flipped = bytes.clone();
             flipped[at] ^= 1;
-            assert_eq!((open(&flipped, &[1; 32]), open(&bytes[..at], &[1; 32])), (None, None));
+            assert_eq!(
+                (open(&flipped, &[[1; 32]]), open(&bytes[..at], &[[1; 32]])),
+                (None, None)
+            );
         }
     }
 }

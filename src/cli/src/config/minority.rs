@@ -177,3 +177,45 @@ pub(super) fn write(file: &Path, config: &Config, settings: &SharedSettings, nam
          The former key of {name} stays valid: if that host was stolen, remove the key an hour later.\n"
     ))
 }
+
+/// Gives `node` a further key in this host's `cluster.toml`, which is beside `file`. Returns what to do on the other hosts.
+pub(super) fn add_key_in_file(file: &Path, config: &Config, node: &str, key: PublicKey) -> Result<String, Failure> {
+    let (path, cluster) = (file.with_file_name("cluster.toml"), &config.cluster);
+    let old = cluster.node_id(node).map_or(&[][..], |id| &cluster.node(id).keys);
+    let text = quorate_host::text::read(&path).map_err(at(&path))?;
+    std::fs::write(&path, text_with_key(&text, old, key)).map_err(at(&path))?;
+    Ok(explain_key(config, node, key))
+}
+
+/// `cluster.toml` with `new` beside a node's `old` keys: what it signed before must count until checkpoints stand for it.
+fn text_with_key(cluster: &str, old: &[PublicKey], new: PublicKey) -> String {
+    let Some(newest) = old.last().map(|key| format!("\"{key}\"")) else {
+        return cluster.to_owned();
+    };
+    let both = format!("{newest}, \"{new}\"");
+    let of_line = |line: &str| match line.contains(&newest) {
+        true if line.contains('[') => line.replace(&newest, &both),
+        true => line.replace(&newest, &format!("[{both}]")),
+        false => line.to_owned(),
+    };
+    cluster.lines().map(|line| of_line(line) + "\n").collect()
+}
+
+/// What to do on the hosts that do not know a node's new key.
+fn explain_key(config: &Config, node: &str, key: PublicKey) -> String {
+    let (machine, nodes) = (&config.cluster.machine, &config.cluster.nodes);
+    let others = nodes.iter().map(|other| other.name.as_str());
+    let others: Vec<&str> = others.filter(|other| ![node, &config.node].contains(other)).collect();
+    let edit = match others.as_slice() {
+        [] => String::new(),
+        others => format!(
+            "On {}, add it to the key of node {node} in /etc/quorate/{machine}/cluster.toml, as in\nkey = [\"OLD\", \"{key}\"]\n",
+            others.join(", ")
+        ),
+    };
+    format!(
+        "\n{node} gets a new key, which the other nodes must know first. This host's cluster.toml has it. {edit}\
+         Then run `systemctl restart quorate@{machine}` on this host and every other one, and only then let {node} join. An hour after {node} has joined, \
+         remove its old key everywhere.\n"
+    )
+}

@@ -423,7 +423,7 @@ fn add_key(
     };
     let is_possible = status.as_ref().is_some_and(super::most_follow) && has_settings();
     if config.cluster.revision.is_none() && !(is_possible && config.settings_from_log) {
-        return init::add_key_in_file(file, config, &arguments.node, key);
+        return minority::add_key_in_file(file, config, &arguments.node, key);
     }
     if !is_possible {
         let settings = with_key(config.shared.clone(), (id, config.cluster.node(id)), key);

@@ -25,8 +25,8 @@ use crate::services::{self, MEMBER, NODE, RECORDER};
 use crate::waiting::runtime;
 use crate::{Exit, Failure, init};
 
-/// A member that has just been restarted has found its quorum by then.
-const QUORUM_WITHIN: Duration = Duration::from_secs(8);
+/// A member that has just been restarted finds its quorum in twice this time.
+const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 
 /// Arguments of `node readdress`.
 #[derive(Debug, Args)]
@@ -45,25 +45,20 @@ pub(crate) fn readdress(arguments: &ReaddressArgs, file: &Path) -> Result<(), Fa
     let before = site.peers();
     let moves = Result::<Vec<Host>, _>::from_iter(arguments.hosts.iter().map(|text| parse(text, &site, &before)))?;
     written(&site, &moves)?; // before anything has changed
-    let status = site
-        .node
-        .as_ref()
-        .and_then(|it| admin::client::status(&it.admin.socket).ok());
-    let facts = Facts {
-        own: site.host.clone(),
-        moving: moves
+    let facts = gather(
+        &site,
+        moves
             .iter()
             .filter(|it| !before.contains(it))
             .map(|it| it.0.clone())
             .collect(),
-        has_majority: status.is_some_and(|it| it.readiness.votes() && super::most_follow(&it)),
-        hosts: standings(&members(&site)?, &[]),
-    };
+    )?;
     let mut has_quorum = true;
     for action in plan(&facts).map_err(explain)? {
         match action {
             Action::Log => change_settings(&site, &moves, &arguments.operator)?,
-            Action::Announce => has_quorum = announce(&site, &moves)?,
+            // A node may announce the same at this moment, and a witness may have yet to learn where the nodes are.
+            Action::Announce => has_quorum = announce(&site, &moves)? || announce(&load()?, &moves)?,
             Action::File => {
                 let (path, table) = written(&load()?, &moves)?;
                 if read_table(&path)? != table {
@@ -91,6 +86,30 @@ pub(crate) fn readdress(arguments: &ReaddressArgs, file: &Path) -> Result<(), Fa
         }
     }
     print(next_step(&facts, has_quorum).as_bytes())
+}
+
+fn gather(site: &Site, moving: Vec<String>) -> Result<Facts, Failure> {
+    let members = members(site)?;
+    let status = site
+        .node
+        .as_ref()
+        .and_then(|it| admin::client::status(&it.admin.socket).ok());
+    // A node that has just lost its address still counts as ready.
+    let is_gone =
+        |name: &String| moving.contains(name) && members.iter().any(|it| it.member == *name && !it.state.is_up());
+    let has_majority = status.is_some_and(|it| {
+        let following = it
+            .nodes
+            .iter()
+            .filter(|it| super::follows(it.state) && !is_gone(&it.node));
+        it.readiness.votes() && !is_gone(&site.host) && 2 * following.count() > it.nodes.len()
+    });
+    Ok(Facts {
+        own: site.host.clone(),
+        moving,
+        has_majority,
+        hosts: standings(&members, &[]),
+    })
 }
 
 fn parse(text: &str, site: &Site, hosts: &[Host]) -> Result<Host, Failure> {
@@ -159,7 +178,7 @@ fn change_settings(site: &Site, moves: &[Host], operator: &OperatorArgs) -> Resu
 fn announce(site: &Site, moves: &[Host]) -> Result<bool, Failure> {
     let Store::Etcd(url) = &site.store else { return Ok(true) };
     let announced = async || {
-        let store = Etcd::open(&url.to_string(), &site.machine, QUORUM_WITHIN / 2, Missing::Refuse).await?;
+        let store = Etcd::open(&url.to_string(), &site.machine, ANSWER_WITHIN, Missing::Refuse).await?;
         for (name, peer) in moves.iter().filter(|it| url.position(&it.0).is_some()) {
             let Member { name, address } = Member::beside(name, *peer);
             if !store.roster().await?.members.contains(&(name.clone(), address)) {
@@ -168,9 +187,7 @@ fn announce(site: &Site, moves: &[Host]) -> Result<bool, Failure> {
         }
         Ok(())
     };
-    // A node may announce the same at this moment.
-    let runtime = runtime()?;
-    match runtime.block_on(announced()).or_else(|_| runtime.block_on(announced())) {
+    match runtime()?.block_on(announced()) {
         Err(LogError::Unavailable(_)) => Ok(false),
         announced => Ok(announced.map(|()| true)?),
     }

@@ -16,11 +16,13 @@ use toml::Value;
 
 use super::change::{Change, ChangeArgs};
 use crate::admin::SocketArgs;
-use crate::check::MEMORY_MIB;
 use crate::operator::OperatorArgs;
 use crate::output::print;
 use crate::waiting::seconds;
 use crate::{Exit, Failure};
+
+/// What a node needs beside the guest's memory, in MiB: itself, what is stored, the guest's disks at first.
+pub(crate) const MEMORY_MIB: u64 = 200;
 
 /// How often the command asks whether the guest has followed.
 const LOOK_EVERY: Duration = Duration::from_millis(50);

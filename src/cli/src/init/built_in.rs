@@ -10,6 +10,7 @@ use quorate_membership::change::NODE_MEMBERS_MAX;
 use quorate_store::etcd::files::{self, FetchError};
 use quorate_store::etcd::status::survey;
 use quorate_store::etcd::url::{Member, Url};
+use quorate_store::keys::former_file;
 use quorate_store::member::{archive_file, version};
 
 use super::JoinArgs;
@@ -178,7 +179,7 @@ pub(crate) fn of_witness(as_node: &Invitation, url: &Url) -> Invitation {
         secrets: as_node
             .secrets
             .iter()
-            .filter(|(name, _)| name == KEY)
+            .filter(|(name, _)| name == KEY || Path::new(name) == former_file(KEY.as_ref()))
             .cloned()
             .collect(),
         ..as_node.clone()

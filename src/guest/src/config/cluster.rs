@@ -286,6 +286,17 @@ impl Cluster {
         read_key_file(&self.key_file)
     }
 
+    /// The same, followed by the former keys that still count.
+    ///
+    /// # Errors
+    /// See [`Cluster::key`].
+    #[doc(hidden)]
+    pub fn key_ring(&self) -> Result<Vec<[u8; 32]>, ConfigError> {
+        self.key()?;
+        let (file, fix) = (self.key_file.clone(), "copy that file from another node's host");
+        quorate_store::keys::read(&file).map_err(|error| ConfigError::Read { file, error, fix })
+    }
+
     /// Whether each node has a key of its own.
     #[must_use]
     pub fn has_node_keys(&self) -> bool {

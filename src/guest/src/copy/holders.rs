@@ -34,9 +34,9 @@ pub fn nodes(config: &Config) -> Holders {
             .chain(others)
             .map(holder)
             .collect(),
-        key: cluster
-            .key()
-            .map(|key| key.derived("quorate copies 1"))
+        keys: cluster
+            .key_ring()
+            .map(|ring| quorate_store::keys::derived(&ring, "quorate copies 1"))
             .map_err(|error| error.to_string()),
     }
 }

@@ -1,8 +1,7 @@
-//! Hosts change their roles, their addresses and their keys.
+//! Hosts change their roles and their addresses.
 
 use quorate_membership::change::{self, Command, Wish};
 use quorate_membership::readdress::{Action, Facts, Refusal, plan};
-use quorate_membership::rekey::{Answer, Effect, effect, may_change};
 use quorate_membership::{Host, Roster};
 
 use crate::commands::has_node;
@@ -59,6 +58,15 @@ impl World {
 
     /// `quorate node readdress`. The host loses its power after so many `steps`.
     fn readdress(&mut self, at: usize, moves: &[Host], steps: usize) -> Result<(), Refusal> {
+        // A witness asks its member where the others are.
+        let host = &mut self.hosts[at];
+        if let Some(member) = host
+            .member
+            .as_ref()
+            .filter(|it| host.is_witness && it.controller.roster().members.contains(&host.me))
+        {
+            host.disk.settings.members = member.controller.roster().members.clone();
+        }
         let (host, mut hosts) = (&self.hosts[at], self.standings(at));
         hosts.iter_mut().for_each(|it| it.node = None);
         let facts = Facts {
@@ -206,29 +214,4 @@ fn all_hosts_get_new_addresses_only_while_the_machine_stands_still() {
         world.heal();
         world.assert_whole();
     }
-}
-
-#[test]
-fn new_keys_have_the_effect_that_the_command_names() {
-    for seed in 0..20 {
-        let mut world = healthy(seed);
-        let all = 0..world.hosts.len();
-        for at in all.clone() {
-            let answer = |other| if other < at { Answer::New } else { Answer::Former };
-            let others = Vec::from_iter(all.clone().filter(|it| *it != at).map(answer));
-            assert!(may_change(&others));
-            world.divide(|other| usize::from(other <= at));
-            world.boot_with_settings(at);
-            world.rest().unwrap();
-            let found =
-                world.leaders().first().map_or(
-                    Effect::Paused,
-                    |it| if *it <= at { Effect::Moved } else { Effect::LeftOut },
-                );
-            assert_eq!(effect(&others), found);
-            all.clone().for_each(|at| _ = world.append(at, None));
-        }
-        world.assert_whole();
-    }
-    assert!(!may_change(&[Answer::Former, Answer::Neither]) && may_change(&[Answer::New, Answer::Neither]));
 }

@@ -7,6 +7,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use quorate_membership::rekey::Ring;
 use quorate_protocol::log::NodeId;
 use quorate_store::copies::Service;
 use socket2::{SockRef, TcpKeepalive};
@@ -46,6 +47,7 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(10);
 /// What all tasks of this module share.
 pub(super) struct Shared {
     pub(super) config: PeersConfig,
+    pub(super) ring: Ring,
     /// The names of the nodes, by their number.
     names: Vec<String>,
     pub(super) counters: Counters,
@@ -79,7 +81,7 @@ struct Slot {
 }
 
 impl Shared {
-    pub(super) fn new(config: PeersConfig, names: Vec<String>, udp: Option<&Arc<UdpSocket>>) -> Shared {
+    pub(super) fn new(config: PeersConfig, ring: Ring, names: Vec<String>, udp: Option<&Arc<UdpSocket>>) -> Shared {
         let others = config.nodes.iter().filter(|(node, _)| *node != config.me);
         let peers = others
             .map(|(node, address)| {
@@ -97,6 +99,7 @@ impl Shared {
             udp: udp.map(Arc::downgrade).unwrap_or_default(),
             watch: std::sync::OnceLock::new(),
             config,
+            ring,
             names,
             counters: Counters::default(),
             complaints: Complaints::default(),
@@ -331,9 +334,11 @@ async fn admit(
             copy.take(stream.into_std()?);
             return Ok(None);
         }
-        handshake::respond(stream, &shared.config, |hello| shared.judge(hello, None))
-            .await
-            .map(Some)
+        handshake::respond(stream, (&shared.config, &shared.ring), |hello| {
+            shared.judge(hello, None)
+        })
+        .await
+        .map(Some)
     };
     let outcome = timeout(HANDSHAKE_MAX, handshake)
         .await
@@ -393,13 +398,32 @@ async fn knock(shared: &Shared, node: NodeId) {
 }
 
 async fn dial(shared: &Shared, node: NodeId, purpose: Purpose) -> Result<(Channel, Hello), HandshakeError> {
+    // The oldest key comes first: a host that still lacks the newest one would warn of it.
+    let (newest, former) = shared.ring.split_first().expect("a node has a key");
+    for key in former.iter().rev() {
+        match dial_with(shared, key, node, purpose).await {
+            Err(HandshakeError::Io(_)) => {}
+            outcome => return outcome,
+        }
+    }
+    dial_with(shared, newest, node, purpose).await
+}
+
+async fn dial_with(
+    shared: &Shared,
+    key: &[u8; 32],
+    node: NodeId,
+    purpose: Purpose,
+) -> Result<(Channel, Hello), HandshakeError> {
     let address = shared.peers.get(&node).expect("only known nodes are dialed").address;
     let stream = timeout(DIAL_MAX, TcpStream::connect(address))
         .await
         .unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut)))
         .map_err(HandshakeError::Connect)?;
     tune(&stream)?;
-    let handshake = handshake::initiate(stream, &shared.config, purpose, |hello| shared.judge(hello, Some(node)));
+    let handshake = handshake::initiate(stream, (&shared.config, key), purpose, |hello| {
+        shared.judge(hello, Some(node))
+    });
     timeout(HANDSHAKE_MAX, handshake)
         .await
         .unwrap_or(Err(HandshakeError::TimedOut))

@@ -26,9 +26,9 @@ use snow::{Builder, HandshakeState};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use super::PeersConfig;
 use super::cipher::Cipher;
 use super::wire::{Frame, Opener, Sealer, WireError};
-use super::{ClusterKey, PeersConfig};
 
 /// Noise pattern and primitives.
 const NOISE: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
@@ -132,21 +132,26 @@ pub(super) struct Channel {
 /// Dialer's side. `judge` decides about the listener's Hello.
 pub(super) async fn initiate(
     stream: TcpStream,
-    config: &PeersConfig,
+    (config, key): (&PeersConfig, &[u8; 32]),
     purpose: Purpose,
     judge: impl FnOnce(&Hello) -> Result<(), Refusal>,
 ) -> Result<(Channel, Hello), HandshakeError> {
-    let channel = Channel::open(stream, noise(config, true), processor_fits()).await?;
+    let channel = Channel::open(stream, vec![noise(config, key, true)], processor_fits()).await?;
     introduce(channel, config, purpose, judge).await
 }
 
 /// Listener's side. `judge` decides about the dialer's Hello.
 pub(super) async fn respond(
     stream: TcpStream,
-    config: &PeersConfig,
+    (config, ring): (&PeersConfig, &[[u8; 32]]),
     judge: impl FnOnce(&Hello) -> Result<(), Refusal>,
 ) -> Result<(Channel, Hello), HandshakeError> {
-    let channel = Channel::open(stream, noise(config, false), processor_fits()).await?;
+    let channel = Channel::open(
+        stream,
+        ring.iter().map(|key| noise(config, key, false)).collect(),
+        processor_fits(),
+    )
+    .await?;
     introduce(channel, config, Purpose::Link, judge).await
 }
 
@@ -179,12 +184,16 @@ async fn introduce(
 }
 
 impl Channel {
-    /// Exchanges the two Noise messages.
-    async fn open(mut stream: TcpStream, mut noise: HandshakeState, has_aes: bool) -> Result<Channel, HandshakeError> {
-        if noise.is_initiator() {
-            write_noise(&mut stream, &mut noise, has_aes).await?;
+    /// Exchanges the two Noise messages. A listener has one of the `states` for each key.
+    async fn open(
+        mut stream: TcpStream,
+        mut states: Vec<HandshakeState>,
+        has_aes: bool,
+    ) -> Result<Channel, HandshakeError> {
+        if let Some(noise) = states.first_mut().filter(|it| it.is_initiator()) {
+            write_noise(&mut stream, noise, has_aes).await?;
         }
-        let peer_has_aes = read_noise(&mut stream, &mut noise).await?;
+        let (mut noise, peer_has_aes) = read_noise(&mut stream, states).await?;
         if !noise.is_initiator() {
             write_noise(&mut stream, &mut noise, has_aes).await?;
         }
@@ -235,8 +244,7 @@ fn hello(config: &PeersConfig, purpose: Purpose, session: &[u8]) -> Hello {
     }
 }
 
-fn noise(config: &PeersConfig, initiator: bool) -> HandshakeState {
-    let ClusterKey(key) = &config.key;
+fn noise(config: &PeersConfig, key: &[u8; 32], initiator: bool) -> HandshakeState {
     let prologue = [PROTOCOL.as_bytes(), b"\0", config.machine.as_bytes()].concat();
     let builder = Builder::new(NOISE.parse().expect("a pattern snow knows"))
         .psk(0, key)
@@ -259,8 +267,11 @@ async fn write_noise(stream: &mut TcpStream, noise: &mut HandshakeState, has_aes
     Ok(stream.write_all(&bytes[..2 + length]).await?)
 }
 
-/// Returns whether the peer has AES.
-async fn read_noise(stream: &mut TcpStream, noise: &mut HandshakeState) -> Result<bool, HandshakeError> {
+/// Returns the state that can read the message, and whether the peer has AES.
+async fn read_noise(
+    stream: &mut TcpStream,
+    states: Vec<HandshakeState>,
+) -> Result<(HandshakeState, bool), HandshakeError> {
     let length = usize::from(stream.read_u16().await?);
     if length > NOISE_BYTES_MAX {
         return Err(HandshakeError::NotAuthenticated);
@@ -268,10 +279,14 @@ async fn read_noise(stream: &mut TcpStream, noise: &mut HandshakeState) -> Resul
     let mut bytes = [0; NOISE_BYTES_MAX];
     stream.read_exact(&mut bytes[..length]).await?;
     let mut payload = [0; NOISE_BYTES_MAX];
-    let length = noise
-        .read_message(&bytes[..length], &mut payload)
-        .map_err(|_| HandshakeError::NotAuthenticated)?;
-    Ok(payload[..length] == [1])
+    let read = |mut noise: HandshakeState| {
+        let length = noise.read_message(&bytes[..length], &mut payload).ok()?;
+        Some((noise, payload[..length] == [1]))
+    };
+    states
+        .into_iter()
+        .find_map(read)
+        .ok_or(HandshakeError::NotAuthenticated)
 }
 
 #[cfg(test)]
@@ -286,8 +301,8 @@ mod tests {
         for (first, second) in [(false, false), (false, can), (can, false), (can, can)] {
             let dialed = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
             let (accepted, _) = listener.accept().await.unwrap();
-            let a = Channel::open(dialed, builder().build_initiator().unwrap(), first);
-            let b = Channel::open(accepted, builder().build_responder().unwrap(), second);
+            let a = Channel::open(dialed, vec![builder().build_initiator().unwrap()], first);
+            let b = Channel::open(accepted, vec![builder().build_responder().unwrap()], second);
             let (mut a, mut b) = tokio::try_join!(a, b).unwrap();
             assert_eq!(matches!(*a.sealer.cipher(), Cipher::Aes { .. }), first && second);
             tokio::try_join!(a.send(&1_u8), b.send(&2_u8)).unwrap();

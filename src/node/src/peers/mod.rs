@@ -31,6 +31,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use quorate_membership::health::{Monitor, NODES_EVERY};
+use quorate_membership::rekey::Ring;
 use quorate_protocol::drill::Stance;
 use quorate_protocol::log::NodeId;
 use quorate_protocol::reach::Report;
@@ -78,20 +79,22 @@ impl Peers {
         config: PeersConfig,
         shutdown: impl Future<Output = ()> + Send + 'static,
     ) -> io::Result<(PeersHandle, mpsc::Receiver<PeerEvent>)> {
-        Peers::start_named(config, (Vec::new(), None), shutdown).await
+        let ring = vec![config.key.0];
+        Peers::start_named(config, ring, (Vec::new(), None), shutdown).await
     }
 
     /// Like [`Peers::start`]. Messages call the nodes by `names`, which are in the order of the nodes' numbers. The service of the
-    /// node's `copy` shares the port.
+    /// node's `copy` shares the port. A peer needs any key of the `ring`.
     pub(crate) async fn start_named(
         config: PeersConfig,
+        ring: Ring,
         (names, copy): (Vec<String>, Option<Service>),
         shutdown: impl Future<Output = ()> + Send + 'static,
     ) -> io::Result<(PeersHandle, mpsc::Receiver<PeerEvent>)> {
         let listener = TcpListener::bind(config.listen).await?;
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
         let udp = connect::bind_udp(config.listen);
-        let shared = Arc::new(Shared::new(config, names, udp.as_ref()));
+        let shared = Arc::new(Shared::new(config, ring, names, udp.as_ref()));
         tokio::spawn(connect::run(
             Arc::clone(&shared),
             (listener, udp, copy),
@@ -168,7 +171,7 @@ impl PeersHandle {
             &hosts,
             (
                 Port::Shared(udp.clone()),
-                config.key.derived("quorate 1 health datagrams"),
+                quorate_store::keys::derived(&self.shared.ring, "quorate 1 health datagrams"),
             ),
             file,
         )?;

@@ -37,7 +37,7 @@ pub struct Holders {
     /// This host's node comes first.
     pub nodes: Vec<Holder>,
     /// What they share, or why this process lacks it.
-    pub key: Result<[u8; 32], String>,
+    pub keys: Result<Vec<[u8; 32]>, String>,
 }
 
 impl fmt::Debug for Holders {
@@ -54,7 +54,7 @@ impl Holders {
 
     pub(super) fn identity(&self, is_server: bool) -> Result<Identity, String> {
         let address = self.nodes.first().filter(|_| is_server).map(|own| own.address.ip());
-        Identity::of_key(&self.key.clone()?, address)
+        Identity::of_keys(&self.keys.clone()?, address)
             .map_err(|why| format!("blocks cross the network with TLS, and {why}"))
     }
 }

@@ -70,9 +70,7 @@ pub fn left_over(state_dir: &Path, machine: &str, present: Option<&Url>) -> Opti
     let path = directory(state_dir, machine);
     let is_of_another = |url: &Url| {
         let both = read(&path).zip(Identity::new(&url.key_file, None).ok());
-        both.is_some_and(|((fingerprint, _), identity)| {
-            fingerprint != identity.fingerprint() && !was_key(url, &fingerprint)
-        })
+        both.is_some_and(|((fingerprint, _), identity)| !identity.fingerprints.contains(&fingerprint))
     };
     (path.exists() && present.is_none_or(is_of_another)).then_some(path)
 }
@@ -82,28 +80,6 @@ pub fn left_over(state_dir: &Path, machine: &str, present: Option<&Url>) -> Opti
 pub fn set_aside(state_dir: &Path, machine: &str) -> Option<PathBuf> {
     let path = directory(state_dir, machine).join("aside");
     fs::read_dir(&path).ok()?.next().map(|_| path)
-}
-
-/// It has a line with the fingerprint of each key that the store has had.
-fn former_file(url: &Url) -> PathBuf {
-    url.key_file.with_added_extension("former")
-}
-
-fn was_key(url: &Url, fingerprint: &str) -> bool {
-    fs::read_to_string(former_file(url)).is_ok_and(|text| text.lines().any(|line| line == fingerprint))
-}
-
-/// The file that must get this text before the store's key is replaced. The member then keeps its data.
-///
-/// # Errors
-/// The present key is of no use.
-pub fn former_keys(url: &Url) -> Result<(PathBuf, String), MemberError> {
-    let present = Identity::new(&url.key_file, None)
-        .map_err(MemberError::Settings)?
-        .fingerprint();
-    let mut text = fs::read_to_string(former_file(url)).unwrap_or_default();
-    text.extend((!was_key(url, &present)).then_some(present + "\n"));
-    Ok((former_file(url), text))
 }
 
 /// The fingerprint of the store, and the generation.
@@ -146,8 +122,8 @@ pub(super) struct Directory {
 }
 
 impl Directory {
-    /// Creates and locks it.
-    pub(super) fn open(settings: &Settings, fingerprint: String) -> Result<Directory, MemberError> {
+    /// Creates and locks it. It may have any of the `fingerprints`, and gets the first.
+    pub(super) fn open(settings: &Settings, fingerprints: &[String]) -> Result<Directory, MemberError> {
         let path = directory(&settings.state_dir, &settings.machine);
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&path);
         created.map_err(io_error("create", &path))?;
@@ -159,15 +135,13 @@ impl Directory {
         let mut directory = Directory {
             found: found_file(&settings.state_dir, &settings.machine),
             path,
-            fingerprint,
+            fingerprint: fingerprints[0].clone(),
             record: Record::default(),
             _lock: lock,
         };
         match read(&directory.path) {
             None => directory.write(directory.kept().map_or(Record::default(), |kept| kept.record))?,
-            Some((fingerprint, generation))
-                if fingerprint == directory.fingerprint || was_key(&settings.url, &fingerprint) =>
-            {
+            Some((fingerprint, generation)) if fingerprints.contains(&fingerprint) => {
                 let kept = directory.kept().filter(|kept| kept.generations.contains(&generation));
                 directory.record = kept.map_or(
                     Record {
@@ -180,11 +154,7 @@ impl Directory {
                     directory.write(directory.record)?;
                 }
             }
-            Some(_)
-                if let Some(kept) = directory
-                    .kept()
-                    .filter(|kept| kept.fingerprint == directory.fingerprint) =>
-            {
+            Some(_) if let Some(kept) = directory.kept().filter(|kept| fingerprints.contains(&kept.fingerprint)) => {
                 directory.write(kept.record)?
             }
             Some(_) => {

@@ -37,7 +37,10 @@ pub(super) fn start(
         random()? as u32,
         now(),
     );
-    let port = (Port::Own(settings.url.members[me].service()), identity.datagram_key);
+    let port = (
+        Port::Own(settings.url.members[me].service()),
+        identity.datagram_keys.clone(),
+    );
     Watch::start(monitor, &hosts(&settings.url), port, directory.join("probe")).map_err(io_error("watch", directory))
 }
 

@@ -61,7 +61,7 @@ use process::Process;
 
 pub use directory::{archive_file, found_file, left_over};
 #[doc(hidden)]
-pub use directory::{archive_url, former_keys, order_recovery, set_aside};
+pub use directory::{archive_url, order_recovery, set_aside};
 pub use process::program;
 #[doc(hidden)]
 pub use process::version;
@@ -213,7 +213,7 @@ async fn run_until(
     let (identity, board) = (identity.map_err(MemberError::Settings)?, Board::default());
     let looks = Looks::new(version()?);
     let (directory, is_witness) = (
-        Directory::open(&settings, identity.fingerprint())?,
+        Directory::open(&settings, &identity.fingerprints)?,
         settings.guest_files.is_none(),
     );
     if !is_witness {

@@ -1,6 +1,9 @@
 //! The store's certificates. The key of their authority follows from the store's key, so each process makes its own when it starts.
 //!
 //! They never expire. Whoever has the store's key could renew one anyway, and a host with a wrong clock must not lose the store.
+//!
+//! While the key changes, a process trusts the authorities of all its keys, and each former one signs the newest. So a host with any one of
+//! these keys accepts its chain, also in etcd, which can present only one.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -10,6 +13,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use ed25519_dalek::Signer;
 use quorate_host::tls::{INSTRUCTIONS, processor_fits};
+use quorate_membership::rekey::Ring;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyUsagePurpose,
     SanType, date_time_ymd,
@@ -17,6 +21,8 @@ use rcgen::{
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
+
+use crate::keys;
 
 /// What precedes the 32 bytes of an Ed25519 key in PKCS #8 (RFC 8410, section 7).
 const PKCS8_PREFIX: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
@@ -40,6 +46,19 @@ impl Key {
         params.distinguished_name.push(DnType::CommonName, name);
         params
     }
+
+    /// So many further authorities may be `below` it.
+    fn authority(&self, below: u8) -> CertificateParams {
+        let mut params = self.params("quorate store");
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(below));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        params
+    }
+
+    fn certify(&self, params: &CertificateParams, subject: &Key) -> Result<CertificateDer<'static>, String> {
+        let signed = params.signed_by(subject, &Issuer::new(self.authority(0), self));
+        Ok(signed.map_err(failed)?.der().clone())
+    }
 }
 
 impl rcgen::PublicKeyData for Key {
@@ -58,28 +77,26 @@ impl rcgen::SigningKey for Key {
     }
 }
 
-/// A process's certificate, with its key and its authority.
+/// A process's certificate, with its key and its authorities.
 pub(crate) struct Identity {
-    authority: CertificateDer<'static>,
-    certificate: CertificateDer<'static>,
+    authorities: Vec<CertificateDer<'static>>,
+    chain: Vec<CertificateDer<'static>>,
     key: Vec<u8>,
-    /// It is the same in all processes of a store.
-    pub datagram_key: [u8; 32],
+    /// They are the same in all processes with these keys.
+    pub datagram_keys: Ring,
+    /// Of each key, the newest first. They tell this store from others.
+    pub fingerprints: Vec<String>,
 }
 
 impl Identity {
     /// A new certificate of a client, or of the server at `address`, in the store whose key is in `key_file`.
     pub(crate) fn new(key_file: &Path, address: Option<IpAddr>) -> Result<Identity, String> {
-        let wrong = |what: String| format!("the store's key {}: {what}", key_file.display());
-        let text = quorate_host::text::read(key_file).map_err(|error| wrong(error.to_string()))?;
-        let mut store_key = [0; 32];
-        hex::decode_to_slice(text.trim(), &mut store_key)
-            .map_err(|_| wrong("it is not 64 hexadecimal digits".into()))?;
-        Identity::of_key(&store_key, address).map_err(|why| format!("the built-in store needs TLS, and {why}"))
+        let ring = keys::read(key_file).map_err(|error| format!("the store's key {}: {error}", key_file.display()))?;
+        Identity::of_keys(&ring, address).map_err(|why| format!("the built-in store needs TLS, and {why}"))
     }
 
-    /// The same for all who share `store_key`.
-    pub(crate) fn of_key(store_key: &[u8; 32], address: Option<IpAddr>) -> Result<Identity, String> {
+    /// The same for all who share a key of the `ring`.
+    pub(crate) fn of_keys(ring: &[[u8; 32]], address: Option<IpAddr>) -> Result<Identity, String> {
         if !processor_fits() {
             return Err(format!(
                 "this host's processor lacks instructions for that ({INSTRUCTIONS})"
@@ -88,30 +105,35 @@ impl Identity {
         let mut secret = [0; 32];
         getrandom::fill(&mut secret).map_err(|error| format!("the host has no random bytes: {error}"))?;
 
-        let signer = Key::new(&blake3::derive_key("quorate store 1 certificate authority", store_key));
-        let mut of_authority = signer.params("quorate store");
-        of_authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        of_authority.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        let signers = Vec::from_iter(
+            keys::derived(ring, "quorate store 1 certificate authority")
+                .iter()
+                .map(Key::new),
+        );
+        let (newest, former) = signers.split_first().ok_or("there is no key")?;
         let key = Key::new(&secret);
         let mut own = key.params("quorate");
         own.subject_alt_names.extend(address.map(SanType::IpAddress));
         own.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
-        let authority = of_authority.self_signed(&signer).map_err(failed)?;
-        let certificate = own.signed_by(&key, &Issuer::new(of_authority, signer));
+        let vouchers = former.iter().map(|it| it.certify(&newest.authority(0), newest));
+        // The members' directories have the hash of this certificate.
+        let fingerprint = |it: &Key| Ok(blake3::hash(&it.certify(&it.authority(0), it)?).to_hex()[..16].to_owned());
         Ok(Identity {
-            authority: authority.der().clone(),
-            certificate: certificate.map_err(failed)?.der().clone(),
+            authorities: signers
+                .iter()
+                .map(|it| it.certify(&it.authority(1), it))
+                .collect::<Result<_, _>>()?,
+            chain: [newest.certify(&own, &key)]
+                .into_iter()
+                .chain(vouchers)
+                .collect::<Result<_, _>>()?,
             key: [&PKCS8_PREFIX[..], &secret].concat(),
-            datagram_key: blake3::derive_key("quorate store 1 datagrams", store_key),
+            datagram_keys: keys::derived(ring, "quorate store 1 datagrams"),
+            fingerprints: signers.iter().map(fingerprint).collect::<Result<_, String>>()?,
         })
     }
 
-    /// Tells this store from those with other keys.
-    pub(crate) fn fingerprint(&self) -> String {
-        blake3::hash(&self.authority).to_hex()[..16].to_owned()
-    }
-
-    /// The authority, the certificate and the key, as etcd reads them.
+    /// The authorities, the chain and the key, as etcd reads them.
     pub(crate) fn pem(&self) -> [String; 3] {
         let pem = |label: &str, der: &[u8]| {
             let lines = der
@@ -121,8 +143,8 @@ impl Identity {
             format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
         };
         [
-            pem("CERTIFICATE", &self.authority),
-            pem("CERTIFICATE", &self.certificate),
+            self.authorities.iter().map(|it| pem("CERTIFICATE", it)).collect(),
+            self.chain.iter().map(|it| pem("CERTIFICATE", it)).collect(),
             pem("PRIVATE KEY", &self.key),
         ]
     }
@@ -131,7 +153,7 @@ impl Identity {
         let versions = ClientConfig::builder_with_provider(Arc::new(rustls_graviola::default_provider()));
         let verified = versions.with_safe_default_protocol_versions().map_err(failed)?;
         let verified = verified.with_root_certificates(self.roots()?);
-        let config = verified.with_client_auth_cert(vec![self.certificate.clone()], self.secret());
+        let config = verified.with_client_auth_cert(self.chain.clone(), self.secret());
         let mut config = config.map_err(failed)?;
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Arc::new(config))
@@ -144,7 +166,7 @@ impl Identity {
         let versions = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let verified = versions.map_err(failed)?;
         let verified = verified.with_client_cert_verifier(clients.build().map_err(failed)?);
-        let config = verified.with_single_cert(vec![self.certificate.clone()], self.secret());
+        let config = verified.with_single_cert(self.chain.clone(), self.secret());
         let mut config = config.map_err(failed)?;
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Arc::new(config))
@@ -152,7 +174,10 @@ impl Identity {
 
     fn roots(&self) -> Result<RootCertStore, String> {
         let mut roots = RootCertStore::empty();
-        roots.add(self.authority.clone()).map_err(failed)?;
+        self.authorities
+            .iter()
+            .try_for_each(|it| roots.add(it.clone()))
+            .map_err(failed)?;
         Ok(roots)
     }
 

@@ -114,7 +114,10 @@ pub(super) async fn peers(
     let copy = copy.map_err(io_error(
         "serve this node's copy, which database_blocks = false needs".into(),
     ))?;
-    let started = Peers::start_named(settings, (names, copy), async move { drop(stopped.changed().await) }).await;
+    let started = Peers::start_named(settings, config.cluster.key_ring()?, (names, copy), async move {
+        drop(stopped.changed().await)
+    })
+    .await;
     started.map_err(io_error(format!(
         "listen for peers on {listen} (another node may be running, or this host may not have the address)"
     )))

@@ -50,6 +50,8 @@ pub(super) struct Readings {
     pub waits_percent: u8,
     /// The same for the time in which it ran.
     pub runs_percent: u8,
+    /// The share in which the main thread has waited.
+    pub main_waits_percent: u8,
     pub is_space_short: bool,
     pub writes: Option<Rate>,
 }
@@ -83,10 +85,11 @@ fn lock(shared: &Shared) -> MutexGuard<'_, Readings> {
 }
 
 fn measure(state_dir: &Path, shared: &Weak<Shared>) {
-    let mut samples = VecDeque::<Threads>::new();
+    let (mut samples, main) = (VecDeque::<Threads>::new(), std::process::id().to_string().into());
     while let Some(shared) = shared.upgrade() {
         let now = Threads::read();
-        let [runs_percent, waits_percent] = samples.front().map_or([0; 2], |first| now.percent_since(first));
+        let percent = |only: Option<&OsString>| samples.front().map_or([0; 2], |first| now.percent_since(first, only));
+        let ([runs_percent, waits_percent], [_, main_waits_percent]) = (percent(None), percent(Some(&main)));
         samples.push_back(now);
         samples.drain(..samples.len().saturating_sub(KEPT));
         let (space, writes) = (
@@ -96,6 +99,7 @@ fn measure(state_dir: &Path, shared: &Weak<Shared>) {
         *lock(&shared) = Readings {
             waits_percent,
             runs_percent,
+            main_waits_percent,
             is_space_short: space.is_some_and(|it| it.free_bytes < it.reserve_bytes),
             writes,
         };
@@ -124,13 +128,14 @@ impl Threads {
         }
     }
 
-    /// The highest share of each of the two times.
-    fn percent_since(&self, first: &Threads) -> [u8; 2] {
+    /// The highest share of each of the two times, among all threads or of `only` one.
+    fn percent_since(&self, first: &Threads, only: Option<&OsString>) -> [u8; 2] {
         [0, 1].map(|kind| {
             let before = |id| first.times.get(id).map_or(0, |times| times[kind]);
             let most = self
                 .times
                 .iter()
+                .filter(|(id, _)| only.is_none_or(|only| only == *id))
                 .map(|(id, times)| times[kind].saturating_sub(before(id)))
                 .max();
             (u128::from(most.unwrap_or(0)) * 100 / (self.at - first.at).as_nanos().max(1)).min(100) as u8

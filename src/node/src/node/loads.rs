@@ -20,6 +20,8 @@ use crate::load::{HostCondition, Load};
 const COUNTS: Duration = Duration::from_secs(10);
 /// A thread that runs for so much of the time has a whole core.
 const RUNS_PERCENT: u8 = 80;
+/// A host has no idle time if even the main thread waits for so much of it.
+const NEVER_IDLE_PERCENT: u8 = 20;
 
 pub(super) struct Loads {
     gauges: Gauges,
@@ -47,6 +49,10 @@ impl Loads {
 impl<L: Log> Node<L> {
     /// Tells the other nodes, if that is due.
     pub(super) fn look_at_load(&mut self) {
+        // An executor that yields would starve there. If it held a lock that the main loop needs, nobody could raise its priority.
+        if self.loads.gauges.read().main_waits_percent >= NEVER_IDLE_PERCENT {
+            self.executor.hurry();
+        }
         if self.loads.told_at.elapsed() < MEASURE_EVERY {
             return;
         }

@@ -101,10 +101,12 @@ fn get_new_addresses(nodes: usize) {
         let named = lab.nodes.iter().find(|it| why.contains(&format!("node {it} has")));
         lab.on(named.unwrap_or_else(|| panic!("{why}")), &recover);
     }
-    lab.on(
-        "b",
-        "until quorate config show; do sleep 1; done; EDITOR='sed -i s/10.9.0.50/198.51.100.50/' quorate config edit",
-    );
+    for host in lab.nodes {
+        lab.wait("the nodes to follow the log", |lab| {
+            lab.status(host).is_some_and(|it| it.readiness.votes())
+        });
+    }
+    lab.on("b", "EDITOR='sed -i s/10.9.0.50/198.51.100.50/' quorate config edit");
     sh("ip -n client addr add 198.51.100.100/24 dev m0");
     wait_until_protected(&lab, "c");
     lab.wait_answering("198.51.100.50");

@@ -1,7 +1,7 @@
 //! Decides which keys a host has while they change. In a first round each host adds the new key, and in a second one it drops the others.
 //!
-//! Two hosts hear each other if they share a key. A host takes a step only if all others answer to the keys that it will have, so no order of
-//! commands and no loss of power divides the cluster.
+//! Two hosts hear each other if they share a key. A host takes a step only if all others answer to the keys that it will have,
+//! so no order of commands and no loss of power divides the cluster.
 
 /// A host has so many keys at most, also if an operator begins several changes.
 pub const KEYS_MAX: usize = 4;

@@ -428,8 +428,12 @@ impl Controller {
         {
             return Step::Wait(Reason::Misfit(misfit));
         }
-        let is_unannounced = |it: &Roster| it.entry < self.roster.entry && !it.members.contains(&self.me);
-        if !self.is_witness && view.roster.as_ref().is_some_and(is_unannounced) {
+        // A store that was recovered has forgotten which witnesses were removed.
+        let is_unannounced = |it: &Roster| match self.is_witness {
+            true => it.entry > 0 && it.members.iter().all(|host| host.0 != self.me.0),
+            false => it.entry < self.roster.entry && !it.members.contains(&self.me),
+        };
+        if view.roster.as_ref().is_some_and(is_unannounced) {
             return Step::Wait(Reason::Unannounced);
         }
         let own = view.at(self.me.1);

@@ -130,6 +130,7 @@ impl World {
         let ((name, former), has_space) = (&members[self.below(members.len())], self.hosts.len() < HOSTS_MAX);
         let new = self.new_address();
         match self.below(9) {
+            0 | 1 if name == "w" && !self.shares_witnesses => self.hosts[at].change = None, // that would put it into the log
             0 | 1 => self.begin_change(at, name, Wish::Remove),
             2 if has_space && members.len() < 5 => {
                 self.begin_change(at, &format!("n{}", self.addresses), Wish::Add(new))

@@ -125,7 +125,8 @@ impl World {
 
 #[test]
 fn a_witness_that_comes_and_goes_amid_faults_breaks_no_rule() {
-    for seed in 0..crate::number("QUORATE_STORE_SEEDS").unwrap_or(500) / 4 {
+    // In the last one, a removed witness meets a recovered store.
+    for seed in (0..crate::number("QUORATE_STORE_SEEDS").unwrap_or(500) / 4).chain([594]) {
         let mut world = World::new(seed, None);
         world.shares_witnesses = true;
         if let Err(broken) = crate::live(&mut world) {

@@ -26,10 +26,11 @@ pub(super) const HARMLESS: &str = ".encoding config.version virtualhw.* cpuid.co
     backing.writethrough backing.exclusive wakeonlanenabled uptcompatibilityenabled useautodetect enable3dsupport \
     use3drenderer graphicsmemorysizeinkb numdisplays autoconnectdevices allowunrestrictedcommunication \
     bios.bootdelay ctkenabled vmxstats.* viv.* evccompat* time.synchronize.* msg.* unity.* workingdir \
+    guestcpuid.* hostcpuid.* usercpuid.* chipset.onlinestandby hgfs.* memallowautoscaledown proxyapps.* enablemptsupport \
     filesearchpath firmware=bios bios.bootorder=hdd* flags.*,virtualich7*,virtualsmc*,virtualiommu*,npt.*,vpmc*,disk.enableuuid=false \
     */pcislotnumber ide*,scsi*,sata*,nvme*/virtualdev,redo,saswwid,ctkenabled,autodetect,subnqnuuid \
     scsi*/sharedbus=none */mode=persistent,independent-persistent \
-    ethernet*/addresstype,generatedaddressoffset,connectiontype,networkname,vnet,dvs.*,displayname \
+    ethernet*/addresstype,generatedaddressoffset,connectiontype,networkname,vnet,bsdname,dvs.*,displayname \
     ethernet*/wakeonpcktrcv,uptcompatibility,linkstatepropagation.*,allowguestconnectioncontrol";
 
 pub(super) fn is_one(text: &str) -> bool {

@@ -194,7 +194,10 @@ impl<'a> Alarms<'a> {
             let is_hearsay = matches!(new.key.event, Event::QuorumLost { .. }) && new.key.host.as_ref() != Some(me);
             let lasts =
                 new.end().is_none() || told.is_empty() && (calm(new) > CALM || self.age(new.key.at_ms) > GATHER + CALM);
-            self.is_ripe(new) && lasts && !is_hearsay && !told.iter().any(covers)
+            // A pause is often recorded only at its end, and its incident may go on for days.
+            let is_past_pause = matches!(new.key.event, Event::Paused { .. })
+                && new.end().is_some_and(|end| self.age(end) > CALM + GATHER);
+            self.is_ripe(new) && (lasts || is_past_pause) && !is_hearsay && !told.iter().any(covers)
         };
         if untold.iter().any(is_news) {
             return Some(Occasion::Begun);

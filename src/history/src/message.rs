@@ -106,6 +106,7 @@ impl Message {
             Occasion::Eased => format!("no longer critical, but {headline}"),
             Occasion::Reminder => format!("reminder: {headline}"),
             Occasion::Passed | Occasion::Over => format!("resolved (was: {headline})"),
+            Occasion::Begun if ranked.iter().all(|it| it.end().is_some()) => format!("over for now (was: {headline})"),
             Occasion::Begun | Occasion::Test => headline,
         };
         format!("[quorate] {machine}: {subject}").replace(|it| !matches!(it, ' '..='~'), "?")

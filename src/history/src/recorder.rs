@@ -237,7 +237,7 @@ impl Recorder {
             let mut turn = before.get(&id).copied();
             let is_soon = |it: &Message| match it.occasion {
                 Occasion::Reminder => self.reminded.contains_key(&id),
-                Occasion::Over | Occasion::Eased => !self.observer.is_settled(now.mono), // the fault may just be back
+                Occasion::Over | Occasion::Passed | Occasion::Eased => !self.observer.is_settled(now.mono), // the fault may just be back
                 _ => false,
             };
             match alarms

@@ -283,6 +283,22 @@ fn no_host_says_that_a_fault_is_over_while_it_sees_it_again() {
 }
 
 #[test]
+fn a_short_pause_is_told_although_its_incident_goes_on() {
+    let mut hosts = Hosts::new();
+    hosts.power(2, false);
+    assert_eq!(hosts.run(60), [Begun]);
+    let mut pause = Record::new(
+        hosts.now(0).real - 4 * SECOND,
+        None,
+        Event::Paused { why: "late".into() },
+    );
+    pause.ended_ms = Some(hosts.now(0).real);
+    hosts.recorders[0].note(pause);
+    assert_eq!([hosts.run(50), hosts.run(300)], [vec![Begun], vec![]]);
+    assert!(hosts.last().contains("the guest goes on"));
+}
+
+#[test]
 fn flapping_is_summed_up() {
     for (off_s, on_s) in [(6, 6), (6, 40), (30, 100)] {
         let mut hosts = Hosts::new();

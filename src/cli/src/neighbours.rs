@@ -143,8 +143,7 @@ fn others(machine: &str) -> Vec<(String, Claims)> {
 pub(crate) fn check(machine: &str, wanted: &Claims, before: &Claims) -> Result<(), Failure> {
     let conflict =
         |(name, other): &(String, Claims)| Some(format!("{} of the machine {name}", wanted.conflict(before, other)?));
-    let fix =
-        "choose a free one; a node at NAME=ADDRESS:PORT also needs the ports 100, 200 and 300 above for its member";
+    let fix = "choose a free one, with `web enable --port` or NAME=ADDRESS:PORT; a host also needs the ports 100, 200 and 300 above that";
     others(machine)
         .iter()
         .find_map(conflict)

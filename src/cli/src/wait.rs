@@ -60,8 +60,10 @@ pub(super) fn wait(arguments: &WaitArgs, is_named: bool, file: Result<PathBuf, F
 }
 
 /// Waits until the machine of `site` can bear a restart of this host's services, if it has enough hosts for that.
+/// A host that finds no quorum is of no use to the machine anyway.
 pub(crate) fn until_bearable(site: &Site) -> Result<(), Failure> {
-    match site.can_be_protected() {
+    let survey = runtime()?.block_on(async { Ok::<_, Failure>(Survey::take(site, &site.hosts()?).await) })?;
+    match site.can_be_protected() && survey.tolerance.is_none_or(|it| it.spare_hosts >= 0) {
         true => wait(
             &WaitArgs {
                 timeout: None,

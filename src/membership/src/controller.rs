@@ -53,6 +53,8 @@ pub struct Controller {
     /// The generation that it is beginning.
     founding: Option<u64>,
     failures: u32,
+    /// It has taken its own etcd out of the store. Otherwise the failures of that etcd show no damage.
+    has_resigned: bool,
     astray_since: Option<Duration>,
     was_left_out: bool,
     /// The learner that it waits for, and since when.
@@ -79,6 +81,7 @@ impl Controller {
             shown: 0,
             founding: None,
             failures: 0,
+            has_resigned: false,
             astray_since: None,
             was_left_out: false,
             queued: None,
@@ -163,7 +166,7 @@ impl Controller {
         });
         match step {
             Step::Start(_) => (self.started_at, self.astray_since) = (Some(look.now), None),
-            Step::Reset(..) => (self.failures, self.outvoted, self.differs) = (0, 0, false),
+            Step::Reset(..) => (self.failures, self.outvoted, self.differs, self.has_resigned) = (0, 0, false, false),
             _ => {}
         }
         step
@@ -238,10 +241,6 @@ impl Controller {
         let is_listed_elsewhere = members.iter().any(|it| it.id == etcd.id && it.address != self.me.1);
         let is_wanted_elsewhere = roster.members.iter().any(|it| it.0 == self.me.0 && it.1 != self.me.1);
         is_wanted_elsewhere && (is_listed_elsewhere || !roster.evicts(self.me.1))
-    }
-
-    fn is_broken(&self) -> bool {
-        self.is_damaged() || self.failures >= FAILURES_MAX
     }
 
     fn note_caller(&mut self, look: &Look) {
@@ -397,7 +396,7 @@ impl Controller {
         let (record, other) = (look.record, joinable(look));
         let has_data =
             look.has_data && record.generation > 0 && matches!(record.stage, Stage::Member | Stage::Provisional);
-        let is_broken = self.is_broken();
+        let is_broken = self.is_damaged() || self.failures >= FAILURES_MAX;
         let is_same = |view: &View| view.generation == record.generation;
         if self.is_removed {
             let is_needed = other.is_none_or(|(_, view)| view.at(self.me.1).is_some_and(|it| !it.is_learner));
@@ -438,6 +437,7 @@ impl Controller {
         }
         let own = view.at(self.me.1);
         if let Some(former) = own.filter(|it| !it.is_learner || it.has_started) {
+            self.has_resigned = true;
             return Step::Remove { at, id: former.id };
         }
         let is_other = record.generation != view.generation || record.stage != Stage::Member;
@@ -445,7 +445,7 @@ impl Controller {
             let discard = match record.generation {
                 0 => Discard::Unused,
                 _ if is_other => Discard::History,
-                _ if self.is_broken() => Discard::Broken,
+                _ if self.has_resigned => Discard::Broken,
                 _ => Discard::Unused,
             };
             if discard == Discard::History {

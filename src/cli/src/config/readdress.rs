@@ -23,7 +23,7 @@ use crate::operator::OperatorArgs;
 use crate::output::print;
 use crate::services::{self, MEMBER, NODE, RECORDER};
 use crate::waiting::runtime;
-use crate::{Exit, Failure, init};
+use crate::{Exit, Failure, init, wait};
 
 /// A member that has just been restarted finds its quorum in twice this time.
 const ANSWER_WITHIN: Duration = Duration::from_secs(4);
@@ -53,8 +53,17 @@ pub(crate) fn readdress(arguments: &ReaddressArgs, file: &Path) -> Result<(), Fa
             .map(|it| it.0.clone())
             .collect(),
     )?;
-    let mut has_quorum = true;
-    for action in plan(&facts).map_err(explain)? {
+    let (actions, mut has_quorum) = (plan(&facts).map_err(explain)?, true);
+    // The connections of the host before this one may just have broken with its former address.
+    if facts.has_majority
+        && facts
+            .hosts
+            .iter()
+            .any(|it| it.vote == Some(Ok(())) && facts.moving.contains(&it.name))
+    {
+        wait::until_bearable(&site)?;
+    }
+    for action in actions {
         match action {
             Action::Log => change_settings(&site, &moves, &arguments.operator)?,
             // A node may announce the same at this moment, and a witness may have yet to learn where the nodes are.
@@ -195,7 +204,7 @@ fn announce(site: &Site, moves: &[Host]) -> Result<bool, Failure> {
 
 fn next_step(facts: &Facts, has_quorum: bool) -> String {
     match (facts.has_majority, facts.moving.iter().find(|it| **it != facts.own)) {
-        (true, None) => "`quorate wait` returns when the next host may follow\n".to_owned(),
+        (true, None) => "the former address is no longer needed\n".to_owned(),
         (true, Some(other)) => format!("unless you have done so, run the same command on {other}\n"),
         _ if has_quorum => "unless you have done so, run the same command on another node's host\n".to_owned(),
         _ => "the store has no quorum: run the same command on all other hosts, and then `quorate db recover` on one node's host\n".to_owned(),

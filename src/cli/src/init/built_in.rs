@@ -207,6 +207,17 @@ pub(super) fn join_as_witness(invitation: &Invitation, arguments: &JoinArgs) -> 
         );
         return Err(Failure::new(Exit::Config, what, fix));
     }
+    if Path::new(SETTINGS).join(machine).exists() {
+        let what = format!(
+            "this invitation is for the witness {}, and this host has a node of {machine}",
+            invitation.node
+        );
+        return Err(Failure::unchanged(
+            Exit::Config,
+            what,
+            format!("paste it on that host, or first {}", install::clear_host(machine)),
+        ));
+    }
     let (staged, witness) = install::stage_witness(invitation)?;
     if let Some(at) = witness.store.position(&witness.name) {
         let hosts = &witness.store.members;

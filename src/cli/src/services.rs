@@ -59,7 +59,7 @@ pub(crate) fn is_packaged(file: &Path) -> bool {
 }
 
 /// Runs `systemctl` with these `options` for the `services` of `machine`.
-pub(crate) fn control(options: &[&str], machine: &str, services: &[Service]) -> Result<(), Failure> {
+fn control(options: &[&str], machine: &str, services: &[Service]) -> Result<(), Failure> {
     let units = Vec::from_iter(services.iter().map(|it| format!("{}@{machine}.service", it.0)));
     systemctl(&Vec::from_iter(
         options.iter().copied().chain(units.iter().map(String::as_str)),
@@ -76,9 +76,8 @@ pub(crate) fn restart(site: &Site, services: &[Service]) -> Result<(), Failure> 
     }
     control(&["restart", "--no-block"], &site.machine, services)?;
     // This waits for the job above, so the next host finds the new member.
-    services
-        .iter()
-        .filter(|it| **it == MEMBER)
-        .try_for_each(|it| control(&["start"], &site.machine, &[*it]))?;
+    if services.contains(&MEMBER) {
+        control(&["start"], &site.machine, &[MEMBER])?;
+    }
     print(format!("restarting {}\n", names(&|it| format!("{}@{}", it.0, site.machine))).as_bytes())
 }

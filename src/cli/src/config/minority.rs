@@ -60,11 +60,15 @@ fn replace_witness(
     (name, peer): (&str, SocketAddr),
 ) -> Result<(Vec<Difference>, String), Failure> {
     let (path, own) = own_table(&host.file)?;
-    let moved = readdressed(&host.file, &host.config, &[(name.to_owned(), peer)])?;
-    let changes = SharedSettings(host.config.shared.on_host(&own)).differences(&SharedSettings(moved.clone()));
     if host.config.cluster.witnesses().contains(&Member::beside(name, peer)) {
         return Ok(Default::default());
     }
+    let (whole, mut moved) = (
+        readdressed(&host.file, &host.config, &[(name.to_owned(), peer)])?,
+        own.clone(),
+    );
+    moved.extend(whole.into_iter().filter(|it| ["store", "witnesses"].contains(&&*it.0)));
+    let changes = SharedSettings(own).differences(&SharedSettings(moved.clone()));
     if is_dry {
         return Ok((changes, String::new()));
     }

@@ -101,6 +101,10 @@ impl Message {
         if self.severity() < Severity::Critical && ranked.iter().position(is_exposed) > Some(0) {
             headline += ", and the machine is not protected";
         }
+        let was_paused = ranked.iter().any(|it| matches!(it.key.event, Event::Paused { .. }));
+        if self.occasion == Occasion::Begun && self.severity() < Severity::Critical && was_paused {
+            headline.insert_str(0, "the guest was paused; ");
+        }
         let subject = match self.occasion {
             Occasion::Eased if self.severity() == Severity::Info => "no longer critical".to_owned(),
             Occasion::Eased => format!("no longer critical, but {headline}"),

@@ -295,7 +295,11 @@ fn a_short_pause_is_told_although_its_incident_goes_on() {
     pause.ended_ms = Some(hosts.now(0).real);
     hosts.recorders[0].note(pause);
     assert_eq!([hosts.run(50), hosts.run(300)], [vec![Begun], vec![]]);
-    assert!(hosts.last().contains("the guest goes on"));
+    assert!(
+        hosts
+            .last()
+            .starts_with("[quorate] door: the guest was paused; host c does not answer")
+    );
 }
 
 #[test]

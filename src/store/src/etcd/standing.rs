@@ -106,7 +106,7 @@ pub fn finding(tolerance: &Tolerance, members: &[WholeMember]) -> Finding {
         1.. => (Verdict::Good, ""),
         _ if spare_votes(members) < 0 || !has_archive(members) => (
             Verdict::Wrong,
-            "start the other hosts; if they are lost for good, run `quorate db recover`; if they have new keys, run only `quorate key change` here",
+            "if the keys have changed, run `quorate key change` here; otherwise start the other hosts; if they are lost for good, run `quorate db recover`",
         ),
         _ if members.iter().any(has_moved) => (
             Verdict::Look,

@@ -18,7 +18,7 @@ pub struct Sniffer(Socket);
 /// Address resolution for one IP address: ARP (RFC 826), or neighbour discovery (RFC 4861).
 #[derive(Debug, Default)]
 pub struct Resolution {
-    /// How often somebody asked.
+    /// How often somebody asked from an address. The speaker's probes for duplicates have none, and want no answer.
     pub requests: usize,
     /// The source of each unicast answer.
     pub answers: Vec<Mac>,
@@ -52,10 +52,11 @@ impl Sniffer {
             let (asks, claims) = match address {
                 IpAddr::V4(address) if has(12, &[0x08, 0x06]) => {
                     let claims = has(28, &address.octets());
-                    (!claims && has(20, &[0, 1]) && has(38, &address.octets()), claims)
+                    let asks = has(20, &[0, 1]) && has(38, &address.octets()) && !has(28, &[0; 4]);
+                    (asks && !claims, claims)
                 }
                 IpAddr::V6(address) if has(12, &[0x86, 0xdd]) && has(20, &[58]) && has(62, &address.octets()) => {
-                    (has(54, &[135]), has(54, &[136]))
+                    (has(54, &[135]) && !has(22, &[0; 16]), has(54, &[136]))
                 }
                 _ => continue,
             };

@@ -196,7 +196,7 @@ fn arrows(package: &str) -> BTreeMap<String, BTreeSet<String>> {
         if !root.contains(&format!("mod {};", path[0])) || path.contains(&"test") {
             continue;
         }
-        let code = code_of(&file);
+        let code = code_of(&file).replace("pub use crate::compat::", ""); // that only keeps a released path
         let used = arrows.entry(path[0].to_owned()).or_default();
         for prefix in ["crate::", &"super::".repeat(path.len())] {
             for item in names_after(prefix, &code) {
@@ -230,6 +230,43 @@ fn modules_use_only_lower_ones() {
         for (module, used) in circles(arrows(&package)) {
             complaints.push(format!("{package}: {module} is in a circle: it uses {used:?}"));
         }
+    }
+    none_of(complaints);
+}
+
+#[test]
+fn the_product_uses_no_released_type_that_has_a_successor() {
+    let paths: [(&str, &[&str]); 7] = [
+        ("crate::", &["compat", "Definition"]),
+        ("machine::", &["Definition"]),
+        ("quorate_guest::", &["config"]),
+        ("import::", &["Import"]),
+        ("images::", &["narrow", "follow_networks"]),
+        ("fork::", &["fork", "Forked"]),
+        ("load::", &["Loader"]),
+    ];
+    let calls = [
+        ".into_cd(",
+        ".is_cd(",
+        "Version3::of",
+        ".definition(",
+        "copy.fit(",
+        "machine.change(",
+        "DeviceConfig::new",
+    ];
+    let mut complaints = Vec::new();
+    for file in files("rs") {
+        let (name, code) = (name(&file), code_of(&file).replace("pub use crate::compat::", ""));
+        if !name.contains("/src/") || name.contains("test") || name.contains("/compat") {
+            continue;
+        }
+        let own = name.starts_with("src/guest/").then_some(("crate::", &["config"][..]));
+        let named = paths
+            .into_iter()
+            .chain(own)
+            .flat_map(|(prefix, items)| names_after(prefix, &code).into_iter().filter(|it| items.contains(it)));
+        let used = named.chain(calls.into_iter().filter(|call| code.contains(call)));
+        complaints.extend(used.map(|item| format!("{name}: {item} is in a module compat: use its successor")));
     }
     none_of(complaints);
 }

@@ -10,7 +10,8 @@ use crate::devices::nic::{Loss, Losses, Offered};
 use crate::devices::virtio::input::Shape;
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, Emitted, pci, vga};
 use crate::disk::{Disk, Overlay};
-use crate::{AgreedTime, Definition, FrameOut, RamSize, Scanout, SeatAction};
+use crate::whole::{AsWhole, Definition};
+use crate::{AgreedTime, FrameOut, RamSize, Scanout, SeatAction};
 
 /// The devices.
 ///
@@ -48,7 +49,8 @@ struct Slot {
 
 impl Bus {
     /// The devices of `board` after power on. The board takes `definition`.
-    pub fn new(board: &Board, definition: &Definition) -> Self {
+    pub fn new(board: &Board, definition: &impl AsWhole<Definition>) -> Self {
+        let definition = &*definition.whole();
         let placements: Vec<_> = board.placements(definition.options).collect();
         let slots = placements
             .iter()
@@ -72,12 +74,14 @@ impl Bus {
     }
 
     /// The definition has changed as [`Machine::change`](crate::Machine::change) allows. The board takes `after`.
-    pub fn change(&mut self, before: &Definition, after: &Definition) {
+    pub fn change(&mut self, before: &impl AsWhole<Definition>, after: &impl AsWhole<Definition>) {
+        let before = &*before.whole();
+        let after = &*after.whole();
         for slot in &mut self.slots {
             match (slot.kind.occupant(before), slot.kind.occupant(after)) {
                 (None, Some(_)) => *slot = Slot::new(slot.name, slot.kind, slot.wires, after),
                 (Some(Occupant::Disk(number)), _) => slot.device.enlarge(&after.disks[number]),
-                (Some(Occupant::CdDrive), _) => slot.device.enlarge(&Disk::in_cd_drive(after.cd())),
+                (Some(Occupant::CdDrive), _) => slot.device.enlarge(&Disk::in_cd_drive(after.cd.as_ref())),
                 _ => {}
             }
         }

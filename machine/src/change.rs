@@ -7,23 +7,27 @@
 use crate::defined::Defined;
 use crate::definition::{self, DefinitionError};
 use crate::disk::Disk;
-use crate::{Added, Definition, Machine};
+use crate::whole::Definition;
+use crate::{Added, Machine};
 
 impl Machine {
-    /// The machine has these network cards and disks from now on. Those that it had must come first. A disk may be longer than before,
-    /// which its driver is told, and may have a higher quota.
-    ///
-    /// # Errors
-    /// Something else would change, or the board has no room. Then nothing has changed.
-    pub fn change(&mut self, macs: &[[u8; 6]], disks: &[Disk]) -> Result<(), DefinitionError> {
+    /// The same as [`Machine::change`], with the `cd` of a built-in drive.
+    #[doc(hidden)]
+    pub fn change_devices(
+        &mut self,
+        macs: &[[u8; 6]],
+        disks: &[Disk],
+        cd: Option<&Disk>,
+    ) -> Result<(), DefinitionError> {
         let Defined { board, boot, .. } = &self.defined;
         let before = &self.defined.definition;
         let mut after = Definition {
             macs: macs.to_vec(),
             disks: disks.to_vec(),
+            cd: cd.cloned(),
             ..before.clone()
         };
-        let (old, new) = (before.fixed_disks(), after.fixed_disks());
+        let (old, new) = (&before.disks, &after.disks);
         let are_kept = old.iter().zip(new).all(|(old, new)| old.can_become(new));
         if !macs.starts_with(&before.macs) || new.len() < old.len() || !are_kept {
             return Err(DefinitionError::Change);

@@ -5,7 +5,6 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use crate::cpu::x86_64::CpuModel;
-use crate::disk::Disk;
 use crate::screen::Screens;
 use serde::{Deserialize, Serialize};
 
@@ -216,29 +215,6 @@ pub enum SnapshotAction {
     Revert,
     /// Deletes it, also while it is being taken.
     Delete,
-}
-
-/// Everything that must be equal on every node before the first entry.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Definition {
-    /// Name of a board in the board table, e.g. `mps2-an385`.
-    pub board: String,
-    /// What the CPU starts.
-    pub boot: Boot,
-    /// Size of the board's RAM; 0: what the board has by default.
-    pub ram_bytes: u64,
-    /// Station address of each network card.
-    pub macs: Vec<[u8; 6]>,
-    /// Disks, in the guest's order.
-    pub disks: Vec<Disk>,
-    /// So many of the last cards and disks were [added](crate::Machine::change) to the running machine, in this order.
-    pub added: Vec<Added>,
-    /// The seed of the guest's random numbers.
-    pub seed: [u8; 32],
-    /// Agreed time at which the machine is switched on.
-    pub start: AgreedTime,
-    /// What the board leaves open.
-    pub options: BoardOptions,
 }
 
 /// A device that a machine got while it ran.

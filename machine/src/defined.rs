@@ -2,7 +2,8 @@
 
 use crate::board::Board;
 use crate::definition::BootDigest;
-use crate::{Boot, Definition, Digest};
+use crate::whole::Definition;
+use crate::{Boot, Digest};
 
 /// What a machine keeps of its definition.
 pub(crate) struct Defined {
@@ -24,6 +25,8 @@ impl Defined {
             macs: definition.macs.clone(),
             disks: definition.disks.clone(),
             added: definition.added.clone(),
+            version_3: definition.version_3.clone(),
+            cd: definition.cd.clone(),
             ..*definition
         };
         Defined::of(board, kept, BootDigest::of(&definition.boot))

@@ -7,7 +7,8 @@ use crate::cpu::MemoryBlock;
 use crate::disk::DiskError;
 use crate::processor::Processor;
 use crate::time::TIME_MAX;
-use crate::{Added, BoardOptions, Boot, CpuModel, Definition, Screens, Transport};
+use crate::whole::Definition;
+use crate::{Added, BoardOptions, Boot, CpuModel, Screens, Transport};
 
 /// Why a machine could not be made.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
@@ -293,21 +294,30 @@ pub(crate) fn check_devices(board: &Board, definition: &Definition) -> Result<()
             found: definition.macs.len(),
         });
     }
-    if definition.fixed_disks().len() > board.disks_max {
+    if definition.disks.len() > board.disks_max {
         return Err(DefinitionError::Disks {
             max: board.disks_max,
-            found: definition.fixed_disks().len(),
+            found: definition.disks.len(),
         });
     }
-    for (number, disk) in definition.disks.iter().enumerate() {
+    for (number, disk) in definition.media().enumerate() {
         disk.check().map_err(|error| DefinitionError::Disk { number, error })?;
     }
     let (nics, disks) = (
         Added::Card.count(&definition.added),
         Added::Disk.count(&definition.added),
     );
-    if nics + board.nics.start() > definition.macs.len() || disks > definition.fixed_disks().len() {
+    if nics + board.nics.start() > definition.macs.len() || disks > definition.disks.len() {
         return Err(DefinitionError::Added);
+    }
+    if definition
+        .cd
+        .as_ref()
+        .is_some_and(|cd| !cd.read_only || !definition.is_version_3())
+    {
+        return Err(DefinitionError::Pc(
+            "only hardware version 3 has a built-in CD drive, and that is read-only",
+        ));
     }
     if let Some((found, max)) = board.lacks_slots(definition) {
         return Err(DefinitionError::Slots { max, found });
@@ -322,7 +332,7 @@ fn check_pc(board: &Board, definition: &Definition) -> Result<(), &'static str> 
     if options.pc.is_some() && board.architecture != Architecture::X86_64 {
         return Err("only pc-x86-64 has a hardware version 2");
     }
-    if definition.board != board.name && definition.version_3().and(options.pc).is_none() {
+    if definition.board != board.name || definition.is_version_3() && options.pc.is_none() {
         return Err("only a PC with hardware version 3 has choices behind the board's name, and these are not known");
     }
     if options
@@ -338,10 +348,7 @@ fn check_pc(board: &Board, definition: &Definition) -> Result<(), &'static str> 
     }
     let exist = |set: u8, count: usize| (u8::BITS - set.leading_zeros()) as usize <= count;
     match options.pc {
-        Some(pc)
-            if !exist(pc.ahci | pc.cdroms, definition.fixed_disks().len())
-                || !exist(pc.e1000, definition.macs.len()) =>
-        {
+        Some(pc) if !exist(pc.ahci | pc.cdroms, definition.disks.len()) || !exist(pc.e1000, definition.macs.len()) => {
             Err("the definition chooses the model of a disk or NIC that it does not have")
         }
         _ => Ok(()),
@@ -385,10 +392,11 @@ impl Definition {
 
     /// The same, where the [`hardware_digest`](Definition::hardware_digest) is known.
     pub(crate) fn digest_on(&self, hardware: &[u8; 32]) -> [u8; 32] {
-        let quotas: Vec<u64> = self.disks.iter().map(|disk| disk.written_bytes_max).collect();
+        let quotas = self.disks.iter().map(|disk| disk.written_bytes_max);
+        let quotas: Vec<u64> = quotas.chain(self.cd.iter().map(|_| 0)).collect();
         let bytes = postcard::to_stdvec(&(hardware, self.seed, self.start, quotas));
         let uuid = self.options.pc.into_iter().flat_map(|pc| pc.uuid);
-        let cd = self.cd().into_iter().flat_map(|cd| cd.digest);
+        let cd = self.cd.iter().flat_map(|cd| cd.digest);
         blake3::hash(
             &bytes
                 .expect(PLAIN)
@@ -409,7 +417,9 @@ impl Definition {
     /// The same, if it booted `boot`.
     pub(crate) fn hardware_digest_with(&self, boot: &BootDigest) -> [u8; 32] {
         let Definition {
-            board,
+            board: _,
+            version_3: _,
+            cd: _,
             boot: _,
             ram_bytes,
             macs,
@@ -420,11 +430,11 @@ impl Definition {
             options,
         } = self;
         let disks: Vec<_> = self
-            .fixed_disks()
+            .disks
             .iter()
             .map(|disk| (disk.image.bytes(), disk.digest, disk.read_only))
             .collect();
-        let mut bytes = postcard::to_stdvec(&(board, boot, ram_bytes, macs, disks)).expect(PLAIN);
+        let mut bytes = postcard::to_stdvec(&(self.digested_board(), boot, ram_bytes, macs, disks)).expect(PLAIN);
         // Without any, the digest is the one of builds that had none.
         if *options != BoardOptions::default() || !added.is_empty() {
             bytes = postcard::to_extend(options, bytes).expect(PLAIN);

@@ -47,6 +47,7 @@ pub mod board;
 pub mod boot;
 pub mod bus;
 mod change;
+mod compat;
 mod contract;
 mod core;
 pub mod cortexm;
@@ -73,8 +74,11 @@ pub mod strict;
 mod system;
 mod time;
 mod version_3;
+#[doc(hidden)]
+pub mod whole;
 pub mod x86;
 
+pub use compat::Definition;
 pub use contract::*;
 #[doc(hidden)]
 pub use cpu::CODE_BUFFER_BYTES_MIN;

@@ -44,9 +44,10 @@ use crate::snapshots::Snapshots;
 use crate::strict::{Accesses, Hal, HalError, Observed};
 use crate::system::{System, Trace};
 use crate::time::Span;
+use crate::whole::{AsWhole, Definition};
 use crate::x86;
 use crate::x86::chipset::Chipset;
-use crate::{Activity, AgreedTime, BoardOptions, Definition, Entry, FrameOut, Grant, Input, Outputs, Ticks, failure};
+use crate::{Activity, AgreedTime, BoardOptions, Entry, FrameOut, Grant, Input, Outputs, Ticks, failure};
 use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
 
@@ -85,14 +86,15 @@ pub struct Machine {
 
 impl Machine {
     /// A machine as it is switched on.
-    pub fn new(definition: &Definition) -> Result<Self, DefinitionError> {
+    pub fn new(definition: &impl AsWhole<Definition>) -> Result<Self, DefinitionError> {
         Self::with_code_buffer(definition, None)
     }
 
     /// The same, with another size of the engine's buffer of translated code, which must not show in any digest. For
     /// tests.
     #[doc(hidden)]
-    pub fn with_code_buffer(definition: &Definition, mib: Option<u16>) -> Result<Self, DefinitionError> {
+    pub fn with_code_buffer(definition: &impl AsWhole<Definition>, mib: Option<u16>) -> Result<Self, DefinitionError> {
+        let definition = &*definition.whole();
         Self::with_processor(definition, |board, memory| {
             let count = definition.options.cpus.map_or(1, |cpus| cpus.max);
             // Otherwise the engine ends the process without a word that helps.
@@ -132,7 +134,8 @@ impl Machine {
     ///
     /// # Errors
     /// Those of [`Machine::new`], and that the board has no strict mode.
-    pub fn strict(definition: &Definition, hal: Box<dyn Hal>) -> Result<Self, DefinitionError> {
+    pub fn strict(definition: &impl AsWhole<Definition>, hal: Box<dyn Hal>) -> Result<Self, DefinitionError> {
+        let definition = &*definition.whole();
         Self::with_processor(definition, |board, memory| match board.architecture {
             Architecture::CortexM0 => {
                 let observed = Observed::new(memory, &board.regions(definition), hal);

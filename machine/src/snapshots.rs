@@ -6,7 +6,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::disk::{Overlay, Slots};
-use crate::{AgreedTime, Definition, Digest};
+use crate::whole::Definition;
+use crate::{AgreedTime, Digest};
 
 /// A machine keeps so many snapshots at most.
 pub const SNAPSHOTS_MAX: usize = 32;
@@ -77,7 +78,7 @@ pub(crate) struct Snapshots {
 
 impl Snapshots {
     pub(crate) fn new(definition: &Definition) -> Snapshots {
-        let slots = definition.disks.first().map(|disk| Arc::clone(&disk.slots));
+        let slots = definition.media().next().map(|disk| Arc::clone(&disk.slots));
         Snapshots {
             listed: None,
             memory: BTreeMap::new(),

@@ -547,7 +547,7 @@ fn one_command_turns_the_console_on() {
     lab.fails(1, &["web", "enable"], 78, "if port 8443 is in use there");
     drop(taken);
     let token = lab.prints(1, &["web", "enable"]);
-    let config = quorate::config::Config::load(&lab.cluster.node_directory(1).join("node.toml")).unwrap();
+    let config = quorate_guest::settings::Config::in_force(&lab.cluster.node_directory(1).join("node.toml")).unwrap();
     let made = quorate::web::certificate::SelfSigned::of(&config, config.cluster.web.as_ref().unwrap()).unwrap();
     // It trusts the certificate of before the restart.
     let (browser, fingerprint) = (Browser::start(&made.file), made.fingerprint().unwrap());

@@ -5,13 +5,13 @@ use std::path::Path;
 use harness::age::{Etcd, YEAR, add_revisions};
 use harness::hosts::{Lab, TIMEOUT};
 use harness::network::{HOSTS, number};
-use quorate::config::Config;
 use quorate::copy::{Directory, Reached, open_store};
 use quorate::guest::Guest;
 use quorate::guest::images::{GuestFiles, networks};
 use quorate::log::{Entry, Index};
 use quorate::recovery::restore::{Plan, Writer};
 use quorate::store::Missing;
+use quorate_guest::settings::Config;
 
 pub fn etcd(lab: &Lab, host: &str) -> Etcd {
     Etcd {
@@ -37,10 +37,12 @@ pub fn by_a_year(lab: &Lab) {
 
 #[tokio::main(flavor = "current_thread")]
 async fn skip_entries() {
-    let config = Config::load(Path::new("/etc/quorate/door/node.toml")).unwrap();
+    let config = Config::in_force(Path::new("/etc/quorate/door/node.toml")).unwrap();
     let (cluster, directory) = (&config.cluster, Directory::of(&config.state_dir, "door"));
     let genesis = directory.genesis().unwrap();
-    let definition = GuestFiles::of_host(&config).unwrap().definition(cluster, &genesis);
+    let definition = GuestFiles::of_host(&config)
+        .unwrap()
+        .whole_definition(cluster, &genesis);
     let last = Entry {
         index: Index(YEAR),
         ..genesis.clone()

@@ -2,9 +2,10 @@
 
 use super::slots::Occupant;
 use super::{Architecture, Board, Kind};
+use crate::Version3;
 use crate::devices::fw_cfg::Items;
 use crate::devices::pci::{FIRST_DEVICE, ecam};
-use crate::{Definition, Version3};
+use crate::whole::Definition;
 
 const CD_DRIVE: usize = Version3::CD_DRIVE as usize;
 
@@ -19,7 +20,7 @@ pub(super) fn with_boot_order(items: Items, board: &Board, definition: &Definiti
     if order.is_empty() && !is_bios_with_ahci && !definition.is_version_3() {
         return items;
     }
-    let disks = definition.fixed_disks().len();
+    let disks = definition.disks.len();
     let mut others: Vec<usize> = (0..disks)
         .chain([CD_DRIVE])
         .filter(|disk| !order.contains(disk))

@@ -28,8 +28,9 @@ use crate::devices::vga::{self, Vga};
 use crate::devices::virtio::empty::Empty;
 use crate::devices::virtio::{Pci, mem};
 use crate::devices::zero::Zero;
+use crate::whole::{AsWhole, Definition};
 use crate::x86::chipset;
-use crate::{BoardOptions, Boot, Definition, Screens, Transport};
+use crate::{BoardOptions, Boot, Screens, Transport};
 
 use std::ops::RangeInclusive;
 
@@ -271,7 +272,8 @@ impl Board {
     }
 
     /// Its memory for `definition`; `None` if the board does not take that much RAM.
-    pub fn memory_for(&self, definition: &Definition) -> Option<Vec<MemoryBlock>> {
+    pub fn memory_for(&self, definition: &impl AsWhole<Definition>) -> Option<Vec<MemoryBlock>> {
+        let definition = &*definition.whole();
         let mut memory = self.memory_with(definition.ram_bytes)?;
         if let (Architecture::X86_64, Some(firmware)) = (self.architecture, definition.boot.firmware()) {
             memory[0] = boot::bios::rom(firmware.len(), memory[0].bytes);
@@ -324,7 +326,8 @@ impl Board {
     }
 
     /// Everything on the bus besides memory: devices, then the core's own registers.
-    pub fn regions(&self, definition: &Definition) -> Vec<Region> {
+    pub fn regions(&self, definition: &impl AsWhole<Definition>) -> Vec<Region> {
+        let definition = &*definition.whole();
         let devices = self.placements(definition.options).map(|device| match device.kind {
             Kind::FirmwareFlash => firmware_variables(definition).unwrap_or(Region { base: 0, bytes: 0 }),
             _ => Region {
@@ -342,7 +345,8 @@ impl Board {
     }
 
     /// What a device tree says of it to what it boots.
-    pub fn described(&self, definition: &Definition) -> Vec<DtDevice> {
+    pub fn described(&self, definition: &impl AsWhole<Definition>) -> Vec<DtDevice> {
+        let definition = &*definition.whole();
         let processors = definition.options.cpus.map(|cpus| DtDevice::Processors {
             registers: arm64::cores::WANTED,
             count: cpus.max,
@@ -390,7 +394,8 @@ impl Board {
 
 impl Kind {
     /// A device after power on. The board takes `definition`.
-    pub fn build(self, definition: &Definition) -> Box<dyn Device> {
+    pub fn build(self, definition: &impl AsWhole<Definition>) -> Box<dyn Device> {
+        let definition = &*definition.whole();
         match self {
             Kind::Uart { .. } => Box::new(Uart::new()),
             Kind::Lan9118 { nic } => Box::new(Lan9118::new(definition.macs[usize::from(nic)])),
@@ -403,7 +408,7 @@ impl Kind {
             Kind::Flash if matches!(definition.boot, Boot::Firmware(_)) => Box::new(Flash::new()),
             Kind::FirmwareFlash => match firmware_variables(definition) {
                 Some(region) => {
-                    let loader = definition.version_3().and_then(|it| it.boot_loader);
+                    let loader = definition.version_3.as_ref().and_then(|it| it.boot_loader.clone());
                     Box::new(FirmwareFlash::starting(region.bytes as u32, loader.as_deref()))
                 }
                 None => Box::new(Zero),
@@ -420,7 +425,7 @@ impl Kind {
             Kind::Ns16550 { .. } if definition.is_version_3() => Box::new(Ns16550::with_overrun()),
             Kind::Ns16550 { .. } => Box::new(Ns16550::new()),
             Kind::Cmos => {
-                let minutes = definition.version_3().map_or(0, |it| it.rtc_offset_minutes);
+                let minutes = definition.version_3.as_ref().map_or(0, |it| it.rtc_offset_minutes);
                 Box::new(Cmos::new(&pc_x86_64::ram(definition)).ahead_by(minutes))
             }
             Kind::AcpiPm => Box::new(AcpiPm::new()),
@@ -539,6 +544,8 @@ mod test {
     fn does_not_overlap(board: &Board, firmware: usize) {
         for virtio in std::iter::once(None).chain(board.transports.iter().copied().map(Some)) {
             let definition = Definition {
+                version_3: None,
+                cd: None,
                 board: board.name.into(),
                 boot: Boot::Firmware(vec![0; firmware]),
                 ram_bytes: *board.ram_bytes.end(),

@@ -13,8 +13,9 @@ use crate::devices::i8042::I8042;
 use crate::devices::pci::config::Config;
 use crate::devices::pci::{DEVICES_MAX, PciHost};
 use crate::devices::{i6300esb, vga};
+use crate::whole::Definition;
 use crate::x86::chipset;
-use crate::{Boot, Definition, Pc};
+use crate::{Boot, Pc};
 
 const FIRST: Board = pc_x86_64::BOARD;
 /// The engine has no regions that overlap. So the VGA's window is behind its memory, and an alias leads there.

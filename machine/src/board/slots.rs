@@ -18,7 +18,8 @@ use crate::devices::virtio::rng::Rng;
 use crate::devices::virtio::scsi::Scsi;
 use crate::devices::virtio::{Legacy, Mmio, Pci, VirtioDevice};
 use crate::disk::Disk;
-use crate::{Added, Definition, ScreenDevice, Screens, Transport};
+use crate::whole::Definition;
+use crate::{Added, ScreenDevice, Screens, Transport};
 
 const CHECKED: &str = "the definition's disks were checked";
 
@@ -72,7 +73,7 @@ impl Model {
             Model::E1000(number) => return Box::new(E1000::with_mtu(definition.macs[number], definition.mtu())),
             Model::Sata(number) => Ahci::disk(&definition.disks[number], number as u8),
             Model::CdDrive(number) => Ahci::cdrom(&definition.disks[number], number as u8),
-            Model::BuiltInCdDrive => Ahci::built_in(&Disk::in_cd_drive(definition.cd())),
+            Model::BuiltInCdDrive => Ahci::built_in(&Disk::in_cd_drive(definition.cd.as_ref())),
         };
         Box::new(drive.expect(CHECKED))
     }
@@ -80,12 +81,12 @@ impl Model {
 
 /// The virtio devices of `definition`, in the order of their slots.
 pub(crate) fn occupants(definition: &Definition) -> Vec<Occupant> {
-    let (mut nics, mut disks) = (0..definition.macs.len(), 0..definition.fixed_disks().len());
+    let (mut nics, mut disks) = (0..definition.macs.len(), 0..definition.disks.len());
     let first_nics = nics.len().saturating_sub(Added::Card.count(&definition.added));
     let first_disks = disks.len().saturating_sub(Added::Disk.count(&definition.added));
     let mut occupants: Vec<_> = nics.by_ref().take(first_nics).map(Occupant::Net).collect();
     occupants.extend(disks.by_ref().take(first_disks).map(Occupant::Disk));
-    let version_3 = definition.version_3();
+    let version_3 = definition.version_3.as_ref();
     occupants.extend((!version_3.as_ref().is_some_and(|it| it.lacks_rng)).then_some(Occupant::Rng));
     occupants.extend(version_3.map(|_| Occupant::CdDrive));
     occupants.extend(definition.options.ram_max_bytes.map(|_| Occupant::Mem));
@@ -171,7 +172,7 @@ pub(super) fn build_virtio(slot: u8, definition: &Definition, transport: Transpo
         }
         Some(Occupant::Disk(number)) => attach(disk(number), transport),
         Some(Occupant::CdDrive) => Box::new(Transitional::new(
-            Scsi::new(&Disk::in_cd_drive(definition.cd())).expect(CHECKED),
+            Scsi::new(&Disk::in_cd_drive(definition.cd.as_ref())).expect(CHECKED),
         )),
         Some(Occupant::Rng) if is_version_3 => Box::new(Transitional::new(Rng::new(definition.seed))),
         Some(Occupant::Rng) => attach(Rng::new(definition.seed), transport),

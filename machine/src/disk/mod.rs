@@ -151,23 +151,13 @@ impl Disk {
         self
     }
 
-    /// The same as the CD in the built-in drive of hardware version 3: it is read-only, and has a quota of zero.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn into_cd(mut self) -> Self {
-        (self.read_only, self.written_bytes_max) = (true, 0);
-        self
-    }
-
-    /// See [`Disk::into_cd`].
-    #[doc(hidden)]
-    pub fn is_cd(&self) -> bool {
-        self.read_only && self.written_bytes_max == 0
-    }
-
     /// What a CD drive holds: `cd`, or a disk that stands for none.
     pub(crate) fn in_cd_drive(cd: Option<&Disk>) -> Disk {
-        cd.cloned().unwrap_or_else(|| Disk {
+        let unwritable = |cd: &Disk| Disk {
+            written_bytes_max: 0,
+            ..cd.clone()
+        };
+        cd.map(unwritable).unwrap_or_else(|| Disk {
             digest: NO_CD,
             ..Disk::from_bytes(vec![0; SECTOR_BYTES as usize], true)
         })

@@ -44,7 +44,8 @@ use crate::ram::{PAGE_BYTES, is_zero};
 use crate::snapshots::Listed;
 use crate::strict::Hal;
 use crate::time::{Span, TIME_MAX};
-use crate::{Added, AgreedTime, Definition, Digest, Grant, Revision, State};
+use crate::whole::{AsWhole, Definition};
+use crate::{Added, AgreedTime, Digest, Grant, Revision, State};
 use serde::{Deserialize, Serialize};
 
 const MAGIC: [u8; 8] = *b"QUORATEM";
@@ -192,7 +193,8 @@ impl Machine {
     }
 
     /// The machine that [`Machine::save`] described. `state` may be anything: it is checked.
-    pub fn restore(definition: &Definition, state: &State) -> Result<Self, StateError> {
+    pub fn restore(definition: &impl AsWhole<Definition>, state: &State) -> Result<Self, StateError> {
+        let definition = &*definition.whole();
         let (machine, saved_from) = Machine::load(definition, state)?;
         check_engine(state)?;
         if saved_from == machine.defined.digest {
@@ -203,7 +205,12 @@ impl Machine {
     }
 
     /// The same, in strict mode; see [`Machine::strict`].
-    pub fn strict_from(definition: &Definition, state: &State, hal: Box<dyn Hal>) -> Result<Self, StateError> {
+    pub fn strict_from(
+        definition: &impl AsWhole<Definition>,
+        state: &State,
+        hal: Box<dyn Hal>,
+    ) -> Result<Self, StateError> {
+        let definition = &*definition.whole();
         let (machine, saved_from) = Machine::load_into(Machine::strict(definition, hal)?, state)?;
         check_engine(state)?;
         if saved_from == machine.defined.digest {
@@ -216,7 +223,8 @@ impl Machine {
     /// A machine that continues from the saved state of another machine with the same hardware. It is switched on at
     /// `definition.start` with the registers, memory and disks of that machine, and takes its randomness from its own seed.
     /// The guest does not notice the time in between, except on its real-time clock. Another engine may have saved it.
-    pub fn resume(definition: &Definition, state: &State) -> Result<Self, StateError> {
+    pub fn resume(definition: &impl AsWhole<Definition>, state: &State) -> Result<Self, StateError> {
+        let definition = &*definition.whole();
         if old::is_old(&state.0) {
             return old::resume(definition, &state.0);
         }
@@ -241,7 +249,8 @@ impl Machine {
     ///
     /// # Errors
     /// `state` is incomplete or from different hardware.
-    pub fn check(definition: &Definition, state: &State) -> Result<(), StateError> {
+    pub fn check(definition: &impl AsWhole<Definition>, state: &State) -> Result<(), StateError> {
+        let definition = &*definition.whole();
         definition.check()?;
         if old::is_old(&state.0) {
             return old::resume(definition, &state.0).map(drop);

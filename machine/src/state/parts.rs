@@ -17,12 +17,13 @@ pub use {
 };
 
 use super::{SNAPSHOT, StateError, engine_identity, read_description};
+use crate::Digest;
 use crate::cpu::{Engine, MemoryBlock};
 use crate::disk::{self, Contents, Overlay, Slot};
 use crate::machine::Machine;
 use crate::ram::{self, PAGE_BYTES};
 use crate::snapshots::{DISK_LAYERS, LayerId, SNAPSHOTS_MAX};
-use crate::{Definition, Digest};
+use crate::whole::{AsWhole, Definition};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -264,7 +265,8 @@ impl Assembly {
     ///
     /// # Errors
     /// `definition` is invalid.
-    pub fn new(definition: &Definition) -> Result<Self, StateError> {
+    pub fn new(definition: &impl AsWhole<Definition>) -> Result<Self, StateError> {
+        let definition = &*definition.whole();
         let mut machine = Machine::new(definition)?;
         machine.clear_memory();
         let any_engine = false;
@@ -275,7 +277,8 @@ impl Assembly {
     ///
     /// # Errors
     /// `definition` is invalid.
-    pub fn of_any_engine(definition: &Definition) -> Result<Self, StateError> {
+    pub fn of_any_engine(definition: &impl AsWhole<Definition>) -> Result<Self, StateError> {
+        let definition = &*definition.whole();
         let any_engine = true;
         Ok(Assembly {
             any_engine,

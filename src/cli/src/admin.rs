@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_guest::state::DeviceConfig;
 use quorate_node::admin::{AdminError, Client};
 use quorate_protocol::log::{Act, Button};

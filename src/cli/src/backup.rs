@@ -13,17 +13,16 @@ use clap::{Args, Subcommand};
 use comfy_table::Table;
 use indicatif::HumanBytes;
 use quorate_guest::backup::{BackupError, Backups, Manifest, Origin, Taken};
-use quorate_guest::config::Config;
 use quorate_guest::copy::Directory;
 use quorate_guest::explain::rfc3339;
 use quorate_guest::recovery::restore::Plan;
+use quorate_guest::settings::Config;
 use quorate_history::Event;
 use quorate_node::admin::{self, NodeState};
 use quorate_node::node::scheduling::yield_to_others;
 use serde::Serialize;
 
 use super::{Exit, Failure};
-use crate::in_force::without_edits;
 use crate::output::{print, print_json, progress};
 use crate::recorder::post;
 
@@ -124,7 +123,7 @@ pub(super) fn backup(arguments: &BackupArgs, file: impl Fn() -> Result<PathBuf, 
         (Some(BackupCommand::Verify(look)), _) => {
             list(look, true).inspect_err(|it| drop((it.exit == Exit::Data).then(|| note(it))))
         }
-        (Some(BackupCommand::Mend(from)), _) => mend::mend(from, &Config::load(&file()?)?),
+        (Some(BackupCommand::Mend(from)), _) => mend::mend(from, &Config::in_force(&file()?)?),
         (None, directory) => {
             make(arguments, directory.as_deref().expect("clap requires it"), &file()?).inspect_err(|it| drop(note(it)))
         }
@@ -132,7 +131,7 @@ pub(super) fn backup(arguments: &BackupArgs, file: impl Fn() -> Result<PathBuf, 
 }
 
 fn make(arguments: &BackupArgs, directory: &Path, file: &Path) -> Result<(), Failure> {
-    let config = without_edits(file, &Config::load(file)?);
+    let config = crate::in_force::settings(file)?.in_force;
     check_directory(directory)?;
     let state = admin::client::status(&config.admin.socket).map(|status| NodeState::from(status.readiness));
     if !arguments.force && !matches!(state, Ok(NodeState::Ready | NodeState::Draining | NodeState::EdgeUnfit)) {

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use quorate_guest::config::Cluster;
 use quorate_guest::files::solo::{STEP_NS, Solo, SoloError};
+use quorate_guest::settings::Cluster;
 use quorate_host::clock;
 use quorate_protocol::log::AgreedTime;
 use quorate_protocol::replica::Activity;

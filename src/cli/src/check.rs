@@ -18,9 +18,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use quorate_guest::config::{Config, Disk, Witness};
 use quorate_guest::copy::Directory;
 use quorate_guest::files::disks;
+use quorate_guest::settings::{Config, Disk, Witness};
 use quorate_host::space::Space;
 use quorate_node::admin::{self, Status};
 use quorate_node::metrics::kibibytes;
@@ -141,8 +141,9 @@ fn of_node(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<Vec<Fi
     let needs_recovery = standing.as_ref().is_some_and(|it| it.verdict == Verdict::Wrong);
     findings.extend(standing);
     findings.extend(crate::in_force::unfinished_move(file));
-    findings.extend(edits::unapplied(config));
-    findings.extend(network::interfaces(config));
+    let pending = crate::in_force::settings(file)?.pending;
+    findings.extend(edits::unapplied(&pending.edits).chain(edits::unapproved(file, &pending.next)));
+    findings.extend(network::interfaces(&pending.next));
     if !paths::is_cut_off(config, paths) {
         findings.extend(network::ways_to_guest(
             &edits::with_agreed_networks(config),
@@ -414,7 +415,7 @@ fn peers(config: &Config, status: Option<&Status>) -> Vec<Finding> {
         .current_nodes()
         .map(|(_, node)| node)
         .filter(|node| node.name != config.node);
-    let look = |node: &quorate_guest::config::ClusterNode| {
+    let look = |node: &quorate_guest::settings::ClusterNode| {
         let about = format!("node {}", node.name);
         let way = dial(node.peer);
         let linked = status.and_then(|status| status.peers.iter().find(|peer| peer.node == node.name));

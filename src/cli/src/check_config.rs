@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_node::node::check_hooks;
 use quorate_node::screen::Tls;
 use quorate_node::web;
@@ -17,7 +17,7 @@ pub(super) fn check_config(config: &Config) -> Result<(), Failure> {
     config.cluster.key()?;
     check_hooks(&config.hooks)?;
     config.vnc.as_ref().map(Tls::load).transpose()?;
-    let named = config.cluster.web.as_ref().filter(|web| web.names_certificate());
+    let named = config.cluster.web.as_ref().filter(|web| web.certificate.is_some());
     named.map(web::acceptor).transpose()?;
     let files = judge_on_host(config, Past::of(config))?;
     let digest = config.cluster.digest(files.hashes());
@@ -34,7 +34,7 @@ pub(super) fn check_config(config: &Config) -> Result<(), Failure> {
     if guest.hardware == Some(2) {
         text += "# this PC has hardware version 2; the virtio drivers of FreeBSD need hardware = 3 in [guest]: see guests.md\n";
     }
-    if config.keeps_blocks_on_nodes() {
+    if config.cluster.keeps_blocks_on_nodes() {
         text += "# the blocks of checkpoints stay on the nodes\n";
     }
     // Not in the digest: it changes with an upgrade.

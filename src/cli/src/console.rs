@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use nix::sys::termios::{OutputFlags, SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_node::admin::{CONSOLE_PORT, Client, Input};
 use quorate_protocol::log::Act;
 

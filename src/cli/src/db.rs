@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Subcommand;
-use quorate_guest::config::Config;
 use quorate_guest::copy::holders;
 use quorate_guest::explain::rfc3339;
+use quorate_guest::settings::Config;
 use quorate_protocol::log::{CodecError, Entry, LogError};
 use quorate_store::{self as store, Missing, Verdict};
 

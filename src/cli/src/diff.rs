@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_guest::checkpoint::evidence::{self, Difference};
-use quorate_guest::config::Config;
 use quorate_guest::files::images::{GuestFiles, networks};
 use quorate_guest::replay::{Source, Wanted, begin};
+use quorate_guest::settings::Config;
 use quorate_protocol::log::Index;
 use serde::Serialize;
 
@@ -80,7 +80,7 @@ pub(super) fn diff(arguments: &DiffArgs, config: impl FnOnce() -> Result<Config,
     let mut rebuilt = begin(&source, cluster, &files, at, Wanted::State)?;
     rebuilt.advance(&mut source, at, &mut (), |_| ())?;
     rebuilt.guest_mut().current_digest();
-    let found = left.load_alone(&files.definition(cluster, &genesis), &networks(cluster), at)?;
+    let found = left.load_alone(&files.whole_definition(cluster, &genesis), &networks(cluster), at)?;
     let report = Report {
         node,
         differed_at: index.0,

@@ -10,7 +10,7 @@ use std::num::NonZeroU16;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use quorate_guest::config::{Config, Store};
+use quorate_guest::settings::{Config, Store};
 use quorate_node::admin::drill::{Consent, DrillRequest};
 use quorate_node::admin::{AdminError, Client, NodeState, Status, WholeStatus};
 use quorate_protocol::drill::{BEGINS_WITHIN, HOLD, OUTAGE};

@@ -4,7 +4,7 @@ use std::fmt;
 use std::io;
 use std::process::{ExitCode, ExitStatus};
 
-use quorate_guest::config::ConfigError;
+use quorate_guest::settings::ConfigError;
 use quorate_guest::state::DeviceConfigError;
 use quorate_node::admin::AdminError;
 use quorate_protocol::log::LogError;

@@ -10,13 +10,13 @@ use clap::{Args, ValueEnum};
 use indicatif::HumanBytes;
 use machine::Activity;
 use machine::disk::{BLOCK_BYTES, Overlay};
-use quorate_guest::config::Config;
 use quorate_guest::copy::Directory;
 use quorate_guest::explain::rfc3339;
 use quorate_guest::files::images::GuestFiles;
 use quorate_guest::recovery::rescue::Rescued;
 use quorate_guest::replay::history::History;
 use quorate_guest::replay::{Moment, Source, Wanted, begin, show};
+use quorate_guest::settings::Config;
 use quorate_guest::state::Guest;
 use serde::Serialize;
 

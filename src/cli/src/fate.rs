@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_guest::config::{Config, Witness};
+use quorate_guest::settings::{Config, Witness};
 use quorate_store::etcd::status;
 use quorate_store::{Etcd, Missing};
 

@@ -1,7 +1,7 @@
 //! `quorate flows`: the translation's table, as `conntrack -L` lists that of Linux.
 
 use clap::Args;
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_node::admin::{Client, FlowStatus};
 
 use super::Failure;

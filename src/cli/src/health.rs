@@ -1,6 +1,6 @@
 //! The verdict on the hosts, as `status` and `check` show it on nodes and on witnesses.
 
-use quorate_guest::config::Witness;
+use quorate_guest::settings::Witness;
 use quorate_membership::health::{Ailment, Fitness, HostHealth};
 use quorate_node::admin::{NodeState, Status};
 use quorate_node::load::{HostVerdict, HostWrites};

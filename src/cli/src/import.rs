@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use diskimage::Slice;
-use quorate_guest::config::{Cluster, ConfigError, guest_keys};
 use quorate_guest::files::unpacked;
 use quorate_guest::import::{self, Devices, Findings, Obstacle, Source};
+use quorate_guest::settings::{Cluster, ConfigError, guest_keys};
 
 use super::verdict::{Past, judge};
 use super::{Exit, Failure};

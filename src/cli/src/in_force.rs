@@ -1,32 +1,23 @@
-//! The settings that this host's node runs with. Its files may have edits that nobody has applied, and that do not fit the machine.
+//! The settings of this host, for a command that passes them on or judges them.
 
 use std::path::Path;
 
-use quorate_guest::config::{Config, Moves, SharedSettings};
+use quorate_guest::settings::{Files, Settings};
 use quorate_node::admin::Client;
 use quorate_store::{Finding, Verdict};
 
-/// `None`: the node of `written` does not run, or does not follow the log.
-pub(crate) fn running(written: &Config) -> Option<SharedSettings> {
-    let status = Client::connect(&written.admin.socket).and_then(Client::settings);
-    status.ok()?.text.parse().ok()
-}
+use crate::Failure;
 
-/// The settings in `file` without such edits, as far as the node tells. Their nodes stay: while too few run, only the file gets new ones.
-pub(crate) fn without_edits(file: &Path, written: &Config) -> Config {
-    let in_force = running(written).and_then(|mut settings| {
-        settings
-            .0
-            .insert("node".to_owned(), written.shared.0.get("node")?.clone());
-        Config::load_with(file, &settings).ok()
-    });
-    in_force.unwrap_or_else(|| written.clone())
+/// [`Settings::load`], also beside a node of a release before 0.4.0, which has to be asked what it runs with.
+pub(crate) fn settings(file: &Path) -> Result<Settings, Failure> {
+    let files = Files::read(file)?;
+    let status = Client::connect(&files.settings(None)?.in_force.admin.socket).and_then(Client::settings);
+    Ok(files.settings(status.ok().and_then(|it| it.text.parse().ok()))?)
 }
 
 /// What `quorate check` says while the settings in `file` name a store that the node has left.
 pub(crate) fn unfinished_move(file: &Path) -> Option<Finding> {
-    let written = Config::load_as_written(file).ok()?;
-    Moves::of(&written).in_force(&written.cluster.store).ok()??;
+    Settings::load(file).ok()?.pending.former_store?;
     let found = "the machine has moved, but the settings still name its former store";
     Some(Finding::new(
         "store",

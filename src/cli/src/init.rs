@@ -14,8 +14,8 @@ use clap::Args;
 use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::SockaddrStorage;
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
-use quorate_guest::config::{Cluster, ConfigError, Store, spelling};
 use quorate_guest::files::images::GuestFiles;
+use quorate_guest::settings::{Cluster, ConfigError, ROOT_KEY, Store, spelling};
 use quorate_membership::Host;
 use quorate_node::node::log_id;
 use quorate_protocol::log::Operator;
@@ -480,7 +480,7 @@ pub(super) fn store_and_secrets(
     nodes: &[(String, SocketAddr)],
     witness: Option<&(String, SocketAddr)>,
 ) -> Result<(String, Vec<Secret>), Failure> {
-    let mut secrets = vec![new_key("cluster.key")?.0];
+    let mut secrets = vec![new_key("cluster.key")?.0, new_key(ROOT_KEY)?.0];
     let Some(store) = store else {
         secrets.push(new_key(built_in::KEY)?.0);
         return Ok((built_in::url(nodes, witness)?, secrets));
@@ -510,7 +510,7 @@ pub(super) fn store_and_secrets(
         // It becomes the name of a credential of systemd.
         let mut name = name.replace(|c: char| !c.is_ascii_alphanumeric() && !".-_".contains(c), "_");
         while name.starts_with('.')
-            || ["cluster.key", install::NODE_KEY].contains(&name.as_str())
+            || ["cluster.key", install::NODE_KEY, ROOT_KEY].contains(&name.as_str())
             || paths.iter().any(|it| it.1 == name)
         {
             name.insert_str(0, "db-");

@@ -67,7 +67,7 @@ use netbridge::guard;
 
 pub use exit::{Exit, Failure};
 
-use quorate_guest::config::{Config, read_node_key};
+use quorate_guest::settings::{Config, read_node_key};
 use quorate_node::node::HANGS_AFTER;
 use quorate_recorder::site::Site;
 use tracing::Level;
@@ -312,9 +312,10 @@ fn dispatch(cli: Cli, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
     }
     let place = || settings(cli.config.as_deref(), cli.machine.as_deref());
     let file = || member::unless_witness(place()?);
-    let config = || Config::load(&file()?).map_err(Failure::from);
+    let config = || Config::in_force(&file()?).map_err(Failure::from);
+    let at_start = || Config::at_start(&file()?).map_err(Failure::from);
     let restored = || config().and_then(|it| install::check_restored(&file()?, &it, Exit::Temporary).map(|()| it));
-    let of_service = || Config::load_as_root(&file()?).map_err(Failure::of_service);
+    let of_service = || Config::for_root(&file()?).map_err(Failure::of_service);
     let named = (cli.config.is_some() || cli.machine.is_some()).then(place);
     let witness = || place().map_or(Ok(None), |file| member::witness(&file));
     match cli.command {
@@ -334,7 +335,7 @@ fn dispatch(cli: Cli, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
         Command::Drill(_) if witness()?.is_some() => Err(drill::on_witness()),
         Command::Drill(arguments) => drill::drill(&arguments, config),
         Command::Uplinks => tap::uplinks(&of_service()?),
-        Command::Lan => tap::lan(|| Ok(Config::load_as_root(&file()?)?)),
+        Command::Lan => tap::lan(|| Ok(Config::for_root(&file()?)?)),
         Command::Tap { remove: false } => tap::create(&of_service()?),
         Command::Tap { remove: true } => tap::remove(&of_service()?),
         Command::Demo(arguments) => demo::run(&arguments),
@@ -367,8 +368,8 @@ fn dispatch(cli: Cli, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
         Command::Key(command) => key(command, own),
         Command::Import(arguments) => import::import(&arguments),
         Command::Boot(arguments) => boot::boot(&arguments),
-        Command::Strict(arguments) => strict::strict(&arguments, config),
-        Command::CheckConfig => check_config::check_config(&config()?),
+        Command::Strict(arguments) => strict::strict(&arguments, at_start),
+        Command::CheckConfig => check_config::check_config(&at_start()?),
         Command::Completions { shell } => completions(shell),
         Command::Man { folder } => man(&folder),
         Command::Guard => run_guard(),
@@ -399,7 +400,7 @@ fn completions(shell: clap_complete::Shell) -> Result<(), Failure> {
 }
 
 fn guest(command: GuestCommand, file: impl Fn() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
-    let config = || Ok(Config::load(&file()?)?);
+    let config = || Ok(Config::in_force(&file()?)?);
     match command {
         GuestCommand::Start(arguments) => power::start(&arguments, config),
         GuestCommand::Stop(arguments) => power::stop(&arguments, config),

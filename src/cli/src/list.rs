@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use comfy_table::Table;
-use quorate_guest::config::{Config, Witness};
+use quorate_guest::settings::{Config, Witness};
 use quorate_membership::tolerance::{Tolerance, tolerance};
 use quorate_node::admin::waits::waits_for;
 use quorate_node::admin::{self, AdminError, NodeState};
@@ -55,7 +55,7 @@ fn describe(file: &Path, listed: &mut Listed) -> Result<(), Failure> {
         (listed.machine, listed.node, listed.state) = (witness.machine, witness.name, "witness".to_owned());
         return Ok(());
     }
-    let config = Config::load(file)?;
+    let config = Config::in_force(file)?;
     let is_removed = config.cluster.node(config.me).removed;
     (listed.machine, listed.node, listed.nodes) = (
         config.cluster.machine.clone(),

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
-use quorate_guest::config::{Cluster, Config};
 use quorate_guest::copy::holders;
 use quorate_guest::explain::{describe, explain};
+use quorate_guest::settings::{Cluster, Config};
 use quorate_protocol::log::signing::PublicKeys;
 use quorate_protocol::log::{AgreedTime, CodecError, Entry, Index, Log, LogError, Row};
 use quorate_store::copies::Holders;

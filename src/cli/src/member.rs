@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use comfy_table::Table;
-use quorate_guest::config::{Config, LogSettings, Store, Witness};
+use quorate_guest::settings::{Config, LogSettings, Store, Witness};
 use quorate_history::{Event, Service};
 use quorate_host::lifetime::end_with;
 use quorate_host::recorder::{Directory, note};
@@ -72,7 +72,7 @@ pub(super) fn run(file: &Path, arguments: &MemberArgs) -> Result<(), Failure> {
             };
             (settings, LogSettings::default())
         }
-        None => match Config::load(file).map_err(Failure::of_service)? {
+        None => match Config::at_start(file).map_err(Failure::of_service)? {
             config if store_of(&config).is_none() && crate::in_force::unfinished_move(file).is_some() => {
                 return print(b"the machine has left the built-in store; run `quorate db move --finish`\n");
             }

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use quorate_guest::config::Config;
 use quorate_guest::convert::{Choices, ConvertError, End, Kept, Old, Prepared};
+use quorate_guest::settings::Config;
 use quorate_node::node::NodeError;
 use quorate_store::{self as store, Migrated, SCHEMA_VERSION};
 
@@ -41,7 +41,7 @@ pub(super) struct MigrateArgs {
 
 /// `settings`: the node's file, which is not needed if the database is named and holds nothing to convert.
 pub(super) fn migrate(arguments: &MigrateArgs, settings: Result<PathBuf, Failure>) -> Result<(), Failure> {
-    let loaded = settings.and_then(|file| Ok((Config::load(&file)?, file)));
+    let loaded = settings.and_then(|file| Ok((Config::at_start(&file)?, file)));
     let url = match (&arguments.store, &loaded) {
         (Some(url), _) => url.clone(),
         (None, Ok((config, _))) => config.cluster.store.url(),

@@ -8,9 +8,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use quorate_guest::config::{Config, Moves, Store};
 use quorate_guest::copy::open_store;
 use quorate_guest::moving::{MoveError, Mover, Stage};
+use quorate_guest::settings::{Config, Moves, Store};
 use quorate_node::admin::{self, Client, NodeState};
 use quorate_protocol::log::moving::MoveNotice;
 use quorate_protocol::log::{Entry, Index, Log, LogError};
@@ -109,8 +109,9 @@ fn with_witness(arguments: &MoveArgs, file: &Path, config: &Config, target: &Sto
         (Store::Etcd(_), ..) => {}
         (_, Store::Etcd(_), new)
             if config
-                .shared
-                .witnesses()
+                .cluster
+                .listed_witnesses
+                .clone()
                 .is_some_and(|old| old.into_iter().ne(new.clone())) =>
         {
             let mut change = begin()?;
@@ -118,7 +119,7 @@ fn with_witness(arguments: &MoveArgs, file: &Path, config: &Config, target: &Sto
         }
         _ => {}
     }
-    Ok(Config::load(file)?)
+    Ok(Config::in_force(file)?)
 }
 
 impl<'a> Present<'a> {

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use ipnetwork::IpNetwork;
 use netbridge::probe::NO_ADDRESS;
-use quorate_guest::config::spelling::PEER_PORT;
-use quorate_guest::config::{Cluster, SharedSettings, all_external, routed_prefix};
+use quorate_guest::settings::spelling::PEER_PORT;
+use quorate_guest::settings::{Cluster, SharedSettings, all_external, routed_prefix};
 use quorate_recorder::site::Site;
 use quorate_store::etcd::url::{Member, PORT_STEP};
 
@@ -43,8 +43,9 @@ impl Claims {
 
     /// Without the members that only the store's URL names.
     pub(crate) fn of_shared(settings: &SharedSettings) -> Result<Claims, Failure> {
-        let mut claims = Claims::of_cluster(&settings.check()?);
-        for (name, peer) in settings.witnesses().unwrap_or_default() {
+        let cluster = settings.cluster()?;
+        let mut claims = Claims::of_cluster(&cluster);
+        for (name, peer) in cluster.listed_witnesses.unwrap_or_default() {
             claims.add_member(&Member::beside(&name, peer));
         }
         Ok(claims)

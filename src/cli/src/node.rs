@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Subcommand;
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_membership::change::Wish;
 use quorate_node::admin::{Client, NodeState, Service};
 use quorate_protocol::log::{Act, NodeId};
@@ -68,7 +68,7 @@ pub(super) enum NodeCommand {
 /// `own`: the settings of this host's node or witness.
 pub(super) fn node(command: &NodeCommand, own: &Result<PathBuf, Failure>) -> Result<(), Failure> {
     let file = || crate::member::unless_witness(own.clone()?);
-    let config = || Ok(Config::load(&file()?)?);
+    let config = || Ok(Config::in_force(&file()?)?);
     match command {
         NodeCommand::Add(AddArgs { new, witness: false }) => nodes::add(new, Wish::Add, file),
         NodeCommand::Add(AddArgs { new, witness: true }) => nodes::add(new, Wish::AddWitness, file),

@@ -6,8 +6,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use nix::unistd::{Gid, Uid, setfsgid, setfsuid};
-use quorate_guest::config::Config;
 use quorate_guest::copy::Directory;
+use quorate_guest::settings::Config;
 
 use crate::install::at;
 use crate::{Exit, Failure};

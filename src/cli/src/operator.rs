@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use quorate_guest::config::{create_key_file, read_operator_key};
+use quorate_guest::settings::{create_key_file, read_operator_key};
 use quorate_node::admin::{Authority, Client};
 use quorate_protocol::log::order::{OPERATOR_BYTES_MAX, Session};
 use quorate_protocol::log::signing::NodeKey;

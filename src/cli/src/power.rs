@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use machine::board::Board;
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_node::admin::{self, AdminError, Status};
 use quorate_protocol::log::Button;
 

@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use clap::Args;
 use machine::state::parts::BLOCK_BYTES;
-use quorate_guest::config::Config;
 use quorate_guest::copy::{Directory, Reached, holders, journal};
 use quorate_guest::explain::rfc3339;
 use quorate_guest::recovery::restore::{Plan, RestoreError, Writer};
 use quorate_guest::recovery::salvage::salvage;
 use quorate_guest::recovery::{self, Found, Standing};
+use quorate_guest::settings::Config;
 use quorate_node::admin::{self, PeerStatus, unword};
 use quorate_protocol::log::{Entry, Index, Log, LogError, Payload, Row};
 use quorate_protocol::replica::Readiness;

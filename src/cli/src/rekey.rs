@@ -5,7 +5,7 @@ use std::time::Duration;
 use std::{fmt, fs};
 
 use clap::Args;
-use quorate_guest::config::Store;
+use quorate_guest::settings::Store;
 use quorate_history::request::Request;
 use quorate_membership::rekey::{self, Ring};
 use quorate_recorder::site::Site;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
-use quorate_guest::config::{Config, Store, Witness};
+use quorate_guest::settings::{Config, Store, Witness};
 use quorate_node::admin;
 use quorate_protocol::log::LogError;
 use quorate_store::etcd::standing::voters;

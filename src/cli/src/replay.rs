@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use clap::{Args, builder::ValueParser};
 use indicatif::{ProgressBar, ProgressStyle};
-use quorate_guest::config::Config;
 use quorate_guest::explain::rfc3339;
 use quorate_guest::files::images::GuestFiles;
-use quorate_guest::replay::fork::{ForkError, Forked, Plan, fork};
+use quorate_guest::replay::fork::{Fork, ForkError, Plan, create};
 use quorate_guest::replay::gdb::{Copy, Server};
 use quorate_guest::replay::history::{Capture, Console, History};
 use quorate_guest::replay::{Moment, Rebuilt, ReplayError, Source, Wanted, begin};
+use quorate_guest::settings::Config;
 use quorate_protocol::log::Index;
 
 use super::{Exit, Failure};
@@ -116,7 +116,7 @@ pub(super) fn replay(arguments: &ReplayArgs, config: impl FnOnce() -> Result<Con
             folder,
             patience: arguments.time_limit,
         };
-        let forked = fork(&mut rebuilt, cluster, &plan)?;
+        let forked = create(&mut rebuilt, cluster, &plan)?;
         print(how_to_run(&plan, &forked, &config, rebuilt.index()).as_bytes())?;
     }
     match arguments.gdb {
@@ -189,7 +189,7 @@ fn debug(port: u16, copy: Copy<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-fn how_to_run(plan: &Plan, forked: &Forked, original: &Config, at: Index) -> String {
+fn how_to_run(plan: &Plan, forked: &Fork, original: &Config, at: Index) -> String {
     let taps = forked.config.taps.iter().map(|tap| {
         let tap = &tap.name;
         format!("ip tuntap add {tap} mode tap user \"$USER\" && ip link set {tap} up\n  ")

@@ -6,7 +6,7 @@ use std::path::Path;
 use clap::Args;
 use machine::DefinitionError;
 use quorate_guest::checkpoint::LoadError;
-use quorate_guest::config::{Config, Execution, Store};
+use quorate_guest::settings::{Config, Execution, Store};
 use quorate_guest::state::GuestError;
 use quorate_history::{Event, Service};
 use quorate_host::lifetime::end_with;
@@ -35,7 +35,7 @@ pub(super) struct RunArgs {
 
 /// Runs the node until SIGTERM, which drains it, or SIGINT.
 pub(super) fn run(file: &Path, arguments: &RunArgs) -> Result<(), Failure> {
-    let config = Config::load(file).map_err(Failure::of_service)?;
+    let config = Config::at_start(file).map_err(Failure::of_service)?;
     check_restored(file, &config, Exit::Config)?;
     let guest = config.cluster.guest.clone();
     logging::start(&config.log);

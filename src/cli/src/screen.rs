@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_node::admin::Client;
 use quorate_node::screen::{LocalSocket, relay};
 use quorate_protocol::log::{Act, SeatInput};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use clap::{Args, Subcommand};
 use comfy_table::Table;
 use machine::{SNAPSHOTS_MAX, SnapshotInfo};
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_node::admin::Client;
 use quorate_protocol::log::{Act, SnapshotCommand, SnapshotName, SnapshotVerb};
 

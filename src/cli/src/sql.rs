@@ -4,7 +4,7 @@ use std::io::{self, BufWriter, Write};
 use std::ops::ControlFlow;
 
 use clap::Args;
-use quorate_guest::config::{Config, Store};
+use quorate_guest::settings::{Config, Store};
 use quorate_store::member::archive_file;
 use quorate_store::sqlite::query::{QueryError, query};
 

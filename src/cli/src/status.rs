@@ -7,8 +7,8 @@ use std::io::{self, IsTerminal};
 
 use clap::Args;
 use comfy_table::Table;
-use quorate_guest::config::Config;
 use quorate_guest::explain::rfc3339;
+use quorate_guest::settings::Config;
 use quorate_membership::tolerance::Tolerance;
 use quorate_node::admin::probes::PathStatus;
 use quorate_node::admin::{

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use quorate_guest::config::{Cluster, Config};
 use quorate_guest::files::images::GuestFiles;
+use quorate_guest::settings::{Cluster, Config};
 use quorate_guest::strict;
 use quorate_guest::strict::compare::{Checkpoint, CompareError, Comparison};
 

@@ -21,7 +21,7 @@ use std::time::Duration;
 use ipnetwork::IpNetwork;
 use netbridge::LinkWatch;
 use netbridge::discovery::LINK_LOCAL;
-use quorate_guest::config::{Config, Tap, Uplink, routed_prefix};
+use quorate_guest::settings::{Config, Tap, Uplink, routed_prefix};
 use quorate_node::lan::{self, Floating};
 
 use super::{Exit, Failure};

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_host::build;
 use quorate_node::admin::{AdminError, Client, Process, ProposalStatus, UpgradeStatus};
 use quorate_protocol::log::{Act, Finding, Step, Version};

@@ -1,8 +1,8 @@
 //! One verdict on a guest, for all commands. A node reaches the same one with the same checks when it starts.
 
 use machine::{DefinitionError, StateError};
-use quorate_guest::config::{Boot, Cluster, Config, Guest};
 use quorate_guest::files::images::GuestFiles;
+use quorate_guest::settings::{Boot, Cluster, Config, Guest};
 use quorate_guest::state::{DeviceConfig, GuestError};
 use quorate_node::node::{NodeError, log_id};
 
@@ -68,7 +68,7 @@ pub(crate) fn explain(guest: &Guest, error: GuestError) -> Failure {
     let (Boot::Firmware { firmware: file } | Boot::Linux { kernel: file, .. }) = &guest.boot;
     let key = match &error {
         GuestError::Machine(Refusal::Ram { min, max, found }) => {
-            let (board, step_mb) = (guest.board_name(), machine::board::RAM_STEP_BYTES >> 20);
+            let (board, step_mb) = (&guest.board, machine::board::RAM_STEP_BYTES >> 20);
             let what = format!("guest.ram_mb: the board {board} cannot have {} MiB of RAM", found >> 20);
             let fix = format!(
                 "use {} to {} MiB, in steps of {step_mb}; a number without a unit counts MiB",
@@ -80,7 +80,7 @@ pub(crate) fn explain(guest: &Guest, error: GuestError) -> Failure {
         GuestError::Machine(Refusal::Firmware(_) | Refusal::Image(_) | Refusal::Bios(_) | Refusal::Linux(_)) => {
             let fix = format!(
                 "use a whole file that was built for the board {}, and enough memory for it",
-                guest.board_name()
+                guest.board
             );
             return Failure::new(Exit::Data, format!("{}: {error}", file.display()), fix);
         }

@@ -7,11 +7,11 @@ use std::time::{Duration, SystemTime};
 use clap::{Args, Subcommand};
 use nix::sys::statvfs::statvfs;
 use quorate_guest::checkpoint::Trust;
-use quorate_guest::config::Config;
-use quorate_guest::config::web::origin;
 use quorate_guest::files::checks::Checks;
 use quorate_guest::files::images::GuestFiles;
 use quorate_guest::replay::{Moment, ReplayError, Seeker, Source};
+use quorate_guest::settings::Config;
+use quorate_guest::settings::web::origin;
 use quorate_host::clock;
 use quorate_node::admin::{Authority, Client, Status, WebSite};
 use quorate_node::node::{free_bytes, log_id};
@@ -116,7 +116,7 @@ pub(super) fn web(
     machine: Option<&str>,
     file: impl Fn() -> Result<PathBuf, Failure>,
 ) -> Result<(), Failure> {
-    let config = || Ok(Config::load(&file()?)?);
+    let config = || Ok(Config::in_force(&file()?)?);
     match command {
         WebCommand::Enable(EnableArgs { port, token }) => {
             enable(*port, token, &file)?;
@@ -151,7 +151,7 @@ fn enable(
     if let Value::Table(web) = wanted.0.entry("web").or_insert(Table::new().into()) {
         web.extend(port.map(|port| ("port".to_owned(), i64::from(port).into())));
     }
-    let web = wanted.check()?.web;
+    let web = wanted.cluster()?.web;
     let port = web
         .iter()
         .flat_map(|web| web.nodes.values())
@@ -159,7 +159,7 @@ fn enable(
         .map_or(0, |node| node.listen.port());
     change.likely_cause = Some(format!("if port {port} is in use there, name another with --port"));
     change.make(wanted, Path::new(""))?;
-    if web.is_some_and(|web| !web.names_certificate()) {
+    if web.is_some_and(|web| web.certificate.is_none()) {
         eprintln!(
             "The console is on. Open each of its addresses once and accept the certificate, so that the page can move between hosts.\n\
              `quorate check` on a host shows the fingerprint of its certificate.\n"
@@ -257,7 +257,7 @@ fn past(config: &Config, ram_bytes: u64, disk_bytes: u64) -> Result<(), Failure>
     let cluster = &config.cluster;
     let files = GuestFiles::checked(&Checks::new(config, false), cluster, &config.state_dir)?;
     let source = Source::of(config, &cluster.store.url(), TIMEOUT)?;
-    let ram_bytes = ram_bytes.max(files.definition(cluster, &source.first()?).ram_bytes);
+    let ram_bytes = ram_bytes.max(files.whole_definition(cluster, &source.first()?).ram_bytes);
     let disk = statvfs(&config.state_dir).map_or(0, |disk| disk.blocks_available() * disk.fragment_size());
     check_room("memory", ram_bytes, free_bytes().unwrap_or(u64::MAX))?;
     check_room("disk space", disk_bytes, disk)?;

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use quorate_guest::config::{create_key_file, read_node_key};
+use quorate_guest::settings::{create_key_file, read_node_key};
 use quorate_node::admin::{self, NodeRole, Status};
 use quorate_protocol::log::signing::PublicKey;
 use quorate_protocol::replica::Readiness;

@@ -3,9 +3,9 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_guest::config::{Cluster, ConfigError, PC_CPU, PC_HARDWARE};
 use quorate_guest::files::images::GuestFiles;
 use quorate_guest::files::solo::{STEP_NS, Solo, SoloError};
+use quorate_guest::settings::{Cluster, ConfigError, PC_CPU, PC_HARDWARE};
 use quorate_protocol::log::AgreedTime;
 use quorate_protocol::replica::Activity;
 use serde::Deserialize;

@@ -5,7 +5,7 @@
 
 pub mod backup;
 pub mod checkpoint;
-pub mod config;
+mod compat;
 pub mod convert;
 pub mod copy;
 pub mod explain;
@@ -14,6 +14,10 @@ pub mod import;
 pub mod moving;
 pub mod recovery;
 pub mod replay;
+#[doc(hidden)]
+pub mod settings;
 #[cfg_attr(not(test), deny(clippy::disallowed_types, clippy::disallowed_methods))]
 pub mod state;
 pub mod strict;
+
+pub use compat::config;

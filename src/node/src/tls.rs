@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_guest::config::{ConfigError, check_secret};
+use quorate_guest::settings::{ConfigError, check_secret};
 use quorate_host::tls::{FileError, INSTRUCTIONS, identity, processor_fits};
 use rustls::{ServerConfig, SupportedProtocolVersion};
 

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use quorate_guest::config::ConfigError;
+use quorate_guest::settings::ConfigError;
 use quorate_history::{Event, Recorder, Service};
 use quorate_host::recorder::record;
 use quorate_protocol::log::LogError;

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_guest::config::{Config, ConfigError, Store, Witness};
 use quorate_guest::copy::nodes;
+use quorate_guest::settings::{Config, ConfigError, Store, Witness};
 use quorate_host::recorder::Directory;
 use quorate_membership::Host;
 use quorate_protocol::log::LogError;
@@ -42,7 +42,7 @@ impl Site {
                 node: None,
             });
         }
-        let config = Config::load(&file)?;
+        let config = Config::in_force(&file)?;
         Ok(Site {
             file,
             machine: config.cluster.machine.clone(),

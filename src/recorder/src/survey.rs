@@ -1,6 +1,6 @@
 //! Gets the verdict on the hosts from this host's node, or else from the members, and names its conditions.
 
-use quorate_guest::config::Store;
+use quorate_guest::settings::Store;
 use quorate_history::{Event, Sight, Text, View};
 use quorate_membership::health::{Ailment, Fitness, HostHealth};
 use quorate_membership::tolerance::{Standing, Tolerance, tolerance};

@@ -243,11 +243,14 @@ mod test {
     use super::*;
     use crate::Transport::{Mmio, Pci};
     use crate::board::Board;
-    use crate::{AgreedTime, BoardOptions, Boot, Definition};
+    use crate::whole::Definition;
+    use crate::{AgreedTime, BoardOptions, Boot};
     use std::process::Command;
 
     fn board(virtio: crate::Transport) -> Vec<DtDevice> {
         let definition = Definition {
+            version_3: None,
+            cd: None,
             board: "virt-arm64".into(),
             boot: Boot::Firmware(vec![]),
             ram_bytes: 0,

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_guest::backup::{Backups, Mended};
-use quorate_guest::config::Config;
 use quorate_guest::copy::Directory;
+use quorate_guest::settings::Config;
 use quorate_store::checked::{self, CheckedFile};
 
 use crate::node_files::{as_node, lock};

@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_guest::backup::{Backups, Item, Manifest, RenewError};
-use quorate_guest::config::{Config, Store};
 use quorate_guest::explain::rfc3339;
+use quorate_guest::settings::{Config, Store};
 use quorate_node::node::{log_id, snapshot_times_file};
 use quorate_protocol::log::signing::NodeKey;
 use quorate_protocol::log::{Index, LogError};
@@ -105,7 +105,7 @@ pub(crate) fn restore(arguments: &RestoreArgs) -> Result<(), Failure> {
         Some(begun) => begun,
         None => install(arguments, &backups, (&name, &manifest))?,
     };
-    let config = Config::load(&directory.join("node.toml"))?;
+    let config = Config::at_start(&directory.join("node.toml"))?;
     arguments.elsewhere.check_begun(&config.cluster)?;
     let _lock = lock(&unfinished)?;
     let (url, time_limit) = (config.cluster.store.url(), arguments.time_limit);

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use nix::unistd::geteuid;
-use quorate_guest::config::{Config, SharedSettings, hash_in};
+use quorate_guest::settings::{Config, SharedSettings, hash_in};
 use quorate_node::node::snapshot_times_file;
 use quorate_store::etcd::url::Member;
 use toml::{Table, Value};
@@ -38,9 +38,9 @@ pub(super) fn gather(file: &Path, config: &Config) -> Result<(Named<Vec<u8>>, Na
             .map(|times| (SNAPSHOT_TIMES.to_owned(), times)),
     );
     let mut secrets = vec![(None, "key_file", "cluster.key", &config.cluster.key_file)];
-    if let Some(web) = config.cluster.web.as_ref().filter(|web| web.names_certificate()) {
-        secrets.push((Some("web"), "certificate", "web.crt", &web.certificate));
-        secrets.push((Some("web"), "key_file", "web.key", &web.key_file));
+    if let Some(named) = config.cluster.web.as_ref().and_then(|web| web.certificate.as_ref()) {
+        secrets.push((Some("web"), "certificate", "web.crt", &named.chain));
+        secrets.push((Some("web"), "key_file", "web.key", &named.key_file));
     }
     for (table, key, name, path) in secrets {
         let is_own = table.is_none_or(|table| own.get(table).is_some_and(|it| it.get(key).is_some()));
@@ -58,6 +58,7 @@ pub(super) fn gather(file: &Path, config: &Config) -> Result<(Named<Vec<u8>>, Na
     // A restored machine gets another store, so this one's password stays out.
     cluster.remove("store");
     cluster.remove("witnesses");
+    cluster.remove("approval");
     let witnesses = SharedSettings::default().with_witnesses(config.cluster.witnesses().iter().map(Member::host));
     texts.push((WITNESSES.to_owned(), witnesses.to_string().into_bytes()));
     let guest = inner(&mut cluster, "guest")?;

@@ -1,27 +1,53 @@
 //! Edits of this host's settings that nobody has applied.
 
-use quorate_guest::config::Config;
-use quorate_guest::files::images::follow_networks;
+use std::path::Path;
+
+use quorate_guest::settings::{Config, Edit, EditState, Files};
 use quorate_store::{Finding, Verdict};
 
 use crate::admin::device_config;
-use crate::in_force::running;
 
 /// Names the keys in which the files differ from what the node runs with.
-pub(super) fn unapplied(config: &Config) -> Option<Finding> {
-    let differences = running(config)?.differences(&config.shared);
-    let keys = Vec::from_iter(differences.into_iter().map(|it| it.key)).join(", ");
-    let remedy = "`quorate config apply --dry-run` shows the values; apply them, or undo the edit of cluster.toml; \
-        if you have undone one, restart the node";
-    let found = format!("the node runs with other values of {keys}");
-    (!keys.is_empty()).then(|| Finding::new("settings", found, Verdict::Look, remedy))
+pub(super) fn unapplied(edits: &[Edit]) -> impl Iterator<Item = Finding> {
+    let kinds = [
+        (
+            EditState::Pending,
+            "the node runs with other values of",
+            "`quorate config apply --dry-run` shows the values; apply them, or undo the edit of cluster.toml; \
+             if you have undone one, restart the node",
+        ),
+        (
+            EditState::Overruled,
+            "a change through the log has overruled this host's edit of",
+            "write the value of `quorate config show` into cluster.toml, or set yours with `quorate config edit`",
+        ),
+        (
+            EditState::LacksNodes,
+            "cluster.toml lacks changes of the nodes, so the node ignores the edit of",
+            "copy all [[node]] from `quorate config show`, and edit those",
+        ),
+    ];
+    kinds.into_iter().filter_map(|(state, found, remedy)| {
+        let keys = Vec::from_iter(edits.iter().filter(|it| it.state == state).map(|it| it.key.as_str())).join(", ");
+        (!keys.is_empty()).then(|| Finding::new("settings", format!("{found} {keys}"), Verdict::Look, remedy))
+    })
+}
+
+/// Whether root's services follow the settings that the node has kept.
+pub(super) fn unapproved(file: &Path, next: &Config) -> Option<Finding> {
+    let error = Files::read(file)
+        .ok()?
+        .check_believed(&next.shared)
+        .err()
+        .filter(|it| !it.is_permission())?;
+    Some(Finding::new("settings", error.to_string(), Verdict::Wrong, error.fix()))
 }
 
 /// `config` with the addresses that the guest has, as far as the node tells: clients use these, whatever the files say.
 pub(super) fn with_agreed_networks(config: &Config) -> Config {
     let mut agreed = config.clone();
     if let Ok(Some(present)) = device_config(&config.admin.socket) {
-        follow_networks(&mut agreed.cluster, &present);
+        agreed.cluster.follow_networks(&present);
     }
     agreed
 }

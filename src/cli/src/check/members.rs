@@ -1,6 +1,6 @@
 //! What only the built-in store can say about this host and the others.
 
-use quorate_guest::config::{Config, Store};
+use quorate_guest::settings::{Config, Store};
 use quorate_node::admin::WholeStatus;
 use quorate_store::etcd::{self, standing, status};
 use quorate_store::{Finding, Verdict, member};
@@ -65,6 +65,6 @@ pub(super) fn set_aside(config: &Config) -> Option<Finding> {
 pub(super) fn second_copy(config: &Config) -> Option<Finding> {
     let found = "it keeps a second copy of the guest's data, so this host needs twice the space and writes several times as much";
     let remedy = "when all nodes and members run this version, set sql_blocks = false in [checkpoint] with `quorate config edit`; see docs/how-to/store.md";
-    let is_unchosen = matches!(config.cluster.store, Store::Etcd(_)) && config.store_has_blocks().is_none();
+    let is_unchosen = matches!(config.cluster.store, Store::Etcd(_)) && config.cluster.checkpoint.sql_blocks.is_none();
     is_unchosen.then(|| Finding::new("archive", found, Verdict::Look, remedy))
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use netbridge::LinkWatch;
 use nix::unistd::{Uid, User};
-use quorate_guest::config::{Config, Mode, routed_prefix};
+use quorate_guest::settings::{Config, Mode, routed_prefix};
 use quorate_node::admin::Status;
 use quorate_node::lan;
 use quorate_store::{Finding, Verdict};

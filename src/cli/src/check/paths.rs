@@ -1,7 +1,7 @@
 //! What the probes have found of the path from clients to this node, and whether the host's firewall is in that path.
 
 use netbridge::LinkWatch;
-use quorate_guest::config::{Config, Tap};
+use quorate_guest::settings::{Config, Tap};
 use quorate_node::admin::probes::PathStatus;
 use quorate_node::lan::{bridge_of, floating};
 use quorate_protocol::reach::Hop;

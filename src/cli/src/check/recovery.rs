@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_guest::config::Config;
 use quorate_guest::copy::{Directory, Reached, holders};
 use quorate_guest::recovery::{self, Found};
+use quorate_guest::settings::Config;
 use quorate_node::admin::Status;
 use quorate_store::{AnyLog, Finding, Verdict};
 
@@ -24,7 +24,11 @@ pub(super) fn checkpoint(status: &Status) -> Option<Finding> {
 pub(super) fn no_checkpoints(config: &Config) -> Option<Finding> {
     let found = "no new ones are taken, so the log and the replay at a start keep growing";
     let remedy = "remove `every_s = 0` from [checkpoint]";
-    (config.checkpoint_key("every_s") == Some(&0.into()))
+    config
+        .cluster
+        .checkpoint
+        .every()
+        .is_none()
         .then(|| Finding::new("checkpoint", found, Verdict::Look, remedy))
 }
 

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use netbridge::LinkWatch;
 use netbridge::lan::Lan;
-use quorate_guest::config::{Config, Tap};
+use quorate_guest::settings::{Config, Tap};
 use quorate_node::admin::Status;
 use quorate_node::lan::{Floating, bridge_of};
 use quorate_store::{Finding, Verdict};

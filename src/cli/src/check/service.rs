@@ -3,8 +3,8 @@
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
-use quorate_guest::config::Config;
 use quorate_guest::copy::Directory;
+use quorate_guest::settings::Config;
 use quorate_node::admin::waits::waits_for;
 use quorate_store::{Finding, Verdict};
 

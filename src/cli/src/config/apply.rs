@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use clap::Args;
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_host::build;
 use quorate_node::admin::Client;
 
@@ -31,7 +31,7 @@ pub(crate) struct ApplyArgs {
 
 /// `file`: the node's settings.
 pub(crate) fn apply(arguments: &ApplyArgs, file: PathBuf) -> Result<(), Failure> {
-    let settings = Client::connect(&Config::load(&file)?.admin.socket)?.settings();
+    let settings = Client::connect(&Config::in_force(&file)?.admin.socket)?.settings();
     let former = build::former_program();
     let is_other = former.canonicalize().ok() != std::env::current_exe().ok();
     if is_other && settings.is_err_and(|error| error.is_unknown_request()) {

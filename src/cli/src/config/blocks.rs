@@ -1,19 +1,17 @@
 //! What a change of the settings has to mind that says where the blocks of checkpoints are.
 
-use quorate_guest::config::{Config, Difference, SharedSettings, Store};
+use quorate_guest::settings::{Checkpoints, Config, Difference, Store};
 use quorate_store::etcd::status;
 
 use crate::waiting::runtime;
 use crate::{Exit, Failure};
 
 /// Refuses to leave the blocks on the nodes while a member may not know that. Returns a note if a key is set that has no effect.
-pub(super) fn check(config: &Config, wanted: &SharedSettings, changes: &[Difference]) -> Result<&'static str, Failure> {
+pub(super) fn check(config: &Config, wanted: &Checkpoints, changes: &[Difference]) -> Result<&'static str, Failure> {
     let sets = |key: &str| changes.iter().any(|it| it.key == key && it.after.is_some());
     let cluster = &config.cluster;
-    let mut planned = config.clone();
-    planned.shared = wanted.clone();
     match cluster.store {
-        Store::Etcd(_) if planned.keeps_blocks_on_nodes() && !config.keeps_blocks_on_nodes() => {
+        Store::Etcd(_) if wanted.sql_blocks == Some(false) && !cluster.keeps_blocks_on_nodes() => {
             let [outdated, silent] = runtime()?.block_on(status::outdated(&cluster.store.url(), &cluster.machine))?;
             let (what, fix) = match (outdated.join(", "), silent.join(", ")) {
                 (outdated, _) if !outdated.is_empty() => (
@@ -38,14 +36,11 @@ pub(super) fn check(config: &Config, wanted: &SharedSettings, changes: &[Differe
         Store::Postgresql(_) if sets("checkpoint.sql_blocks") => {
             Ok("a database ignores sql_blocks: its key is database_blocks\n")
         }
-        _ if sets("checkpoint.every_s") && planned.checkpoint_key("every_s") == Some(&0.into()) => {
+        _ if sets("checkpoint.every_s") && wanted.every().is_none() => {
             Ok("with every_s = 0 there are no checkpoints, and the log grows; without the key, they come by need\n")
         }
         _ if (sets("checkpoint.budget_gb_per_day") || sets("checkpoint.every_s"))
-            && planned
-                .checkpoint_key("every_s")
-                .and(planned.checkpoint_key("budget_gb_per_day"))
-                .is_some() =>
+            && wanted.every_s.and(wanted.budget_gb_per_day).is_some() =>
         {
             Ok("budget_gb_per_day has no effect until you remove every_s\n")
         }

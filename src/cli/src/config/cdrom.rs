@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use quorate_guest::config::{Guest, path_text};
 use quorate_guest::files::images::is_file_only_for_usb;
+use quorate_guest::settings::{Guest, path_text};
 use toml::{Table, Value};
 
 use super::change::{Change, ChangeArgs};
@@ -34,7 +34,7 @@ pub(crate) fn cdrom(
     node_file: impl FnOnce() -> Result<PathBuf, Failure>,
 ) -> Result<(), Failure> {
     let mut change = Change::begin(&arguments.change, node_file)?;
-    let (mut wanted, present) = (change.present.clone(), change.present.check()?.guest);
+    let (mut wanted, present) = (change.present.clone(), change.present.cluster()?.guest);
     // The boot order cannot change under a running guest, and an empty drive in it does no harm.
     let keeps_order = arguments.eject && present.version_3().is_some() && change.status()?.activity != "stopped";
     let image = arguments

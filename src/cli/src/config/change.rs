@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use quorate_guest::config::{Cluster, Config, Difference, Revised, SharedSettings};
+use quorate_guest::settings::{Cluster, Config, Difference, Files, Revised, SharedSettings};
 use quorate_node::admin::{self, AdminError, Client, Process, ProposalStatus, SettingsStatus, Status, TriedStatus};
 use quorate_protocol::log::{Act, EncodedDeviceConfig, Finding, Index, Proposal, Step};
 use serde::Serialize;
@@ -112,7 +112,7 @@ impl<'a> Change<'a> {
         let mut host = None;
         let socket = arguments.socket.path(|| {
             let file = file()?;
-            let config = Config::load(&file)?;
+            let config = Config::at_start(&file)?;
             Ok(host.insert(Host { file, config }).config.clone())
         })?;
         let SettingsStatus { text, revision, .. } = settings(&socket)?;
@@ -189,12 +189,18 @@ impl<'a> Change<'a> {
         if self.scope == Scope::Everything && Client::connect(&self.socket)?.knows_ports()? {
             changed.changes.extend(planned.open_ports()?);
         }
+        let files = self.host.as_ref().map(|host| Files::read(&host.file)).transpose()?;
+        planned.settings = planned.settings.approved(&self.present, files.as_ref())?;
         let proposal = self.proposal(&planned.settings, &planned.cluster, planned.device_config.clone())?;
         self.say(&(show(&changed.changes) + &planned.notes))?;
         if let Some(host) = &self.host {
             let [wanted, before] = [&planned.settings, &self.present].map(Claims::of_shared);
             neighbours::check(&host.config.cluster.machine, &wanted?, &before?)?;
-            self.say(super::blocks::check(&host.config, &planned.settings, &changed.changes)?)?;
+            self.say(super::blocks::check(
+                &host.config,
+                &planned.cluster.checkpoint,
+                &changed.changes,
+            )?)?;
         }
         if self.arguments.dry_run {
             return Ok(changed);
@@ -223,7 +229,7 @@ impl<'a> Change<'a> {
         cluster: &Cluster,
         device_config: Option<EncodedDeviceConfig>,
     ) -> Result<Proposal, Failure> {
-        let before = self.present.check()?;
+        let before = self.present.cluster()?;
         let mut pairs = before.nodes.iter().zip(&cluster.nodes);
         if cluster.nodes.len() < before.nodes.len()
             || pairs
@@ -309,7 +315,7 @@ impl<'a> Change<'a> {
 
     /// Whether this host's settings say that its node is removed; `None`: the node is reached through `--socket`.
     fn is_own_removed(&self) -> Option<bool> {
-        let config = Config::load(&self.host.as_ref()?.file);
+        let config = Config::at_start(&self.host.as_ref()?.file);
         Some(config.is_ok_and(|config| config.cluster.node(config.me).removed))
     }
 
@@ -465,7 +471,7 @@ impl<'a> Change<'a> {
         let mut ordered_at = Instant::now();
         let is_adopted = || match admin::client::status(&self.socket) {
             Err(AdminError::NotRunning(_)) if ends && self.is_own_removed() != Some(false) => {
-                let kept = self.host.as_ref().and_then(|host| Config::load(&host.file).ok());
+                let kept = self.host.as_ref().and_then(|host| Config::at_start(&host.file).ok());
                 Some(Ok(kept
                     .map_or(since, |config| config.cluster.revised_at().max(since))
                     .0))

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use quorate_guest::config::{Cluster, ClusterNode, Store};
+use quorate_guest::settings::{Cluster, ClusterNode, Store};
 use quorate_membership::Host;
 use quorate_membership::change::{Facts, Node, Refusal};
 use quorate_node::admin::Client;
@@ -47,7 +47,7 @@ pub(super) fn witnesses(change: &Change<'_>) -> Vec<Host> {
 
 /// `status`: of the node that the command talks to, if that still runs.
 pub(super) fn gather(change: &Change<'_>, status: Option<&Status>) -> Result<Facts, Failure> {
-    let (cluster, members) = (change.present.check()?, members(change)?);
+    let (cluster, members) = (change.present.cluster()?, members(change)?);
     let node = |node: &ClusterNode| {
         let mut all = status.iter().flat_map(|status| &status.nodes);
         let (seen, address) = (all.find(|it| it.node == node.name), node.member().address.to_string());
@@ -66,7 +66,7 @@ pub(super) fn gather(change: &Change<'_>, status: Option<&Status>) -> Result<Fac
     Ok(Facts {
         nodes: cluster.nodes.iter().map(node).collect(),
         witnesses: unplaced.chain(witnesses(change)).collect(),
-        shares_witnesses: change.present.witnesses().is_some(),
+        shares_witnesses: cluster.listed_witnesses.is_some(),
         hosts: standings(&members, &[]),
         own: change.host.as_ref().map(|host| host.config.node.clone()),
         filed: change.host.as_ref().and_then(|host| minority::filed(&host.file)),

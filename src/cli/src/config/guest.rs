@@ -5,12 +5,12 @@ use std::fs::File;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use quorate_guest::config::{
-    Cluster, Config, Difference, Hardware, Revised, SharedSettings, all_external, by_hash, hash_in,
-};
 use quorate_guest::files::fetched;
 use quorate_guest::files::images::{GuestFiles, networks};
 use quorate_guest::files::stored::GuestFile;
+use quorate_guest::settings::{
+    Cluster, Config, Difference, Hardware, Revised, SharedSettings, all_external, by_hash, hash_in,
+};
 use quorate_guest::state::{DeviceConfig, DeviceConfigError, NetworkConfig};
 use quorate_node::admin::{Client, Status};
 use quorate_node::lan::{Floating, floating};
@@ -37,6 +37,7 @@ const WITH_PORTS: &str =
 pub(crate) struct Host {
     /// Its node.toml.
     pub file: PathBuf,
+    /// With the pending edits, which a change may apply.
     pub config: Config,
 }
 
@@ -71,7 +72,7 @@ pub(super) fn plan(
         true => std::path::absolute(directory.join(path)).unwrap_or_default(),
         false => path.to_owned(),
     });
-    let (before, cluster) = (change.present.check()?, wanted.check()?);
+    let (before, cluster) = (change.present.cluster()?, wanted.cluster()?);
     let mut planned = Planned {
         device_config: Client::connect(socket)?.device_config()?,
         is_rebuild: false,
@@ -83,7 +84,7 @@ pub(super) fn plan(
         settings: wanted,
         cluster,
     };
-    let has_same_keys = (&before.guest, &before.networks) == (&planned.cluster.guest, &planned.cluster.networks);
+    let has_same_keys = before.has_guest_of(&planned.cluster);
     let present = planned.device_config.as_ref().map(DeviceConfig::decode).transpose()?;
     let edits = (change.host.as_ref().zip(present.as_ref()))
         .and_then(|(host, present)| host.unapplied_devices(&change.present, present));
@@ -130,7 +131,7 @@ fn plan_devices(
             "a fork of it can change: see docs/how-to/time-travel.md",
         ));
     };
-    let config = Config::load_with(&host.file, &planned.settings)?;
+    let config = Config::with(&host.file, &planned.settings)?;
     let files = judge_on_host(&config, Past::Known(&present))?;
     check_new_addresses(&config, &present)?;
     let next = files.device_config(&config.cluster, Some(&present));
@@ -204,7 +205,7 @@ fn check_new_addresses(config: &Config, present: &DeviceConfig) -> Result<(), Fa
 }
 
 fn check_board(before: &Cluster, after: &Cluster) -> Result<(), Failure> {
-    if (before.guest.board_name(), before.guest.mode) == (after.guest.board_name(), after.guest.mode) {
+    if (&before.guest.board, before.guest.mode) == (&after.guest.board, after.guest.mode) {
         return Ok(());
     }
     let fix = "restore them; for another board, export the disks with `quorate guest export`, and create a new machine";
@@ -280,7 +281,7 @@ impl Planned {
             .get_mut("guest")
             .and_then(Value::as_table_mut)
             .and_then(|guest| guest.remove("saved"));
-        let cluster = Config::load_with(&host.file, &self.settings)?.cluster;
+        let cluster = Config::with(&host.file, &self.settings)?.cluster;
         if saved.is_some() {
             files = GuestFiles::open(&cluster)?;
         }
@@ -347,7 +348,7 @@ fn refusal(
         };
         let keys = keys.filter(|key| key.starts_with("guest.") || is_device(key));
         let emulated = |cluster: &Cluster| cluster.guest.pc.map_or([0; 3], |pc| [pc.ahci, pc.cdroms, pc.e1000]);
-        let (before, after) = (emulated(&change.present.check()?), emulated(&planned.cluster));
+        let (before, after) = (emulated(&change.present.cluster()?), emulated(&planned.cluster));
         let is_cause = |key: &String| before != after || is_device(key) != (*why == DeviceConfigError::Fixed);
         let keys: Vec<String> = keys.filter(|key| key != "guest.saved" && is_cause(key)).collect();
         let mut what = format!("{} can change in this way only while the guest is off", keys.join(", "));
@@ -361,7 +362,7 @@ fn refusal(
             "run `quorate guest stop`, and then this command again",
         );
     }
-    if let Some(refusal) = lacks_checkpoints(&change.present.check()?, &planned.cluster) {
+    if let Some(refusal) = lacks_checkpoints(&change.present.cluster()?, &planned.cluster) {
         return Ok(Some(refusal));
     }
     if let (Some(disk), false) = (lost.first(), change.discards) {
@@ -393,7 +394,7 @@ impl Host {
         if self.config.logged_settings().have_guest_of(running) {
             return None; // without hashing the images
         }
-        let config = Config::load_with(&self.file, running).ok()?;
+        let config = Config::with(&self.file, running).ok()?;
         let own = GuestFiles::of_host(&config)
             .ok()?
             .device_config(&config.cluster, Some(present));

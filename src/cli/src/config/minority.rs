@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use quorate_guest::config::{Config, Difference, SharedSettings, Store};
+use quorate_guest::settings::{Config, Difference, Files, SharedSettings, Store};
 use quorate_protocol::log::signing::PublicKey;
 use quorate_store::etcd::membership::Membership;
 use quorate_store::etcd::url::{Member, Url};
@@ -14,7 +14,7 @@ use quorate_store::{self as store, AnyLog, Missing};
 use toml::Table;
 
 use super::guest::Host;
-use super::nodes::{with, with_key, with_witness};
+use super::nodes::{with, with_key};
 use crate::install::{at, cluster_table, replace_file};
 use crate::waiting::runtime;
 use crate::{Exit, Failure};
@@ -63,10 +63,7 @@ fn replace_witness(
     if host.config.cluster.witnesses().contains(&Member::beside(name, peer)) {
         return Ok(Default::default());
     }
-    let (whole, mut moved) = (
-        readdressed(&host.file, &host.config, &[(name.to_owned(), peer)])?,
-        own.clone(),
-    );
+    let (whole, mut moved) = (readdressed(&host.file, &[(name.to_owned(), peer)])?, own.clone());
     moved.extend(whole.into_iter().filter(|it| ["store", "witnesses"].contains(&&*it.0)));
     let changes = SharedSettings(own).differences(&SharedSettings(moved.clone()));
     if is_dry {
@@ -87,20 +84,24 @@ pub(super) fn with_addresses(
     store: &Store,
     moves: &[(String, SocketAddr)],
 ) -> Result<SharedSettings, Failure> {
-    let cluster = settings.check()?;
+    let cluster = settings.cluster()?;
+    let mut witnesses = cluster.listed_witnesses.clone();
     for (name, peer) in moves {
-        match (cluster.node_id(name), settings.witnesses()) {
+        match (cluster.node_id(name), &mut witnesses) {
             (Some(id), _) if cluster.node(id).peer != *peer => {
                 settings = with(settings, id, "peer", peer.to_string().into());
                 if matches!(store, Store::Etcd(url) if url.position(name).is_some()) {
                     settings = with(settings, id, "store_member", true.into());
                 }
             }
-            (None, Some(witnesses)) => settings = with_witness(settings, &Vec::from_iter(witnesses), name, Some(*peer)),
+            (None, Some(witnesses)) => {
+                witnesses.insert(name.clone(), *peer);
+                settings = settings.with_witnesses(witnesses.clone());
+            }
             _ => {}
         }
     }
-    Ok(settings.check().map(|_| settings)?)
+    Ok(settings.cluster().map(|_| settings)?)
 }
 
 /// The `store` of a file gets these `members`, of which some have new addresses.
@@ -130,7 +131,9 @@ pub(super) fn set_members(file: &mut Table, members: &[Member], moves: &[(String
 }
 
 /// The cluster.toml of the node's `file`, with new addresses.
-pub(super) fn readdressed(file: &Path, config: &Config, moves: &[(String, SocketAddr)]) -> Result<Table, Failure> {
+pub(super) fn readdressed(file: &Path, moves: &[(String, SocketAddr)]) -> Result<Table, Failure> {
+    let config = Config::at_start(file)?; // the file keeps its edits
+    Files::read(file)?.check_copy(&config.shared)?;
     let settings = with_addresses(config.shared.clone(), &config.cluster.store, moves)?;
     let mut whole = settings.on_host(&own_table(file)?.1);
     if let Store::Etcd(url) = &config.cluster.store {
@@ -170,6 +173,7 @@ pub(super) fn filed(file: &Path) -> Option<String> {
 /// Puts `settings` for a new host of node `name` into the cluster.toml of the node's `file`. Returns what is left to do.
 pub(super) fn write(file: &Path, config: &Config, settings: &SharedSettings, name: &str) -> Result<String, Failure> {
     let (path, own) = own_table(file)?;
+    Files::read(file)?.check_copy(settings)?;
     let old = save(&path, &settings.on_host(&own))?;
     replace_file(&file.with_file_name("invited"), name, &path)?;
     let (machine, path, old) = (&config.cluster.machine, path.display(), old.display());

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use clap::{Args, Subcommand};
-use quorate_guest::config::{Config, LOCAL_KEYS, SharedSettings};
+use quorate_guest::settings::{Config, LOCAL_KEYS, SharedSettings};
 use quorate_node::admin::{NodeState, Status};
 
 use crate::admin::SocketArgs;
@@ -75,8 +75,8 @@ fn most_follow(status: &Status) -> bool {
 pub(super) fn config(command: &ConfigCommand, node_file: impl Fn() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
     let (arguments, file) = match command {
         ConfigCommand::Show { socket, json } => {
-            let status = change::settings(&socket.path(|| Ok(Config::load(&node_file()?)?))?)?;
-            let settings = status.text.parse::<SharedSettings>()?.with_revised(None);
+            let status = change::settings(&socket.path(|| Ok(Config::in_force(&node_file()?)?))?)?;
+            let settings = status.text.parse::<SharedSettings>()?.for_people();
             return match json {
                 true => print_json(&serde_json::json!({ "entry": status.revision, "settings": settings.0 })),
                 false => print(settings.to_string().as_bytes()),
@@ -135,7 +135,7 @@ fn edit(change: &mut Change<'_>) -> Result<(), Failure> {
     let shown = change.host.as_ref().map_or(&change.present, |host| &host.config.shared);
     let file = tempfile::Builder::new().prefix("quorate-").suffix(".toml").tempfile();
     let file = file.map_err(at(&std::env::temp_dir()))?.into_temp_path();
-    fs::write(&file, format!("{HEADING}{}", shown.clone().with_revised(None))).map_err(at(&file))?;
+    fs::write(&file, format!("{HEADING}{}", shown.for_people())).map_err(at(&file))?;
     let named = ["VISUAL", "EDITOR"]
         .into_iter()
         .find_map(|name| std::env::var(name).ok().filter(|it| !it.is_empty()));

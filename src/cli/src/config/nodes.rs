@@ -4,7 +4,9 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use quorate_guest::config::{Cluster, ClusterNode, Config, SharedSettings, Store, read_node_key, spelling};
+use quorate_guest::settings::{
+    Cluster, ClusterNode, Config, Files, ROOT_KEY, SharedSettings, Store, read_node_key, spelling,
+};
 use quorate_membership::Host;
 use quorate_membership::change::{Action, Command, Facts, Refusal, Wish};
 use quorate_node::admin;
@@ -16,7 +18,6 @@ use toml::{Table, Value};
 
 use super::change::{Change, ChangeArgs, Changed};
 use super::{facts, minority};
-use crate::in_force::without_edits;
 use crate::init::{self, built_in};
 use crate::install::{self, Invitation, Secret, at};
 use crate::operator::OperatorArgs;
@@ -109,7 +110,7 @@ fn carry_out(change: &mut Change<'_>, mut command: Command, key: Option<PublicKe
     let (mut facts, mut is_removed) = (facts::gather(change, Some(&change.status()?))?, false);
     let mut next = command.next(&facts);
     loop {
-        let (cluster, settings) = (change.present.check()?, change.present.clone());
+        let (cluster, settings) = (change.present.cluster()?, change.present.clone());
         let tell = |failure: Failure| match is_removed {
             true => failure.after(&format!("the former node {name} is removed")),
             false => failure,
@@ -233,7 +234,7 @@ pub(crate) fn add(
     file: impl FnOnce() -> Result<PathBuf, Failure>,
 ) -> Result<(), Failure> {
     let mut change = Change::begin(&arguments.change, file)?;
-    let cluster = change.present.check()?;
+    let cluster = change.present.cluster()?;
     let replaces = matches!(wish(cluster.nodes[0].peer), Wish::Replace(_));
     let (name, peer) = name_and_address(&arguments.node, replaces, &cluster, &facts::witnesses(&change))?;
     if change.host.is_none() && arguments.node_key.is_none() && cluster.has_node_keys() {
@@ -243,7 +244,7 @@ pub(crate) fn add(
     }
     let invites = !arguments.change.dry_run && arguments.node_key.is_none();
     if let Some(host) = change.host.as_ref().filter(|_| invites) {
-        invitation(&host.file, &host.config, &name)?; // before anything has changed
+        invitation(&host.file, &name)?; // before anything has changed
     }
     let (secret, key) = match arguments.node_key {
         None if cluster.has_node_keys() => init::node_key().map(|(secret, key)| (Some(secret), Some(key)))?,
@@ -251,8 +252,8 @@ pub(crate) fn add(
     };
     let Outcome { changed, left } = carry_out(&mut change, Command::new(&name, wish(peer)), key)?;
     let invite = |file: &Path| {
-        let config = Config::load(file)?;
-        let mut invitation = invitation(file, &config, &name)?;
+        let config = Config::in_force(file)?;
+        let mut invitation = invitation(file, &name)?;
         invitation.secrets.extend(secret);
         Ok::<_, Failure>(match &config.cluster.store {
             Store::Etcd(url) if config.cluster.node_id(&name).is_none() => built_in::of_witness(&invitation, url),
@@ -322,14 +323,14 @@ fn with_node(
     );
     node.extend(has_member.then(|| ("store_member".to_owned(), true.into())));
     nodes(&mut settings).push(node.into());
-    match settings.witnesses() {
-        Some(witnesses) => with_witness(settings, &Vec::from_iter(witnesses), name, None),
-        None => settings,
+    if let Some(Value::Table(witnesses)) = settings.0.get_mut("witnesses") {
+        witnesses.remove(name);
     }
+    settings
 }
 
 /// The invitation of `node`, without its key. `file`: this node's settings.
-fn invitation(file: &Path, config: &Config, node: &str) -> Result<Invitation, Failure> {
+fn invitation(file: &Path, node: &str) -> Result<Invitation, Failure> {
     let failed = |path: &Path| {
         let path = path.display().to_string();
         move |error: std::io::Error| {
@@ -341,14 +342,15 @@ fn invitation(file: &Path, config: &Config, node: &str) -> Result<Invitation, Fa
         return Err(Failure::new(Exit::Config, unfinished.found, unfinished.remedy));
     }
     let (cluster, secrets) = (file.with_file_name("cluster.toml"), file.with_file_name("secrets"));
-    let config = without_edits(file, config);
+    let (config, files) = (crate::in_force::settings(file)?.in_force, Files::read(file)?);
+    files.check_believed(&config.shared)?;
     let mut invitation = Invitation {
         machine: config.cluster.machine.clone(),
         node: node.to_owned(),
         from: config.node.clone(),
         cluster: match config.shared == config.own {
             true => quorate_host::text::read(&cluster).map_err(failed(&cluster))?,
-            false => config.shared.on_host(&install::cluster_table(file)?.1).to_string(),
+            false => config.shared.on_host(&files.table).to_string(),
         },
         secrets: Vec::new(),
     };
@@ -362,13 +364,18 @@ fn invitation(file: &Path, config: &Config, node: &str) -> Result<Invitation, Fa
                 .push((name, std::fs::read(&path).map_err(failed(&path))?));
         }
     }
+    let root_key = file.with_file_name(ROOT_KEY);
+    if root_key.exists() {
+        let bytes = std::fs::read(&root_key).map_err(failed(&root_key))?;
+        invitation.secrets.push((ROOT_KEY.to_owned(), bytes));
+    }
     Ok(invitation)
 }
 
 /// `quorate invite`. `file`: this node's settings.
 pub(crate) fn invite(arguments: &InviteArgs, file: &Path) -> Result<(), Failure> {
-    let (config, name) = (Config::load(file)?, arguments.node.as_str());
-    let (mut invited, id) = (invitation(file, &config, name)?, config.cluster.node_id(name));
+    let (config, name) = (Config::at_start(file)?, arguments.node.as_str());
+    let (mut invited, id) = (invitation(file, name)?, config.cluster.node_id(name));
     if let (Store::Etcd(url), None) = (&config.cluster.store, id)
         && let Some(at) = url.position(name)
     {
@@ -400,7 +407,7 @@ pub(crate) fn invite(arguments: &InviteArgs, file: &Path) -> Result<(), Failure>
         None => {
             let (secret, key) = init::node_key()?;
             text = add_key(arguments, (file, &config), id, key)?;
-            invited = invitation(file, &Config::load(file)?, name)?;
+            invited = invitation(file, name)?;
             Some(secret)
         }
     };
@@ -434,7 +441,7 @@ fn add_key(
         ..ChangeArgs::by(&OperatorArgs::with(arguments.operator_key.clone()))
     };
     let mut change = Change::begin(&quiet, || Ok(file.to_owned()))?;
-    let node = change.present.check()?.nodes.get(usize::from(id.0)).cloned();
+    let node = change.present.cluster()?.nodes.get(usize::from(id.0)).cloned();
     let node = node.ok_or_else(|| {
         Failure::new(
             Exit::Config,

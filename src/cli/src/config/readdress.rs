@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use quorate_guest::config::{Store, read_table, spelling};
+use quorate_guest::settings::{Store, read_table, spelling};
 use quorate_membership::Host;
 use quorate_membership::readdress::{Action, Facts, Refusal, plan};
 use quorate_node::admin;
@@ -150,10 +150,10 @@ fn parse(text: &str, site: &Site, hosts: &[Host]) -> Result<Host, Failure> {
 
 /// This host's file, and its new contents.
 fn written(site: &Site, moves: &[Host]) -> Result<(PathBuf, Table), Failure> {
-    if let Some(config) = &site.node {
+    if site.node.is_some() {
         return Ok((
             minority::own_table(&site.file)?.0,
-            minority::readdressed(&site.file, config, moves)?,
+            minority::readdressed(&site.file, moves)?,
         ));
     }
     let mut table = read_table(&site.file)?;

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use quorate_guest::config::{Config, Disk, spelling};
 use quorate_guest::files::disks;
+use quorate_guest::settings::{Config, Disk, spelling};
 
 use super::change::{Change, ChangeArgs};
 use crate::{Exit, Failure};
@@ -47,7 +47,7 @@ pub(crate) fn resize(
     node_file: impl FnOnce() -> Result<PathBuf, Failure>,
 ) -> Result<(), Failure> {
     let (mut change, number) = (Change::begin(&arguments.change, node_file)?, arguments.disk);
-    let guest = Config::load_with(&change.host_with_files()?.file, &change.present)?
+    let guest = Config::with(&change.host_with_files()?.file, &change.present)?
         .cluster
         .guest;
     let mut wanted = change.present.clone();

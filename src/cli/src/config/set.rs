@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use clap::{ArgGroup, Args};
 use machine::CpuCount;
 use machine::devices::virtio::mem::BLOCK_BYTES;
-use quorate_guest::config::{Config, spelling};
+use quorate_guest::settings::{Config, spelling};
 use quorate_node::admin::{Client, MemoryStatus, Status};
 use quorate_protocol::log::{Act, Size};
 use toml::Value;
@@ -51,7 +51,7 @@ pub(crate) struct SetArgs {
 }
 
 pub(crate) fn set(arguments: &SetArgs, node_file: impl Fn() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
-    let socket = arguments.socket.path(|| Ok(Config::load(&node_file()?)?))?;
+    let socket = arguments.socket.path(|| Ok(Config::in_force(&node_file()?)?))?;
     let status = Client::connect(&socket)?.status()?;
     let plugs_ram = |mib: u32| {
         status

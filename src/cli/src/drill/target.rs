@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use nat::Protocol;
 use netbridge::ping::Ping;
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_node::admin::Status;
 use quorate_node::lan::{external, floating};
 use quorate_protocol::replica::Readiness;

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_guest::config::{Config, Witness};
+use quorate_guest::settings::{Config, Witness};
 use quorate_membership::change::NODE_MEMBERS_MAX;
 use quorate_store::etcd::files::{self, FetchError};
 use quorate_store::etcd::status::survey;

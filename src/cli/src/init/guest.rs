@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
 use diskimage::Slice;
-use quorate_guest::config::{guest_keys, path_text, read_guest, spelling};
 use quorate_guest::import::{Devices, Difference, Source, complete_pc};
+use quorate_guest::settings::{guest_keys, path_text, read_guest, spelling};
 use toml::{Table, Value};
 
 use crate::{Exit, Failure, import};

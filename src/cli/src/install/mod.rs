@@ -3,6 +3,7 @@
 //! ```text
 //!   /etc/quorate/NAME/        cluster.toml, node.toml   root and the service's group may read them
 //!                     secrets/ cluster.key, node.key, certificates  only root; systemd hands them to the service
+//!                     root.key   only root, also in the services
 //!   /var/lib/quorate/NAME/    the node's own
 //!   /var/lib/quorate/NAME.guest/  the files the guest is made from: only root may write them
 //! ```
@@ -16,7 +17,7 @@ mod resolvers;
 mod settings;
 
 pub use invitation::{Invitation, InvitationError, Secret};
-pub use quorate_guest::config::each_path;
+pub use quorate_guest::settings::each_path;
 pub use resolvers::name_servers;
 pub(crate) use settings::moved_guest;
 pub use settings::{MachineSpec, NODE_KEY, NetworkSpec, NewNode, interfaces, node_toml};
@@ -28,10 +29,10 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use nix::unistd::User;
-use quorate_guest::config::{Config, ConfigError, Disk, LoggedSettings, Witness, read_table};
 use quorate_guest::files::{disks, progress, unpacked};
+use quorate_guest::settings::{Config, ConfigError, Disk, Files, LoggedSettings, ROOT_KEY, Witness};
 use quorate_node::node::log_id;
-use toml::{Table, Value};
+use toml::Table;
 
 use crate::{Exit, Failure};
 use files::GuestFile;
@@ -168,7 +169,8 @@ impl Staged {
         fs::create_dir(&secrets).map_err(at(&secrets))?;
         fs::set_permissions(&secrets, PermissionsExt::from_mode(0o700)).map_err(at(&secrets))?;
         for (name, bytes) in &invitation.secrets {
-            write(&secrets.join(name), bytes, 0o600)?;
+            let directory = if name == ROOT_KEY { root } else { &secrets };
+            write(&directory.join(name), bytes, 0o600)?;
         }
         Ok(Staged {
             folder,
@@ -231,12 +233,12 @@ impl Prepared {
         )?;
         let root = staged.folder.path();
         let file = root.join("node.toml");
-        let uplinks = quorate_node::lan::uplinks(&Config::load(&file)?);
+        let uplinks = quorate_node::lan::uplinks(&Config::at_start(&file)?);
         let watching = node_toml(&uplinks);
         fs::write(&file, watching)
             .and_then(|()| File::open(&file)?.sync_all())
             .map_err(at(&file))?;
-        let config = Config::load(&file)?;
+        let config = Config::at_start(&file)?;
         // Both became names of files, and lines of settings.
         if config.node != invitation.node || config.cluster.machine != machine {
             return Err(InvitationError::OTHER_NAMES.into());
@@ -349,16 +351,8 @@ fn remove_leftovers(directory: &Path) {
 
 /// The cluster's settings as they are written, and their file, which is `node_file` or one that it names.
 pub(crate) fn cluster_table(node_file: &Path) -> Result<(PathBuf, Table), InstallError> {
-    match read_table(node_file)?
-        .remove("cluster")
-        .unwrap_or_else(|| "cluster.toml".into())
-    {
-        Value::Table(inside) => Ok((node_file.to_owned(), inside)),
-        name => {
-            let file = node_file.with_file_name(name.as_str().unwrap_or_default());
-            Ok(read_table(&file).map(|table| (file, table))?)
-        }
-    }
+    let files = Files::read(node_file)?;
+    Ok((files.cluster_file().to_owned(), files.table))
 }
 
 /// A new file.

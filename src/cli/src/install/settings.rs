@@ -5,8 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use ipnetwork::{Ipv4Network, Ipv6Network};
-use quorate_guest::config::each_path;
 use quorate_guest::files::unpacked::{is_compressed, plain_name};
+use quorate_guest::settings::each_path;
 use quorate_protocol::log::Operator;
 use quorate_protocol::log::signing::PublicKey;
 use toml::{Table, Value};

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
-use quorate_guest::config::{Config, Moves, Store, Witness};
+use quorate_guest::settings::{Config, Moves, Settings, Store, Witness};
 use quorate_protocol::log::moving::MoveNotice;
 use quorate_store::etcd::status;
 use quorate_store::etcd::url::Url;
@@ -51,8 +51,12 @@ pub(crate) fn on_witness(witness: &Witness) -> Failure {
 
 /// `file`: the node's settings.
 pub(super) fn finish(file: &Path, json: bool) -> Result<(), Failure> {
-    let written = Config::load_as_written(file)?;
-    let notice = Moves::of(&written).in_force(&written.cluster.store)?;
+    let Settings { in_force, pending } = Settings::load(file)?;
+    let notice = pending
+        .former_store
+        .map(|it| Moves::of(&in_force).in_force(&it))
+        .transpose()?
+        .flatten();
     let mut text = String::new();
     if let Some(notice) = &notice {
         notice
@@ -60,10 +64,10 @@ pub(super) fn finish(file: &Path, json: bool) -> Result<(), Failure> {
             .map_err(|why| Failure::new(Exit::Data, why, "edit `store` in cluster.toml"))?;
         text += &format!(
             "{}: it names the new store now\n",
-            write_store(file, &written, notice)?.display()
+            write_store(file, &in_force, notice)?.display()
         );
     }
-    let config = Config::load(file)?;
+    let config = Config::in_force(file)?;
     let unit = format!("quorate@{}.service", config.cluster.machine);
     // systemd hands the secrets over only when a service starts.
     if notice.as_ref().is_some_and(|it| !it.files.is_empty()) && is_packaged(file) {

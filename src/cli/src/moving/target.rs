@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-use quorate_guest::config::{Config, Moves, Store};
+use quorate_guest::settings::{Config, Moves, Store};
 use quorate_protocol::log::Head;
 use quorate_protocol::log::moving::{FILE_PREFIX, MoveNotice};
 use quorate_store::etcd::status;

@@ -4,8 +4,8 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_guest::config::Store;
 use quorate_guest::recovery::Standing;
+use quorate_guest::settings::Store;
 use quorate_membership::recovery::{Action, Command, Refusal, may_begin};
 use quorate_store::etcd::standing::has_archive;
 use quorate_store::etcd::status;

@@ -4,12 +4,12 @@ use std::cell::Cell;
 use std::fs::File;
 
 use machine::disk::BLOCK_BYTES;
-use quorate_guest::config::Config;
 use quorate_guest::copy::Directory;
 use quorate_guest::files::images::GuestFiles;
 use quorate_guest::recovery::blocks_are_missing;
 use quorate_guest::recovery::rescue::{Rescued, rescue};
 use quorate_guest::recovery::restore::Plan;
+use quorate_guest::settings::Config;
 use quorate_guest::state::Guest;
 use quorate_host::build;
 use quorate_protocol::log::{Entry, Lease, Log};

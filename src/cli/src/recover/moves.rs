@@ -3,9 +3,9 @@
 use std::net::TcpStream;
 use std::time::Duration;
 
-use quorate_guest::config::{Moves, Store};
 use quorate_guest::moving::{leads_elsewhere, revoke};
 use quorate_guest::recovery::{self, Found, Standing};
+use quorate_guest::settings::{Moves, Store};
 use quorate_protocol::log::{Lease, Log, LogError, Term};
 use quorate_store::AnyLog;
 

@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_guest::config::{Config, Store, Witness};
+use quorate_guest::settings::{Config, Store, Witness};
 use quorate_node::admin::Client;
 
 use crate::install::{SETTINGS, STATE, at, guest_folder, interfaces};
@@ -49,7 +49,7 @@ impl Installed {
         let directory = Path::new(SETTINGS).join(machine);
         let installed = Installed {
             machine: machine.to_owned(),
-            config: Config::load(&directory.join("node.toml")).map_err(Failure::from),
+            config: Config::at_start(&directory.join("node.toml")).map_err(Failure::from),
             directory,
         };
         match &installed.config {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use quorate_guest::config::{Cluster, Config, Detect};
+use quorate_guest::settings::{Cluster, Config, Detect};
 use quorate_node::admin::{
     CheckpointStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeState, NodeStatus, unword,
 };

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use ipnetwork::IpNetwork;
 use netbridge::LinkWatch;
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_node::lan::{Floating, Router, bridge_of};
 
 use super::changes::Changes;

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::process::{Command, Stdio};
 
 use ipnetwork::IpNetwork;
-use quorate_guest::config::Uplink;
+use quorate_guest::settings::Uplink;
 use serde::Deserialize;
 
 /// Some thousand routes. A host with more is a router itself.

@@ -5,7 +5,7 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::mpsc;
 
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_node::lan::{self, Responder};
 use tokio::sync::watch;
 

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use ipnetwork::IpNetwork;
 use netbridge::LinkWatch;
 use netbridge::probe::Tag;
-use quorate_guest::config::routed_prefix;
+use quorate_guest::settings::routed_prefix;
 use quorate_node::lan::{self, Interface, Router};
 
 use super::keeper::Wanted;

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::time::Duration;
 
-use quorate_guest::config::create_key_file;
+use quorate_guest::settings::create_key_file;
 use quorate_store::etcd::status::{self, MemberState, MemberStatus};
 use quorate_store::member::found_file;
 

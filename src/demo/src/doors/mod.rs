@@ -10,7 +10,7 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorate_guest::config::{create_key_file, read_operator_key};
+use quorate_guest::settings::{create_key_file, read_operator_key};
 use quorate_node::admin::NodeState;
 use quorate_protocol::log::signing::PublicKey;
 

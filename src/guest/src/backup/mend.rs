@@ -12,9 +12,9 @@ use serde::Serialize;
 use super::chunks::{CHUNK_BLOCKS, CHUNK_BYTES};
 use super::{BackupError, Backups, Item, Manifest, at};
 use crate::checkpoint::has_contents;
-use crate::config::Config;
 use crate::copy::Directory;
 use crate::files::images::GuestFiles;
+use crate::settings::Config;
 use crate::state::Guest;
 
 /// Counts damaged blocks of the copy, and pieces of the guest's files.

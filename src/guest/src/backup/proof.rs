@@ -14,10 +14,10 @@ use quorate_store::{Place, space_of};
 
 use super::chunks::{CHUNK_BYTES, Chunks};
 use super::{BackupError, Backups, Item, Manifest, damaged};
-use crate::config::Cluster;
 use crate::files::images::{GuestFiles, networks};
 use crate::files::opener::{Opener, Survey, read_by_pieces};
 use crate::files::unpacked::temporary_directory;
+use crate::settings::Cluster;
 use crate::state::GuestAssembly;
 
 /// Of the disks in a directory, which its backups share.
@@ -31,7 +31,7 @@ pub(super) fn check_digest(
 ) -> Result<(), String> {
     let misfit = |error: &dyn ToString| format!("its checkpoint makes no guest with its files: {}", error.to_string());
     let assembly = GuestAssembly::new(
-        &files.definition(cluster, genesis),
+        &files.whole_definition(cluster, genesis),
         &networks(cluster),
         &unpack(description)?,
     );

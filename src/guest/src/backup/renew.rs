@@ -12,9 +12,9 @@ use quorate_store::checkpoints::unpack;
 use super::manifest::Checkpoint;
 use super::{BackupError, Backups, Manifest, damaged};
 use crate::checkpoint::load;
-use crate::config::{Cluster, Config, ConfigError};
 use crate::convert::{ConvertError, NewLog};
 use crate::files::images::{GuestFiles, networks};
+use crate::settings::{Cluster, Config, ConfigError};
 use crate::state::{Guest, GuestAssembly, GuestError};
 
 /// Why a backup does not begin a new log.
@@ -61,7 +61,7 @@ impl Backups {
         let devices = files.device_config(cluster, present).encode();
         let genesis =
             Entry::begin(cluster.digest(files.hashes()).digest, start, id).outlining(build::version().clone(), devices);
-        let definition = files.definition(cluster, &genesis);
+        let definition = files.whole_definition(cluster, &genesis);
         let machine = guest.machine_mut().transplant(&definition).map_err(GuestError::from)?;
         drop(guest);
         let public = cluster.public_keys()?;
@@ -92,7 +92,7 @@ impl Backups {
     ) -> Result<Guest, RenewError> {
         let [genesis, first, _] = self.ends(manifest)?;
         files.check(cluster, &genesis)?;
-        let (definition, networks) = (files.definition(cluster, &genesis), networks(cluster));
+        let (definition, networks) = (files.whole_definition(cluster, &genesis), networks(cluster));
         let mut guest = match &manifest.checkpoint {
             None => Guest::new(&definition, &networks, files.saved(), &genesis)?,
             Some(checkpoint) => {

@@ -16,13 +16,13 @@ use super::chunks::{CHUNK_BYTES, Chunk, Chunks};
 use super::manifest::Checkpoint;
 use super::proof::check_digest;
 use super::{BackupError, Backups, Item, Manifest, at};
-use crate::config::{Cluster, Config};
 use crate::copy::{Directory, Kept, Reached, journal};
 use crate::files::checks::Checks;
 use crate::files::images::GuestFiles;
 use crate::files::opener::{Opener, Plain};
 use crate::files::unpacked::temporary_directory;
 use crate::recovery::following;
+use crate::settings::{Cluster, Config};
 
 /// How often a backup begins again before it gives up on a guest that writes faster than it does.
 const PASSES_MAX: u32 = 20;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use machine::Definition;
+use machine::whole::{AsWhole, Definition};
 use quorate_protocol::log::{CodecError, Entry, Index, Log, LogError, Version};
 use quorate_protocol::replica::Start;
 use quorate_protocol::replica::cluster_state::ClusterState;
@@ -62,11 +62,12 @@ pub enum LoadError {
 /// The database cannot be read; or there are checkpoints, and none can be loaded.
 pub async fn newest<S: Store + Log>(
     store: &S,
-    definition: &Definition,
+    definition: &impl AsWhole<Definition>,
     networks: &[NetworkConfig],
     until: Option<Index>,
     trust: Option<Trust<'_>>,
 ) -> Result<Option<Loaded>, LoadError> {
+    let definition = &*definition.whole();
     newest_by(store, until, trust, async |index| {
         at(store, definition, networks, index).await
     })
@@ -160,10 +161,11 @@ pub async fn version<S: Store + Log>(store: &S, trust: Trust<'_>) -> Result<Opti
 /// See [`LoadError`].
 pub async fn of_any_version<S: Store + Log>(
     store: &S,
-    definition: &Definition,
+    definition: &impl AsWhole<Definition>,
     networks: &[NetworkConfig],
     trust: Trust<'_>,
 ) -> Result<Option<(Loaded, bool)>, LoadError> {
+    let definition = &*definition.whole();
     let Some(index) = newest_vouched(store, trust).await? else {
         return Ok(None);
     };
@@ -208,10 +210,11 @@ async fn choose(
 /// See [`LoadError`].
 pub async fn at<S: Store + Log>(
     store: &S,
-    definition: &Definition,
+    definition: &impl AsWhole<Definition>,
     networks: &[NetworkConfig],
     index: Index,
 ) -> Result<Loaded, LoadError> {
+    let definition = &*definition.whole();
     in_log(store, guest(store, definition, networks, index).await?, index).await
 }
 
@@ -262,10 +265,11 @@ pub async fn described(store: &impl Store, index: Index) -> Result<(Header, Vec<
 /// See [`LoadError`].
 pub async fn guest(
     store: &impl Store,
-    definition: &Definition,
+    definition: &impl AsWhole<Definition>,
     networks: &[NetworkConfig],
     index: Index,
 ) -> Result<Guest, LoadError> {
+    let definition = &*definition.whole();
     let damaged = |what: String| LoadError::Damaged { index, what };
     let begun = Instant::now();
     let begin = |description: &[u8]| GuestAssembly::new(definition, networks, description);

@@ -12,7 +12,8 @@
 
 use std::time::Duration;
 
-use machine::{Definition, Machine};
+use machine::Machine;
+use machine::whole::Definition;
 use quorate_protocol::log::signing::{NodeKey, PublicKeys};
 use quorate_protocol::log::{
     Appended, Entry, Grant, Index, Input, InputId, Keys, Lease, Log, LogError, NodeId, OfferSignature, Payload, Term,
@@ -21,9 +22,9 @@ use quorate_store::{self as store, AGREED, AnyLog, Missing, Removal, Store};
 
 use super::{ConvertError, TIMEOUT};
 use crate::checkpoint::{Draft, Record, Trust, load, store_draft};
-use crate::config::Cluster;
-use crate::config::ClusterKey;
 use crate::files::images::networks;
+use crate::settings::Cluster;
+use crate::settings::ClusterKey;
 use crate::state::Guest;
 
 /// The node in whose name the entries are appended.

@@ -7,7 +7,7 @@ use quorate_store::copies::{Holder, Holders};
 use quorate_store::{AnyLog, Missing};
 
 use super::Directory;
-use crate::config::{ClusterNode, Config, Store};
+use crate::settings::{ClusterNode, Config, Store};
 
 /// `None`: the machine has no database. The built-in store finds the copies by itself.
 #[must_use]

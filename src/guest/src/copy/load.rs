@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use machine::Definition;
 use machine::disk::{BLOCK_BYTES, Slot};
 use machine::state::parts::{REMOVED_BLOCK, REMOVED_CONTENTS, Space, ZERO_BLOCK};
+use machine::whole::Definition;
 use quorate_protocol::log::{Index, Log, LogError};
 use quorate_store::checkpoints::unpack;
 use quorate_store::copies::Listing;
@@ -28,12 +28,15 @@ use crate::checkpoint::load::{described, in_log, newest_by, newest_vouched};
 use crate::checkpoint::{LoadError, Loaded, Trust};
 use crate::state::{Guest, GuestAssembly, GuestError, NetworkConfig};
 
+pub use crate::compat::Loader;
+
 const CHANGES_AT_ONCE: u32 = 8192;
 /// So many checkpoints that no host sends are skipped.
 const UNSENT_MAX: usize = 4;
 
 /// Where a guest comes from.
-pub struct Loader<'a, S> {
+#[doc(hidden)]
+pub struct WholeLoader<'a, S> {
     /// The node's.
     pub directory: &'a Directory,
     /// The machine's.
@@ -55,7 +58,7 @@ type Begun = Option<Fetched>;
 /// How the guest is begun.
 type Begin = fn(&Definition, &[NetworkConfig], &[u8]) -> Result<GuestAssembly, GuestError>;
 
-impl<S: Changes + Log> Loader<'_, S> {
+impl<S: Changes + Log> WholeLoader<'_, S> {
     /// The guest at the newest checkpoint, be it the copy's or the database's; see [`load::newest`](crate::checkpoint::load::newest).
     ///
     /// # Errors
@@ -326,7 +329,7 @@ impl<S: Changes + Log> Loader<'_, S> {
         let of_guest = |error: GuestError| LoadError::Guest { index, error };
         let unreadable = |error: io::Error| wanted.damaged(format!("the node's copy: {error}"));
         let description = unpack(&wanted.packed).map_err(|what| wanted.damaged(what))?;
-        let mut assembly = begin(&copy.fit(self.definition), self.networks, &description).map_err(of_guest)?;
+        let mut assembly = begin(&copy.fitted(self.definition), self.networks, &description).map_err(of_guest)?;
         let (in_file, mut own) = (assembly.machine().disks_in(&copy.slots), Vec::new());
         // Pages of memory come first. Each may share its slot with other pages, and with one block of a disk.
         let (mut contents, mut pages) = ([0; BLOCK_BYTES], BTreeMap::<u32, Arc<Slot>>::new());
@@ -379,7 +382,7 @@ async fn is_in_log(store: &impl Log, head: &Head) -> Result<bool, LogError> {
         .is_some_and(|(row, own)| row.id == own.id))
 }
 
-/// The description with which [`Loader::newest`] would begin, if it can be read. Nothing has confirmed it yet.
+/// The description with which [`WholeLoader::newest`] would begin, if it can be read. Nothing has confirmed it yet.
 ///
 /// # Errors
 /// The database cannot be read.

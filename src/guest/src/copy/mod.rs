@@ -41,9 +41,9 @@ use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use machine::Definition;
 use machine::disk::{BLOCK_BYTES, Hold, Slot, Slots};
 use machine::state::parts::{REMOVED_BLOCK, REMOVED_CONTENTS, ZERO_BLOCK};
+use machine::whole::Definition;
 use quorate_history::Data;
 use quorate_host::recorder::note_repair;
 use quorate_protocol::log::{Index, Row};
@@ -154,9 +154,10 @@ impl LocalCopy {
 
     /// `definition` with disks that write into this copy's file.
     #[must_use]
-    pub fn fit(&self, definition: &Definition) -> Definition {
+    #[doc(hidden)]
+    pub fn fitted(&self, definition: &Definition) -> Definition {
         let mut definition = definition.clone();
-        for disk in &mut definition.disks {
+        for disk in definition.media_mut() {
             disk.slots = Arc::clone(&self.slots);
         }
         definition

@@ -8,7 +8,7 @@ use tracing::warn;
 
 use super::load::reopen;
 use super::{Directory, LocalCopy, State};
-use crate::config::Config;
+use crate::settings::Config;
 
 /// For a node that starts: on a full disk, the store for which it would wait cannot run either.
 pub fn make_room(config: &Config) {

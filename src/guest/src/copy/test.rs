@@ -16,7 +16,7 @@ use quorate_protocol::log::{Entry, Keys, Log, LogError, NodeId, Payload, StateDi
 use quorate_store::{AGREED, Memory, Store};
 
 use super::journal::{self, Journal};
-use super::load::Loader;
+use super::load::WholeLoader;
 use super::*;
 use crate::checkpoint::{Record, Trust, store_draft};
 use crate::recovery::restore::{Plan, Writer};
@@ -77,7 +77,7 @@ impl Site {
         store.genesis(genesis.to_row()).await.unwrap();
         let copy = LocalCopy::empty(&directory).unwrap();
         let node = Node {
-            guest: Guest::new(&copy.fit(&restless()), NETWORKS, None, &genesis).unwrap(),
+            guest: Guest::new(&copy.fitted(&restless()), NETWORKS, None, &genesis).unwrap(),
             copy,
             mark: None,
             ahead: Ahead::default(),
@@ -149,7 +149,7 @@ impl Site {
 
     /// Starts from the files and `store`.
     async fn start(&self, store: &Memory) -> Result<Node, crate::checkpoint::LoadError> {
-        let loader = Loader {
+        let loader = WholeLoader {
             directory: &self.directory,
             store,
             definition: &restless(),

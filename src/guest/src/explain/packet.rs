@@ -9,7 +9,7 @@ use etherparse::{
     LaxNetSlice, LaxSlicedPacket, LinkSlice, TcpSlice, TransportSlice,
 };
 
-use crate::config::Mac;
+use crate::settings::Mac;
 
 /// An IP packet, or an Ethernet frame: a frame's first byte would be 0x45 only in the address of some group, and one that
 /// begins like IPv6 has that packet's length only by chance.

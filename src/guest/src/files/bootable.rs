@@ -8,7 +8,7 @@ use machine::Version3;
 use machine::disk::Disk;
 
 use super::programs::{VARIABLE_STORE, is_bios, is_variable_store};
-use crate::config::{Boot, BootDisk, Guest};
+use crate::settings::{Boot, BootDisk, Guest};
 
 /// A warning about `guest` with these `disks`. Only of a machine that `is_new` do the images show what the writable ones hold.
 pub(super) fn doubt(guest: &Guest, firmware: &[u8], disks: &[&Disk], is_new: bool) -> Option<String> {

@@ -9,7 +9,7 @@ use super::disks::unreadable_image;
 use super::images::unusable;
 use super::opener::Opener;
 use super::unpacked::{self, plain_name};
-use crate::config::{self, ConfigError};
+use crate::settings::{self, ConfigError};
 
 /// libvirt's limit, too. Reading recurses through the chain.
 const BACKING_FILES_MAX: usize = 200;
@@ -34,7 +34,7 @@ impl Chain {
 }
 
 /// Opens `disk` without hashing it. Compressed files are unpacked into `directory`.
-pub(crate) fn open(opener: &dyn Opener, disk: &config::Disk, directory: &Path) -> Result<Chain, ConfigError> {
+pub(crate) fn open(opener: &dyn Opener, disk: &settings::Disk, directory: &Path) -> Result<Chain, ConfigError> {
     let path = disk.image.as_path();
     if path.as_os_str().is_empty() {
         return Ok(Chain::raw(Vec::new()));

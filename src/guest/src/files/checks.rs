@@ -17,7 +17,7 @@ use quorate_store::notes::{Notes, Spot};
 use tracing::warn;
 
 use super::opener::{Opener, Plain, Survey, read_by_pieces};
-use crate::config::Config;
+use crate::settings::Config;
 use mender::{Job, Shared, State};
 
 /// A process needs one. Its thread ends when the last clone and the last file are dropped.

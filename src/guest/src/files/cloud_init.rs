@@ -12,8 +12,8 @@ use machine::disk::Disk;
 
 use super::images::{unreadable, unusable};
 use super::opener::{Opener, read_start};
-use crate::config::cloud_init::check_user_data;
-use crate::config::{CloudInit, Cluster, ConfigError, Mode};
+use crate::settings::cloud_init::check_user_data;
+use crate::settings::{CloudInit, Cluster, ConfigError, Mode};
 
 const LABEL: &[u8; 11] = b"CIDATA     ";
 /// What user data is if there is none: cloud-init wants the file.

@@ -18,7 +18,7 @@ use super::images::{unreadable, unusable};
 use super::opener::{Opener, Plain, Survey};
 use super::scratch::{self, ScratchFile};
 use super::{chain, progress, unpacked};
-use crate::config::{self, ConfigError};
+use crate::settings::{self, ConfigError};
 use crate::state::DeviceConfig;
 
 /// What to do about an image that contradicts itself.
@@ -121,7 +121,7 @@ pub(super) struct Opened {
 
 impl Opened {
     /// Opens a disk and hashes it. `folder`: where what is written to it goes.
-    pub(super) fn new(opener: &Arc<dyn Opener>, disk: &config::Disk, folder: &Path) -> Result<Opened, ConfigError> {
+    pub(super) fn new(opener: &Arc<dyn Opener>, disk: &settings::Disk, folder: &Path) -> Result<Opened, ConfigError> {
         let (settings, directory, later) = (disk.clone(), folder.to_owned(), Arc::clone(opener));
         let as_raw = move || {
             let file = file_by(&*later, &settings.image).ok().filter(was_taken_for_raw)?;
@@ -164,7 +164,7 @@ fn was_taken_for_raw(file: &Slice) -> bool {
 /// Reads all of a disk, unless the `opener` knows the result.
 fn survey(
     opener: &dyn Opener,
-    disk: &config::Disk,
+    disk: &settings::Disk,
     contents: &dyn Contents,
     folder: &Path,
 ) -> io::Result<(Survey, Unpacked)> {
@@ -203,7 +203,7 @@ fn survey(
 
 fn hashed(
     opener: &dyn Opener,
-    disk: &config::Disk,
+    disk: &settings::Disk,
     contents: Box<dyn Contents>,
     folder: &Path,
 ) -> Result<Disk, ConfigError> {
@@ -271,10 +271,10 @@ fn hashed(
 /// # Errors
 /// A file cannot be read, or is no image that a guest can have.
 pub fn contents(image: &Path, backing: &[PathBuf]) -> Result<Box<dyn Contents>, ConfigError> {
-    contents_of(&config::Disk {
+    contents_of(&settings::Disk {
         image: image.to_owned(),
         backing: backing.to_vec(),
-        ..config::Disk::default()
+        ..settings::Disk::default()
     })
 }
 
@@ -282,7 +282,7 @@ pub fn contents(image: &Path, backing: &[PathBuf]) -> Result<Box<dyn Contents>, 
 ///
 /// # Errors
 /// See [`contents`].
-pub fn contents_of(disk: &config::Disk) -> Result<Box<dyn Contents>, ConfigError> {
+pub fn contents_of(disk: &settings::Disk) -> Result<Box<dyn Contents>, ConfigError> {
     Ok(chain::open(&Plain, disk, &unpacked::temporary_directory())?.contents)
 }
 
@@ -327,18 +327,18 @@ pub fn unreadable_image(path: &Path, error: &ImageError) -> ConfigError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Blake3;
+    use crate::settings::Blake3;
 
-    fn disk(image: &Path, backing: &[&Path]) -> config::Disk {
-        config::Disk {
+    fn disk(image: &Path, backing: &[&Path]) -> settings::Disk {
+        settings::Disk {
             image: image.to_owned(),
             backing: backing.iter().map(|path| (*path).to_owned()).collect(),
             read_only: true,
-            ..config::Disk::default()
+            ..settings::Disk::default()
         }
     }
 
-    fn open(disk: &config::Disk, folder: &Path) -> Result<Disk, ConfigError> {
+    fn open(disk: &settings::Disk, folder: &Path) -> Result<Disk, ConfigError> {
         let opened = Opened::new(&(Arc::new(Plain) as _), disk, folder)?;
         opened.objection.map_or(Ok(opened.disk), Err)
     }
@@ -365,7 +365,7 @@ mod tests {
         let (raw, top) = (path("raw"), path("top"));
         std::fs::write(&raw, [7; 1024]).unwrap();
         std::fs::write(&top, based_on("/etc/shadow")).unwrap();
-        let open = |disk: &config::Disk| open(disk, folder.path());
+        let open = |disk: &settings::Disk| open(disk, folder.path());
         let (plain, layered) = (open(&disk(&raw, &[])).unwrap(), open(&disk(&top, &[&raw])).unwrap());
         assert_eq!(plain, layered);
 

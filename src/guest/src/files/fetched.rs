@@ -10,13 +10,14 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use machine::whole::AsWhole;
 use quorate_protocol::log::LogError;
 use quorate_store::etcd::files::{self as members, FetchError};
 use quorate_store::{self as store, AnyLog, Missing, Store};
 use tracing::info;
 
 use super::stored::{self, GuestFile, StoredError, at};
-use crate::config::{self, Config};
+use crate::settings::{self, Config};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// How the directory begins in which a file arrives.
@@ -34,7 +35,8 @@ async fn open(config: &Config, hash: &str, missing: Missing) -> Result<AnyLog, L
 ///
 /// # Errors
 /// It cannot be asked.
-pub async fn is_sent(config: &Config, hash: &str) -> Result<bool, LogError> {
+pub async fn is_sent(config: &impl AsWhole<Config>, hash: &str) -> Result<bool, LogError> {
+    let config = &*config.whole();
     match open(config, hash, Missing::Refuse).await {
         Err(error) if error.is_missing() => Ok(false),
         store => Ok(!store?.agreed().await?.is_empty()),
@@ -45,7 +47,12 @@ pub async fn is_sent(config: &Config, hash: &str) -> Result<bool, LogError> {
 ///
 /// # Errors
 /// The file or the database cannot be accessed.
-pub async fn send(config: &Config, mut file: GuestFile, progress: impl FnMut(u64)) -> Result<(), StoredError> {
+pub async fn send(
+    config: &impl AsWhole<Config>,
+    mut file: GuestFile,
+    progress: impl FnMut(u64),
+) -> Result<(), StoredError> {
+    let config = &*config.whole();
     file.name = hex::encode(file.digest);
     let store = open(config, &file.name, Missing::Create).await?;
     stored::send(&store, &[file], progress).await
@@ -62,7 +69,7 @@ pub async fn offer(
     (hash, file): (&str, Option<&GuestFile>),
     progress: impl FnMut(u64),
 ) -> Result<Option<File>, StoredError> {
-    if !matches!(config.cluster.store, config::Store::Etcd(_)) {
+    if !matches!(config.cluster.store, settings::Store::Etcd(_)) {
         return Ok(None);
     }
     let directory = directory(config)?;
@@ -122,14 +129,15 @@ fn keep(config: &Config, arriving: &Path, hash: &str) -> Result<(), StoredError>
 ///
 /// # Errors
 /// The database lacks one, or it cannot be written.
-pub async fn fetch(config: &Config, mut progress: impl FnMut(u64)) -> Result<(), StoredError> {
+pub async fn fetch(config: &impl AsWhole<Config>, mut progress: impl FnMut(u64)) -> Result<(), StoredError> {
+    let config = &*config.whole();
     let (directory, url) = (config.logged_settings().fetched(), config.cluster.store.url());
     for hash in config.shared.hashes() {
         if directory.join(&hash).exists() {
             continue;
         }
-        let is_served =
-            matches!(config.cluster.store, config::Store::Etcd(_)) && members::is_served(&url, &hash, TIMEOUT).await?;
+        let is_served = matches!(config.cluster.store, settings::Store::Etcd(_))
+            && members::is_served(&url, &hash, TIMEOUT).await?;
         if !is_served && !is_sent(config, &hash).await? {
             let why = format!("it lacks the guest's file {hash}: run `quorate config apply` on another host");
             return Err(LogError::Unavailable(why).into());
@@ -159,7 +167,8 @@ pub async fn fetch(config: &Config, mut progress: impl FnMut(u64)) -> Result<(),
 }
 
 /// Removes this host's files but the `needed` ones, unless a command offers some. No fetch may be under way.
-pub fn remove_others(config: &Config, needed: &BTreeSet<String>) {
+pub fn remove_others(config: &impl AsWhole<Config>, needed: &BTreeSet<String>) {
+    let config = &*config.whole();
     let Some(_lock) = File::open(config.logged_settings().fetched())
         .ok()
         .filter(|it| it.try_lock().is_ok())
@@ -182,7 +191,8 @@ pub fn remove_others(config: &Config, needed: &BTreeSet<String>) {
 ///
 /// # Errors
 /// The database cannot be accessed.
-pub async fn remove(config: &Config, hash: &str) -> Result<(), LogError> {
+pub async fn remove(config: &impl AsWhole<Config>, hash: &str) -> Result<(), LogError> {
+    let config = &*config.whole();
     match store::remove(&config.cluster.store.url(), &name(config, hash), TIMEOUT).await {
         Err(error) if !error.is_missing() => Err(error),
         _ => Ok(()),

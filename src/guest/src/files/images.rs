@@ -8,15 +8,18 @@ use std::sync::Arc;
 
 use machine::board::{Architecture, Board};
 use machine::disk::Disk;
-use machine::{Added, BoardOptions, Boot, Definition, Machine, State};
+use machine::whole::{AsWhole, Definition};
+use machine::{Added, BoardOptions, Boot, Machine, State};
 use quorate_protocol::log::{AgreedTime, Entry, Index, Version};
 
 use super::checks::Checks;
 use super::disks::Opened;
 use super::opener::{Opener, Plain, read_start};
 use super::{bootable, chain, cloud_init, programs, unpacked};
-use crate::config::{self, Cluster, Config, ConfigError, Mode};
+use crate::settings::{self, Cluster, Config, ConfigError, Mode};
 use crate::state::{DeviceConfig, DeviceConfigError, Guest, GuestError, NetworkConfig};
+
+pub use crate::compat::{follow_networks, narrow};
 
 /// What seeds of guests are derived in.
 const SEED_CONTEXT: &str = "quorate guest seed 1";
@@ -38,7 +41,8 @@ impl GuestFiles {
     ///
     /// # Errors
     /// A file cannot be read, or its hash differs from the settings.
-    pub fn open(cluster: &Cluster) -> Result<GuestFiles, ConfigError> {
+    pub fn open(cluster: &impl AsWhole<Cluster>) -> Result<GuestFiles, ConfigError> {
+        let cluster = &*cluster.whole();
         Self::open_with(cluster, &unpacked::temporary_directory())
     }
 
@@ -46,7 +50,8 @@ impl GuestFiles {
     ///
     /// # Errors
     /// Also that this is not possible.
-    pub fn open_with(cluster: &Cluster, folder: &Path) -> Result<GuestFiles, ConfigError> {
+    pub fn open_with(cluster: &impl AsWhole<Cluster>, folder: &Path) -> Result<GuestFiles, ConfigError> {
+        let cluster = &*cluster.whole();
         GuestFiles::open_by(&(Arc::new(Plain) as _), cluster, folder)
     }
 
@@ -82,7 +87,7 @@ impl GuestFiles {
     ) -> Result<GuestFiles, ConfigError> {
         let (guest, opener, mut hashes) = (&cluster.guest, &**shared, Vec::new());
         let boot = match &guest.boot {
-            config::Boot::Firmware { firmware } => {
+            settings::Boot::Firmware { firmware } => {
                 let convert = |file| match Board::find(&guest.board) {
                     Some(board) => programs::firmware(file, board.architecture == Architecture::CortexM0),
                     None => Ok(file),
@@ -102,7 +107,7 @@ impl GuestFiles {
                     None => Boot::Firmware(firmware),
                 }
             }
-            config::Boot::Linux {
+            settings::Boot::Linux {
                 kernel,
                 initramfs,
                 command_line,
@@ -169,7 +174,8 @@ impl GuestFiles {
 
     /// Why a PC's firmware may find nothing to start. `is_new`: the guest has not written to its disks.
     #[must_use]
-    pub fn boot_warning(&self, guest: &config::Guest, is_new: bool) -> Option<String> {
+    pub fn boot_warning(&self, guest: &impl AsWhole<settings::Guest>, is_new: bool) -> Option<String> {
+        let guest = &*guest.whole();
         Board::find(&guest.board).filter(|board| board.architecture == Architecture::X86_64)?;
         let disks: Vec<&Disk> = self.disks.iter().map(|opened| &opened.disk).collect();
         bootable::doubt(guest, self.boot.firmware()?, &disks, is_new && self.saved.is_none())
@@ -179,8 +185,9 @@ impl GuestFiles {
     ///
     /// # Errors
     /// Those of [`Guest::check`].
-    pub fn check_start(&self, cluster: &Cluster) -> Result<(), GuestError> {
-        let definition = self.definition(cluster, &Entry::genesis([0; 32], AgreedTime::default()));
+    pub fn check_start(&self, cluster: &impl AsWhole<Cluster>) -> Result<(), GuestError> {
+        let cluster = &*cluster.whole();
+        let definition = self.whole_definition(cluster, &Entry::genesis([0; 32], AgreedTime::default()));
         Guest::check(&definition, &networks(cluster), self.saved())
     }
 
@@ -198,7 +205,8 @@ impl GuestFiles {
 
     /// The first entry of a new log, which `version` executes. See [`Entry::begin`] for the rest.
     #[must_use]
-    pub fn genesis(&self, cluster: &Cluster, version: Version, start: AgreedTime, id: u128) -> Entry {
+    pub fn genesis(&self, cluster: &impl AsWhole<Cluster>, version: Version, start: AgreedTime, id: u128) -> Entry {
+        let cluster = &*cluster.whole();
         let first = Entry::begin(cluster.digest(&self.hashes).digest, start, id);
         first.outlining(version, self.device_config(cluster, None).encode())
     }
@@ -207,7 +215,8 @@ impl GuestFiles {
     ///
     /// # Errors
     /// They are of another one.
-    pub fn check(&self, cluster: &Cluster, genesis: &Entry) -> Result<(), ConfigError> {
+    pub fn check(&self, cluster: &impl AsWhole<Cluster>, genesis: &Entry) -> Result<(), ConfigError> {
+        let cluster = &*cluster.whole();
         let misfit = |error: DeviceConfigError| ConfigError::Misfit {
             what: error.to_string(),
             fix: error.fix(),
@@ -223,7 +232,8 @@ impl GuestFiles {
 
     /// Whether these files and `cluster` have all that a guest with this `device_config` needs.
     #[must_use]
-    pub fn supplies(&self, cluster: &Cluster, device_config: &DeviceConfig) -> bool {
+    pub fn supplies(&self, cluster: &impl AsWhole<Cluster>, device_config: &DeviceConfig) -> bool {
+        let cluster = &*cluster.whole();
         device_config
             .check_supply(&self.device_config(cluster, Some(device_config)))
             .is_ok()
@@ -231,14 +241,15 @@ impl GuestFiles {
 
     /// What the settings say of disks and cards. `known`: any outline that the guest has had; `None`: its log has not begun.
     #[must_use]
-    pub fn device_config(&self, cluster: &Cluster, known: Option<&DeviceConfig>) -> DeviceConfig {
+    pub fn device_config(&self, cluster: &impl AsWhole<Cluster>, known: Option<&DeviceConfig>) -> DeviceConfig {
+        let cluster = &*cluster.whole();
         let mut fixed = self.hashes.clone();
         fixed.retain(|(name, _)| !["disk", "cloud-init"].contains(name));
         fixed.extend(self.cloud_init.first().map(|disk| ("cloud-init", disk.digest)));
-        let (disks, added) = self.disks(cluster, known);
+        let (disks, cd, added) = self.disks(cluster, known);
         let fixed = cluster.fixed_digest(&fixed);
-        let devices =
-            DeviceConfig::new(fixed, (&disks, &added), &macs(cluster), &networks(cluster)).with_ports_of(known);
+        let devices = DeviceConfig::of(fixed, (&disks, cd.as_ref(), &added), &macs(cluster), &networks(cluster))
+            .with_ports_of(known);
         // No program that lacks ports has hardware version 3.
         if cluster.guest.version_3().is_some() {
             devices.with_ports()
@@ -248,16 +259,17 @@ impl GuestFiles {
     }
 
     #[doc(hidden)]
-    pub fn outline(&self, cluster: &Cluster, known: Option<&DeviceConfig>) -> DeviceConfig {
+    pub fn outline(&self, cluster: &impl AsWhole<Cluster>, known: Option<&DeviceConfig>) -> DeviceConfig {
         self.device_config(cluster, known)
     }
 
     /// The machine that the settings describe, in the log that `genesis` begins. What it has at a moment of this log, the log says.
     #[must_use]
-    pub fn definition(&self, cluster: &Cluster, genesis: &Entry) -> Definition {
+    #[doc(hidden)]
+    pub fn whole_definition(&self, cluster: &Cluster, genesis: &Entry) -> Definition {
         assert_eq!(genesis.index, Index(0), "the caller read the first entry");
         let first = DeviceConfig::first(genesis).unwrap_or_default(); // `check` says that it cannot be read
-        let (disks, added) = self.disks(cluster, first.as_ref());
+        let (disks, cd, added) = self.disks(cluster, first.as_ref());
         let mut seed = genesis.chain.0.to_vec();
         seed.extend(
             cluster
@@ -266,7 +278,9 @@ impl GuestFiles {
                 .flat_map(|hardware| hardware.seed.to_le_bytes()),
         );
         Definition {
-            board: cluster.guest.machine_board(),
+            board: cluster.guest.board.clone(),
+            version_3: cluster.guest.version_3().cloned(),
+            cd,
             boot: self.boot.clone(),
             ram_bytes: cluster.ram_bytes(),
             macs: macs(cluster),
@@ -278,8 +292,8 @@ impl GuestFiles {
         }
     }
 
-    /// The disks in the machine's order, and the devices that it did not begin with. The disk for cloud-init stays behind the first ones.
-    fn disks(&self, cluster: &Cluster, known: Option<&DeviceConfig>) -> (Vec<Disk>, Vec<Added>) {
+    /// The machine's disks, its CD, and the devices that it did not begin with. The disk for cloud-init stays behind the first ones.
+    fn disks(&self, cluster: &Cluster, known: Option<&DeviceConfig>) -> (Vec<Disk>, Option<Disk>, Vec<Added>) {
         let (nics, disks) = (cluster.guest.macs.len(), cluster.guest.disk_count());
         let added = match (cluster.last_rebuild(), known) {
             (Some(hardware), _) => {
@@ -301,13 +315,12 @@ impl GuestFiles {
         if let Some(cloud_init) = self.cloud_init.get(first_nics) {
             disks.insert(first_disks.saturating_sub(1), cloud_init.clone());
         }
-        disks.extend(cd.map(Disk::into_cd));
-        (disks, added)
+        (disks, cd, added)
     }
 }
 
 /// A BIOS needs one for a VGA screen. UEFI has a driver of its own.
-fn vga_bios(opener: &dyn Opener, guest: &config::Guest, firmware: &[u8]) -> Result<Option<Vec<u8>>, ConfigError> {
+fn vga_bios(opener: &dyn Opener, guest: &settings::Guest, firmware: &[u8]) -> Result<Option<Vec<u8>>, ConfigError> {
     const FIX: &str =
         "write vga_bios = \"/usr/share/seabios/vgabios-stdvga.bin\" in [guest]; Debian's package seabios has it";
     let has_vga = guest.has_vga();
@@ -324,7 +337,7 @@ fn vga_bios(opener: &dyn Opener, guest: &config::Guest, firmware: &[u8]) -> Resu
 }
 
 /// The options of the settings, and what follows from the machine's `disks`.
-fn board_options(guest: &config::Guest, disks: &[Disk], added: &[Added]) -> BoardOptions {
+fn board_options(guest: &settings::Guest, disks: &[Disk], added: &[Added]) -> BoardOptions {
     let mut options = guest.board_options();
     let Some(pc) = &mut options.pc else { return options };
     for (number, disk) in disks.iter().enumerate() {
@@ -351,9 +364,9 @@ fn is_only_for_usb(disk: &Disk) -> bool {
 #[doc(hidden)]
 #[must_use]
 pub fn is_file_only_for_usb(image: &Path) -> bool {
-    let disk = config::Disk {
+    let disk = settings::Disk {
         image: image.to_owned(),
-        ..config::Disk::default()
+        ..settings::Disk::default()
     };
     chain::open(&Plain, &disk, &unpacked::temporary_directory()).is_ok_and(|it| {
         let mut start = vec![0; it.contents.bytes().min(64 << 10) as usize];
@@ -369,37 +382,40 @@ fn macs(cluster: &Cluster) -> Vec<[u8; 6]> {
     cluster.guest.macs.iter().map(|mac| mac.0).collect()
 }
 
-/// Makes `cluster`, which supplies a guest with this `device_config`, describe just this guest.
-pub fn narrow(cluster: &mut Cluster, device_config: &DeviceConfig) {
-    let (guest, mut disks) = (&mut cluster.guest, device_config.disks.clone());
-    let first_disks = disks.len() - Added::Disk.count(&device_config.added);
-    if guest.cloud_init.is_some() && first_disks > 0 {
-        disks.remove(first_disks - 1);
+impl Cluster {
+    /// Makes these settings, which supply a guest with this `device_config`, describe just this guest.
+    pub fn narrow(&mut self, device_config: &DeviceConfig) {
+        let (guest, mut disks) = (&mut self.guest, device_config.disks.clone());
+        let first_disks = disks.len() - Added::Disk.count(&device_config.added);
+        if guest.cloud_init.is_some() && first_disks > 0 {
+            disks.remove(first_disks - 1);
+        }
+        let cd = guest.cd().filter(|_| device_config.has_cd()).cloned();
+        guest.disks.truncate(disks.len());
+        guest.disks.extend(cd);
+        for (disk, own) in guest.disks.iter_mut().zip(disks) {
+            disk.size_mb = own.bytes.is_multiple_of(1 << 20).then_some(own.bytes >> 20);
+            disk.written_max_mb = (own.written_bytes_max != u64::MAX).then_some(own.written_bytes_max >> 20);
+        }
+        guest.macs.truncate(device_config.nics.len());
+        self.networks.truncate(device_config.nics.len());
+        self.follow_networks(device_config);
     }
-    let cd = guest.cd().filter(|_| device_config.has_cd()).cloned();
-    guest.disks.truncate(disks.len());
-    guest.disks.extend(cd);
-    for (disk, own) in guest.disks.iter_mut().zip(disks) {
-        disk.size_mb = own.bytes.is_multiple_of(1 << 20).then_some(own.bytes >> 20);
-        disk.written_max_mb = (own.written_bytes_max != u64::MAX).then_some(own.written_bytes_max >> 20);
-    }
-    guest.macs.truncate(device_config.nics.len());
-    cluster.networks.truncate(device_config.nics.len());
-    follow_networks(cluster, device_config);
-}
 
-/// Gives the cards that the guest has the networks of its `device_config`, whatever `cluster` says.
-pub fn follow_networks(cluster: &mut Cluster, device_config: &DeviceConfig) {
-    for (network, own) in cluster.networks.iter_mut().zip(device_config.networks()) {
-        if let Some((nat, options)) = own.translation() {
-            (network.mode, network.options) = (Mode::Nat(nat.clone()), options.clone());
+    /// Gives the cards that the guest has the networks of its `device_config`, whatever these settings say.
+    pub fn follow_networks(&mut self, device_config: &DeviceConfig) {
+        for (network, own) in self.networks.iter_mut().zip(device_config.networks()) {
+            if let Some((nat, options)) = own.translation() {
+                (network.mode, network.options) = (Mode::Nat(nat.clone()), options.clone());
+            }
         }
     }
 }
 
 /// The networks a cluster's settings describe: of each network card.
 #[must_use]
-pub fn networks(cluster: &Cluster) -> Vec<NetworkConfig> {
+pub fn networks(cluster: &impl AsWhole<Cluster>) -> Vec<NetworkConfig> {
+    let cluster = &*cluster.whole();
     cluster.networks.iter().map(NetworkConfig::from).collect()
 }
 

@@ -9,7 +9,7 @@ use machine::devices::vga;
 
 use super::images::{unreadable, unusable};
 use super::opener::{Opener, read_start};
-use crate::config::ConfigError;
+use crate::settings::ConfigError;
 
 /// Of a kernel, a firmware or an initramfs, which are kept in memory. A kernel has some 50 MiB.
 const BYTES_MAX: u64 = 2 << 30;

@@ -2,10 +2,11 @@
 //! the guest can get an address. In this way a machine is booted once and saved; new clusters can then start from the saved
 //! machine.
 
+use machine::whole::AsWhole;
 use quorate_protocol::log::{AgreedTime, Entry, Grant, Input, InputId, NodeId, Payload, Term};
 
-use crate::config::{Cluster, ConfigError};
 use crate::files::images::{GuestFiles, networks};
+use crate::settings::{Cluster, ConfigError};
 use crate::state::{Guest, GuestError, Outcome};
 
 /// Agreed time of a step, in nanoseconds.
@@ -37,10 +38,11 @@ impl Solo {
     ///
     /// # Errors
     /// It cannot be made.
-    pub fn new(cluster: &Cluster, files: &GuestFiles, start: AgreedTime) -> Result<Solo, SoloError> {
+    pub fn new(cluster: &impl AsWhole<Cluster>, files: &GuestFiles, start: AgreedTime) -> Result<Solo, SoloError> {
+        let cluster = &*cluster.whole();
         let digest = cluster.digest(files.hashes());
         let genesis = Entry::genesis(digest.digest, start);
-        let definition = files.definition(cluster, &genesis);
+        let definition = files.whole_definition(cluster, &genesis);
         let guest = Guest::new(&definition, &networks(cluster), None, &genesis)?;
         super::helpers::start(guest.machine(), || ());
         Ok(Solo {

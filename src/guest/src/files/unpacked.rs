@@ -12,7 +12,7 @@ use super::disks::{self, unreadable_image};
 use super::images::unusable;
 use super::opener::{Opener, Plain};
 use super::progress;
-use crate::config::ConfigError;
+use crate::settings::ConfigError;
 
 /// Unpacking leaves so much of the file system to others.
 const SPARE_BYTES: u64 = 64 << 20;

@@ -8,11 +8,11 @@ use std::path::{Component, Path, PathBuf};
 use diskimage::{Archive, Contents, Description, Drive, Format, Inspection, Slice, efi_program, flat_extent, inspect};
 
 use super::Source;
-use crate::config::{ConfigError, Disk};
 use crate::files::chain::{self, Chain};
 use crate::files::opener::Plain;
 use crate::files::programs::is_variable_store;
 use crate::files::{disks, unpacked};
+use crate::settings::{ConfigError, Disk};
 
 /// A machine, and its images.
 #[derive(Default)]

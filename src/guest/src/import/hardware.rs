@@ -5,7 +5,7 @@ use machine::board::{Board, RAM_STEP_BYTES};
 use machine::{BoardOptions, Pc};
 
 use super::{Difference, Proposal};
-use crate::config::Mac;
+use crate::settings::Mac;
 
 /// What most distributions need to boot and to install packages.
 const RAM_MB: u64 = 1024;

@@ -1,7 +1,6 @@
 //! What a file is that somebody wants to run, and settings of `[guest]` for it: `quorate import`, and the demo of any image.
 
 mod bundle;
-mod compat;
 mod hardware;
 mod pc;
 mod proposal;
@@ -14,11 +13,11 @@ use std::path::{Path, PathBuf};
 use diskimage::{Contents, Format, Inspection, Loader, OnDisk, Table, virtio_sign};
 use toml::Value;
 
-use crate::config::{ConfigError, Disk, path_text};
+pub use crate::compat::import::{Import, import};
 use crate::files::programs::{Flash, VARIABLE_STORE, is_variable_store, is_zboot};
 use crate::files::{disks, unpacked};
+use crate::settings::{ConfigError, Disk, path_text};
 use bundle::{Bundle, Read};
-pub use compat::{Import, import};
 pub use pc::{Devices, complete_pc};
 pub use proposal::{CHOSEN, DIFFERS};
 #[doc(hidden)]

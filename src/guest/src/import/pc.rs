@@ -7,8 +7,8 @@ use diskimage::VirtioSign;
 use toml::{Table, Value};
 
 use super::Proposal;
-use crate::config::{Boot, Cluster, PC_CPU, PC_HARDWARE, path_text};
 use crate::files::programs::is_bios;
+use crate::settings::{Boot, Cluster, PC_CPU, PC_HARDWARE, path_text};
 
 pub(super) const BOARD: &str = "pc-x86-64";
 const VGA_BIOS: &str = "vgabios-stdvga.bin";
@@ -96,7 +96,7 @@ pub(super) fn add_keys(to: &mut Proposal, firmware: &Path, devices: Devices) {
 /// Completes the `keys` of a new machine's `[guest]`, if it is a PC. A saved machine keeps the hardware that they say.
 pub fn complete_pc(keys: &mut Table) {
     let guest = |keys: &Table| Cluster::around(keys.clone()).ok().map(|cluster| cluster.guest);
-    if guest(keys).is_some_and(|guest| guest.board_name() == BOARD && guest.saved.is_none()) {
+    if guest(keys).is_some_and(|guest| guest.board.as_str() == BOARD && guest.saved.is_none()) {
         keys.entry("hardware").or_insert(PC_HARDWARE.into());
         if guest(keys).is_some_and(|guest| guest.pc.is_some()) {
             keys.entry("cpu").or_insert(PC_CPU.to_string().into());

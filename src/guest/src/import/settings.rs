@@ -8,8 +8,8 @@ use toml::Value;
 
 use super::bundle::{Bundle, Image, Read};
 use super::{Devices, Difference, Obstacle, Proposal, Source, hardware, is_u_boot, pc, quoted};
-use crate::config::DISKS_MAX;
 use crate::files::programs::is_bios;
+use crate::settings::DISKS_MAX;
 
 /// Nothing on the disk says whether it needs this.
 pub(super) const CLOUD: &str =

@@ -18,11 +18,11 @@ use quorate_store::{Place, space_of};
 
 use super::following;
 use crate::checkpoint::load;
-use crate::config::Config;
 use crate::copy::{Directory, Kept, journal};
 use crate::files::images::{GuestFiles, networks};
 use crate::files::scratch::ScratchFile;
 use crate::files::unpacked::temporary_directory;
+use crate::settings::Config;
 use crate::state::{Guest, GuestAssembly};
 use watch::{Watch, Watched, lost_in_image};
 
@@ -173,8 +173,8 @@ impl Rescue<'_> {
             Arc::new(ScratchFile::create(&temporary_directory())?),
         );
         let slots = Slots::new(Box::new(Watched(Arc::clone(&file), Arc::clone(watch))), IN_MEMORY_MAX);
-        let mut definition = self.files.definition(cluster, &self.genesis);
-        for disk in &mut definition.disks {
+        let mut definition = self.files.whole_definition(cluster, &self.genesis);
+        for disk in definition.media_mut() {
             disk.slots = Arc::clone(&slots);
             disk.image = Arc::new(Watched(Arc::clone(&disk.image), Arc::clone(watch)));
         }

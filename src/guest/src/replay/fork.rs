@@ -26,8 +26,10 @@ use quorate_store as store;
 use quorate_store::Missing;
 
 use super::{Rebuilt, ReplayError};
-use crate::config::{Cluster, ClusterNode, Config, Mode, Network, all_external, create_key_file};
-use crate::files::images::{GuestFiles, narrow};
+use crate::files::images::GuestFiles;
+use crate::settings::{Cluster, ClusterNode, Config, Mode, Network, all_external, create_key_file};
+
+pub use crate::compat::{Forked, fork};
 
 /// TEST-NET-1 and TEST-NET-2 (RFC 5737): no router forwards to them.
 const NOWHERE: [Ipv4Addr; 2] = [Ipv4Addr::new(192, 0, 2, 0), Ipv4Addr::new(198, 51, 100, 0)];
@@ -57,7 +59,8 @@ pub struct Plan {
 
 /// A fork that is ready to be run.
 #[derive(Debug)]
-pub struct Forked {
+#[doc(hidden)]
+pub struct Fork {
     /// Its node's settings, as a node reads them.
     pub config: Config,
     /// Where they are.
@@ -98,7 +101,8 @@ impl From<LogError> for ForkError {
 ///
 /// # Errors
 /// The name is taken, the folder exists, or one of the two cannot be written. Then no folder is left behind.
-pub fn fork(rebuilt: &mut Rebuilt, cluster: &Cluster, plan: &Plan) -> Result<Forked, ForkError> {
+#[doc(hidden)]
+pub fn create(rebuilt: &mut Rebuilt, cluster: &Cluster, plan: &Plan) -> Result<Fork, ForkError> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -122,7 +126,7 @@ fn make(
     cluster: &Cluster,
     plan: &Plan,
     runtime: &tokio::runtime::Runtime,
-) -> Result<Forked, ForkError> {
+) -> Result<Fork, ForkError> {
     runtime.block_on(store::migrate(&plan.store, plan.patience))?;
     match runtime.block_on(store::open(&plan.store, &plan.name, plan.patience, Missing::Refuse)) {
         Ok(_) => return Err(ForkError::Taken(plan.name.clone())),
@@ -136,7 +140,7 @@ fn make(
     create_key_file(&key_file).map_err(file_error(&key_file))?;
     let mut cluster = cluster.clone();
     if let Some(device_config) = rebuilt.guest().present_device_config() {
-        narrow(&mut cluster, device_config);
+        cluster.narrow(device_config);
     }
     let settings = settings(cluster, plan, saved, key_file)?;
     write(
@@ -148,7 +152,7 @@ fn make(
     let state_dir = plan.folder.join(STATE);
     fs::create_dir(&state_dir).map_err(file_error(&state_dir))?;
 
-    let config = Config::load(&config_file).map_err(ReplayError::from)?;
+    let config = Config::in_force(&config_file).map_err(ReplayError::from)?;
     let files = GuestFiles::open(&config.cluster).map_err(ReplayError::from)?;
     let mut id = [0; 16];
     getrandom::fill(&mut id).map_err(|error| ReplayError::io("read random bytes")(io::Error::other(error)))?;
@@ -161,7 +165,7 @@ fn make(
             _ => Err(ForkError::Taken(plan.name.clone())), // in this very moment
         }
     })?;
-    Ok(Forked {
+    Ok(Fork {
         config,
         config_file,
         genesis,
@@ -184,6 +188,7 @@ fn settings(mut settings: Cluster, plan: &Plan, saved: PathBuf, key_file: PathBu
     settings.revision = None;
     settings.operators.clear(); // it belongs to whoever made it
     settings.web = None;
+    (settings.checkpoint.sql_blocks, settings.checkpoint.database_blocks) = (None, None); // it has one node, and another store
     move_nowhere(&mut settings.networks);
     let guest = &mut settings.guest;
     guest.saved = Some(saved);

@@ -2,12 +2,13 @@
 
 use std::io::Write;
 
+use machine::whole::AsWhole;
 use netbridge::pcapng::{Direction, InterfaceId, LinkType, Writer};
 use netbridge::tso;
 use quorate_protocol::log::{AgreedTime, Entry, Payload};
 
 use super::{ReplayError, ReplayObserver};
-use crate::config::{Cluster, Mode};
+use crate::settings::{Cluster, Mode};
 use crate::state::{Effect, Outcome};
 
 /// The serial port that is the console.
@@ -88,7 +89,8 @@ impl<W: Write> Capture<W> {
     ///
     /// # Errors
     /// Those of `out`.
-    pub fn new(out: W, cluster: &Cluster) -> Result<Capture<W>, ReplayError> {
+    pub fn new(out: W, cluster: &impl AsWhole<Cluster>) -> Result<Capture<W>, ReplayError> {
+        let cluster = &*cluster.whole();
         let (machine, several) = (&cluster.machine, cluster.networks.len() > 1);
         let begin = || {
             let mut writer = Writer::new(out)?;

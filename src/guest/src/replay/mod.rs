@@ -31,7 +31,7 @@ use std::io;
 use quorate_protocol::log::{Index, LogError};
 
 use crate::checkpoint::LoadError;
-use crate::config::ConfigError;
+use crate::settings::ConfigError;
 use crate::state::GuestError;
 
 // Names of release 0.1.0.

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use machine::Definition;
+use machine::whole::{AsWhole, Definition};
 use quorate_protocol::log::{self, Chain, Entry, Index, Log, LogError, NodeId, Row};
 use quorate_protocol::replica::cluster_state::{ClusterEvent, ClusterState};
 use quorate_store::{self as store, AnyLog, Missing, Store};
@@ -11,8 +11,8 @@ use tokio::runtime::Runtime;
 
 use super::ReplayError;
 use crate::checkpoint::{Loaded, Trust, load};
-use crate::config::Config;
 use crate::copy::holders;
+use crate::settings::Config;
 use crate::state::{Guest, NetworkConfig};
 
 /// Rows read at once: what one call brings is applied in about the time the next one takes.
@@ -116,10 +116,11 @@ impl Source {
     /// It is damaged, or not of this definition, or the database is away.
     pub fn load(
         &self,
-        definition: &Definition,
+        definition: &impl AsWhole<Definition>,
         networks: &[NetworkConfig],
         index: Index,
     ) -> Result<Loaded, ReplayError> {
+        let definition = &*definition.whole();
         let loaded = load::at(&self.log, definition, networks, index);
         Ok(self.runtime.block_on(loaded)?)
     }
@@ -130,11 +131,12 @@ impl Source {
     /// Like [`Source::load`]; or they vouch for none.
     pub fn load_vouched(
         &self,
-        definition: &Definition,
+        definition: &impl AsWhole<Definition>,
         networks: &[NetworkConfig],
         until: Index,
         trust: Trust<'_>,
     ) -> Result<Option<Loaded>, ReplayError> {
+        let definition = &*definition.whole();
         let loaded = load::newest(&self.log, definition, networks, Some(until), Some(trust));
         Ok(self.runtime.block_on(loaded)?)
     }
@@ -145,10 +147,11 @@ impl Source {
     /// Like [`Source::load`].
     pub fn load_alone(
         &self,
-        definition: &Definition,
+        definition: &impl AsWhole<Definition>,
         networks: &[NetworkConfig],
         index: Index,
     ) -> Result<Guest, ReplayError> {
+        let definition = &*definition.whole();
         let guest = load::guest(&self.log, definition, networks, index);
         Ok(self.runtime.block_on(guest)?)
     }

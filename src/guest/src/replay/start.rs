@@ -1,10 +1,11 @@
 //! Where a rebuild begins.
 
+use machine::whole::AsWhole;
 use quorate_protocol::log::{Entry, Index};
 
 use super::{Rebuilt, ReplayError, Source, moment};
-use crate::config::Cluster;
 use crate::files::images::{GuestFiles, networks};
+use crate::settings::Cluster;
 use crate::state::Guest;
 
 /// An available state at or before the requested one.
@@ -62,7 +63,7 @@ impl Start {
                 let what = format!("the guest got other hardware or lost a CD at entry {}", hardware.entry);
                 let fix =
                     "choose a moment after the next checkpoint, or use the settings and files of before with --config";
-                crate::config::ConfigError::Misfit { what, fix }.into()
+                crate::settings::ConfigError::Misfit { what, fix }.into()
             })
     }
 
@@ -83,7 +84,7 @@ impl Start {
         cluster: &Cluster,
         files: &GuestFiles,
     ) -> Result<Rebuilt, ReplayError> {
-        let (definition, networks) = (files.definition(cluster, &genesis), networks(cluster));
+        let (definition, networks) = (files.whole_definition(cluster, &genesis), networks(cluster));
         match self {
             Start::Genesis => {
                 let guest = Guest::new(&definition, &networks, files.saved(), &genesis)?;
@@ -104,11 +105,12 @@ impl Start {
 /// The settings do not fit the log, nothing so early is retained, or the database is away.
 pub fn begin(
     source: &Source,
-    cluster: &Cluster,
+    cluster: &impl AsWhole<Cluster>,
     files: &GuestFiles,
     index: Index,
     wanted: Wanted,
 ) -> Result<Rebuilt, ReplayError> {
+    let cluster = &*cluster.whole();
     let genesis = source.first()?;
     files.check(cluster, &genesis)?;
     let choose = || Start::choose(source, index, wanted)?.on_present_hardware(source, cluster, index);

@@ -7,7 +7,8 @@
 //! An outline to which the guest cannot change comes to nothing, on all nodes alike. No honest node says that it could switch to one.
 
 use machine::disk::Disk;
-use machine::{Definition, Machine, Revision};
+use machine::whole::{AsWhole, Definition};
+use machine::{Machine, Revision};
 use quorate_protocol::log::EncodedDeviceConfig;
 use quorate_protocol::replica::cluster_state::ClusterEvent;
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,7 @@ pub(super) struct DeviceConfigs {
 pub(super) struct Supply {
     device_config: DeviceConfig,
     disks: Vec<Disk>,
+    cd: Option<Disk>,
     /// The machine of a rebuild that is due.
     next: Option<Box<Machine>>,
 }
@@ -115,11 +117,12 @@ impl Fitted {
         let supply = Supply {
             device_config: present.beside(definition, networks),
             disks: definition.disks.clone(),
+            cd: definition.cd.clone(),
             next: None,
         };
         present.check_supply(&supply.device_config)?;
         fitted.definition.macs = present.macs();
-        fitted.definition.disks = present.disks_over(&supply.disks);
+        (fitted.definition.disks, fitted.definition.cd) = present.disks_over(&supply.disks, supply.cd.as_ref());
         fitted.definition.added.clone_from(&present.added);
         fitted.networks = present.networks().cloned().collect();
         fitted.changes = Some(Changes { device_configs, supply });
@@ -225,9 +228,10 @@ impl Guest {
     /// They lack what the guest needs for the next entry.
     pub fn resupply(
         &mut self,
-        definition: &Definition,
+        definition: &impl AsWhole<Definition>,
         networks: &[NetworkConfig],
     ) -> Result<Option<&Machine>, GuestError> {
+        let definition = &*definition.whole();
         let Some(Changes { device_configs, supply }) = &mut self.changes else {
             return Ok(None);
         };
@@ -276,7 +280,8 @@ impl Guest {
         let Ok(networks) = self.networks.changed(device_configs.present.networks(), due.networks()) else {
             return;
         };
-        if self.machine.change(&due.macs(), &due.disks_over(&supply.disks)).is_ok() {
+        let (disks, cd) = due.disks_over(&supply.disks, supply.cd.as_ref());
+        if self.machine.change_devices(&due.macs(), &disks, cd.as_ref()).is_ok() {
             (self.networks, device_configs.present) = (networks, due);
         }
     }

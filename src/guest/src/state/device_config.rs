@@ -9,8 +9,9 @@
 
 use std::fmt;
 
+use machine::Added;
 use machine::disk::Disk;
-use machine::{Added, Definition};
+use machine::whole::Definition;
 use quorate_protocol::log::{EncodedDeviceConfig, Entry};
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +41,7 @@ pub struct DeviceConfig {
     cd: Option<DiskConfig>,
 }
 
-/// The same as the log has it: a CD is the last disk, [with a quota of zero](Disk::into_cd). Only the third format has one.
+/// The same as the log has it: a CD is the last disk, with a quota of zero. Only the third format has one.
 #[derive(Serialize, Deserialize)]
 struct Stored([u8; 32], Vec<DiskConfig>, Vec<Nic>, Vec<Added>);
 
@@ -163,9 +164,9 @@ impl DeviceConfig {
 
     /// `fixed`: the digest of all other settings.
     #[must_use]
-    pub fn new(
+    pub(crate) fn of(
         fixed: [u8; 32],
-        (disks, added): (&[Disk], &[Added]),
+        (disks, cd, added): (&[Disk], Option<&Disk>, &[Added]),
         macs: &[[u8; 6]],
         networks: &[NetworkConfig],
     ) -> DeviceConfig {
@@ -181,7 +182,16 @@ impl DeviceConfig {
             network,
             port: None,
         });
-        Stored(fixed, disks.iter().map(disk).collect(), nics.collect(), added.to_vec()).into()
+        DeviceConfig {
+            fixed,
+            disks: disks.iter().map(disk).collect(),
+            nics: nics.collect(),
+            added: added.to_vec(),
+            cd: cd.map(|cd| DiskConfig {
+                written_bytes_max: 0,
+                ..disk(cd)
+            }),
+        }
     }
 
     /// The first one of a log. `None`: the log was begun without, and its guest never changes.
@@ -387,7 +397,7 @@ impl DeviceConfig {
         for (number, new) in next.nics.iter().enumerate() {
             let part = Part::Nic(number);
             let Some(old) = self.nics.get(number) else {
-                lines.push(format!("{part}: new, {}", crate::config::Mac(new.mac)));
+                lines.push(format!("{part}: new, {}", crate::settings::Mac(new.mac)));
                 continue;
             };
             if old.port.is_none() && new.port.is_some() {
@@ -463,24 +473,22 @@ impl DeviceConfig {
         all.filter(|(_, disk)| !disk.read_only).collect()
     }
 
-    /// The guest's disks, over the images of `supply`. [`DeviceConfig::check_supply`] has found them there.
-    pub(crate) fn disks_over(&self, supply: &[Disk]) -> Vec<Disk> {
+    /// The guest's disks and CD, over these images. [`DeviceConfig::check_supply`] has found them there.
+    pub(crate) fn disks_over(&self, disks: &[Disk], cd: Option<&Disk>) -> (Vec<Disk>, Option<Disk>) {
         let disk = |(own, supplied): (&DiskConfig, &Disk)| Disk {
             written_bytes_max: own.written_bytes_max,
             ..supplied.clone().with_length(own.bytes)
         };
-        self.disks
-            .iter()
-            .zip(supply)
-            .chain(self.cd.iter().zip(supply.last()))
-            .map(disk)
-            .collect()
+        (
+            self.disks.iter().zip(disks).map(disk).collect(),
+            self.cd.as_ref().zip(cd).map(disk),
+        )
     }
 
     /// What the settings that make `definition` and `networks` say. The caller has compared what cannot change.
     pub(crate) fn beside(&self, definition: &Definition, networks: &[NetworkConfig]) -> DeviceConfig {
-        let disks = (&definition.disks[..], &definition.added[..]);
-        DeviceConfig::new(self.fixed, disks, &definition.macs, networks)
+        let disks = (&definition.disks[..], definition.cd.as_ref(), &definition.added[..]);
+        DeviceConfig::of(self.fixed, disks, &definition.macs, networks)
     }
 }
 

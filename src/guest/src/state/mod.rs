@@ -31,7 +31,8 @@ use std::net::IpAddr;
 
 use machine::state::parts::{Block, Mark};
 use machine::strict::{Accesses, HalError};
-use machine::{Definition, Machine, State};
+use machine::whole::{AsWhole, Definition};
+use machine::{Machine, State};
 use quorate_protocol::log::{ActRef, AgreedTime, Entry, Index, NodeId, Payload};
 use quorate_protocol::replica::Activity;
 use quorate_protocol::replica::cluster_state::{ClusterEvent, ClusterState};
@@ -208,11 +209,12 @@ impl Guest {
     /// # Errors
     /// The definition, the settings or the saved machine cannot be used.
     pub fn new(
-        definition: &Definition,
+        definition: &impl AsWhole<Definition>,
         networks: &[NetworkConfig],
         saved: Option<&State>,
         genesis: &Entry,
     ) -> Result<Guest, GuestError> {
+        let definition = &*definition.whole();
         let fitted = Fitted::new(
             definition,
             networks,
@@ -252,7 +254,12 @@ impl Guest {
     ///
     /// # Errors
     /// Those of [`Guest::new`], except errors that devices find in their parts of a saved machine.
-    pub fn check(definition: &Definition, networks: &[NetworkConfig], saved: Option<&State>) -> Result<(), GuestError> {
+    pub fn check(
+        definition: &impl AsWhole<Definition>,
+        networks: &[NetworkConfig],
+        saved: Option<&State>,
+    ) -> Result<(), GuestError> {
+        let definition = &*definition.whole();
         Networks::new(networks)?;
         match saved {
             Some(state) => Ok(Machine::check(definition, state)?),

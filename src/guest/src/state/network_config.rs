@@ -3,7 +3,7 @@
 use nat::{Options, Revision};
 use serde::{Deserialize, Serialize};
 
-use crate::config::{Network, first_defaults};
+use crate::settings::{Network, first_defaults};
 
 /// Which network one of the guest's NICs is in: settings, without state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::NetworkConfig;
-use crate::config::{all_external, shown_rules};
+use crate::settings::{all_external, shown_rules};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "StoredNic", into = "StoredNic")]

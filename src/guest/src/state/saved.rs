@@ -15,7 +15,8 @@ use std::ops::RangeInclusive;
 
 use machine::state::parts::{Assembly, Hashed, Space};
 use machine::strict::Hal;
-use machine::{Definition, Machine, State, StateError};
+use machine::whole::{AsWhole, Definition};
+use machine::{Machine, State, StateError};
 use quorate_protocol::log::{Index, StateDigest, Version};
 use quorate_protocol::replica::cluster_state::ClusterState;
 use serde::{Deserialize, Serialize};
@@ -94,7 +95,12 @@ impl Guest {
     ///
     /// # Errors
     /// The definition or the settings differ.
-    pub fn restore(definition: &Definition, networks: &[NetworkConfig], saved: &Saved) -> Result<Guest, GuestError> {
+    pub fn restore(
+        definition: &impl AsWhole<Definition>,
+        networks: &[NetworkConfig],
+        saved: &Saved,
+    ) -> Result<Guest, GuestError> {
+        let definition = &*definition.whole();
         let fitted = Fitted::new(definition, networks, saved.device_configs.clone())?;
         let machine = Machine::restore(&fitted.definition, &State(saved.machine.clone()))?;
         let (at, stopped) = ((saved.applied, saved.chain), saved.stopped.clone());
@@ -107,11 +113,12 @@ impl Guest {
     /// # Errors
     /// The board has no strict mode, or `saved` is from another guest.
     pub fn strict(
-        definition: &Definition,
+        definition: &impl AsWhole<Definition>,
         networks: &[NetworkConfig],
         saved: &Saved,
         hal: Box<dyn Hal>,
     ) -> Result<Guest, GuestError> {
+        let definition = &*definition.whole();
         let fitted = Fitted::new(definition, networks, saved.device_configs.clone())?;
         let machine = Machine::strict_from(&fitted.definition, &State(saved.machine.clone()), hal)?;
         let (at, stopped) = ((saved.applied, saved.chain), saved.stopped.clone());
@@ -263,7 +270,12 @@ impl GuestAssembly {
     ///
     /// # Errors
     /// `definition` is invalid, or `description` does not fit it.
-    pub fn new(definition: &Definition, networks: &[NetworkConfig], description: &[u8]) -> Result<Self, GuestError> {
+    pub fn new(
+        definition: &impl AsWhole<Definition>,
+        networks: &[NetworkConfig],
+        description: &[u8],
+    ) -> Result<Self, GuestError> {
+        let definition = &*definition.whole();
         Self::by(Assembly::new, definition, networks, description)
     }
 
@@ -272,10 +284,11 @@ impl GuestAssembly {
     /// # Errors
     /// Those of [`GuestAssembly::new`].
     pub fn of_any_version(
-        definition: &Definition,
+        definition: &impl AsWhole<Definition>,
         networks: &[NetworkConfig],
         description: &[u8],
     ) -> Result<Self, GuestError> {
+        let definition = &*definition.whole();
         Self::by(Assembly::of_any_engine, definition, networks, description)
     }
 

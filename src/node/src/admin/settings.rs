@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// What `quorate config` and `quorate node` build on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettingsStatus {
-    /// [`SharedSettings`](quorate_guest::config::SharedSettings), as text.
+    /// [`SharedSettings`](quorate_guest::settings::SharedSettings), as text.
     pub text: String,
     /// The entry that put the log's newest settings into force; 0: it has none.
     pub revision: u64,

@@ -1,6 +1,6 @@
 //! The complete successor of [`Status`], and which hosts may fail according to it.
 
-use quorate_guest::config::Store;
+use quorate_guest::settings::Store;
 use quorate_history::graphs::Usage;
 use quorate_membership::health::HostHealth;
 use quorate_membership::tolerance::{Standing, Tolerance, tolerance};

@@ -7,7 +7,7 @@ use std::os::fd::BorrowedFd;
 
 use netbridge::Mac;
 use netbridge::probe::{Answer, NO_ADDRESS, Requests, Sockets, Tag};
-use quorate_guest::config::{self, Config};
+use quorate_guest::settings::{self, Config};
 use quorate_protocol::log::NodeId;
 use quorate_protocol::reach::{Changeover, Prober, Seen};
 use quorate_protocol::replica::Mono;
@@ -67,7 +67,7 @@ pub(super) struct Probing {
 /// What tells the probes of this NIC from all others.
 #[must_use]
 pub fn probe_tag(config: &Config, nic: usize) -> Tag {
-    config::Mac::derived_for(nic, "probe", &config.cluster.machine, "").0
+    settings::Mac::derived_for(nic, "probe", &config.cluster.machine, "").0
 }
 
 impl Probing {
@@ -87,7 +87,7 @@ impl Probing {
             tap: tap.name.clone(),
             tag: probe_tag(config, nic),
             mtu_bytes: config.cluster.networks[nic].options.mtu_bytes,
-            bridged_mac: config::Mac::derived_for(nic, "probe", &config.cluster.machine, &config.node).0,
+            bridged_mac: settings::Mac::derived_for(nic, "probe", &config.cluster.machine, &config.node).0,
             was_placed: false,
             was_routed: false,
             post: None,

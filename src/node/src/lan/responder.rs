@@ -7,10 +7,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use machine::whole::AsWhole;
 use netbridge::Mac;
 use netbridge::lan::{Announcements, Claim, Heard, Lan};
 use nix::poll::{PollFd, PollFlags, poll};
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_host::clock::mono_ns;
 use quorate_protocol::replica::Mono;
 use tracing::{info, warn};
@@ -78,7 +79,8 @@ impl Beside {
     ///
     /// # Errors
     /// The host cannot make a thread.
-    pub fn start(config: Config) -> io::Result<Beside> {
+    pub fn start(config: impl AsWhole<Config>) -> io::Result<Beside> {
+        let config = config.whole().into_owned();
         let alive = Arc::new(());
         let wanted = Arc::downgrade(&alive);
         std::thread::Builder::new().name("responder".into()).spawn(move || {
@@ -92,7 +94,8 @@ impl Beside {
 impl Responder {
     /// For the node with these settings, which need not run yet.
     #[must_use]
-    pub fn new(config: &Config) -> Responder {
+    pub fn new(config: &impl AsWhole<Config>) -> Responder {
+        let config = &*config.whole();
         let mut probing = Probing::new();
         probing.follow(config);
         Responder {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use machine::board::Board;
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_guest::state::Stopped;
 use quorate_host::recorder::Directory;
 use quorate_protocol::log::moving::MoveNotice;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use tracing::warn;
 
 use crate::admin::CheckpointStatus;

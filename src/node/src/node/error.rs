@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use netbridge::TapError;
 use quorate_guest::checkpoint::LoadError;
-use quorate_guest::config::ConfigError;
+use quorate_guest::settings::ConfigError;
 use quorate_guest::state::{DeviceConfigError, GuestError};
 use quorate_protocol::log::{CodecError, Index, LogError, Version};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-use quorate_guest::config::{ConfigError, Hooks};
+use quorate_guest::settings::{ConfigError, Hooks};
 use tokio::process::Command;
 use tracing::{info, warn};
 

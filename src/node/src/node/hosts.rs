@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_host::clock;
 use quorate_membership::health::{Fitness, HostHealth, NodeVitals, slack};
 use quorate_protocol::log::Log;

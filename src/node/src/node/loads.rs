@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_host::clock;
 use quorate_membership::health::{NodeVitals, Vitals, host_id, judge_alone};
 use quorate_protocol::log::{Log, NodeId};

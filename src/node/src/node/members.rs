@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_guest::config::{Config, ConfigError};
+use quorate_guest::settings::{Config, ConfigError};
 use quorate_membership::health::{Fitness, HostHealth, elected};
 use quorate_protocol::log::Index;
 use quorate_store::AnyLog;
@@ -39,7 +39,7 @@ impl Members {
             Vec::from_iter(
                 witnesses
                     .into_iter()
-                    .filter(|_| config.shared.witnesses().is_none())
+                    .filter(|_| config.cluster.listed_witnesses.is_none())
                     .map(|it| it.name),
             ),
         );

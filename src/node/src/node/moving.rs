@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use quorate_guest::config::{Config, Moves, Store};
 use quorate_guest::copy::{Directory, Reached};
 use quorate_guest::recovery::{self, Found, Standing};
+use quorate_guest::settings::{Config, Moves, Store};
 use quorate_protocol::log::moving::MoveNotice;
 use quorate_protocol::log::{Entry, Log, NodeId};
 use quorate_protocol::replica::PeerMessage;

@@ -1,7 +1,8 @@
 //! The life of a node's process: it is the node, and after a cutover it may supervise its successor.
 
 use futures_util::future::LocalBoxFuture;
-use quorate_guest::config::Config;
+use machine::whole::AsWhole;
+use quorate_guest::settings::Config;
 use tokio::sync::mpsc;
 
 use super::start::{io_error, serve};
@@ -13,7 +14,11 @@ use super::{NodeError, Shutdown};
 /// # Errors
 /// The node cannot start, or an invariant is violated while it runs. An unreachable database is not an error: the node
 /// waits for it.
-pub async fn run(config: Config, launch: Launch, shutdown: mpsc::Receiver<Shutdown>) -> Result<(), NodeError> {
+pub async fn run(
+    config: impl AsWhole<Config>,
+    launch: Launch,
+    shutdown: mpsc::Receiver<Shutdown>,
+) -> Result<(), NodeError> {
     // An `async fn` is compiled in the crate that awaits it. Behind a plain function, the node is compiled here.
     fn boxed(
         config: Config,
@@ -22,7 +27,7 @@ pub async fn run(config: Config, launch: Launch, shutdown: mpsc::Receiver<Shutdo
     ) -> LocalBoxFuture<'static, Result<(), NodeError>> {
         Box::pin(serve_and_supervise(config, launch, shutdown))
     }
-    boxed(config, launch, shutdown).await
+    boxed(config.whole().into_owned(), launch, shutdown).await
 }
 
 async fn serve_and_supervise(

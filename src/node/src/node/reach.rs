@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_host::clock;
 use quorate_protocol::log::{Log, NodeId};
 use quorate_protocol::reach::{Fault, Hop, Judge, Look, Report, Reports};

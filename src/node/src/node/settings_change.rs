@@ -5,9 +5,9 @@
 use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 
-use quorate_guest::config::{Cluster, ClusterNode, Config, ConfigError, SharedSettings};
 use quorate_guest::files::fetched;
 use quorate_guest::files::stored::GuestFile;
+use quorate_guest::settings::{Cluster, ClusterNode, Config, ConfigError, Files, SharedSettings};
 use quorate_guest::state::{DeviceConfig, Guest, GuestError};
 use quorate_protocol::log::{Entry, Finding, Index, Log, Payload, Proposal, Step};
 use quorate_protocol::replica::Activity;
@@ -112,6 +112,11 @@ impl Present {
         if !config.settings_from_log && !is_own(&self.file, &config)? {
             return Ok(None);
         }
+        if Files::read(&self.file)?.lacks_approval(&shared) {
+            return Err(
+                misfit("other addresses or bridges must be proposed by root, on a host that has root.key").into(),
+            );
+        }
         check_successor(&before.cluster, &config.cluster, proposal)?;
         if (&config.state_dir, config.me) != (&before.state_dir, before.me) {
             return Err(misfit("node.toml names another node or state_dir than the running node has").into());
@@ -143,10 +148,7 @@ fn misfit(what: &str) -> ConfigError {
 /// Whether the host's own file says what `config` does. Files that come by their hash must have the contents of its own.
 fn is_own(file: &Path, config: &Config) -> Result<bool, NodeError> {
     let mut own = config.own.clone().with_revised(config.shared.revised());
-    let (mut paths, mut others) = (
-        Config::load_with(file, &own)?.cluster.guest,
-        config.cluster.guest.clone(),
-    );
+    let (mut paths, mut others) = (Config::with(file, &own)?.cluster.guest, config.cluster.guest.clone());
     let fetched = config.logged_settings().fetched();
     let is_alike = |(own, other): (&mut PathBuf, &mut PathBuf)| match other.strip_prefix(&fetched) {
         Ok(hash) if own != other => GuestFile::read(own).is_ok_and(|file| hash == Path::new(&hex::encode(file.digest))),
@@ -171,7 +173,7 @@ fn check_successor(before: &Cluster, after: &Cluster, proposal: &Proposal) -> Re
         () if !before.nodes.iter().zip(&after.nodes).all(continues) => {
             Err(misfit("a node must keep its name, and one of its keys"))
         }
-        () if before.guest.board_name() != after.guest.board_name() || after.guest.mode != before.guest.mode => {
+        () if before.guest.board != after.guest.board || after.guest.mode != before.guest.mode => {
             Err(misfit("guest.board and guest.mode cannot change"))
         }
         () if after.revision.is_none() => Err(misfit("the settings lack [revision]")),

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use machine::StateError;
-use quorate_guest::config::{Config, ConfigError};
 use quorate_guest::copy::Directory;
 use quorate_guest::files::checks::Checks;
 use quorate_guest::files::fetched;
 use quorate_guest::files::images::GuestFiles;
 use quorate_guest::files::stored::StoredError;
+use quorate_guest::settings::{Config, ConfigError};
 use quorate_guest::state::{DeviceConfig, GuestError};
 use quorate_protocol::log::LogError;
 
@@ -40,11 +40,7 @@ impl NodeSetup {
     /// Those of `known` setups are not read again.
     pub(super) async fn open(config: Config, known: &[&NodeSetup]) -> Result<NodeSetup, NodeError> {
         let cluster = &config.cluster;
-        let is_alike = |other: &&&NodeSetup| {
-            let other = &other.config.cluster;
-            (&other.guest, &other.networks) == (&cluster.guest, &cluster.networks)
-        };
-        if let Some(other) = known.iter().find(is_alike) {
+        if let Some(other) = known.iter().find(|it| it.config.cluster.has_guest_of(cluster)) {
             return Ok(NodeSetup {
                 config,
                 ..NodeSetup::clone(other)

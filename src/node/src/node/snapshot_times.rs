@@ -9,7 +9,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use machine::{SNAPSHOTS_MAX, SnapshotInfo};
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_protocol::replica::OWED_NS_MAX;
 
 /// With a smaller lag the machine's time stays, which is the same on all hosts at once.

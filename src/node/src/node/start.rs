@@ -18,9 +18,8 @@ use machine::board::Board;
 use netbridge::tap::Options;
 use netbridge::{Tap, TapError};
 use quorate_guest::checkpoint::{LoadError, Trust, evidence};
-use quorate_guest::config::Config;
 use quorate_guest::copy::{Copier, Reached};
-use quorate_guest::files::images::follow_networks;
+use quorate_guest::settings::Config;
 use quorate_guest::state::{DeviceConfig, Guest, GuestError};
 use quorate_protocol::log::{Entry, Index, Keys, Log, LogError};
 use quorate_protocol::replica::{Readiness, ReloadCause, Replica, Start, Votes};
@@ -80,8 +79,9 @@ pub(super) async fn serve(
     if let Err(error) = config.logged_settings().mend() {
         warn!(%error, "the settings from the log have no spare in state_dir");
     }
+    let _ = config.record_launch(); // `record_start` fails, too
     check_hooks(&config.hooks)?;
-    let named = config.cluster.web.as_ref().filter(|web| web.names_certificate());
+    let named = config.cluster.web.as_ref().filter(|web| web.certificate.is_some());
     named.map(crate::web::acceptor).transpose()?;
     let mut setup = tokio::select! {
         Some(_) = shutdown.recv() => return Ok(None),
@@ -104,6 +104,7 @@ pub(super) async fn serve(
                 },
             },
         };
+        setup.record_start();
         let (ended, drained) = run_once(&mut setup, prepared, line, drain, shutdown).await?;
         let Some(drained) = drained else {
             return Ok(None);
@@ -154,7 +155,7 @@ async fn prepare(
         Waited::InVain => false,
     });
     if let Waited::Moved(store) = waited {
-        setup.config.use_store(store);
+        setup.config.cluster.use_store(store);
     }
     let mut begun = patiently(async || begin(setup).await).await?;
     let mut built = match loading::resume((&setup.config, warm.map(|left| left.warm)), &begun, line).await? {
@@ -227,7 +228,7 @@ struct Taps {
 /// node is told what to do.
 async fn open_taps(
     config: &Config,
-    settings: &[quorate_guest::config::Tap],
+    settings: &[quorate_guest::settings::Tap],
     again: bool,
 ) -> Result<Vec<Taps>, TapError> {
     let (started, board) = (Instant::now(), Board::find(&config.cluster.guest.board));
@@ -236,7 +237,7 @@ async fn open_taps(
         ..Options::default()
     };
     let open = |name: &str| Tap::open(name, options);
-    let open_both = |of_nic: &quorate_guest::config::Tap| {
+    let open_both = |of_nic: &quorate_guest::settings::Tap| {
         let guest = open(&of_nic.name)?;
         let announcing = of_nic.announce.as_deref().map(open).transpose()?;
         Ok(Taps { guest, announcing })
@@ -394,7 +395,7 @@ fn agreed_settings(config: &Config, guest: &Guest) -> Result<Config, GuestError>
                  log. `quorate guest apply --dry-run` compares them"
             ),
         }
-        follow_networks(&mut config.cluster, device_config);
+        config.cluster.follow_networks(device_config);
     }
     Ok(config)
 }
@@ -551,8 +552,8 @@ fn replica(
     start: &Start,
     reached: Option<Reached>,
 ) -> Result<Replica, NodeError> {
-    let mut replica =
-        Replica::new(config.replica(incarnation, random_seed()?, keys), start).with_budget(config.checkpoint_budget());
+    let mut replica = Replica::new(config.replica(incarnation, random_seed()?, keys), start)
+        .with_budget(config.cluster.checkpoint.budget());
     replica.note_clocks(&[], Default::default());
     Ok(match reached {
         Some(reached) => replica.having_run(reached.index, reached.chain),

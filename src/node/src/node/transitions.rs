@@ -1,6 +1,6 @@
 //! Log lines for changes of a node's role and readiness.
 
-use quorate_guest::config::Cluster;
+use quorate_guest::settings::Cluster;
 use quorate_protocol::replica::{Cause, Readiness, Role};
 use tracing::info;
 

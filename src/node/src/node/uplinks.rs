@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use netbridge::LinkWatch;
-use quorate_guest::config::NeedLinks;
+use quorate_guest::settings::NeedLinks;
 use tracing::{info, warn};
 
 /// How often the uplinks are looked at, by their thread and by the main loop.

@@ -1,6 +1,6 @@
 //! The node's side of the guest's seats: viewers' input becomes this node's offers, and the executor takes their pictures.
 
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_protocol::log::{Entry, Payload, SeatInput};
 use quorate_protocol::replica::Event;
 use quorate_protocol::replica::cluster_state::ClusterState;

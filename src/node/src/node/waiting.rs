@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
-use quorate_guest::config::{Config, Store};
+use quorate_guest::settings::{Config, Store};
 use quorate_history::Text;
 use quorate_host::mounts;
 use tracing::{info, warn};
@@ -77,8 +77,8 @@ pub(super) async fn for_mounts(config: &Config) {
             .flatten()
             .cloned(),
     );
-    if let Some(web) = config.cluster.web.as_ref().filter(|web| web.names_certificate()) {
-        files.extend([&web.certificate, &web.key_file].map(PathBuf::clone));
+    if let Some(named) = config.cluster.web.as_ref().and_then(|web| web.certificate.as_ref()) {
+        files.extend([&named.chain, &named.key_file].map(PathBuf::clone));
     }
     if let Some(vnc) = &config.vnc {
         files.extend([&vnc.certificate, &vnc.key_file, &vnc.password_file].map(PathBuf::clone));

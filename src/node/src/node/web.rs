@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_host::clock;
 use quorate_protocol::log::{Log, Payload};
 use quorate_protocol::replica::Event;

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_protocol::log::{Index, Log};
 use quorate_protocol::replica::Readiness;
 use quorate_store::heartbeats::{Heartbeat, Heartbeats, Seen};
@@ -83,7 +83,7 @@ impl<L: Log> Node<L> {
 
 /// Waits for a new checkpoint if the newest is old and enough nodes run. Whatever fails here, the node can replay the log instead.
 pub(super) async fn before_loading(config: &Config, log: &AnyLog, incarnation: u64) -> Option<()> {
-    config.checkpoint_budget()?;
+    config.cluster.checkpoint.budget()?;
     let (begun, old) = (Instant::now(), log.agreed().await.ok()?.pop()?);
     let heartbeat = Heartbeat {
         node: config.me,

@@ -47,7 +47,7 @@ use connect::Shared;
 use wire::Frame;
 
 pub use counters::{PeerCounters, Traffic};
-pub use quorate_guest::config::{ClusterKey, PeersConfig};
+pub use quorate_guest::settings::{ClusterKey, PeersConfig};
 pub use wire::WireError;
 
 /// Events that may wait for the node's loop; the links stop reading while it is full, so a slow node slows its peers'

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_guest::config::{ConfigError, Vnc, check_secret};
+use quorate_guest::settings::{ConfigError, Vnc, check_secret};
 use quorate_host::text;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio_rustls::TlsAcceptor;

@@ -12,7 +12,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use graviola::hashing::{Hash, Sha256};
 use graviola::signing::ecdsa::{P256, SigningKey};
-use quorate_guest::config::{Config, Web};
+use quorate_guest::settings::{Config, Web};
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, date_time_ymd};
 
 /// More than a key or a signature of P-256 takes as DER.
@@ -55,7 +55,7 @@ impl SelfSigned {
     /// That of the node of `config`; `None`: it needs none. A node that gets another address gets another file.
     #[must_use]
     pub fn of(config: &Config, web: &Web) -> Option<SelfSigned> {
-        let node = web.nodes.get(&config.node).filter(|_| !web.names_certificate())?;
+        let node = web.nodes.get(&config.node).filter(|_| web.certificate.is_none())?;
         let host = node
             .url
             .parse::<hyper::Uri>()

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use quorate_guest::config::Store;
+use quorate_guest::settings::Store;
 use quorate_protocol::log::pass::{Rights, Terms};
 use quorate_protocol::log::{Index, Order, Pass, Payload};
 use serde::Deserialize;

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use quorate_guest::config::{Config, ConfigError, Web};
+use quorate_guest::settings::{Config, ConfigError, Web};
 use quorate_host::clock;
 use quorate_protocol::log::{Operator, Pass, Signature};
 use serde::Deserialize;

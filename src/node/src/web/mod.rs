@@ -27,7 +27,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use quorate_guest::config::{Config, ConfigError, Store, Web};
+use machine::whole::AsWhole;
+use quorate_guest::settings::{Config, ConfigError, Store, Web};
 use quorate_protocol::log::{AgreedTime, Anchor, Chain, Index, Operator, Payload};
 pub use tls::acceptor;
 pub(crate) use tls::acceptor_of;
@@ -113,7 +114,13 @@ impl Server {
     ///
     /// # Errors
     /// The certificate or a key cannot be used, or the address is not free.
-    pub fn start<H: Host>(config: &Config, settings: &Web, host: Arc<H>) -> Result<Server, WebError> {
+    pub fn start<H: Host>(
+        config: &impl AsWhole<Config>,
+        settings: &impl AsWhole<Web>,
+        host: Arc<H>,
+    ) -> Result<Server, WebError> {
+        let config = &*config.whole();
+        let settings = &*settings.whole();
         let transcript = Arc::new(Transcript::default());
         let site = Arc::new(Site {
             host,

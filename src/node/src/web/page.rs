@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_guest::config::web::origin;
+use quorate_guest::settings::web::origin;
 
 /// Empty if it was not built.
 const PAGE: &str = include_str!(concat!(env!("OUT_DIR"), "/console.html"));

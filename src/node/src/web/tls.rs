@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use quorate_guest::config::{Config, ConfigError, Web};
+use machine::whole::AsWhole;
+use quorate_guest::settings::web::Certificate;
+use quorate_guest::settings::{Config, ConfigError, Web};
 use quorate_host::tls::processor_fits;
 use tokio_rustls::TlsAcceptor;
 
@@ -12,8 +14,12 @@ use super::certificate::SelfSigned;
 ///
 /// # Errors
 /// They cannot be read or do not belong together, or everybody can read the key.
-pub fn acceptor(web: &Web) -> Result<TlsAcceptor, ConfigError> {
-    let config = crate::tls::server("web", &web.certificate, &web.key_file, &[&rustls::version::TLS13])?;
+pub fn acceptor(web: &impl AsWhole<Web>) -> Result<TlsAcceptor, ConfigError> {
+    with(&web.whole().certificate.clone().unwrap_or_default())
+}
+
+fn with(files: &Certificate) -> Result<TlsAcceptor, ConfigError> {
+    let config = crate::tls::server("web", &files.chain, &files.key_file, &[&rustls::version::TLS13])?;
     Ok(Arc::new(config).into())
 }
 
@@ -22,17 +28,16 @@ pub(crate) fn acceptor_of(config: &Config, web: &Web) -> Result<TlsAcceptor, Con
     let Some(own) = SelfSigned::of(config, web) else {
         return acceptor(web);
     };
-    let web = Web {
-        certificate: own.file.clone(),
+    let files = Certificate {
+        chain: own.file.clone(),
         key_file: own.key_file(),
-        ..web.clone()
     };
-    if processor_fits() && acceptor(&web).is_err() {
+    if processor_fits() && with(&files).is_err() {
         own.make().map_err(|error| ConfigError::Read {
             file: own.file,
             error,
             fix: "the node makes this certificate: check that it can write state_dir",
         })?;
     }
-    acceptor(&web)
+    with(&files)
 }

@@ -98,7 +98,7 @@ fn change_cds(is_cut: bool) -> Vec<blake3::Hash> {
         (Some(1), Ok(vec![1; 2048])),
         (None, Err(NO_DISC)),
     ] {
-        let cd = cd.map(|byte| Disk::from_bytes(vec![byte; 4096 * usize::from(byte)], true).into_cd());
+        let cd = cd.map(|byte| Disk::from_bytes(vec![byte; 4096 * usize::from(byte)], true));
         let disc = Disk::in_cd_drive(cd.as_ref());
         let mut pause = |driver: &mut Driver| {
             if is_cut {

@@ -12,7 +12,7 @@ const DRIVE: [u8; 2] = [0, 0];
 const BLOCK: usize = 2048;
 
 fn cd(byte: u8) -> Disk {
-    Disk::from_bytes(vec![byte; BLOCK + 512], true).into_cd()
+    Disk::from_bytes(vec![byte; BLOCK + 512], true)
 }
 
 /// The data, or the controller's result and the sense.

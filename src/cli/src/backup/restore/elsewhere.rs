@@ -9,7 +9,7 @@ use std::path::Path;
 
 use clap::Args;
 use ipnetwork::IpNetwork;
-use quorate_guest::config::{Cluster, Mac, all_external, read_table};
+use quorate_guest::settings::{Cluster, Mac, all_external, read_table};
 use quorate_node::lan::interfaces;
 use toml::{Table, Value};
 

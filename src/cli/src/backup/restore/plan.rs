@@ -1,10 +1,11 @@
 //! Makes the settings of a restored machine from those in its backup.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Duration;
 
 use quorate_guest::backup::{Backups, Manifest};
-use quorate_guest::config::{Cluster, SharedSettings, Store, each_path, spelling};
+use quorate_guest::settings::{Cluster, SharedSettings, Store, each_path, spelling};
 use quorate_membership::Host;
 use quorate_protocol::log::signing::{NodeKey, PublicKey};
 use toml::{Table, Value};
@@ -57,10 +58,10 @@ pub(super) fn plan(
         elsewhere::forget_log(&mut cluster);
     }
     let keys = renew_keys(&mut cluster, if has_new_log { &[] } else { &manifest.keys })?;
-    let witness = arguments
-        .witness
-        .clone()
-        .or_else(|| store.is_none().then(|| former_witness(backups, manifest, &nodes))?);
+    let witness = match (&arguments.witness, &store) {
+        (None, None) => former_witness(backups, manifest, &nodes)?,
+        (named, _) => named.clone(),
+    };
     // Otherwise the URL names it, which cannot have a witness with the name of a removed node.
     let has_node_name = witness
         .iter()
@@ -85,15 +86,19 @@ pub(super) fn plan(
 }
 
 /// The witness of the original, unless one of the `nodes` has its address now. Backups of release 0.3.0 name none.
-fn former_witness(backups: &Backups, manifest: &Manifest, nodes: &Nodes) -> Option<Host> {
-    let (name, peer) = SharedSettings(table(backups, manifest, WITNESSES).ok()?)
-        .witnesses()?
-        .pop_first()?;
-    if nodes.iter().any(|it| it.1 == peer) {
-        eprintln!("warning: a node has the address of the witness {name} now, so that one is left out");
-        return None;
+fn former_witness(backups: &Backups, manifest: &Manifest, nodes: &Nodes) -> Result<Option<Host>, Failure> {
+    if manifest.files.iter().all(|item| item.name != WITNESSES) {
+        return Ok(None);
     }
-    Some((name, peer))
+    let listed = table(backups, manifest, WITNESSES)?.remove("witnesses");
+    let mut listed: BTreeMap<String, SocketAddr> = listed.and_then(|it| it.try_into().ok()).ok_or_else(unreadable)?;
+    Ok(match listed.pop_first() {
+        Some((name, peer)) if nodes.iter().any(|it| it.1 == peer) => {
+            eprintln!("warning: a node has the address of the witness {name} now, so that one is left out");
+            None
+        }
+        first => first,
+    })
 }
 
 fn table(backups: &Backups, manifest: &Manifest, name: &str) -> Result<Table, Failure> {

@@ -158,7 +158,7 @@ async fn changes_of_a_checkpoint_that_is_removed_meanwhile_are_not_fetched_again
     site.write(&mut node, 10..20);
     let last = site.draft(&mut node).await.1;
     drop(node);
-    let loader = Loader {
+    let loader = WholeLoader {
         directory: &site.directory,
         store: &site.store,
         definition: &restless(),

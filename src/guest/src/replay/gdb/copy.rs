@@ -3,17 +3,18 @@
 use std::collections::BTreeSet;
 
 use machine::Machine;
+use machine::whole::AsWhole;
 use quorate_protocol::log::{AgreedTime, Entry, Index};
 
 use super::code::{self, Code};
-use crate::config::Cluster;
 use crate::files::images::GuestFiles;
 use crate::replay::{Part, Rebuilt, ReplayError, Source, Wanted, begin, translate};
+use crate::settings::Cluster;
 
 /// A throw-away copy of the guest, somewhere in its log.
 pub struct Copy<'a> {
     source: Source,
-    cluster: &'a Cluster,
+    cluster: Cluster,
     files: &'a GuestFiles,
     rebuilt: Rebuilt,
     /// The entry it is in the middle of.
@@ -43,11 +44,16 @@ pub enum Halt {
 impl<'a> Copy<'a> {
     /// A copy at `rebuilt`, which comes from `source` and was made of the other two.
     #[must_use]
-    pub fn new(source: Source, cluster: &'a Cluster, files: &'a GuestFiles, rebuilt: Rebuilt) -> Copy<'a> {
+    pub fn new(
+        source: Source,
+        cluster: &'a impl AsWhole<Cluster>,
+        files: &'a GuestFiles,
+        rebuilt: Rebuilt,
+    ) -> Copy<'a> {
         Copy {
             code: Code::of(rebuilt.guest().machine()),
             source,
-            cluster,
+            cluster: cluster.whole().into_owned(),
             files,
             rebuilt,
             part: None,
@@ -158,7 +164,7 @@ impl<'a> Copy<'a> {
         }
         let reached = self.within().map_or(self.rebuilt.index(), |entry| entry.index);
         if index < reached {
-            let rebuilt = begin(&self.source, self.cluster, self.files, index, Wanted::State)?;
+            let rebuilt = begin(&self.source, &self.cluster, self.files, index, Wanted::State)?;
             (self.part, self.pieces, self.rebuilt) = (None, 0, rebuilt);
         } else if let Some(part) = self.part.take() {
             self.pieces = 0;

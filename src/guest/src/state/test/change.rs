@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use quorate_protocol::log::{EncodedDeviceConfig, Finding, Step, Version};
 
 use super::*;
-use crate::config::Cluster;
-use crate::files::images::{GuestFiles, narrow, networks};
+use crate::files::images::{GuestFiles, networks};
+use crate::settings::Cluster;
 
 const FIRST: &str = r#"machine = "door"
 store = "sqlite:none"
@@ -69,14 +69,14 @@ impl Host {
 
     fn guest(&self, genesis: &Entry) -> Guest {
         self.files.check(&self.cluster, genesis).unwrap();
-        let definition = self.files.definition(&self.cluster, genesis);
+        let definition = self.files.whole_definition(&self.cluster, genesis);
         Guest::new(&definition, &networks(&self.cluster), self.files.saved(), genesis).unwrap()
     }
 
     /// As from a checkpoint of `guest`.
     fn load(&self, genesis: &Entry, guest: &mut Guest) -> Result<Guest, GuestError> {
         guest.current_digest();
-        let definition = self.files.definition(&self.cluster, genesis);
+        let definition = self.files.whole_definition(&self.cluster, genesis);
         let mut assembly = GuestAssembly::new(&definition, &networks(&self.cluster), &guest.describe())?;
         for block in guest.changed_since(None) {
             let contents = block.contents.map(|held| held.bytes());
@@ -233,7 +233,7 @@ fn a_saved_machine_begins_another_log_with_narrowed_settings() {
     for entry in &log {
         guest.apply(entry);
         let (mut cluster, saved): (_, PathBuf) = (new.cluster.clone(), new.folder.path().join("saved"));
-        narrow(&mut cluster, guest.present_device_config().unwrap());
+        cluster.narrow(guest.present_device_config().unwrap());
         std::fs::write(&saved, guest.save_machine().0).unwrap();
         cluster.guest.saved = Some(saved);
         let (files, folder) = (GuestFiles::open(&cluster).unwrap(), tempfile::tempdir().unwrap());
@@ -384,7 +384,7 @@ fn the_largest_device_config_fits_into_the_log() {
     nat.dns = vec!["2001:db8::53".parse().unwrap(); nat::config::DNS_MAX];
     let address = "fd77:7777:7777:7777:7777:7777:7777:7777";
     let longest = format!("udp/65535:65534 to {address} from {address}").parse().unwrap();
-    options.rules = vec![longest; crate::config::QUALIFIED_RULES_MAX / 8];
+    options.rules = vec![longest; crate::settings::QUALIFIED_RULES_MAX / 8];
     options.external_ipv6 = address.parse().ok();
     (device_config.nics, device_config.disks) =
         (vec![device_config.nics[0].clone(); 8], vec![device_config.disks[0]; 7]);

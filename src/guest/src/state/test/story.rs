@@ -1,7 +1,8 @@
 //! A tiny guest and a log for it. The tests of the executor in `quorate-node` include this file, too.
 
 use machine::bus::{Access, Operation};
-use machine::{Boot, Definition, Machine};
+use machine::whole::Definition;
+use machine::{Boot, Machine};
 use quorate_protocol::log::{AgreedTime, Entry, Grant, Input, InputId, NodeId, Payload, Term};
 
 /// Agreed time of an entry, and instructions it grants.
@@ -29,6 +30,8 @@ pub(crate) fn definition() -> Definition {
     kernel[0x38..0x3c].copy_from_slice(b"ARM\x64");
     kernel.extend(ECHO.iter().flat_map(|instruction| instruction.to_le_bytes()));
     Definition {
+        version_3: None,
+        cd: None,
         board: "virt-arm64".into(),
         boot: Boot::Linux {
             kernel: kernel.into(),

@@ -28,6 +28,8 @@ fn sleeper() -> Vec<u8> {
 
 fn definition() -> Definition {
     Definition {
+        version_3: None,
+        cd: None,
         board: "mps2-an385".into(),
         boot: machine::Boot::Firmware(sleeper()),
         ram_bytes: 0,

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use machine::Definition;
 use machine::state::parts::{BLOCK_BYTES, Mark};
+use machine::whole::Definition;
 use quorate_guest::checkpoint::{Draft, Record};
 use quorate_guest::copy::drafter::{Begun, Drafter, Progress, Wait};
 use quorate_guest::copy::{Keeping, LocalCopy, Taken};
@@ -99,7 +99,7 @@ impl RunningGuest {
         definition: &Definition,
         networks: &[NetworkConfig],
     ) -> Result<(), GuestError> {
-        let fitted = self.copy.as_ref().map(|copy| copy.fit(definition));
+        let fitted = self.copy.as_ref().map(|copy| copy.fitted(definition));
         self.helpers.retain(|helper| !helper.is_finished());
         if let Some(next) = self.guest.resupply(fitted.as_ref().unwrap_or(definition), networks)? {
             self.helpers.extend(helpers::start(next, confine_this_thread));

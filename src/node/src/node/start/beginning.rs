@@ -1,8 +1,8 @@
 //! Finds the log that a node follows, or begins it.
 
 use machine::StateError;
-use quorate_guest::config::ConfigError;
 use quorate_guest::copy::open_store;
+use quorate_guest::settings::ConfigError;
 use quorate_guest::state::{DeviceConfig, Guest, GuestError};
 use quorate_host::clock;
 use quorate_protocol::log::{AgreedTime, Entry, Index, Input, Keys, Log, LogError};

@@ -5,10 +5,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_guest::config::{Config, Moves, Store};
 use quorate_guest::copy::{Directory, Reached, journal};
 use quorate_guest::recovery::restore::Plan;
 use quorate_guest::recovery::{self, Found, Standing};
+use quorate_guest::settings::{Config, Moves, Store};
 use quorate_protocol::log::{Entry, Index, LogError, NodeId, Order, Payload};
 use quorate_protocol::replica::{PeerMessage, Readiness};
 use tokio::sync::{mpsc, watch};

@@ -1,10 +1,10 @@
 //! Gets the guest with which a node starts.
 
 use quorate_guest::checkpoint::{LoadError, Loaded, cannot_follow, load};
-use quorate_guest::config::Config;
 use quorate_guest::copy::LocalCopy;
-use quorate_guest::copy::load::Loader;
+use quorate_guest::copy::load::WholeLoader;
 use quorate_guest::files::images::networks;
+use quorate_guest::settings::Config;
 use quorate_guest::state::Guest;
 use quorate_protocol::log::{Entry, Log, LogError};
 use quorate_protocol::replica::Start;
@@ -32,7 +32,7 @@ pub(super) async fn resume(
     };
     let cluster_state = warm.guest.cluster_state().clone();
     line.run_as(cluster_state.version())?;
-    let (stored, on_nodes) = (cluster_state.stored(), config.keeps_blocks_on_nodes());
+    let (stored, on_nodes) = (cluster_state.stored(), config.cluster.keeps_blocks_on_nodes());
     if patiently(async || Ok(cannot_follow(&begun.log, stored, on_nodes).await?)).await? {
         warm.lose_base();
     }
@@ -69,8 +69,8 @@ async fn newest(setup: &NodeSetup, begun: &Begun, line: &Line) -> Result<(Runnin
         line.run_as(load::version(log, trust).await?.as_ref())?;
     }
     files.check(cluster, genesis)?;
-    let (definition, networks) = (&files.definition(cluster, genesis), &networks(cluster));
-    let loader = Loader {
+    let (definition, networks) = (&files.whole_definition(cluster, genesis), &networks(cluster));
+    let loader = WholeLoader {
         directory,
         store: log,
         definition,
@@ -80,7 +80,7 @@ async fn newest(setup: &NodeSetup, begun: &Begun, line: &Line) -> Result<(Runnin
     if let Some((Loaded { guest, start }, copy)) = loader.newest().await? {
         line.run_as(start.roll.version())?;
         let mut warm = RunningGuest::with_copy(guest, copy);
-        if cannot_follow(log, Some(start.end.index), setup.config.keeps_blocks_on_nodes()).await? {
+        if cannot_follow(log, Some(start.end.index), setup.config.cluster.keeps_blocks_on_nodes()).await? {
             warm.lose_base();
         }
         return Ok((warm, start));
@@ -94,6 +94,6 @@ async fn newest(setup: &NodeSetup, begun: &Begun, line: &Line) -> Result<(Runnin
     line.run_as(start.roll.version())?;
     directory.forget_checkpoint().map_err(LoadError::Copy)?;
     let copy = LocalCopy::empty(directory).map_err(LoadError::Copy)?;
-    let guest = Guest::new(&copy.fit(definition), networks, files.saved(), genesis)?;
+    let guest = Guest::new(&copy.fitted(definition), networks, files.saved(), genesis)?;
     Ok((RunningGuest::with_copy(guest, copy), start))
 }

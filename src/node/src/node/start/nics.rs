@@ -9,7 +9,7 @@ use netbridge::ingress::{self, Ingress};
 use netbridge::limits::{Limits, Rate, SourceRate};
 use netbridge::speaker::Segment;
 use netbridge::{Mac, tso};
-use quorate_guest::config::{self, ClusterNode, Config, Mode, routed_prefix};
+use quorate_guest::settings::{self, ClusterNode, Config, Mode, routed_prefix};
 use quorate_guest::state::Guest;
 use quorate_store as store;
 
@@ -43,7 +43,7 @@ pub(super) fn open_edges(
         let ingress = Ingress::new(mode, ingress_limits(config, transparent));
         let mut ingress = ingress.with_ipv6_address(config.cluster.networks[nic].options.external_ipv6);
         if transparent {
-            ingress = ingress.as_port(config.group_rates(nic), has_any_mac(config, nic, guest));
+            ingress = ingress.as_port(config.cluster.networks[nic].port.rates, has_any_mac(config, nic, guest));
         }
         describe_segment(ingress.segment(), config, nic);
         ingresses.push(match ingresses.first() {
@@ -71,7 +71,7 @@ pub(super) fn open_edges(
 fn has_any_mac(config: &Config, nic: usize, guest: &Guest) -> bool {
     match (
         guest.device_config().filter(|it| it.has_ports()),
-        config.mac_filter(nic),
+        config.cluster.networks[nic].port.mac_filter,
     ) {
         (Some(devices), setting) => !setting.unwrap_or(devices.has_had_mac_filter()),
         (None, Some(false)) => {
@@ -90,7 +90,7 @@ fn describe_segment(segment: &mut Segment, config: &Config, nic: usize) {
     let (cluster, network) = (&config.cluster, &config.cluster.networks[nic]);
     // If one node sends everything, all are on its segment.
     segment.is_shared = network.mode == Mode::L2 && policy(network.egress) == Policy::Leader;
-    let edge = |node: &ClusterNode| Mac(config::Mac::derived_for(nic, "edge", &cluster.machine, &node.name).0);
+    let edge = |node: &ClusterNode| Mac(settings::Mac::derived_for(nic, "edge", &cluster.machine, &node.name).0);
     segment.peers = cluster.nodes.iter().map(edge).collect();
     if let Some(nat) = network.translation()
         && let Some(prefix) = routed_prefix(nat, &network.options)
@@ -183,8 +183,8 @@ fn ingress_mode(config: &Config, nic: usize, kernel: Mac) -> ingress::Mode {
     }
 }
 
-pub(super) fn policy(setting: quorate_guest::config::Egress) -> Policy {
-    use quorate_guest::config::Egress;
+pub(super) fn policy(setting: quorate_guest::settings::Egress) -> Policy {
+    use quorate_guest::settings::Egress;
     match setting {
         Egress::All => Policy::All,
         Egress::IngressOwner => Policy::IngressOwner,

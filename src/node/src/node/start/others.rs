@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_store::AnyLog;
 use quorate_store::heartbeats::Heartbeats;
 use tracing::warn;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_guest::config::{Config, Store};
 use quorate_guest::copy::{Copier, Source, holders, nodes};
+use quorate_guest::settings::{Config, Store};
 use quorate_protocol::log::{Entry, Keys};
 use quorate_store::copies::Service;
 use quorate_store::watch::Watch;
@@ -38,12 +38,16 @@ pub(super) fn uploader(
         url: config.cluster.store.url(),
         machine: config.cluster.machine.clone(),
         me: config.me,
-        retention: config.retention(),
+        retention: config.cluster.checkpoint.retention(),
     };
     let report = move |uploaded| {
         let _ = to.send(uploaded); // the node is ending: nobody waits for it
     };
-    let uploader = Uploader::start_as((target, holders(config)), config.keeps_blocks_on_nodes(), report);
+    let uploader = Uploader::start_as(
+        (target, holders(config)),
+        config.cluster.keeps_blocks_on_nodes(),
+        report,
+    );
     let uploader = uploader.map_err(io_error("start the checkpoints' thread".into()))?;
     if let Some(draft) = warm.unfinished() {
         uploader.store(draft);
@@ -67,7 +71,7 @@ pub(super) fn copier(
     let copier = Copier::start_as(
         copy,
         (start, incarnation),
-        (source, holders(config), config.keeps_blocks_on_nodes()),
+        (source, holders(config), config.cluster.keeps_blocks_on_nodes()),
         yield_to_others,
     );
     let copier = copier.map_err(io_error(format!("write in {}", config.state_dir.display())))?;
@@ -105,7 +109,8 @@ pub(super) async fn peers(
     let listen = settings.listen;
     let names = config.cluster.nodes.iter().map(|node| node.name.clone()).collect();
     // Checkpoints of before a change of the setting are still in the copy.
-    let has_blocks = holders(config).is_some_and(|it| config.keeps_blocks_on_nodes() || !it.own.indexes().is_empty());
+    let has_blocks =
+        holders(config).is_some_and(|it| config.cluster.keeps_blocks_on_nodes() || !it.own.indexes().is_empty());
     let relays = !matches!(config.cluster.store, Store::Etcd(_)) && quorate_host::tls::processor_fits();
     let recorder = quorate_host::recorder::Directory::of(&config.state_dir, &config.cluster.machine);
     let copy = (has_blocks || relays)
@@ -153,6 +158,6 @@ pub(super) async fn listen_for_metrics(
 pub(super) fn watch(config: &Config, peers: &PeersHandle) -> Result<Option<Watch>, NodeError> {
     let file = config.state_dir.join(format!("{}.probe", config.cluster.machine));
     let watch =
-        (!matches!(config.cluster.store, quorate_guest::config::Store::Etcd(_))).then(|| peers.start_watch(file));
+        (!matches!(config.cluster.store, quorate_guest::settings::Store::Etcd(_))).then(|| peers.start_watch(file));
     watch.transpose().map_err(io_error("watch this host's health".into()))
 }

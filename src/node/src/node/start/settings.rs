@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
-use quorate_guest::config::SharedSettings;
 use quorate_guest::copy::Copier;
 use quorate_guest::copy::load::newest_description;
 use quorate_guest::files::images::networks;
+use quorate_guest::settings::SharedSettings;
 use quorate_guest::state::{DeviceConfig, DeviceConfigError, Guest, GuestError};
 use quorate_protocol::log::Entry;
 use quorate_protocol::replica::Start;
@@ -30,7 +30,7 @@ impl NodeSetup {
     ) -> Result<NodeSetup, NodeError> {
         let mut config = self.config.revised(line.settings_file(), shared)?;
         // Only a restart or a move changes the store.
-        config.use_store(self.config.cluster.store.clone());
+        config.cluster.use_store(self.config.cluster.store.clone());
         let known: Vec<&NodeSetup> = [self].into_iter().chain(tried).collect();
         patiently(async || NodeSetup::open(config.clone(), &known).await).await
     }
@@ -102,7 +102,7 @@ impl NodeSetup {
         let is_changed = shared != self.config.shared;
         if is_changed {
             let next = self.with(&shared, line, tried).await?;
-            if is_newer && let Err(error) = next.config.keep(&self.config) {
+            if is_newer && let Err(error) = next.config.record_cutover(&self.config) {
                 warn!(%error, "the new settings cannot be written into state_dir: commands on this host do not see them");
             }
             *self = next;
@@ -113,8 +113,15 @@ impl NodeSetup {
                 .check_supply(&self.files.device_config(cluster, Some(device_config)))
                 .map_err(GuestError::from)?;
         }
-        warm.resupply(&self.files.definition(cluster, genesis), &networks(cluster))?;
+        warm.resupply(&self.files.whole_definition(cluster, genesis), &networks(cluster))?;
         Ok(is_changed)
+    }
+
+    /// Lets the commands on this host know what the node runs with.
+    pub(super) fn record_start(&self) {
+        if let Err(error) = self.config.record_start() {
+            warn!(%error, "state_dir cannot be written: commands on this host take edits of cluster.toml for applied");
+        }
     }
 
     /// Whether the cluster has removed this node.
@@ -143,13 +150,13 @@ pub(super) async fn cut_over(
     node.copier.take().into_iter().for_each(Copier::close);
     let (is_database, was_on_nodes) = (
         matches!(*node.log, AnyLog::Postgres(_)),
-        setup.config.keeps_blocks_on_nodes(),
+        setup.config.cluster.keeps_blocks_on_nodes(),
     );
     close(node, stop, &mut leaving).await;
     setup
         .apply_settings((&mut leaving.warm, genesis), line, tried.as_ref())
         .await?;
-    if is_database && was_on_nodes && !setup.config.keeps_blocks_on_nodes() {
+    if is_database && was_on_nodes && !setup.config.cluster.keeps_blocks_on_nodes() {
         leaving.warm.lose_base();
     }
     if setup.is_removed() {

@@ -1,9 +1,9 @@
 //! The start of a node at a switch of versions: in the successor, or in the old process again if the successor fails.
 
 use netbridge::Tap;
-use quorate_guest::config::Config;
 use quorate_guest::copy::Copier;
 use quorate_guest::files::images::networks;
+use quorate_guest::settings::Config;
 use quorate_guest::state::GuestError;
 use quorate_host::clock;
 use quorate_protocol::log::{Log, LogError};
@@ -41,7 +41,7 @@ pub(super) async fn succeed(setup: &NodeSetup, predecessor: Predecessor) -> Resu
         directory: &setup.directory,
         trust: trust(config, &keys),
         genesis: &genesis,
-        definition: files.definition(&config.cluster, &genesis),
+        definition: files.whole_definition(&config.cluster, &genesis),
         networks: networks(&config.cluster),
         saved: files.saved(),
     };
@@ -78,10 +78,10 @@ async fn quietly<T>(attempt: impl AsyncFn() -> Result<T, NodeError>) -> Result<T
     }
 }
 
-fn adopt(nics: &[quorate_guest::config::Tap], inherited: &mut Inherited) -> Result<Vec<Taps>, NodeError> {
+fn adopt(nics: &[quorate_guest::settings::Tap], inherited: &mut Inherited) -> Result<Vec<Taps>, NodeError> {
     let mut descriptors = inherited.taps.drain(..);
     let mut next = |name: &str| Tap::adopt(name, descriptors.next().expect("one was taken for each name"));
-    let both = |of_nic: &quorate_guest::config::Tap| {
+    let both = |of_nic: &quorate_guest::settings::Tap| {
         let guest = next(&of_nic.name)?;
         let announcing = of_nic.announce.as_deref().map(&mut next).transpose()?;
         Ok(Taps { guest, announcing })

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use machine::disk::Contents;
 use machine::state::parts::{BLOCK_BYTES, REMOVED_BLOCK, REMOVED_CONTENTS};
 use netbridge::Tap;
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_guest::state::Guest;
 use quorate_protocol::log::{Entry, Finding, Index, Payload};
 use quorate_store::space_number;

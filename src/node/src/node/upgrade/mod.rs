@@ -108,7 +108,7 @@ impl Upgrade {
 }
 
 /// The names of `taps`, in the order in which they are handed over.
-fn names_of(taps: &[quorate_guest::config::Tap]) -> Vec<String> {
+fn names_of(taps: &[quorate_guest::settings::Tap]) -> Vec<String> {
     let both = taps.iter().flat_map(|tap| [Some(&tap.name), tap.announce.as_ref()]);
     both.flatten().cloned().collect()
 }

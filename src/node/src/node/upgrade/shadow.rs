@@ -7,12 +7,12 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use machine::Definition;
 use machine::state::parts::BLOCK_BYTES;
+use machine::whole::Definition;
 use quorate_guest::checkpoint::{LoadError, Loaded, Trust};
-use quorate_guest::config::{Config, Tap};
-use quorate_guest::copy::load::{Loader, WithCopy};
+use quorate_guest::copy::load::{WholeLoader, WithCopy};
 use quorate_guest::copy::{Directory, LocalCopy, open_store};
+use quorate_guest::settings::{Config, Tap};
 use quorate_guest::state::{Guest, GuestAssembly, GuestError, NetworkConfig};
 use quorate_protocol::log::{Entry, Finding, Index, Log, LogError, NodeId, Payload, Row, Term};
 use quorate_protocol::replica::Start;
@@ -56,11 +56,11 @@ pub(in crate::node) struct Origin<'a> {
 }
 
 impl Origin<'_> {
-    /// The newest checkpoint; see [`Loader::of_any_version`]. For a thread without a runtime.
+    /// The newest checkpoint; see [`WholeLoader::of_any_version`]. For a thread without a runtime.
     fn load(&self) -> Result<Option<(WithCopy, bool)>, NodeError> {
         let attempt = async || {
             let store = open_store(self.config, TIMEOUT, Missing::Refuse).await?;
-            let loader = Loader {
+            let loader = WholeLoader {
                 directory: self.directory,
                 store: &store,
                 definition: &self.definition,
@@ -213,7 +213,7 @@ impl Predecessor {
             None => {
                 let copy = LocalCopy::empty(origin.directory).map_err(LoadError::Copy)?;
                 let guest = Guest::new(
-                    &copy.fit(&origin.definition),
+                    &copy.fitted(&origin.definition),
                     &origin.networks,
                     origin.saved,
                     origin.genesis,
@@ -275,7 +275,7 @@ impl Predecessor {
             }
             said = (finding, Instant::now());
             // The operator would believe that the switch brings the new ones.
-            if Config::load(&self.settings_file)? != *origin.config {
+            if Config::at_start(&self.settings_file)? != *origin.config {
                 return Err(NodeError::SettingsChanged);
             }
         }
@@ -295,7 +295,7 @@ impl Predecessor {
         let description = self.link.receive().map_err(of_link)?;
         let copy = LocalCopy::empty(origin.directory).map_err(LoadError::Copy)?;
         let mut assembly =
-            GuestAssembly::of_any_version(&copy.fit(&origin.definition), &origin.networks, &description)?;
+            GuestAssembly::of_any_version(&copy.fitted(&origin.definition), &origin.networks, &description)?;
         while let mut rest @ [_, ..] = &self.link.receive().map_err(of_link)?[..] {
             while !rest.is_empty() {
                 let (space, number, contents) = next_block(&mut rest).ok_or_else(|| broken("a block is truncated"))?;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use nix::sys::signal::{Signal, kill, raise};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
-use quorate_guest::config::Config;
+use quorate_guest::settings::Config;
 use quorate_protocol::log::{Index, Version};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -127,7 +127,7 @@ impl Line {
 
     /// Whether the files still say what `config` does.
     pub(in crate::node) fn has_settings(&self, config: &Config) -> bool {
-        Config::load(&self.launch.settings_file).is_ok_and(|now| now == *config)
+        Config::at_start(&self.launch.settings_file).is_ok_and(|now| now == *config)
     }
 
     /// Returns if this program may execute entries of `named`. Otherwise this process becomes the program that may.

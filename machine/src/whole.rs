@@ -1,0 +1,81 @@
+//! The whole definition of a machine. Others can build the released struct, so that cannot get a field.
+
+use std::borrow::Cow;
+use std::ops::Deref;
+
+use crate::devices::tso::Mtu;
+use crate::disk::Disk;
+use crate::{Added, AgreedTime, BoardOptions, Boot, Version3};
+
+/// A parameter of a released function: the type `T`, or the released type of the same name, which lacks some of its fields.
+pub trait AsWhole<T: Clone> {
+    /// Converts the released type.
+    fn whole(&self) -> Cow<'_, T>;
+}
+
+/// This stands for the coercion that a plain reference has.
+impl<T: Clone, P: Deref<Target: AsWhole<T>>> AsWhole<T> for P {
+    fn whole(&self) -> Cow<'_, T> {
+        (**self).whole()
+    }
+}
+
+/// Everything that must be equal on every node before the first entry.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Definition {
+    /// Name of a board in the board table, e.g. `mps2-an385`.
+    pub board: String,
+    /// What a PC of hardware version 3 has chosen.
+    pub version_3: Option<Version3>,
+    /// What the CPU starts.
+    pub boot: Boot,
+    /// Size of the board's RAM; 0: what the board has by default.
+    pub ram_bytes: u64,
+    /// The MAC address of each NIC.
+    pub macs: Vec<[u8; 6]>,
+    /// Disks, in the guest's order.
+    pub disks: Vec<Disk>,
+    /// What is in the built-in drive of hardware version 3. It is read-only, and no part of the hardware.
+    pub cd: Option<Disk>,
+    /// So many of the last NICs and disks were [added](crate::Machine::change) to the running machine, in this order.
+    pub added: Vec<Added>,
+    /// The seed of the guest's random numbers.
+    pub seed: [u8; 32],
+    /// Agreed time at which the machine is switched on.
+    pub start: AgreedTime,
+    /// What the board leaves open.
+    pub options: BoardOptions,
+}
+
+impl AsWhole<Definition> for Definition {
+    fn whole(&self) -> Cow<'_, Definition> {
+        Cow::Borrowed(self)
+    }
+}
+
+impl Definition {
+    pub(crate) fn is_version_3(&self) -> bool {
+        self.version_3.is_some()
+    }
+
+    pub(crate) fn mtu(&self) -> Mtu {
+        if self.is_version_3() { Mtu::Jumbo } else { Mtu::Standard }
+    }
+
+    /// Its disks, and then its CD.
+    pub(crate) fn media(&self) -> impl Iterator<Item = &Disk> {
+        self.disks.iter().chain(&self.cd)
+    }
+
+    /// Its disks, and then its CD.
+    pub fn media_mut(&mut self) -> impl Iterator<Item = &mut Disk> {
+        self.disks.iter_mut().chain(&mut self.cd)
+    }
+
+    /// Its board as digests have it.
+    pub(crate) fn digested_board(&self) -> String {
+        self.version_3
+            .as_ref()
+            .map_or_else(|| self.board.clone(), Version3::board)
+    }
+}

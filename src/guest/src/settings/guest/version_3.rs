@@ -1,0 +1,112 @@
+//! The keys of hardware version 3.
+
+use std::ops::Range;
+
+use machine::Version3;
+use serde::ser::{SerializeMap, Serializer};
+use toml::Spanned;
+
+use super::{Disk, Guest, GuestTable, Media};
+use crate::settings::ConfigError;
+use crate::settings::error::Source;
+
+/// The first key that asks for it.
+pub(super) fn first_key(table: &GuestTable) -> Option<(&'static str, Range<usize>)> {
+    let keys = [
+        (
+            "guest.rng",
+            table.rng.as_ref().filter(|it| !*it.get_ref()).map(Spanned::span),
+        ),
+        (
+            "guest.rtc_offset",
+            table
+                .rtc_offset
+                .as_ref()
+                .filter(|it| minutes(it.get_ref()) != Some(0))
+                .map(Spanned::span),
+        ),
+        ("guest.boot_loader", table.boot_loader.as_ref().map(Spanned::span)),
+    ];
+    keys.into_iter().find_map(|(key, place)| Some((key, place?)))
+}
+
+pub(super) fn choices(source: &Source, table: &GuestTable) -> Result<Version3, ConfigError> {
+    let mut chosen = Version3::default();
+    chosen.lacks_rng = table.rng.as_ref().is_some_and(|it| !*it.get_ref());
+    if let Some(text) = &table.rtc_offset {
+        let what = format!("{:?} is not an offset from UTC", text.get_ref());
+        let wrong = || {
+            source.wrong(
+                text,
+                "guest.rtc_offset",
+                what,
+                "write it as `date +%:z` does, such as \"+01:00\"",
+            )
+        };
+        chosen.rtc_offset_minutes = minutes(text.get_ref()).ok_or_else(wrong)?;
+    }
+    if let Some(text) = &table.boot_loader {
+        let path = format!("\\{}", text.get_ref().replace('/', "\\").trim_start_matches('\\'));
+        if !Version3::is_boot_loader(&path) || !path.to_ascii_lowercase().ends_with(".efi") {
+            let what = format!("{:?} is not the path of an EFI program", text.get_ref());
+            let fix = "write its path on the EFI system partition, in ASCII, such as \"/EFI/debian/shimx64.efi\"";
+            return Err(source.wrong(text, "guest.boot_loader", what, fix));
+        }
+        chosen.boot_loader = Some(path);
+    }
+    Ok(chosen)
+}
+
+/// Reads `+01:00`, `-0330` or `+1`.
+fn minutes(text: &str) -> Option<i16> {
+    let (sign, rest) = text.trim().split_at_checked(1)?;
+    let (hours, minutes) = rest
+        .split_once(':')
+        .or(rest.split_at_checked(2).filter(|_| rest.len() == 4))
+        .unwrap_or((rest, "0"));
+    let number = |digits: &str, max| {
+        digits
+            .parse::<i16>()
+            .ok()
+            .filter(|it| digits.bytes().all(|it| it.is_ascii_digit()) && *it <= max)
+    };
+    let minutes = 60 * number(hours, 14_i16)? + number(minutes, 59)?;
+    match sign {
+        "+" => Some(minutes),
+        "-" => Some(-minutes),
+        _ => None,
+    }
+}
+
+/// Writes the keys of the file.
+pub(super) fn serialize<S: Serializer>(chosen: &Version3, to: S) -> Result<S::Ok, S::Error> {
+    let mut keys = to.serialize_map(None)?;
+    if chosen.lacks_rng {
+        keys.serialize_entry("rng", &false)?;
+    }
+    if let minutes @ 1.. = chosen.rtc_offset_minutes.unsigned_abs() {
+        let sign = if chosen.rtc_offset_minutes < 0 { '-' } else { '+' };
+        keys.serialize_entry("rtc_offset", &format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60))?;
+    }
+    if let Some(path) = &chosen.boot_loader {
+        keys.serialize_entry("boot_loader", &path.replace('\\', "/"))?;
+    }
+    keys.end()
+}
+
+impl Guest {
+    /// What it has chosen, if it is a PC of hardware version 3.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn version_3(&self) -> Option<&Version3> {
+        (self.hardware == Some(3)).then_some(&self.choices)
+    }
+
+    /// What is in its built-in CD drive. That is the last of its `disks`, but has no number in the machine.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn cd(&self) -> Option<&Disk> {
+        let can_change = |disk: &&Disk| disk.media == Some(Media::Cdrom) && disk.bus.is_none();
+        self.version_3().and(self.disks.last().filter(can_change))
+    }
+}

@@ -1,0 +1,73 @@
+//! Settings: `node.toml` (this node) and `cluster.toml` (the same file on every node), read and checked once.
+//!
+//! [`Settings::load`] says which are in force, by the rules of `sources`.
+//! A [`Config`] is complete and consistent: defaults are filled in, relative paths are resolved against the directory of the
+//! file that contains them, and ids are looked up.
+//!
+//! This module contains the formats of the files, their checks, the cluster's key, the digest over the settings that must
+//! be equal on all nodes, and the conversions for other modules. It does not check the environment (does the TAP exist,
+//! does the database answer): the code that opens these things does. `docs/reference/settings.md` lists all keys with their
+//! defaults, and `tests/documents/settings.rs` compares it with this module.
+
+pub mod apart;
+mod approval;
+mod checkpoint;
+pub mod cloud_init;
+pub mod cluster;
+mod cluster_at;
+mod convert;
+mod digest;
+mod error;
+mod files;
+pub mod guest;
+mod guest_file;
+mod kept;
+mod key;
+mod logged;
+mod members;
+mod merge;
+mod moved;
+mod network;
+pub mod node;
+mod paths;
+mod peers;
+pub mod screen;
+mod several;
+mod shared;
+mod sources;
+pub mod spelling;
+mod user_data;
+mod values;
+pub mod web;
+mod witness;
+
+#[cfg(test)]
+mod test;
+
+pub use approval::ROOT_KEY;
+pub use checkpoint::Checkpoints;
+pub use cloud_init::CloudInit;
+pub use cluster::{Cluster, ClusterNode, Detect, Timing};
+pub use digest::ClusterDigest;
+pub use error::ConfigError;
+pub use files::{Files, Pending, Settings};
+pub(crate) use guest::DISKS_MAX;
+pub use guest::{Boot, BootDisk, Bus, Disk, Execution, Guest, Media, PC_CPU, PC_HARDWARE};
+pub use guest_file::{guest_keys, read_guest, read_table};
+pub use key::{check_secret, create_key_file, read_key_file, read_node_key, read_operator_key};
+pub use logged::LoggedSettings;
+pub use moved::Moves;
+#[cfg(test)]
+pub(crate) use network::QUALIFIED_RULES_MAX;
+pub use network::{Mode, Network, PortSettings, all_external, routed_prefix};
+pub(crate) use network::{first_defaults, shown_rules};
+pub use node::{Config, Hooks, Limits, LogFormat, LogSettings, Metrics, NeedLinks, Tap, Uplink};
+#[doc(hidden)]
+pub use paths::path_text;
+pub use peers::{ClusterKey, PeersConfig};
+pub use screen::Vnc;
+pub use shared::{Difference, Hardware, LOCAL_KEYS, Revised, SharedSettings, by_hash, each_path, hash_in};
+pub use sources::{Edit, EditState};
+pub use values::{Blake3, Bounded, Egress, Mac, NicModel, Release, Store};
+pub use web::Web;
+pub use witness::Witness;

@@ -1,0 +1,156 @@
+//! A host's files, and what its node keeps beside them.
+
+use std::fs;
+use std::path::PathBuf;
+
+use machine::whole::AsWhole;
+
+use super::*;
+
+struct Host {
+    directory: tempfile::TempDir,
+    file: PathBuf,
+}
+
+impl Host {
+    fn new() -> Host {
+        let directory = tempfile::tempdir().unwrap();
+        let host = Host {
+            file: directory.path().join("node.toml"),
+            directory,
+        };
+        fs::create_dir(host.directory.path().join("state")).unwrap();
+        create_key_file(&host.directory.path().join(ROOT_KEY)).unwrap();
+        for (name, text) in [("node.toml", NODE), ("cluster.toml", CLUSTER), ("guest.elf", "")] {
+            host.write(name, text);
+        }
+        Config::at_start(&host.file).unwrap().record_start().unwrap();
+        host
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.directory.path().join(name), text).unwrap();
+    }
+
+    fn files(&self) -> Files {
+        Files::read(&self.file).unwrap()
+    }
+
+    fn in_force(&self) -> Config {
+        Config::in_force(&self.file).unwrap()
+    }
+
+    /// The next settings of the log, with `new` in the place of `old`.
+    fn changed(&self, old: &str, new: &str) -> SharedSettings {
+        let present = self.in_force().shared;
+        let settings: SharedSettings = present.to_string().replace(old, new).parse().unwrap();
+        assert_ne!(settings, present);
+        settings.with_revised(Some(Revised {
+            entry: present.entry() + 1,
+            hardware: None,
+        }))
+    }
+
+    fn keep(&self, settings: &SharedSettings) {
+        Config::with(&self.file, settings)
+            .unwrap()
+            .record_cutover(&self.in_force())
+            .unwrap();
+    }
+
+    fn of_root(&self) -> SharedSettings {
+        Config::for_root(&self.file).unwrap().shared
+    }
+}
+
+#[test]
+fn commands_see_no_edit_unless_it_follows_a_renamed_file() {
+    let host = Host::new();
+    let before = host.in_force().cluster;
+    let second_nic = CLUSTER.replace("[network]", "[[network]]") + "[[network]]\nmode = 'l2'";
+    host.write("cluster.toml", &second_nic.replace("guest.elf", "new.elf"));
+    host.write(
+        "node.toml",
+        &(NODE.replace("[tap]", "[[tap]]") + "[[tap]]\nname = 'tap1'"),
+    );
+    let Settings { in_force, pending } = Settings::load(&host.file).unwrap();
+    assert_eq!((in_force.cluster, in_force.taps.len()), (before, 1));
+    assert_eq!((pending.next.taps.len(), pending.edits.len()), (2, 2));
+    fs::remove_file(host.file.with_file_name("guest.elf")).unwrap();
+    assert_eq!(host.in_force(), pending.next);
+}
+
+#[test]
+fn root_follows_only_what_a_root_has_approved() {
+    for (old, new) in [
+        ("203.0.113.20", "203.0.113.99"),
+        ("203.0.113.11", "203.0.113.99"),
+        ("[network]", "[network]\nprefix = '2001:db8::/64'"),
+    ] {
+        let host = Host::new();
+        let (own, wanted) = (host.of_root(), host.changed("203.0.113.10", "203.0.113.20"));
+        assert!(host.files().lacks_approval(&wanted));
+        let approved = wanted.approved(&own, Some(&host.files())).unwrap();
+        assert!(!host.files().lacks_approval(&approved));
+        host.keep(&approved);
+        assert_eq!(host.of_root(), approved);
+
+        // Other keys can change from anywhere.
+        let harmless = host.changed("tcp/7", "tcp/8").approved(&approved, None).unwrap();
+        host.keep(&harmless);
+        assert_eq!(host.of_root(), harmless);
+
+        let forged = host.changed(old, new);
+        assert!(host.files().lacks_approval(&forged) && forged.clone().approved(&harmless, None).is_err());
+        host.keep(&forged);
+        assert_eq!(host.of_root(), own);
+        assert!(host.files().check_copy(&forged).is_err());
+        assert!(
+            host.changed("tcp/8", "tcp/9")
+                .approved(&forged, Some(&host.files()))
+                .is_err()
+        );
+        assert!(own.approved(&forged, Some(&host.files())).is_ok());
+
+        // A host of an earlier release has no key.
+        fs::remove_file(host.file.with_file_name(ROOT_KEY)).unwrap();
+        assert_eq!(host.of_root(), forged);
+    }
+}
+
+#[test]
+fn root_copies_no_path_and_follows_no_link_of_the_node() {
+    let (host, other) = (Host::new(), Host::new());
+    assert!(
+        host.files()
+            .check_copy(&host.changed("guest.elf", "/etc/shadow"))
+            .is_err()
+    );
+    other.keep(&other.changed("tcp/7", "tcp/8"));
+    let [own, others] = [&host, &other].map(|it| it.file.with_file_name("state/door.settings"));
+    std::os::unix::fs::symlink(others, &own).unwrap();
+    assert!(Config::for_root(&host.file).is_err());
+    fs::remove_file(&own).unwrap();
+    nix::unistd::mkfifo(&own, nix::sys::stat::Mode::S_IRWXU).unwrap();
+    assert!(Config::for_root(&host.file).is_err());
+}
+
+#[test]
+fn the_released_struct_loses_nothing() {
+    let host = Host::new();
+    let pc = CLUSTER.replace("\"mps2-an385\"", "'pc-x86-64'\nhardware = 3\nrng = false");
+    for more in [
+        "",
+        "bypass_firewall = false\n[web]\n[witnesses]\nw = '192.0.2.9:7100'",
+        "[checkpoint]\nevery_s = 10\nkeep = 6\nsql_blocks = false\nbudget_gb_per_day = 5",
+        "[web]\ncertificate = 'a'\nkey_file = 'b'",
+    ] {
+        host.write("cluster.toml", &(pc.clone() + more));
+        let released = crate::config::Config::load(&host.file).unwrap();
+        assert_eq!(released.cluster.guest.board, "pc-x86-64,hardware=3,rng=off");
+        assert_eq!(
+            *std::sync::Arc::new(released).whole(),
+            Config::at_start(&host.file).unwrap()
+        );
+    }
+}
